@@ -173,7 +173,6 @@ enum status tls_server_open(const struct tls_files *files, struct tls_side **out
     struct tls_side *side = side_new(TLS_server_method());
     SSL_CTX_set_alpn_select_cb(side->context, choose_protocol, NULL);
     (void)SSL_CTX_set_num_tickets(side->context, 1);
-    SSL_CTX_set_keylog_callback(side->context, tls_take_secret);
     enum status status = read_certificates(files->certificate, CHAIN_MAX, take_own, side->context, error);
     if (status == STATUS_OK) {
         status = read_key(files, side->context, error);

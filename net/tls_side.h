@@ -8,9 +8,6 @@ struct tls_side {
     SSL_CTX *context; /* counted by OpenSSL: each session has a share in it */
 };
 
-/* A session's secrets as OpenSSL tells them, in the lines of a key log (tls.c). */
-void tls_take_secret(const SSL *ssl, const char *line);
-
 /* What OpenSSL says of the last call that failed, for people. */
 const char *tls_reason(void);
 
