@@ -41,10 +41,15 @@ uint64_t peers_time_s(const struct peers *peers)
 
 enum { ITEMS_PER_ENTRY = 8 }; /* of the state, that may be hashed for each entry of the log */
 
+size_t peers_items(const struct fsm *fsm)
+{
+    return fsm->replicas.count + fsm->keys.count + fsm->usage_count + fsm->purses_count;
+}
+
 /* The same on all coordinators that have the same state; others still meet where both multiples do. */
 static uint64_t hash_every(const struct fsm *fsm)
 {
-    const size_t items = fsm->replicas.count + fsm->keys.count + fsm->usage_count + fsm->purses_count;
+    const size_t items = peers_items(fsm);
     uint64_t every = PEERS_HASH_EVERY;
     while (every < PEERS_HASH_EVERY_MAX && every * ITEMS_PER_ENTRY < items) {
         every *= 2;
@@ -62,14 +67,26 @@ static const uint8_t *own_hash(const struct peers *peers, uint64_t index)
     return NULL;
 }
 
+bool peers_hash_is_due(const struct peers *peers, const struct fsm *fsm)
+{
+    return fsm->level > 0 && fsm->index % hash_every(fsm) == 0 && own_hash(peers, fsm->index) == NULL;
+}
+
+void peers_keep_hash(struct peers *peers, uint64_t index, const uint8_t hash[32])
+{
+    const size_t slot = peers->own_next++ % PEERS_HASHES;
+    memcpy(peers->own[slot].hash, hash, sizeof(peers->own[slot].hash));
+    peers->own[slot].index = index;
+}
+
 bool peers_hash(struct peers *peers, const struct fsm *fsm)
 {
-    if (fsm->level == 0 || fsm->index % hash_every(fsm) != 0 || own_hash(peers, fsm->index) != NULL) {
+    uint8_t hash[32];
+    if (!peers_hash_is_due(peers, fsm)) {
         return false;
     }
-    const size_t slot = peers->own_next++ % PEERS_HASHES;
-    fsm_hash(fsm, peers->own[slot].hash);
-    peers->own[slot].index = fsm->index;
+    fsm_hash(fsm, hash);
+    peers_keep_hash(peers, fsm->index, hash);
     return true;
 }
 

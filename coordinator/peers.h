@@ -13,7 +13,7 @@
 #include "coordinator/fsm.h"
 
 /* States are hashed where the index is a multiple of PEERS_HASH_EVERY, and of more in a large state, which takes tens of
- * milliseconds of the thread that commits. The last few hashes are kept, since others may be a little behind. */
+ * milliseconds. The last few hashes are kept, since others may be a little behind. */
 enum {
     PEERS_HASH_EVERY = 64,
     PEERS_HASH_EVERY_MAX = 16384,
@@ -54,6 +54,10 @@ uint64_t peers_time_s(const struct peers *peers);
 
 /* Remembers our own hash, where one is due at the state's index. True: it was, and `peers_report` may tell it. */
 bool peers_hash(struct peers *peers, const struct fsm *fsm);
+/* The same in two steps, for a caller that makes the hash elsewhere; peers_items says roughly how much work that is. */
+bool peers_hash_is_due(const struct peers *peers, const struct fsm *fsm);
+void peers_keep_hash(struct peers *peers, uint64_t index, const uint8_t hash[32]);
+size_t peers_items(const struct fsm *fsm);
 /* The newest of them, for our own report. */
 void peers_fill(const struct peers *peers, struct proto_peer_report *report);
 /* The index at which a majority agrees on another hash than ours; 0: none. `position`: one of that majority, who has the

@@ -85,6 +85,7 @@ static void replace_state(struct shell *shell)
     shell->fsm = fresh;
     shell->view_index = 0; /* what was encoded is of the old one */
     shell->roster_index = UINT64_MAX;
+    hasher_stop(&shell->hasher);
     peers_forget(&shell->reports);
     segments_follow(&shell->segments, &shell->fsm);
 }

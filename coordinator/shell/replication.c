@@ -74,7 +74,7 @@ static void fsm_applied(void *context, uint64_t index, struct bytes command)
         shell_fatal(shell, outcome->outcome.status, outcome->outcome.detail);
     }
     shell_take_closed(shell);
-    (void)peers_hash(&shell->reports, &shell->fsm);
+    hasher_applied(&shell->hasher, &shell->reports, &shell->fsm);
 }
 
 static enum status freeze_state(void *context)

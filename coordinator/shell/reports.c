@@ -42,6 +42,7 @@ void shell_send_reports(struct shell *shell)
                                        .claim = bytes_of(shell->founding.claim, sizeof(shell->founding.claim))};
     struct buf frame;
     struct error error;
+    hasher_look(&shell->hasher, &shell->reports);
     if (shell_asks_first(shell)) {
         return; /* its word does not count yet */
     }

@@ -182,6 +182,7 @@ void shell_close(struct shell *shell)
     bus_close(shell->bus);
     shell_close_alerts(shell);
     replog_close(shell->replog);
+    hasher_stop(&shell->hasher);
     shell_close_reads(shell);
     loop_close(&shell->loop);
     control_free(&shell->control);

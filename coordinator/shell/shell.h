@@ -22,6 +22,7 @@
 #include "coordinator/purses.h"
 #include "coordinator/roster.h"
 #include "coordinator/segments.h"
+#include "coordinator/shell/hasher.h"
 #include "coordinator/voters.h"
 #include "net/bus.h"
 #include "net/identity.h"
@@ -128,7 +129,8 @@ struct shell {
     struct limits limits;
     uint64_t purses_complained_us;
     struct alerts alerts;
-    struct shell_post *post;     /* of an alert, on its way; NULL: none */
+    struct shell_post *post; /* of an alert, on its way; NULL: none */
+    struct hasher hasher;
     struct peers reports;        /* in the order of `peers` */
     const struct member *healer; /* who was asked for its state; NULL: nobody */
     struct buf healing;          /* what came of it so far */

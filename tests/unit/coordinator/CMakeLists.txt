@@ -24,6 +24,8 @@ foreach(path ${tests})
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_agent SOURCES little_cluster.c TIMEOUT 180)
     elseif(name STREQUAL "budgets") # with the routers' purses
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_router SOURCES budget_world.c budget_world_left.c)
+    elseif(name STREQUAL "hasher")
+        shoal_unit_test(coordinator ${name} LIBS shoal_coordinator_shell)
     elseif(name STREQUAL "limits") # with the routers' shares
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_router)
     elseif(TARGET shoal_coordinator)
