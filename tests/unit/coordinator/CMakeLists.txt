@@ -23,7 +23,11 @@ foreach(path ${tests})
     elseif(name MATCHES "^control") # with the real agents
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_agent SOURCES little_cluster.c TIMEOUT 180)
     elseif(name STREQUAL "budgets") # with the routers' purses
-        shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_router SOURCES budget_world.c budget_world_left.c)
+        shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_router
+            SOURCES budget_world.c budget_world_left.c budget_sums.c budget_without.c)
+        foreach(function purse_apply purse_version_is_newer fsm_begin_restored purses_take purses_step wallet_take wallet_open)
+            target_link_options(test_coordinator_${name} PRIVATE -Wl,--wrap=${function})
+        endforeach()
     elseif(name STREQUAL "hasher")
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator_shell)
     elseif(name STREQUAL "limits") # with the routers' shares
@@ -42,3 +46,6 @@ endif()
 add_test(NAME unit.coordinator.replog_kill_100 COMMAND test_coordinator_replog_kill WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
 set_tests_properties(unit.coordinator.replog_kill_100 PROPERTIES
     ENVIRONMENT "SHOAL_ROUNDS=100;SHOAL_SEED=2" TIMEOUT 300 LABELS "unit;long")
+
+add_test(NAME unit.coordinator.budgets_10000 COMMAND test_coordinator_budgets WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
+set_tests_properties(unit.coordinator.budgets_10000 PROPERTIES ENVIRONMENT "SHOAL_SEEDS=10000" TIMEOUT 900 LABELS "unit;long")

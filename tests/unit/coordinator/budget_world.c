@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "proto/levels.h"
+#include "tests/unit/coordinator/budget_sums.h"
 #include "tests/unit/coordinator/commands.h"
 
 enum {
@@ -24,85 +25,6 @@ const struct world_budget world_budgets[WORLD_BUDGETS] = {
 
 const char *const world_customers[WORLD_CUSTOMERS][REQUEST_OWNERS] = {
     {"tenant/a", "key/111111111111"}, {"tenant/a", "key/222222222222"}, {"tenant/b", ""}};
-
-/* ---- the sum ----------------------------------------------------------------------------------------------------- */
-
-static uint64_t first_window(const struct world *world, size_t budget)
-{
-    return purse_window(world_budgets[budget].kind, world->first_hour);
-}
-
-static uint64_t current_window(const struct world *world, size_t budget)
-{
-    return purse_window(world_budgets[budget].kind, world->hour);
-}
-
-static uint64_t could_send(const struct world *world, size_t budget, uint64_t window)
-{
-    uint64_t sum = 0;
-    for (size_t i = 0; i < WORLD_ROUTERS; i++)
-        sum += wallet_held(&world->routers[i].wallet, world_budgets[budget].owner, world_budgets[budget].kind, window);
-    return sum;
-}
-
-static void check_sums(const struct world *world, const char *after)
-{
-    for (size_t i = 0; i < WORLD_BUDGETS; i++) {
-        for (size_t j = 0; j <= current_window(world, i) - first_window(world, i); j++) {
-            const struct world_sum *sum = &world->sums[i][j];
-            if (!sum->touched)
-                continue;
-            const uint64_t could = could_send(world, i, first_window(world, i) + j);
-            const uint64_t allowed = MAX_OF(sum->allowed + sum->released, sum->kept);
-            if (sum->sent + could > allowed)
-                print_error(
-                    "%s, kind %d, window %zu, after %s: %llu were sent and %llu could be, where %llu are allowed "
-                    "and %llu were released\n",
-                    world_budgets[i].owner, (int)world_budgets[i].kind, j, after, (unsigned long long)sum->sent,
-                    (unsigned long long)could, (unsigned long long)sum->allowed, (unsigned long long)sum->released);
-            assert_true(sum->sent + could <= allowed);
-        }
-    }
-}
-
-/* What the log allows routers to hold. A limit below that takes nothing from them, but lets it only shrink. */
-static void follow_log(struct world *world)
-{
-    for (size_t i = 0; i < WORLD_BUDGETS; i++) {
-        const struct bytes owner = bytes_of_text(world_budgets[i].owner);
-        const struct fsm_budget *budget = fsm_budget(&world->truth, owner, world_budgets[i].kind);
-        for (size_t j = 0; j <= current_window(world, i) - first_window(world, i); j++) {
-            struct world_sum *sum = &world->sums[i][j];
-            const struct fsm_window *window =
-                fsm_window(&world->truth, owner, world_budgets[i].kind, first_window(world, i) + j);
-            uint64_t held = 0;
-            for (size_t k = 0; window != NULL && k < window->purses_count; k++)
-                held += window->purses[k].purse.ceiling;
-            assert_true(window == NULL || window->held == held);
-            if (window != NULL || !sum->touched)
-                sum->allowed = MAX_OF(budget != NULL ? budget->limit : 0, MIN_OF(sum->allowed, held));
-            sum->touched = sum->touched || window != NULL;
-            if (world->truth.awaited_count == 0) /* no answer of the former log can come any more */
-                sum->kept = MIN_OF(sum->kept, sum->sent + could_send(world, i, first_window(world, i) + j));
-        }
-    }
-}
-
-static void count_released(struct world *world, struct bytes ledger)
-{
-    for (size_t i = 0; i < WORLD_BUDGETS; i++) {
-        for (size_t j = 0; j <= current_window(world, i) - first_window(world, i); j++) {
-            const struct purse *purse = fsm_purse(fsm_window(&world->truth, bytes_of_text(world_budgets[i].owner),
-                                                             world_budgets[i].kind, first_window(world, i) + j),
-                                                  ledger);
-            const struct fsm_ledger *known = fsm_ledger(&world->truth, ledger);
-            world->sums[i][j].released += known != NULL && known->awaited
-                                              ? world->sums[i][j].allowed + world->sums[i][j].kept
-                                          : purse != NULL ? purse->ceiling - purse->spent
-                                                          : 0;
-        }
-    }
-}
 
 /* ---- the log ----------------------------------------------------------------------------------------------------- */
 
@@ -144,14 +66,14 @@ void world_commit(struct world *world)
     struct world_sum before[WORLD_BUDGETS][WORLD_WINDOWS];
     memcpy(before, world->sums, sizeof(before));
     if (message.opcode == PROTO_CMD_LEDGER_RELEASE)
-        count_released(world, message.any.cmd_ledger_release.ledger);
+        sums_count_released(world, message.any.cmd_ledger_release.ledger);
     fsm_apply(&world->truth, world->log_count, buf_bytes(&entry->frame), &outcome);
     if (outcome.status != STATUS_OK)
         memcpy(world->sums, before, sizeof(before));
     arena_free(&arena);
-    world->hour = world->truth.hour;
-    follow_log(world);
-    check_sums(world, "a command");
+    sums_set_hour(world, world->truth.hour);
+    sums_follow_log(world);
+    sums_check(world, "a command");
 }
 
 static void apply_next(struct world *world, size_t number)
@@ -237,7 +159,7 @@ void world_restore(struct world *world)
     if (world->backup.length == 0)
         return;
     for (size_t i = 0; i < WORLD_BUDGETS; i++) {
-        for (size_t j = 0; j <= current_window(world, i) - first_window(world, i); j++) {
+        for (size_t j = 0; j <= world->windows[i] - world->first_windows[i]; j++) {
             struct world_sum *sum = &world->sums[i][j];
             sum->kept = MAX_OF(sum->kept, sum->allowed + sum->released);
         }
@@ -368,7 +290,7 @@ void world_deliver(struct world *world, size_t number, bool stays)
         wallet_take(&router->wallet, &decoded.any.purse_answer);
         if (decoded.any.purse_answer.is_closed)
             pay_ahead(world, router);
-        check_sums(world, "an answer");
+        sums_check(world, "an answer");
     }
     arena_free(&arena);
     if (!stays)
@@ -403,35 +325,6 @@ void world_show(struct world *world, size_t number)
     }
 }
 
-struct held {
-    uint64_t of[WORLD_BUDGETS][WORLD_WINDOWS];
-};
-
-static void look_at_held(const struct world *world, const struct world_router *router, struct held *out)
-{
-    for (size_t i = 0; i < WORLD_BUDGETS; i++) {
-        for (size_t j = 0; j <= current_window(world, i) - first_window(world, i); j++)
-            out->of[i][j] =
-                wallet_held(&router->wallet, world_budgets[i].owner, world_budgets[i].kind, first_window(world, i) + j);
-    }
-}
-
-/* What was spent of the budget since then, in the windows whose purses have paid. */
-static uint64_t count_sent(struct world *world, const struct world_router *router, const struct held *before,
-                           size_t budget)
-{
-    struct held now;
-    uint64_t sent = 0;
-    look_at_held(world, router, &now);
-    for (size_t j = 0; j <= current_window(world, budget) - first_window(world, budget); j++) {
-        const uint64_t less = before->of[budget][j] - now.of[budget][j];
-        world->sums[budget][j].sent += less;
-        world->sums[budget][j].touched = world->sums[budget][j].touched || less > 0;
-        sent += less;
-    }
-    return sent;
-}
-
 /* What the budget has to pay for so much. */
 static uint64_t due_of(const struct world_request *request, size_t budget, struct wallet_sum sum)
 {
@@ -449,29 +342,29 @@ static uint64_t due_of(const struct world_request *request, size_t budget, struc
 static void spend(struct world *world, struct world_router *router, struct world_request *request, uint64_t tokens)
 {
     struct held before;
-    uint64_t due[WORLD_BUDGETS];
+    uint64_t due[WORLD_BUDGETS], sent[WORLD_BUDGETS];
     const struct wallet_sum sum = {.money = tokens * request->price, .tokens = tokens};
-    look_at_held(world, router, &before);
+    sums_look_at_held(world, router, 1, &before);
     for (size_t i = 0; i < WORLD_BUDGETS; i++)
         due[i] = due_of(request, i, sum);
     wallet_spend(&router->wallet, &request->hold, sum);
-    for (size_t i = 0; i < WORLD_BUDGETS; i++)
-        assert_int_equal(count_sent(world, router, &before, i), due[i]);
+    sums_count_sent(world, router, &before, sent);
+    assert_memory_equal(sent, due, sizeof(due));
     world->served += tokens;
-    check_sums(world, "an answer to a client");
+    sums_check(world, "an answer to a client");
 }
 
 /* Its ledger was released: what is reserved counts as sent. */
 static void pay_ahead(struct world *world, struct world_router *router)
 {
     struct held before;
-    look_at_held(world, router, &before);
+    uint64_t sent[WORLD_BUDGETS];
+    sums_look_at_held(world, router, 1, &before);
     for (size_t i = 0; i < WORLD_REQUESTS; i++) {
         if (router->requests[i].is_open)
             wallet_pay_ahead(&router->wallet, &router->requests[i].hold);
     }
-    for (size_t i = 0; i < WORLD_BUDGETS; i++)
-        (void)count_sent(world, router, &before, i);
+    sums_count_sent(world, router, &before, sent);
 }
 
 static void end_request(struct world_router *router, struct world_request *request)
@@ -493,7 +386,7 @@ static void reserve(struct world *world, struct world_router *router, struct wor
         world->refused += request->reserved == 0;
         end_request(router, request);
     }
-    check_sums(world, "a reservation");
+    sums_check(world, "a reservation");
 }
 
 static void ask_for(struct world_request *request, uint64_t tokens)
@@ -565,8 +458,8 @@ void world_step_router(struct world *world, size_t number)
                 send_message(world, number, i, false, buf_bytes(&frame));
         }
         buf_free(&frame);
+        sums_check(world, "a question");
     }
-    check_sums(world, "a question");
 }
 
 static void open_wallet(struct world_router *router)
@@ -581,7 +474,7 @@ void world_kill(struct world *world, size_t number)
     struct world_router *router = &world->routers[number];
     wallet_close(&router->wallet);
     open_wallet(router);
-    check_sums(world, "a router's death");
+    sums_check(world, "a router's death");
 }
 
 void world_lose_ledger(struct world *world, size_t number)
@@ -631,7 +524,8 @@ struct world *world_new(uint64_t seed, const uint64_t limits[WORLD_BUDGETS])
     struct world *world = mem_new(struct world);
     rng_init(&world->rng, seed);
     world->now_us = 100000000;
-    world->hour = world->first_hour = FIRST_HOUR;
+    world->first_hour = FIRST_HOUR;
+    sums_set_hour(world, FIRST_HOUR);
     fsm_init(&world->truth);
     buf_init(&world->backup, 64 << 20);
     for (size_t i = 0; i < WORLD_COORDINATORS; i++)

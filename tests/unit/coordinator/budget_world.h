@@ -81,7 +81,8 @@ struct world_message {
 struct world {
     struct rng rng;
     uint64_t now_us, hour, first_hour;
-    struct fsm truth; /* has applied all that is in the log */
+    uint64_t windows[WORLD_BUDGETS], first_windows[WORLD_BUDGETS]; /* of those hours */
+    struct fsm truth;                                              /* has applied all that is in the log */
     struct world_entry *log, *proposed;
     size_t log_count, log_capacity, proposed_count;
     size_t leader;
@@ -93,6 +94,9 @@ struct world {
     struct buf backup;        /* empty: there is none */
     uint64_t served, refused; /* tokens; requests that got none */
 };
+
+/* Called where the sum is too large, before the test fails. NULL: nothing is. */
+extern void (*world_overspent)(void);
 
 /* With a limit for each budget; 0: there is no such budget. */
 struct world *world_new(uint64_t seed, const uint64_t limits[WORLD_BUDGETS]);

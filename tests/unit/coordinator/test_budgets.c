@@ -1,10 +1,25 @@
 /* Budgets hold: no schedule of deaths, losses and delays lets more be sent than the limit, and afterwards who has money is
- * served. SHOAL_SEEDS=10000 runs as many schedules. */
+ * served. SHOAL_SEEDS=10000 runs as many schedules; with SHOAL_HEAL_ALL=1 each is followed by the look at who is
+ * served. Without any one of the rules, some schedule overspends. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
 #include "tests/support/seeds.h"
+#include "tests/unit/coordinator/budget_without.h"
 #include "tests/unit/coordinator/budget_world.h"
 #include "tests/unit/coordinator/commands.h"
 
-enum { EVENTS = 1500, SECOND_US = 1000000, AGES_H = 50 * 24 };
+enum {
+    EVENTS = 1500,
+    SECOND_US = 1000000,
+    AGES_H = 50 * 24,
+    SEEDS = 40,
+    HEALED_EVERY = 25, /* of further seeds: what follows the faults takes several times as long as they do */
+    FLAW_SEEDS_MAX = 1000,
+    OVERSPENT = 3 /* a child's exit status */
+};
 
 static size_t any(struct world *world, size_t count)
 {
@@ -160,25 +175,33 @@ static void check_refused(struct world *world, size_t customer)
     assert_int_equal(world->served, before);
 }
 
+static struct world *play(uint64_t seed)
+{
+    uint64_t limits[WORLD_BUDGETS];
+    struct rng rng;
+    rng_init(&rng, seed);
+    for (size_t i = 0; i < WORLD_BUDGETS; i++)
+        limits[i] = rng_below(&rng, 4) == 0 ? 0 : 1 + rng_below(&rng, 3000);
+    struct world *world = world_new(seed, limits);
+    for (size_t i = 0; i < EVENTS; i++)
+        step(world, seed % 2 == 0);
+    return world;
+}
+
 static void test_random(void **state)
 {
     (void)state;
     uint64_t served = 0, refused = 0;
-    FOR_EACH_SEED (seed, 1, 40) {
-        uint64_t limits[WORLD_BUDGETS];
-        struct rng rng;
-        rng_init(&rng, seed);
-        for (size_t i = 0; i < WORLD_BUDGETS; i++)
-            limits[i] = rng_below(&rng, 4) == 0 ? 0 : 1 + rng_below(&rng, 3000);
-        struct world *world = world_new(seed, limits);
-        for (size_t i = 0; i < EVENTS; i++)
-            step(world, seed % 2 == 0);
+    FOR_EACH_SEED (seed, 1, SEEDS) {
+        struct world *world = play(seed);
         served += world->served;
         refused += world->refused;
-        heal(world);
-        for (size_t i = 0; i < WORLD_CUSTOMERS; i++) {
-            check_served(world, i);
-            check_refused(world, i);
+        if (seed <= SEEDS || seed % HEALED_EVERY == 0 || getenv("SHOAL_HEAL_ALL") != NULL) {
+            heal(world);
+            for (size_t i = 0; i < WORLD_CUSTOMERS; i++) {
+                check_served(world, i);
+                check_refused(world, i);
+            }
         }
         world_free(world);
     }
@@ -308,11 +331,200 @@ static void test_back_after_its_purse_was_forgotten(void **state)
     world_free(world);
 }
 
+/* ---- restores ---------------------------------------------------------------------------------------------------- */
+
+enum { MONTHLY = 2, DAILY = 0 }; /* customers: one has 100 a month, the other plenty a day */
+
+static void show_all(struct world *world)
+{
+    for (size_t i = 0; i < WORLD_ROUTERS; i++)
+        world_show(world, i);
+}
+
+/* How many of so many tokens a request at that router gets. */
+static uint64_t serve(struct world *world, size_t router, size_t customer, uint64_t tokens)
+{
+    const uint64_t before = world->served;
+    assert_true(world_begin(world, router, customer, tokens, 1));
+    world_rest(world, 3 * SECOND_US);
+    return world->served - before;
+}
+
+/* The log knows each router's ledger, and nobody holds anything; 96 of the month are left. */
+static struct world *world_with_ledgers(void)
+{
+    const uint64_t limits[WORLD_BUDGETS] = {[0] = 1000, [4] = 100};
+    struct world *world = world_new(1, limits);
+    for (size_t i = 0; i < WORLD_ROUTERS; i++)
+        assert_int_equal(serve(world, i, MONTHLY, 1), 1);
+    world_rest(world, 62 * SECOND_US);
+    return world;
+}
+
+static void restore(struct world *world)
+{
+    world_restore(world);
+    show_all(world);
+    world_rest(world, SECOND_US);
+}
+
+/* A router spends most of the budget after the backup, and is away at the restore. Nobody gets anything until it is back. */
+static void test_restored_waits_for_everybody(void **state)
+{
+    (void)state;
+    struct world *world = world_with_ledgers();
+    world_back_up(world);
+    assert_int_equal(serve(world, 0, MONTHLY, 90), 90);
+    world->routers[0].paused = true;
+    restore(world);
+    assert_int_equal(serve(world, 1, MONTHLY, 50), 0);
+    world->routers[0].paused = false;
+    assert_int_equal(serve(world, 1, MONTHLY, 7), 0);
+    assert_int_equal(serve(world, 1, MONTHLY, 6), 6);
+    world_free(world);
+}
+
+/* The former log's last raise reaches its router when that has told the restored one that it holds nothing. */
+static void test_restored_and_a_late_answer(void **state)
+{
+    (void)state;
+    struct world *world = world_with_ledgers();
+    world_back_up(world);
+    assert_true(world_begin(world, 0, MONTHLY, 90, 1));
+    world_step_router(world, 0);
+    assert_int_equal(world->messages_count, 1);
+    world_deliver(world, 0, false);
+    world_step_coordinator(world, world->leader);
+    world_commit(world);
+    world_step_coordinator(world, world->leader);
+    assert_true(world->messages_count == 1 && world->messages[0].is_answer);
+    const struct world_message late = world->messages[--world->messages_count];
+    world_restore(world);
+    show_all(world);
+    world->now_us += WALLET_ASK_US;
+    world_step_router(world, 0);
+    assert_int_equal(world->messages_count, 1);
+    world_deliver(world, 0, false);
+    world->messages[world->messages_count++] = late;
+    world_deliver(world, 0, false);
+    assert_true(world_begin(world, 1, MONTHLY, 90, 1));
+    world_rest(world, 3 * SECOND_US);
+    assert_int_equal(world->served, WORLD_ROUTERS + 90); /* one of the two */
+    world_free(world);
+}
+
+/* A router spends after the backup, and loses its ledger. It asks with a new one, which can't say what the lost one held. */
+static struct world *restore_without_a_ledger(void)
+{
+    struct world *world = world_with_ledgers();
+    world_back_up(world);
+    assert_int_equal(serve(world, 0, MONTHLY, 90), 90);
+    world_lose_ledger(world, 0);
+    restore(world);
+    return world;
+}
+
+static void test_restored_and_a_new_ledger(void **state)
+{
+    (void)state;
+    struct world *world = restore_without_a_ledger();
+    assert_int_equal(serve(world, 0, MONTHLY, 50), 0);
+    assert_int_equal(serve(world, 1, MONTHLY, 50), 0);
+    world_release_awaited(world);
+    assert_int_equal(serve(world, 0, MONTHLY, 50), 50); /* on the operator's word */
+    world_free(world);
+}
+
+/* The next day the new ledger gets a purse of that day. So the next backup knows it, and it still does not speak for the lost
+ * one, whose month goes on. */
+static void test_restored_twice(void **state)
+{
+    (void)state;
+    struct world *world = restore_without_a_ledger();
+    const uint64_t month = purse_window(PURSE_MONTH, world->hour);
+    world_turn(world, world->hour + 24);
+    assert_int_equal(serve(world, 0, DAILY, 10), 10);
+    assert_int_equal(purse_window(PURSE_MONTH, world->hour), month);
+    world_back_up(world);
+    restore(world);
+    assert_int_equal(serve(world, 1, MONTHLY, 50), 0);
+    assert_int_equal(world->truth.awaited_count, 1);
+    world_free(world);
+}
+
+/* What one router held at the backup it has given back since, and another one has spent it. */
+static void test_restored_with_a_ceiling_that_was_given_back(void **state)
+{
+    (void)state;
+    struct world *world = world_with_ledgers();
+    assert_int_equal(serve(world, 0, MONTHLY, 10), 10);
+    assert_true(wallet_held(&world->routers[0].wallet, "tenant/b", PURSE_MONTH, world->windows[4]) > 6);
+    world_back_up(world);
+    assert_int_equal(serve(world, 1, MONTHLY, 80), 80);
+    restore(world);
+    assert_int_equal(serve(world, 0, MONTHLY, 7), 0);
+    assert_int_equal(serve(world, 0, MONTHLY, 6), 6);
+    world_free(world);
+}
+
+/* ---- rules taken out --------------------------------------------------------------------------------------------- */
+
+static void search(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= FLAW_SEEDS_MAX; seed++)
+        world_free(play(seed));
+}
+
+static void end_as_overspent(void)
+{
+    _exit(OVERSPENT);
+}
+
+/* In a process of its own. Any other failure does not count. */
+static bool overspends(enum budget_flaw flaw, CMUnitTestFunction schedule)
+{
+    int status = 0;
+    fflush(NULL);
+    const pid_t child = fork();
+    assert_true(child >= 0);
+    if (child == 0) {
+        CHECK(setenv("CMOCKA_TEST_ABORT", "1", 1) == 0); /* or it would go on with the next test, here too */
+        budget_flaw = flaw;
+        world_overspent = end_as_overspent;
+        schedule(NULL);
+        _exit(0);
+    }
+    assert_int_equal(waitpid(child, &status, 0), child);
+    return WIFEXITED(status) && WEXITSTATUS(status) == OVERSPENT;
+}
+
+static void test_each_rule_is_missed(void **state)
+{
+    (void)state;
+    assert_true(overspends(FLAW_LOG_TAKES_ANY_VERSION, search));
+    assert_true(overspends(FLAW_ROUTER_TAKES_ANY_ANSWER, search));
+    assert_true(overspends(FLAW_KILLED_ROUTER_FORGETS, search));
+    assert_true(overspends(FLAW_SILENCE_FREES_PURSES, search));
+    assert_true(overspends(FLAW_NO_RESTATING, test_restored_waits_for_everybody));
+    assert_true(overspends(FLAW_FORMER_LOG_STILL_COUNTS, test_restored_and_a_late_answer));
+    assert_true(overspends(FLAW_ANY_LEDGER_SPEAKS, test_restored_and_a_new_ledger));
+    assert_true(overspends(FLAW_ANY_LEDGER_SPEAKS, test_restored_twice));
+    assert_true(overspends(FLAW_LARGER_CEILING_WINS, test_restored_with_a_ceiling_that_was_given_back));
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_random), cmocka_unit_test(test_overtaken),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_random),
+                                       cmocka_unit_test(test_overtaken),
                                        cmocka_unit_test(test_raised_after_its_release),
                                        cmocka_unit_test(test_killed_after_its_release),
-                                       cmocka_unit_test(test_back_after_its_purse_was_forgotten)};
+                                       cmocka_unit_test(test_back_after_its_purse_was_forgotten),
+                                       cmocka_unit_test(test_restored_waits_for_everybody),
+                                       cmocka_unit_test(test_restored_and_a_late_answer),
+                                       cmocka_unit_test(test_restored_and_a_new_ledger),
+                                       cmocka_unit_test(test_restored_twice),
+                                       cmocka_unit_test(test_restored_with_a_ceiling_that_was_given_back),
+                                       cmocka_unit_test(test_each_rule_is_missed)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
