@@ -3,12 +3,10 @@
  * Three coordinators are started as processes, in a folder of their own. This process is all agents: a connection with a key of
  * its own for each, a heartbeat every 100 ms, and engines that are ready as soon as they are assigned; and the operator, who
  * adds the models, of five replicas each. When all are ready, the leader's processor time is taken over some seconds. A new
- * term within them would mean that it came late to its own heartbeats. The coordinators are ended with SIGTERM. */
-#include <signal.h>
+ * term within them would mean that it came late to its own heartbeats. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/check.h"
 #include "base/clock.h"
@@ -17,13 +15,12 @@
 #include "base/mem.h"
 #include "net/bus.h"
 #include "net/identity.h"
-#include "net/port.h"
 #include "net/proc.h"
 #include "proto/levels.h"
 #include "proto/proto.h"
+#include "tests/bench/trio.h"
 
 enum {
-    COORDINATORS = 3,
     ENGINES_MAX = 64,
     REPLICAS = 5,
     BEAT_MS = 100,
@@ -55,8 +52,7 @@ struct agent {
 struct fleet {
     struct loop loop;
     struct bus *bus;
-    struct members members;
-    struct proc coordinators[COORDINATORS];
+    struct trio trio;
     struct agent *agents;
     struct client operator;
     unsigned nodes, models, seconds, proposed, slice;
@@ -65,8 +61,6 @@ struct fleet {
     size_t leader;
     struct buf frame;
 };
-
-static const char *const coordinator_names[COORDINATORS] = {"c1", "c2", "c3"};
 
 static void send_message(struct client *client, enum proto_opcode opcode, const void *message)
 {
@@ -79,8 +73,7 @@ static void send_message(struct client *client, enum proto_opcode opcode, const 
 
 static void dial(struct client *client, void *context, void (*received)(void *context, struct bytes frame))
 {
-    const struct member *to =
-        members_by_name(&client->fleet->members, MEMBER_COORDINATOR, coordinator_names[client->coordinator]);
+    const struct member *to = trio_member(&client->fleet->trio, client->coordinator);
     struct bus_client_config config = {.endpoint = to->endpoint,
                                        .identity = &client->keys,
                                        .frame_bytes_max = PROTO_FRAME_BYTES_MAX,
@@ -101,9 +94,8 @@ static bool is_sent_on(struct client *client, const struct proto_message *messag
     if (message->opcode != PROTO_NOT_LEADER) {
         return false;
     }
-    for (size_t i = 0; i < COORDINATORS; i++) {
-        if (bytes_equal(message->any.not_leader.leader, bytes_of_text(coordinator_names[i])) &&
-            i != client->coordinator) {
+    for (size_t i = 0; i < TRIO; i++) {
+        if (bytes_equal(message->any.not_leader.leader, bytes_of_text(trio_names[i])) && i != client->coordinator) {
             client->coordinator = i;
             return true;
         }
@@ -222,7 +214,7 @@ static void take_status(struct fleet *fleet, const struct proto_status *status)
         fleet->ready +=
             bytes_equal(row->role, BYTES_LITERAL("replica")) && bytes_equal(row->state, BYTES_LITERAL("ready"));
     }
-    const uint64_t now_us = clock_mono_us(), cpu_us = proc_cpu_us(fleet->coordinators[fleet->operator.coordinator].pid);
+    const uint64_t now_us = clock_mono_us(), cpu_us = proc_cpu_us(fleet->trio.procs[fleet->operator.coordinator].pid);
     if (fleet->measured_us == 0 && fleet->up == fleet->nodes && fleet->proposed < fleet->models) {
         add_model(fleet);
     } else if (fleet->measured_us == 0 && fleet->up == fleet->nodes &&
@@ -284,30 +276,7 @@ static void make_client(struct fleet *fleet, struct client *client, enum member_
 {
     *client = (struct client){.fleet = fleet};
     crypto_curve_keypair(client->keys.public_key, client->keys.secret_key);
-    members_add(&fleet->members, role, bytes_of_text(name), bytes_of(client->keys.public_key, CURVE_KEY_BYTES));
-}
-
-static void make_coordinators(struct fleet *fleet, const char *folder)
-{
-    struct error error;
-    int64_t port = 20000 + getpid() % 20000;
-    fleet->members.list = mem_new_array(struct member, COORDINATORS);
-    fleet->members.count = COORDINATORS;
-    crypto_random(fleet->members.cluster_id, sizeof(fleet->members.cluster_id));
-    for (size_t i = 0; i < COORDINATORS; i++) {
-        struct member *member = &fleet->members.list[i];
-        struct identity identity;
-        char *path = file_join(folder, coordinator_names[i]);
-        CHECK(identity_create(path, coordinator_names[i], &identity, &error) == STATUS_OK);
-        while (port_look_at("127.0.0.1", ++port) != PORT_FREE) {
-        }
-        *member = (struct member){.role = MEMBER_COORDINATOR, .raft_id = i + 1};
-        snprintf(member->name, sizeof(member->name), "%s", coordinator_names[i]);
-        snprintf(member->endpoint, sizeof(member->endpoint), "tcp://127.0.0.1:%lld", (long long)port);
-        memcpy(member->public_key, identity.keys.public_key, CURVE_KEY_BYTES);
-        crypto_z85_encode(member->key_text, member->public_key);
-        mem_free(path);
-    }
+    members_add(&fleet->trio.members, role, bytes_of_text(name), bytes_of(client->keys.public_key, CURVE_KEY_BYTES));
 }
 
 static void coordinator_exited(struct proc *proc, int exit_status, int signal_number)
@@ -317,55 +286,29 @@ static void coordinator_exited(struct proc *proc, int exit_status, int signal_nu
     loop_stop(&fleet->loop);
 }
 
-static void start_coordinators(struct fleet *fleet, const char *folder, const char *program)
-{
-    struct error error;
-    char *members = file_join(folder, "members.json");
-    if (members_write(members, &fleet->members, &error) != STATUS_OK) {
-        printf("%s\n", error.text);
-        exit(1);
-    }
-    for (size_t i = 0; i < COORDINATORS; i++) {
-        char state[4096], log[4096], *key = file_join(folder, coordinator_names[i]);
-        snprintf(state, sizeof(state), "%s.state", key);
-        snprintf(log, sizeof(log), "%s.log", key);
-        const char *const argv[] = {program, "--identity",    key, "--members", members, "--state",
-                                    state,   "--first-start", NULL};
-        const struct proc_config config = {.argv = argv, .log_path = log};
-        fleet->coordinators[i] = (struct proc){.context = fleet, .exited = coordinator_exited};
-        CHECK(proc_start(&fleet->loop, &config, &fleet->coordinators[i], &error) == STATUS_OK);
-        mem_free(key);
-    }
-    mem_free(members);
-}
-
 int main(int argc, char **argv)
 {
     static struct fleet fleet;
     struct error error;
     struct bus_identity unused = {0};
-    char folder[] = "/tmp/bench_agents.XXXXXX", program[4096] = "";
     fleet.nodes = argc > 1 ? (unsigned)strtoul(argv[1], NULL, 10) : 1000;
     fleet.models = argc > 2 ? (unsigned)strtoul(argv[2], NULL, 10) : 200;
     fleet.seconds = argc > 3 ? (unsigned)strtoul(argv[3], NULL, 10) : 10;
     log_init(LOG_ERROR, "bench");
     (void)file_raise_open_max();
-    const ssize_t length = readlink("/proc/self/exe", program, sizeof(program) - sizeof("shoal-coordinator"));
-    CHECK(length > 0 && mkdtemp(folder) != NULL && crypto_init() == STATUS_OK);
-    char *name = strrchr(program, '/') + 1;
-    snprintf(name, sizeof("shoal-coordinator"), "shoal-coordinator");
+    CHECK(crypto_init() == STATUS_OK);
     CHECK(loop_init(&fleet.loop, &error) == STATUS_OK);
     crypto_curve_keypair(unused.public_key, unused.secret_key);
     CHECK(bus_open(&fleet.loop, &unused, &fleet.bus, &error) == STATUS_OK);
     buf_init(&fleet.frame, PROTO_FRAME_BYTES_MAX);
-    make_coordinators(&fleet, folder);
+    trio_make(&fleet.trio, &fleet.loop, &fleet, coordinator_exited);
     fleet.agents = mem_new_array(struct agent, fleet.nodes);
     for (unsigned i = 0; i < fleet.nodes; i++) {
         snprintf(fleet.agents[i].name, sizeof(fleet.agents[i].name), "node-%04u", i);
         make_client(&fleet, &fleet.agents[i].client, MEMBER_NODE, fleet.agents[i].name);
     }
     make_client(&fleet, &fleet.operator, MEMBER_OPERATOR, "op");
-    start_coordinators(&fleet, folder, program);
+    trio_start_all(&fleet.trio);
     fleet.begun_us = clock_mono_us();
     for (unsigned i = 0; i < fleet.nodes; i++) {
         dial(&fleet.agents[i].client, &fleet.agents[i], agent_received);
@@ -376,12 +319,6 @@ int main(int argc, char **argv)
     loop_timer_start(&fleet.beat, BEAT_MS / SLICES, BEAT_MS / SLICES);
     loop_timer_start(&fleet.look, 500, 1000);
     loop_run(&fleet.loop);
-    for (size_t i = 0; i < COORDINATORS; i++) {
-        const int pid = fleet.coordinators[i].pid;
-        if (pid != 0) {
-            (void)(proc_kill(pid, proc_start_ticks(pid), SIGTERM) == STATUS_OK);
-        }
-    }
-    (void)(file_remove_tree(folder, &error) == STATUS_OK);
+    trio_end(&fleet.trio);
     return 0;
 }

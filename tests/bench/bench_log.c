@@ -1,6 +1,6 @@
 /* bench_log FOLDER [SECONDS]: how long a commit takes while the log of one coordinator takes snapshots of a large state, and
- * without any. The folder must not exist; it shall be on the disk that a coordinator would have. The state has as many keys
- * and rows of usage as there may be. A command is proposed when the one before it is through. */
+ * without any. The folder must not exist; it shall be on the disk that a coordinator would have. The state, of 10 MB, has as many
+ * tenants, budgets, keys, rows of usage and purses as there may be, and is hashed as a coordinator does it. A command is proposed when the one before it is through. */
 #include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
@@ -14,14 +14,23 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "coordinator/consensus/replog.h"
-#include "coordinator/fsm.h"
-#include "coordinator/peers.h"
+#include "coordinator/fsm_rules.h"
+#include "coordinator/shell/hasher.h"
 #include "proto/levels.h"
 
-enum { TICK_US = 10000, SAMPLES_MAX = 1 << 20, ROWS = 512, FRAME_BYTES = 1 << 20, SNAPSHOT_ENTRIES = 500 };
+enum {
+    TICK_US = 10000,
+    SAMPLES_MAX = 1 << 20,
+    ROWS = 512,
+    FRAME_BYTES = 1 << 20,
+    SNAPSHOT_ENTRIES = 500,
+    FIRST_HASH = 200
+};
 
+static const char tenant_name[] = "a-tenant-with-a-name-that-is-about-as-long-as-names-may-be-here";
 static struct fsm fsm;
-static struct peers peers = {.count = 1};
+static struct peers peers;
+static struct hasher hasher;
 static bool is_committed, is_leading;
 static unsigned snapshots;
 static uint64_t samples[SAMPLES_MAX];
@@ -29,7 +38,7 @@ static uint64_t samples[SAMPLES_MAX];
 static uint64_t cpu_us(void)
 {
     struct timespec used;
-    CHECK(clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used) == 0);
+    CHECK(clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used) == 0);
     return (uint64_t)used.tv_sec * 1000000 + (uint64_t)used.tv_nsec / 1000;
 }
 
@@ -56,16 +65,30 @@ static void fill_keys(void)
     const struct proto_cmd_level level = {.level = PROTO_LEVEL, .version = BYTES_LITERAL("bench")};
     const struct proto_cmd_hour hour = {.hour = 500000};
     const struct proto_cmd_tenant_put tenant = {
-        .tenant = {.name = BYTES_LITERAL("search"), .secret = bytes_of(secret, sizeof(secret))}};
+        .tenant = {.name = bytes_of_text(tenant_name), .secret = bytes_of(secret, sizeof(secret))}};
     apply(PROTO_CMD_LEVEL, &level);
     apply(PROTO_CMD_HOUR, &hour);
     apply(PROTO_CMD_TENANT_PUT, &tenant);
+    for (uint64_t i = 1; i < FSM_TENANTS_MAX; i++) {
+        char name[64];
+        struct proto_cmd_tenant_put other = tenant;
+        snprintf(name, sizeof(name), "%.56s%" PRIu64, tenant_name, i);
+        other.tenant.name = bytes_of_text(name);
+        apply(PROTO_CMD_TENANT_PUT, &other);
+        const struct fsm_owner owner = fsm_owner_of_tenant(name);
+        for (enum purse_kind kind = PURSE_DAY; kind <= PURSE_MONTH; kind++) {
+            const struct proto_cmd_budget_put put = {
+                .owner = bytes_of_text(owner.text), .kind = kind, .limit = 5000000000000};
+            apply(PROTO_CMD_BUDGET_PUT, &put);
+        }
+    }
     for (uint64_t i = 0; i < FSM_KEYS_MAX; i++) {
         uint8_t hash[32] = {0};
         store_u64le(hash, i * UINT64_C(0x9e3779b97f4a7c15));
-        const struct proto_cmd_key_put put = {.key = {.hash = bytes_of(hash, sizeof(hash)),
-                                                      .tenant = BYTES_LITERAL("search"),
-                                                      .label = BYTES_LITERAL("somebody's program in some cluster")}};
+        const struct proto_cmd_key_put put = {
+            .key = {.hash = bytes_of(hash, sizeof(hash)),
+                    .tenant = bytes_of_text(tenant_name),
+                    .label = BYTES_LITERAL("somebody's program in some cluster, and a few more words on it")}};
         apply(PROTO_CMD_KEY_PUT, &put);
     }
 }
@@ -74,11 +97,11 @@ static void fill_usage(void)
 {
     for (uint64_t batch = 1; batch <= FSM_USAGE_MAX / ROWS; batch++) {
         static struct proto_usage_row rows[ROWS];
-        static char models[ROWS][64];
+        static char models[ROWS][128];
         for (uint64_t i = 0; i < ROWS; i++) {
-            snprintf(models[i], sizeof(models[i]), "a-model-with-a-long-name-%" PRIu64, batch * ROWS + i);
+            snprintf(models[i], sizeof(models[i]), "a-model-with-a-long-name-%071" PRIu64, batch * ROWS + i);
             rows[i] = (struct proto_usage_row){.hour = 500000,
-                                               .tenant = BYTES_LITERAL("search"),
+                                               .tenant = bytes_of_text(tenant_name),
                                                .key = BYTES_LITERAL("0123456789ab"),
                                                .model = bytes_of_text(models[i]),
                                                .requests = 1000000 + i,
@@ -97,14 +120,35 @@ static void fill_usage(void)
     }
 }
 
+static void fill_purses(void)
+{
+    static struct proto_purse_row rows[ROWS];
+    static char owners[ROWS][FSM_OWNER_MAX];
+    for (uint64_t router = 0; router < FSM_PURSES_MAX / ROWS; router++) {
+        uint8_t ledger[16] = {(uint8_t)router, 1};
+        for (uint64_t i = 0; i < ROWS; i++) {
+            snprintf(owners[i], sizeof(owners[i]), "tenant/%.56s%" PRIu64, tenant_name, i);
+            rows[i] = (struct proto_purse_row){.ledger = bytes_of(ledger, sizeof(ledger)),
+                                               .router = BYTES_LITERAL("r1"),
+                                               .purse = {.owner = bytes_of_text(owners[i]),
+                                                         .kind = PURSE_MONTH,
+                                                         .window = purse_window(PURSE_MONTH, fsm.hour),
+                                                         .spent = 1000000000000 + i,
+                                                         .ceiling = 2000000000000}};
+        }
+        const struct proto_cmd_purses purses = {.rows = rows, .rows_count = ROWS};
+        apply(PROTO_CMD_PURSES, &purses);
+    }
+}
+
 /* ---- the log ----------------------------------------------------------------------------------------------------- */
 
 static void on_apply(void *context, uint64_t index, struct bytes command)
 {
     (void)context;
     (void)command;
-    fsm.index = index;
-    (void)peers_hash(&peers, &fsm); /* as the shell does */
+    fsm.index = index + PEERS_HASH_EVERY_MAX - FIRST_HASH;
+    hasher_applied(&hasher, &peers, &fsm); /* as the shell does */
 }
 
 static enum status on_freeze(void *context)
@@ -170,6 +214,7 @@ static void turn(struct replog *replog)
     if (clock_mono_us() - ticked_us >= TICK_US) {
         ticked_us = clock_mono_us();
         replog_tick(replog, ticked_us);
+        hasher_look(&hasher, &peers);
     }
 }
 
@@ -207,7 +252,9 @@ static void measure(const char *folder, unsigned threshold, unsigned seconds)
     uint8_t command[200] = {1};
     struct replog_propose propose = {.done = on_done};
     size_t count = 0;
+    uint64_t busiest_us = 0;
     snapshots = 0;
+    peers = (struct peers){.count = 1};
     if (replog_open(&config, &replog, &error) != STATUS_OK) {
         printf("%s\n", error.text);
         exit(1);
@@ -216,7 +263,7 @@ static void measure(const char *folder, unsigned threshold, unsigned seconds)
         turn(replog);
     }
     for (const uint64_t end_us = clock_mono_us() + seconds * 1000000ULL; clock_mono_us() < end_us;) {
-        const uint64_t begun_us = clock_mono_us();
+        const uint64_t begun_us = clock_mono_us(), begun_cpu_us = cpu_us();
         is_committed = false;
         CHECK(replog_propose(replog, &propose, bytes_of(command, sizeof(command))) == STATUS_OK);
         while (!is_committed) {
@@ -224,11 +271,15 @@ static void measure(const char *folder, unsigned threshold, unsigned seconds)
         }
         CHECK(count < SAMPLES_MAX);
         samples[count++] = clock_mono_us() - begun_us;
+        busiest_us = MAX_OF(busiest_us, cpu_us() - begun_cpu_us);
     }
     replog_close(replog);
+    hasher_stop(&hasher);
     qsort(samples, count, sizeof(*samples), compare);
-    printf("%u snapshots: %zu commits, median %.1f ms, p99 %.1f ms, p99.9 %.1f ms, longest %.1f ms\n", snapshots, count,
-           at_share(count, 500), at_share(count, 990), at_share(count, 999), at_share(count, 1000));
+    printf("%u snapshots, %zu hashes: %zu commits, median %.1f ms, p99 %.1f ms, p99.9 %.1f ms, longest %.1f ms\n",
+           snapshots, peers.own_next, count, at_share(count, 500), at_share(count, 990), at_share(count, 999),
+           at_share(count, 1000));
+    printf("  the committing thread worked for at most %.1f ms within one\n", (double)busiest_us / 1e3);
     CHECK(file_remove_tree(folder, &error) == STATUS_OK);
     is_leading = false;
 }
@@ -247,6 +298,7 @@ int main(int argc, char **argv)
     fsm_init(&fsm);
     fill_keys();
     fill_usage();
+    fill_purses();
     buf_init(&state, 64 << 20);
     uint64_t begun_us = cpu_us();
     CHECK(fsm_snapshot(&fsm, &state, &error) == STATUS_OK);
