@@ -17,7 +17,7 @@ enum {
     STATE_BYTES = 32
 };
 
-enum { TWIN_TEXT_BYTES = 300, SIBLINGS_MAX = 64, CHECK_FAILED = 2 };
+enum { TWIN_TEXT_BYTES = 300, WHY_BYTES = 300, SIBLINGS_MAX = 64, CHECK_FAILED = 2 };
 
 /* Arrays of the answer; they live until it is encoded. NULL: it would be too long. */
 static void *room_for(struct arena *arena, size_t count, size_t size)
@@ -229,6 +229,16 @@ static struct bytes why_twice(const char *host, struct arena *arena)
     return bytes_of_text(text != NULL ? text : "");
 }
 
+static struct bytes why_held(const struct control_node *heard, uint64_t held_us, struct arena *arena)
+{
+    char *text = room_for(arena, 1, WHY_BYTES);
+    if (text != NULL) {
+        snprintf(text, WHY_BYTES, "was down %u times lately: held out of new placements for another %llu s",
+                 heard->flaps.returns, (unsigned long long)((held_us + 999999) / 1000000));
+    }
+    return bytes_of_text(text != NULL ? text : "");
+}
+
 static void add_nodes(struct proto_status *status, const struct fsm *fsm, const struct control *control,
                       uint64_t now_us, struct arena *arena)
 {
@@ -236,6 +246,10 @@ static void add_nodes(struct proto_status *status, const struct fsm *fsm, const 
         const struct fsm_node *node = FSM_AT(fsm->nodes, fsm_node, i);
         struct proto_status_row *row =
             add_row(status, "node", node->name, node->host, node_state(fsm, node, control, now_us));
+        const uint64_t held_us = node->state != PROTO_NODE_DOWN ? control_held_us(control, node->name, now_us) : 0;
+        if (held_us > 0) {
+            row->reason = why_held(control_node(control, node->name), held_us, arena);
+        }
         if (node->unfit) {
             row->reason = why_unfit(control_node(control, node->name), arena);
         }
@@ -319,6 +333,19 @@ static void add_stages(struct proto_status *status, const struct control *contro
     }
 }
 
+/* The log has how a lost replica was lost; only the leader knows why it has no other place yet. */
+static struct bytes reason_of(const struct control *control, const struct fsm_replica *replica, struct arena *arena)
+{
+    const enum place_wait wait = control_wait_of(control, replica->name);
+    char *text = replica->state == PROTO_REPLICA_LOST && wait != PLACE_WAITS_NOT ? room_for(arena, 1, WHY_BYTES) : NULL;
+    if (text != NULL) {
+        snprintf(text, WHY_BYTES, "%.200s; %s", replica->reason,
+                 wait == PLACE_WAITS_FOR_TURN ? "waits for its turn: other lost replicas are loading"
+                                              : "waits for a node that keeps going down and is held out");
+    }
+    return bytes_of_text(text != NULL ? text : replica->reason);
+}
+
 static void add_replicas(struct proto_status *status, const struct fsm *fsm, const struct control *control,
                          struct arena *arena)
 {
@@ -330,7 +357,7 @@ static void add_replicas(struct proto_status *status, const struct fsm *fsm, con
             replica->endpoint[0] != '\0' ? replica->endpoint : fsm_replica_node(replica), names[replica->state]);
         row->model = bytes_of_text(replica->model);
         row->node = bytes_of_text(fsm_replica_node(replica));
-        row->reason = bytes_of_text(replica->reason);
+        row->reason = reason_of(control, replica, arena);
         row->detail = describe(fsm, replica, arena);
         const struct control_engine *head = replica->stages_count > 0 ? control_engine(control, replica, 0) : NULL;
         add_load(row, head);

@@ -46,6 +46,8 @@ void control_free(struct control *control)
     fsm_table_free(&control->routers);
     fsm_table_free(&control->chains);
     fsm_table_free(&control->warming);
+    fsm_table_free(&control->recoveries);
+    fsm_table_free(&control->waits);
 }
 
 void control_lead(struct control *control, bool leading, uint64_t now_us)
@@ -57,6 +59,8 @@ void control_lead(struct control *control, bool leading, uint64_t now_us)
     control->frozen = false;
     control->silent = 0;
     fsm_table_free(&control->warming);
+    fsm_table_free(&control->recoveries);
+    fsm_table_free(&control->waits);
     control->idle_index = control->placed_index = control->needs_index = 0;
 }
 
@@ -320,6 +324,15 @@ static void step_heard(struct control *control, const struct fsm *fsm, uint64_t 
     }
 }
 
+/* A node that an operator has taken out may come and go as it likes. */
+static void note_return(struct control_node *heard, const struct fsm_node *known, uint64_t now_us)
+{
+    if (heard->was_down && known->state != PROTO_NODE_DOWN) {
+        health_returned(&heard->flaps, now_us);
+    }
+    heard->was_down = known->state == PROTO_NODE_DOWN && known->wish == PROTO_WISH_OPEN;
+}
+
 /* Judges everybody that the log knows; those that went silent for good go down, once. Of a node that rests, silence means
  * nothing. */
 static void step_health(struct control *control, const struct fsm *fsm, uint64_t now_us,
@@ -341,6 +354,7 @@ static void step_health(struct control *control, const struct fsm *fsm, uint64_t
         struct control_node *heard = fsm_table_find(&control->nodes, known->name);
         if (heard != NULL) {
             heard->health = nodes[i].state;
+            note_return(heard, known, now_us);
         }
         if (!nodes[i].logged_down && nodes[i].state == HEALTH_DOWN) {
             const struct proto_view_node node = {

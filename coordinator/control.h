@@ -17,7 +17,9 @@
  * Likewise where a node can't have the model's files, and another one may.
  *
  * What a draining node has goes when its substitute has been ready for a while: routers have found it then, and given it
- * prefixes that many prompts have in common (control_place). */
+ * prefixes that many prompts have in common (control_place).
+ *
+ * Which nodes flap and which lost replicas are loading elsewhere is soft state, too: a new leader begins both counts again. */
 #ifndef SHOAL_COORDINATOR_CONTROL_H
 #define SHOAL_COORDINATOR_CONTROL_H
 
@@ -90,6 +92,8 @@ struct control_node {
     char twin_host[129]; /* of that one */
     uint64_t assign_index;
     enum health_state health;
+    bool was_down; /* at the last step, and no operator had taken it out */
+    struct health_flaps flaps;
     struct control_engine *engines;
     size_t engines_count;
 };
@@ -117,6 +121,18 @@ struct control_warming {
     uint64_t epoch, since_us;
 };
 
+/* A lost replica that was given another place, until it is loaded. */
+struct control_recovery {
+    char name[FSM_NAME_MAX + 1];
+    uint64_t since_us;
+};
+
+/* A replica whose placement is put off. */
+struct control_wait {
+    char name[FSM_NAME_MAX + 1];
+    enum place_wait wait;
+};
+
 struct control {
     struct health_config health;
     uint64_t time_s; /* since 1970, as a majority of the coordinators' clocks has it; the shell sets it before a step */
@@ -124,15 +140,17 @@ struct control {
     uint64_t leading_since_us;
     bool frozen; /* too many nodes silent at once: placement stands still */
     size_t silent;
-    uint64_t idle_index;      /* the last step found nothing to do in the state of this index; 0: it did something */
-    uint64_t placed_index;    /* placement had nothing to do in the state of this index, */
-    uint64_t placed_time_s;   /* at this time, */
-    uint64_t place_again_us;  /* and has nothing to do before this one */
-    uint64_t needs_index;     /* the models' numbers agree with what agents report in the state of this index */
-    struct fsm_table nodes;   /* struct control_node */
-    struct fsm_table routers; /* struct control_router */
-    struct fsm_table chains;  /* struct control_chain */
-    struct fsm_table warming; /* struct control_warming */
+    uint64_t idle_index;         /* the last step found nothing to do in the state of this index; 0: it did something */
+    uint64_t placed_index;       /* placement had nothing to do in the state of this index, */
+    uint64_t placed_time_s;      /* at this time, */
+    uint64_t place_again_us;     /* and has nothing to do before this one */
+    uint64_t needs_index;        /* the models' numbers agree with what agents report in the state of this index */
+    struct fsm_table nodes;      /* struct control_node */
+    struct fsm_table routers;    /* struct control_router */
+    struct fsm_table chains;     /* struct control_chain */
+    struct fsm_table warming;    /* struct control_warming */
+    struct fsm_table recoveries; /* struct control_recovery */
+    struct fsm_table waits;      /* struct control_wait */
 };
 
 struct control_command {
@@ -195,6 +213,9 @@ bool control_wants_checks(const struct control *control, const char *node);
 const struct control_node *control_node(const struct control *control, const char *name);
 /* Another machine that reports under the node's name and with its key, as one does that was copied; NULL: there is none. */
 const char *control_twin(const struct control *control, const char *node, uint64_t now_us);
+/* For how much longer the node is held out; 0: it is not. */
+uint64_t control_held_us(const struct control *control, const char *node, uint64_t now_us);
+enum place_wait control_wait_of(const struct control *control, const char *replica);
 /* The report of that stage in the replica's epoch from the node that runs it; NULL when there is none. */
 const struct control_engine *control_engine(const struct control *control, const struct fsm_replica *replica,
                                             size_t stage);
@@ -216,6 +237,11 @@ bool control_files_are_elsewhere(const struct control *control, const struct fsm
                                  const struct fsm_replica *replica);
 void control_step_placement(struct control *control, const struct fsm *fsm, uint64_t now_us,
                             struct control_restless *restless, struct control_commands *commands);
+/* control_pace.c: what placement puts off. Before it is asked: */
+void control_pace_ask(struct control *control, const struct fsm *fsm, uint64_t now_us, struct place_input *input);
+/* With its answer: keeps who waits, and when that may be over. */
+void control_pace_note(struct control *control, const struct fsm *fsm, uint64_t now_us, const enum place_wait *waits,
+                       const struct place_action *actions, size_t actions_count);
 /* control_devices.c */
 void control_take_devices(struct control_node *node, const struct proto_inventory *inventory);
 /* As the log shall have them of a node that was heard, in a list of the node's own. */

@@ -1,7 +1,7 @@
 /* coordinator/control_place.c: the state as sched/place wants to see it, and its actions as commands.
  *
  * Placement is asked again when the state has changed, and when something becomes true without that: a substitute is warm,
- * an engine has ended that was told to, a drain's deadline has passed. */
+ * an engine has ended that was told to, a drain's deadline has passed, a wait is over (control_pace.c). */
 #include <stdio.h>
 #include <string.h>
 
@@ -115,6 +115,8 @@ static void fill_replica(const struct control *control, const struct fsm *fsm, c
                                  .instead_of = replica->instead_of,
                                  .serves = replica->state == PROTO_REPLICA_READY &&
                                            fsm->level >= proto_level_of_field("cmd_replica_leave", 0),
+                                 .is_lost = replica->state == PROTO_REPLICA_LOST,
+                                 .is_out = replica->state == PROTO_REPLICA_FAILED || fsm_replica_rests(fsm, replica),
                                  .leaving = replica->leaving,
                                  .ended = has_ended(control, fsm, replica),
                                  .epoch = replica->epoch};
@@ -269,6 +271,7 @@ static void question_free(struct question *question)
     mem_free(question->replicas);
     mem_free(question->files);
     mem_free(question->device_bytes);
+    mem_free(question->input.waits);
 }
 
 /* Something that placement waits for has come without a change of the state. */
@@ -336,8 +339,14 @@ void control_step_placement(struct control *control, const struct fsm *fsm, uint
             control->place_again_us = at_us > now_us ? MIN_OF(control->place_again_us, at_us) : control->place_again_us;
         }
     }
+    for (size_t i = 0; i < fsm->nodes.count; i++) {
+        question.nodes[i].held = control_held_us(control, question.nodes[i].name, now_us) > 0;
+    }
+    question.input.waits = mem_new_array(enum place_wait, fsm->replicas.count);
+    control_pace_ask(control, fsm, now_us, &question.input);
     struct place_action *actions = mem_new_array(struct place_action, CONTROL_COMMANDS_MAX);
     const size_t room = CONTROL_COMMANDS_MAX - commands->count, count = place_step(&question.input, actions, room);
+    control_pace_note(control, fsm, now_us, question.input.waits, actions, count);
     control->placed_index = count == 0 && room > 0 ? fsm->index : 0;
     restless->any_waits = restless->any_waits || control->place_again_us != UINT64_MAX;
     add_place_commands(actions, count, commands);

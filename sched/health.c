@@ -32,3 +32,13 @@ struct health_verdict health_judge(const struct health_config *config, struct he
     }
     return verdict;
 }
+
+void health_returned(struct health_flaps *flaps, uint64_t now_us)
+{
+    flaps->returns = now_us >= flaps->held_until_us + HEALTH_CALM_US ? 1 : flaps->returns + 1;
+    uint64_t hold_us = flaps->returns > 1 ? HEALTH_HOLD_FIRST_US : 0;
+    for (unsigned i = 2; i < flaps->returns && hold_us < HEALTH_HOLD_MAX_US; i++) {
+        hold_us *= 2;
+    }
+    flaps->held_until_us = now_us + MIN_OF(hold_us, (uint64_t)HEALTH_HOLD_MAX_US);
+}

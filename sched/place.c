@@ -171,12 +171,28 @@ static void fill_put(struct place_run *run, const struct place_model *model, con
     action->nodes_count = place_stages(model);
     run->stages += action->nodes_count;
     place_count_of(run, model)->run++;
+    place_count_of(run, model)->work++;
     for (uint32_t i = 0; i < action->nodes_count; i++) {
         snprintf(action->nodes[i], sizeof(action->nodes[i]), "%s", run->input->nodes[spots[i].node].name);
         action->devices[i] = spots[i].devices;
         if (i == 0 || spots[i].node != spots[i - 1].node) {
             place_mark_node(run, spots[i].node, true);
         }
+    }
+}
+
+static bool waits_for_turn(const struct place_run *run, const struct place_model *model,
+                           const struct place_replica *replica)
+{
+    const size_t most = run->input->recoveries_max;
+    return replica != NULL && replica->is_lost && most > 0 && run->recoveries >= most && !model->keeps_room &&
+           place_count_of(run, model)->work > 0;
+}
+
+static void note_wait(const struct place_run *run, const struct place_replica *replica, enum place_wait wait)
+{
+    if (replica != NULL && run->input->waits != NULL) {
+        run->input->waits[replica - run->input->replicas] = wait;
     }
 }
 
@@ -191,9 +207,15 @@ static bool place_one(struct place_run *run, const struct place_model *model, co
     if (!has_room(run, model, replica)) {
         return true;
     }
+    if (waits_for_turn(run, model, replica)) {
+        note_wait(run, replica, PLACE_WAITS_FOR_TURN);
+        return true;
+    }
     char reason[PLACE_REASON_MAX + 1] = "";
     struct place_spot spots[PLACE_STAGES_MAX] = {0};
     bool fits = find_room(run, model, replica, spots, reason);
+    note_wait(run, replica, run->lacks_held ? PLACE_WAITS_FOR_NODE : PLACE_WAITS_NOT);
+    run->recoveries += fits && replica != NULL && replica->is_lost;
     if (!fits && waits_for_node(run, replica, model)) {
         return true;
     }
@@ -407,6 +429,7 @@ static void walk_observed(struct place_run *run)
             hold_room(run, i);
         }
         count->run += seen->holds;
+        count->work += seen->holds && seen->fate == FATE_STAYS && !seen->replica->is_out;
         count->go += seen->fate == FATE_GOES && !has_substitute(seen);
     }
     for (uint32_t i = 0; i < input->replicas_count; i++) {
@@ -467,6 +490,7 @@ size_t place_step(const struct place_input *input, struct place_action *actions,
     struct place_run run = {.input = input, .actions = actions, .actions_max = actions_max};
     look_up(&run);
     run.records = input->replicas_count;
+    run.recoveries = input->recoveries;
     walk_observed(&run);
     place_spare_open(&run);
     bool goes_on = place_lost(&run);

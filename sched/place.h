@@ -16,6 +16,10 @@
  * replica, of whichever model, that would do so is pending. The room is there for replicas that lost their place or have to go,
  * and the model's first one is placed in any case.
  *
+ * Two things are put off, unless the model would be left without a working replica. A node that is *held out* keeps what it has
+ * and gets nothing new. And lost replicas load elsewhere only so many at a time, except into room that was kept for them: each
+ * load takes disks and the network from those that still serve.
+ *
  * What a draining node has *goes*: it counts no more for what the model wants, so a substitute is placed elsewhere. When
  * that serves, the old replica *leaves*: its engine ends in order. Whatever takes its room waits for that at the agent.
  * Where no node has room for the substitute, the old one stays, unless the node accepts the loss; at the drain's deadline
@@ -53,6 +57,7 @@ struct place_node {
     const char *name;
     bool usable; /* up, and neither cordoned nor draining: may get replicas */
     bool down;   /* its replicas are lost */
+    bool held;   /* out, for a while */
     bool drains; /* what it has goes, and, where it accepts_loss, without a substitute, too */
     bool accepts_loss;
     bool is_over;                 /* the drain's deadline has passed */
@@ -95,6 +100,8 @@ struct place_replica {
     const char *instead_of;              /* the one whose substitute it is; NULL or "": none's */
     bool moves;                          /* a node found no room for it: it has to go, where another node has */
     bool serves;                         /* ready, and warm where others wait for it */
+    bool is_lost;                        /* with a node */
+    bool is_out;                         /* it has failed, or rests with a node */
     bool leaving, ended;                 /* its engine was told to end; it has */
     uint64_t epoch;
 };
@@ -118,6 +125,9 @@ struct place_action {
     uint64_t expected_epoch;             /* what the replica has now; 0: unknown so far */
 };
 
+/* What a replica without a place waits for that will come by itself. */
+enum place_wait { PLACE_WAITS_NOT, PLACE_WAITS_FOR_NODE /* that is held out */, PLACE_WAITS_FOR_TURN };
+
 struct place_input {
     const struct place_node *nodes;
     size_t nodes_count;
@@ -127,6 +137,8 @@ struct place_input {
     size_t replicas_count;
     /* What the state has room for in all; 0: any number. What would exceed it waits without a word until there is. */
     size_t replicas_max, stages_max;
+    size_t recoveries, recoveries_max; /* lost replicas that are loading elsewhere, and that may; 0: any number */
+    enum place_wait *waits;            /* out, for each of the replicas; zeroed by the caller. NULL: nobody asks */
 };
 
 /* Writes at most actions_max actions and returns how many; calling again with the changed state goes on. The state has

@@ -7,7 +7,7 @@
 
 /* Why nodes were passed over. */
 struct place_lacks {
-    size_t usable, taken, full, unlabelled, engaged;
+    size_t usable, taken, full, unlabelled, engaged, held;
     uint64_t largest_free;
     unsigned devices; /* the most that a node with enough memory has free */
 };
@@ -107,6 +107,9 @@ static bool is_better(const struct place_run *run, const struct place_model *mod
 {
     const struct place_node *nodes = run->input->nodes;
     const struct place_use *use_a = &run->uses[a], *use_b = &run->uses[b];
+    if (nodes[a].held != nodes[b].held) {
+        return !nodes[a].held;
+    }
     if (use_a->in_chain != use_b->in_chain) {
         return !use_a->in_chain;
     }
@@ -173,6 +176,10 @@ static bool choose_node(const struct place_run *run, const struct place_model *m
             lacks->engaged++;
             continue;
         }
+        if (node->held && place_count_of(run, model)->work > 0) {
+            lacks->held++;
+            continue;
+        }
         *out = (struct place_spot){.node = (uint32_t)i, .devices = devices};
         found = true;
     }
@@ -200,7 +207,9 @@ static void say_why(const struct place_model *model, uint32_t stage, const struc
     if (place_stages(model) > 1) {
         snprintf(which, sizeof(which), "stage %u ", stage);
     }
-    if (lacks->usable == 0 && lacks->unlabelled > 0) {
+    if (lacks->held > 0) {
+        snprintf(reason, PLACE_REASON_MAX + 1, "%swaits for a node that keeps going down and is held out", which);
+    } else if (lacks->usable == 0 && lacks->unlabelled > 0) {
         say_labels(model, lacks->unlabelled, reason);
     } else if (lacks->usable == 0) {
         snprintf(reason, PLACE_REASON_MAX + 1, "no node is up and fit for work");
@@ -277,10 +286,12 @@ bool place_choose(struct place_run *run, const struct place_model *model, struct
     const uint32_t stages = MIN_OF(place_stages(model), (uint32_t)PLACE_STAGES_MAX);
     uint32_t placed = 0;
     count_alike(run, model);
+    run->lacks_held = false;
     while (placed < stages) {
         struct place_lacks lacks;
         if (!choose_node(run, model, &spots[placed], &lacks)) {
             say_why(model, placed, &lacks, reason);
+            run->lacks_held = lacks.held > 0;
             break;
         }
         run->uses[spots[placed].node].in_chain = true;

@@ -49,6 +49,7 @@ struct place_count {
     uint32_t serve; /* and are not told to end */
     uint32_t go;    /* and have no substitute */
     uint32_t run;   /* have a place, by this call or before */
+    uint32_t work;  /* … where they stay, and serve or are going to */
 };
 
 /* Where a stage goes. */
@@ -69,6 +70,8 @@ struct place_run {
     size_t actions_count;
     size_t actions_max;
     size_t records, stages;    /* that the state has, with this call's; what goes away makes room in the next one */
+    size_t recoveries;         /* with this call's */
+    bool lacks_held;           /* the last place_choose failed, and a node that is held out has room */
     uint32_t mark;             /* place_use.mark of nodes that run the model that is being placed */
     struct place_spare *spare; /* NULL: no model keeps room */
 };

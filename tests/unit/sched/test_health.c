@@ -71,6 +71,21 @@ static void test_down_node_comes_back_only_when_heard(void **state)
     assert_int_equal(node.state, HEALTH_UP);
 }
 
+static void test_each_return_is_held_out_longer_until_a_calm_time(void **state)
+{
+    (void)state;
+    static const uint64_t holds_s[] = {0, 10, 20, 40, 80, 160, 300, 300};
+    struct health_flaps flaps = {0};
+    uint64_t now_us = 1;
+    for (size_t i = 0; i < sizeof(holds_s) / sizeof(holds_s[0]); i++) {
+        health_returned(&flaps, now_us);
+        assert_int_equal(flaps.held_until_us - now_us, holds_s[i] * 1000000);
+        now_us = flaps.held_until_us + HEALTH_CALM_US - 1;
+    }
+    health_returned(&flaps, ++now_us);
+    assert_int_equal(flaps.held_until_us, now_us);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -79,6 +94,7 @@ int main(void)
         cmocka_unit_test(test_mass_silence_freezes),
         cmocka_unit_test(test_one_silent_node_of_two_is_no_mass),
         cmocka_unit_test(test_down_node_comes_back_only_when_heard),
+        cmocka_unit_test(test_each_return_is_held_out_longer_until_a_calm_time),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
