@@ -249,6 +249,27 @@ enum status replog_begin_with(const struct replog_config *config, uint64_t index
     return status;
 }
 
+enum status replog_replay(const struct replog_config *config, struct error *error)
+{
+    const struct wal_config wal_config = wal_config_of(config);
+    const struct replog_fsm *fsm = &config->fsm;
+    struct wal *wal;
+    struct wal_loaded loaded;
+    enum status status = wal_open(&wal_config, &wal, &loaded, error);
+    if (status != STATUS_OK)
+        return status;
+    const uint64_t applied = loaded.has_snapshot ? loaded.snapshot.index : 0;
+    if (loaded.has_snapshot && fsm->restore(fsm->context, applied, loaded.snapshot.data) != STATUS_OK)
+        status = error_set(error, STATUS_CORRUPT, "%s: the state machine refuses its snapshot", config->folder);
+    for (size_t i = 0; status == STATUS_OK && i < loaded.entries_count; i++) {
+        if (loaded.first_index + i > applied && loaded.entries[i].type == RAFT_COMMAND)
+            fsm->apply(fsm->context, loaded.first_index + i, loaded.entries[i].data);
+    }
+    wal_loaded_free(&loaded);
+    wal_close(wal);
+    return status;
+}
+
 static enum status open_log(const struct replog_config *config, struct wal **wal, struct wal_loaded *loaded,
                             struct error *error)
 {

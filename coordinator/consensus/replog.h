@@ -108,6 +108,9 @@ void replog_close(struct replog *replog);
  * of the configuration. EXISTS when there is a log. */
 MUST_CHECK enum status replog_begin_with(const struct replog_config *config, uint64_t index, struct bytes state,
                                          struct error *error);
+/* Gives the state machine all that the log in the folder has, without taking part in anything: also the entries at its end,
+ * which may never have been committed. Statuses as of replog_open. */
+MUST_CHECK enum status replog_replay(const struct replog_config *config, struct error *error);
 /* As if the process died here: what is queued for the disk is lost (tests). */
 void replog_abandon(struct replog *replog);
 

@@ -24,6 +24,10 @@ static const struct opts_entry entries[] = {
      "make this coordinator's log of a backup, and end; its folder must not have one"},
     {"restore-key", 0, OPTS_TEXT, offsetof(struct shell_options, restore_key), NULL, 0, 0, NULL, "FILE",
      "the key file that the backup was made for"},
+    {"salvage", 0, OPTS_TEXT, offsetof(struct shell_options, salvage), NULL, 0, 0, NULL, "FILE",
+     "make a backup of this coordinator's folder, and end; for when a majority is lost for good"},
+    {"salvage-for", 0, OPTS_TEXT, offsetof(struct shell_options, salvage_for), NULL, 0, 0, NULL, "KEY",
+     "the public key of who shall be able to read it"},
     {"listen", 0, OPTS_TEXT, offsetof(struct shell_options, listen), NULL, 0, 0, NULL, "HOST:PORT",
      "where to listen; by default where the members file says that others reach this coordinator"},
     {"metrics", 0, OPTS_TEXT, offsetof(struct shell_options, metrics), NULL, 0, 0, NULL, "HOST:PORT",
@@ -48,6 +52,12 @@ static enum status check(const void *taken, struct error *error)
     struct address address;
     if ((options->restore != NULL) != (options->restore_key != NULL)) {
         return error_set(error, STATUS_INVALID, "--restore and --restore-key belong together");
+    }
+    if ((options->salvage != NULL) != (options->salvage_for != NULL)) {
+        return error_set(error, STATUS_INVALID, "--salvage and --salvage-for belong together");
+    }
+    if (options->salvage != NULL && options->restore != NULL) {
+        return error_set(error, STATUS_INVALID, "--salvage comes first, then --restore into another folder");
     }
     const enum status status =
         options->listen != NULL ? address_read("--listen", options->listen, &address, error) : STATUS_OK;
@@ -78,9 +88,10 @@ int main(int argc, char **argv)
     (void)file_raise_open_max();
     static struct shell *shell; /* static: what a failed start leaves is the process's end to clear, and no leak */
     shell = mem_new(struct shell);
-    const enum status status =
-        options.restore != NULL ? shell_restore(shell, &options, &error) : shell_open(shell, &options, &error);
-    if (status == STATUS_OK && options.restore != NULL) {
+    const enum status status = options.restore != NULL   ? shell_restore(shell, &options, &error)
+                               : options.salvage != NULL ? shell_salvage(shell, &options, &error)
+                                                         : shell_open(shell, &options, &error);
+    if (status == STATUS_OK && (options.restore != NULL || options.salvage != NULL)) {
         return 0;
     }
     if (status != STATUS_OK) {

@@ -48,6 +48,7 @@ struct shell_options {
     const char *metrics; /* host:port; NULL: nowhere */
     bool first_start;
     const char *restore, *restore_key; /* makes the log of this backup, and nothing else */
+    const char *salvage, *salvage_for; /* makes this backup of the log, and nothing else */
     int64_t election_ms;
     int64_t heartbeat_ms;
     int64_t down_ms;
@@ -290,6 +291,7 @@ void shell_fatal(void *context, enum status status, const char *why) __attribute
 
 /* reports.c: what coordinators tell each other beside the log. */
 void shell_send_reports(struct shell *shell);
+void shell_check_clock(struct shell *shell);      /* a leader whose clock is off hands on */
 bool shell_lacks_time(const struct shell *shell); /* for a moment: until a majority has told its clock */
 void shell_take_report(struct shell *shell, const struct member *from, struct bytes frame);
 
@@ -305,6 +307,9 @@ void shell_step_backup(struct shell *shell);
 
 /* restore.c: makes this coordinator's log and usage files of a backup; the shell is zeroed, and closed by the process's end. */
 MUST_CHECK enum status shell_restore(struct shell *shell, const struct shell_options *options, struct error *error);
+
+/* salvage.c: the other way round: a backup of what this coordinator's folder has. The shell is as for shell_restore. */
+MUST_CHECK enum status shell_salvage(struct shell *shell, const struct shell_options *options, struct error *error);
 
 /* Its state came from a backup, and the log has not named it anew yet: nothing may be said of it. */
 static inline bool shell_is_nameless(const struct shell *shell)

@@ -2,12 +2,17 @@
 
 import json
 import shutil
+import signal
 import subprocess
+from pathlib import Path
 
 import openai
 import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
+from tests.e2e.fleet import free_port
+from tests.e2e.services import Service
+from tests.e2e.test_coordinators import coordinators, join
 
 LIMIT = 100000
 
@@ -70,6 +75,69 @@ def test_all_coordinators_are_lost(cluster, tmp_path):
         cluster.shoal("budget release", ledger, "--accept", "0.00")
     told += wait_for("an answer, once all routers have said what they hold", ask)
     wait_for("all that was spent", lambda: spent(cluster) == told)
+
+
+def test_one_disk_is_left(tmp_path: Path, tiny_model: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """By the steps of the manual. The survivor has a snapshot, entries after it, and a file of usage."""
+    cluster = Cluster(tmp_path / "cluster", tiny_model, "--nodes", 1)
+    operator = Cluster(tmp_path / "operator", tiny_model)  # of programs that no supervisor runs
+    public, file, keys = make_key(tmp_path / "backup.key"), tmp_path / "salvaged.backup", cluster.folder / "keys"
+    services = {name: Service(tmp_path, name, identity=keys / f"{name}.key", members=keys / "members.json",
+                              state=cluster.folder / name) for name in ("c1", "c2", "c3", "r1", "n1")}
+    survivor, held = services["c2"], cluster.folder / "c2/usage/usage-0001"
+
+    def offline(*words: object) -> subprocess.CompletedProcess[str]:
+        return subprocess.run([*survivor.words, *map(str, words)], capture_output=True, text=True, timeout=60)
+
+    def used(asker: Cluster) -> int:
+        done = asker.shoal("cost", "--since", "2d", "-o", "json", check=False)
+        return json.loads(done.stdout)["total"]["output_tokens"] if done.returncode == 0 else 0
+
+    try:
+        cluster.up()
+        client = openai.OpenAI(base_url=cluster.url, api_key=cluster.api_key, max_retries=0, timeout=60)
+        told = client.completions.create(model="tiny", prompt="They swim", max_tokens=8).usage.completion_tokens
+        wait_for("the usage", lambda: used(cluster) == told)
+        cluster.down()
+        shutil.copytree(keys, operator.folder / "keys")
+        monkeypatch.setenv("SHOAL_CLOCK_AHEAD_S", "3700")
+        for name in ("c1", "c2"):  # without c3, nothing is acknowledged that c2 does not have
+            services[name].start("--snapshot-entries", 16).hear("READY=1")
+        wait_for("a snapshot, for which each read adds an entry",
+                 lambda: operator.status() and list(cluster.folder.glob("c2/snapshot-*")))
+        wait_for("an hour that is over", held.exists)
+        last = operator.shoal("price set", "tiny", "--output", "7.25", "--timeout", 60, check=False)
+        assert last.returncode == 6, last.stderr  # done, and no router is there to confirm it
+        assert "status=busy" in offline("--salvage", file, "--salvage-for", public).stderr
+        for name in ("c1", "c2"):
+            services[name].stop(signal.SIGKILL)
+        for name in ("c1", "c3"):
+            shutil.rmtree(cluster.folder / name)
+
+        assert offline("--salvage", file, "--salvage-for", public).returncode == 0
+        operator.shoal("backup", file, "--verify", "--key", tmp_path / "backup.key")
+        (cluster.folder / "c2").rename(cluster.folder / "c2.before")
+        members = json.loads((keys / "members.json").read_text())
+        members["coordinators"] = [one for one in members["coordinators"] if one["name"] == "c2"]
+        (tmp_path / "members.json").write_text(json.dumps(members))
+        survivor.write(members=tmp_path / "members.json")
+        assert offline("--restore", file, "--restore-key", tmp_path / "backup.key").returncode == 0
+        survivor.start().hear("READY=1")
+        services["c4"] = join(operator, tmp_path / "c4", "c4", free_port())
+        services["c4"].start().hear("READY=1", 60)
+        wait_for("two that vote", lambda: {name: role for name, (role, _) in coordinators(operator).items()}
+                 == {"c2": "votes", "c4": "votes"})
+        assert "7.25" in operator.shoal("price ls", "--timeout", 60).stdout
+        wait_for("the usage of before", lambda: used(operator) == told)
+        services["n1"].write(no_preflight="true")
+        services["n1"].start()  # these two know only of the former three
+        services["r1"].start("--listen", cluster.url.split("/")[2]).hear("READY=1", 60)
+        operator.ready(1)
+        operator.shoal("tenant add", "later", "--timeout", 60)  # ends when the router knows of it
+    finally:
+        for service in services.values():
+            service.stop()
+        cluster.shoal("down", check=False)
 
 
 def test_what_can_not_be_read_is_refused(cluster, tmp_path):
