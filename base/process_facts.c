@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/garbage.h"
 
 /* The second number of statm, in pages. */
 static double resident_bytes(void)
@@ -63,4 +64,5 @@ void process_facts(struct metrics *metrics, const char *version, const char *sta
     metric_set(metrics_gauge(metrics, "process_resident_memory_bytes", "memory that the process has", NULL, NULL),
                resident_bytes());
     tell_disk(metrics, state);
+    garbage_tell(metrics);
 }

@@ -1,4 +1,4 @@
-/* base/process_facts: what every program tells of itself in its metrics: its version, and the series that Prometheus'
+/* base/process_facts: what every program tells of itself in its metrics: its version, the garbage that it dropped, and the series that Prometheus'
  * own client libraries have (process_…). For Linux; a fact that can't be read stays 0. */
 #ifndef SHOAL_BASE_PROCESS_FACTS_H
 #define SHOAL_BASE_PROCESS_FACTS_H

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/clock.h"
+#include "base/garbage.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "net/bus_internal.h"
@@ -18,7 +18,7 @@ enum {
     ZAP_PARTS_MAX = 8, /* 7 of a CURVE request, and one to see that there are more */
     ZAP_MECHANISM = 5,
     ZAP_CREDENTIALS = 6,
-    REFUSED_LOG_EVERY_US = 1000000
+    HANDSHAKE_BEATS = BUS_HANDSHAKE_MS / BUS_BEAT_MS + 1
 };
 
 /* CURVE in libzmq 4.3 crashes when one context of a process ends while another still uses it (they share their random
@@ -75,8 +75,25 @@ static void pump_before_sleep(uv_prepare_t *prepare)
     }
 }
 
+/* ZeroMQ has no event for a connection whose first bytes are not its protocol. So: of the connections whose time for a
+ * handshake is over, those that neither passed nor were refused. Newer ones that passed only delay the count. */
+static void count_failed_handshakes(struct bus *bus)
+{
+    if (++bus->beats % HANDSHAKE_BEATS != 0) {
+        return;
+    }
+    const uint64_t explained = bus->passed + bus->refused + bus->failed;
+    if (bus->accepted_before > explained) {
+        const uint64_t more = bus->accepted_before - explained;
+        bus->failed += more;
+        (void)garbage_count(GARBAGE_CONNECTION, more); /* no line: probes of a port are among them */
+    }
+    bus->accepted_before = bus->accepted;
+}
+
 void bus_beat(struct bus *bus)
 {
+    count_failed_handshakes(bus);
     LIST_FOR_EACH (node, &bus->servers) {
         bus_server_beat(bus_server_of_link(node));
     }
@@ -367,12 +384,7 @@ static bool zap_judge(struct bus *bus, zmq_msg_t *parts, size_t count, char user
 static void zap_count_refusal(struct bus *bus, const char *user_id)
 {
     bus->refused++;
-    uint64_t now_us = clock_mono_us();
-    if (now_us - bus->refused_logged_us >= REFUSED_LOG_EVERY_US) { /* whoever knocks does not fill the disk */
-        bus->refused_logged_us = now_us;
-        log_event(LOG_WARN, "net", "peer_refused", "key=%s refused_total=%llu", user_id,
-                  (unsigned long long)bus->refused);
-    }
+    GARBAGE_DROP(GARBAGE_KEY, "net", "peer_refused", "key=%s", user_id);
 }
 
 static void zap_answer(struct bus *bus, zmq_msg_t *request_id, bool pass, const char *user_id)

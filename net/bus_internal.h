@@ -63,8 +63,9 @@ struct bus {
     uv_prepare_t prepare;
     uv_idle_t idle;
     struct loop_timer beat;
-    uint64_t refused;
-    uint64_t refused_logged_us;
+    uint64_t accepted, passed, refused, failed; /* connections to its servers, and what came of their handshakes */
+    uint64_t accepted_before;                   /* some beats ago */
+    uint64_t beats;
     uint64_t monitors; /* so far; makes their names */
 };
 

@@ -23,6 +23,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/garbage.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "net/address.h"
@@ -144,6 +145,8 @@ static void read_monitor(struct bus_server *server)
     unsigned event, fd;
     while (bus_monitor_next(server->monitor, &event, &fd)) {
         struct channel *channel = map_get_u64(&server->by_fd, fd);
+        server->bus->accepted += event == ZMQ_EVENT_ACCEPTED;
+        server->bus->passed += event == ZMQ_EVENT_HANDSHAKE_SUCCEEDED;
         if (event == ZMQ_EVENT_DISCONNECTED && channel != NULL) {
             channel_gone(server, channel);
         }
@@ -313,6 +316,8 @@ static bool receive_one(struct bus_server *server)
             take_note(server, channel, note);
         } else if (channel != NULL) {
             deliver(server, channel, &payload);
+        } else if (!is_known) {
+            GARBAGE_DROP(GARBAGE_FRAME, "net", "frame_refused", "bytes=%zu", zmq_msg_size(&payload));
         }
     }
     zmq_msg_close(&identity);
@@ -366,8 +371,8 @@ static enum status server_open(struct bus_server *server, struct error *error)
         status = bus_socket_set_key(server->router, ZMQ_CURVE_SECRETKEY, bus->identity.secret_key, error);
     }
     if (status == STATUS_OK) {
-        status =
-            bus_monitor_open(server->router, ZMQ_EVENT_DISCONNECTED, server, server_drain, &server->monitor, error);
+        const int events = ZMQ_EVENT_ACCEPTED | ZMQ_EVENT_HANDSHAKE_SUCCEEDED | ZMQ_EVENT_DISCONNECTED;
+        status = bus_monitor_open(server->router, events, server, server_drain, &server->monitor, error);
     }
     return status;
 }

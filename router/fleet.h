@@ -53,6 +53,7 @@ struct replica {
     /* From load. */
     struct route_load load;
     uint64_t load_refused;                   /* messages that made no sense */
+    uint64_t frames_refused;                 /* … of them, those that could not be decoded */
     bool is_doubtful;                        /* the last one's coefficients: its siblings' mean is taken */
     uint64_t base_us, token_ns, kv_token_ps; /* of a step, for the metrics */
     uint64_t running;                        /* streams of everybody, in the batch or waiting */

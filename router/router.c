@@ -343,7 +343,9 @@ static void on_frame(struct router *router, const struct router_event *event)
     struct proto_message message;
     struct error why = {0};
     if (proto_decode(event->frame, &arena, &message, &why) != STATUS_OK) {
-        LOG_W("router", "frame_refused", "replica=%s error=%s", replica->name, log_quoted(why.text));
+        if (__builtin_popcountll(++replica->frames_refused) == 1) { /* ever more rarely: it does not fill the disk */
+            LOG_W("router", "frame_refused", "replica=%s error=%s", replica->name, log_quoted(why.text));
+        }
         replica->load_refused++;
         arena_free(&arena);
         return;

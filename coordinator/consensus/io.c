@@ -369,7 +369,7 @@ enum status io_receive(struct io *io, raft_id from, struct bytes frame, uint64_t
         return STATUS_INVALID;
     enum status status = rpc_decode(frame, from, &incoming, &error);
     if (status != STATUS_OK) {
-        LOG_W("consensus", "frame_refused", "from=%llu why=%s", from, log_quoted(error.text));
+        LOG_D("consensus", "frame_refused", "from=%llu why=%s", from, log_quoted(error.text));
         return status;
     }
     struct raft_message *message = &incoming.message;

@@ -3,6 +3,7 @@
  * message to get another key. */
 #include <string.h>
 
+#include "base/garbage.h"
 #include "base/log.h"
 #include "coordinator/shell/shell.h"
 
@@ -85,8 +86,8 @@ bool shell_hear_token(struct shell *shell, const struct bus_peer *peer, struct b
         proto_decode(frame, &arena, &message, &error) == STATUS_OK) {
         take_join(shell, peer, &message.any.join);
     } else {
-        LOG_W("shell", "token_refused", "token=%s bytes=%zu detail=%s", token->name, frame.length,
-              log_quoted(error.text));
+        GARBAGE_DROP(GARBAGE_MESSAGE, "shell", "token_refused", "token=%s bytes=%zu detail=%s", token->name,
+                     frame.length, log_quoted(error.text));
         bus_disallow(shell->bus, peer->public_key);
     }
     arena_free(&arena);

@@ -1,6 +1,7 @@
 /* coordinator/shell/limits.c: what routers ask for their shares of limits, on its way to the core and back. */
 #include "coordinator/limits.h"
 
+#include "base/garbage.h"
 #include "base/log.h"
 #include "coordinator/shell/shell.h"
 
@@ -18,7 +19,7 @@ void shell_take_limits(struct shell *shell, const struct member *from, uint64_t 
 {
     struct buf frame;
     if (!bytes_equal(ask->router, bytes_of_text(from->name))) {
-        LOG_W("shell", "limits_refused", "from=%s reason=name", from->name);
+        GARBAGE_DROP(GARBAGE_MESSAGE, "shell", "limits_refused", "from=%s reason=name", from->name);
         return;
     }
     buf_init(&frame, PROTO_FRAME_BYTES_MAX);

@@ -2,6 +2,7 @@
  * operators ask of budgets. */
 #include "coordinator/purses.h"
 
+#include "base/garbage.h"
 #include "base/log.h"
 #include "coordinator/shell/shell.h"
 
@@ -63,7 +64,7 @@ void shell_take_purses(struct shell *shell, const struct member *from, uint64_t 
                        const struct proto_purse_ask *ask)
 {
     if (!bytes_equal(ask->router, bytes_of_text(from->name)) || ask->ledger.length != SHELL_LEDGER_BYTES) {
-        LOG_W("shell", "purses_refused", "from=%s reason=name_or_ledger", from->name);
+        GARBAGE_DROP(GARBAGE_MESSAGE, "shell", "purses_refused", "from=%s reason=name_or_ledger", from->name);
         return;
     }
     purses_take(&shell->purses, ask, channel, loop_now_us(&shell->loop));

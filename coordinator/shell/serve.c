@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/garbage.h"
 #include "base/log.h"
 #include "coordinator/answers.h"
 #include "coordinator/contact.h"
@@ -62,8 +63,10 @@ static void on_raft(struct shell *shell, const struct member *from, struct bytes
         return;
     }
     enum status status = replog_receive(shell->replog, from->raft_id, frame, now_us);
-    if (status != STATUS_OK) {
+    if (status == STATUS_FULL) { /* our disk is behind */
         LOG_W("shell", "raft_refused", "from=%s status=%s", from->name, status_name(status));
+    } else if (status != STATUS_OK) {
+        GARBAGE_DROP(GARBAGE_FRAME, "shell", "raft_refused", "from=%s status=%s", from->name, status_name(status));
     }
     for (size_t i = 0; i < shell->peers_count; i++) {
         if (shell->peers[i]->member == from) {
@@ -76,7 +79,7 @@ static void on_heartbeat(struct shell *shell, const struct member *from, uint64_
                          const struct proto_heartbeat *heartbeat)
 {
     if (!bytes_equal(heartbeat->node, bytes_of_text(from->name))) {
-        LOG_W("shell", "heartbeat_refused", "from=%s reason=name_differs", from->name);
+        GARBAGE_DROP(GARBAGE_MESSAGE, "shell", "heartbeat_refused", "from=%s reason=name_differs", from->name);
         return;
     }
     if (!shell->leading) {
@@ -183,7 +186,7 @@ static void on_view_ask(struct shell *shell, const struct member *from, uint64_t
     const struct fsm *fsm = &shell->fsm;
     const uint64_t now_us = loop_now_us(&shell->loop);
     if (!bytes_equal(ask->router.name, bytes_of_text(from->name))) {
-        LOG_W("shell", "router_refused", "from=%s reason=name_differs", from->name);
+        GARBAGE_DROP(GARBAGE_MESSAGE, "shell", "router_refused", "from=%s reason=name_differs", from->name);
         return;
     }
     const uint64_t view_index = ask->incarnation == fsm->incarnation ? ask->index : 0; /* another history's numbers */
@@ -416,8 +419,8 @@ static void dispatch(struct shell *shell, const struct member *from, uint64_t ch
     } else if (from->role == MEMBER_OPERATOR && message->opcode == PROTO_PROPOSE) {
         on_propose(shell, from, channel, &message->any.propose);
     } else {
-        LOG_W("shell", "message_refused", "from=%s role=%s opcode=%s", from->name, member_role_name(from->role),
-              proto_opcode_name(message->opcode));
+        GARBAGE_DROP(GARBAGE_MESSAGE, "shell", "message_refused", "from=%s role=%s opcode=%s", from->name,
+                     member_role_name(from->role), proto_opcode_name(message->opcode));
     }
 }
 
@@ -461,7 +464,7 @@ void shell_received(void *context, const struct bus_peer *peer, struct bytes fra
             dispatch(shell, from, peer->channel, &message);
         }
     } else {
-        LOG_W("shell", "frame_refused", "from=%s detail=%s", from->name, log_quoted(error.text));
+        GARBAGE_DROP(GARBAGE_FRAME, "shell", "frame_refused", "from=%s detail=%s", from->name, log_quoted(error.text));
     }
     arena_free(&arena);
 }

@@ -1,5 +1,6 @@
 /* coordinator/shell/usage.c: routers' batches of usage on their way into the log, and answers to who asks what was used. */
 #include "coordinator/usage.h"
+#include "base/garbage.h"
 #include "base/log.h"
 #include "coordinator/shell/shell.h"
 
@@ -29,7 +30,7 @@ void shell_take_usage(struct shell *shell, const struct member *from, uint64_t c
                       const struct proto_usage_report *report)
 {
     if (!may_tell(from, report)) {
-        LOG_W("shell", "usage_refused", "from=%s reason=not_its_own", from->name);
+        GARBAGE_DROP(GARBAGE_MESSAGE, "shell", "usage_refused", "from=%s reason=not_its_own", from->name);
         return;
     }
     if (report->number <= fsm_usage_number(&shell->fsm, report->ledger) || shell->fsm.hour == 0) {

@@ -3,6 +3,7 @@
 
 #include "base/arena.h"
 #include "base/check.h"
+#include "base/garbage.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "proto/levels.h"
@@ -120,7 +121,8 @@ static void coordinator_received(void *context, struct bytes frame)
     struct proto_message message;
     struct error error = {0};
     if (proto_decode(frame, &arena, &message, &error) != STATUS_OK) {
-        LOG_W("router", "frame_refused", "coordinator=%zu error=%s", coordinator->index, log_quoted(error.text));
+        GARBAGE_DROP(GARBAGE_FRAME, "router", "frame_refused", "coordinator=%zu error=%s", coordinator->index,
+                     log_quoted(error.text));
     } else if (message.opcode == PROTO_VIEW_SAME) {
         coordinators_answered(&shell->asking, coordinator->index, &message.any.view_same, loop_now_us(&shell->loop));
         struct router_event event = {.kind = ROUTER_CONTACT, .fresh_us = shell->asking.fresh_us};

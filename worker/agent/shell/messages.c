@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/garbage.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "proto/proto.h"
@@ -66,6 +67,7 @@ void shell_engine_received(void *context, const struct bus_peer *peer, struct by
     struct error error = {0};
     arena_init(&arena, MESSAGE_ARENA_BYTES);
     enum status status = proto_decode(frame, &arena, &message, &error);
+    const enum garbage_kind kind = status == STATUS_OK ? GARBAGE_MESSAGE : GARBAGE_FRAME;
     if (status == STATUS_OK && message.opcode != PROTO_ENGINE_STATE) {
         status = error_set(&error, STATUS_INVALID, "%s is not for an agent", proto_opcode_name(message.opcode));
     }
@@ -87,7 +89,7 @@ void shell_engine_received(void *context, const struct bus_peer *peer, struct by
         }
     }
     if (status != STATUS_OK) {
-        LOG_W("agent", "report_refused", "detail=%s", log_quoted(error.text));
+        GARBAGE_DROP(kind, "agent", "report_refused", "detail=%s", log_quoted(error.text));
     }
     arena_free(&arena);
 }
@@ -127,7 +129,8 @@ void shell_coordinator_received(void *context, struct bytes frame)
     arena_init(&arena, MESSAGE_ARENA_BYTES);
     uint64_t now_us = loop_now_us(&shell->loop);
     if (proto_decode(frame, &arena, &message, &error) != STATUS_OK) {
-        LOG_W("agent", "frame_refused", "from=%s detail=%s", from->one.name, log_quoted(error.text));
+        GARBAGE_DROP(GARBAGE_FRAME, "agent", "frame_refused", "from=%s detail=%s", from->one.name,
+                     log_quoted(error.text));
     } else if (message.opcode == PROTO_NOT_LEADER) {
         follow_hint(shell, from, &message.any.not_leader);
     } else if (message.opcode == PROTO_USAGE_TAKEN) {

@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/garbage.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "worker/engine/links/pull_wire.h"
@@ -287,7 +288,8 @@ void shell_router_received(void *context, const struct bus_peer *peer, struct by
         }
     }
     if (status != STATUS_OK)
-        LOG_W("engine", "frame_refused", "channel=%" PRIu64 " detail=%s", peer->channel, log_quoted(error.text));
+        GARBAGE_DROP(GARBAGE_FRAME, "engine", "frame_refused", "channel=%" PRIu64 " detail=%s", peer->channel,
+                     log_quoted(error.text));
     arena_free(&arena);
 }
 

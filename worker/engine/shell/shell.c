@@ -10,6 +10,7 @@
 
 #include "base/check.h"
 #include "base/file.h"
+#include "base/garbage.h"
 #include "base/json.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -284,7 +285,7 @@ static void agent_received(void *context, struct bytes frame)
     struct error error = {0};
     arena_init(&arena, 1 << 20);
     if (proto_decode(frame, &arena, &message, &error) != STATUS_OK)
-        LOG_W("engine", "frame_refused", "from=agent detail=%s", log_quoted(error.text));
+        GARBAGE_DROP(GARBAGE_FRAME, "engine", "frame_refused", "from=agent detail=%s", log_quoted(error.text));
     else if (message.opcode == PROTO_ENGINE_STOP && message.any.engine_stop.epoch == (uint64_t)shell->options.epoch)
         stop_told(shell, "agent");
     else if (message.opcode == PROTO_ENGINE_PEERS && message.any.engine_peers.epoch == (uint64_t)shell->options.epoch)

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "base/check.h"
+#include "base/garbage.h"
 #include "base/log.h"
 #include "worker/engine/shell/shell.h"
 #include "worker/engine/threads/pool.h"
@@ -86,7 +87,8 @@ bool shell_hear_operator(struct shell *shell, const struct bus_peer *peer, struc
     else if (status == STATUS_OK)
         status = error_set(&error, STATUS_DENIED, "%s is not for operators", proto_opcode_name(message.opcode));
     if (status != STATUS_OK)
-        LOG_W("engine", "frame_refused", "channel=%" PRIu64 " detail=%s", peer->channel, log_quoted(error.text));
+        GARBAGE_DROP(GARBAGE_FRAME, "engine", "frame_refused", "channel=%" PRIu64 " detail=%s", peer->channel,
+                     log_quoted(error.text));
     arena_free(&arena);
     return true;
 }
