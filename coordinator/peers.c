@@ -39,6 +39,54 @@ uint64_t peers_time_s(const struct peers *peers)
     return count > 0 ? times[count / 2] / 1000000 : 0;
 }
 
+/* What its clock shows by now; 0: it has no vote, or has been silent. */
+static uint64_t clock_of(const struct peers_one *one, uint64_t now_us)
+{
+    const uint64_t age_us = now_us - one->heard_us;
+    return !one->is_guest && one->heard_us != 0 && age_us < PEERS_SILENT_AFTER_US ? one->wall_us + age_us : 0;
+}
+
+/* Whether a majority is too far from our clock, all on one side. `median`: of those that are heard. */
+static bool is_off(const struct peers *peers, size_t self, uint64_t now_us, size_t *median)
+{
+    size_t order[FSM_COORDINATORS_MAX]; /* earliest first */
+    size_t voters = 0, heard = 0, ahead = 0, behind = 0;
+    const uint64_t own_us = clock_of(&peers->list[self], now_us);
+    for (size_t i = 0; i < peers->count && own_us != 0; i++) {
+        const uint64_t wall_us = clock_of(&peers->list[i], now_us);
+        voters += !peers->list[i].is_guest;
+        if (wall_us == 0) {
+            continue;
+        }
+        ahead += wall_us > own_us + PEERS_CLOCK_OFF_US;
+        behind += own_us > wall_us + PEERS_CLOCK_OFF_US;
+        size_t at = heard++;
+        for (; at > 0 && clock_of(&peers->list[order[at - 1]], now_us) > wall_us; at--) {
+            order[at] = order[at - 1];
+        }
+        order[at] = i;
+    }
+    *median = heard > 0 ? order[heard / 2] : self;
+    return MAX_OF(ahead, behind) > voters / 2;
+}
+
+bool peers_clock_is_off(struct peers *peers, size_t self, bool leading, uint64_t now_us, size_t *position)
+{
+    CHECK(self < peers->count);
+    size_t median;
+    if (!leading || !is_off(peers, self, now_us, &median)) {
+        peers->off_since_us = 0;
+        return false;
+    }
+    peers->off_since_us = peers->off_since_us != 0 ? peers->off_since_us : now_us;
+    if (now_us - peers->off_since_us < PEERS_CLOCK_DOUBT_US) {
+        return false;
+    }
+    peers->off_since_us = 0;
+    *position = median;
+    return true;
+}
+
 enum { ITEMS_PER_ENTRY = 8 }; /* of the state, that may be hashed for each entry of the log */
 
 size_t peers_items(const struct fsm *fsm)

@@ -2,7 +2,7 @@
  * what time it is for them, and a hash of their state at an agreed index. Pure: reports in, answers out.
  *
  * Time is what a majority of the clocks has reached: one that is a year ahead, or behind, changes nothing. A coordinator
- * that is silent keeps the time that it told last. */
+ * that is silent keeps the time that it told last. A leader whose own clock is off hands on: agents judge their clocks by it. */
 #ifndef SHOAL_COORDINATOR_PEERS_H
 #define SHOAL_COORDINATOR_PEERS_H
 
@@ -19,7 +19,9 @@ enum {
     PEERS_HASH_EVERY_MAX = 16384,
     PEERS_HASHES = 8,
     PEERS_SILENT_AFTER_US = 3000000,
-    PEERS_AGAIN_US = 5000000
+    PEERS_AGAIN_US = 5000000,
+    PEERS_CLOCK_OFF_US = 500000,
+    PEERS_CLOCK_DOUBT_US = 5000000 /* longer than one late report counts */
 };
 
 struct peers_one {
@@ -45,12 +47,18 @@ struct peers {
     uint64_t told_index; /* of the last difference that was found */
     uint64_t told_us;
     size_t told_position;
+    uint64_t off_since_us; /* the leader's clock has been off at every look since; 0: it is not */
 };
 
 /* position: in the list, by the caller's own order. */
 void peers_report(struct peers *peers, size_t position, const struct proto_peer_report *report, uint64_t now_us);
 /* Seconds since 1970 that a majority of the clocks has reached; 0 while no majority has been heard. */
 uint64_t peers_time_s(const struct peers *peers);
+/* For every tick. True: `self` leads, its clock has been more than PEERS_CLOCK_OFF_US from the voters' median for
+ * PEERS_CLOCK_DOUBT_US, and the voter at `position` shall lead instead. That one has the median, so it will not hand back. It
+ * takes a majority of all voters on one side: of two clocks that differ, neither is known to be wrong. Said again after the same
+ * time. */
+bool peers_clock_is_off(struct peers *peers, size_t self, bool leading, uint64_t now_us, size_t *position);
 
 /* Remembers our own hash, where one is due at the state's index. True: it was, and `peers_report` may tell it. */
 bool peers_hash(struct peers *peers, const struct fsm *fsm);

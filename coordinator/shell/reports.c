@@ -2,6 +2,7 @@
  * a hash of its state. A state that differs from the majority's is a bug or broken memory: it is logged as an error, and
  * replaced by theirs. */
 #include "base/clock.h"
+#include "base/garbage.h"
 #include "base/log.h"
 #include "coordinator/shell/shell.h"
 #include "proto/levels.h"
@@ -61,6 +62,19 @@ void shell_send_reports(struct shell *shell)
     buf_free(&frame);
 }
 
+void shell_check_clock(struct shell *shell)
+{
+    size_t position;
+    for (size_t i = 0; i < shell->peers_count; i++) {
+        if (shell->peers[i]->member == shell->self &&
+            peers_clock_is_off(&shell->reports, i, shell->leading, loop_now_us(&shell->loop), &position)) {
+            const struct member *to = shell->peers[position]->member;
+            const enum status status = replog_transfer(shell->replog, to->raft_id);
+            LOG_W("control", "clock_off", "hands_on_to=%s status=%s", log_quoted(to->name), status_name(status));
+        }
+    }
+}
+
 static void take_report(struct shell *shell, const struct member *from, const struct proto_peer_report *report)
 {
     for (size_t i = 0; i < shell->peers_count; i++) {
@@ -79,7 +93,7 @@ void shell_take_report(struct shell *shell, const struct member *from, struct by
     struct error error;
     arena_init(&arena, REPORT_ARENA_BYTES);
     if (proto_decode(frame, &arena, &message, &error) != STATUS_OK) {
-        LOG_W("shell", "report_refused", "from=%s detail=%s", from->name, log_quoted(error.text));
+        GARBAGE_DROP(GARBAGE_FRAME, "shell", "report_refused", "from=%s detail=%s", from->name, log_quoted(error.text));
     } else if (message.opcode == PROTO_PEER_REPORT) {
         take_report(shell, from, &message.any.peer_report);
     } else if (message.opcode == PROTO_STATE_ASK) {

@@ -71,6 +71,7 @@ static void control_tick(struct loop_timer *timer)
     shell_look_for_sleep(timer->context);
     shell_step_voters(timer->context);
     shell_send_reports(timer->context);
+    shell_check_clock(timer->context);
     shell_control_step(timer->context);
     shell_step_usage(timer->context);
     shell_step_alerts(timer->context);

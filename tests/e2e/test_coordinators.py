@@ -4,6 +4,7 @@ import asyncio
 import json
 import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -115,3 +116,21 @@ def test_leadership_is_handed_on_and_a_majority_kept(cluster):
     cluster.shoal("coordinator remove", silent, "--yes", "--timeout", 60)
     last = cluster.shoal("coordinator remove", cluster.leader(), "--yes", "--timeout", 60, check=False)
     assert last.returncode == 1 and "the only coordinator" in last.stderr, last.stderr
+
+
+def test_a_leader_whose_clock_is_off_hands_on(cluster: Cluster, hosts: list[Service], tmp_path: Path,
+                                              monkeypatch: pytest.MonkeyPatch) -> None:
+    hosts.append(service := join(cluster, tmp_path / "c4", "c4", free_port()))
+    with monkeypatch.context() as ahead:
+        ahead.setenv("SHOAL_CLOCK_AHEAD_S", "60")
+        service.start().hear("READY=1", 60)
+    wait_for("c4 to vote", lambda: coordinators(cluster).get("c4", ("",))[0] == "votes")
+
+    def has_handed_on() -> bool:
+        """It gets the lead again where an election took it first."""
+        if cluster.leader() != "c4" and "event=clock_off" not in service.log.read_text():
+            cluster.shoal("coordinator transfer", "c4", "--timeout", 60)
+        return "event=clock_off" in service.log.read_text()
+
+    wait_for("c4 to find its clock off", has_handed_on, every=0.5)
+    wait_for("another leader", lambda: cluster.leader() in ("c1", "c2", "c3"))
