@@ -5,15 +5,18 @@ import io
 import json
 import re
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from decimal import Decimal
 
+import httpx2
 import openai
 import pytest
 
 from tests.e2e.cluster import Cluster, NotYet, wait_for
 
-CLIENTS = 24  # every third leaves in the middle
-TOKENS = 160
+CLIENTS = 64  # every third leaves in the middle
+TOKENS = 96
+LONG_TOKENS = 400  # fits the sockets' buffers
 TENANTS = ("search", "=chat")  # a name that a spreadsheet would reckon with
 
 
@@ -39,26 +42,28 @@ def cost(cluster, *options):
 
 
 class Client(threading.Thread):
-    """Streams answers until `enough` is set, one at least; or leaves in the middle of one."""
+    """Streams an answer, or leaves in the middle of one. Who stays reads once `reads` is set: reading takes Python longer than
+    computing takes the engines, which would stand idle."""
 
-    def __init__(self, cluster, key, number, enough):
+    def __init__(self, client, model, number, reads):
         super().__init__()
-        self.client = openai.OpenAI(base_url=cluster.url, api_key=key, max_retries=0, timeout=120)
-        self.model, self.number, self.enough = cluster.model_name, number, enough
-        self.leaves = number % 3 == 0
+        self.client, self.model, self.number, self.reads = client, model, number, reads
+        self.leaves, self.has_asked = number % 3 == 0, False
         self.usages, self.left, self.error = [], [], None  # left: how many chunks it had of each
 
     def run(self):
         try:
-            while not (self.left or self.usages and self.enough.is_set()):
-                self.ask()
+            self.ask()
         except openai.OpenAIError as error:
-            self.error = error
+            self.error, self.has_asked = error, True
 
     def ask(self):
         stream = self.client.completions.create(
             model=self.model, prompt=f"Story {self.number % 5}: " + "they swim together. " * 8, max_tokens=TOKENS,
             stream=True, stream_options={"include_usage": True}, extra_body={"ignore_eos": True})
+        self.has_asked = True
+        if not self.leaves:
+            self.reads.wait()
         for received, chunk in enumerate(stream, 1):
             if chunk.usage:
                 self.usages.append(chunk.usage)
@@ -69,15 +74,16 @@ class Client(threading.Thread):
 
 
 def ask_all(cluster, keys, disturb):
-    enough = threading.Event()
-    clients = [Client(cluster, keys[TENANTS[number % 2], "leaves" if number % 3 == 0 else "stays"], number, enough)
-               for number in range(CLIENTS)]
+    reads = threading.Event()
+    client = openai.OpenAI(base_url=cluster.url, api_key=cluster.api_key, max_retries=0, timeout=120)
+    clients = [Client(client.with_options(api_key=keys[TENANTS[number % 2], "leaves" if number % 3 == 0 else "stays"]),
+                      cluster.model_name, number, reads) for number in range(CLIENTS)]
     for client in clients:
         client.start()
     try:
-        disturb()
+        disturb(clients)
     finally:
-        enough.set()
+        reads.set()
         for client in clients:
             client.join(120)
     assert [client.error for client in clients if client.error] == []
@@ -95,6 +101,13 @@ def usage_of(clients):
             "output_tokens": sum(usage.completion_tokens for usage in ended)}
 
 
+def replace_router(cluster: Cluster) -> None:
+    router = cluster.child("r1")
+    cluster.kill(router)
+    wait_for("the next router", lambda: cluster.child("r1") not in (None, router)
+             and cluster.metric_or_none("shoal_replicas_serving"))
+
+
 def engines(cluster):
     return [cluster.engine(node) for node in ("n1", "n2")]
 
@@ -109,18 +122,24 @@ def used(cluster, keys):
     assert engines(cluster) == running  # a price is no reason to load a model again
     before = cluster.metric("shoal_streams_resumed_total")
 
-    def kill_where_streams_are():
+    clients = []
+
+    def kill_where_streams_are(asking):
+        engine = wait_for("an engine on n1", lambda: cluster.engine("n1"))
+        series = f'shoal_replica_own_begun{{replica="{cluster.replica_on("n1")}"}}'
+        wait_for("streams there, or the end of all", lambda: cluster.metrics().get(series, 0) > 1
+                 or all(client.has_asked for client in asking) and cluster.metric("shoal_open_streams") == 0)
+        cluster.kill(engine)
+
+    def streams_went_on_elsewhere():
         """Once is enough, unless all of them ended just before the blow."""
-        if cluster.metrics().get(f'shoal_replica_own_begun{{replica="{cluster.replica_on("n1")}"}}', 0) > 0:
-            cluster.kill(cluster.engine("n1"))
+        wait_for("both replicas", lambda: cluster.metric("shoal_replicas_serving") == 2)
+        clients.extend(ask_all(cluster, keys, kill_where_streams_are))
         return cluster.metric("shoal_streams_resumed_total") > before
 
-    clients = ask_all(cluster, keys, lambda: wait_for("streams that go on elsewhere", kill_where_streams_are))
-    router = cluster.child("r1")
-    cluster.kill(router)
-    wait_for("the next router", lambda: cluster.child("r1") not in (None, router)
-             and cluster.metric_or_none("shoal_replicas_serving"))
-    return clients + ask_all(cluster, keys, lambda: None)
+    wait_for("streams that go on elsewhere", streams_went_on_elsewhere)
+    replace_router(cluster)
+    return clients + ask_all(cluster, keys, lambda _: None)
 
 
 def test_usage_is_what_is_charged(cluster, used):
@@ -235,6 +254,43 @@ def test_focus_has_what_its_specification_wants(cluster, used):
             assert (row[one] == "") == (row[other] == "")
         assert row["PricingQuantity"] != ""  # where ChargeCategory is Usage
         assert (row["BillingPeriodStart"] <= row["ChargePeriodStart"] < row["ChargePeriodEnd"] <= row["BillingPeriodEnd"])
+
+
+def test_streams_that_a_routers_death_cuts_pay_for_what_came(cluster: Cluster) -> None:
+    """No token goes out uncounted, and at most one step of each stream is counted and not sent. A letter is a token."""
+    key = cluster.shoal("key create", "--tenant", "default", "--label", "cut").stdout.strip()
+    client = openai.OpenAI(base_url=cluster.url, api_key=key, max_retries=0, timeout=120)
+    tokenized = httpx2.post(cluster.url.removesuffix("/v1") + "/tokenize", headers={"Authorization": f"Bearer {key}"},
+                           json={"prompt": "\nQ", "add_special_tokens": False}, timeout=60)
+    bias = {str(tokenized.json()["tokens"][-1]): 100}
+    received, begun, reads = [0] * CLIENTS, threading.Semaphore(0), threading.Event()
+
+    def listen(number: int) -> bool:
+        """Whether its answer was cut in the middle. It takes the rest from its socket when the router is dead."""
+        try:
+            for chunk in client.completions.create(model=cluster.model_name, prompt="They swim", max_tokens=LONG_TOKENS,
+                                                   logit_bias=bias, stream=True):
+                assert set(chunk.choices[0].text) <= {"Q"}
+                received[number] += len(chunk.choices[0].text)
+                begun.release()
+                reads.wait()
+        except (openai.APIError, httpx2.TransportError):
+            return 0 < received[number] < LONG_TOKENS
+        return False
+
+    def billed() -> int:
+        return sum(row["output_tokens"] for row in cost(cluster, "--by", "key")["rows"] if row["label"] == "cut")
+
+    with ThreadPoolExecutor(CLIENTS) as pool:
+        cut = pool.map(listen, range(CLIENTS))
+        try:
+            assert all(begun.acquire(timeout=120) for _ in range(CLIENTS // 2))
+            replace_router(cluster)
+        finally:
+            reads.set()
+    assert any(cut)
+    wait_for("all that came", lambda: billed() >= sum(received))
+    assert billed() <= sum(received) + CLIENTS
 
 
 @pytest.mark.parametrize(("command", "words", "said", "code"), [

@@ -2,10 +2,12 @@
 
 import asyncio
 import json
+import signal
+from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import Cluster, wait_for
+from tests.e2e.cluster import Cluster, is_alive, wait_for
 from tests.e2e.streams import requests_of, run, until
 
 STREAMS = 6
@@ -122,3 +124,32 @@ def test_what_would_take_something_away_is_refused(cluster):
     for node in (busy, idle):
         change(cluster, "undrain", node)
     cluster.ready(1)
+
+
+def test_nodes_that_are_lost_for_good_are_removed(tmp_path: Path, tiny_model: Path) -> None:
+    """Two of three are silent, so nothing is placed until an operator says that they are gone."""
+    cluster = Cluster(tmp_path, tiny_model, "--nodes", 3, "--replicas", 1, "--coordinators", 1).up()
+    stopped = []
+    try:
+        for name in ("n1", "n2", "n3"):
+            await_state(cluster, name, "up")
+        busy = busy_node(cluster)
+        idle, left = (name for name in nodes(cluster) if name != busy)
+        old_engine = cluster.engine(busy)
+        stopped = [cluster.child(busy), cluster.child(idle)]
+        for pid in stopped:
+            cluster.kill(pid, signal.SIGSTOP)
+        wait_for("placement to freeze", lambda: "event=placement_frozen" in (tmp_path / "logs/c1.log").read_text())
+        wait_for("a silence that is long enough",
+                 lambda: change(cluster, "remove", busy, "--dead", "--yes", check=False).returncode == 0)
+        wait_for("the replica on the last one", lambda: cluster.ready(1)[0]["node"] == left)
+        assert change(cluster, "remove", idle, "--yes").stderr.endswith(f"{idle} is removed\n")
+        assert list(nodes(cluster)) == [left]
+        cluster.kill(stopped.pop(0), signal.SIGCONT)  # it was not lost after all
+        await_state(cluster, busy, "up")
+        wait_for("the end of what runs elsewhere by now", lambda: not is_alive(old_engine))
+        assert busy_node(cluster) == left
+    finally:
+        for pid in stopped:
+            cluster.kill(pid, signal.SIGCONT)
+        cluster.down()
