@@ -42,6 +42,7 @@ ELSEWHERE = {
     "models:": "a fleet's file: test_apply plans it",
     "shoal-router --config": "test_service checks such files",
     "shoal-coordinator --identity KEY": "test_backup has `shoal restore` run it",
+    "systemctl stop shoal-coordinator": "test_backup takes these steps, without systemd",
 }
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 EXAMPLES = [example for page in PAGES if page.name != "BENCHMARKS.md" for example in examples(page)
@@ -101,3 +102,13 @@ def test_examples(home, page):
             said = run(example.text, folder, {**environment, **variables(folder, environment)}, [sys.executable])
         else:
             said = run(example.text, folder, environment)
+
+
+def test_the_first_week_is_whole_and_all_of_it_is_run() -> None:
+    page = ROOT / "docs/OPERATING.md"
+    lines = page.read_text().split("\n")
+    begin, end = [number for number, line in enumerate(lines, 1) if line.startswith("## ")][:2]
+    week = [example for example in examples(page) if begin < example.line < end]
+    assert lines[begin - 1] == "## The first week" and all(example in EXAMPLES for example in week)
+    for command in ("model add", "key create", "budget set", "cost", "node drain", "backup", "up"):
+        assert any(f"shoal {command} " in f"{line} " for example in week for line in example.text.split("\n")), command
