@@ -2,13 +2,15 @@
 #include "coordinator/upkeep.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "proto/levels.h"
 
 enum {
-    SETTLED_AFTER_US = 1000000, /* a new leader has heard by then whoever is in contact */
-    PATIENCE_US = 3000000,      /* who is silent for so long at the beginning may stay so */
+    SETTLED_AFTER_US = 1000000,   /* a new leader has heard by then whoever is in contact */
+    PATIENCE_US = 3000000,        /* who is silent for so long at the beginning may stay so */
+    NODES_PATIENCE_US = 15000000, /* agents that were started with the coordinators have spoken by then */
     IN_CONTACT_US = 3000000,
     HOUR_S = 3600,
     HOUR_LATE_S = 10
@@ -23,6 +25,8 @@ static void set(struct upkeep_obstacle *obstacle, const char *role, const char *
 }
 
 static const char too_old[] = "is too old: start it from this version of shoal, too";
+static const char silent[] = "is silent, and may be too old: start it from this version of shoal, or take it out of "
+                             "the coordinators' members.json";
 
 static void look_at_coordinators(const struct peers *peers, uint64_t now_us, bool is_new, uint64_t *level,
                                  struct upkeep_obstacle *obstacle)
@@ -41,33 +45,51 @@ static void look_at_coordinators(const struct peers *peers, uint64_t now_us, boo
     }
 }
 
-static void look_at_others(const struct fsm *fsm, const struct control *control, uint64_t now_us, bool is_new,
-                           uint64_t *level, struct upkeep_obstacle *obstacle)
+/* One that was last heard as too old counts while it is silent, too: it may come back as it was. */
+static void look_at_others(const struct control *control, uint64_t now_us, uint64_t *level,
+                           struct upkeep_obstacle *obstacle)
 {
     for (size_t i = 0; i < control->routers.count; i++) {
         const struct control_router *router = FSM_AT(control->routers, control_router, i);
-        if (now_us - router->heard_us < IN_CONTACT_US && router->level < PROTO_LEVEL) {
+        if (router->level < PROTO_LEVEL) {
             *level = MIN_OF(*level, router->level);
-            set(obstacle, "router", router->name, too_old, false);
+            set(obstacle, "router", router->name, now_us - router->heard_us < IN_CONTACT_US ? too_old : silent, false);
         }
     }
     for (size_t i = 0; i < control->nodes.count; i++) {
         const struct control_node *node = FSM_AT(control->nodes, control_node, i);
-        if (now_us - node->heard_us < IN_CONTACT_US && node->level < PROTO_LEVEL) {
+        if (node->level < PROTO_LEVEL) {
             *level = MIN_OF(*level, node->level);
-            set(obstacle, "node", node->name, too_old, false);
-        }
-    }
-    for (size_t i = 0; i < fsm->nodes.count && is_new; i++) { /* agents say more once they have found this leader */
-        const struct fsm_node *node = FSM_AT(fsm->nodes, fsm_node, i);
-        if (node->state != PROTO_NODE_DOWN && control_node(control, node->name) == NULL) {
-            set(obstacle, "node", node->name, "has not been heard yet", true);
+            set(obstacle, "node", node->name, now_us - node->heard_us < IN_CONTACT_US ? too_old : silent, false);
         }
     }
 }
 
-unsigned upkeep_level(const struct fsm *fsm, const struct control *control, const struct peers *peers, uint64_t now_us,
-                      struct upkeep_obstacle *obstacle)
+static bool is_member(const struct roster *roster, const char *node)
+{
+    for (size_t i = 0; i < roster->count; i++) {
+        if (roster->list[i].role == PROTO_MEMBER_NODE && strcmp(roster->list[i].name, node) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* What a former leader has heard is lost, so a node of the state counts as too old until it says otherwise. Only while it is
+ * a member: at level 0 no command removes a node, and the members file is the only way to give one up. */
+static void look_for_unheard(const struct fsm *fsm, const struct control *control, const struct roster *roster,
+                             bool is_new, struct upkeep_obstacle *obstacle)
+{
+    for (size_t i = 0; i < fsm->nodes.count; i++) {
+        const char *name = FSM_AT(fsm->nodes, fsm_node, i)->name;
+        if (control_node(control, name) == NULL && is_member(roster, name)) {
+            set(obstacle, "node", name, is_new ? "has not been heard yet" : silent, is_new);
+        }
+    }
+}
+
+unsigned upkeep_level(const struct fsm *fsm, const struct control *control, const struct peers *peers,
+                      const struct roster *roster, uint64_t now_us, struct upkeep_obstacle *obstacle)
 {
     const uint64_t leading_us = now_us - control->leading_since_us;
     uint64_t level = PROTO_LEVEL;
@@ -76,7 +98,8 @@ unsigned upkeep_level(const struct fsm *fsm, const struct control *control, cons
         return fsm->level;
     }
     look_at_coordinators(peers, now_us, leading_us < PATIENCE_US, &level, obstacle);
-    look_at_others(fsm, control, now_us, leading_us < PATIENCE_US, &level, obstacle);
+    look_at_others(control, now_us, &level, obstacle);
+    look_for_unheard(fsm, control, roster, leading_us < NODES_PATIENCE_US, obstacle);
     if (leading_us < SETTLED_AFTER_US && (fsm->models.count > 0 || fsm->keys.count > 0)) {
         set(obstacle, "the", "leader", "is new and has not heard everybody yet", true);
     }

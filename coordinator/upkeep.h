@@ -6,6 +6,7 @@
 #include "coordinator/control.h"
 #include "coordinator/fsm.h"
 #include "coordinator/peers.h"
+#include "coordinator/roster.h"
 
 /* What keeps the format level from going up. */
 struct upkeep_obstacle {
@@ -14,9 +15,9 @@ struct upkeep_obstacle {
 };
 
 /* The level that may be proposed now; the state's own when there is nothing to raise, or an obstacle. All coordinators
- * have to be heard, and the routers and agents that are in contact. */
-unsigned upkeep_level(const struct fsm *fsm, const struct control *control, const struct peers *peers, uint64_t now_us,
-                      struct upkeep_obstacle *obstacle);
+ * have to be heard, and all nodes of the state that are members; no router or agent may have been too old when last heard. */
+unsigned upkeep_level(const struct fsm *fsm, const struct control *control, const struct peers *peers,
+                      const struct roster *roster, uint64_t now_us, struct upkeep_obstacle *obstacle);
 
 /* The first key that has expired at that time (peers_time_s), at or after `position`; NULL: none. */
 const struct fsm_key *upkeep_expired_key(const struct fsm *fsm, uint64_t time_s, size_t *position);

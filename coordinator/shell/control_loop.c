@@ -148,7 +148,8 @@ static void step_upkeep(struct shell *shell)
 {
     struct upkeep_obstacle obstacle;
     const struct fsm *fsm = &shell->fsm;
-    const unsigned level = upkeep_level(fsm, &shell->control, &shell->reports, loop_now_us(&shell->loop), &obstacle);
+    const unsigned level =
+        upkeep_level(fsm, &shell->control, &shell->reports, &shell->roster, loop_now_us(&shell->loop), &obstacle);
     if (level > fsm->level) {
         const struct proto_cmd_level command = {.level = level, .version = BYTES_LITERAL(PROTO_LEVEL_VERSION)};
         LOG_I("control", "level_rises", "from=%u to=%u", fsm->level, level);

@@ -149,7 +149,8 @@ static enum status check_level(struct shell *shell, unsigned level, bool *once, 
     }
     struct upkeep_obstacle obstacle;
     const uint64_t now_us = loop_now_us(&shell->loop);
-    const unsigned next = upkeep_level(&shell->fsm, &shell->control, &shell->reports, now_us, &obstacle);
+    const unsigned next =
+        upkeep_level(&shell->fsm, &shell->control, &shell->reports, &shell->roster, now_us, &obstacle);
     if ((*once || level > shell->fsm.level) && (obstacle.may_pass || next > shell->fsm.level)) {
         return error_set(error, STATUS_UNREACHABLE, "the leader is new: ask again in a moment");
     }

@@ -88,6 +88,7 @@ struct scene {
     struct fsm fsm;
     struct control control;
     struct peers peers;
+    struct roster roster;
 };
 
 static void hear_node(struct scene *scene, uint64_t level)
@@ -117,6 +118,9 @@ static void set_scene(struct scene *scene)
         scene->peers.list[i].name = names[i];
         hear(&scene->peers, i, 1, PROTO_LEVEL);
     }
+    scene->roster = (struct roster){0};
+    roster_add_seed(&scene->roster, PROTO_MEMBER_NODE, "n1", (const uint8_t[FSM_CURVE_KEY_BYTES]){1});
+    roster_follow(&scene->roster, &scene->fsm);
     hear_node(scene, PROTO_LEVEL);
     hear_router(scene, PROTO_LEVEL);
 }
@@ -125,12 +129,18 @@ static void clear_scene(struct scene *scene)
 {
     fsm_free(&scene->fsm);
     control_free(&scene->control);
+    roster_free(&scene->roster);
+}
+
+static unsigned level_of(const struct scene *scene, struct upkeep_obstacle *obstacle)
+{
+    return upkeep_level(&scene->fsm, &scene->control, &scene->peers, &scene->roster, NOW_US, obstacle);
 }
 
 #define ASSERT_OBSTACLE(scene, who, passes)                                                                            \
     do {                                                                                                               \
         struct upkeep_obstacle obstacle_;                                                                              \
-        assert_int_equal(upkeep_level(&(scene)->fsm, &(scene)->control, &(scene)->peers, NOW_US, &obstacle_), 0);      \
+        assert_int_equal(level_of(scene, &obstacle_), 0);                                                              \
         assert_non_null(strstr(obstacle_.text, who));                                                                  \
         assert_int_equal(obstacle_.may_pass, passes);                                                                  \
     } while (0)
@@ -141,7 +151,7 @@ static void test_the_level_waits_for_everybody(void **state)
     struct scene scene;
     struct upkeep_obstacle obstacle;
     set_scene(&scene);
-    assert_int_equal(upkeep_level(&scene.fsm, &scene.control, &scene.peers, NOW_US, &obstacle), PROTO_LEVEL);
+    assert_int_equal(level_of(&scene, &obstacle), PROTO_LEVEL);
     assert_string_equal(obstacle.text, "");
     hear_router(&scene, 0);
     ASSERT_OBSTACLE(&scene, "router r1 is too old", false);
@@ -154,6 +164,43 @@ static void test_the_level_waits_for_everybody(void **state)
     ASSERT_OBSTACLE(&scene, "node n1", true);
     hear_node(&scene, 0);
     ASSERT_OBSTACLE(&scene, "node n1 is too old", false);
+    clear_scene(&scene);
+}
+
+/* An upgrade has stopped at a host that is down: the older version can still be installed again. */
+static void test_the_level_waits_for_an_old_one_that_is_silent(void **state)
+{
+    (void)state;
+    struct scene scene;
+    struct upkeep_obstacle obstacle;
+    const struct proto_router_report router = {.name = BYTES_LITERAL("r2")};
+    const struct proto_heartbeat node = {.node = BYTES_LITERAL("n2"), .incarnation = 1, .sequence = 1};
+    set_scene(&scene);
+    assert_int_equal(control_router_report(&scene.control, &router, 0, 2), STATUS_OK);
+    control_heartbeat(&scene.control, &node, "key", 2);
+    ASSERT_OBSTACLE(&scene, "router r2 is silent", false);
+    control_forget_router(&scene.control, "r2");
+    ASSERT_OBSTACLE(&scene, "node n2 is silent", false);
+    control_forget_node(&scene.control, "n2");
+    assert_int_equal(level_of(&scene, &obstacle), PROTO_LEVEL);
+    clear_scene(&scene);
+}
+
+static void test_another_leader_waits_for_a_node_until_it_is_back_or_no_member(void **state)
+{
+    (void)state;
+    struct scene scene;
+    struct upkeep_obstacle obstacle;
+    set_scene(&scene);
+    assert_int_equal(put_node(&scene.fsm, "n1", PROTO_NODE_DOWN), STATUS_OK);
+    control_lead(&scene.control, true, 2);
+    ASSERT_OBSTACLE(&scene, "node n1 is silent", false);
+    hear_node(&scene, PROTO_LEVEL);
+    assert_int_equal(level_of(&scene, &obstacle), PROTO_LEVEL);
+    control_lead(&scene.control, true, 3);
+    roster_free(&scene.roster);
+    scene.roster = (struct roster){0};
+    assert_int_equal(level_of(&scene, &obstacle), PROTO_LEVEL);
     clear_scene(&scene);
 }
 
@@ -202,8 +249,12 @@ static void test_the_hour_is_told_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_time_is_the_majoritys),         cmocka_unit_test(test_a_state_of_its_own_is_found),
-        cmocka_unit_test(test_the_level_waits_for_everybody), cmocka_unit_test(test_keys_expire_by_the_time_given),
+        cmocka_unit_test(test_time_is_the_majoritys),
+        cmocka_unit_test(test_a_state_of_its_own_is_found),
+        cmocka_unit_test(test_the_level_waits_for_everybody),
+        cmocka_unit_test(test_keys_expire_by_the_time_given),
+        cmocka_unit_test(test_the_level_waits_for_an_old_one_that_is_silent),
+        cmocka_unit_test(test_another_leader_waits_for_a_node_until_it_is_back_or_no_member),
         cmocka_unit_test(test_the_hour_is_told_once),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
