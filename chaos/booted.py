@@ -24,7 +24,7 @@ PACKAGES = ("systemd", "systemd-sysv", "systemd-timesyncd", "dbus", "iproute2", 
             "python3", "python3-apt",
             "libbsd0", "libcurl4", "libedit2", "libhttp-parser2.9", "libhwloc15", "libjansson4", "libsodium23", "libudev1",
             "libuv1", "libxxhash0", "libyaml-0-2", "libzmq5")
-DISK_MIB = 512
+DISK_MIB = 2048  # programs fetch no files that would leave less than 1 GiB free
 ENVIRONMENT = ("HOME=/root", "LANG=C.UTF-8", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
                "DEBIAN_FRONTEND=noninteractive")
 # Each host has a control group of its own, or their units would be mixed up. (`ip netns exec` would hide the groups.)

@@ -5,6 +5,7 @@ all:
   vars:
     ansible_user: admin
     ansible_become: true
+    ansible_pipelining: true
     shoal_model: Qwen/Qwen3-32B
     model_endpoint: https://models.example.com # a mirror of Hugging Face: 50 hosts fetch 65 GB each
     host_package: https://packages.example.com/shoal_amd64.deb

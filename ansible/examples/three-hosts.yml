@@ -2,6 +2,7 @@
 # Three hosts that do everything, each with a replica of the model. Beside this file lies shoal's package.
 all:
   vars:
+    ansible_pipelining: true
     shoal_model: qwen3-8b
 
 coordinators:

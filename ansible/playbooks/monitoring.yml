@@ -3,5 +3,6 @@
 - name: Watch the cluster
   hosts: "{{ 'monitoring' if groups.monitoring | default([]) else 'all:!all' }}"
   become: true
+  gather_facts: false
   roles:
     - role: shoal.fleet.monitoring

@@ -27,7 +27,7 @@
     - name: Say which hosts are unfit
       ansible.builtin.assert:
         that: preflight_unfit | length == 0
-        fail_msg: "Not fit: {{ preflight_unfit | join(', ') }}. The lines above say why"
+        fail_msg: "Not fit: {{ preflight_unfit | sort | join(', ') }}. The lines above say why"
         quiet: true
       run_once: true
       vars:

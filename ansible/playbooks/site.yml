@@ -3,6 +3,7 @@
 - name: Install shoal
   hosts: coordinators:routers:workers
   become: true
+  gather_subset: ["!all", network, virtual]
   roles:
     - role: shoal.fleet.host
     - role: shoal.fleet.firewall
@@ -16,8 +17,8 @@
   roles:
     - role: shoal.fleet.coordinator
 
-- name: Bring the model to routers and workers
-  hosts: routers:workers
+- name: Bring the model to the hosts that need it
+  hosts: coordinators:routers:workers
   become: true
   gather_facts: false
   tasks:

@@ -4,6 +4,7 @@
 - name: See who leads
   hosts: coordinators:routers:workers
   become: true
+  gather_subset: ["!all", network, virtual]
   any_errors_fatal: true # nothing begins while a host is out of reach
   roles:
     - role: shoal.fleet.host

@@ -10,4 +10,4 @@ argument_specs:
       coordinator_options:
         type: dict
         default: {}
-        description: Further options of C(shoal-coordinator --help), such as C(metrics).
+        description: Further options of C(shoal-coordinator --help), such as C(metrics). C(election-ms) is 200, and 300 on a host that is a worker, too.

@@ -39,4 +39,4 @@
     tasks_from: program
   vars:
     host_program: coordinator
-    host_options: "{{ {'listen': '0.0.0.0:' ~ coordinator_port} | combine(coordinator_options) }}"
+    host_options: "{{ coordinator_settings | combine(coordinator_options) }}"

@@ -13,3 +13,8 @@ coordinator_elder: >-
 coordinator_missing: >-
   {{ groups.coordinators | difference(groups.coordinators | map('extract', hostvars) | selectattr('coordinator_endpoint', 'defined')
   | map(attribute='inventory_hostname')) }}
+
+# Beside engines a coordinator may wait for a processor; on a host without them it can miss its leader sooner.
+coordinator_settings:
+  listen: "0.0.0.0:{{ coordinator_port }}"
+  election-ms: "{{ 300 if 'workers' in group_names else 200 }}"

@@ -2,6 +2,9 @@
 # Whether site closes the ports of coordinators and engines to all but the cluster's hosts.
 firewall_enabled: false
 
+# The network interface on which the cluster's hosts reach those ports, such as fabric0; none named: any.
+firewall_interface: ""
+
 # Who may use the API: addresses and networks; nobody named: everyone.
 firewall_clients: []
 

@@ -7,6 +7,10 @@ argument_specs:
         type: bool
         default: false
         description: Whether C(shoal.fleet.site) closes the ports of coordinators and engines.
+      firewall_interface:
+        type: str
+        default: ""
+        description: The only network interface on which members reach those ports; it has the C(host_address). None named means any.
       firewall_clients:
         type: list
         elements: str

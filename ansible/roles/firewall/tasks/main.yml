@@ -18,6 +18,13 @@
       ansible.builtin.apt:
         name: nftables
 
+    - name: See which ports Open MPI may get
+      ansible.builtin.command: cat /proc/sys/net/ipv4/ip_local_port_range
+      register: firewall_random
+      changed_when: false
+      check_mode: false
+      when: firewall_has_mpirun
+
     - name: Write the rules
       ansible.builtin.template:
         src: firewall.nft.j2

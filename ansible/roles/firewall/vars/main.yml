@@ -2,6 +2,9 @@
 # Coordinators listen on the first, engines and their links on the second.
 firewall_inner: "{{ [coordinator_port | default(7401), worker_ports | default('7500-7599')] }}"
 
+# Open MPI listens on every interface, on a port that the kernel picks.
+firewall_has_mpirun: "{{ firewall_enabled | bool and 'workers' in group_names and 'mpirun' in worker_options | default({}) }}"
+
 firewall_metrics: >-
   {{ ((host_metrics.values() | list if host_watched else [])
   + ([coordinator_options | default({}), router_options | default({}), worker_options | default({})]

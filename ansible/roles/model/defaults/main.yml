@@ -1,5 +1,5 @@
 ---
-# Where models are kept on routers and workers.
+# Where models are kept on the hosts.
 model_folder: /var/lib/shoal/models
 
 # What clients call the model of shoal_model.

@@ -22,7 +22,7 @@ argument_specs:
       model_folder:
         type: path
         default: /var/lib/shoal/models
-        description: Where models are kept on routers and workers.
+        description: Where models are kept on workers, and on the one coordinator that lists their files.
       model_wait:
         type: int
         default: 600
@@ -37,5 +37,5 @@ argument_specs:
         no_log: true
         description: For models that Hugging Face does not give to everyone.
   weights:
-    short_description: The model's files on routers and workers
+    short_description: The model's files on the hosts that need them
     options: *options

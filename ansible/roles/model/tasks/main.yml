@@ -3,6 +3,7 @@
   shoal.fleet.manifest:
     content: "{{ {'models': {model_name: model_record}} | to_json }}"
     wait: "{{ model_wait }}"
+  delegate_to: "{{ model_lister }}"
   run_once: true
   vars:
     model_paths: "{{ groups.workers | map('extract', hostvars) | selectattr('model_path', 'defined') | map(attribute='model_path') }}"
