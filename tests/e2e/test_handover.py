@@ -6,12 +6,14 @@ import json
 import os
 import re
 import signal
+import ssl
 import threading
 
 import httpx2
 import pytest
 
 from tests.e2e.cluster import Cluster, NotYet, is_alive, wait_for
+from tests.e2e.test_tls import make
 
 CLIENTS, RELOADS = 12, 4
 
@@ -34,9 +36,15 @@ class Reloaded:
         return old
 
 
-@pytest.fixture
-def cluster(tmp_path, slow_model):
-    cluster = Cluster(tmp_path, slow_model, "--nodes", 2, "--coordinators", 1).up()
+@pytest.fixture(params=["http", pytest.param("https", marks=pytest.mark.long)])
+def cluster(request, tmp_path, slow_model, monkeypatch):
+    options = []
+    if request.param == "https":
+        certificate, key = make(tmp_path, "own")
+        monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
+        options = ["--tls-cert", certificate, "--tls-key", key]
+    cluster = Cluster(tmp_path / "state", slow_model, "--nodes", 2, "--coordinators", 1, *options).up()
+    assert cluster.url.startswith(f"{request.param}://")
     yield cluster
     cluster.down()
 
@@ -48,7 +56,8 @@ def test_no_client_notices_a_reload(cluster):
     prompts = [f"Story {number}: once upon a time" for number in range(5)]
     usages, wrong, enough = [], [], threading.Event()
     clients = [OpenAI(base_url=cluster.url, api_key=cluster.api_key, max_retries=0,
-                      http_client=httpx2.Client(http1=number % 2 == 0, http2=number % 2 == 1, timeout=120))
+                      http_client=httpx2.Client(http1=number % 2 == 0, http2=number % 2 == 1, timeout=120,
+                                                verify=ssl.create_default_context()))
                for number in range(CLIENTS)]
 
     def ask(number):

@@ -75,9 +75,14 @@ def test_a_debian_package_has_it_all(tmp_path):
     if "CMAKE_C_COMPILER_LAUNCHER" not in built and "SHOAL_SANITIZE:STRING=\n" in built:  # cmake/options.cmake says why
         for program in (tmp_path / "root/usr/bin").iterdir():
             assert str(ROOT).encode() not in program.read_bytes(), f"{program.name} says where it was built"
-    if shutil.which("lintian"):
-        found = subprocess.run(["lintian", "--fail-on", "error", package], capture_output=True, text=True, check=False)
-        assert found.returncode == 0, found.stdout
+
+
+@pytest.mark.long
+@pytest.mark.skipif(shutil.which("lintian") is None, reason="lintian is not installed")
+def test_lintian_finds_no_error_in_any_package(tmp_path):
+    pack(tmp_path, "DEB", "shoal_*.deb")
+    found = subprocess.run(["lintian", "--fail-on", "error", *tmp_path.glob("*.deb")], capture_output=True, text=True, check=False)
+    assert found.returncode == 0, found.stdout + found.stderr
 
 
 def test_the_module_for_gpus_is_a_package_of_its_own(tmp_path):
