@@ -26,8 +26,8 @@ STREAMS = 16
 
 
 def make_package(folder, *options):
-    subprocess.run(["cpack", "--config", BIN.parent / "CPackConfig.cmake", "-G", "DEB", "-B", folder, *options], check=True,
-                   stdout=subprocess.DEVNULL)
+    subprocess.run(["cpack", "--config", BIN.parent / "CPackConfig.cmake", "-G", "DEB", "-B", folder, "-D", "CPACK_COMPONENTS_ALL=shoal",
+                    *options], check=True, stdout=subprocess.DEVNULL)
     return next(folder.glob("shoal_*.deb"))
 
 
@@ -72,6 +72,8 @@ class Installed(Fleet):
     def configure(self, name, host, keys):
         etc, unit = self.file_of(host, "/etc/shoal"), UNITS[name[0]]
         example = self.file_of(host, f"/usr/share/doc/shoal/examples/{unit}.conf").read_text()
+        if any(other[0] == "n" and its == host for other, its in PLACES.items()):
+            example = example.replace("election-ms = 200", "election-ms = 300")
         (etc / f"{unit}.conf").write_text(example.replace("\nhost = 127.0.0.1\n", f"\nhost = {host}\n"))
         shutil.copy(keys / f"{name}.key", etc / f"{unit}.key")
 

@@ -2,6 +2,7 @@
 folder, with an inventory of its own, a package and a model beside that.
 """
 
+import contextlib
 import json
 import os
 import shutil
@@ -9,14 +10,15 @@ import subprocess
 import sys
 import urllib.request
 
+import pytest
+
 from tests.e2e.cluster import ROOT, wait_for
 
 sys.path.insert(0, str(ROOT / "chaos"))
-from booted import Fleet  # noqa: E402
+from booted import Fleet, LabError, why_not  # noqa: E402
 
 HOSTS = ["h1", "h2", "h3", "h4"]
-GROUPS = {"coordinators": ["h1", "h2", "h3"], "routers": ["h1", "h2"], "workers": ["h2", "h3"],  # h4 comes later
-          "monitoring": ["h3"]}
+COORDINATORS, ROUTERS = ["h1", "h2", "h3"], ["h1", "h2"]
 PAGER_KEY = "integration-key"
 SSH = "-o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o LogLevel=ERROR"
 
@@ -38,17 +40,35 @@ def run_tool(home, ansible, tool, *words, cwd=None):
 
 
 class Machines(Fleet):
-    routers = GROUPS["routers"]
+    routers = ROUTERS
 
-    def build(self, package, model):
-        self.up(HOSTS)
-        self.open_desk()
-        for host in GROUPS["monitoring"]:
+    @classmethod
+    @contextlib.contextmanager
+    def booted(cls, folder, hosts):
+        """Skips the test where there can be none."""
+        missing = why_not() or (None if ansibles() else "there is no ansible-playbook")
+        if missing:
+            pytest.skip(f"no hosts can be booted here: {missing}")
+        machines = cls(folder / "hosts")
+        try:
+            try:
+                machines.up(hosts, os.getpid())
+            except LabError as problem:  # such as: debootstrap reaches no mirror
+                pytest.skip(f"no hosts can be booted here: {problem}")
+            machines.open_desk()
+            yield machines
+        finally:
+            machines.down()
+
+    def build(self, package, model, groups):
+        for host in groups.get("monitoring", []):
             self.offer(host, "prometheus", "prometheus-alertmanager")
             self.on(host, "adduser", "--quiet", "--system", "--group", "--no-create-home", "prometheus")  # purging keeps it
         self.take_package(package)
         shutil.copy(model, self.desk / "tiny.gguf")
-        self.write_inventory(GROUPS)
+        self.write_inventory(groups)
+        self.on("h1", "nft", "add table inet theirs { chain input { type filter hook input priority 1; tcp dport 9 drop; }; }")
+        self.bare = self.contents()
         return self
 
     def open_desk(self):
@@ -58,6 +78,7 @@ class Machines(Fleet):
         self.desk.mkdir()
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self.desk / "id"], check=True)
         self.let_in((self.desk / "id.pub").read_text())
+        (self.desk / "ansible.cfg").write_text("[defaults]\ninternal_poll_interval = 0.02\n")  # by default it spins while it waits
         for ansible in ansibles():
             run_tool(self.desk, ansible, "ansible-galaxy", "collection", "install", ROOT / "ansible")
 
@@ -69,13 +90,17 @@ class Machines(Fleet):
         subprocess.run(["apt-get", "--yes", "--download-only", "--no-install-recommends", "-o", "Debug::NoLocking=1",
                         "-o", f"Dir::State::status={status}", "-o", f"Dir::Cache::archives={debs}", "-o", "APT::Sandbox::User=",
                         "install", *packages], check=True, stdout=subprocess.DEVNULL)
-        index = subprocess.run(["dpkg-scanpackages", "."], cwd=debs, check=True, capture_output=True, text=True).stdout
-        (debs / "Packages").write_text(index)
-        shutil.copytree(debs, self.file_of(host, "/srv/packages"))
+        self.serve_packages(host, debs)
         pages = self.file_of(host, "/etc/dpkg/dpkg.cfg.d/pages")  # whose scripts would fill the host's disk
         pages.write_text("path-exclude=/usr/share/javascript/*\n")
         needed = [f"/srv/packages/{deb.name}" for deb in debs.glob("*.deb") if deb.name.split("_")[0] not in packages]
         self.on(host, "dpkg", "--install", *needed)
+
+    def serve_packages(self, host, debs):
+        """The folder becomes the host's only source of packages."""
+        index = subprocess.run(["dpkg-scanpackages", "."], cwd=debs, check=True, capture_output=True, text=True).stdout
+        (debs / "Packages").write_text(index)
+        shutil.copytree(debs, self.file_of(host, "/srv/packages"))
         self.file_of(host, "/etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/packages ./\n")
         self.on(host, "apt-get", "update")
 
@@ -86,7 +111,9 @@ class Machines(Fleet):
 
     def write_inventory(self, groups, **settings):
         settings = {"ansible_user": "root", "ansible_ssh_private_key_file": str(self.desk / "id"),
-                    "ansible_ssh_common_args": SSH, "shoal_model": "tiny.gguf", "firewall_enabled": True,
+                    "ansible_ssh_common_args": SSH, "ansible_python_interpreter": "/usr/bin/python3", "shoal_model": "tiny.gguf",
+                    "firewall_enabled": True, "firewall_interface": "eth0",
+                    "worker_options": {"cores": 1},  # all hosts share this machine's
                     "monitoring_pagerduty_key": PAGER_KEY, **settings}
         inventory = {group: {"hosts": {host: {"ansible_host": self.hosts[host]} for host in hosts}}
                      for group, hosts in groups.items()}
@@ -95,8 +122,8 @@ class Machines(Fleet):
 
     def try_play(self, playbook, *words, ansible=None):
         """(Exit status, what it said.)"""
-        return run_tool(self.desk, ansible or ansibles()[0], "ansible-playbook", "-i", "inventory.yml", f"shoal.fleet.{playbook}", "--diff",
-                        *words)
+        name = playbook if playbook.endswith(".yml") else f"shoal.fleet.{playbook}"
+        return run_tool(self.desk, ansible or ansibles()[0], "ansible-playbook", "-i", "inventory.yml", name, "--diff", *words)
 
     def play(self, playbook, *words, ansible=None, fails=False):
         """Runs a playbook; {host: its number of changes}, or what it said when it `fails`."""
@@ -117,7 +144,13 @@ class Machines(Fleet):
         def is_there():
             return any((row["role"], row["name"]) == (role, host) and row["state"] in states for row in self.status()["rows"])
 
-        wait_for(f"{role} {host} to be {' or '.join(states)}", is_there, 120)
+        wait_for(f"{role} {host} to be {' or '.join(states)}", is_there, 120, 0.5)
+
+    def kill(self, host, program):
+        """Once it runs: a playbook may just be starting it again."""
+        path = f"/usr/bin/shoal-{program} "
+        wait_for(f"a {program} on {host}", lambda: self.processes(host, path), 120)
+        self.fault(host, "kill", path)
 
     def version(self, host):
         return self.on(host, "dpkg-query", "--show", "--showformat=${Version}", "shoal")
@@ -125,22 +158,24 @@ class Machines(Fleet):
     def main_pids(self, *programs):
         """Of these programs on every host that runs them."""
         return {(host, program): self.on(host, "systemctl", "show", "--value", "--property=MainPID", f"shoal-{program}").strip()
-                for host in HOSTS for program in programs}
+                for host in self.hosts for program in programs}
 
     def files(self, host):
-        """What there is but logs, locks and what apt and systemd remember, with the users by their names."""
+        """What there is but logs, locks and what apt and systemd remember, with the users by their names, and the packet filter."""
         skipped = ("/var/log", "/var/cache", "/var/tmp", "/var/lib/apt", "/var/lib/systemd", "/var/lib/dpkg", "/run", "/tmp",
                    "/proc", "/sys", "/dev", "*/.ansible")
         words = ["(", *" -o ".join(f"-path {path}" for path in skipped).split(), ")", "-prune", "-o", "-print"]
         users = self.on(host, "cut", "-d:", "-f1", "/etc/passwd", "/etc/group")
-        return {*self.on(host, "find", "/", *words).splitlines(), *users.splitlines()}
+        return {*self.on(host, "find", "/", *words).splitlines(), *users.splitlines(), self.on(host, "nft", "list", "ruleset")}
+
+    def contents(self):
+        return {host: self.files(host) for host in self.hosts}
 
     def make_key(self):
-        self.shoal("tenant", "add", "team")
         self.api_key = self.shoal("key", "create", "--tenant", "team").strip()
 
-    def ask(self, prompt):
-        request = urllib.request.Request(f"http://{self.hosts['h2']}:8000/v1/completions", headers={
+    def ask(self, prompt, router="h1"):
+        request = urllib.request.Request(f"http://{self.hosts[router]}:8000/v1/completions", headers={
             "Authorization": f"Bearer {self.api_key}", "Content-Type": "application/json"},
             data=json.dumps({"model": "tiny", "prompt": prompt, "max_tokens": 8}).encode())
         with urllib.request.urlopen(request, timeout=60) as answer:

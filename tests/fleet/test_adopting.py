@@ -12,10 +12,8 @@ import pytest
 from tests.e2e.cluster import Cluster, wait_for
 from tests.e2e.conftest import slow_model  # noqa: F401
 from tests.fleet.installed import Load, make_package
-from tests.fleet.machines import Machines, ansibles
+from tests.fleet.machines import Machines
 from tests.fleet.test_older_programs import older  # noqa: F401
-
-from booted import why_not  # isort: skip
 
 pytestmark = [pytest.mark.long, pytest.mark.rare, pytest.mark.timeout(1800)]
 PLACES = {"h1": {"coordinator": "c1", "router": "r1"}, "h2": {"coordinator": "c2", "router": "r2", "worker": "n1"},
@@ -97,20 +95,12 @@ class ByHand(Machines):
 
 @pytest.fixture
 def machines(tmp_path, older, slow_model):  # noqa: F811
-    missing = why_not() or (None if ansibles() else "there is no ansible-playbook")
-    if missing:
-        pytest.skip(f"no hosts can be booted here: {missing}")
-    machines = ByHand(tmp_path / "hosts")
-    try:
-        machines.up(list(PLACES))
-        machines.open_desk()
+    with ByHand.booted(tmp_path, list(PLACES)) as machines:
         machines.take_package(make_package(tmp_path))
         machines.lay(older, make_state(tmp_path, older, slow_model, machines.hosts))
         machines.describe()
         wait_for("the former programs to serve", machines.serves, 60)
         yield machines
-    finally:
-        machines.down()
 
 
 def test_programs_that_were_set_up_by_hand_are_taken_over(machines):

@@ -15,7 +15,7 @@ from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
 from tests.e2e.conftest import slow_model  # noqa: F401
 from tests.fleet.installed import Load
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.long, pytest.mark.rare, pytest.mark.timeout(1800)]
 RELEASE = "44adf0e"
 KINDS = ["coordinator", "router", "worker", "engine"]
 COORDINATORS, ROUTERS, NODES = ["c1", "c2", "c3"], ["r1", "r2"], ["n1", "n2"]

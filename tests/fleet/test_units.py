@@ -1,5 +1,8 @@
 """shoal's package and units under a real systemd, while clients are served."""
 
+import json
+import re
+
 import pytest
 
 from tests.e2e.cluster import wait_for
@@ -36,6 +39,19 @@ def test_no_stream_notices_a_reload_or_a_restart(cluster):
             cluster.wait_active(name)
             assert cluster.property(name, "MainPID") != before
     assert {host: cluster.engines(host) for host in engines} == engines
+
+
+def test_the_journal_has_each_line_with_its_level_and_the_engines_too(cluster):
+    def lines():
+        said = cluster.on("h2", "journalctl", "--unit=shoal-*", "--all", "--output=json", "--output-fields=MESSAGE,PRIORITY")
+        entries = [entry for entry in map(json.loads, said.splitlines()) if " level=" in entry["MESSAGE"]]
+        return {(*re.search(r" level=(\w+).* room=(\S+)", entry["MESSAGE"]).groups(), entry["PRIORITY"]) for entry in entries}
+
+    engine, = cluster.engines("h2")
+    assert "room=engine event=ready" in cluster.on("h2", "journalctl", "--unit=shoal-worker", "--priority=6..6", "--output=cat")
+    cluster.on("h2", "kill", "-KILL", engine)
+    wait_for("a warning", lambda: any(level == "warn" for level, _, _ in lines()))
+    assert {(level, priority) for level, _, priority in lines()} <= {("info", "6"), ("warn", "4"), ("error", "3")}
 
 
 def test_a_reboot_drains_the_engines_first(cluster):
