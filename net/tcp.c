@@ -1,5 +1,5 @@
 /* tcp: see tcp.h. Two buffers make a connection's queue: one is being written by libuv, the other collects what comes
- * meanwhile, so that many small writes cost neither a request nor a segment each.
+ * meanwhile, or while it gathers, so that many small writes cost neither a request nor a segment each.
  *
  *   OPEN --close_after_write--> FLUSHING --queue empty, FIN sent--> LINGERING --peer's FIN, too much, time--> CLOSED
  *
@@ -29,6 +29,7 @@ enum {
     LINGER_MS = 2000,         /* without a byte */
     LINGER_US_MAX = 30000000, /* in all */
     LINGER_BYTES_MAX = 64 << 20,
+    GATHERED_BYTES_MAX = 16 << 10,
     BUFFER_KEPT_MAX = 16 << 10 /* what an idle connection may keep */
 };
 
@@ -36,6 +37,7 @@ enum tcp_state { TCP_OPEN, TCP_FLUSHING, TCP_LINGERING, TCP_CLOSED };
 
 struct tcp {
     uv_tcp_t uv;
+    uv_idle_t gathering; /* active: `waiting` goes out in the loop's next turn */
     struct loop *loop;
     struct loop_timer timer; /* FLUSHING, LINGERING: the deadline */
     enum tcp_state state;
@@ -160,8 +162,46 @@ size_t tcp_queued(const struct tcp *tcp)
     return uv_stream_get_write_queue_size((const uv_stream_t *)&tcp->uv) + tcp->waiting.length;
 }
 
+/* libuv is not writing. */
+static void write_now(struct tcp *tcp, struct bytes data)
+{
+    uv_buf_t piece = uv_buf_init((char *)data.data, (unsigned)data.length);
+    int sent = uv_try_write((uv_stream_t *)&tcp->uv, &piece, 1);
+    size_t done = sent > 0 ? (size_t)sent : 0; /* an error comes again, and to write_done */
+    if (done < data.length) {
+        buf_append(&tcp->in_flight, data.data + done, data.length - done);
+        write_in_flight(tcp);
+    }
+}
+
+static void write_gathered(struct tcp *tcp)
+{
+    (void)uv_idle_stop(&tcp->gathering);
+    if (tcp->state == TCP_OPEN && !tcp->ended && !tcp->write_busy && tcp->waiting.length > 0) {
+        write_now(tcp, buf_bytes(&tcp->waiting));
+        buf_free(&tcp->waiting);
+        buf_init(&tcp->waiting, tcp->queue_max);
+    }
+}
+
+static void turn_is_over(uv_idle_t *gathering)
+{
+    write_gathered(CONTAINER_OF(gathering, struct tcp, gathering));
+}
+
+void tcp_gather(struct tcp *tcp)
+{
+    if (tcp->state == TCP_OPEN) {
+        (void)uv_idle_start(&tcp->gathering, turn_is_over);
+    }
+}
+
 bool tcp_has_room(struct tcp *tcp, size_t length)
 {
+    /* What is only gathered must not look like a slow reader: no `writable` would follow. */
+    if (tcp->waiting.length + length > MIN_OF((size_t)GATHERED_BYTES_MAX, tcp->queue_max / 2)) {
+        write_gathered(tcp);
+    }
     const bool has_room = length <= tcp->queue_max - MIN_OF(tcp_queued(tcp), tcp->queue_max);
     tcp->want_writable = tcp->want_writable || !has_room;
     return has_room;
@@ -175,16 +215,10 @@ enum status tcp_write(struct tcp *tcp, struct bytes data)
     if (!tcp_has_room(tcp, data.length)) {
         return STATUS_FULL;
     }
-    if (tcp->write_busy) {
+    if (tcp->write_busy || uv_is_active((uv_handle_t *)&tcp->gathering)) {
         buf_append_bytes(&tcp->waiting, data);
     } else if (data.length > 0) {
-        uv_buf_t piece = uv_buf_init((char *)data.data, (unsigned)data.length);
-        int sent = uv_try_write((uv_stream_t *)&tcp->uv, &piece, 1);
-        size_t done = sent > 0 ? (size_t)sent : 0; /* an error comes again, and to write_done */
-        if (done < data.length) {
-            buf_append(&tcp->in_flight, data.data + done, data.length - done);
-            write_in_flight(tcp);
-        }
+        write_now(tcp, data);
     }
     CHECK(!tcp->waiting.overflow && !tcp->in_flight.overflow);
     tcp->want_writable = tcp->want_writable || tcp_queued(tcp) > tcp->queue_max / 2;
@@ -248,7 +282,7 @@ static struct tcp *tcp_new(struct loop *loop, size_t queue_max)
     tcp->queue_max = queue_max;
     buf_init(&tcp->in_flight, queue_max);
     buf_init(&tcp->waiting, queue_max);
-    CHECK(uv_tcp_init(&loop->uv, &tcp->uv) == 0);
+    CHECK(uv_tcp_init(&loop->uv, &tcp->uv) == 0 && uv_idle_init(&loop->uv, &tcp->gathering) == 0);
     loop_timer_init(loop, &tcp->timer, tcp, deadline_passed);
     return tcp;
 }
@@ -277,7 +311,9 @@ void tcp_close(struct tcp *tcp)
     if (tcp->state == TCP_CLOSED) {
         return;
     }
+    write_gathered(tcp);
     tcp->state = TCP_CLOSED;
+    uv_close((uv_handle_t *)&tcp->gathering, NULL);
     uv_close((uv_handle_t *)&tcp->uv, NULL);
     loop_timer_close(&tcp->timer);
     loop_release(tcp->loop, tcp, tcp_gone);
@@ -288,6 +324,7 @@ void tcp_close_after_write(struct tcp *tcp)
     if (tcp->state != TCP_OPEN) {
         return;
     }
+    write_gathered(tcp);
     tcp->state = TCP_FLUSHING;
     tcp_read_pause(tcp, true);
     loop_timer_start(&tcp->timer, FLUSH_MS, 0);

@@ -54,6 +54,11 @@ enum status wire_write(struct wire *wire, struct bytes text)
     return wire->has_failed ? STATUS_CLOSED : status;
 }
 
+void wire_gather(struct wire *wire)
+{
+    tcp_gather(wire->tcp);
+}
+
 size_t wire_queued(const struct wire *wire)
 {
     return tcp_queued(wire->tcp);

@@ -177,12 +177,14 @@ static void stream_begin(struct exchange *exchange)
     };
     conn->state = STREAMING;
     conn->keep_alive = conn->keep_alive && !conn->until_close;
+    wire_gather(conn->base.wire);
     write_head(conn, answer, EXCHANGE_STREAM_HEADERS);
 }
 
 static void stream_data(struct exchange *exchange, struct bytes data)
 {
     struct conn1 *conn = conn_of(exchange);
+    wire_gather(conn->base.wire);
     if (conn->until_close) {
         write_all(conn, data);
     } else {

@@ -262,6 +262,7 @@ static void stream_begin(struct exchange *exchange)
     const struct http2_answer answer = {
         .status = 200, .content_type = "text/event-stream; charset=utf-8", .is_stream = true};
     call->state = STREAMING;
+    wire_gather(call->conn->base.wire);
     write_answer(call, answer, EXCHANGE_STREAM_HEADERS);
     turn(call->conn);
 }
@@ -270,6 +271,7 @@ static void stream_data(struct exchange *exchange, struct bytes data)
 {
     struct call *call = call_of(exchange);
     struct conn2 *conn = call->conn;
+    wire_gather(conn->base.wire);
     const bool is_much = !http2_write(call->stream, data);
     if (is_much && !exchange->full) {
         exchange->full = true;
