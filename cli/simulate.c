@@ -20,7 +20,7 @@ struct simulate_options {
     struct opts_list policies;
     int64_t replicas, routers, slow, dear, pausing, step_tokens, streams, pool_tokens;
     double speed, step_ms, token_us, kv_token_ns, report_ms;
-    bool hedges;
+    bool hedges, hides_prices;
     int output;
 };
 
@@ -52,6 +52,8 @@ static const struct opts_entry entries[] = {
      "so many of the replicas take twice as long"},
     {"dear", 0, OPTS_INT, offsetof(struct simulate_options, dear), "0", 0, SIM_REPLICAS_MAX, NULL, NULL,
      "so many of the others cost three times as much"},
+    {"hide-prices", 0, OPTS_FLAG, offsetof(struct simulate_options, hides_prices), NULL, 0, 0, NULL, NULL,
+     "routers don't know which those are: to see what knowing it saves"},
     {"pausing", 0, OPTS_INT, offsetof(struct simulate_options, pausing), "0", 0, SIM_REPLICAS_MAX, NULL, NULL,
      "so many of the replicas stand still for 2 s in each minute, one after the other"},
     {"hedge", 0, OPTS_FLAG, offsetof(struct simulate_options, hedges), NULL, 0, 0, NULL, NULL,
@@ -163,6 +165,7 @@ static void simulate(const struct simulate_options *options, const struct trace 
                                       .dear = (size_t)options->dear,
                                       .pausing = (size_t)options->pausing,
                                       .hedges = options->hedges,
+                                      .hides_prices = options->hides_prices,
                                       .speed = options->speed,
                                       .step = {.base_s = options->step_ms / 1e3,
                                                .token_s = options->token_us / 1e6,

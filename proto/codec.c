@@ -108,7 +108,7 @@ static const char *field_fault(const struct proto_field *field, const void *obje
         return codec_is_text(*(const struct bytes *)at) ? NULL : "is not valid UTF-8 without NUL";
     case PROTO_KIND_F64:
         *status = STATUS_INVALID;
-        return isfinite(*(const double *)at) ? NULL : "is not finite";
+        return field->max != 0 || isfinite(*(const double *)at) ? NULL : "is not finite";
     case PROTO_KIND_BOOL:
     case PROTO_KIND_ONE:
         return NULL;
@@ -399,7 +399,7 @@ static enum status decode_value(struct decoder *decoder, const struct proto_tabl
                                      : decode_fault(decoder, STATUS_LIMIT, table, field, "is above its maximum");
     }
     case PROTO_KIND_F64:
-        if (!item_is_real(&item, at) || !isfinite(*(double *)at)) {
+        if (!item_is_real(&item, at) || (field->max == 0 && !isfinite(*(double *)at))) {
             return decode_fault(decoder, STATUS_INVALID, table, field, "must be a finite number");
         }
         return STATUS_OK;

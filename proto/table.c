@@ -57,6 +57,7 @@
      .tag = (tag_)},
 #define FIELD_U64(tag, name, max, doc)  PLAIN(tag, name, PROTO_KIND_U64, max, doc)
 #define FIELD_F64(tag, name, doc)       PLAIN(tag, name, PROTO_KIND_F64, 0, doc)
+#define FIELD_F64_ANY(tag, name, doc)   PLAIN(tag, name, PROTO_KIND_F64, UINT64_MAX, doc)
 #define FIELD_BOOL(tag, name, doc)      PLAIN(tag, name, PROTO_KIND_BOOL, 1, doc)
 #define FIELD_TEXT(tag, name, max, doc) PLAIN(tag, name, PROTO_KIND_TEXT, max, doc)
 #define FIELD_BLOB(tag, name, max, doc) PLAIN(tag, name, PROTO_KIND_BLOB, max, doc)

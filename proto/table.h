@@ -10,7 +10,7 @@
 
 enum proto_kind {
     PROTO_KIND_U64,  /* uint64_t; max: the largest value */
-    PROTO_KIND_F64,  /* double */
+    PROTO_KIND_F64,  /* double; max 0: finite */
     PROTO_KIND_BOOL, /* bool */
     PROTO_KIND_TEXT, /* struct bytes; max: bytes */
     PROTO_KIND_BLOB, /* struct bytes; max: bytes */

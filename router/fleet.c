@@ -202,6 +202,7 @@ void fleet_take_view(struct fleet *fleet, const struct proto_view *view, uint64_
             forget(fleet, replica);
         }
     }
+    fleet_take_prices(fleet, view);
 }
 
 struct replica *fleet_of_link(const struct fleet *fleet, uint64_t link)

@@ -42,6 +42,7 @@ struct replica {
     uint64_t epoch;
     uint64_t view_state; /* enum proto_replica_state */
     uint64_t role;       /* enum proto_replica_role */
+    double price;        /* of its time, over the mean one of its model; 0: not known */
     bool in_view;        /* mark while a view is taken */
     /* From hello, until then from the view. */
     uint64_t class_id;
@@ -108,6 +109,8 @@ struct fleet_lost {
 
 void fleet_take_view(struct fleet *fleet, const struct proto_view *view, uint64_t now_us, const struct fleet_lost *lost,
                      struct router_actions *actions);
+/* Part of that: a replica costs what its stages' nodes do, or the share of their devices that it has. */
+void fleet_take_prices(struct fleet *fleet, const struct proto_view *view);
 struct replica *fleet_of_link(const struct fleet *fleet, uint64_t link); /* NULL: hung up meanwhile */
 /* No channel could be opened, as without file descriptors: it is dialled again after a second. */
 void fleet_dial_failed(struct fleet *fleet, struct replica *replica, uint64_t now_us);
@@ -158,6 +161,7 @@ struct fleet_choice {
     uint64_t uncached_tokens;
     double first_s;                                 /* until its first token, as sched/route predicts, */
     bool is_guess;                                  /* without knowing how long the replica's steps take */
+    struct cost_model usual;                        /* … or else those of its model, on the mean */
     struct proto_holder holders[FLEET_HOLDERS_MAX]; /* names are the fleet's */
     size_t holders_count;
 };

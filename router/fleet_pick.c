@@ -195,11 +195,10 @@ static size_t find_options(struct fleet *fleet, const struct fleet_need *need, s
     return count;
 }
 
-static void rate(const struct fleet *fleet, const struct fleet_need *need, struct option *options, size_t count,
-                 struct route_candidate *candidates)
+/* usual: NULL, nobody knows. */
+static void rate(const struct fleet *fleet, const struct fleet_need *need, const struct cost_model *usual,
+                 struct option *options, size_t count, struct route_candidate *candidates)
 {
-    struct cost_model usual;
-    const bool has_usual = usual_cost(fleet, need->model, &usual);
     for (size_t i = 0; i < count; i++) {
         const struct replica *replica = options[i].replica;
         candidates[i] = (struct route_candidate){
@@ -210,10 +209,11 @@ static void rate(const struct fleet *fleet, const struct fleet_need *need, struc
             .streams = MAX_OF(route_load_streams(&replica->load), replica->streams_count) + replica->coming,
             .own_streams = replica->streams_count,
             .last = replica->load.report,
+            .price = replica->price,
             .stale = fleet->tick_us >= replica->heard_us + ROUTE_STALE_US,
         };
-        if (has_usual && !knows_cost(replica)) {
-            candidates[i].last.cost = usual;
+        if (usual != NULL && !knows_cost(replica)) {
+            candidates[i].last.cost = *usual;
         }
     }
     match_prefixes(need, options, count, candidates);
@@ -239,16 +239,19 @@ struct replica *fleet_pick(struct fleet *fleet, const struct fleet_need *need, s
                                       .seed = seed_of(fleet, need),
                                       .first_s = need->first_s};
     struct replica *picked = NULL;
+    struct cost_model usual = {0};
+    const bool has_usual = count > 0 && usual_cost(fleet, need->model, &usual);
     if (count > 0) {
-        rate(fleet, need, options, count, candidates);
+        rate(fleet, need, has_usual ? &usual : NULL, options, count, candidates);
     }
     const size_t best = route_pick(candidates, count, &wanted);
     if (best != ROUTE_NONE) {
         picked = options[best].replica;
-        *choice = (struct fleet_choice){
-            .uncached_tokens = need->ids_count - MIN_OF(candidates[best].cached_tokens, need->ids_count),
-            .first_s = route_predict(&candidates[best], &wanted),
-            .is_guess = !knows_cost(picked) && !usual_cost(fleet, need->model, &(struct cost_model){0})};
+        *choice = (struct fleet_choice){.uncached_tokens =
+                                            need->ids_count - MIN_OF(candidates[best].cached_tokens, need->ids_count),
+                                        .first_s = route_predict(&candidates[best], &wanted),
+                                        .is_guess = !has_usual,
+                                        .usual = usual};
         find_holders(options, candidates, count, best, choice);
     }
     mem_free(candidates);

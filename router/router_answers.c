@@ -151,9 +151,10 @@ void answers_tokens(struct router *router, struct replica *replica, const struct
     }
 }
 
-/* The replica won't go on with it: somebody else. */
-static void turn_away(struct router *router, struct stream *stream, const char *why)
+/* The replica won't go on with it: somebody else. may_recur: the next one may well do the same. */
+static void turn_away(struct router *router, struct stream *stream, const char *why, bool may_recur)
 {
+    stream->is_retry = may_recur && stream_new_tokens(stream) == 0;
     if (stream->refused_count < STREAM_REFUSED_MAX) {
         stream->refused_links[stream->refused_count++] = stream->replica->link;
     }
@@ -163,7 +164,7 @@ static void turn_away(struct router *router, struct stream *stream, const char *
 static void finished_by_fault(struct router *router, struct stream *stream, struct bytes detail)
 {
     if (++stream->faults < STREAM_FAULTS_MAX) {
-        turn_away(router, stream, "fault");
+        turn_away(router, stream, "fault", true);
         return;
     }
     struct openai_error error;
@@ -221,7 +222,7 @@ void answers_finished(struct router *router, struct replica *replica, const stru
         ends_finish(router, stream, "length", MAX_OF(made, message->completion_tokens));
         break;
     case PROTO_FINISH_CANCELLED:
-        turn_away(router, stream, "cancelled");
+        turn_away(router, stream, "cancelled", false);
         break;
     case PROTO_FINISH_FAULT:
         finished_by_fault(router, stream, message->detail);
@@ -251,7 +252,7 @@ void answers_refused(struct router *router, struct replica *replica, const struc
     }
     if (message->elsewhere) {
         stream->waited_us += router->now_us - stream->heard_us; /* there, in vain */
-        turn_away(router, stream, "refused");
+        turn_away(router, stream, "refused", bytes_equal(message->status, BYTES_LITERAL("full")));
         return;
     }
     struct openai_error error;

@@ -110,12 +110,14 @@ void hedges_tick(struct router *router)
         struct stream *stream = LIST_ENTRY(node, struct stream, node);
         struct model_words *model = is_due(router, stream) ? model_of(router, stream) : NULL;
         struct fleet_choice choice;
-        if (model == NULL || !hedge_may(&model->hedge, busy_share(router, model->name))) {
+        if (model == NULL || !retry_may(&model->retry, router->now_us) ||
+            !hedge_may(&model->hedge, busy_share(router, model->name))) {
             continue;
         }
         struct replica *second = pick(router, stream, &choice);
         if (second != NULL) {
             hedge_spend(&model->hedge);
+            retry_spend(&model->retry, router->now_us);
             submit(router, stream, second, &choice);
         }
     }
@@ -159,7 +161,7 @@ bool hedges_take_over(struct router *router, struct stream *stream)
         return false;
     }
     change_over(router, stream, second);
-    stream->resuming = false;
+    stream->resuming = stream->is_retry = false;
     return true;
 }
 

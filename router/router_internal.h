@@ -19,6 +19,7 @@
 #include "sched/hedge.h"
 #include "sched/hot.h"
 #include "sched/pace.h"
+#include "sched/retry.h"
 
 enum { ROUTER_RETRY_AFTER_S = 2 };
 
@@ -39,9 +40,11 @@ struct model_words {
     struct text_reuse_stats counted; /* by the metrics */
     struct fair turns[FAIR_CLASSES]; /* of tenants in the queue */
     struct fair_below below;
-    size_t waiting;   /* there, as far as is known between two ticks */
-    struct pace pace; /* at which places become free there */
+    struct cost_model cost; /* of its replicas' steps, as of the last submit; zero: not known */
+    size_t waiting;         /* there, as far as is known between two ticks */
+    struct pace pace;       /* at which places become free there */
     struct hedge hedge;
+    struct retry retry;
 };
 
 struct router_metrics {

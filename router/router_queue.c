@@ -2,7 +2,7 @@
  *
  * The queue is ordered: who is in the middle of a text first, then by class, then by the turns that tenants take for a
  * model in that class (sched/fair), a tenant's own streams by arrival; but a ninth is for those who wait longest of the
- * lower classes. Costs are counted in tokens, for among streams of one model they take equally long. Nobody is sent who
+ * lower classes. Costs are the seconds that the model's replicas take on the mean. Nobody is sent who
  * may not be taken: an engine says how many more streams it has a place for (sched/credits), the others wait here. What
  * changes places or the queue sets router->queue_is_due, and the step ends with queue_run. The time that a request may
  * wait is its time in this queue since its last token, however often it was sent in between. */
@@ -16,6 +16,8 @@
 
 enum { REFUSED_AGAIN_US = 100000 /* everybody refused: ask again after this */ };
 enum { BEGUN = -2, LIFTED = -1 /* ranks before those of the classes */ };
+
+#define TOKEN_S_UNKNOWN (1.0 / 1024) /* about a millisecond, and sums of it are exact: equal turns stay equal */
 
 static void fail_poisoned(struct router *router, struct stream *stream)
 {
@@ -47,10 +49,24 @@ static bool goes_before(const struct stream *a, const struct stream *b)
 }
 
 /* NULL: the model is not in the view any more. */
+static struct model_words *model_of(const struct router *router, const struct stream *stream)
+{
+    return map_get(&router->models_by_name, bytes_of_text(stream_model(stream)));
+}
+
 static struct fair *turns_of(const struct router *router, const struct stream *stream)
 {
-    struct model_words *model = map_get(&router->models_by_name, bytes_of_text(stream_model(stream)));
+    struct model_words *model = model_of(router, stream);
     return model != NULL ? &model->turns[stream->request->class] : NULL;
+}
+
+/* What a replica takes for the stream's tokens from `first` on; its model is in the view. */
+static double seconds_from(const struct router *router, const struct stream *stream, uint64_t first)
+{
+    const struct cost_model *cost = &model_of(router, stream)->cost;
+    const uint64_t count = stream->ids.count - first;
+    return (cost->token_s > 0 ? cost->token_s : TOKEN_S_UNKNOWN) * (double)count +
+           cost->kv_token_s * (double)cost_kv_tokens(first, count);
 }
 
 static uint64_t tenant_of(const struct stream *stream)
@@ -88,7 +104,8 @@ static void insert(struct router *router, struct stream *stream, bool in_order)
     struct fair *turns = turns_of(router, stream);
     const bool is_new = !stream->has_turn && turns != NULL;
     if (is_new) {
-        stream->turn = fair_enter(turns, tenant_of(stream), (double)stream->ids.count);
+        stream->turn_s = seconds_from(router, stream, 0);
+        stream->turn = fair_enter(turns, tenant_of(stream), stream->turn_s);
         stream->has_turn = true;
     }
     struct list *at = &router->queue; /* most go to its end */
@@ -128,14 +145,14 @@ static struct stream *longest_below(const struct router *router, const struct st
 /* One of a higher class was served: perhaps it is time for one of those below. */
 static void lift(struct router *router, const struct stream *served)
 {
-    struct model_words *model = map_get(&router->models_by_name, bytes_of_text(stream_model(served)));
-    if (model == NULL || served->is_lifted || !fair_pass(&model->below, (double)served->ids.count)) {
+    struct model_words *model = model_of(router, served);
+    if (model == NULL || served->is_lifted || !fair_pass(&model->below, served->turn_s)) {
         return;
     }
     struct stream *stream = longest_below(router, served);
     if (stream == NULL) {
         fair_has_none(&model->below);
-    } else if (fair_lifts(&model->below, (double)stream->ids.count)) {
+    } else if (fair_lifts(&model->below, stream->turn_s)) {
         stream->is_lifted = true;
         list_remove(&stream->in_queue);
         insert(router, stream, true);
@@ -148,8 +165,9 @@ static void serve_turn(struct router *router, const struct stream *stream, uint6
     struct fair *turns = turns_of(router, stream);
     if (turns != NULL && stream->attempt == 0) {
         fair_serve(turns, stream->turn);
-        fair_take(turns, tenant_of(stream), (double)stream->ids.count);
-        fair_charge(turns, tenant_of(stream), (double)uncached_tokens - (double)stream->ids.count);
+        fair_take(turns, tenant_of(stream), stream->turn_s);
+        fair_charge(turns, tenant_of(stream),
+                    seconds_from(router, stream, stream->ids.count - uncached_tokens) - stream->turn_s);
         lift(router, stream);
     }
 }
@@ -158,7 +176,8 @@ void queue_charge(struct router *router, const struct stream *stream)
 {
     struct fair *turns = turns_of(router, stream);
     if (turns != NULL && stream->attempt > 0) {
-        fair_charge(turns, tenant_of(stream), (double)stream_new_tokens(stream));
+        fair_charge(turns, tenant_of(stream),
+                    seconds_from(router, stream, stream->ids.count - stream_new_tokens(stream)));
     } else if (turns != NULL && stream->has_turn && fair_is_shared(turns)) {
         router->turns_are_due = true;
     }
@@ -307,6 +326,21 @@ static void count_submission(struct router *router, const struct stream *stream)
     }
 }
 
+/* What the model's other streams go by. */
+static void note_submission(struct router *router, const struct stream *stream, const struct fleet_choice *choice)
+{
+    struct model_words *model = model_of(router, stream);
+    if (model == NULL) {
+        return;
+    }
+    model->cost = choice->is_guess ? model->cost : choice->usual;
+    if (stream->resuming) {
+        retry_spend(&model->retry, router->now_us);
+    } else if (stream->attempt == 0) {
+        retry_count(&model->retry);
+    }
+}
+
 static void count_wait(const struct router *router, struct stream *stream)
 {
     stream->waited_us += router->now_us - stream->counted_us;
@@ -320,6 +354,7 @@ void queue_submit(struct router *router, struct stream *stream, struct replica *
     overload_placed(router, stream);
     replica->others_first -= replica->others_first > 0 && !stream_is_suspect(stream);
     stream_enter_replica(stream, replica, choice->uncached_tokens);
+    note_submission(router, stream, choice);
     serve_turn(router, stream, choice->uncached_tokens);
     stream->epoch = replica->epoch;
     stream->attempt = MAX_OF(stream->attempt, stream->hedge.attempt) + 1;
@@ -339,7 +374,7 @@ void queue_submit(struct router *router, struct stream *stream, struct replica *
     }
     access_placed(&stream->request->access, replica->name, router->now_us);
     count_submission(router, stream);
-    stream->resuming = false;
+    stream->resuming = stream->is_retry = false;
     if (!stream->prefills) {
         stream->ahead = (struct stream_ahead){0};
     }
@@ -362,6 +397,10 @@ static const struct replica *place(struct router *router, struct stream *stream)
     struct openai_error error;
     if (stream->attempt == 0 && stream_new_tokens(stream) == 0 && !requests_fit(router, stream, &error)) {
         ends_fail(router, stream, &error);
+        return NULL;
+    }
+    const struct model_words *model = stream->is_retry ? model_of(router, stream) : NULL;
+    if (model != NULL && !retry_may(&model->retry, router->now_us)) {
         return NULL;
     }
     struct replica *replica = queue_pick(router, stream, &choice);

@@ -83,7 +83,7 @@ struct stream_hedge {
 struct stream {
     struct list node;     /* in the router's list */
     struct list in_queue; /* WAITING: in the router's queue */
-    double turn;          /* there, once has_turn: sched/fair */
+    double turn, turn_s;  /* there, and what it was taken to cost, once has_turn: sched/fair */
     bool has_turn;
     bool is_lifted;         /* it waited so long that it goes before the higher classes */
     struct list on_replica; /* SUBMITTED, STREAMING, ENDING: in replica->streams */
@@ -94,6 +94,7 @@ struct stream {
     bool begun;               /* the client knows of it */
     bool resuming;            /* its next submission makes up for a lost or refusing replica */
     const char *left_why;     /* resuming: it left the last one */
+    bool is_retry;            /* … which was full or failed before the first token: sched/retry may hold it up */
     bool prefills;            /* its replica only computes the prompt and the first token; another one goes on */
     struct ids ids;           /* the prompt's, then every id that came, and */
     struct route_chain chain; /* the names of their blocks */

@@ -31,7 +31,9 @@ static double expense(const struct route_candidate *candidate, const struct rout
 double route_score(const struct route_candidate *candidate, const struct route_need *need)
 {
     const double wait_s = token_s_of(candidate) * (double)(candidate->queued_tokens + uncached(candidate, need));
-    return wait_s + 2 * expense(candidate, need);
+    const double own_s = token_s_of(candidate) * (double)uncached(candidate, need);
+    const double dearer_s = 2 * (expense(candidate, need) - own_s);
+    return wait_s + 2 * own_s + MIN_OF(MAX_OF(dearer_s, -ROUTE_PRICE_S), ROUTE_PRICE_S);
 }
 
 double route_predict(const struct route_candidate *candidate, const struct route_need *need)

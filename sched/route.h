@@ -5,7 +5,8 @@
  * u is what the stream has to compute there: neither cached, nor quicker fetched from another replica (a token that is
  * fetched counts as the part of its time that this takes). Q is what is queued before it, b the replica's seconds per
  * token. The first term is what the stream waits. The second is what it costs the fleet: time that goes into tokens
- * which another replica has already is taken from those who come next. The lowest wins.
+ * which another replica has already is taken from those who come next. The lowest wins. A price moves the score by
+ * ROUTE_PRICE_S at most, or long prompts would queue at cheap replicas for seconds (docs/decisions/0022).
  *
  * Between two reports several routers would all send to the same replica. So scores within ROUTE_TIE_S are equal, and
  * a hash of router and stream names two of the equal ones; of these the stream takes the one that has less to do,
@@ -28,6 +29,7 @@
 #define ROUTE_NONE            SIZE_MAX
 #define ROUTE_TOKEN_S_UNKNOWN 1e-3
 #define ROUTE_TIE_S           0.1
+#define ROUTE_PRICE_S         0.1
 
 enum { ROUTE_STALE_US = 300000 };
 

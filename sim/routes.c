@@ -100,7 +100,7 @@ static void open_router(const struct sim *sim, struct sim_router *router, size_t
         snprintf(view->name, sizeof(view->name), "m/%zu", i);
         view->held = &sim->replicas[i].held;
         view->all = &sim->replicas[i].all;
-        view->price = sim->replicas[i].price / price;
+        view->price = sim->config->hides_prices ? 0 : sim->replicas[i].price / price;
         route_prefix_init(&view->sent, SENT_BLOCKS_MAX / (sim->config->routers * sim->config->replicas));
         (void)route_prefix_snapshot(&view->sent, 1, 0, 0, 1, (struct bytes){0});
     }

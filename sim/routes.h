@@ -15,9 +15,10 @@
 
 struct sim_config {
     size_t replicas, routers;
-    size_t slow;  /* of the replicas take twice the time for a step */
-    size_t dear;  /* of the others cost three times as much */
-    double speed; /* the trace is played so much faster */
+    size_t slow;       /* of the replicas take twice the time for a step */
+    size_t dear;       /* of the others cost three times as much */
+    bool hides_prices; /* from the routers */
+    double speed;      /* the trace is played so much faster */
     struct cost_model step;
     uint32_t step_tokens; /* at most, in one step */
     uint32_t slots;       /* streams in a batch */

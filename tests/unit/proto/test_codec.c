@@ -280,7 +280,7 @@ static void encoder_refuses_what_decoders_would(void **state)
     assert_non_null(strstr(error.text, "submit.priority"));
     struct proto_hello hello = {.model = BYTES_LITERAL("\xff")};
     assert_int_equal(proto_encode(&out, PROTO_HELLO, &hello, &error), STATUS_INVALID);
-    struct proto_load load = {.step_base_s = (double)NAN};
+    struct proto_load load = {.pull_token_s = (double)NAN};
     assert_int_equal(proto_encode(&out, PROTO_LOAD, &load, &error), STATUS_INVALID);
     uint32_t ids[300] = {0};
     struct proto_stream_tokens stream = {.ids = ids, .ids_count = COUNT_OF(ids)};

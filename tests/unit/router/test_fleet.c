@@ -1,5 +1,7 @@
 /* The fleet beyond what the lab plays: as many replicas as there are, dials that fail, reports that make no sense, and
  * silence everywhere. */
+#include <math.h>
+
 #include "base/crypto.h"
 #include "base/log.h"
 #include "router/fleet.h"
@@ -18,24 +20,26 @@ static void nothing_is_lost(void *context, struct replica *replica, const char *
 
 static const struct fleet_lost lost = {.lost = nothing_is_lost};
 
-static void take_view(struct fleet *fleet, struct router_actions *actions)
+/* Replica i runs on the node of its name, if that is among them. */
+static void take_view(struct fleet *fleet, struct proto_view_node *nodes, size_t count, struct router_actions *actions)
 {
     static char names[REPLICAS][16];
     struct proto_view_replica replicas[REPLICAS];
-    uint8_t public_key[32], secret_key[32];
+    static const uint8_t public_key[32] = {3};
     char key[CURVE_TEXT_BYTES];
-    crypto_curve_keypair(public_key, secret_key);
     crypto_z85_encode(key, public_key);
     for (size_t i = 0; i < REPLICAS; i++) {
         (void)snprintf(names[i], sizeof(names[i]), "m/%zu", i);
         replicas[i] = (struct proto_view_replica){.name = bytes_of_text(names[i]),
                                                   .model = BYTES_LITERAL("m"),
+                                                  .node = bytes_of_text(names[i]),
                                                   .epoch = 1,
                                                   .state = PROTO_REPLICA_READY,
                                                   .endpoint = BYTES_LITERAL("tcp://e:1"),
                                                   .key = bytes_of_text(key)};
     }
-    const struct proto_view view = {.replicas = replicas, .replicas_count = REPLICAS};
+    const struct proto_view view = {
+        .replicas = replicas, .replicas_count = REPLICAS, .nodes = nodes, .nodes_count = count};
     fleet_take_view(fleet, &view, 1000000, &lost, actions);
 }
 
@@ -50,7 +54,7 @@ static void open_fleet(struct fleet *fleet, struct router_actions *actions)
     static const uint8_t salt[32] = {1};
     router_actions_init(actions);
     fleet_init(fleet, &config);
-    take_view(fleet, actions);
+    take_view(fleet, NULL, 0, actions);
     LIST_FOR_EACH (node, &fleet->replicas) {
         struct replica *replica = LIST_ENTRY(node, struct replica, node);
         const struct proto_hello hello = {.replica = bytes_of_text(replica->name),
@@ -91,11 +95,28 @@ static struct replica *at(const struct fleet *fleet, size_t index)
     return LIST_ENTRY(node, struct replica, node);
 }
 
+/* By way of a frame. */
+static void hear_load(struct fleet *fleet, struct replica *replica, const struct proto_load *load,
+                      struct router_actions *actions)
+{
+    struct buf frame;
+    struct arena arena;
+    struct proto_message message;
+    struct error error;
+    buf_init(&frame, 1024);
+    arena_init(&arena, 1 << 16);
+    assert_int_equal(proto_encode(&frame, PROTO_LOAD, load, &error), STATUS_OK);
+    assert_int_equal(proto_decode(buf_bytes(&frame), &arena, &message, &error), STATUS_OK);
+    fleet_load(fleet, replica, &message.any.load, 1000000, actions);
+    arena_free(&arena);
+    buf_free(&frame);
+}
+
 /* It lives, and has as much to do as it says; but how long that takes only its siblings can tell. */
 static void a_report_that_makes_no_sense_is_refused_and_counted(void **state)
 {
     (void)state;
-    static const double nonsense[] = {-1e-3, 1e9};
+    static const double nonsense[] = {-1e-3, 1e9, NAN, INFINITY};
     for (size_t i = 0; i < COUNT_OF(nonsense); i++) {
         struct fleet fleet;
         struct router_actions actions;
@@ -106,7 +127,7 @@ static void a_report_that_makes_no_sense_is_refused_and_counted(void **state)
         fleet_load(&fleet, at(&fleet, 1), &load, 1000000, &actions);
         load.step_token_s = nonsense[i];
         struct replica *replica = at(&fleet, 2);
-        fleet_load(&fleet, replica, &load, 1000000, &actions);
+        hear_load(&fleet, replica, &load, &actions);
         assert_int_equal(replica->load_refused, 1);
         struct fleet_need need = any;
         struct fleet_choice choice;
@@ -121,6 +142,53 @@ static void a_report_that_makes_no_sense_is_refused_and_counted(void **state)
         fleet_free(&fleet);
         router_actions_free(&actions);
     }
+}
+
+/* Others being equal, and the prompt long enough to matter. */
+static void the_cheapest_node_gets_the_stream(void **state)
+{
+    (void)state;
+    static const uint32_t prompt[500];
+    struct fleet fleet;
+    struct router_actions actions;
+    struct fleet_choice choice;
+    struct fleet_need need = any;
+    struct proto_view_node nodes[] = {{.name = BYTES_LITERAL("m/0"), .price_hour = 30},
+                                      {.name = BYTES_LITERAL("m/7"), .price_hour = 10}};
+    need.ids = prompt;
+    need.ids_count = COUNT_OF(prompt);
+    open_fleet(&fleet, &actions);
+    assert_ptr_equal(fleet_pick(&fleet, &need, &choice), at(&fleet, 0));
+    take_view(&fleet, nodes, COUNT_OF(nodes), &actions);
+    for (size_t i = 1; i < REPLICAS; i++) { /* all but the dear one have a little to do; those without a price, much */
+        route_load_sent(&at(&fleet, i)->load, 1, i == 7 ? 50 : 1000);
+    }
+    assert_ptr_equal(fleet_pick(&fleet, &need, &choice), at(&fleet, 7));
+    fleet_free(&fleet);
+    router_actions_free(&actions);
+}
+
+static void a_replica_costs_what_it_has_of_its_nodes(void **state)
+{
+    (void)state;
+    struct fleet fleet;
+    struct router_actions actions;
+    struct proto_view_node nodes[] = {{.name = BYTES_LITERAL("gpus"), .price_hour = 80, .devices_count = 8},
+                                      {.name = BYTES_LITERAL("cpu"), .price_hour = 10}};
+    struct proto_view_stage stages[] = {{.node = BYTES_LITERAL("gpus"), .devices = 0x30},
+                                        {.node = BYTES_LITERAL("cpu")}};
+    struct proto_view_replica replicas[] = {
+        {.name = BYTES_LITERAL("m/0"), .model = BYTES_LITERAL("m"), .stages = stages, .stages_count = 2},
+        {.name = BYTES_LITERAL("m/1"), .model = BYTES_LITERAL("m"), .node = BYTES_LITERAL("cpu")},
+        {.name = BYTES_LITERAL("o/0"), .model = BYTES_LITERAL("o"), .node = BYTES_LITERAL("gpus")}};
+    const struct proto_view view = {.nodes = nodes, .nodes_count = 2, .replicas = replicas, .replicas_count = 3};
+    router_actions_init(&actions);
+    fleet_init(&fleet, &config);
+    fleet_take_view(&fleet, &view, 1000000, &lost, &actions);
+    assert_true(at(&fleet, 0)->price == 1.5 && at(&fleet, 1)->price == 0.5); /* 20 + 10, and 10 */
+    assert_true(at(&fleet, 2)->price == 1);
+    fleet_free(&fleet);
+    router_actions_free(&actions);
 }
 
 static void take_off(void *context, struct replica *replica, const char *why)
@@ -174,7 +242,7 @@ static void a_failed_dial_is_repeated_after_a_second(void **state)
     struct router_actions actions;
     router_actions_init(&actions);
     fleet_init(&fleet, &config);
-    take_view(&fleet, &actions);
+    take_view(&fleet, NULL, 0, &actions);
     assert_int_equal(dials(&actions), REPLICAS);
     struct replica *replica = fleet_of_link(&fleet, actions.items[5].target);
     router_actions_clear(&actions);
@@ -196,6 +264,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_replica_of_a_model_gets_work),
         cmocka_unit_test(a_report_that_makes_no_sense_is_refused_and_counted),
+        cmocka_unit_test(the_cheapest_node_gets_the_stream),
+        cmocka_unit_test(a_replica_costs_what_it_has_of_its_nodes),
         cmocka_unit_test(a_third_is_given_up_at_a_time),
         cmocka_unit_test(a_failed_dial_is_repeated_after_a_second),
     };

@@ -1,5 +1,6 @@
 /* Streams that wait for a place: nobody is sent in vain, who waits longest goes first, and the wait has an end. */
 #include "sched/credits.h"
+#include "sched/retry.h"
 #include "tests/unit/router/lab.h"
 
 /* One engine that lets `places` streams come. */
@@ -65,6 +66,30 @@ static void refusals_do_not_begin_the_wait_anew(void **state)
     }
     assert_over(lab, request, 503);
     assert_true(lab->now_us - begin_us >= 30000000);
+    lab_free(lab);
+}
+
+/* An engine that turns everybody away would get 90 streams ten times a second. */
+static void refused_streams_come_again_within_a_budget(void **state)
+{
+    (void)state;
+    enum { STREAMS = 90, SECONDS = 3 };
+    struct lab *lab = lab_new(1);
+    const struct lab_engine *engine = &lab->engines[0];
+    size_t seen = 0;
+    for (size_t i = 0; i < STREAMS; i++) {
+        (void)lab_complete(lab, "abc", "");
+    }
+    for (size_t tick = 0; tick < 20 * SECONDS; tick++) {
+        while (seen < engine->submits_count) {
+            lab_refused(lab, 0, engine->submits[seen++].stream, true, "full");
+        }
+        lab_pass(lab, 50000);
+    }
+    assert_in_range(engine->submits_count - STREAMS, RETRY_BURST, RETRY_BURST + SECONDS * RETRY_PER_S);
+    lab->engines[0].running = 1; /* so that it is not taken to have forgotten them */
+    lab_pass(lab, 10000000);     /* it has room again, and nobody else comes */
+    assert_int_equal(engine->submits_count - seen, STREAMS);
     lab_free(lab);
 }
 
@@ -134,6 +159,34 @@ static void tenants_take_turns(void **state)
     lab_free(lab);
 }
 
+/* Where looking back is what takes the time, a prompt of 12 tokens costs 13 times as much as one of 3, not 4 times. */
+static void turns_are_as_long_as_a_replica_takes(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_with_places(1);
+    const struct lab_engine *engine = &lab->engines[0];
+    uint64_t few[20];
+    lab->engines[0].submits_uncounted = 1000; /* it says that nobody waits there */
+    lab_frame(lab, 0, PROTO_LOAD,
+              &(struct proto_load){.epoch = engine->epoch,
+                                   .incarnation = engine->incarnation,
+                                   .step = 1000,
+                                   .step_token_s = 1e-9,
+                                   .step_kv_token_s = 1e-3,
+                                   .submits_end = engine->submits_end});
+    (void)other_tenants(lab);
+    const uint64_t first = lab_complete(lab, "abcdefghijkl", ""), second = lab_complete(lab, "mnopqrstuvwx", "");
+    for (size_t i = 0; i < COUNT_OF(few); i++) {
+        few[i] = other_tenants(lab);
+    }
+    next_is(lab, first);
+    for (size_t i = 0; i < 12; i++) {
+        next_is(lab, few[i]);
+    }
+    next_is(lab, second);
+    lab_free(lab);
+}
+
 /* The second one's text takes longest to encode. */
 static void a_tenants_own_wait_by_arrival(void **state)
 {
@@ -197,6 +250,8 @@ int main(void)
         cmocka_unit_test(without_a_place_streams_wait_in_order),
         cmocka_unit_test(whoever_has_begun_goes_first),
         cmocka_unit_test(refusals_do_not_begin_the_wait_anew),
+        cmocka_unit_test(refused_streams_come_again_within_a_budget),
+        cmocka_unit_test(turns_are_as_long_as_a_replica_takes),
         cmocka_unit_test(a_crowd_is_submitted_once_each),
         cmocka_unit_test(tenants_take_turns),
         cmocka_unit_test(a_tenants_own_wait_by_arrival),

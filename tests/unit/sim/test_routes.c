@@ -55,20 +55,46 @@ static double p90_s(const struct sim_config *with, const struct trace *trace, en
     return result.first_p90_s;
 }
 
-static void the_order_of_the_policies(void **state)
+static void assert_order(const struct sim_config *with)
 {
-    (void)state;
     struct trace trace;
     make_trace(&trace, 20);
     double seconds[POLICY_COUNT];
     for (int policy = 0; policy < POLICY_COUNT; policy++) {
-        seconds[policy] = p90_s(&config, &trace, (enum policy)policy);
+        seconds[policy] = p90_s(with, &trace, (enum policy)policy);
     }
     assert_true(seconds[POLICY_SHOAL] < seconds[POLICY_SOONEST]);
     assert_true(seconds[POLICY_SHOAL] < seconds[POLICY_DYNAMO]);
     assert_true(seconds[POLICY_SHOAL] < seconds[POLICY_SGLANG]);
     assert_true(seconds[POLICY_SGLANG] < seconds[POLICY_FEWEST_STREAMS]);
     assert_true(seconds[POLICY_SHOAL] < 0.5 * seconds[POLICY_ROUND_ROBIN]);
+    trace_free(&trace);
+}
+
+static void the_order_of_the_policies(void **state)
+{
+    (void)state;
+    struct sim_config with_slow = config, with_rare_reports = config;
+    with_slow.slow = config.replicas / 4;
+    with_rare_reports.report_s = 1;
+    assert_order(&config);
+    assert_order(&with_slow);
+    assert_order(&with_rare_reports);
+}
+
+static void predictions_hold(void **state)
+{
+    (void)state;
+    struct trace trace;
+    struct sim_config with = config;
+    struct sim_result one, eight;
+    make_trace(&trace, 20);
+    with.routers = 1;
+    sim_routes(&with, &trace, POLICY_SHOAL, &one);
+    with.routers = 8;
+    sim_routes(&with, &trace, POLICY_SHOAL, &eight);
+    print_message("error %.3f, %.3f\n", one.prediction_error, eight.prediction_error);
+    assert_true(one.prediction_error <= 0.15 && eight.prediction_error <= 0.35);
     trace_free(&trace);
 }
 
@@ -86,20 +112,31 @@ static void the_same_input_gives_the_same_result(void **state)
     trace_free(&trace);
 }
 
-/* Half of the replicas cost three times as much: the same wait for less money than without knowing it. */
-static void cheap_replicas_get_more(void **state)
+/* Half of the replicas cost three times as much, and routers know it or don't. */
+static void play_with_prices(double length_s, struct sim_result *knows, struct sim_result *ignores)
+{
+    struct trace trace;
+    struct sim_config priced = config;
+    make_trace(&trace, length_s);
+    priced.dear = 4;
+    sim_routes(&priced, &trace, POLICY_SHOAL, knows);
+    priced.hides_prices = true;
+    sim_routes(&priced, &trace, POLICY_SHOAL, ignores);
+    print_message("price %.0f against %.0f, p90 %.2f against %.2f s\n", knows->price, ignores->price,
+                  knows->first_p90_s, ignores->first_p90_s);
+    trace_free(&trace);
+}
+
+static void cheap_replicas_get_more_where_there_is_time(void **state)
 {
     (void)state;
-    struct trace trace;
-    make_trace(&trace, 60);
-    struct sim_config priced = config;
-    priced.dear = 4;
     struct sim_result knows, ignores;
-    sim_routes(&priced, &trace, POLICY_SHOAL, &knows);
-    sim_routes(&priced, &trace, POLICY_SOONEST, &ignores);
-    print_message("price %.0f against %.0f\n", knows.price, ignores.price);
-    assert_true(knows.price < 0.95 * ignores.price);
-    trace_free(&trace);
+    play_with_prices(120, &knows, &ignores);
+    assert_true(knows.price < 0.8 * ignores.price);
+    assert_true(knows.first_p90_s < ignores.first_p90_s + 2 * ROUTE_PRICE_S);
+    play_with_prices(20, &knows,
+                     &ignores); /* a rush: chats that began at cheap replicas stay there, which has its price */
+    assert_true(knows.first_p90_s < 2 * ignores.first_p90_s);
 }
 
 /* Short requests at random moments: a fleet that has time to spare. */
@@ -162,8 +199,9 @@ int main(void)
     }
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_order_of_the_policies),
+        cmocka_unit_test(predictions_hold),
         cmocka_unit_test(the_same_input_gives_the_same_result),
-        cmocka_unit_test(cheap_replicas_get_more),
+        cmocka_unit_test(cheap_replicas_get_more_where_there_is_time),
         cmocka_unit_test(hedging_halves_the_tail),
         cmocka_unit_test(what_no_replica_can_hold_is_left_out),
     };
