@@ -15,6 +15,7 @@ from script_model import ScriptModel  # noqa: E402
 
 PATCH = "*** Begin\n+a line\n*** End"
 EDIT = {"command": "create", "path": "a.txt", "file_text": "a line"}
+NOTES = {"command": "view", "path": "/memories"}
 
 
 def call(name, arguments):
@@ -27,6 +28,7 @@ SCRIPTS = {
     "C": f"<think>\nWhat is there?\n</think>\n\n{call('local_shell', {'command': ['ls', '-l']})}",
     "D": call("apply_patch", {"input": PATCH}),
     "E": "All is done.",
+    "F": call("memory", NOTES),
 }
 # What the last message begins with decides.
 TEMPLATE = (
@@ -77,6 +79,7 @@ def test_an_agent_of_the_messages_api(fleet):
 @pytest.mark.long
 def test_an_agent_of_the_responses_api(fleet):
     agent, works, prompts, goes_on = ResponsesAgent("tiny", "C: add a file."), [], [], True
+    events = []
 
     def work(name, given):
         works.append((name, given))
@@ -84,9 +87,19 @@ def test_an_agent_of_the_responses_api(fleet):
 
     while goes_on:
         with fleet.client().responses.stream(**agent.request()) as stream:
+            events += list(stream)
             response = stream.get_final_response()
         prompts.append((response.usage.input_tokens, response.usage.input_tokens_details.cached_tokens))
         goes_on = agent.take([item.to_dict() for item in response.output], work)
     assert works == [("local_shell", {"type": "exec", "command": ["ls", "-l"], "env": {}}), ("apply_patch", PATCH)]
+    assert "".join(event.delta for event in events if event.type == "response.custom_tool_call_input.delta") == PATCH
+    assert [event.input for event in events if event.type == "response.custom_tool_call_input.done"] == [PATCH]
     assert response.output_text == SCRIPTS["E"]
     assert_only_new_is_computed(prompts)
+
+
+def test_the_memory_tool_runs_at_the_client(fleet):
+    client = anthropic.Anthropic(base_url=fleet.url, api_key=KEYS["default"], max_retries=0, timeout=200)
+    message = client.messages.create(model="tiny", max_tokens=200, messages=[{"role": "user", "content": "F: remember?"}],
+                                     tools=[{"type": "memory_20250818", "name": "memory"}])
+    assert [(block.name, block.input) for block in message.content] == [("memory", NOTES)]

@@ -6,6 +6,8 @@ import asyncio
 import json
 import re
 import socket
+import ssl
+import subprocess
 
 import anthropic
 import h2.config
@@ -18,6 +20,7 @@ import pytest
 
 from tests.e2e.cluster import wait_for
 from tests.e2e.fleet import KEYS, Fleet
+from tests.e2e.test_tls import make
 
 AT_ONCE = 40
 TOKENS = 24
@@ -92,6 +95,38 @@ def test_anthropics_client_on_one_connection(fleet):
 
     assert any(text for content in texts(known) for text in content)
     assert texts(asyncio.run(ask_all())) == texts([known[number % 4] for number in range(AT_ONCE)])
+
+
+@pytest.fixture
+def secure(tmp_path, tiny_model, monkeypatch):
+    certificate, key = make(tmp_path, "own")
+    key.chmod(0o600)
+    monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
+    fleet = Fleet(tmp_path, tiny_model, engines=1, router_options=("--tls-cert", certificate, "--tls-key", key))
+    yield fleet, certificate
+    fleet.stop()
+
+
+def test_everybody_chooses_it_by_alpn(secure, tmp_path):
+    """Both official clients, curl and h2load, all of which could speak HTTP/1.1 as well."""
+    fleet, certificate = secure
+    chat = {"model": fleet.model_name, "max_tokens": 4, "messages": [{"role": "user", "content": "Hello"}]}
+    with httpx2.Client(http2=True, verify=ssl.create_default_context(cafile=certificate), timeout=120) as either:
+        options = {"api_key": KEYS["default"], "max_retries": 0, "http_client": either}
+        answers = [openai.OpenAI(base_url=f"{fleet.url}/v1", **options).chat.completions.with_raw_response.create(**chat),
+                   anthropic.Anthropic(base_url=fleet.url, **options).messages.with_raw_response.create(**chat)]
+        assert [answer.http_response.http_version for answer in answers] == ["HTTP/2"] * 2
+
+    body = tmp_path / "chat.json"
+    body.write_text(json.dumps({**chat, "stream": True}))
+    words = ["-H", f"Authorization: Bearer {KEYS['default']}", "-H", "Content-Type: application/json",
+             f"{fleet.url}/v1/chat/completions"]
+    said = subprocess.run(["curl", "-sS", "--noproxy", "*", "--cacert", certificate, "-w", "%{http_version} %{http_code}", "-d",
+                           f"@{body}", *words], check=True, capture_output=True, text=True, timeout=120).stdout
+    assert said.endswith("data: [DONE]\n\n2 200")
+    said = subprocess.run(["h2load", "-n", "64", "-c", "2", "-m", "16", "-d", body, *words], check=True, capture_output=True,
+                          text=True, timeout=120).stdout
+    assert "Application protocol: h2" in said and "status codes: 64 2xx" in said
 
 
 class Client:

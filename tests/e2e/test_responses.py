@@ -84,6 +84,9 @@ def test_the_stream_builds_the_same(fleet):
     assert pieces("response.reasoning_text.delta", 0) == whole.output[0].content[0].text
     assert pieces("response.output_text.delta", 1) == whole.output_text
     assert pieces("response.function_call_arguments.delta", 2) == whole.output[2].arguments
+    ends = {(event.type, event.output_index): event for event in events if event.type.endswith(".done")}
+    assert ends["response.reasoning_text.done", 0].text == whole.output[0].content[0].text
+    assert ends["response.function_call_arguments.done", 2].arguments == whole.output[2].arguments
     added = {event.output_index: event.item.id for event in events if event.type == "response.output_item.added"}
     done = {event.output_index: event.item.id for event in events if event.type == "response.output_item.done"}
     assert added == done == {index: item.id for index, item in enumerate(final.output)}

@@ -1,11 +1,15 @@
 """A router in a fleet's daily life: its end loses no request, and its log tells of each one by the client's own name."""
 
+import concurrent.futures
+import contextlib
 import http.client
 import json
 import signal
 import subprocess
 import time
 
+import anthropic
+import openai
 import pytest
 
 from tests.e2e.cluster import BIN, wait_for
@@ -77,6 +81,71 @@ def test_they_have_it_after_a_load_balancer_had_its_own(tmp_path, slow_model):
         assert [finish for _, finish in done] == ["length"] * len(requests)
         assert fleet.processes["r1"].wait(60) == 0
     finally:
+        fleet.stop()
+
+
+CHAT = {"model": "tiny", "max_tokens": 40, "messages": [{"role": "user", "content": "Tell a story."}],
+        "extra_body": {"temperature": 0}}
+NO_RETRIES = {"api_key": KEYS["default"], "max_retries": 0, "timeout": 120}
+
+
+def by_openai(port):
+    with openai.OpenAI(base_url=f"http://127.0.0.1:{port}/v1", **NO_RETRIES) as client:
+        return "".join(chunk.choices[0].delta.content or "" for chunk in client.chat.completions.create(stream=True, **CHAT))
+
+
+def by_anthropic(port):
+    with anthropic.Anthropic(base_url=f"http://127.0.0.1:{port}", **NO_RETRIES) as client:
+        with client.messages.stream(**CHAT) as stream:
+            return "".join(stream.text_stream)
+
+
+def probe(port, path):
+    """The status and the body; None: nobody listens."""
+    try:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+            connection.request("GET", path)
+            answer = connection.getresponse()
+            return answer.status, json.loads(answer.read())
+    except OSError:
+        return None, None
+
+
+def test_all_routers_restart_one_after_the_other(tmp_path, slow_model):
+    """Both official clients, without retries, as behind a load balancer: it takes a moment to notice that a router is not
+    ready, and then sends everything to the other one."""
+    fleet = Fleet(tmp_path, slow_model, engines=1, routers=2, router_options=("--leave-s", 3600, "--drain-s", 300))
+    asks = [by_openai, by_anthropic] * 4
+
+    def wait_ready():
+        wait_for("both routers", lambda: all(probe(port, "/ready?model=tiny")[0] == 200 for port in fleet.router_ports))
+
+    def restart(number, pool):
+        router, port, other = fleet.processes[f"r{number + 1}"], fleet.router_ports[number], fleet.router_ports[1 - number]
+        fleet.kill("e0", signal.SIGSTOP)  # so that the answers are still open when their router stops listening
+        answers = [pool.submit(ask, port) for ask in asks[:4]]
+        router.send_signal(signal.SIGTERM)
+        wait_for("the router to leave", lambda: probe(port, "/ready")[0] == 503)
+        answers += [pool.submit(ask, port) for ask in asks[:2]]
+        wait_for("its requests", lambda: probe(port, "/health")[1]["open_requests"] == 6)
+        router.send_signal(signal.SIGINT)  # the balancer's time is over
+        wait_for("its port to close", lambda: probe(port, "/health")[0] is None)
+        answers += [pool.submit(ask, other) for ask in asks[:2]]
+        fleet.kill("e0", signal.SIGCONT)
+        texts = [answer.result() for answer in answers]
+        assert router.wait(60) == 0
+        fleet.start_router(number)
+        wait_ready()
+        return texts
+
+    try:
+        wait_ready()
+        known = [ask(fleet.router_port) for ask in asks]
+        with concurrent.futures.ThreadPoolExecutor(len(asks)) as pool:
+            assert all(known) and [restart(number, pool) for number in range(2)] == [known, known]
+    finally:
+        for name in ("r1", "r2"):
+            fleet.processes[name].send_signal(signal.SIGINT)  # the first of two: they don't wait for a balancer
         fleet.stop()
 
 

@@ -598,6 +598,25 @@ static void test_cancel_ends_a_stream_and_frees_its_blocks(void **state)
     WAIT_UNTIL(&lab->loop, router->load.running == 0 && router->load.blocks_used == 0);
 }
 
+/* Each of those before it needs the whole pool. */
+static void test_a_stream_that_is_too_late_is_not_computed(void **state)
+{
+    enum { LATE = STREAMS_MAX - 1, LONG_PROMPT = 1500 };
+    struct lab *lab = *state;
+    struct router *router = attach(lab, 0);
+    uint32_t ids[LONG_PROMPT] = {0};
+    for (uint32_t stream = 1; stream <= LATE; stream++) {
+        struct proto_submit submit = submit_of(ids, stream, stream, 500);
+        submit.ids_count = submit.prompt_tokens = LONG_PROMPT;
+        submit.deadline_ms = stream == LATE ? 1 : 0;
+        say(router, PROTO_SUBMIT, &submit);
+    }
+    WAIT_UNTIL(&lab->loop, router->streams[LATE].refused || router->streams[LATE].count > 0);
+    assert_string_equal(router->streams[LATE].status, "timeout");
+    assert_false(router->streams[LATE].elsewhere);
+    assert_false(router->streams[LATE - 1].refused);
+}
+
 static void test_a_new_attempt_replaces_the_old_one(void **state)
 {
     struct lab *lab = *state;
@@ -841,6 +860,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_bound_streams_end_where_their_grammar_lets_them, open_ready_lab,
                                         close_lab),
         cmocka_unit_test_setup_teardown(test_cancel_ends_a_stream_and_frees_its_blocks, open_ready_lab, close_lab),
+        cmocka_unit_test_setup_teardown(test_a_stream_that_is_too_late_is_not_computed, open_ready_lab, close_lab),
         cmocka_unit_test_setup_teardown(test_a_new_attempt_replaces_the_old_one, open_ready_lab, close_lab),
         cmocka_unit_test_setup_teardown(test_a_channel_that_closes_takes_its_streams_with_it, open_ready_lab,
                                         close_lab),
