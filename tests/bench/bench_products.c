@@ -1,7 +1,7 @@
 /* bench_products: how near the products of a prompt's tokens come to the most that one core's dot product can do.
  *
- * The peaks are those of AVX2, of registers alone: vpmaddubsw, vpmaddwd and vpaddd, which any bytes allow, and vpmaddubsw
- * and vpaddw, which small numbers do. A round measures both and then each type, by the thread's own time, so that other work
+ * The peaks are of registers alone: AVX2's vpmaddubsw, vpmaddwd and vpaddd, which any bytes allow, or on the path avx512 VNNI's
+ * vpdpbusd; and AVX2's vpmaddubsw and vpaddw, which small numbers allow. A round measures both and then each type, by the thread's own time, so that other work
  * on the machine counts for little; medians are printed, one line of logfmt a type. A multiplication and its addition
  * are one operation. */
 #include <inttypes.h>
@@ -80,6 +80,19 @@ enum { PEAK_STEPS = 2000000, PEAK_SUMS = 10 };
 PEAK_FUNCTION(peak_wide, _mm256_add_epi32, _mm256_madd_epi16(_mm256_maddubs_epi16(w, a), ones))
 PEAK_FUNCTION(peak_narrow, _mm256_add_epi16, _mm256_maddubs_epi16(w, a))
 
+__attribute__((target("avx512f,avx512vnni"))) static void peak_vnni(void)
+{
+    __m512i sums[PEAK_SUMS], w = _mm512_set1_epi8(1), a = _mm512_set1_epi8(1);
+    KERNEL_UNROLL
+    for (int i = 0; i < PEAK_SUMS; i++)
+        sums[i] = _mm512_set1_epi32(i);
+    for (int step = 0; step < PEAK_STEPS / 2; step++) { /* of twice the width */
+        KERNEL_UNROLL
+        for (int i = 0; i < PEAK_SUMS; i++)
+            __asm__ volatile("vpdpbusd %2, %1, %0" : "+v"(sums[i]) : "v"(w), "v"(a));
+    }
+}
+
 /* Operations per second. */
 static double peak(void (*function)(void))
 {
@@ -148,7 +161,7 @@ static void run(const struct bench_options *options, const struct backend *backe
     double wide[ROUNDS_MAX] = {0}, narrow[ROUNDS_MAX] = {0};
     for (int64_t round = 0; round < options->rounds; round++) {
 #if defined(__x86_64__)
-        wide[round] = peak(peak_wide);
+        wide[round] = peak(strcmp(backend->name, "avx512") == 0 ? peak_vnni : peak_wide);
         narrow[round] = peak(peak_narrow);
 #endif
         for (int type = 0; type < MODEL_TYPE_COUNT; type++) {
