@@ -26,6 +26,11 @@ uint64_t clock_mono_ns(void)
     return read_ns(CLOCK_MONOTONIC);
 }
 
+uint64_t clock_thread_us(void)
+{
+    return read_ns(CLOCK_THREAD_CPUTIME_ID) / 1000;
+}
+
 /* Read once: the environment does not change, and this is asked for often. */
 static uint64_t ahead_us(void)
 {

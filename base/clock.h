@@ -11,5 +11,6 @@
 uint64_t clock_mono_us(void);
 uint64_t clock_mono_ns(void);
 uint64_t clock_wall_us(void);
+uint64_t clock_thread_us(void); /* processor time of the thread that asks */
 
 #endif

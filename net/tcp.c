@@ -174,7 +174,7 @@ static void write_now(struct tcp *tcp, struct bytes data)
     }
 }
 
-static void write_gathered(struct tcp *tcp)
+void tcp_flush(struct tcp *tcp)
 {
     (void)uv_idle_stop(&tcp->gathering);
     if (tcp->state == TCP_OPEN && !tcp->ended && !tcp->write_busy && tcp->waiting.length > 0) {
@@ -186,7 +186,7 @@ static void write_gathered(struct tcp *tcp)
 
 static void turn_is_over(uv_idle_t *gathering)
 {
-    write_gathered(CONTAINER_OF(gathering, struct tcp, gathering));
+    tcp_flush(CONTAINER_OF(gathering, struct tcp, gathering));
 }
 
 void tcp_gather(struct tcp *tcp)
@@ -200,7 +200,7 @@ bool tcp_has_room(struct tcp *tcp, size_t length)
 {
     /* What is only gathered must not look like a slow reader: no `writable` would follow. */
     if (tcp->waiting.length + length > MIN_OF((size_t)GATHERED_BYTES_MAX, tcp->queue_max / 2)) {
-        write_gathered(tcp);
+        tcp_flush(tcp);
     }
     const bool has_room = length <= tcp->queue_max - MIN_OF(tcp_queued(tcp), tcp->queue_max);
     tcp->want_writable = tcp->want_writable || !has_room;
@@ -311,7 +311,7 @@ void tcp_close(struct tcp *tcp)
     if (tcp->state == TCP_CLOSED) {
         return;
     }
-    write_gathered(tcp);
+    tcp_flush(tcp);
     tcp->state = TCP_CLOSED;
     uv_close((uv_handle_t *)&tcp->gathering, NULL);
     uv_close((uv_handle_t *)&tcp->uv, NULL);
@@ -324,7 +324,7 @@ void tcp_close_after_write(struct tcp *tcp)
     if (tcp->state != TCP_OPEN) {
         return;
     }
-    write_gathered(tcp);
+    tcp_flush(tcp);
     tcp->state = TCP_FLUSHING;
     tcp_read_pause(tcp, true);
     loop_timer_start(&tcp->timer, FLUSH_MS, 0);

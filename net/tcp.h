@@ -50,9 +50,9 @@ void tcp_listener_close(struct tcp_listener *listener);
 /* Events may be NULL except `received` and `ended`. */
 void tcp_start(struct tcp *tcp, const struct tcp_events *events, void *context);
 MUST_CHECK enum status tcp_write(struct tcp *tcp, struct bytes data);
-/* What is written from now on goes out together when the loop has done what is at hand, or when it is much. A system call costs
- * more than making a token's event: so a loop that is behind makes fewer of them, and catches up. */
+/* What is written from now on goes out together: at tcp_flush, when it is much, or at the latest in the loop's next turn. */
 void tcp_gather(struct tcp *tcp);
+void tcp_flush(struct tcp *tcp);
 /* Whether tcp_write would take so much. If not, `writable` follows as if it had been asked to. */
 bool tcp_has_room(struct tcp *tcp, size_t length);
 size_t tcp_queued(const struct tcp *tcp);

@@ -59,6 +59,11 @@ void wire_gather(struct wire *wire)
     tcp_gather(wire->tcp);
 }
 
+void wire_flush(struct wire *wire)
+{
+    tcp_flush(wire->tcp);
+}
+
 size_t wire_queued(const struct wire *wire)
 {
     return tcp_queued(wire->tcp);

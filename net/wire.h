@@ -38,6 +38,7 @@ enum wire_kind wire_kind(const struct wire *wire);
 
 MUST_CHECK enum status wire_write(struct wire *wire, struct bytes text);
 void wire_gather(struct wire *wire);
+void wire_flush(struct wire *wire);
 size_t wire_queued(const struct wire *wire);
 void wire_read_pause(struct wire *wire, bool paused);
 void wire_close_after_write(struct wire *wire);

@@ -181,10 +181,12 @@ static void stream_begin(struct exchange *exchange)
     write_head(conn, answer, EXCHANGE_STREAM_HEADERS);
 }
 
-static void stream_data(struct exchange *exchange, struct bytes data)
+static void stream_data(struct exchange *exchange, struct bytes data, bool may_wait)
 {
     struct conn1 *conn = conn_of(exchange);
-    wire_gather(conn->base.wire);
+    if (may_wait) {
+        wire_gather(conn->base.wire);
+    }
     if (conn->until_close) {
         write_all(conn, data);
     } else {
@@ -193,6 +195,9 @@ static void stream_data(struct exchange *exchange, struct bytes data)
         http1_write_chunk(&out, data);
         write_all(conn, buf_bytes(&out));
         buf_free(&out);
+    }
+    if (!may_wait) {
+        wire_flush(conn->base.wire);
     }
     if (!exchange->full && wire_queued(conn->base.wire) + conn->rest.length > CONN_QUEUE_BYTES_MAX / 2) {
         exchange->full = true;
@@ -210,6 +215,7 @@ static void stream_end(struct exchange *exchange)
         write_all(conn, buf_bytes(&out));
         buf_free(&out);
     }
+    wire_flush(conn->base.wire);
     request_done(conn);
 }
 

@@ -267,25 +267,32 @@ static void stream_begin(struct exchange *exchange)
     turn(call->conn);
 }
 
-static void stream_data(struct exchange *exchange, struct bytes data)
+static void stream_data(struct exchange *exchange, struct bytes data, bool may_wait)
 {
     struct call *call = call_of(exchange);
     struct conn2 *conn = call->conn;
-    wire_gather(conn->base.wire);
+    if (may_wait) {
+        wire_gather(conn->base.wire);
+    }
     const bool is_much = !http2_write(call->stream, data);
     if (is_much && !exchange->full) {
         exchange->full = true;
         exchange_tell(exchange, ROUTER_CLIENT_FULL);
     }
     turn(conn);
+    if (!may_wait) {
+        wire_flush(conn->base.wire);
+    }
 }
 
 static void stream_end(struct exchange *exchange)
 {
     struct call *call = call_of(exchange);
+    struct conn2 *conn = call->conn;
     http2_end(call->stream);
     call_answered(call);
-    turn(call->conn);
+    turn(conn);
+    wire_flush(conn->base.wire);
 }
 
 static void give_up(struct exchange *exchange)

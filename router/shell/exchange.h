@@ -32,7 +32,7 @@ struct exchange_carrier {
     struct buf (*give_body)(struct exchange *exchange);
     void (*answer)(struct exchange *exchange, const struct exchange_answer *answer); /* a whole one */
     void (*stream_begin)(struct exchange *exchange);
-    void (*stream_data)(struct exchange *exchange, struct bytes data);
+    void (*stream_data)(struct exchange *exchange, struct bytes data, bool may_wait);
     void (*stream_end)(struct exchange *exchange);
     void (*abort)(struct exchange *exchange);
 };

@@ -83,11 +83,11 @@ void http_stream_begin(struct http *http, uint64_t request)
     }
 }
 
-void http_stream_data(struct http *http, uint64_t request, struct bytes data)
+void http_stream_data(struct http *http, uint64_t request, struct bytes data, bool may_wait)
 {
     struct exchange *exchange = find(http, request);
     if (exchange != NULL) {
-        exchange->carrier->stream_data(exchange, data);
+        exchange->carrier->stream_data(exchange, data, may_wait);
     }
 }
 

@@ -26,7 +26,16 @@ enum {
     FACTS_EVERY_US = 1000000
 };
 
-static void perform(struct shell *shell, const struct router_action *action)
+/* A write costs more than making a token's event. So what one step has for a client leaves in one; and in a router that is
+ * busy, all that a turn of the loop has, or it would fall behind for good. */
+static bool may_wait(const struct shell *shell, size_t index)
+{
+    const struct router_action *action = &shell->actions.items[index], *next = action + 1;
+    return shell->is_busy || (index + 1 < shell->actions.count && next->target == action->target &&
+                              (next->kind == ROUTER_STREAM_DATA || next->kind == ROUTER_STREAM_END));
+}
+
+static void perform(struct shell *shell, const struct router_action *action, bool data_may_wait)
 {
     struct bytes payload = router_action_payload(&shell->actions, action);
     switch (action->kind) {
@@ -61,7 +70,7 @@ static void perform(struct shell *shell, const struct router_action *action)
         http_stream_begin(shell->http, action->target);
         break;
     case ROUTER_STREAM_DATA:
-        http_stream_data(shell->http, action->target, payload);
+        http_stream_data(shell->http, action->target, payload, data_may_wait);
         break;
     case ROUTER_STREAM_END:
         http_stream_end(shell->http, action->target);
@@ -93,7 +102,7 @@ void shell_step(struct shell *shell, struct router_event *event)
     shell->performing = true;
     for (size_t i = 0; i < shell->actions.count; i++) {
         const struct router_action action = shell->actions.items[i]; /* performing may step, and move the list */
-        perform(shell, &action);
+        perform(shell, &action, may_wait(shell, i));
     }
     router_actions_clear(&shell->actions);
     shell->performing = false;
@@ -215,10 +224,19 @@ static void try_to_succeed(struct shell *shell, uint64_t now_us)
     LOG_I("router", "succeeds", "after_s=%.1f", (double)(now_us - shell->opened_us) / 1e6);
 }
 
+static void note_work(struct shell *shell, uint64_t now_us)
+{
+    const uint64_t cpu_us = clock_thread_us();
+    shell->is_busy = 2 * (cpu_us - shell->tick_cpu_us) > now_us - shell->tick_us;
+    shell->tick_us = now_us;
+    shell->tick_cpu_us = cpu_us;
+}
+
 static void tick_due(struct loop_timer *timer)
 {
     struct shell *shell = timer->context;
     const uint64_t now_us = loop_now_us(&shell->loop);
+    note_work(shell, now_us);
     if (now_us - shell->facts_us >= FACTS_EVERY_US) {
         shell->facts_us = now_us;
         process_facts(shell->metrics, SHOAL_VERSION, shell->options.state);

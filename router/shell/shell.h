@@ -79,6 +79,8 @@ struct shell {
     struct scrape *scrape; /* NULL: the core has the page */
     struct router *router;
     struct router_actions actions;
+    uint64_t tick_us, tick_cpu_us; /* the last tick, and the loop's processor time then */
+    bool is_busy;                  /* it worked for most of the time before that tick */
     bool performing;
     bool leaving; /* told to end; serves on while balancers take note */
     uint64_t leaving_since_us;
@@ -122,7 +124,8 @@ struct buf http_give_body(struct http *http, uint64_t request); /* of a REQUEST;
 void http_add_header(struct http *http, uint64_t request, struct bytes line);
 void http_answer(struct http *http, const struct router_action *action, struct bytes body);
 void http_stream_begin(struct http *http, uint64_t request);
-void http_stream_data(struct http *http, uint64_t request, struct bytes data);
+/* The head, and data that may wait, go out with what follows; at the latest in the loop's next turn. */
+void http_stream_data(struct http *http, uint64_t request, struct bytes data, bool may_wait);
 void http_stream_end(struct http *http, uint64_t request);
 void http_abort(struct http *http, uint64_t request);
 
