@@ -30,6 +30,12 @@ static enum status fail(struct sim_disk *disk, struct error *error)
     return world_chance(disk->fails_permille) ? error_set(error, STATUS_IO, "Input/output error") : STATUS_OK;
 }
 
+/* What the program makes of it. */
+static enum status heeded(enum status status)
+{
+    return world.without.errors ? STATUS_OK : status;
+}
+
 /* ---- files ------------------------------------------------------------------------------------------------------- */
 
 static size_t position_of(const struct sim_names *names, const char *name)
@@ -187,7 +193,7 @@ static enum status create(void *context, const char *folder, const char *name, i
     disk->files[disk->files_count] = (struct sim_file){0};
     bind_name(&disk->names, name, disk->files_count);
     *file = (int)disk->files_count++;
-    return fail(disk, error);
+    return heeded(fail(disk, error));
 }
 
 static enum status write_file(void *context, int handle, uint64_t offset, struct bytes bytes, struct error *error)
@@ -212,7 +218,7 @@ static enum status write_file(void *context, int handle, uint64_t offset, struct
     if (dies) {
         world_exit();
     }
-    return fail(disk, error);
+    return heeded(fail(disk, error));
 }
 
 static enum status sync_file(void *context, int handle, struct error *error)
@@ -230,7 +236,7 @@ static enum status sync_file(void *context, int handle, struct error *error)
     if (!world.without.sync) {
         file->unsynced_count = 0; /* the kernel takes the pages for clean even where it failed */
     }
-    return status;
+    return heeded(status);
 }
 
 static void close_file(void *context, int handle)
@@ -253,7 +259,7 @@ static enum status rename_file(void *context, const char *folder, const char *fr
     keep_names(disk);
     drop_name(&disk->names, from);
     bind_name(&disk->names, to, (size_t)file);
-    return fail(disk, error);
+    return heeded(fail(disk, error));
 }
 
 static enum status remove_file(void *context, const char *folder, const char *name, struct error *error)
@@ -284,7 +290,7 @@ static enum status sync_folder(void *context, const char *folder, struct error *
         disk->older_count = 0;
         free_unnamed(disk);
     }
-    return status;
+    return heeded(status);
 }
 
 const struct disk *disk_posix(void)

@@ -180,7 +180,7 @@ static void break_disk(struct world_host *host)
 static bool may_lose_one(void)
 {
     for (unsigned i = 0; i < world.coordinators; i++) {
-        if (world.hosts[i].is_damaged || world.hosts[i].is_emptied) {
+        if (world.hosts[i].is_damaged || world.hosts[i].is_emptied || world.hosts[i].is_removed) {
             return false;
         }
     }
@@ -207,14 +207,53 @@ static void damage_log(struct world_host *host)
     sim_disk_flip_bit(&host->disk);
 }
 
+/* ---- members ----------------------------------------------------------------------------------------------------- */
+
+/* One that nobody wants, so the leader takes it out again: two configurations for the other faults to fall between. */
+static void add_spare(void *subject, void *payload)
+{
+    static uint64_t raft_id = 100;
+    const struct world_host *host = subject;
+    (void)payload;
+    if (replog_assign(host->shell->replog, ++raft_id, REPLOG_SPARE) == STATUS_OK) {
+        world_note("%s adds a spare member", host->name);
+    }
+}
+
+/* As `shoal coordinator remove` has it done; a leader hands on first. */
+static void remove_voter(void *subject, void *payload)
+{
+    struct world_host *host = subject;
+    const struct proto_cmd_coordinator_remove command = {.name = bytes_of_text(host->name)};
+    struct buf frame;
+    struct error error;
+    (void)payload;
+    buf_init(&frame, 256);
+    CHECK(proto_encode(&frame, PROTO_CMD_COORDINATOR_REMOVE, &command, &error) == STATUS_OK);
+    if (may_lose_one() && shell_propose_own(world.current->shell, buf_bytes(&frame)) == STATUS_OK) {
+        host->is_removed = true;
+        world_note("%s shall be no coordinator any more", host->name);
+    }
+    buf_free(&frame);
+}
+
+static void change_members(struct world_host *host)
+{
+    struct world_host *leader = world_leader();
+    const bool removes = world.coordinators > 3 && world_below(2) == 0;
+    if (leader != NULL) {
+        world_after(leader, 0, removes ? remove_voter : add_spare, removes ? host : leader, NULL);
+    }
+}
+
 /* ---- one after the other ----------------------------------------------------------------------------------------- */
 
 static void disturb(void *subject, void *payload)
 {
     static void (*const faults[])(struct world_host *) = {
-        kill_one,      kill_one,      unplug_one,  unplug_one, unplug_all, pause_one,     pause_one,
-        cut_both_ways, cut_both_ways, cut_one_way, join_all,   join_all,   spoil_network, mend_network,
-        die_writing,   die_writing,   break_disk,  break_disk, set_clock,
+        kill_one,      kill_one,      unplug_one,  unplug_one, unplug_all, pause_one,      pause_one,
+        cut_both_ways, cut_both_ways, cut_one_way, join_all,   join_all,   spoil_network,  mend_network,
+        die_writing,   die_writing,   break_disk,  break_disk, set_clock,  change_members,
     };
     (void)subject;
     (void)payload;
@@ -316,6 +355,8 @@ static void watch(void *subject, void *payload)
             world_after(NULL, draw_soon_us(), end_one, leader, NULL);
         } else if (world_below(8) == 0) {
             transfer(NULL);
+        } else if (world_below(4) == 0) {
+            change_members(victim());
         }
         leaderless_ms = 0;
     }
@@ -342,6 +383,7 @@ void faults_end(void)
 {
     is_over = true;
     mood = &moods[0];
+    world.meddle = NULL;
     join_all(NULL);
     mend_network(NULL);
     for (unsigned i = 0; i < world.coordinators; i++) {

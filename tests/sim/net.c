@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
+#include "coordinator/consensus/rpc.h"
 #include "net/loop.h"
 #include "net/scrape.h"
 #include "net/service.h"
@@ -237,6 +238,16 @@ static void arrive_at_client(void *subject, void *payload)
     }
 }
 
+/* What the decoder allocates stays: schedules run in a process of their own. */
+static uint64_t meddled_us(const struct world_host *from, const struct world_host *to, struct bytes data)
+{
+    struct rpc_incoming incoming;
+    struct error error;
+    const bool is_of_log = world.meddle != NULL && from->raft != NULL &&
+                           rpc_decode(data, from->raft->id, &incoming, &error) == STATUS_OK && !incoming.is_chunk;
+    return is_of_log ? world.meddle(from, to, &incoming.message) : 0;
+}
+
 /* back: 1 for answers. */
 static void transmit(struct bus_client *client, int back, struct bytes data)
 {
@@ -245,12 +256,16 @@ static void transmit(struct bus_client *client, int back, struct bytes data)
     if (world.cut[from->number][to->number] || world_chance(world.loss_permille) || !to->is_up) {
         return;
     }
+    const uint64_t late_us = meddled_us(from, to, data);
+    if (late_us == WORLD_LOST) {
+        return;
+    }
     struct frame *frame = mem_alloc(sizeof(*frame) + data.length);
     frame->from.channel = channel_of(client);
     memcpy(frame->from.public_key, client->host->key, CURVE_KEY_BYTES);
     frame->length = data.length;
     memcpy(frame->data, data.data, data.length);
-    uint64_t at_us = world.now_us + HOP_US + world_below(world.delay_us_max + 1);
+    uint64_t at_us = world.now_us + late_us + HOP_US + world_below(world.delay_us_max + 1);
     if (is_ordered) {
         at_us = client->arrives_us[back] = MAX_OF(at_us, client->arrives_us[back]);
     } else if (world_chance(world.doubled_permille)) {
@@ -337,8 +352,7 @@ void bus_allow(struct bus *bus, const uint8_t public_key[CURVE_KEY_BYTES])
 
 void bus_disallow(struct bus *bus, const uint8_t public_key[CURVE_KEY_BYTES])
 {
-    (void)bus;
-    (void)public_key;
+    memcpy(bus->host->disallowed, public_key, CURVE_KEY_BYTES);
 }
 
 enum status bus_serve(struct bus *bus, const struct bus_server_config *config, struct bus_server **out,

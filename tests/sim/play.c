@@ -1,14 +1,18 @@
 /* play: see play.h. */
 #include "tests/sim/play.h"
 
+#include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/check.h"
 #include "tests/sim/faults.h"
 #include "tests/sim/operators.h"
+#include "tests/sim/promises.h"
 
 enum { FAULTS_MS = 6000, SETTLE_MS_MAX = 60000, LAST_MS = 300, HANG_S = 60 };
 
@@ -22,6 +26,7 @@ static bool complain(const char *what)
         fprintf(stderr, "  %s: %s\n", host->name,
                 host->is_lost          ? "its log is damaged"
                 : host->is_emptied     ? "had its folder removed"
+                : host->is_removed     ? "was to be removed"
                 : host->shell == NULL  ? "down"
                 : host->shell->leading ? "leads"
                                        : "follows");
@@ -40,7 +45,7 @@ static bool states_agree(void)
     bool any = false;
     for (unsigned i = 0; i < world.coordinators; i++) {
         const struct world_host *host = &world.hosts[i];
-        if (host->is_lost || host->is_emptied) {
+        if (host->is_lost || host->is_emptied || host->is_removed) {
             continue;
         }
         if (host->shell == NULL) {
@@ -67,23 +72,28 @@ static bool settle(void)
     return false;
 }
 
+static bool judge(void)
+{
+    faults_end();
+    if (promises_broken() == NULL && !settle()) {
+        return complain("the cluster does not recover");
+    }
+    const size_t before = operators_answered();
+    operators_go_on();
+    world_run(LAST_MS * 1000);
+    if (promises_broken() == NULL && (!settle() || operators_answered() == before)) {
+        return complain("the cluster does not answer");
+    }
+    return promises_broken() == NULL ? operators_judge() : complain(promises_broken());
+}
+
 static bool play(uint64_t seed)
 {
     rng_init(&world.rng, seed);
     operators_go_on();
     faults_begin();
     world_run(FAULTS_MS * 1000);
-    faults_end();
-    if (!settle()) {
-        return complain("the cluster does not recover");
-    }
-    const size_t before = operators_answered();
-    operators_go_on();
-    world_run(LAST_MS * 1000);
-    if (!settle() || operators_answered() == before) {
-        return complain("the cluster does not answer");
-    }
-    return operators_judge();
+    return judge();
 }
 
 /* ---- processes --------------------------------------------------------------------------------------------------- */
@@ -96,15 +106,24 @@ static pid_t begin_child(void)
     CHECK(child >= 0);
     if (child == 0) {
         (void)alarm(HANG_S);
+        (void)signal(SIGSEGV, SIG_DFL); /* cmocka would go on with the next test, here too */
     }
     return child;
 }
 
-static bool ended_well(pid_t child)
+/* It is expected to fail. */
+static void silence_child(void)
+{
+    const struct rlimit no_core = {0};
+    CHECK(freopen("/dev/null", "w", stderr) != NULL && setrlimit(RLIMIT_CORE, &no_core) == 0);
+}
+
+static enum play_verdict verdict_of(pid_t child)
 {
     int status = 0;
     CHECK(waitpid(child, &status, 0) == child);
-    return WIFEXITED(status) && WEXITSTATUS(status) == 0;
+    const int code = WIFEXITED(status) ? WEXITSTATUS(status) : PLAY_WRONG;
+    return code == PLAY_WELL || code == PLAY_ASTRAY ? (enum play_verdict)code : PLAY_WRONG;
 }
 
 bool play_here(uint64_t seed)
@@ -113,16 +132,41 @@ bool play_here(uint64_t seed)
     if (child == 0) {
         _exit(play(seed) ? 0 : 1);
     }
-    return ended_well(child);
+    return verdict_of(child) == PLAY_WELL;
 }
 
 bool play_without(uint64_t seed, unsigned coordinators, const struct world_without *without)
 {
     const pid_t child = begin_child();
     if (child == 0) {
-        CHECK(freopen("/dev/null", "w", stderr) != NULL);
+        silence_child();
         world_begin(coordinators, WORLD_ELECTION_MS, without);
         _exit(operators_begin() && play(seed) ? 0 : 1);
     }
-    return ended_well(child);
+    return verdict_of(child) == PLAY_WELL;
+}
+
+enum play_verdict play_schedule(schedule faults, const struct world_without *without, bool is_silent)
+{
+    const pid_t child = begin_child();
+    if (child == 0) {
+        if (is_silent) {
+            silence_child();
+        }
+        world_begin(3, WORLD_ELECTION_MS, without);
+        world.is_loud = getenv("SHOAL_SIM_LOG") != NULL;
+        if (!operators_begin()) {
+            play_astray("the cluster begins");
+        }
+        _exit((faults() ? judge() : complain("the cluster does not do what the schedule expects")) ? PLAY_WELL
+                                                                                                   : PLAY_WRONG);
+    }
+    return verdict_of(child);
+}
+
+void play_astray(const char *awaited)
+{
+    fprintf(stderr, "it did not happen: %s\n", awaited);
+    world.current = NULL; /* this is not a coordinator's end */
+    _exit(PLAY_ASTRAY);
 }

@@ -146,6 +146,8 @@ enum status __real_replog_open(const struct replog_config *config, struct replog
 enum status __wrap_replog_open(const struct replog_config *config, struct replog **out, struct error *error);
 void __real_safe_init(struct safe *safe, struct raft_io *inner, const struct safe_config *config);
 void __wrap_safe_init(struct safe *safe, struct raft_io *inner, const struct safe_config *config);
+void __real_safe_prepare(struct safe *safe);
+void __wrap_safe_prepare(struct safe *safe);
 int __real_outbox_add(struct outbox *outbox, enum replog_channel channel, const struct raft_message *message,
                       uint64_t ticket, struct raft_io_send *request, raft_io_send_cb cb);
 int __wrap_outbox_add(struct outbox *outbox, enum replog_channel channel, const struct raft_message *message,
@@ -169,6 +171,12 @@ enum status __wrap_replog_open(const struct replog_config *config, struct replog
     simulated.segment_bytes = SEGMENT_BYTES;
     simulated.seed = 1 + world_below(UINT32_MAX);
     return __real_replog_open(&simulated, out, error);
+}
+
+void __wrap_safe_prepare(struct safe *safe)
+{
+    world.current->raft = safe->io.data;
+    __real_safe_prepare(safe);
 }
 
 void __wrap_safe_init(struct safe *safe, struct raft_io *inner, const struct safe_config *config)

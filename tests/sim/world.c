@@ -8,11 +8,11 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "tests/sim/promises.h"
 
 enum {
     HEARTBEATS = 6, /* in an election timeout */
     DOWN_MS = 3000,
-    SNAPSHOT_ENTRIES = 100,
     DOWN_US_MIN = 2000 /* whoever started a program starts it again */
 };
 
@@ -91,6 +91,8 @@ static void bury(struct world_host *host)
     host->is_up = false;
     host->life++;
     host->shell = NULL;
+    host->raft = NULL;
+    host->committed = 0;
     host->server = NULL;
     host->disk_poll = NULL;
     host->disk_looked = false;
@@ -108,6 +110,7 @@ static void run_on(struct world_host *host, world_event run, void *subject, void
     world.current = host;
     if (_setjmp(escape) == 0) {
         run(subject, payload);
+        promises_look(host);
     } else {
         bury(host);
     }
@@ -136,6 +139,10 @@ static void look_at_disk(void *subject, void *payload)
     struct world_host *host = subject;
     (void)payload;
     host->disk_looked = false;
+    if (host->disk.hangs_until_us > world.now_us) { /* it began to after this look was due */
+        expect_disk(host);
+        return;
+    }
     const uint64_t before = host->disk.operations;
     host->disk_poll->readable(host->disk_poll);
     if (host->disk.operations != before) {
@@ -179,7 +186,7 @@ static void start_program(void *subject, void *payload)
                                     .election_ms = world.election_ms,
                                     .heartbeat_ms = world.election_ms / HEARTBEATS,
                                     .down_ms = DOWN_MS,
-                                    .snapshot_entries = SNAPSHOT_ENTRIES};
+                                    .snapshot_entries = WORLD_SNAPSHOT_ENTRIES};
     struct error error = {0};
     (void)payload;
     host->shell = mem_new(struct shell);
@@ -225,6 +232,7 @@ void world_begin(unsigned coordinators, unsigned election_ms, const struct world
     memset(&world, 0, sizeof(world));
     events_count = 0;
     net_begin();
+    promises_begin();
     rng_init(&world.rng, 1);
     world.now_us = 1000000;
     world.coordinators = coordinators;

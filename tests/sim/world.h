@@ -11,6 +11,7 @@
 #ifndef SHOAL_TESTS_SIM_WORLD_H
 #define SHOAL_TESTS_SIM_WORLD_H
 
+#include <raft.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -24,8 +25,11 @@ enum {
     WORLD_OPERATORS = 4,
     WORLD_HOSTS_MAX = WORLD_COORDINATORS_MAX + WORLD_OPERATORS,
     WORLD_NOTES_MAX = 4096,
+    WORLD_SNAPSHOT_ENTRIES = 100,
     WORLD_ELECTION_MS = 150 /* half of the usual: more happens */
 };
+
+#define WORLD_LOST UINT64_MAX
 
 struct world_host {
     char name[12];
@@ -36,12 +40,16 @@ struct world_host {
     bool is_damaged; /* its log */
     bool is_lost;    /* and its program refuses it */
     bool is_emptied; /* its folder was lost once: it must not take part any more */
+    bool is_removed; /* from the coordinators, or about to be */
     bool has_claim;
     uint8_t claim[16]; /* the file beside its log */
     uint64_t life;     /* grows with each end: what an earlier one had under way is dropped */
     uint64_t paused_until_us;
     int64_t wall_ahead_us;
-    struct shell *shell; /* NULL: down, or an operator */
+    struct shell *shell;                 /* NULL: down, or an operator */
+    struct raft *raft;                   /* likewise; only to be read */
+    uint64_t committed;                  /* in this life, as far as promises.c has looked */
+    uint8_t disallowed[CURVE_KEY_BYTES]; /* the last key that its bus was told to refuse */
     struct sim_disk disk;
     struct loop_poll *disk_poll;
     bool disk_looked; /* a look at the log's writer is due */
@@ -52,6 +60,7 @@ struct world_host {
 struct world_without {
     unsigned safe;      /* enum safe_measure */
     bool sync;          /* fdatasync does nothing */
+    bool errors;        /* what fails on a disk is taken for done */
     bool hard_state;    /* messages go out before term and vote are on the disk */
     bool once;          /* commands that the log has twice are applied twice */
     bool reads_barrier; /* a leader answers from what it has */
@@ -75,6 +84,8 @@ struct world {
     bool cut[WORLD_HOSTS_MAX][WORLD_HOSTS_MAX]; /* [from][to] */
     unsigned loss_permille, doubled_permille;
     unsigned delay_us_max;
+    /* How much later than usual a message of the log arrives, or WORLD_LOST. NULL: none is treated apart. */
+    uint64_t (*meddle)(const struct world_host *from, const struct world_host *to, const struct raft_message *message);
     /* What the faults did, for whoever looks for the reason of a failure. */
     struct world_note notes[WORLD_NOTES_MAX];
     size_t notes_count;
