@@ -29,7 +29,8 @@ static void peer_received(void *context, struct bytes frame)
 
 static void snapshots_connected(void *context)
 {
-    const struct shell_peer *peer = context;
+    struct shell_peer *peer = context;
+    peer->report_due_us = 0; /* it may have started again, and can lead only when it knows the time */
     replog_reconnected(peer->shell->replog, peer->member->raft_id);
 }
 

@@ -61,12 +61,29 @@ static void test_a_hanging_disk_gives_up_leadership(void **state)
     assert_true(operators_answered() > before + 10);
 }
 
+/* A leader that does not know the time takes no command, and one that has just started may have to lead at once. */
+static void test_a_restarted_coordinator_is_told_the_time(void **state)
+{
+    (void)state;
+    const struct world_without nothing = {0};
+    world_begin(3, USUAL_ELECTION_MS, &nothing);
+    assert_true(operators_begin());
+    world.down_us_max = 1;
+    struct world_host *follower = &world.hosts[(world_leader()->number + 1) % 3];
+    for (unsigned round = 0; round < 10; round++) { /* at different moments between two reports */
+        world_kill(follower, false);
+        world_run(USUAL_ELECTION_MS * 1000);
+        assert_true(peers_time_s(&follower->shell->reports) != 0);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_three_coordinators),
         cmocka_unit_test(test_five_coordinators),
         cmocka_unit_test(test_a_hanging_disk_gives_up_leadership),
+        cmocka_unit_test(test_a_restarted_coordinator_is_told_the_time),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }
