@@ -1,7 +1,7 @@
 /* bench_products: how near the products of a prompt's tokens come to the most that one core's dot product can do.
  *
  * The peaks are of registers alone: AVX2's vpmaddubsw, vpmaddwd and vpaddd, which any bytes allow, or on the path avx512 VNNI's
- * vpdpbusd; and AVX2's vpmaddubsw and vpaddw, which small numbers allow. A round measures both and then each type, by the thread's own time, so that other work
+ * vpdpbusd; and AVX2's vpmaddubsw and vpaddw, which small numbers allow; for BF16, AVX2's vfmadd231ps. A round measures both and then each type, by the thread's own time, so that other work
  * on the machine counts for little; medians are printed, one line of logfmt a type. A multiplication and its addition
  * are one operation. */
 #include <inttypes.h>
@@ -93,6 +93,19 @@ __attribute__((target("avx512f,avx512vnni"))) static void peak_vnni(void)
     }
 }
 
+__attribute__((target("avx2,fma"))) static void peak_floats(void)
+{
+    __m256 sums[PEAK_SUMS], w = _mm256_set1_ps(1), a = _mm256_set1_ps(1);
+    KERNEL_UNROLL
+    for (int i = 0; i < PEAK_SUMS; i++)
+        sums[i] = w;
+    for (int step = 0; step < PEAK_STEPS * 4; step++) { /* of 8 lanes */
+        KERNEL_UNROLL
+        for (int i = 0; i < PEAK_SUMS; i++)
+            __asm__ volatile("vfmadd231ps %2, %1, %0" : "+x"(sums[i]) : "x"(w), "x"(a));
+    }
+}
+
 /* Operations per second. */
 static double peak(void (*function)(void))
 {
@@ -146,23 +159,25 @@ static void run(const struct bench_options *options, const struct backend *backe
                                     .sum = mem_new_array(int32_t, tokens * blocks),
                                     .pairs = mem_alloc_array(tokens * blocks, sizeof *act.pairs),
                                     .tiles = tiles > 0 ? backend_line(tiles_memory) : NULL};
-    float *x = mem_new_array(float, columns), *y = mem_new_array(float, tokens *rows);
+    float *x = mem_new_array(float, tokens *columns), *y = mem_new_array(float, tokens *rows);
     for (size_t token = 0; token < tokens; token++) {
         for (size_t i = 0; i < columns; i++)
-            x[i] = (float)(rng_unit(&rng) * 4.0 - 2.0);
-        backend->quantize(&act, token, x);
+            x[token * columns + i] = (float)(rng_unit(&rng) * 4.0 - 2.0);
+        backend->quantize(&act, token, x + token * columns);
     }
     struct product *products = mem_new_array(struct product, MODEL_TYPE_COUNT);
     for (int type = 0; type < MODEL_TYPE_COUNT; type++) {
-        if (backend_type_is_integer((enum model_type)type))
+        if (backend_type_is_integer((enum model_type)type) || type == MODEL_BF16)
             product_open(&products[type], &rng, (enum model_type)type, rows, columns);
     }
-    const struct backend_matmul call = {.act = &act, .token_last = tokens, .y = y, .y_stride = rows};
-    double wide[ROUNDS_MAX] = {0}, narrow[ROUNDS_MAX] = {0};
+    const struct backend_matmul call = {
+        .act = &act, .x = x, .x_stride = columns, .token_last = tokens, .y = y, .y_stride = rows};
+    double wide[ROUNDS_MAX] = {0}, narrow[ROUNDS_MAX] = {0}, floats[ROUNDS_MAX] = {0};
     for (int64_t round = 0; round < options->rounds; round++) {
 #if defined(__x86_64__)
         wide[round] = peak(strcmp(backend->name, "avx512") == 0 ? peak_vnni : peak_wide);
         narrow[round] = peak(peak_narrow);
+        floats[round] = peak(peak_floats);
 #endif
         for (int type = 0; type < MODEL_TYPE_COUNT; type++) {
             if (products[type].memory != NULL)
@@ -170,15 +185,17 @@ static void run(const struct bench_options *options, const struct backend *backe
         }
     }
     const size_t rounds = (size_t)options->rounds;
-    const double peaks[] = {stepper_median(wide, rounds), stepper_median(narrow, rounds)};
-    printf("path=%s rows=%zu columns=%zu tokens=%zu peak_gops=%.1f peak_16_bit_gops=%.1f\n", backend->name, rows,
-           columns, tokens, peaks[0] * 1e-9, peaks[1] * 1e-9);
+    const double peaks[] = {stepper_median(wide, rounds), stepper_median(narrow, rounds),
+                            stepper_median(floats, rounds)};
+    printf("path=%s rows=%zu columns=%zu tokens=%zu peak_gops=%.1f peak_16_bit_gops=%.1f peak_float_gops=%.1f\n",
+           backend->name, rows, columns, tokens, peaks[0] * 1e-9, peaks[1] * 1e-9, peaks[2] * 1e-9);
     for (int type = 0; type < MODEL_TYPE_COUNT; type++) {
         if (products[type].memory == NULL)
             continue;
         const double rate = stepper_median(products[type].rates, rounds);
         printf("type=%s gops=%.1f share_of_peak=%.2f share_of_16_bit_peak=%.2f\n",
-               model_type_name((enum model_type)type), rate * 1e-9, rate / peaks[0], rate / peaks[1]);
+               model_type_name((enum model_type)type), rate * 1e-9, rate / peaks[type == MODEL_BF16 ? 2 : 0],
+               rate / peaks[1]);
         mem_free(products[type].memory);
     }
     mem_free(products);

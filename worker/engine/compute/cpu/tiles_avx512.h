@@ -24,12 +24,12 @@ KERNEL_INLINE int dots_parts(const struct type_form form)
 /* Sums of 16 outputs over block `at` of the activations, or one half of it, before their first inputs. */
 KERNEL_INLINE __m512i dots_begin(const struct type_form form, const struct backend_act *act, size_t at, const int part)
 {
-    const __m512i offset = _mm512_set1_epi16((short)-(int)form.offset);
 #if VEC_VNNI
-    if (dots_parts(form) == 2)
-        return _mm512_madd_epi16(broadcast_4(act->pairs[at] + 2 * part), offset);
-    return _mm512_set1_epi32(-(int32_t)form.offset * act->sum[at]);
+    /* By scalars: the vectors' multipliers are what products wait for. */
+    const int16_t *half = act->pairs[at] + 2 * part;
+    return _mm512_set1_epi32(-(int32_t)form.offset * (dots_parts(form) == 2 ? half[0] + half[1] : act->sum[at]));
 #else
+    const __m512i offset = _mm512_set1_epi16((short)-(int)form.offset);
     if (form.offset == 0 || form.bits == 8)
         return _mm512_setzero_si512();
     __m512i pairs = broadcast_4(act->pairs[at] + 2 * part);
