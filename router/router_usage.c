@@ -16,7 +16,8 @@ static uint64_t hour_of(const struct router *router, const struct request *reque
 static void count_prompt(struct router *router, struct stream *stream)
 {
     struct request *request = stream->request;
-    struct stream *first = request->streams[stream->choice - stream->choice % request->asked.best_of];
+    struct stream *first = /* asked for each token: the usual way reads no other memory */
+        stream->choice == 0 ? stream : request->streams[stream->choice - stream->choice % request->asked.best_of];
     if (first->prompt_counted) {
         return;
     }
