@@ -5,9 +5,9 @@ CTest or pytest, whose output goes straight to the terminal; their JUnit files g
 in a root of that release (tests/debian). A part that can't be built counts as one failure and the others still run.
 End-to-end tests mostly wait, so the later parts' presets are built beside them, the fuzz targets run and the roots are made
 there, with what they leave of the processors. The part fleet (tests/fleet: hosts that boot, programs of the last release)
-runs beside asan's where both are chosen, without its rarer tests. A passed CTest that printed "SKIP name: reason" counts
-as passed and its inner skip as skipped. What a sanitizer finds in any process, daemons included, is a failure. Exit status
-1 when anything failed.
+has its rarer tests only where --only names it without asan; named with asan, it runs beside that. A passed CTest that
+printed "SKIP name: reason" counts as passed and its inner skip as skipped. What a sanitizer finds in any process, daemons
+included, is a failure. Exit status 1 when anything failed.
 """
 import argparse
 import os
@@ -26,15 +26,14 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 SKIPS = os.path.join(ROOT, "tests", "skips.txt")
 PARTS = ["unit", "e2e", "asan", "fleet", "tsan", "fuzz", "debian13"]
 QUICK_PARTS = ["unit", "e2e"]
-NAMED_PARTS = ["fleet"]  # run only when they are named
 SKIPPED = 77  # the exit status of a script that can't run here
 CTEST_OUTPUT_BYTES = 1 << 20
 # The rooms that have threads, or whose order of events is the whole point, are run under ThreadSanitizer.
 TSAN_ROOMS = ["worker", "net", "coordinator"]
 # How much longer an end-to-end test may wait for a state in an instrumented build.
 ASAN_PATIENCE = "5"
-# The same for the hosts that boot beside it.
-BESIDE_PATIENCE = "4"
+# The same for hosts that boot, several on one machine.
+FLEET_PATIENCE = "4"
 OLDER = "44adf0e"  # the last release
 SKIP_LINE = re.compile(r"^SKIP ([^\s:]+(?:::[^\s:]+)*): *(.*)$", re.M)
 
@@ -103,10 +102,11 @@ class Ahead:
     and shows what was said; what nobody builds ahead it builds here and now. The roots of debian13 and fleet count as
     presets."""
 
-    def __init__(self, chosen):
+    def __init__(self, chosen, named=True):
         self.presets = [part for part in ("asan", "tsan", "fuzz", "fleet", "debian13") if part in chosen]
         self.done, self.failures, self.fuzzed = {}, {}, Results()
-        self.fleet = Beside() if "asan" in chosen and "fleet" in chosen else None
+        self.fleet = Beside() if named and "asan" in chosen and "fleet" in chosen else None
+        self.rare = named and not self.fleet  # whether the part fleet has all of its tests
 
     def begin(self):
         self.done = {preset: threading.Event() for preset in self.presets}
@@ -130,7 +130,8 @@ class Ahead:
             return None  # the part itself says what is wrong
         if preset == "fleet":
             run([*giving_way(log), "chaos/fleet", "prepare"], log)
-            run([*giving_way(log), "tests/older", OLDER], log)
+            if self.rare:
+                run([*giving_way(log), "tests/older", OLDER], log)
             return None  # so do its tests
         failure = build(preset, log)
         if preset == "fuzz" and not failure:
@@ -162,7 +163,7 @@ class Beside:
 
     def _work(self):
         with open(self.log, "w", encoding="utf-8") as log:
-            booted_hosts(self.results, log)
+            booted_hosts(self.results, False, log)
 
     def end(self, results):
         self.thread.join()
@@ -323,10 +324,9 @@ def part_debian13(results, quick, ahead):
         results.fail("debian13:ctest", f"ended with {status}, although no test failed")
 
 
-def booted_hosts(results, log=None):
-    """With a log it runs beside other tests, and leaves out what would take longer than those."""
-    patience = {"SHOAL_TEST_PATIENCE": BESIDE_PATIENCE} if log else {}
-    end_to_end("release", "", "not rare" if log else None, results, patience, "tests/fleet", log)
+def booted_hosts(results, rare, log=None):
+    """With a log it runs beside other tests."""
+    end_to_end("release", "", None if rare else "not rare", results, {"SHOAL_TEST_PATIENCE": FLEET_PATIENCE}, "tests/fleet", log)
 
 
 def part_fleet(results, quick, ahead):
@@ -338,7 +338,7 @@ def part_fleet(results, quick, ahead):
     if failure:
         results.fail("fleet", failure)
         return
-    booted_hosts(results)
+    booted_hosts(results, ahead.rare)
 
 
 def read_skips():
@@ -376,7 +376,7 @@ def main():
     parser.add_argument("--debian", metavar="RELEASE", choices=["13"], help="quickstart and unit tests on that release")
     options = parser.parse_args()
     only = options.only or (f"debian{options.debian}" if options.debian else None)
-    chosen = only.split(",") if only else QUICK_PARTS if options.quick else [part for part in PARTS if part not in NAMED_PARTS]
+    chosen = only.split(",") if only else QUICK_PARTS if options.quick else PARTS
     unknown = set(chosen) - set(PARTS)
     if unknown:
         parser.error(f"unknown part {', '.join(sorted(unknown))}; there are {', '.join(PARTS)}")
@@ -385,7 +385,7 @@ def main():
     results = Results()
     times = []
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's `&` has it ignored, and tests would inherit that
-    ahead = Ahead(chosen)
+    ahead = Ahead(chosen, named=bool(only))
     for part in [part for part in PARTS if part in chosen]:
         started, used = time.monotonic(), cpu_seconds()
         runs[part](results, options.quick, ahead)
