@@ -107,7 +107,11 @@ static void read_answer(struct connection *connection)
 {
     static char text[READ_BYTES + 1];
     const ssize_t length = read(connection->fd, text, READ_BYTES);
-    CHECK(length > 0);
+    if (length <= 0) {
+        (void)fprintf(stderr, "bench_load: a connection ended (%s); the last answer was:\n%.400s\n",
+                      length < 0 ? strerror(errno) : "closed", text);
+        exit(1);
+    }
     text[length] = 0;
     const char *body = connection->status == 0 ? read_head(connection, text) : text;
     if (read_body(connection, body, (size_t)(text + length - body))) {
@@ -121,7 +125,7 @@ static void read_answer(struct connection *connection)
 static void read_until(uint64_t until_ns)
 {
     struct epoll_event ready[256];
-    const uint64_t wait_ns = until_ns - MIN_OF(until_ns, clock_mono_ns());
+    const uint64_t now_ns = clock_mono_ns(), wait_ns = until_ns - MIN_OF(until_ns, now_ns);
     const struct timespec wait = {.tv_sec = (time_t)(wait_ns / 1000000000), .tv_nsec = (long)(wait_ns % 1000000000)};
     const int count = epoll_pwait2(load.poll, ready, COUNT_OF(ready), &wait, NULL);
     CHECK(count >= 0 || errno == EINTR);
@@ -158,6 +162,11 @@ static void tell(const char *name, struct latencies *those)
 {
     qsort(those->ns, those->count, sizeof(*those->ns), by_value);
     const size_t middle = those->count / 2, tail = those->count * 99 / 100;
+    size_t soon = 0;
+    while (soon < those->count && those->ns[soon] <= 10000000) {
+        soon++;
+    }
+    printf("\"%s_in_10_ms\": %zu, ", name, soon);
     printf("\"%s\": %zu, \"%s_p50_us\": %.1f, \"%s_p99_us\": %.1f, ", name, those->count, name,
            (double)those->ns[middle] / 1e3, name, (double)those->ns[tail] / 1e3);
 }

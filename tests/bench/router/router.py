@@ -200,7 +200,7 @@ def measure_refusals(options: argparse.Namespace) -> None:
             os.sched_setaffinity(0, {OTHER_CORE})
             fleet.stop()
     print(f"peak {peak:.1f} answers/s; at ten times as many requests {crowd['rate'] / peak:.2f} of that, and {crowd['refused']:.0f} "
-          f"refusals after p50 {crowd['refused_p50_us'] / 1000:.2f} ms, p99 {crowd['refused_p99_us'] / 1000:.2f} ms")
+          f"refusals after p50 {crowd['refused_p50_us'] / 1000:.2f} ms, {crowd['refused_in_10_ms'] / crowd['refused']:.1%} of them within 10 ms")
 
 
 def main() -> None:
