@@ -12,7 +12,7 @@
 
 enum {
     ASKING_PEERS_MAX = 16,
-    ASKING_PAUSE_US = 50000,   /* before somebody who could not answer is asked again */
+    ASKING_PAUSE_US = 20000,   /* before somebody who could not answer is asked again */
     ASKING_SILENT_US = 1000000 /* from then on a question, or its answer, counts as lost */
 };
 

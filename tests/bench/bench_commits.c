@@ -1,6 +1,7 @@
 /* bench_commits: what a connected operator gets of three coordinators, which are processes on this machine.
  *
- *   bench_commits kills COUNT ELECTION_MS   from kill -9 of the leader to the next committed write
+ *   bench_commits kills COUNT ELECTION_MS [HEARTBEAT_MS]
+ *                                           from kill -9 of the leader to the next committed write
  *   bench_commits transfers COUNT           from the wish for another leader to the first write that it commits
  *   bench_commits writers COUNT SECONDS     commits per second and their times, with so many under way
  *
@@ -341,7 +342,7 @@ static bool take_arguments(int argc, char **argv)
 {
     const char *name = argc > 1 ? argv[1] : "";
     mode = strcmp(name, "kills") == 0 ? KILLS : strcmp(name, "writers") == 0 ? WRITERS : TRANSFERS;
-    if (mode == TRANSFERS ? strcmp(name, "transfers") != 0 || argc != 3 : argc != 4) {
+    if (mode == TRANSFERS ? strcmp(name, "transfers") != 0 || argc != 3 : argc != 4 && (mode != KILLS || argc != 5)) {
         return false;
     }
     count = strtoul(argv[2], NULL, 10);
@@ -355,7 +356,7 @@ int main(int argc, char **argv)
     struct bus_identity keys;
     struct error error;
     if (!take_arguments(argc, argv)) {
-        printf("bench_commits kills COUNT ELECTION_MS | transfers COUNT | writers COUNT SECONDS\n");
+        printf("bench_commits kills COUNT ELECTION_MS [HEARTBEAT_MS] | transfers COUNT | writers COUNT SECONDS\n");
         return 2;
     }
     log_init(LOG_ERROR, "bench");
@@ -363,6 +364,7 @@ int main(int argc, char **argv)
     crypto_curve_keypair(keys.public_key, keys.secret_key);
     trio_make(&trio, &loop, NULL, exited);
     trio.election_ms = mode == KILLS ? argv[3] : trio.election_ms;
+    trio.heartbeat_ms = argc == 5 ? argv[4] : trio.heartbeat_ms;
     members_add(&trio.members, MEMBER_OPERATOR, BYTES_LITERAL("op"), bytes_of(keys.public_key, CURVE_KEY_BYTES));
     trio_start_all(&trio);
     dial_all(&keys);

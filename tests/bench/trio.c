@@ -28,7 +28,8 @@ void trio_make(struct trio *trio, struct loop *loop, void *context, void (*exite
 {
     struct error error;
     int64_t port = 20000 + getpid() % 1000 * 10; /* below those that the kernel deals out while one of them is down */
-    *trio = (struct trio){.loop = loop, .election_ms = "300", .folder = "/tmp/shoal-bench.XXXXXX"};
+    *trio =
+        (struct trio){.loop = loop, .election_ms = "300", .heartbeat_ms = "50", .folder = "/tmp/shoal-bench.XXXXXX"};
     CHECK(mkdtemp(trio->folder) != NULL);
     find_program(trio->program);
     trio->members.list = mem_new_array(struct member, TRIO);
@@ -64,9 +65,19 @@ void trio_start(struct trio *trio, size_t number)
     snprintf(state, sizeof(state), "%s/%.8s.state", trio->folder, trio_names[number]);
     snprintf(log, sizeof(log), "%s/%.8s.log", trio->folder, trio_names[number]);
     snprintf(members, sizeof(members), "%s/members.json", trio->folder);
-    const char *const argv[] = {trio->program,     "--identity",    key,   "--members",
-                                members,           "--state",       state, "--election-ms",
-                                trio->election_ms, "--first-start", NULL};
+    const char *const argv[] = {trio->program,
+                                "--identity",
+                                key,
+                                "--members",
+                                members,
+                                "--state",
+                                state,
+                                "--election-ms",
+                                trio->election_ms,
+                                "--heartbeat-ms",
+                                trio->heartbeat_ms,
+                                "--first-start",
+                                NULL};
     const struct proc_config config = {.argv = argv, .log_path = log};
     CHECK(proc_start(trio->loop, &config, &trio->procs[number], &error) == STATUS_OK);
 }

@@ -14,7 +14,7 @@ struct trio {
     struct loop *loop;
     struct members members; /* the caller adds its own before the start */
     struct proc procs[TRIO];
-    const char *election_ms;
+    const char *election_ms, *heartbeat_ms;
     char folder[32], program[TRIO_PATH_BYTES];
 };
 

@@ -147,9 +147,11 @@ static uint64_t pass_one_append(const struct world_host *from, const struct worl
 bool schedule_first_words_to_a_stale_tail(void)
 {
     begin();
-    candidate = second;
+    candidate = first; /* whom nobody hears */
     world.meddle = pass_one_append;
     leave_tail(3);
+    AWAIT(!is_in(first, RAFT_LEADER));
+    candidate = second;
     AWAIT(second->raft->current_term > first->raft->current_term);
     isolate(NULL);
     AWAIT(is_in(second, RAFT_LEADER));
@@ -232,6 +234,21 @@ bool schedule_lonely_follower_returns(void)
 }
 
 /* ---- E: the TimeoutNow of a transfer that was given up arrives just before that of the next one ------------------ */
+
+/* The survivor whose timer fires first is refused, as the other still has a leader; that one is refused for its log. */
+bool schedule_slower_survivor_lags(void)
+{
+    begin();
+    const struct world_host *slower = second->number > third->number ? second : third;
+    append(first, 1);
+    AWAIT(raft_last_index(slower->raft) == raft_last_index(first->raft));
+    isolate(slower);
+    append(first, 1);
+    AWAIT(first->raft->commit_index == raft_last_index(first->raft));
+    isolate(first);
+    world_run(2 * ELECTION_US - 10 * MS);
+    return is_in(second, RAFT_LEADER) || is_in(third, RAFT_LEADER);
+}
 
 static uint64_t both_stand_us;
 

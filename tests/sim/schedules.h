@@ -19,6 +19,7 @@ bool schedule_change_is_truncated(void);         /* G */
 bool schedule_entries_before_the_log(void);      /* I */
 bool schedule_longest_log_in_lowest_term(void);  /* J */
 bool schedule_long_stale_tail(void);             /* K */
+bool schedule_slower_survivor_lags(void);        /* D: pre-votes are repeated soon */
 bool schedule_voter_loses_power(void);           /* messages wait for term and vote */
 
 #endif

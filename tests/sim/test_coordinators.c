@@ -77,12 +77,19 @@ static void test_a_restarted_coordinator_is_told_the_time(void **state)
     }
 }
 
+static void test_a_survivor_that_lags_costs_no_second_timeout(void **state)
+{
+    (void)state;
+    assert_int_equal(play_schedule(schedule_slower_survivor_lags, &(struct world_without){0}, false), PLAY_WELL);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_three_coordinators),
         cmocka_unit_test(test_five_coordinators),
         cmocka_unit_test(test_a_hanging_disk_gives_up_leadership),
+        cmocka_unit_test(test_a_survivor_that_lags_costs_no_second_timeout),
         cmocka_unit_test(test_a_restarted_coordinator_is_told_the_time),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;

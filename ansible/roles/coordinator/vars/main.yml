@@ -18,3 +18,4 @@ coordinator_missing: >-
 coordinator_settings:
   listen: "0.0.0.0:{{ coordinator_port }}"
   election-ms: "{{ 300 if 'workers' in group_names else 200 }}"
+  heartbeat-ms: "{{ 50 if 'workers' in group_names else 25 }}"
