@@ -1,0 +1,12 @@
+/* timeouts: how long a server waits before it stands for election, or stands again: measure D of safe.h. */
+#ifndef SHOAL_COORDINATOR_CONSENSUS_TIMEOUTS_H
+#define SHOAL_COORDINATOR_CONSENSUS_TIMEOUTS_H
+
+#include <raft.h>
+
+#include "base/rng.h"
+
+/* In ms, for a timer that libraft sets in its present state and wants between T and max_ms. rank: 0, 1, … among the voters. */
+int timeouts_draw(const struct raft *raft, unsigned rank, struct rng *rng, int timeout_ms, int max_ms);
+
+#endif
