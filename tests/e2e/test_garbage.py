@@ -23,6 +23,7 @@ STATUS_ASK = b"\x93\x01\x54\x80"  # version, opcode, no fields
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory, tiny_model: Path) -> Iterator[Cluster]:
     cluster = Cluster(tmp_path_factory.mktemp("garbage"), tiny_model, "--nodes", 1, "--coordinators", 1).up()
+    wait_for("the pages of all", lambda: (cluster.folder / "metrics.json").exists() and {"c1", "r1", "n1"} <= set(pages(cluster)))
     yield cluster
     cluster.down()
 
