@@ -511,6 +511,10 @@ void queue_tick(struct router *router)
         if (overload_is_over(router, stream, &error)) {
             ends_fail(router, stream, &error);
             clock.model = NULL;
+        } else if (stream_new_tokens(stream) == 0 && model_of(router, stream) == NULL) {
+            openai_fail(&error, 404, "model_not_found", NULL, "The model `%s` has been removed.", stream_model(stream));
+            ends_fail(router, stream, &error);
+            clock.model = NULL;
         } else if (stream->waited_us >= router->config.wait_us) {
             openai_unavailable(&error, overload_again_s(router),
                                "No replica of the model could take the request in time.");

@@ -7,7 +7,7 @@ import threading
 import openai
 import pytest
 
-from tests.e2e.cluster import ROOT, Cluster
+from tests.e2e.cluster import ROOT, Cluster, wait_for
 
 sys.path.insert(0, str(ROOT / "tests/support"))
 from tiny_model import TinyModel  # noqa: E402
@@ -30,6 +30,7 @@ def cluster(tmp_path_factory, files):
     for file in files[1:MODELS]:
         cluster.shoal("model add", file, "--detach")
     cluster.ready(MODELS)
+    wait_until_served(cluster, {file.stem for file in files[:MODELS]})
     yield cluster
     cluster.down()
 
@@ -37,6 +38,12 @@ def cluster(tmp_path_factory, files):
 def client(cluster, router):
     port = int(cluster.url.split(":")[2].split("/")[0]) + router
     return openai.OpenAI(base_url=f"http://127.0.0.1:{port}/v1", api_key=cluster.api_key, max_retries=0, timeout=60)
+
+
+def wait_until_served(cluster, names):
+    """--detach does not wait for the routers to hear of a model."""
+    wait_for("the routers' lists of models", lambda: all(
+        {model.id for model in client(cluster, router).models.list()} == names for router in (0, 1)))
 
 
 def ask(at, model, **fields):
@@ -53,13 +60,12 @@ def test_ten_models_while_one_comes_and_one_goes(cluster, files):
         at = client(cluster, number % 2)
         while not is_over.is_set():
             for name in names[:MODELS]:
-                is_going = gone.is_set()
                 try:
                     if ask(at, name) != expected[name]:
                         faults.append(f"{name} said something else")
                     counts[name] += 1
                 except openai.NotFoundError as error:
-                    if name != names[1] or not is_going:
+                    if name != names[1] or not gone.is_set():
                         faults.append(f"{name}: {error}")
                 except openai.OpenAIError as error:
                     faults.append(f"{name}: {error!r}")

@@ -73,9 +73,26 @@ static void what_is_not_served_gets_no_part(void **state)
     lab_free(lab);
 }
 
+static void nobody_waits_for_a_model_that_was_removed(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(1);
+    lab->has_other = true;
+    lab_view(lab, 1, PROTO_REPLICA_READY);
+    const uint64_t request = complete(lab, "sk-1", "\"model\":\"o\"");
+    lab_pass(lab, 100000);
+    assert_false(lab_of(lab, request)->over);
+    lab->has_other = false;
+    lab_view(lab, 1, PROTO_REPLICA_READY);
+    lab_pass(lab, 50000);
+    assert_over(lab, request, 404);
+    lab_free(lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(nobody_waits_for_a_model_that_was_removed),
         cmocka_unit_test(a_model_answers_to_its_aliases),
         cmocka_unit_test(another_model_may_answer_instead),
         cmocka_unit_test(what_is_not_served_gets_no_part),
