@@ -400,7 +400,7 @@ void responses_part(struct responses *responses, const struct openai_answer *ans
         const struct bytes all = buf_bytes(&responses->scores);
         const size_t before = scored > 0 && all.length > scored ? scored + 1 : scored; /* behind the comma */
         write_text_event(events, responses, answer, names[item].delta, "delta", text,
-                         bytes_of(all.data + before, all.length - before));
+                         all.length > before ? bytes_of(all.data + before, all.length - before) : (struct bytes){0});
     }
 }
 

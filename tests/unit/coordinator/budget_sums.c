@@ -46,6 +46,8 @@ void sums_look_at_held(const struct world *world, const struct world_router *rou
 {
     memset(out, 0, sizeof(*out));
     for (const struct world_router *router = routers; router < routers + count; router++) {
+        if (router->wallet.purses.count == 0) /* it may have no page either */
+            continue;
         const struct wallet_purse *purse = router->wallet.page->purses;
         for (size_t left = router->wallet.purses.count; left > 0; left -= purse++->top != 0) {
             for (size_t i = 0; purse->top != 0 && i < WORLD_BUDGETS; i++) {
