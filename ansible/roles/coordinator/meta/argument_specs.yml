@@ -10,4 +10,6 @@ argument_specs:
       coordinator_options:
         type: dict
         default: {}
-        description: Further options of C(shoal-coordinator --help), such as C(metrics). C(election-ms) and C(heartbeat-ms) are 200 and 25, or 300 and 50 on a host that is a worker, too.
+        description: >-
+          Further options of C(shoal-coordinator --help), such as C(metrics).
+          C(election-ms) and C(heartbeat-ms) are 200 and 25, or 300 and 50 on a host that is a worker, too.
