@@ -86,7 +86,7 @@ static void count_failed_handshakes(struct bus *bus)
     if (bus->accepted_before > explained) {
         const uint64_t more = bus->accepted_before - explained;
         bus->failed += more;
-        (void)garbage_count(GARBAGE_CONNECTION, more); /* no line: probes of a port are among them */
+        garbage_add(GARBAGE_CONNECTION, more); /* no line: probes of a port are among them */
     }
     bus->accepted_before = bus->accepted;
 }

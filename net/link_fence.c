@@ -4,6 +4,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <linux/filter.h>
+#include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
 
@@ -41,4 +42,12 @@ enum status link_fence(int fd, const char *const *admit, size_t count, struct er
     if (status == STATUS_OK && setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof(program)) != 0)
         status = error_set_errno(error, STATUS_IO, errno, "a socket's filter");
     return status;
+}
+
+uint32_t link_fence_dropped(int fd)
+{
+    uint32_t facts[SK_MEMINFO_VARS] = {0};
+    socklen_t length = sizeof(facts);
+    (void)getsockopt(fd, SOL_SOCKET, SO_MEMINFO, facts, &length);
+    return facts[SK_MEMINFO_DROPS];
 }

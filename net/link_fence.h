@@ -7,6 +7,7 @@
 #define SHOAL_NET_LINK_FENCE_H
 
 #include <stddef.h>
+#include <stdint.h>
 
 #include "base/status.h"
 
@@ -15,5 +16,7 @@ enum { LINK_FENCE_ADMIT_MAX = 100 };
 /* Replaces what was admitted there before; connections that were accepted stay. INVALID: an address is no numeric IPv4
  * one. LIMIT: too many. */
 MUST_CHECK enum status link_fence(int fd, const char *const *admit, size_t count, struct error *error);
+/* Packets that the kernel has dropped for this socket so far; the number goes round. */
+uint32_t link_fence_dropped(int fd);
 
 #endif

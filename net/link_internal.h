@@ -110,6 +110,8 @@ struct link {
     bool asking;    /* there are gets to ask for */
     bool closing;   /* nobody may dial */
     struct link_counters counters;
+    uint32_t fenced;    /* packets that the kernel had dropped at the last look, */
+    uint64_t fenced_us; /* which was then */
 };
 
 /* link.c */

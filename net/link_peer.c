@@ -10,6 +10,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/garbage.h"
 #include "base/mem.h"
 #include "net/link_internal.h"
 
@@ -44,6 +45,7 @@ void link_peer_free(struct link_peer *peer)
         link->config.calls.closed(link->config.calls.context, peer);
         link->calls++;
     }
+    garbage_add(GARBAGE_CONNECTION, !peer->was_joined && !peer->dialled);
     list_remove(&peer->node);
     link->peers_count--;
     mem_free(peer);
@@ -65,6 +67,9 @@ void link_peer_fail(struct link_peer *peer, enum status why, const char *format,
 void link_peer_breach(struct link_peer *peer, enum link_refusal refusal)
 {
     peer->link->counters.refused[refusal]++;
+    if (peer->was_joined)
+        GARBAGE_DROP(GARBAGE_FRAME, "net", "link_refused", "member=%u why=%s", peer->member,
+                     log_quoted(link_refusal_name(refusal)));
     link_peer_fail(peer, STATUS_DENIED, "it broke the protocol (%s)", link_refusal_name(refusal));
 }
 
@@ -73,6 +78,7 @@ void link_peers_accept(struct link *link)
     for (int i = 0, fd; i < ACCEPTS_MAX && (fd = link_socket_accept(link)) >= 0; i++) {
         if (link->peers_count >= link->config.peers_max) {
             link->counters.refused[LINK_REFUSED_STRANGER]++;
+            garbage_add(GARBAGE_CONNECTION, 1);
             close(fd);
             continue;
         }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/file.h"
+#include "base/garbage.h"
 #include "base/list.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -28,6 +29,7 @@ struct scrape_conn {
     struct tcp *tcp;
     struct http1 *http1; /* NULL: ANSWERED */
     struct loop_timer deadline;
+    bool has_asked; /* a whole request came: anything else is garbage */
 };
 
 enum status scrape_check(const char *address, struct error *error)
@@ -113,6 +115,7 @@ static void conn_received(void *context, struct bytes data)
         send_text(conn, 413, "A body is not wanted.\n", NULL);
         break;
     case HTTP1_REQUEST:
+        conn->has_asked = true;
         answer_request(conn, http1_request(conn->http1));
         break;
     case HTTP1_BAD:
@@ -140,6 +143,7 @@ static void conn_closed(void *context)
     if (conn->scrape != NULL) {
         list_remove(&conn->node);
         conn->scrape->conns_count--;
+        garbage_add(GARBAGE_CONNECTION, !conn->has_asked);
         loop_timer_close(&conn->deadline);
     }
     loop_release(conn->deadline.context, conn, conn_freed);
@@ -156,6 +160,7 @@ static void incoming(void *context, struct tcp *tcp)
     static const struct tcp_events events = {.received = conn_received, .ended = conn_ended, .closed = conn_closed};
     struct scrape *scrape = context;
     if (scrape->conns_count == SCRAPE_CONNS_MAX) {
+        garbage_add(GARBAGE_CONNECTION, 1);
         return; /* not taken: closed */
     }
     struct scrape_conn *conn = mem_new(struct scrape_conn);

@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/crypto.h"
+#include "base/garbage.h"
 #include "base/list.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -144,7 +145,8 @@ static void message(void *context, struct link_peer *peer, const struct link_mes
     if (message->kind == LINK_BEAT || taker == NULL)
         return;
     if (!is_sound(taker, message)) {
-        LOG_W("swarm", "taker_refused", "kind=%u length=%zu", message->kind, message->data.length);
+        GARBAGE_DROP(GARBAGE_MESSAGE, "swarm", "taker_refused", "kind=%u length=%zu", message->kind,
+                     message->data.length);
         link_disconnect(peer);
         return;
     }

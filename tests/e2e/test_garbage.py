@@ -3,6 +3,7 @@
 import ctypes
 import json
 import os
+import re
 import socket
 import urllib.request
 from collections.abc import Iterator
@@ -69,11 +70,11 @@ def totals(log: Path, event: str) -> list[int]:
     return [int(line.rsplit("refused_total=", 1)[1]) for line in log.read_text().splitlines() if f"event={event} " in line]
 
 
-def knock(endpoint: str) -> None:
+def knock(endpoint: str, words: bytes = b"GET / HTTP/1.1\r\n\r\n") -> None:
     """Speaks something else, until the other side has had enough."""
     host, port = endpoint.removeprefix("tcp://").rsplit(":", 1)
     with socket.create_connection((host, int(port)), timeout=30) as connection:
-        connection.sendall(b"GET / HTTP/1.1\r\n\r\n")
+        connection.sendall(words)
         try:
             while connection.recv(4096):
                 pass
@@ -100,10 +101,29 @@ def test_a_coordinator_counts_each_kind(cluster: Cluster) -> None:
 def test_an_engine_drops_it_and_serves_on(cluster: Cluster) -> None:
     [replica] = cluster.ready(1)
     engine, [log] = cluster.engine("n1"), cluster.folder.glob("n1/jobs/*/engine.log")
-    knock(replica["address"])
     with sent(replica["address"], key_of(cluster, "n1")[0], key_of(cluster, "r1"), [b"\xc1"] * PIECES):
         wait_for("a line", lambda: totals(log, "frame_refused"))
         client = openai.OpenAI(base_url=cluster.url, api_key=cluster.api_key, max_retries=0, timeout=60)
         assert client.completions.create(model=cluster.model_name, prompt="They swim", max_tokens=4).choices
     assert cluster.engine("n1") == engine and len(totals(log, "frame_refused")) < PIECES / 2
-    assert [counted(cluster, name, "frame") for name in ("r1", "n1")] == [0, 0]
+    wait_for("its agent to count for it", lambda: counted(cluster, "n1", "frame") == PIECES)
+    assert counted(cluster, "r1", "frame") == 0
+
+
+def test_an_engines_link_counts_whom_it_keeps_out(cluster: Cluster) -> None:
+    """A replica without siblings admits no address."""
+    cluster.ready(1)
+    [log], before = cluster.folder.glob("n1/jobs/*/engine.log"), counted(cluster, "n1", "connection")
+    [port] = re.findall(r"link_port=(\d+)", log.read_text())
+    for _ in range(PIECES):
+        with socket.socket() as stranger:
+            stranger.setblocking(False)
+            stranger.connect_ex(("127.0.0.1", int(port)))
+    wait_for("its agent to count them", lambda: counted(cluster, "n1", "connection") >= before + PIECES)
+
+
+def test_a_page_of_metrics_counts_what_is_no_request(cluster: Cluster) -> None:
+    before = counted(cluster, "c1", "connection")
+    for _ in range(PIECES):
+        knock(pages(cluster)["c1"].split("/")[2], b"\x16\x03\x01 no HTTP\r\n\r\n")
+    wait_for("them", lambda: counted(cluster, "c1", "connection") >= before + PIECES)

@@ -59,6 +59,14 @@ void shell_take_siblings(struct shell *shell, const struct proto_assign *assign)
     }
 }
 
+/* Engines have no page of metrics: the agent's counts for them. */
+static void count_garbage(const struct proto_engine_state *state)
+{
+    for (enum garbage_kind kind = 0; kind < GARBAGE_KINDS && kind < state->garbage_count; kind++) {
+        garbage_add(kind, state->garbage[kind]);
+    }
+}
+
 void shell_engine_received(void *context, const struct bus_peer *peer, struct bytes frame)
 {
     struct shell *shell = context;
@@ -80,6 +88,7 @@ void shell_engine_received(void *context, const struct bus_peer *peer, struct by
             struct shell_engine *engine = shell_engine_of(shell, name, true);
             bool is_new = engine->channel != peer->channel;
             engine->channel = peer->channel;
+            count_garbage(&message.any.engine_state);
             if (is_new) {
                 shell_tell_guests(shell, engine);
                 send_peers(shell, engine);

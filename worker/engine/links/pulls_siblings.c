@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/crypto.h"
+#include "base/garbage.h"
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -301,7 +302,8 @@ static void on_message(void *context, struct link_peer *peer, const struct link_
     }
     if (!fine) {
         pulls->counters.refused++;
-        LOG_W("pulls", "message_refused", "kind=%u bytes=%zu", message->kind, message->data.length);
+        GARBAGE_DROP(GARBAGE_MESSAGE, "pulls", "message_refused", "kind=%u bytes=%zu", message->kind,
+                     message->data.length);
         link_disconnect(peer);
     }
 }

@@ -101,6 +101,9 @@ static void report_state(struct shell *shell)
     struct proto_rank_report ranks[CREW_RANKS_MAX];
     const size_t ranks_count = report_ranks(shell, ranks);
     look_at_stage(shell, ranks, ranks_count);
+    uint32_t garbage[GARBAGE_KINDS];
+    for (enum garbage_kind kind = 0; kind < GARBAGE_KINDS; kind++)
+        garbage[kind] = (uint32_t)(garbage_total(kind) - shell->garbage_told[kind]);
     const struct proto_engine_state state = {
         .report = {.stage = (uint64_t)shell->options.stage,
                    .ranks = ranks,
@@ -131,6 +134,8 @@ static void report_state(struct shell *shell)
                    .step = shell->load.step,
                    .link = bytes_of_text(shell_link(shell, link, sizeof(link)))},
         .session_token = bytes_of(shell->token, shell->token_length),
+        .garbage = garbage,
+        .garbage_count = GARBAGE_KINDS,
     };
     struct error error = {0};
     buf_clear(&shell->frame);
@@ -138,6 +143,9 @@ static void report_state(struct shell *shell)
         LOG_E("engine", "unencodable", "message=engine_state detail=%s", log_quoted(error.text));
     else if (bus_client_send(shell->agent, buf_bytes(&shell->frame)) != STATUS_OK)
         LOG_D("engine", "report_unsent", "state=%s", phase_names[shell->phase]);
+    else
+        for (enum garbage_kind kind = 0; kind < GARBAGE_KINDS; kind++)
+            shell->garbage_told[kind] += garbage[kind];
 }
 
 static void enter(struct shell *shell, enum proto_engine_phase phase)

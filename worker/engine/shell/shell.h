@@ -13,6 +13,7 @@
 #include <stdint.h>
 
 #include "base/buf.h"
+#include "base/garbage.h"
 #include "base/map.h"
 #include "base/rate.h"
 #include "net/bus.h"
@@ -100,7 +101,8 @@ struct shell {
     double pull_token_s;  /* of a token from a sibling; 0: not known */
     struct rate tokens;   /* that streams got */
     struct shell_done done;
-    uint64_t timeline_until_us; /* while threads are recorded: until then */
+    uint64_t garbage_told[GARBAGE_KINDS]; /* to the agent, which has a page for it */
+    uint64_t timeline_until_us;           /* while threads are recorded: until then */
     uint64_t kv_sequence;
     char *tier_path;               /* NULL: no second tier */
     struct map routers;            /* by channel */
