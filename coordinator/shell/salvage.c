@@ -2,7 +2,9 @@
  *
  * Nobody can say any more which of the log's last entries were committed, so all of them count: each may have been
  * acknowledged. What this coordinator never got is lost, as after any backup, and the restore deals with that. A file of
- * usage that is damaged does not stand in the way: the backup has the usage before the damage. */
+ * usage that is damaged does not stand in the way: in the backup it ends before the damage. */
+#include <string.h>
+
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/log.h"
@@ -79,15 +81,25 @@ static enum status add_usage(struct salvage *salvage, const struct segments *seg
     return status;
 }
 
+/* Nobody is left who could mend a file. A state that still named its damaged part would wait for that for ever. */
+static void cut_damaged_usage(struct shell *shell)
+{
+    struct segments_gap gap;
+    struct error damage = {0};
+    while (segments_check(&shell->segments, &shell->fsm, SIZE_MAX, &gap, &damage) != STATUS_OK) {
+        const struct segments_one *right = &shell->segments.list[gap.number - 1];
+        struct fsm_segment *segment = &shell->fsm.segments[gap.number - 1];
+        LOG_E("shell", "usage_damaged", "detail=%s lost_bytes=%llu action=\"the backup lacks the rest of that file\"",
+              log_quoted(damage.text), (unsigned long long)(segment->bytes - right->checked));
+        segment->bytes = right->checked;
+        memcpy(segment->hash, right->hash, sizeof(segment->hash));
+    }
+}
+
 static enum status write_backup(struct shell *shell, const uint8_t recipient[CURVE_KEY_BYTES], struct error *error)
 {
     struct salvage salvage = {0};
-    struct segments_gap gap;
-    struct error damage = {0};
-    if (segments_check(&shell->segments, &shell->fsm, SIZE_MAX, &gap, &damage) != STATUS_OK) {
-        LOG_E("shell", "usage_damaged", "detail=%s action=\"the backup lacks the usage from there on\"",
-              log_quoted(damage.text));
-    }
+    cut_damaged_usage(shell);
     enum status status = fsm_snapshot(&shell->fsm, &shell->backup, error);
     if (status == STATUS_OK) {
         status = backup_create(shell->options.salvage, recipient, &salvage.file, error);

@@ -77,7 +77,8 @@ def test_all_coordinators_are_lost(cluster, tmp_path):
     wait_for("all that was spent", lambda: spent(cluster) == told)
 
 
-def test_one_disk_is_left(tmp_path: Path, tiny_model: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("damaged", [False, True], ids=["whole", "damaged"])
+def test_one_disk_is_left(tmp_path: Path, tiny_model: Path, monkeypatch: pytest.MonkeyPatch, damaged: bool) -> None:
     """By the steps of the manual. The survivor has a snapshot, entries after it, and a file of usage."""
     cluster = Cluster(tmp_path / "cluster", tiny_model, "--nodes", 1)
     operator = Cluster(tmp_path / "operator", tiny_model)  # of programs that no supervisor runs
@@ -89,9 +90,9 @@ def test_one_disk_is_left(tmp_path: Path, tiny_model: Path, monkeypatch: pytest.
     def offline(*words: object) -> subprocess.CompletedProcess[str]:
         return subprocess.run([*survivor.words, *map(str, words)], capture_output=True, text=True, timeout=60)
 
-    def used(asker: Cluster) -> int:
+    def used(asker: Cluster) -> int | None:
         done = asker.shoal("cost", "--since", "2d", "-o", "json", check=False)
-        return json.loads(done.stdout)["total"]["output_tokens"] if done.returncode == 0 else 0
+        return json.loads(done.stdout)["total"]["output_tokens"] if done.returncode == 0 else None
 
     try:
         cluster.up()
@@ -103,9 +104,11 @@ def test_one_disk_is_left(tmp_path: Path, tiny_model: Path, monkeypatch: pytest.
         monkeypatch.setenv("SHOAL_CLOCK_AHEAD_S", "3700")
         for name in ("c1", "c2"):  # without c3, nothing is acknowledged that c2 does not have
             services[name].start("--snapshot-entries", 16).hear("READY=1")
-        wait_for("a snapshot, for which each read adds an entry",
-                 lambda: operator.status() and list(cluster.folder.glob("c2/snapshot-*")))
         wait_for("an hour that is over", held.exists)
+        for _ in range(2):  # the first may have been under way
+            before = set(cluster.folder.glob("c2/snapshot-*"))
+            wait_for("a snapshot, for which each read adds an entry",
+                     lambda before=before: operator.status() and set(cluster.folder.glob("c2/snapshot-*")) - before)
         last = operator.shoal("price set", "tiny", "--output", "7.25", "--timeout", 60, check=False)
         assert last.returncode == 6, last.stderr  # done, and no router is there to confirm it
         assert "status=busy" in offline("--salvage", file, "--salvage-for", public).stderr
@@ -114,7 +117,10 @@ def test_one_disk_is_left(tmp_path: Path, tiny_model: Path, monkeypatch: pytest.
         for name in ("c1", "c3"):
             shutil.rmtree(cluster.folder / name)
 
-        assert offline("--salvage", file, "--salvage-for", public).returncode == 0
+        if damaged:
+            held.write_bytes(held.read_bytes()[:-1])
+        salvage = offline("--salvage", file, "--salvage-for", public)
+        assert salvage.returncode == 0 and ("event=usage_damaged" in salvage.stderr) == damaged, salvage.stderr
         operator.shoal("backup", file, "--verify", "--key", tmp_path / "backup.key")
         (cluster.folder / "c2").rename(cluster.folder / "c2.before")
         members = json.loads((keys / "members.json").read_text())
@@ -128,7 +134,7 @@ def test_one_disk_is_left(tmp_path: Path, tiny_model: Path, monkeypatch: pytest.
         wait_for("two that vote", lambda: {name: role for name, (role, _) in coordinators(operator).items()}
                  == {"c2": "votes", "c4": "votes"})
         assert "7.25" in operator.shoal("price ls", "--timeout", 60).stdout
-        wait_for("the usage of before", lambda: used(operator) == told)
+        wait_for("the usage of before", lambda: used(operator) == (0 if damaged else told))
         services["n1"].write(no_preflight="true")
         services["n1"].start()  # these two know only of the former three
         services["r1"].start("--listen", cluster.url.split("/")[2]).hear("READY=1", 60)
