@@ -330,7 +330,8 @@ static bool restore(struct router *router, struct request *request, const struct
         return true;
     }
     if (!record_read(request, &first->submit, record)) {
-        LOG_W("router", "record_refused", "id=%s replica=%s", request->answer_id, first->replica);
+        LOG_W("router", "record_refused", "id=%s replica=%s req=%s", request->answer_id, first->replica,
+              log_quoted(request->access.id));
         fail_unknown(router, request);
         return false;
     }
