@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/crypto.h"
+#include "base/garbage.h"
 #include "base/mem.h"
 #include "base/rng.h"
 #include "tests/unit/net/link_end.h"
@@ -170,6 +171,7 @@ static void test_strangers_are_refused_and_counted(void **state)
     (void)state;
     struct end a = {0}, b = {0};
     struct link_config of_b = config_of(&b, 1);
+    const uint64_t before = garbage_total(GARBAGE_CONNECTION);
     open_end(&b, &of_b);
     for (int i = 0; i < 2; i++) {
         struct link_config of_a = config_of(&a, 0);
@@ -185,6 +187,7 @@ static void test_strangers_are_refused_and_counted(void **state)
         close_end(&a);
     }
     UNTIL(&b, (struct end *)NULL, list_empty(&b.link->peers));
+    assert_int_equal(garbage_total(GARBAGE_CONNECTION), before + 2);
     close_end(&b);
 }
 
@@ -289,9 +292,11 @@ static void test_members_that_lie_are_refused_and_counted(void **state)
     };
     for (size_t i = 0; i < COUNT_OF(lies); i++) {
         struct end a = {0}, b = {0};
+        const uint64_t before = garbage_total(GARBAGE_FRAME);
         open_pair(&a, &b);
         tell_lie(&a, &lies[i]);
         UNTIL(&a, &b, b.closed == 1 && a.closed == 1);
+        assert_int_equal(garbage_total(GARBAGE_FRAME), before + 1);
         if (refused(&b, lies[i].refusal) != 1)
             fail_msg("lie %zu is not counted as %s", i, link_refusal_name(lies[i].refusal));
         assert_int_equal(b.why, STATUS_DENIED);
