@@ -169,6 +169,9 @@ static void apply_place(struct fsm *fsm, const struct proto_message *message, ui
     case PROTO_CMD_REPLICA_STATE:
         fsm_apply_replica_state(fsm, &any->cmd_replica_state, outcome);
         break;
+    case PROTO_CMD_INCARNATION:
+        fsm_apply_incarnation(fsm, &any->cmd_incarnation, outcome);
+        break;
     case PROTO_CMD_NODE_PRICE:
         fsm_apply_node_price(fsm, &any->cmd_node_price, outcome);
         break;

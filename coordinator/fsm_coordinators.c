@@ -106,6 +106,18 @@ void fsm_apply_cluster(struct fsm *fsm, const struct proto_cmd_cluster *command,
     fsm_touch(fsm);
 }
 
+/* Nobody is awaited anew: this log has all that it gave, and who obeyed the other one has not restated yet. */
+void fsm_apply_incarnation(struct fsm *fsm, const struct proto_cmd_incarnation *command, struct fsm_outcome *outcome)
+{
+    if (command->incarnation <= fsm->incarnation) {
+        fsm_refuse(outcome, STATUS_CONFLICT, "the cluster has a higher incarnation already");
+        return;
+    }
+    fsm->incarnation = command->incarnation;
+    fsm->directory_index = fsm->index;
+    fsm_touch(fsm);
+}
+
 /* ---- those that come and go -------------------------------------------------------------------------------------- */
 
 bool fsm_may_put_coordinator(const struct fsm *fsm, const struct proto_cmd_coordinator_put *command,

@@ -20,8 +20,11 @@ bool fsm_replica_is_on(const struct fsm_replica *replica, const char *node)
 bool fsm_assign_is_current(const struct fsm *fsm, const char *name, uint64_t incarnation, uint64_t index)
 {
     const struct fsm_node *node = fsm_node(fsm, name);
-    return index == fsm->placement_index || (node != NULL && incarnation == fsm->incarnation && index != 0 &&
-                                             index >= node->assign_index && index < fsm->placement_index);
+    if (incarnation != fsm->incarnation) {
+        return incarnation == 0 && index == fsm->placement_index; /* the first release's agents tell none */
+    }
+    return index == fsm->placement_index ||
+           (node != NULL && index != 0 && index >= node->assign_index && index < fsm->placement_index);
 }
 
 void fsm_reassign(struct fsm *fsm, uint64_t index, const char *model)

@@ -198,6 +198,7 @@ void fsm_members_free(struct fsm *fsm);
 
 /* fsm_coordinators.c */
 void fsm_apply_cluster(struct fsm *fsm, const struct proto_cmd_cluster *command, struct fsm_outcome *outcome);
+void fsm_apply_incarnation(struct fsm *fsm, const struct proto_cmd_incarnation *command, struct fsm_outcome *outcome);
 bool fsm_may_put_coordinator(const struct fsm *fsm, const struct proto_cmd_coordinator_put *command,
                              struct fsm_outcome *outcome);
 void fsm_apply_coordinator_put(struct fsm *fsm, const struct proto_cmd_coordinator_put *command,

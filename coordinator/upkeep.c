@@ -13,7 +13,9 @@ enum {
     NODES_PATIENCE_US = 15000000, /* agents that were started with the coordinators have spoken by then */
     IN_CONTACT_US = 3000000,
     HOUR_S = 3600,
-    HOUR_LATE_S = 10
+    HOUR_LATE_S = 10,
+    INCARNATION_DRAWN_BITS = 20,
+    INCARNATION_BITS = 52 /* no number of restores leads further, and JSON keeps it whole */
 };
 
 static void set(struct upkeep_obstacle *obstacle, const char *role, const char *name, const char *what, bool may_pass)
@@ -121,4 +123,15 @@ uint64_t upkeep_hour(const struct fsm *fsm, uint64_t time_s)
 {
     const uint64_t hour = time_s > HOUR_LATE_S ? (time_s - HOUR_LATE_S) / HOUR_S : 0;
     return fsm->level > 0 && hour > fsm->hour && hour <= UINT32_MAX ? hour : 0;
+}
+
+uint64_t upkeep_next_incarnation(uint64_t before, uint32_t drawn)
+{
+    return ((before >> INCARNATION_DRAWN_BITS) + 1) << INCARNATION_DRAWN_BITS | drawn >> (32 - INCARNATION_DRAWN_BITS);
+}
+
+bool upkeep_is_outranked(const struct fsm *fsm, uint64_t heard)
+{
+    const bool was_restored = fsm->incarnation >> INCARNATION_DRAWN_BITS != 0;
+    return was_restored && fsm->level > 0 && heard > fsm->incarnation && heard >> INCARNATION_BITS == 0;
 }

@@ -1,5 +1,5 @@
 /* coordinator/upkeep: what the leader proposes for the log's own sake: a higher format level once every program in the
- * cluster knows it, the removal of keys that have expired, and the hour. Pure. */
+ * cluster knows it, the removal of keys that have expired, the hour, and an incarnation after a restore. Pure. */
 #ifndef SHOAL_COORDINATOR_UPKEEP_H
 #define SHOAL_COORDINATOR_UPKEEP_H
 
@@ -25,5 +25,11 @@ const struct fsm_key *upkeep_expired_key(const struct fsm *fsm, uint64_t time_s,
 /* The hour that the state should be told at that time (peers_time_s); 0: it knows. It comes a moment late, so that the
  * routers' last batches of an hour still find it open. */
 uint64_t upkeep_hour(const struct fsm *fsm, uint64_t time_s);
+
+/* An incarnation above `before`. It has bits of `drawn`, so that none is given twice however often one backup is restored. */
+uint64_t upkeep_next_incarnation(uint64_t before, uint32_t drawn);
+/* Whether the cluster has to go above this incarnation, which a router or an agent obeys. A backup knows nothing of restores
+ * since it was made, so a second one may begin below the first. A cluster that was never restored stays below. */
+bool upkeep_is_outranked(const struct fsm *fsm, uint64_t heard);
 
 #endif

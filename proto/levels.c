@@ -33,6 +33,7 @@ static const struct entry entries[] = {
     {1, "view_key", 6},       /* expires_s */
     {1, "view_key", 7},       /* created_s */
     {1, "view_key", 8},       /* replaced */
+    {1, "cmd_incarnation", 0},
     /* prices and usage */
     {1, "cmd_usage", 0},
     {1, "cmd_hour", 0},

@@ -7,19 +7,13 @@
 #include "coordinator/upkeep.h"
 #include "proto/levels.h"
 
-enum {
-    COMMAND_BYTES_MAX = 64 << 10,
-    EXPIRED_KEYS_MAX = 64,
-    SEEDS_MAX = 64 /* of one step */,
-    INCARNATION_DRAWN_BITS = 20
-};
+enum { COMMAND_BYTES_MAX = 64 << 10, EXPIRED_KEYS_MAX = 64, SEEDS_MAX = 64 /* of one step */ };
 
-/* Greater than all before it, and never the same again, however often one backup is restored. */
 static uint64_t next_incarnation(uint64_t before)
 {
     uint32_t drawn;
     crypto_random(&drawn, sizeof(drawn));
-    return ((before >> INCARNATION_DRAWN_BITS) + 1) << INCARNATION_DRAWN_BITS | drawn >> (32 - INCARNATION_DRAWN_BITS);
+    return upkeep_next_incarnation(before, drawn);
 }
 
 static int compare_coordinators(const void *a, const void *b)
@@ -143,6 +137,23 @@ static void settle_rotation(struct shell *shell)
     }
 }
 
+void shell_hear_incarnation(struct shell *shell, uint64_t incarnation)
+{
+    if (shell->leading && upkeep_is_outranked(&shell->fsm, incarnation)) {
+        shell->outranked_by = MAX_OF(shell->outranked_by, incarnation);
+    }
+}
+
+static void rise_above(struct shell *shell)
+{
+    if (upkeep_is_outranked(&shell->fsm, shell->outranked_by)) {
+        const struct proto_cmd_incarnation command = {.incarnation = next_incarnation(shell->outranked_by)};
+        LOG_W("control", "incarnation_rises", "from=%llu to=%llu detail=\"a member obeys an earlier restore\"",
+              (unsigned long long)shell->fsm.incarnation, (unsigned long long)command.incarnation);
+        propose_upkeep(shell, PROTO_CMD_INCARNATION, &command);
+    }
+}
+
 /* What the log itself needs: a higher format level, keys that expire, the hour, members. */
 static void step_upkeep(struct shell *shell)
 {
@@ -170,6 +181,7 @@ static void step_upkeep(struct shell *shell)
     if (hour.hour != 0) {
         propose_upkeep(shell, PROTO_CMD_HOUR, &hour);
     }
+    rise_above(shell);
     propose_members(shell);
     shell_log_claims(shell);
     settle_rotation(shell);

@@ -90,6 +90,7 @@ static void on_heartbeat(struct shell *shell, const struct member *from, uint64_
     const bool was_twice = control_twin(&shell->control, from->name, now_us) != NULL;
     control_heartbeat(&shell->control, heartbeat, from->key_text, now_us);
     givers_heard(&shell->givers, heartbeat, now_us);
+    shell_hear_incarnation(shell, heartbeat->assign_incarnation);
     if (!was_twice && control_twin(&shell->control, from->name, now_us) != NULL) {
         LOG_E("control", "node_twice", "node=%s host=%s detail=\"two machines report with the key of this node\"",
               log_quoted(from->name), control_twin(&shell->control, from->name, now_us));
@@ -189,6 +190,7 @@ static void on_view_ask(struct shell *shell, const struct member *from, uint64_t
         GARBAGE_DROP(GARBAGE_MESSAGE, "shell", "router_refused", "from=%s reason=name_differs", from->name);
         return;
     }
+    shell_hear_incarnation(shell, ask->incarnation);
     const uint64_t view_index = ask->incarnation == fsm->incarnation ? ask->index : 0; /* another history's numbers */
     if (control_router_report(&shell->control, &ask->router, view_index, now_us) != STATUS_OK) {
         LOG_W("shell", "router_not_listed", "reason=limit_or_name");

@@ -140,6 +140,7 @@ struct shell {
     uint64_t ticked_us;        /* the control timer's last time */
     uint64_t led_us;           /* the last message of the leader that this coordinator follows */
     size_t own_outstanding;    /* the control loop's proposals */
+    uint64_t outranked_by;     /* the highest incarnation that a member obeys in the place of ours */
     struct shell_reads *reads; /* NULL: nobody has asked yet */
     struct shell_pending pending[SHELL_PENDING_MAX];
     struct shell_outcome outcomes[SHELL_OUTCOMES]; /* ring by index */
@@ -319,5 +320,7 @@ static inline bool shell_is_nameless(const struct shell *shell)
 
 /* control_loop.c: one step from the applied state; nothing on followers and while its own commands are under way. */
 void shell_control_step(struct shell *shell);
+/* Which incarnation a router or an agent obeys. */
+void shell_hear_incarnation(struct shell *shell, uint64_t incarnation);
 
 #endif

@@ -1,5 +1,6 @@
 """What the coordinators know outlives all of them: a backup brings back models, keys, budgets and what was spent."""
 
+import contextlib
 import json
 import shutil
 import signal
@@ -75,6 +76,40 @@ def test_all_coordinators_are_lost(cluster, tmp_path):
         cluster.shoal("budget release", ledger, "--accept", "0.00")
     told += wait_for("an answer, once all routers have said what they hold", ask)
     wait_for("all that was spent", lambda: spent(cluster) == told)
+
+
+def test_a_backup_from_before_other_restores_is_obeyed(tmp_path, tiny_model):
+    """Routers and agents have heard a higher incarnation than any that follows from the first backup."""
+    cluster = Cluster(tmp_path / "cluster", tiny_model, "--nodes", 1, "--coordinators", 1)
+    public, first, second = make_key(tmp_path / "backup.key"), tmp_path / "first.backup", tmp_path / "second.backup"
+
+    def restore(file):
+        cluster.down()
+        cluster.shoal("restore", file, "--key", tmp_path / "backup.key", "--yes")
+        cluster.up()
+
+    def ask(key):
+        client = openai.OpenAI(base_url=cluster.url, api_key=key, max_retries=0, timeout=120)
+        with contextlib.suppress(openai.RateLimitError, openai.InternalServerError):
+            return client.completions.create(model=cluster.model_name, prompt="They swim", max_tokens=8).usage.total_tokens
+        return 0
+
+    try:
+        cluster.up()
+        cluster.shoal("budget set", "--tenant", "default", "--tokens-total", LIMIT, "--timeout", 60)
+        told = wait_for("an answer", lambda: ask(cluster.api_key))
+        wait_for("what was spent", lambda: spent(cluster) == told)
+        cluster.shoal("backup", first, "--for", public, "--timeout", 60)
+        restore(first)
+        cluster.shoal("backup", second, "--for", public, "--timeout", 60)
+        restore(second)
+        told += wait_for("an answer that the first backup does not know of", lambda: ask(cluster.api_key))
+        restore(first)
+        key = cluster.shoal("key create", "--tenant", "default", "--timeout", 60).stdout.strip()
+        told += wait_for("an answer for a new key", lambda: ask(key))
+        wait_for("all that was spent", lambda: spent(cluster) == told)
+    finally:
+        cluster.shoal("down", check=False)
 
 
 @pytest.mark.parametrize("damaged", [False, True], ids=["whole", "damaged"])

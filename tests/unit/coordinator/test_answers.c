@@ -115,6 +115,8 @@ static void test_only_the_nodes_concerned_are_told(void **state)
     assert_int_equal(place(&fsm, "k/1", "k", "n3", 0), STATUS_OK);
     assert_true(fsm_assign_is_current(&fsm, "n1", 2, index));
     assert_false(fsm_assign_is_current(&fsm, "n1", 1, index)); /* of another cluster */
+    assert_false(fsm_assign_is_current(&fsm, "n1", 1, fsm.placement_index));
+    assert_true(fsm_assign_is_current(&fsm, "n1", 0, fsm.placement_index)); /* an agent of the first release */
     assert_false(fsm_assign_is_current(&fsm, "n1", 2, 0));
     assert_false(fsm_assign_is_current(&fsm, "n1", 2, fsm.placement_index + 1));
     assert_false(fsm_assign_is_current(&fsm, "n3", 2, index));

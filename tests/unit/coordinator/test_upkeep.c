@@ -246,6 +246,23 @@ static void test_the_hour_is_told_once(void **state)
     fsm_free(&fsm);
 }
 
+static void test_only_a_restored_cluster_goes_above_what_it_hears(void **state)
+{
+    (void)state;
+    const uint64_t low = upkeep_next_incarnation(1, 0), high = upkeep_next_incarnation(1, UINT32_MAX);
+    struct fsm fsm;
+    start(&fsm);
+    assert_true(1 < low && low < high && high < upkeep_next_incarnation(high, 0));
+    assert_false(upkeep_is_outranked(&fsm, high));
+    assert_int_equal(apply(&fsm, PROTO_CMD_INCARNATION, &(struct proto_cmd_incarnation){low}), STATUS_OK);
+    assert_int_equal(fsm.view_index, fsm.index);
+    assert_true(upkeep_is_outranked(&fsm, high));
+    assert_false(upkeep_is_outranked(&fsm, low));
+    assert_false(upkeep_is_outranked(&fsm, UINT64_MAX));
+    assert_int_equal(apply(&fsm, PROTO_CMD_INCARNATION, &(struct proto_cmd_incarnation){low}), STATUS_CONFLICT);
+    fsm_free(&fsm);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -256,6 +273,7 @@ int main(void)
         cmocka_unit_test(test_the_level_waits_for_an_old_one_that_is_silent),
         cmocka_unit_test(test_another_leader_waits_for_a_node_until_it_is_back_or_no_member),
         cmocka_unit_test(test_the_hour_is_told_once),
+        cmocka_unit_test(test_only_a_restored_cluster_goes_above_what_it_hears),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }
