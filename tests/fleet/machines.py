@@ -177,6 +177,6 @@ class Machines(Fleet):
     def ask(self, prompt, router="h1"):
         request = urllib.request.Request(f"http://{self.hosts[router]}:8000/v1/completions", headers={
             "Authorization": f"Bearer {self.api_key}", "Content-Type": "application/json"},
-            data=json.dumps({"model": "tiny", "prompt": prompt, "max_tokens": 8}).encode())
+            data=json.dumps({"model": "tiny", "prompt": prompt, "max_tokens": 8, "ignore_eos": True}).encode())
         with urllib.request.urlopen(request, timeout=60) as answer:
             return json.load(answer)["usage"]["completion_tokens"]

@@ -54,11 +54,16 @@ def test_the_cluster_is_watched_and_only_that_host_reads_its_metrics(machines):
 
 def test_a_backup_brings_back_what_it_has(machines):
     machines.play("backup")
+    [first] = machines.desk.glob("backups/*")
+    machines.shoal("tenant", "add", "between")
+    machines.play("backup")
     machines.shoal("tenant", "add", "later")
     assert "backup_confirmed" in machines.play("restore", fails=True)
     assert "later" in machines.shoal("tenant", "ls")
     machines.play("restore", "-e", "backup_confirmed=true")
-    assert "later" not in machines.shoal("tenant", "ls")
+    assert re.findall("between|later", machines.shoal("tenant", "ls")) == ["between"]
+    machines.play("restore", "-e", "backup_confirmed=true", "-e", f"backup_file={first.name}")
+    assert re.findall("between|later|team", machines.shoal("tenant", "ls")) == ["team"]
     assert machines.ask("Once") == 8
 
 
@@ -100,7 +105,9 @@ def test_an_upgrade_stops_at_a_host_that_does_not_come_back_and_goes_on_there(ma
     right = settings.read_text()
     settings.write_text(right + "colour = green\n")
     with Load(machines):
-        said = machines.play("upgrade", fails=True)
+        assert "the last ready replica of tiny" in machines.play("upgrade", "-e", "upgrade_batch=100%", fails=True)
+        said = machines.play("upgrade", "-e", "upgrade_batch=2", fails=True)
+        assert said.count("PLAY [Upgrade the workers]") == 2
         assert "shoal-worker.service on h4" in said and "unknown key" in said
         settings.write_text(right)
         assert {host for host, changes in machines.play("upgrade").items() if changes} == {"h4"}
@@ -136,12 +143,17 @@ def test_keys_are_replaced_while_clients_are_served(machines):
     assert not any(machines.play("rotate").values())
 
 
-def test_removing_leaves_nothing_on_the_host(machines):
+def test_a_machine_leaves_nothing_and_joins_without_a_look_at_the_others(machines):
     with Load(machines):
         machines.play("remove", "--limit", "h4")
         assert machines.files("h4") == machines.bare["h4"]
-    assert "h4" not in machines.shoal("member", "ls")
-    machines.write_inventory(GROUPS)
+        assert "h4" not in machines.shoal("member", "ls")
+        assert machines.play("site", "--limit", "h4").keys() == {"h4"}
+        machines.wait_state("node", "h4", "up")
+    assert machines.ask("Once", "h4") == 8
+
+
+def test_the_cluster_goes_only_when_all_hosts_are_named(machines):
     assert "Say which hosts" in machines.play("remove", fails=True)
     machines.play("remove", "--limit", "all")
     wait_for("programs to end", lambda: not any("shoal" in machines.on(host, "ps", "-e") for host in HOSTS), 30)
