@@ -104,9 +104,9 @@ static double decode_alone(struct stepper *stepper, uint32_t position, uint32_t 
     return seconds_since(begin) / count;
 }
 
-/* What a token takes longer behind many others than behind few is attention's, which reads their keys and values. */
-static void decode_deep(struct stepper *stepper, const struct bench_options *options, size_t vocab, double kv_bytes,
-                        double bandwidth)
+/* What a token takes longer behind many others than behind few is attention's, which reads their keys and values. Each
+ * run is compared with reading as many bytes right after it. */
+static void decode_deep(struct stepper *stepper, const struct bench_options *options, size_t vocab, double kv_bytes)
 {
     const uint32_t depth = (uint32_t)options->depth, count = (uint32_t)options->decode;
     const uint32_t piece = (uint32_t)options->prompt; /* of the long prompt, in one step */
@@ -124,6 +124,7 @@ static void decode_deep(struct stepper *stepper, const struct bench_options *opt
     for (int64_t run = 0; run < options->runs && fgets(line, sizeof line, stdin) != NULL; run++) {
         const uint32_t position = depth + (uint32_t)run * count;
         const double s = decode_alone(stepper, position, count), read_rate = kv_bytes * position / (s - near_s);
+        const double bandwidth = read_bandwidth((unsigned)options->threads, (size_t)kv_bytes * position);
         printf(
             "decode_tok_s=%.2f near_tok_s=%.2f attention_gb_s=%.1f read_gb_s=%.1f attention_share_of_bandwidth=%.2f\n",
             1 / s, 1 / near_s, read_rate * 1e-9, bandwidth * 1e-9, read_rate / bandwidth);
@@ -173,15 +174,15 @@ int main(int argc, char **argv)
     const double load_s = seconds_since(begin);
     struct decoder_info info;
     decoder_info(stepper.decoder, &info);
-    const double bandwidth = read_bandwidth((unsigned)options.threads, info.weights_bytes);
     if (options.depth > 0) {
         uint64_t fixed_bytes, block_bytes;
         decoder_estimate(&config, &fixed_bytes, &block_bytes);
-        decode_deep(&stepper, &options, desc->vocab_size, (double)block_bytes / DECODER_BLOCK_TOKENS, bandwidth);
+        decode_deep(&stepper, &options, desc->vocab_size, (double)block_bytes / DECODER_BLOCK_TOKENS);
         decoder_close(stepper.decoder);
         model_close(desc);
         return 0;
     }
+    const double bandwidth = read_bandwidth((unsigned)options.threads, info.weights_bytes);
     double prefill[100], decode[100];
     uint32_t *ids = mem_new_array(uint32_t, (size_t)(options.prompt * options.streams));
     for (int64_t run = 0; run < options.runs; run++) {

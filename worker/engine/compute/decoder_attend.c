@@ -145,12 +145,15 @@ static void attend_span(struct decoder *decoder, size_t layer, size_t token, siz
     }
 }
 
-/* Each item is a span of a kv head. */
+enum { TURNS_A_THREAD = 12 };
+
+/* Each item is a span of a kv head. A thread takes several in a row: the kernel asks for the next while it computes one. */
 static void attend_spans(struct walk *walk, size_t layer, size_t spans_count)
 {
     struct decoder *decoder = walk->decoder;
     const size_t kv_heads = decoder->weights.slices.kv_heads.count, q_heads = decoder->weights.slices.q_heads.count;
-    struct dealer dealer = walk_deal(walk, spans_count * kv_heads, 1, true);
+    const size_t items = spans_count * kv_heads;
+    struct dealer dealer = walk_deal(walk, items, items / (TURNS_A_THREAD * walk->threads) + 1, true);
     struct pool_range range;
     size_t token = 0, before = 0; /* spans of the tokens before */
     while (walk_next(&dealer, &range)) {

@@ -1,8 +1,10 @@
 /* attention: keys and values into the pool, and a span's attention. Part of kernels.h, which includes it behind the
  * panels.
  *
- * What a span holds is read once, from memory that is seldom near. So a block is asked for while the one before it is
- * computed, and few queries read two panels at once: the sums of one would wait for each other. */
+ * What a span holds is read once, from memory that is seldom near. So blocks are asked for while those before them
+ * are computed, several at a time: each lies in another page, and memory gives a few of them more quickly than one. Several
+ * panels are computed at once, too: the sums of one would wait for each other, and where there are registers enough, a
+ * query's numbers are loaded once for all of them. */
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_CPU_ATTENTION_H
 #define SHOAL_WORKER_ENGINE_COMPUTE_CPU_ATTENTION_H
 
@@ -70,6 +72,7 @@ struct attend {
     const struct backend_kv *kv;
     const uint32_t *table;
     size_t queries;
+    size_t blocks;                       /* that the table has from the span on, the next spans' too */
     size_t first[BACKEND_QUERIES_MAX];   /* of the span's positions the query sees these, */
     size_t end[BACKEND_QUERIES_MAX];     /* up to here */
     float *weights[BACKEND_QUERIES_MAX]; /* [BACKEND_SPAN] */
@@ -80,8 +83,25 @@ static const uint8_t *attend_block(const struct attend *attend, size_t block)
     return attend->kv->blocks + (size_t)attend->table[block] * attend->kv->block_bytes;
 }
 
-/* acc[c][t] = fma(w[c][k][16], x[t][k], acc[c][t]) for k ascending: panels beside each other. What lies as far behind
- * `ahead` is asked for on the way. */
+enum { ATTEND_COLUMNS_MAX = 4 };
+
+/* Panels that so many queries read at once. */
+KERNEL_INLINE int attend_columns(const int queries)
+{
+    if (VEC_REGISTERS >= 32)
+        return queries <= 4 ? 4 : 2;
+    return queries <= 3 ? 2 : 1;
+}
+
+/* What is read behind the span's keys, by block: its values, then the next span's keys. */
+KERNEL_INLINE const uint8_t *attend_later(const struct attend *attend, size_t block)
+{
+    block = MIN_OF(block, attend->blocks - 1);
+    return attend_block(attend, block) + (block < BACKEND_SPAN_BLOCKS ? attend->kv->values : attend->kv->keys);
+}
+
+/* acc[c][t] = fma(w[c][k][16], x[t][k], acc[c][t]) for k ascending: panels beside each other. As many bytes behind
+ * each of `ahead` are asked for on the way. */
 KERNEL_INLINE void panels(const int columns, const int queries, const enum panel_type type, const uint8_t *const *w,
                           const uint8_t *const *ahead, size_t stride, size_t k_count, const float *const *x, vf16 *acc)
 {
@@ -90,11 +110,12 @@ KERNEL_INLINE void panels(const int columns, const int queries, const enum panel
         KERNEL_UNROLL
         for (int c = 0; c < columns; c++) {
             const vf16 row = panel_load(type, w[c], k * stride);
-            __builtin_prefetch(ahead[c] + k * stride * bytes);
+            __builtin_prefetch(ahead[c] + k * 16 * bytes, 0, 1);
             KERNEL_UNROLL
             for (int t = 0; t < queries; t++)
                 acc[c * queries + t] = vf_fma(row, vf_set1(x[t][k]), acc[c * queries + t]);
-            __asm__ volatile("" ::: "memory"); /* or x's numbers are kept for the next panel, and a sum is not */
+            if (VEC_REGISTERS < 32)
+                __asm__ volatile("" ::: "memory"); /* or x's numbers are kept for the next panel, and a sum is not */
         }
     }
 }
@@ -104,21 +125,21 @@ KERNEL_INLINE void scores(const int n, const enum panel_type type, const struct 
                           const struct backend_query *queries)
 {
     const struct backend_kv *kv = attend->kv;
-    const int columns = n <= 3 ? 2 : 1;
-    const size_t last = (attend->end[n - 1] - 1) / DECODER_BLOCK_TOKENS;
+    const int columns = attend_columns(n);
+    const size_t first = attend->first[0] / DECODER_BLOCK_TOKENS,
+                 last = (attend->end[n - 1] - 1) / DECODER_BLOCK_TOKENS;
     const float *q[BACKEND_QUERIES_MAX];
     KERNEL_UNROLL
     for (int i = 0; i < n; i++)
         q[i] = queries[i].q;
-    for (size_t b = attend->first[0] / DECODER_BLOCK_TOKENS; b <= last; b += (size_t)columns) {
-        const uint8_t *keys[2], *ahead[2];
-        vf16 acc[2 * BACKEND_QUERIES_MAX];
+    for (size_t b = first; b <= last; b += (size_t)columns) {
+        const uint8_t *keys[ATTEND_COLUMNS_MAX], *ahead[ATTEND_COLUMNS_MAX];
+        vf16 acc[ATTEND_COLUMNS_MAX * BACKEND_QUERIES_MAX];
         KERNEL_UNROLL
         for (int c = 0; c < columns; c++) {
             const size_t next = b + (size_t)(columns + c);
             keys[c] = attend_block(attend, MIN_OF(b + (size_t)c, last)) + kv->keys;
-            ahead[c] = next <= last ? attend_block(attend, next) + kv->keys
-                                    : attend_block(attend, attend->first[0] / DECODER_BLOCK_TOKENS) + kv->values;
+            ahead[c] = next <= last ? attend_block(attend, next) + kv->keys : attend_later(attend, first + (size_t)c);
         }
         KERNEL_UNROLL
         for (int i = 0; i < columns * n; i++)
@@ -168,13 +189,17 @@ static void attend_softmax(const struct attend *attend, size_t i, struct backend
 
 /* Some dimensions of a block's positions: out += Σ weight · value. */
 KERNEL_INLINE void block_values(const int columns, const int n, const enum panel_type type, const uint8_t *values,
-                                const uint8_t *ahead, size_t stride, size_t count, const float *const *weights,
+                                const uint8_t *const *ahead, size_t stride, size_t count, const float *const *weights,
                                 size_t dimension, struct backend_partial *out)
 {
     const size_t bytes = type == PANEL_F32 ? 4 : type == PANEL_I8 ? 1 : 2;
-    const uint8_t *const w[2] = {values + dimension * bytes, values + (dimension + 16) * bytes};
-    const uint8_t *const next[2] = {ahead + dimension * bytes, ahead + (dimension + 16) * bytes};
-    vf16 acc[2 * BACKEND_QUERIES_MAX];
+    const uint8_t *w[ATTEND_COLUMNS_MAX], *next[ATTEND_COLUMNS_MAX];
+    vf16 acc[ATTEND_COLUMNS_MAX * BACKEND_QUERIES_MAX];
+    KERNEL_UNROLL
+    for (int c = 0; c < columns; c++) {
+        w[c] = values + (dimension + (size_t)c * 16) * bytes;
+        next[c] = ahead[c] + dimension / (size_t)columns * DECODER_BLOCK_TOKENS * bytes;
+    }
     KERNEL_UNROLL
     for (int i = 0; i < columns * n; i++)
         acc[i] = vf_load(out[i % n].acc + dimension + (size_t)(i / n * 16));
@@ -191,19 +216,25 @@ KERNEL_INLINE void values(const int n, const enum panel_type type, const struct 
 {
     const struct backend_kv *kv = attend->kv;
     const size_t bytes = kv_element_bytes(kv->type), padded = kv->head_dim_padded;
+    const int columns = attend_columns(n);
     while (from < to) {
         const size_t block = from / DECODER_BLOCK_TOKENS, offset = from % DECODER_BLOCK_TOKENS;
         const size_t count = MIN_OF(to - from, DECODER_BLOCK_TOKENS - offset);
         const uint8_t *at = attend_block(attend, block) + kv->values + offset * padded * bytes;
-        const uint8_t *ahead = from + count < to ? attend_block(attend, block + 1) + kv->values : at;
+        const uint8_t *ahead[ATTEND_COLUMNS_MAX]; /* this block's part of each of the next few */
+        const size_t part = block % (size_t)columns;
+        KERNEL_UNROLL
+        for (int c = 0; c < columns; c++)
+            ahead[c] = attend_later(attend, block - part + (size_t)(columns + c)) +
+                       part * (DECODER_BLOCK_TOKENS / (size_t)columns) * padded * bytes;
         const float *weights[BACKEND_QUERIES_MAX];
         size_t d = 0;
         KERNEL_UNROLL
         for (int i = 0; i < n; i++)
             weights[i] = attend->weights[first + (size_t)i] + from;
-        if (n <= 3) {
-            for (; d + 32 <= padded; d += 32)
-                block_values(2, n, type, at, ahead, padded, count, weights, d, out + first);
+        if (columns > 1) {
+            for (; d + (size_t)columns * 16 <= padded; d += (size_t)columns * 16)
+                block_values(columns, n, type, at, ahead, padded, count, weights, d, out + first);
         }
         for (; d < padded; d += 16)
             block_values(1, n, type, at, ahead, padded, count, weights, d, out + first);
@@ -262,6 +293,7 @@ static void kernel_attend(const struct backend_kv *kv, const uint32_t *table, si
 {
     _Alignas(64) float weights[BACKEND_QUERIES_MAX][BACKEND_SPAN];
     struct attend attend = {.kv = kv, .table = table + span * BACKEND_SPAN_BLOCKS, .queries = queries_count};
+    attend.blocks = queries[queries_count - 1].position / DECODER_BLOCK_TOKENS + 1 - span * BACKEND_SPAN_BLOCKS;
     for (size_t i = 0; i < queries_count; i++) {
         attend.first[i] = MAX_OF(queries[i].first, span * BACKEND_SPAN) - span * BACKEND_SPAN;
         attend.end[i] = MIN_OF(queries[i].position + 1 - span * BACKEND_SPAN, (size_t)BACKEND_SPAN);

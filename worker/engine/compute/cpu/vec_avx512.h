@@ -12,6 +12,7 @@
 #include "worker/engine/compute/cpu/wide.h"
 
 enum { VEC_TILE_FLOAT = 6, VEC_TILE_Q4 = 6, VEC_TILE_Q8 = 4, VEC_TILE_WIDE = 6 };
+enum { VEC_REGISTERS = 32 }; /* of 16 floats */
 
 typedef __m512 vf16;
 

@@ -16,6 +16,7 @@
 
 /* Tokens in a tile; what fits the registers. */
 enum { VEC_TILE_FLOAT = 6, VEC_TILE_Q4 = 6, VEC_TILE_Q8 = 4, VEC_TILE_WIDE = 6 };
+enum { VEC_REGISTERS = 8 }; /* of 16 floats */
 
 typedef struct {
     float v[16];
