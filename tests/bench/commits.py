@@ -1,13 +1,16 @@
 #!/usr/bin/env python3
-"""What three coordinators commit, beside three members of etcd; and how long a killed leader holds writes up beside engines.
+"""What three coordinators commit, beside three members of etcd; how long a killed leader holds writes up; what a first purse takes.
 
     tests/bench/commits.py etcd [--etcd PROGRAM] [--rounds N] [--seconds N]
     tests/bench/commits.py engines --model GGUF [--kills N] [--election-ms MS]
+    tests/bench/commits.py purses --model GGUF [--tenants N]
 
 etcd: both take turns, with 1 and with 64 writes under way on one connection to the leader, and keep their logs below /tmp. The
 coordinators' side is bench_commits. etcd runs with its defaults and without TLS, and gets Put over gRPC, in frames that are
 made once, so that the client costs little. Printed: the round with the median rate.
-engines: `bench_commits kills` while a cluster of `shoal up` with two engines answers eight streams. SHOAL_BIN as in tests.
+engines: `bench_commits kills` while a cluster of `shoal up` with two engines answers eight streams.
+purses: how much longer a tenant's first request takes, for which the router has to ask for money, than its second; with the next tenant
+at once, and after a pause. SHOAL_BIN as in tests.
 """
 import argparse
 import asyncio
@@ -175,6 +178,35 @@ def beside_engines(args: argparse.Namespace) -> None:
             cluster.down()
 
 
+def first_purses(args: argparse.Namespace) -> None:
+    def ask_ms(key: str) -> float:
+        body = json.dumps({"model": cluster.model_name, "prompt": "They swim", "max_tokens": 1}).encode()
+        headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json"}
+        begin = time.perf_counter()
+        with urllib.request.urlopen(urllib.request.Request(f"{cluster.url}/completions", body, headers), timeout=60) as answer:
+            answer.read()
+        return (time.perf_counter() - begin) * 1000
+
+    def key_with_budget(tenant: str) -> str:
+        cluster.shoal("tenant add", tenant)
+        cluster.shoal("budget set", "--tenant", tenant, "--tokens-total", "1M")
+        return str(cluster.shoal("key create", "--tenant", tenant).stdout.strip())
+
+    with tempfile.TemporaryDirectory() as folder:
+        cluster = Cluster(folder, args.model, "--nodes", 1).up()
+        try:
+            for pause_s in (0, 0.33):
+                added = []
+                for key in [key_with_budget(f"t{number}-{pause_s * 100:.0f}") for number in range(args.tenants)]:
+                    time.sleep(pause_s)
+                    added.append(ask_ms(key) - ask_ms(key))
+                added.sort()
+                print(f"after {pause_s} s: median {added[len(added) // 2]:.1f} ms, longest {added[-1]:.1f} ms; "
+                      f"a commit's p99 {measure_shoal(1, 2)[2]:.1f} ms", flush=True)
+        finally:
+            cluster.down()
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     commands = parser.add_subparsers(required=True)
@@ -187,6 +219,10 @@ def main() -> None:
     engines.add_argument("--kills", type=int, default=200)
     engines.add_argument("--election-ms", type=int, default=300)
     engines.set_defaults(measure=beside_engines)
+    purses = commands.add_parser("purses")
+    purses.add_argument("--model", type=Path, required=True)
+    purses.add_argument("--tenants", type=int, default=40)
+    purses.set_defaults(measure=first_purses)
     args = parser.parse_args()
     args.measure(args)
 
