@@ -24,6 +24,14 @@ raft_index raft_view_conflict(const struct raft *raft, const struct raft_append_
     return 0;
 }
 
+unsigned raft_view_voters(const struct raft *raft)
+{
+    unsigned count = 0;
+    for (unsigned i = 0; i < raft->configuration.n; i++)
+        count += raft->configuration.servers[i].role == RAFT_VOTER;
+    return count;
+}
+
 const struct raft_progress *raft_view_progress(const struct raft *raft, raft_id id)
 {
     for (unsigned i = 0; i < raft->configuration.n; i++) {

@@ -9,6 +9,8 @@
 raft_term raft_view_term(const struct raft *raft, raft_index index);
 /* Where accepting these entries would cut our log, 0: nowhere. */
 raft_index raft_view_conflict(const struct raft *raft, const struct raft_append_entries *append);
+/* In the log's last configuration, committed or not. */
+unsigned raft_view_voters(const struct raft *raft);
 /* What a leader knows of a follower; NULL: not a member. */
 const struct raft_progress *raft_view_progress(const struct raft *raft, raft_id id);
 /* Whether a follower gets its leader's entries as they come: nothing is known to be missing there. */

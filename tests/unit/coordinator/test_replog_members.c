@@ -102,6 +102,24 @@ static void test_one_voter_becomes_three(void **state)
     cluster_stop(&cluster);
 }
 
+/* Entries are under way when the last other voter goes: its answers count no more, and nobody else gives any. */
+static void test_two_voters_become_one(void **state)
+{
+    (void)state;
+    cluster_start(&cluster, 1, 2);
+    cluster_run(&cluster, 1000);
+    struct replog *leader = cluster_leader(&cluster)->replog;
+    struct cluster_node *other = &cluster.nodes[cluster_leader(&cluster)->id % 2];
+    other->mute = true;
+    assert_true(cluster_propose(&cluster));
+    cluster_run(&cluster, 50);
+    assert_int_equal(replog_assign(leader, other->id, REPLOG_NONE), STATUS_OK);
+    assert_true(cluster_propose(&cluster));
+    cluster_run(&cluster, 100);
+    assert_int_equal(cluster.acknowledged_count, 2);
+    cluster_stop(&cluster);
+}
+
 /* ---- what is refused --------------------------------------------------------------------------------------------- */
 
 static void test_one_change_at_a_time_and_in_order(void **state)
@@ -245,6 +263,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_all_voters_are_replaced),
         cmocka_unit_test(test_one_voter_becomes_three),
+        cmocka_unit_test(test_two_voters_become_one),
         cmocka_unit_test(test_one_change_at_a_time_and_in_order),
         cmocka_unit_test(test_a_standby_without_the_log_does_not_vote),
         cmocka_unit_test(test_leadership_is_handed_on_at_once),
