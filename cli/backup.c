@@ -1,4 +1,5 @@
 /* cli/backup: `shoal backup` and `shoal restore`: what the coordinators know, in a file for the holder of a key, and back. */
+#include <errno.h>
 #include <spawn.h>
 #include <stdio.h>
 #include <string.h>
@@ -287,16 +288,33 @@ static enum status restore_one(const struct manage *manage, const char *name, co
 }
 
 /* The state that was there goes aside: c1 becomes c1.before-1000. */
-static enum status set_aside(const char *dir, const char *name, uint64_t now_s, struct error *error)
+static char *aside_path(const char *dir, int64_t coordinator, uint64_t time_s)
 {
-    char aside_name[96];
-    (void)snprintf(aside_name, sizeof(aside_name), "%s.before-%llu", name, (unsigned long long)now_s);
-    char *state = home_path(dir, name, NULL), *aside = home_path(dir, aside_name, NULL);
-    const enum status status = !file_exists(state) || rename(state, aside) == 0
-                                   ? STATUS_OK
-                                   : error_set(error, STATUS_IO, "%s can't be set aside", state);
+    char name[96];
+    (void)snprintf(name, sizeof(name), "c%lld.before-%llu", (long long)coordinator, (unsigned long long)time_s);
+    return home_path(dir, name, NULL);
+}
+
+/* Whether an earlier restore has set any coordinator's state aside under that time. */
+static bool is_time_taken(const char *dir, int64_t coordinators, uint64_t time_s)
+{
+    bool is_taken = false;
+    for (int64_t i = 1; i <= coordinators && !is_taken; i++) {
+        char *aside = aside_path(dir, i, time_s);
+        is_taken = file_exists(aside);
+        mem_free(aside);
+    }
+    return is_taken;
+}
+
+static enum status set_aside(const char *dir, const char *name, const char *aside, struct error *error)
+{
+    char *state = home_path(dir, name, NULL);
+    const enum status status =
+        !file_exists(state) || rename(state, aside) == 0
+            ? STATUS_OK
+            : error_set(error, STATUS_IO, "%s can't be set aside as %s: %s", state, aside, strerror(errno));
     mem_free(state);
-    mem_free(aside);
     return status;
 }
 
@@ -320,11 +338,15 @@ static enum status restore(struct manage *manage, const char *key, struct error 
     }
     (void)snprintf(what, sizeof(what), "What changed since %s is lost.", times_write(seen.wall_s, when));
     status = manage_confirm(manage, what, error);
-    const uint64_t now_s = clock_wall_us() / 1000000;
+    uint64_t time_s = clock_wall_us() / 1000000;
+    while (is_time_taken(manage->dir, up.coordinators, time_s)) {
+        time_s++;
+    }
     for (int64_t i = 1; i <= up.coordinators && status == STATUS_OK; i++) {
-        char name[32];
+        char name[32], *aside = aside_path(manage->dir, i, time_s);
         (void)snprintf(name, sizeof(name), "c%lld", (long long)i);
-        status = set_aside(manage->dir, name, now_s, error);
+        status = set_aside(manage->dir, name, aside, error);
+        mem_free(aside);
         if (status == STATUS_OK) {
             status = restore_one(manage, name, key, error);
         }

@@ -112,6 +112,16 @@ def test_a_backup_from_before_other_restores_is_obeyed(tmp_path, tiny_model):
         cluster.shoal("down", check=False)
 
 
+def test_restores_in_one_second_keep_every_state(cluster, tmp_path):
+    public, file = make_key(tmp_path / "backup.key"), tmp_path / "state.backup"
+    cluster.shoal("backup", file, "--for", public, "--timeout", 60)
+    cluster.down()
+    for _ in range(5):
+        cluster.shoal("restore", file, "--key", tmp_path / "backup.key", "--yes")
+    times = [{folder.name.split("-")[1] for folder in cluster.folder.glob(f"c{i}.before-*")} for i in (1, 2, 3)]
+    assert len(times[0]) == 5 and times[0] == times[1] == times[2]
+
+
 @pytest.mark.parametrize("damaged", [False, True], ids=["whole", "damaged"])
 def test_one_disk_is_left(tmp_path: Path, tiny_model: Path, monkeypatch: pytest.MonkeyPatch, damaged: bool) -> None:
     """By the steps of the manual. The survivor has a snapshot, entries after it, and a file of usage."""
