@@ -266,6 +266,16 @@ bool segments_are_checked(const struct segments *segments, const struct fsm *fsm
     return segments->first_unchecked >= fsm->segments_count;
 }
 
+uint64_t segments_give_up(const struct segments *segments, struct fsm *fsm, uint64_t number)
+{
+    const struct segments_one *right = &segments->list[number - 1];
+    struct fsm_segment *segment = &fsm->segments[number - 1];
+    const uint64_t lost_bytes = segment->bytes - right->checked;
+    segment->bytes = right->checked;
+    memcpy(segment->hash, right->hash, sizeof(segment->hash));
+    return lost_bytes;
+}
+
 enum status segments_part(const struct segments *segments, uint64_t number, uint64_t offset, struct buf *out)
 {
     if (number == 0 || number > FSM_SEGMENTS_MAX || offset >= segments->list[number - 1].checked) {

@@ -73,6 +73,10 @@ MUST_CHECK enum status segments_part(const struct segments *segments, uint64_t n
 MUST_CHECK enum status segments_put(struct segments *segments, const struct fsm *fsm, uint64_t number, uint64_t offset,
                                     struct bytes data, struct error *error);
 
+/* Where nobody is left to fetch them from: the state's file ends where this one is still right. Only for a state that no
+ * log goes on with. Answers the bytes that are lost. */
+uint64_t segments_give_up(const struct segments *segments, struct fsm *fsm, uint64_t number);
+
 /* The block at that place, whole and checked; only its head where none of its hours is from `from_hour` to before
  * `until_hour`. CORRUPT: it is damaged, and segments_check will find what the file lacks; NOT_FOUND: not checked yet, or
  * missing. The error names the file. */

@@ -3,8 +3,6 @@
  * Nobody can say any more which of the log's last entries were committed, so all of them count: each may have been
  * acknowledged. What this coordinator never got is lost, as after any backup, and the restore deals with that. A file of
  * usage that is damaged does not stand in the way: in the backup it ends before the damage. */
-#include <string.h>
-
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/log.h"
@@ -87,12 +85,9 @@ static void cut_damaged_usage(struct shell *shell)
     struct segments_gap gap;
     struct error damage = {0};
     while (segments_check(&shell->segments, &shell->fsm, SIZE_MAX, &gap, &damage) != STATUS_OK) {
-        const struct segments_one *right = &shell->segments.list[gap.number - 1];
-        struct fsm_segment *segment = &shell->fsm.segments[gap.number - 1];
+        const uint64_t lost_bytes = segments_give_up(&shell->segments, &shell->fsm, gap.number);
         LOG_E("shell", "usage_damaged", "detail=%s lost_bytes=%llu action=\"the backup lacks the rest of that file\"",
-              log_quoted(damage.text), (unsigned long long)(segment->bytes - right->checked));
-        segment->bytes = right->checked;
-        memcpy(segment->hash, right->hash, sizeof(segment->hash));
+              log_quoted(damage.text), (unsigned long long)lost_bytes);
     }
 }
 
