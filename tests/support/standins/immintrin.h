@@ -62,6 +62,9 @@ STANDIN_HALVES(max_ps, __m512, f, f256, _mm256_max_ps)
 STANDIN_HALVES(min_ps, __m512, f, f256, _mm256_min_ps)
 STANDIN_HALVES(add_epi16, __m512i, i, i256, _mm256_add_epi16)
 STANDIN_HALVES(add_epi32, __m512i, i, i256, _mm256_add_epi32)
+STANDIN_HALVES(sub_epi8, __m512i, i, i256, _mm256_sub_epi8)
+STANDIN_HALVES(sub_epi16, __m512i, i, i256, _mm256_sub_epi16)
+STANDIN_HALVES(sub_epi32, __m512i, i, i256, _mm256_sub_epi32)
 STANDIN_HALVES(and_si512, __m512i, i, i256, _mm256_and_si256)
 STANDIN_HALVES(or_si512, __m512i, i, i256, _mm256_or_si256)
 STANDIN_HALVES(xor_si512, __m512i, i, i256, _mm256_xor_si256)
@@ -430,6 +433,9 @@ STANDIN void standin_tile_dpbf16ps(int sums, int first, int second)
 #define _mm512_store_si512  standin_store_si512
 #define _mm512_storeu_ps    standin_storeu_ps
 #define _mm512_storeu_si512 standin_storeu_si512
+#define _mm512_sub_epi16    standin_sub_epi16
+#define _mm512_sub_epi32    standin_sub_epi32
+#define _mm512_sub_epi8     standin_sub_epi8
 #define _mm512_sub_ps       standin_sub_ps
 #define _mm512_xor_si512    standin_xor_si512
 

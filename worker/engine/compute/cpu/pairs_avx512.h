@@ -1,5 +1,5 @@
-/* pairs_avx512: products of many tokens with quantised weights, two packs of outputs at a time. Part of a path's file,
- * behind kernels.h.
+/* pairs_avx512: products of many tokens with quantised weights, two packs of outputs at a time. Part of path_amx.c,
+ * behind kernels.h: for tokens that are too few for the matrix unit. It reads their rows, since backend_act.tiles is the unit's.
  *
  * Some blocks of both packs become bytes and floats once, for up to PAIR_TOKENS tokens. Then 6 tokens × 32 outputs stay in
  * registers, and a broadcast of four activations serves two dot products. */

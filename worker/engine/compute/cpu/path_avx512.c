@@ -7,11 +7,11 @@
 
 #include "worker/engine/compute/cpu/kernels.h"
 
-#include "worker/engine/compute/cpu/pairs_avx512.h"
+#include "worker/engine/compute/cpu/sixes_avx512.h"
 
 const struct backend *cpu_table_avx512(void)
 {
-    static const struct backend table = KERNEL_TABLE("avx512", kernel_quantize, pairs_matmul, 0);
+    static const struct backend table = KERNEL_TABLE("avx512", sixes_quantize, sixes_matmul, SIX_TILE_BYTES);
     return &table;
 }
 #else

@@ -39,6 +39,15 @@ KERNEL_INLINE __m512i dots_begin(const struct type_form form, const struct backe
 #endif
 }
 
+/* Keeps the compiler from making all products before it adds any: they would not fit in the registers. */
+KERNEL_INLINE __m512i in_order(__m512i sums)
+{
+#if defined(__AVX512F__)
+    __asm__ volatile("" : "+v"(sums));
+#endif
+    return sums;
+}
+
 /* Four inputs more: q has the 16 outputs' numbers, from 0 on, a the activations. */
 KERNEL_INLINE __m512i dots_add(const struct type_form form, __m512i sums, __m512i q, __m512i a)
 {
@@ -47,11 +56,11 @@ KERNEL_INLINE __m512i dots_add(const struct type_form form, __m512i sums, __m512
     return _mm512_dpbusd_epi32(sums, q, a);
 #else
     if (form.bits < 8)
-        return _mm512_add_epi16(sums, _mm512_maddubs_epi16(q, a));
+        return in_order(_mm512_add_epi16(sums, _mm512_maddubs_epi16(q, a)));
     const __m512i w = _mm512_xor_si512(q, _mm512_set1_epi8(-128));
     const __m512i signed_a = _mm512_mask_sub_epi8(a, _mm512_movepi8_mask(w), _mm512_setzero_si512(), a);
     const __m512i pairs = _mm512_maddubs_epi16(_mm512_abs_epi8(w), signed_a);
-    return _mm512_add_epi32(sums, _mm512_madd_epi16(pairs, _mm512_set1_epi16(1)));
+    return in_order(_mm512_add_epi32(sums, _mm512_madd_epi16(pairs, _mm512_set1_epi16(1))));
 #endif
 }
 
