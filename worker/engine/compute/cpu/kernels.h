@@ -83,12 +83,15 @@ KERNEL_INLINE vf16 panel_load(const enum panel_type type, const uint8_t *base, s
     }
 }
 
-/* acc[t] = fma(w[k][16], x[t][k], acc[t]) for k ascending: the one loop behind float products, scores and values. */
+/* acc[t] = fma(w[k][16], x[t][k], acc[t]) for k ascending: the one loop behind products with floats. */
 KERNEL_INLINE void panel(const int tokens, const enum panel_type type, const uint8_t *w, size_t stride, size_t k_count,
                          const float *const *x, vf16 *acc)
 {
+    const size_t element_bytes = type == PANEL_F32 ? 4 : type == PANEL_I8 ? 1 : 2;
     for (size_t k = 0; k < k_count; k++) {
         const vf16 row = panel_load(type, w, k * stride);
+        if (tokens == 1)
+            kernel_read_ahead(w + k * stride * element_bytes, 1);
         KERNEL_UNROLL
         for (int t = 0; t < tokens; t++)
             acc[t] = vf_fma(row, vf_set1(x[t][k]), acc[t]);
