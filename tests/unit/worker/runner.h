@@ -35,6 +35,7 @@ struct runner_row {
     const uint32_t *ids;
     uint32_t count;
     float *logits; /* of the last token; NULL: not wanted */
+    bool goes_on;  /* a chunk that is not its prompt's last: it gets neither a token nor logits */
     struct plan_sampling sampling;
     uint32_t token; /* out */
 };
@@ -89,7 +90,7 @@ static inline void runner_step(struct runner *runner, struct runner_row *rows, s
                                          .count = rows[i].count,
                                          .ids = rows[i].ids,
                                          .new_blocks = new_blocks[i],
-                                         .want_token = true,
+                                         .want_token = !rows[i].goes_on,
                                          .sampling = rows[i].sampling};
         for (; runner->blocks[slot] < needed; runner->blocks[slot]++) {
             const uint64_t index = (uint64_t)slot + (uint64_t)runner->slots * runner->blocks[slot];

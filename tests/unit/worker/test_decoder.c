@@ -55,9 +55,11 @@ static void run_stream(const struct model_desc *desc, const struct runner_option
         rows[0].count = count;
         rows[0].logits = at;
         fed += count;
+        rows[0].goes_on = fed < PROMPT;
         for (uint32_t i = 1; i < 4; i++) {
             rows[i].ids = other + others_fed;
             rows[i].count = 1 + (others_fed + i) % 9 % (i + 1) * 3;
+            rows[i].goes_on = (others_fed + i) % 3 == 0;
         }
         others_fed += 7;
         if (others_fed > 130) {

@@ -159,6 +159,16 @@ static inline size_t backend_tiles_bytes(const struct backend *backend, size_t t
     return (tokens + 15) / 16 * backend_tiles_blocks(columns) * backend->tile_bytes;
 }
 
+/* Packs [first, last) as a matrix of their own. */
+static inline struct backend_matrix backend_part(const struct backend_matrix *matrix, size_t first, size_t last)
+{
+    struct backend_matrix part = *matrix;
+    part.data += first * matrix->pack_bytes;
+    part.packs = last - first;
+    part.rows = last < matrix->packs ? part.packs * BACKEND_PACK : matrix->rows - first * BACKEND_PACK;
+    return part;
+}
+
 static inline bool backend_type_is_integer(enum model_type type)
 {
     return types_form(type).bits != 0;

@@ -36,16 +36,16 @@ static size_t columns_max(const struct model_desc *desc)
     return (columns + BACKEND_BLOCK - 1) / BACKEND_BLOCK * BACKEND_BLOCK;
 }
 
-/* Memory of the step: from the stage's ranks where `shared`, else the decoder's own. */
+/* Memory of the step: from the stage's ranks where `shared`, else the decoder's own, which begins at a line. */
 static void *take(struct decoder *decoder, size_t count, size_t size, bool shared)
 {
     void *memory = shared ? decoder->group->ops->shared(decoder->group, count * size) : NULL;
     if (memory != NULL)
         return memory;
     CHECK(decoder->memory_count < COUNT_OF(decoder->memory));
-    memory = mem_alloc_array(count, size);
+    memory = mem_alloc_array(count + 64 / size + 1, size);
     decoder->memory[decoder->memory_count++] = memory;
-    return memory;
+    return backend_line(memory);
 }
 
 /* The step's, which the ranks fill together. */
@@ -107,12 +107,11 @@ static bool has_post_norms(const struct model_desc *desc)
 size_t decoder_shared_bytes(const struct decoder_config *config)
 {
     const struct model_desc *desc = config->desc;
-    const size_t tokens = config->tokens_max, slots = config->slots, rows = MAX_OF(tokens, slots);
-    const size_t width = MAX_OF(desc->q_heads * desc->head_dim, desc->hidden);
+    const size_t tokens = config->tokens_max, width = desc->q_heads * desc->head_dim;
     const size_t streams = has_post_norms(desc) ? 3 : 1;
     const size_t floats =
-        (streams * tokens + rows) * desc->hidden + rows * width + tokens * desc->ffn + slots * desc->vocab_size;
-    return floats * sizeof(float) + act_bytes(config, rows) + 13 * 64; /* each of the thirteen begins at a line */
+        tokens * ((streams + 1) * desc->hidden + width + desc->ffn) + config->slots * desc->vocab_size;
+    return floats * sizeof(float) + act_bytes(config, tokens) + 13 * 64; /* each of the thirteen begins at a line */
 }
 
 static void take_partials(struct decoder *decoder)
@@ -131,23 +130,26 @@ static void take_activations(struct decoder *decoder)
 {
     const struct model_desc *shape = &decoder->shape;
     const struct weights_slices *slices = &decoder->weights.slices;
-    const size_t tokens = decoder->config.tokens_max, rows = MAX_OF(tokens, decoder->config.slots);
-    const size_t width = MAX_OF(shape->q_heads * shape->head_dim, shape->hidden);
-    decoder->attended = take(decoder, rows * width, sizeof(float), true); /* the last stage: one token per slot */
+    const size_t tokens = decoder->config.tokens_max;
+    decoder->attended = take(decoder, tokens * shape->q_heads * shape->head_dim, sizeof(float), true);
     decoder->gate = take(decoder, tokens * shape->ffn, sizeof(float), true);
     if (has_post_norms(shape)) {
         decoder->x_other = take(decoder, tokens * shape->hidden, sizeof(float), true);
         decoder->block = take(decoder, tokens * shape->hidden, sizeof(float), true);
     }
-    decoder->normed = take(decoder, rows * shape->hidden, sizeof(float), true);
-    take_act(decoder, &decoder->act, rows);
+    decoder->normed = take(decoder, tokens * shape->hidden, sizeof(float), true);
+    take_act(decoder, &decoder->act, tokens);
     decoder->q = take(decoder, tokens * slices->q_heads.count * shape->head_dim, sizeof(float), false);
     decoder->k = take(decoder, tokens * slices->kv_heads.count * shape->head_dim, sizeof(float), false);
     decoder->v = take(decoder, tokens * slices->kv_heads.count * shape->head_dim, sizeof(float), false);
-    decoder->up = take(decoder, tokens * MAX_OF(slices->ffn.count, (size_t)1), sizeof(float), false);
     take_partials(decoder);
     decoder->counters_count = slices->layers.count * DECODER_PHASES_PER_LAYER + DECODER_PHASES_PER_LAYER;
     decoder->counters = take(decoder, decoder->counters_count, sizeof(_Atomic size_t), false);
+}
+
+static size_t gating_bytes(const struct decoder_config *config)
+{
+    return 2 * sizeof(float) * config->tokens_max * DECODER_GATING_PACKS * BACKEND_PACK + 64;
 }
 
 static void take_threads(struct decoder *decoder)
@@ -159,6 +161,7 @@ static void take_threads(struct decoder *decoder)
         if (decoder->device == NULL && decoder->encoder == NULL) {
             own->normed = mem_new_array(float, DECODER_PRIVATE_TOKENS * decoder->columns_max);
             own->sum = mem_new_array(float, decoder->columns_max);
+            own->gating = mem_alloc(gating_bytes(&decoder->config));
             open_act(&own->act, decoder->columns_max, DECODER_PRIVATE_TOKENS);
         }
         if (samples)
@@ -352,6 +355,7 @@ void decoder_close(struct decoder *decoder)
     for (unsigned i = 0; decoder->thread != NULL && i < pool_threads(decoder->pool); i++) {
         mem_free(decoder->thread[i].normed);
         mem_free(decoder->thread[i].sum);
+        mem_free(decoder->thread[i].gating);
         close_act(&decoder->thread[i].act);
         sampler_close(&decoder->thread[i].sampler);
     }
@@ -387,7 +391,7 @@ void decoder_estimate(const struct decoder_config *config, uint64_t *fixed_bytes
         *fixed_bytes = decoder_texts_bytes(config);
         return;
     }
-    const uint64_t per_token = sizeof(float) * (5 * desc->hidden + 2 * desc->ffn + 2 * desc->q_heads * desc->head_dim +
+    const uint64_t per_token = sizeof(float) * (5 * desc->hidden + desc->ffn + 2 * desc->q_heads * desc->head_dim +
                                                 2 * desc->kv_heads * desc->head_dim + desc->rope_dim) +
                                2 * columns_max(desc);
     const uint64_t per_slot =
@@ -397,7 +401,7 @@ void decoder_estimate(const struct decoder_config *config, uint64_t *fixed_bytes
                               (sizeof(struct backend_partial) + sizeof(float) * (desc->head_dim + 15));
     *fixed_bytes = weights_bytes(desc, &slices) + per_token * config->tokens_max + per_slot * config->slots + partials +
                    tiles_bytes(config, config->tokens_max) +
-                   threads * desc->vocab_size * 2 * (sizeof(float) + sizeof(uint64_t));
+                   threads * (gating_bytes(config) + desc->vocab_size * 2 * (sizeof(float) + sizeof(uint64_t)));
 }
 
 uint64_t decoder_present(const struct decoder_config *config, uint64_t *shareable)

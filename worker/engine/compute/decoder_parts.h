@@ -18,6 +18,7 @@
 
 enum {
     DECODER_PRIVATE_TOKENS = 4,  /* up to this many, every thread prepares inputs for itself instead of meeting */
+    DECODER_GATING_PACKS = 4,    /* of gate and up that a thread holds for a step's most tokens */
     DECODER_PHASES_PER_LAYER = 8 /* at most, that deal items dynamically */
 };
 
@@ -32,6 +33,7 @@ struct decoder_tile {
 struct decoder_thread {
     float *normed;            /* [DECODER_PRIVATE_TOKENS][columns_max] */
     float *sum;               /* [hidden] */
+    void *gating;             /* from its first line on: [2][tokens_max][DECODER_GATING_PACKS][BACKEND_PACK] floats */
     struct backend_act act;   /* [DECODER_PRIVATE_TOKENS][columns_max] */
     struct backend_act input; /* what the next products read, as wide as they are: its own or the step's */
     struct sampler sampler;
@@ -109,7 +111,6 @@ struct decoder {
     float *q, *k, *v;                 /* [tokens_max][rows of the slice] */
     struct backend_partial *partials; /* of attention, where spans are dealt one by one */
     size_t partials_count;
-    float *up;              /* [tokens_max][rows of the slice] */
     float *cosines, *sines; /* [ropes][tokens_max][rope_dim / 2] */
     struct decoder_thread *thread;
     void *memory[32]; /* what the decoder itself allocated, to be freed */

@@ -7,7 +7,10 @@
  *
  * Inputs of products are prepared (normed, quantised) by all threads of all ranks together, which ends with a GATHER,
  * too. With few tokens every thread prepares all of them in memory of its own, which is cheaper than a meeting. What is
- * summed, and in which order, is the kernels' business alone. */
+ * summed, and in which order, is the kernels' business alone.
+ *
+ * Of a token whose logits nobody wants, the model's last layer is needed for keys and values only. What follows them there
+ * is computed for the other tokens alone. */
 #include "worker/engine/compute/decoder_walk.h"
 
 #include <math.h>
@@ -72,9 +75,9 @@ static void gather(struct walk *walk)
     walk_meet(walk);
 }
 
-static bool many_tokens(const struct decoder *decoder)
+static bool many_tokens(const struct walk *walk)
 {
-    return decoder->tokens >= 16;
+    return walk->tokens >= 16;
 }
 
 /* ── inputs ──────────────────────────────────────────────────────────────────────────────────────────────────── */
@@ -178,10 +181,17 @@ static void add_biases(const struct product *product, size_t first, size_t last,
         add_bias(product->y + token * product->y_stride + row, product->bias + row, end - row);
 }
 
-/* Packs that a thread takes at a time: whole pairs, since some kernels compute two at once. */
-static size_t packs_at_a_time(const struct walk *walk, size_t packs)
+/* The packs that this thread takes next: whole pairs, since some kernels compute two at once. They get fewer towards the
+ * end, so that no thread waits long for another's last ones. */
+static bool next_packs(const struct walk *walk, struct dealer *dealer, struct pool_range *range)
 {
-    return MAX_OF(packs / (walk->threads * 16), (size_t)1) * 2;
+    if (dealer->counter != NULL) {
+        const size_t taken = atomic_load_explicit(dealer->counter, memory_order_relaxed);
+        const size_t left = dealer->count - MIN_OF(taken, dealer->count);
+        const size_t share = MIN_OF(dealer->count / 8, left / 2) / walk->threads;
+        dealer->chunk = MAX_OF(share / 2, (size_t)1) * 2;
+    }
+    return walk_next(dealer, range);
 }
 
 /* The packs of several matrices with one input, dealt as if they were one matrix. */
@@ -191,9 +201,9 @@ static void multiply(struct walk *walk, const struct input *input, size_t tokens
     size_t packs = 0;
     for (size_t i = 0; i < products_count; i++)
         packs += products[i].matrix->packs;
-    struct dealer dealer = walk_deal(walk, packs, packs_at_a_time(walk, packs), many_tokens(walk->decoder));
+    struct dealer dealer = walk_deal(walk, packs, 2, many_tokens(walk));
     struct pool_range range;
-    while (walk_next(&dealer, &range)) {
+    while (next_packs(walk, &dealer, &range)) {
         size_t begin = 0;
         for (size_t i = 0; i < products_count; begin += products[i].matrix->packs, i++) {
             const size_t end = begin + products[i].matrix->packs;
@@ -270,11 +280,11 @@ static void part_input(void *context, enum layer_rows rows, const float *norm, b
     const struct decoder *decoder = walk->decoder;
     const size_t width = decoder->shape.q_heads * decoder->shape.head_dim;
     if (rows == LAYER_STREAM)
-        walk->input = prepare(walk, NULL, decoder->shape.hidden, decoder->tokens, norm, integer);
+        walk->input = prepare(walk, NULL, decoder->shape.hidden, walk->tokens, norm, integer);
     else if (rows == LAYER_ATTENDED)
-        walk->input = prepare(walk, decoder->attended, width, decoder->tokens, norm, integer);
+        walk->input = prepare(walk, decoder->attended, width, walk->tokens, norm, integer);
     else
-        walk->input = prepare(walk, decoder->gate, decoder->shape.ffn, decoder->tokens, norm, integer);
+        walk->input = prepare(walk, decoder->gate, decoder->shape.ffn, walk->tokens, norm, integer);
 }
 
 static void part_heads(void *context, size_t layer)
@@ -301,41 +311,75 @@ static void part_attend(void *context, size_t layer)
     decoder_attend(context, layer);
 }
 
+/* Both products of packs [first, last) stay in the thread's own memory, and so in its core's cache, until they are one. */
+static void gate_packs(const struct walk *walk, const struct backend_matrix *matrix, size_t first, size_t last)
+{
+    const struct decoder *decoder = walk->decoder;
+    const struct backend_matrix gate_rows = backend_part(&matrix[ROLE_GATE], first, last);
+    const struct backend_matrix up_rows = backend_part(&matrix[ROLE_UP], first, last);
+    const size_t rows = gate_rows.rows;
+    float *gate = (float *)(void *)backend_line(decoder->thread[walk->thread].gating);
+    float *up = gate + walk->tokens * gate_rows.packs * BACKEND_PACK;
+    struct backend_matmul call = {.matrix = &gate_rows,
+                                  .act = walk->input.act,
+                                  .x = walk->input.x,
+                                  .x_stride = walk->input.x_stride,
+                                  .token_last = walk->tokens,
+                                  .y = gate,
+                                  .y_stride = rows};
+    decoder->backend->matmul(&call, 0, gate_rows.packs);
+    call.matrix = &up_rows;
+    call.y = up;
+    decoder->backend->matmul(&call, 0, up_rows.packs);
+    decoder->activate(gate, up, walk->tokens * rows);
+    float *to = decoder->gate + decoder->weights.slices.ffn.first + first * BACKEND_PACK;
+    for (size_t token = 0; token < walk->tokens; token++)
+        memcpy(to + token * decoder->shape.ffn, gate + token * rows, rows * sizeof(float));
+}
+
 static void part_gate(void *context, size_t layer)
 {
     struct walk *walk = context;
-    struct decoder *decoder = walk->decoder;
+    const struct decoder *decoder = walk->decoder;
     const struct backend_matrix *matrix = decoder->weights.layer[layer].matrix;
-    const struct group_slice slice = decoder->weights.slices.ffn;
-    const size_t ffn = decoder->shape.ffn, tokens = decoder->tokens;
-    struct dealer dealer = walk_deal(walk, matrix[ROLE_GATE].packs, 2, many_tokens(decoder));
+    const size_t packs = matrix[ROLE_GATE].packs;
+    const size_t fitting = decoder->config.tokens_max / MAX_OF(walk->tokens, (size_t)1) * DECODER_GATING_PACKS;
+    struct dealer dealer = walk_deal(walk, packs, 2, many_tokens(walk));
     struct pool_range range;
-    while (walk_next(&dealer, &range)) {
-        struct backend_matmul call = {.matrix = &matrix[ROLE_GATE],
-                                      .act = walk->input.act,
-                                      .x = walk->input.x,
-                                      .x_stride = walk->input.x_stride,
-                                      .token_last = tokens,
-                                      .y = decoder->gate + slice.first,
-                                      .y_stride = ffn};
-        decoder->backend->matmul(&call, range.first, range.last);
-        call.matrix = &matrix[ROLE_UP];
-        call.y = decoder->up;
-        call.y_stride = slice.count;
-        decoder->backend->matmul(&call, range.first, range.last);
-        walk_beat(walk);
-        const size_t row = range.first * BACKEND_PACK, last = MIN_OF(range.last * BACKEND_PACK, slice.count);
-        for (size_t token = 0; token < tokens; token++)
-            decoder->activate(decoder->gate + token * ffn + slice.first + row, decoder->up + token * slice.count + row,
-                              last - row);
+    while (next_packs(walk, &dealer, &range)) {
+        for (size_t pack = range.first; pack < range.last; pack += fitting) {
+            gate_packs(walk, matrix, pack, MIN_OF(pack + fitting, range.last));
+            walk_beat(walk);
+        }
     }
+}
+
+/* The tokens whose logits are wanted move to the front of the step's rows, and the others are left behind. */
+static void narrow(struct walk *walk)
+{
+    struct decoder *decoder = walk->decoder;
+    const size_t hidden = decoder->shape.hidden, width = decoder->shape.q_heads * decoder->shape.head_dim;
+    const bool moves = walk->thread == 0 && decoder->group->rank == 0;
+    size_t end = 0, to = 0;
+    for (size_t r = 0; moves && r < decoder->plan->rows_count; r++) {
+        end += decoder->plan->rows[r].count;
+        if (!decoder->plan->rows[r].want_token)
+            continue;
+        memmove(walk->x + to * hidden, walk->x + (end - 1) * hidden, hidden * sizeof(float));
+        memmove(decoder->attended + to * width, decoder->attended + (end - 1) * width, width * sizeof(float));
+        to++;
+    }
+    walk->tokens = decoder->wanted_count;
+    gather(walk);
 }
 
 /* Ranks write into shared rows: they only have to be there. One that is lost ends the step behind its layers. */
 static bool part_gather(void *context, enum layer_rows rows)
 {
-    (void)rows;
-    gather(context);
+    struct walk *walk = context;
+    gather(walk);
+    if (rows == LAYER_ATTENDED && walk->is_last_layer && walk->decoder->wanted_count < walk->tokens)
+        narrow(walk);
     return true;
 }
 
@@ -347,7 +391,7 @@ static bool part_add(void *context, const struct backend_matrix *matrix, const f
     const size_t first = decoder->weights.slices.hidden.first;
     float *to = norm != NULL ? decoder->block : walk->x;
     const struct product product = {matrix, to + first, decoder->shape.hidden, bias != NULL ? bias + first : NULL};
-    multiply(walk, &walk->input, decoder->tokens, &product, 1, norm == NULL);
+    multiply(walk, &walk->input, walk->tokens, &product, 1, norm == NULL);
     walk->post_norm = norm;
     gather(walk);
     return true;
@@ -432,49 +476,36 @@ static void write_vector(const float *from, size_t n, float *to)
 }
 
 /* An embedding model: no logits, and no tokens that mean anything. */
-static void embed(struct walk *walk, const float *last)
+static void embed(struct walk *walk)
 {
     struct decoder *decoder = walk->decoder;
     const size_t hidden = decoder->shape.hidden;
-    if (decoder->wanted_count == 0)
-        return;
-    const struct input input = prepare(walk, last, hidden, decoder->wanted_count, decoder->weights.output_norm, false);
-    for (size_t i = walk->thread; i < decoder->wanted_count && decoder->group->rank == 0; i += walk->threads) {
+    const struct input input = prepare(walk, NULL, hidden, walk->tokens, decoder->weights.output_norm, false);
+    for (size_t i = walk->thread; i < walk->tokens && decoder->group->rank == 0; i += walk->threads) {
         const uint32_t row = decoder->wanted[i];
         decoder->result->ids[row] = 0;
         if (decoder->result->vectors != NULL)
             write_vector(input.x + i * hidden, hidden, decoder->result->vectors + row * hidden);
     }
+    gather(walk); /* the next step begins by writing the stream */
 }
 
-/* Logits of the rows that want a token, and the tokens. The rows' last tokens move to the front of `attended`, which
- * nobody needs any more. */
+/* Logits of the rows that want a token, and the tokens. The last layer has left no others in the stream. */
 static void finish(struct walk *walk)
 {
     struct decoder *decoder = walk->decoder;
-    const size_t hidden = decoder->shape.hidden;
-    float *last = decoder->attended;
-    for (size_t i = walk->thread; i < decoder->wanted_count && decoder->group->rank == 0; i += walk->threads) {
-        size_t token = 0;
-        for (uint32_t r = 0; r <= decoder->wanted[i]; r++)
-            token += decoder->plan->rows[r].count;
-        const float *row = residual_row(walk, token - 1, last + i * hidden);
-        if (row != last + i * hidden)
-            memcpy(last + i * hidden, row, hidden * sizeof(float));
-    }
-    gather(walk);
     note(walk, decoder->weights.slices.layers.count, GROUP_LOGITS);
     if (decoder->shape.pooling != MODEL_POOLING_NONE) {
-        embed(walk, last);
+        embed(walk);
         return;
     }
-    if (decoder->wanted_count > 0) {
+    if (walk->tokens > 0) {
         const struct backend_matrix *output = &decoder->weights.output;
         const struct input input =
-            prepare(walk, last, hidden, decoder->wanted_count, decoder->weights.output_norm, is_integer(output));
+            prepare(walk, NULL, decoder->shape.hidden, walk->tokens, decoder->weights.output_norm, is_integer(output));
         const struct product product = {output, decoder->logits + decoder->weights.slices.vocab.first,
                                         decoder->shape.vocab_size, NULL};
-        multiply(walk, &input, decoder->wanted_count, &product, 1, false);
+        multiply(walk, &input, walk->tokens, &product, 1, false);
     }
     gather(walk);
     note(walk, decoder->weights.slices.layers.count, GROUP_SAMPLE);
@@ -503,14 +534,21 @@ static void leave(struct walk *walk)
 void decoder_forward(void *context, unsigned thread)
 {
     struct decoder *decoder = context;
-    struct walk walk = {.decoder = decoder, .thread = thread, .threads = pool_threads(decoder->pool), .x = decoder->x};
+    struct walk walk = {.decoder = decoder,
+                        .thread = thread,
+                        .threads = pool_threads(decoder->pool),
+                        .x = decoder->x,
+                        .tokens = decoder->tokens};
+    const size_t layers = decoder->weights.slices.layers.count;
     note(&walk, 0, GROUP_ENTER);
     enter(&walk);
-    for (size_t layer = 0; layer < decoder->weights.slices.layers.count; layer++)
+    for (size_t layer = 0; layer < layers; layer++) {
+        walk.is_last_layer = group_is_last_stage(decoder->group) && layer + 1 == layers;
         (void)layer_walk(&parts, &walk, &decoder->weights.layer[layer], layer);
+    }
     if (group_is_last_stage(decoder->group))
         finish(&walk);
     else
         leave(&walk);
-    note(&walk, decoder->weights.slices.layers.count, GROUP_IDLE);
+    note(&walk, layers, GROUP_IDLE);
 }

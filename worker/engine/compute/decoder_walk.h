@@ -18,7 +18,9 @@ struct walk {
     struct decoder *decoder;
     unsigned thread, threads;
     size_t counter;         /* the next dynamic counter; the same on all threads */
-    float *x;               /* the residual stream, of all tokens */
+    size_t tokens;          /* all of the step's; behind the last layer's attention those whose logits are wanted */
+    bool is_last_layer;     /* of the model */
+    float *x;               /* the residual stream, of those tokens */
     const float *post_norm; /* not NULL: decoder->block, normed by it, is still to be added to the stream */
     struct input input;     /* of the layer's next products */
 };
