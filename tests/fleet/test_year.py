@@ -122,6 +122,19 @@ def test_a_machine_that_was_lost_comes_back_newly_installed(machines):
         assert machines.on("h4", "pgrep", "shoal-engine")
 
 
+def test_a_machine_that_does_not_come_back_is_forgotten(machines):
+    machines.reinstall("h4")
+    machines.wait_state("node", "h4", "down")
+    machines.shoal("node", "remove", "h4", "--dead", "--yes")
+    for role in ("node", "router"):
+        machines.shoal("member", "remove", f"{role}/h4", "--yes")
+    assert "h4" not in machines.shoal("member", "ls") + machines.shoal("node", "ls")
+    assert machines.ask("Once") == 8
+    machines.let_in((machines.desk / "id.pub").read_text())
+    machines.play("site")  # its name is free for another
+    assert machines.ask("Once", "h4") == 8
+
+
 def test_a_lost_coordinator_is_replaced(machines):
     machines.reinstall("h1")
     machines.let_in((machines.desk / "id.pub").read_text())
