@@ -115,9 +115,10 @@ static const uint8_t *own_hash(const struct peers *peers, uint64_t index)
     return NULL;
 }
 
-bool peers_hash_is_due(const struct peers *peers, const struct fsm *fsm)
+bool peers_hash_is_due(const struct peers *peers, const struct fsm *fsm, uint64_t before)
 {
-    return fsm->level > 0 && fsm->index % hash_every(fsm) == 0 && own_hash(peers, fsm->index) == NULL;
+    const uint64_t every = hash_every(fsm);
+    return fsm->level > 0 && fsm->index / every > before / every && own_hash(peers, fsm->index) == NULL;
 }
 
 void peers_keep_hash(struct peers *peers, uint64_t index, const uint8_t hash[32])
@@ -127,10 +128,10 @@ void peers_keep_hash(struct peers *peers, uint64_t index, const uint8_t hash[32]
     peers->own[slot].index = index;
 }
 
-bool peers_hash(struct peers *peers, const struct fsm *fsm)
+bool peers_hash(struct peers *peers, const struct fsm *fsm, uint64_t before)
 {
     uint8_t hash[32];
-    if (!peers_hash_is_due(peers, fsm)) {
+    if (!peers_hash_is_due(peers, fsm, before)) {
         return false;
     }
     fsm_hash(fsm, hash);

@@ -12,8 +12,8 @@
 
 #include "coordinator/fsm.h"
 
-/* States are hashed where the index is a multiple of PEERS_HASH_EVERY, and of more in a large state, which takes tens of
- * milliseconds. The last few hashes are kept, since others may be a little behind. */
+/* States are hashed at the first command that reaches a multiple of PEERS_HASH_EVERY (the entry there may be a read's), and of
+ * more in a large state, which takes tens of milliseconds. The last few hashes are kept, since others may be a little behind. */
 enum {
     PEERS_HASH_EVERY = 64,
     PEERS_HASH_EVERY_MAX = 16384,
@@ -60,10 +60,10 @@ uint64_t peers_time_s(const struct peers *peers);
  * time. */
 bool peers_clock_is_off(struct peers *peers, size_t self, bool leading, uint64_t now_us, size_t *position);
 
-/* Remembers our own hash, where one is due at the state's index. True: it was, and `peers_report` may tell it. */
-bool peers_hash(struct peers *peers, const struct fsm *fsm);
+/* Remembers our own hash, where one is due at the state's index; `before` is that of the command before. True: it was, and `peers_report` may tell it. */
+bool peers_hash(struct peers *peers, const struct fsm *fsm, uint64_t before);
 /* The same in two steps, for a caller that makes the hash elsewhere; peers_items says roughly how much work that is. */
-bool peers_hash_is_due(const struct peers *peers, const struct fsm *fsm);
+bool peers_hash_is_due(const struct peers *peers, const struct fsm *fsm, uint64_t before);
 void peers_keep_hash(struct peers *peers, uint64_t index, const uint8_t hash[32]);
 size_t peers_items(const struct fsm *fsm);
 /* The newest of them, for our own report. */

@@ -19,13 +19,13 @@ static void tell_failure(uint64_t index, enum status status)
     LOG_W("shell", "state_not_hashed", "index=%llu status=%s", (unsigned long long)index, status_name(status));
 }
 
-void hasher_applied(struct hasher *hasher, struct peers *peers, struct fsm *fsm)
+void hasher_applied(struct hasher *hasher, struct peers *peers, struct fsm *fsm, uint64_t before)
 {
-    if (!peers_hash_is_due(peers, fsm)) {
+    if (!peers_hash_is_due(peers, fsm, before)) {
         return;
     }
     if (peers_items(fsm) <= ITEMS_AT_ONCE_MAX) {
-        (void)peers_hash(peers, fsm);
+        (void)peers_hash(peers, fsm, before);
         return;
     }
     hasher_look(hasher, peers);

@@ -12,8 +12,8 @@ struct hasher { /* zeros: idle */
     uint64_t index; /* of the state that the copy has; 0: there is no copy */
 };
 
-/* After each applied command. */
-void hasher_applied(struct hasher *hasher, struct peers *peers, struct fsm *fsm);
+/* After each applied command; `before` is the index that the state had until then. */
+void hasher_applied(struct hasher *hasher, struct peers *peers, struct fsm *fsm, uint64_t before);
 /* Gives `peers` the copy's hash, if that is done. */
 void hasher_look(struct hasher *hasher, struct peers *peers);
 /* Drops what is under way: the state was replaced, or the program ends. */

@@ -69,13 +69,14 @@ static void fsm_applied(void *context, uint64_t index, struct bytes command)
 {
     struct shell *shell = context;
     struct shell_outcome *outcome = &shell->outcomes[index % SHELL_OUTCOMES];
+    const uint64_t before = shell->fsm.index;
     outcome->index = index;
     fsm_apply(&shell->fsm, index, command, &outcome->outcome);
     if (outcome->outcome.must_end) {
         shell_fatal(shell, outcome->outcome.status, outcome->outcome.detail);
     }
     shell_take_closed(shell);
-    hasher_applied(&shell->hasher, &shell->reports, &shell->fsm);
+    hasher_applied(&shell->hasher, &shell->reports, &shell->fsm, before);
 }
 
 static enum status freeze_state(void *context)

@@ -148,7 +148,7 @@ static void on_apply(void *context, uint64_t index, struct bytes command)
     (void)context;
     (void)command;
     fsm.index = index + PEERS_HASH_EVERY_MAX - FIRST_HASH;
-    hasher_applied(&hasher, &peers, &fsm); /* as the shell does */
+    hasher_applied(&hasher, &peers, &fsm, fsm.index - 1); /* as the shell does */
 }
 
 static enum status on_freeze(void *context)

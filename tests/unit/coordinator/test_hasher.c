@@ -45,7 +45,7 @@ static void begin_with(size_t keys, uint8_t hash[32])
     }
     fsm.index = PEERS_HASH_EVERY_MAX;
     fsm_hash(&fsm, hash);
-    hasher_applied(&hasher, &peers, &fsm);
+    hasher_applied(&hasher, &peers, &fsm, fsm.index - 1);
 }
 
 static struct proto_peer_report told(void)

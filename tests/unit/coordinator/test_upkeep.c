@@ -54,10 +54,10 @@ static void test_a_state_of_its_own_is_found(void **state)
     struct proto_peer_report own = {0};
     size_t position = 0;
     start(&fsm);
-    assert_false(peers_hash(&peers, &fsm)); /* not due */
+    assert_false(peers_hash(&peers, &fsm, fsm.index - 1)); /* not due */
     fsm.index = PEERS_HASH_EVERY;
-    assert_true(peers_hash(&peers, &fsm));
-    assert_false(peers_hash(&peers, &fsm));
+    assert_true(peers_hash(&peers, &fsm, fsm.index - 1));
+    assert_false(peers_hash(&peers, &fsm, fsm.index - 1));
     peers_fill(&peers, &own);
     assert_int_equal(own.hash_index, PEERS_HASH_EVERY);
     peers_report(&peers, 0, &own, NOW_US);
@@ -77,9 +77,24 @@ static void test_a_state_of_its_own_is_found(void **state)
     assert_int_equal(peers_differ(&peers, NOW_US, &position), 0); /* we are not there yet */
     fsm.index = 3 * PEERS_HASH_EVERY;
     fsm.purses_count = 10000; /* a large state is hashed less often */
-    assert_false(peers_hash(&peers, &fsm));
+    assert_false(peers_hash(&peers, &fsm, fsm.index - 1));
     fsm.purses_count = 0;
-    assert_true(peers_hash(&peers, &fsm));
+    assert_true(peers_hash(&peers, &fsm, fsm.index - 1));
+    fsm_free(&fsm);
+}
+
+/* Reads are entries of the log, too. Where they take turns with commands, no command may ever have a round index. */
+static void test_a_hash_is_due_whatever_has_the_round_index(void **state)
+{
+    (void)state;
+    struct fsm fsm;
+    struct peers peers = {.count = 3};
+    unsigned hashes = 0;
+    start(&fsm);
+    for (fsm.index = 3; fsm.index < 4 * PEERS_HASH_EVERY + 2; fsm.index += 2) {
+        hashes += peers_hash(&peers, &fsm, fsm.index - 2);
+    }
+    assert_int_equal(hashes, 4);
     fsm_free(&fsm);
 }
 
@@ -268,6 +283,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_time_is_the_majoritys),
         cmocka_unit_test(test_a_state_of_its_own_is_found),
+        cmocka_unit_test(test_a_hash_is_due_whatever_has_the_round_index),
         cmocka_unit_test(test_the_level_waits_for_everybody),
         cmocka_unit_test(test_keys_expire_by_the_time_given),
         cmocka_unit_test(test_the_level_waits_for_an_old_one_that_is_silent),
