@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 
-enum { ALIGNMENT = 16, BLOCK_FIRST = 4096, BLOCK_MAX = 1 << 20 };
+enum { ALIGNMENT = 16, BLOCK_FIRST = 992 /* a small one to the allocator, with its head */, BLOCK_MAX = 1 << 20 };
 
 struct arena_block {
     struct arena_block *older;

@@ -3,10 +3,10 @@
  * The hidden terminating zero is why capacity is always at least length + 1. */
 #include "base/buf.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
+#include "base/format.h"
 #include "base/mem.h"
 
 enum { CAPACITY_FIRST = 64 };
@@ -52,13 +52,14 @@ uint8_t *buf_reserve(struct buf *buf, size_t length)
 
 void buf_append(struct buf *buf, const void *data, size_t length)
 {
-    if (length == 0)
+    /* The capacity is never more than the maximum and its zero. */
+    const bool fits = length < buf->capacity - buf->length && !buf->overflow;
+    if (length == 0 || (!fits && buf_reserve(buf, length) == NULL))
         return;
-    uint8_t *to = buf_reserve(buf, length);
-    if (to == NULL)
-        return;
-    memcpy(to, data, length);
+    uint8_t *to = buf->data + buf->length;
     buf->length += length;
+    to[length] = 0;
+    memcpy(to, data, length);
 }
 
 void buf_append_bytes(struct buf *buf, struct bytes bytes)
@@ -90,12 +91,12 @@ void buf_vprintf(struct buf *buf, const char *format, va_list args)
     const size_t room = buf->overflow || buf->data == NULL ? 0 : buf->capacity - buf->length;
     va_list again;
     va_copy(again, args);
-    const int length = vsnprintf(room > 0 ? (char *)buf->data + buf->length : NULL, room, format, args);
+    const int length = format_into_v(room > 0 ? (char *)buf->data + buf->length : NULL, room, format, args);
     CHECK(length >= 0);
     const bool fits = (size_t)length < room && (size_t)length <= buf->max - buf->length;
     uint8_t *to = fits ? NULL : buf_reserve(buf, (size_t)length);
     if (to != NULL) {
-        vsnprintf((char *)to, (size_t)length + 1, format, again);
+        format_into_v((char *)to, (size_t)length + 1, format, again);
     }
     if (fits || to != NULL) {
         buf->length += (size_t)length;

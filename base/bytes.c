@@ -1,7 +1,6 @@
 /* bytes: views, the bounded cursor, and byte order. */
 #include "base/bytes.h"
 
-#include <endian.h>
 #include <string.h>
 
 #if defined(__x86_64__)
@@ -9,21 +8,6 @@
 #endif
 
 #include "base/check.h"
-
-struct bytes bytes_of(const void *data, size_t length)
-{
-    return (struct bytes){data, length};
-}
-
-struct bytes bytes_of_text(const char *text)
-{
-    return (struct bytes){(const uint8_t *)text, strlen(text)};
-}
-
-bool bytes_equal(struct bytes a, struct bytes b)
-{
-    return a.length == b.length && (a.length == 0 || memcmp(a.data, b.data, a.length) == 0);
-}
 
 int bytes_compare(struct bytes a, struct bytes b)
 {
@@ -136,43 +120,4 @@ void cursor_skip(struct cursor *cursor, uint64_t length)
 {
     if (length > 0)
         (void)advance(cursor, length);
-}
-
-void store_u16le(uint8_t *to, uint16_t value)
-{
-    const uint16_t stored = htole16(value);
-    memcpy(to, &stored, sizeof(stored));
-}
-
-void store_u32le(uint8_t *to, uint32_t value)
-{
-    const uint32_t stored = htole32(value);
-    memcpy(to, &stored, sizeof(stored));
-}
-
-void store_u64le(uint8_t *to, uint64_t value)
-{
-    const uint64_t stored = htole64(value);
-    memcpy(to, &stored, sizeof(stored));
-}
-
-uint16_t load_u16le(const uint8_t *from)
-{
-    uint16_t stored;
-    memcpy(&stored, from, sizeof(stored));
-    return le16toh(stored);
-}
-
-uint32_t load_u32le(const uint8_t *from)
-{
-    uint32_t stored;
-    memcpy(&stored, from, sizeof(stored));
-    return le32toh(stored);
-}
-
-uint64_t load_u64le(const uint8_t *from)
-{
-    uint64_t stored;
-    memcpy(&stored, from, sizeof(stored));
-    return le64toh(stored);
 }

@@ -6,9 +6,11 @@
 #ifndef SHOAL_BASE_BYTES_H
 #define SHOAL_BASE_BYTES_H
 
+#include <endian.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 struct bytes {
     const uint8_t *data;
@@ -17,9 +19,22 @@ struct bytes {
 
 #define BYTES_LITERAL(text) ((struct bytes){(const uint8_t *)(text), sizeof(text) - 1})
 
-struct bytes bytes_of(const void *data, size_t length);
-struct bytes bytes_of_text(const char *text); /* without the terminating zero */
-bool bytes_equal(struct bytes a, struct bytes b);
+static inline struct bytes bytes_of(const void *data, size_t length)
+{
+    return (struct bytes){(const uint8_t *)data, length};
+}
+
+/* Without the terminating zero. */
+static inline struct bytes bytes_of_text(const char *text)
+{
+    return (struct bytes){(const uint8_t *)text, strlen(text)};
+}
+
+static inline bool bytes_equal(struct bytes a, struct bytes b)
+{
+    return a.length == b.length && (a.length == 0 || memcmp(a.data, b.data, a.length) == 0);
+}
+
 int bytes_compare(struct bytes a, struct bytes b); /* lexicographic by unsigned byte, shorter first */
 bool bytes_starts_with(struct bytes whole, struct bytes prefix);
 /* memcpy for much that is not read here soon: past the caches, where the CPU can. Fast to multiples of 64. For other
@@ -43,11 +58,43 @@ uint64_t cursor_u64le(struct cursor *cursor);
 struct bytes cursor_take(struct cursor *cursor, uint64_t length); /* a view into the source; empty and bad when short */
 void cursor_skip(struct cursor *cursor, uint64_t length);
 
-void store_u16le(uint8_t *to, uint16_t value);
-void store_u32le(uint8_t *to, uint32_t value);
-void store_u64le(uint8_t *to, uint64_t value);
-uint16_t load_u16le(const uint8_t *from);
-uint32_t load_u32le(const uint8_t *from);
-uint64_t load_u64le(const uint8_t *from);
+static inline void store_u16le(uint8_t *to, uint16_t value)
+{
+    const uint16_t stored = htole16(value);
+    memcpy(to, &stored, sizeof(stored));
+}
+
+static inline void store_u32le(uint8_t *to, uint32_t value)
+{
+    const uint32_t stored = htole32(value);
+    memcpy(to, &stored, sizeof(stored));
+}
+
+static inline void store_u64le(uint8_t *to, uint64_t value)
+{
+    const uint64_t stored = htole64(value);
+    memcpy(to, &stored, sizeof(stored));
+}
+
+static inline uint16_t load_u16le(const uint8_t *from)
+{
+    uint16_t stored;
+    memcpy(&stored, from, sizeof(stored));
+    return le16toh(stored);
+}
+
+static inline uint32_t load_u32le(const uint8_t *from)
+{
+    uint32_t stored;
+    memcpy(&stored, from, sizeof(stored));
+    return le32toh(stored);
+}
+
+static inline uint64_t load_u64le(const uint8_t *from)
+{
+    uint64_t stored;
+    memcpy(&stored, from, sizeof(stored));
+    return le64toh(stored);
+}
 
 #endif

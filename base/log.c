@@ -18,12 +18,20 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/format.h"
 
 enum { LINE_MAX_BYTES = 4096, QUOTED_COUNT = 8, QUOTED_BYTES = 512 };
 
 static atomic_int level_min = LOG_INFO;
 static char process[32];
 static bool to_journal;
+
+/* A pipe takes so much in one piece. */
+static _Thread_local struct {
+    bool is_on;
+    size_t length;
+    char lines[LINE_MAX_BYTES];
+} gathered;
 
 static const char *const level_names[] = {"debug", "info", "warn", "error"};
 static const int level_priorities[] = {7, 6, 4, 3}; /* syslog(3)'s */
@@ -78,7 +86,7 @@ enum status log_level_parse(const char *text, enum log_level *out)
 /* snprintf into what is left of the line; answers the new length, at most LINE_MAX_BYTES - 1. */
 __attribute__((format(printf, 3, 0))) static size_t put(char *line, size_t length, const char *format, va_list args)
 {
-    int added = vsnprintf(line + length, LINE_MAX_BYTES - length, format, args);
+    int added = format_into_v(line + length, LINE_MAX_BYTES - length, format, args);
     if (added < 0)
         return length;
     return MIN_OF(length + (size_t)added, (size_t)LINE_MAX_BYTES - 1);
@@ -115,6 +123,26 @@ static size_t put_time(char *line, size_t length)
     return length + text_length + sizeof tail;
 }
 
+static void write_gathered(void)
+{
+    if (gathered.length > 0) {
+        ssize_t ignored = write(STDERR_FILENO, gathered.lines, gathered.length);
+        (void)ignored;
+        gathered.length = 0;
+    }
+}
+
+void log_gather(void)
+{
+    gathered.is_on = true;
+}
+
+void log_flush(void)
+{
+    gathered.is_on = false;
+    write_gathered();
+}
+
 void log_event(enum log_level level, const char *room, const char *event, const char *format, ...)
 {
     if ((int)level < atomic_load_explicit(&level_min, memory_order_relaxed))
@@ -139,8 +167,12 @@ void log_event(enum log_level level, const char *room, const char *event, const 
             line[i] = ' ';
     }
     line[length++] = '\n';
-    ssize_t ignored = write(STDERR_FILENO, line, length);
-    (void)ignored;
+    if (length > sizeof gathered.lines - gathered.length)
+        write_gathered();
+    memcpy(gathered.lines + gathered.length, line, length);
+    gathered.length += length;
+    if (!gathered.is_on || level >= LOG_WARN)
+        write_gathered();
     errno = errno_kept;
 }
 

@@ -13,6 +13,8 @@
 #include <unistd.h>
 
 static const size_t HUGE_PAGE = 2 << 20;
+/* glibc's malloc has freed blocks of up to this size at hand for each thread; its calloc does not look there. */
+static const size_t SMALL_BYTES = 1024;
 
 /* Calls until mem_try_* fails once; negative: off. */
 static atomic_long fail_countdown = -1;
@@ -30,7 +32,12 @@ static _Noreturn void out_of_memory(size_t size)
 
 static void *allocate(size_t size)
 {
-    return calloc(1, size == 0 ? 1 : size);
+    if (size > SMALL_BYTES)
+        return calloc(1, size);
+    void *pointer = malloc(size == 0 ? 1 : size);
+    if (pointer != NULL)
+        explicit_bzero(pointer, size); /* compilers make a calloc of malloc and memset */
+    return pointer;
 }
 
 void *mem_alloc(size_t size)

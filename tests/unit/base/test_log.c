@@ -150,6 +150,41 @@ static void quoting(void **state)
     assert_string_equal(second, "\"two x\"");
 }
 
+static void mark(const char *text)
+{
+    assert_int_equal(write(STDERR_FILENO, text, strlen(text)), strlen(text));
+}
+
+static void gathering(void)
+{
+    log_init(LOG_INFO, NULL);
+    log_gather();
+    LOG_I("a", "one", "%s", "");
+    mark("first\n");
+    LOG_W("a", "two", "%s", "");
+    mark("warned\n");
+    for (int i = 0; i < 200; i++)
+        LOG_I("a", "many", "number=%d", i);
+    mark("most\n");
+    log_flush();
+    LOG_I("a", "alone", "%s", "");
+    mark("last\n");
+}
+
+static void gathered_lines_come_later_whole_and_in_order(void **state)
+{
+    (void)state;
+    const char *const order[] = {"first\nts=",   "event=one",   "event=two",    "\nwarned\n",  "number=0\n",
+                                 "number=100\n", "\nmost\nts=", "number=199\n", "event=alone", "\nlast\n"};
+    const char *text = captured(gathering), *at = text;
+    for (size_t i = 0; i < sizeof order / sizeof *order; i++)
+        assert_non_null(at = strstr(at, order[i]));
+    size_t lines = 0;
+    for (at = text; (at = strstr(at, "\nts=")) != NULL; at++)
+        lines++;
+    assert_int_equal(lines, 203);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -158,6 +193,7 @@ int main(void)
         cmocka_unit_test(the_journal_hears_the_level),
         cmocka_unit_test(one_event_is_one_line),
         cmocka_unit_test(quoting),
+        cmocka_unit_test(gathered_lines_come_later_whole_and_in_order),
     };
     return cmocka_run_group_tests_name("base.log", tests, NULL, NULL);
 }
