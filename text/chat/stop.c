@@ -119,6 +119,10 @@ static void release(struct stop *stop, size_t held, size_t count, struct buf *ou
 
 void stop_push(struct stop *stop, struct bytes text, struct buf *out)
 {
+    if (stop->count == 1) { /* there is no string to look for */
+        buf_append_bytes(out, text);
+        return;
+    }
     for (size_t i = 0; i < text.length && !stop->hit; i++) {
         size_t held = stop->nodes[stop->state].depth;
         stop->state = step(stop, stop->state, text.data[i]);

@@ -180,15 +180,26 @@ static void take_space(const struct added_token *token, struct bytes text, size_
         match->seen = MAX_OF(match->seen, seen_to(text, match->end));
 }
 
+/* Where the next byte is that a token begins with; text.length: nowhere. */
+static size_t next_begin(const struct added *added, struct bytes text, size_t at)
+{
+    const uint32_t *first = added->first;
+    for (const uint8_t *in = text.data + at; text.length - at >= 4; at += 4, in += 4) {
+        if ((first[in[0]] | first[in[1]] | first[in[2]] | first[in[3]]) != 0)
+            break;
+    }
+    while (at < text.length && first[text.data[at]] == 0)
+        at++;
+    return at;
+}
+
 bool added_find(const struct added *added, const struct added_policy *policy, struct bytes text, size_t from,
                 struct added_match *match)
 {
     if (added->tokens_count == 0)
         return false;
     size_t seen = 0;
-    for (size_t at = from; at < text.length; at++) {
-        if (added->first[text.data[at]] == 0)
-            continue;
+    for (size_t at = from; at < text.length && (at = next_begin(added, text, at)) < text.length; at++) {
         size_t end = 0;
         const struct added_token *token = longest_at(added, policy, text, at, &end, &seen);
         if (token == NULL)

@@ -562,15 +562,6 @@ static enum status encode_piece(const struct bpe *bpe, struct bpe_scratch *scrat
     return status;
 }
 
-void bpe_expect(const struct bpe *bpe, const struct bpe_scratch *scratch, struct bytes piece)
-{
-    if (piece.length == 0 || piece.length > WORD_CACHE_LENGTH_MAX || scratch->cache.entries == NULL)
-        return;
-    uint64_t hash = word_hash(piece);
-    __builtin_prefetch(&scratch->cache.entries[hash % WORD_CACHE_ENTRIES]);
-    __builtin_prefetch(&bpe->words[hash & bpe->words_mask]);
-}
-
 enum status bpe_encode(const struct bpe *bpe, struct bpe_scratch *scratch, struct bytes piece, bool control,
                        struct ids *out)
 {
@@ -589,4 +580,31 @@ enum status bpe_encode(const struct bpe *bpe, struct bpe_scratch *scratch, struc
         word_cache_put(entry, piece, control, out->data + before, out->count - before))
         entry->unknown = after_unknown; /* it may come again as a part of another piece */
     return status;
+}
+
+enum status bpe_encode_all(const struct bpe *bpe, struct bpe_scratch *scratch, const struct bytes *pieces, size_t count,
+                           bool control, struct ids *out)
+{
+    const struct word_cache_entry *entries[BPE_PIECES_MAX];
+    CHECK(count <= BPE_PIECES_MAX);
+    word_cache_open(&scratch->cache);
+    for (size_t i = 0; i < count; i++) {
+        const uint64_t hash =
+            word_hash(bytes_of(pieces[i].data, MIN_OF(pieces[i].length, (size_t)WORD_CACHE_LENGTH_MAX)));
+        entries[i] = word_cache_place(&scratch->cache, hash);
+        __builtin_prefetch(entries[i]);
+        __builtin_prefetch(&bpe->words[hash & bpe->words_mask]);
+    }
+    for (size_t i = 0; i < count; i++) {
+        const struct word_cache_entry *entry = entries[i];
+        if (word_cache_has(entry, pieces[i], control) && out->capacity - out->count >= WORD_CACHE_IDS_MAX) {
+            memcpy(out->data + out->count, entry->ids, sizeof entry->ids);
+            out->count += entry->count;
+            continue;
+        }
+        const enum status status = bpe_encode(bpe, scratch, pieces[i], control, out);
+        if (status != STATUS_OK)
+            return status;
+    }
+    return STATUS_OK;
 }

@@ -40,7 +40,7 @@ struct bpe_scratch {
 };
 void bpe_scratch_free(struct bpe_scratch *scratch);
 
-enum { BPE_PIECE_MAX = 1 << 30 };
+enum { BPE_PIECE_MAX = 1 << 30, BPE_PIECES_MAX = 16 };
 
 /* Borrows both, which must outlive it. */
 MUST_CHECK enum status bpe_new(const struct vocab *vocab, const struct vocab_tokenizer *from, struct bpe **out,
@@ -50,7 +50,9 @@ void bpe_free(struct bpe *bpe);
  */
 MUST_CHECK enum status bpe_encode(const struct bpe *bpe, struct bpe_scratch *scratch, struct bytes piece, bool control,
                                   struct ids *out);
-/* The piece will be encoded soon: has the memory fetched that it is looked up in. */
-void bpe_expect(const struct bpe *bpe, const struct bpe_scratch *scratch, struct bytes piece);
+/* The same for each of up to BPE_PIECES_MAX pieces, none empty: the memory that they are looked up in is fetched
+ * for all at once. */
+MUST_CHECK enum status bpe_encode_all(const struct bpe *bpe, struct bpe_scratch *scratch, const struct bytes *pieces,
+                                      size_t count, bool control, struct ids *out);
 
 #endif

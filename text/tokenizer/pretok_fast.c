@@ -27,7 +27,7 @@ enum {
 enum { BLOCK = 256, BLOCKS_OF_UNICODE = 0x110000 / BLOCK, BLOCKS_MAX = 1024, SEARCHED_BYTES_MAX = 2 << 20 };
 
 struct pretok_classes {
-    uint8_t ascii[128];
+    uint8_t ascii[256]; /* by byte; 0 for the parts of longer characters */
     uint16_t block_of[BLOCKS_OF_UNICODE];
     size_t blocks_count;
     uint8_t blocks[][BLOCK];
@@ -88,7 +88,7 @@ static struct pretok_classes *compress(const uint8_t *of_point)
         }
         classes->block_of[block] = (uint16_t)(same - 1);
     }
-    memcpy(classes->ascii, of_point, sizeof classes->ascii);
+    memcpy(classes->ascii, of_point, 0x80);
     return mem_realloc_array(classes, 1, sizeof *classes + classes->blocks_count * BLOCK);
 }
 
@@ -168,6 +168,8 @@ static inline unsigned class_at(struct subject text, size_t at, size_t *next)
 static inline size_t run_of(struct subject text, size_t at, unsigned bits)
 {
     size_t next;
+    while (at < text.length && (text.classes->ascii[text.data[at]] & bits) != 0)
+        at++;
     while (at < text.length && (class_at(text, at, &next) & bits) != 0)
         at = next;
     return at;
@@ -326,21 +328,58 @@ static size_t scan_o200k(const struct pretok_fast *fast, struct subject text, si
     return end > at ? end : lines_or_spaces(text, at);
 }
 
+/* Where the first numeral is. Eight bytes of ASCII at a time, as long as none is between 0x30 and 0x3f. */
+static size_t find_numeral(struct subject text, size_t at)
+{
+    const uint64_t ones = 0x0101010101010101;
+    while (at < text.length) {
+        for (uint64_t eight; text.length - at >= sizeof eight; at += sizeof eight) {
+            memcpy(&eight, text.data + at, sizeof eight);
+            if (((eight | ((eight ^ ones * 0x30) - ones * 0x10)) & ones * 0x80) != 0)
+                break;
+        }
+        for (size_t next, end = MIN_OF(at + 32, text.length); at < end; at = next) {
+            if ((class_at(text, at, &next) & NUMERAL) != 0)
+                return at;
+        }
+    }
+    return at;
+}
+
+/* Where the piece ends that begins at `at`. The alternatives of all patterns but that of digits cover every character. */
+static inline size_t piece_end(const struct pretok_fast *fast, struct subject text, size_t at)
+{
+    if (fast->family == PRETOK_DIGITS) {
+        const size_t end = numerals(text, at, fast->digits_max);
+        return end > at ? end : find_numeral(text, at);
+    }
+    return fast->family == PRETOK_GPT2     ? scan_gpt2(fast, text, at)
+           : fast->family == PRETOK_CL100K ? scan_cl100k(fast, text, at)
+                                           : scan_o200k(fast, text, at);
+}
+
+__attribute__((flatten)) size_t pretok_fast_cut(const struct pretok_fast *fast, struct bytes *whole,
+                                                struct bytes *pieces, size_t most)
+{
+    const struct subject text = {.data = whole->data, .length = whole->length, .classes = fast->classes};
+    size_t count = 0, at = 0;
+    while (count < most && at < text.length) {
+        const size_t end = piece_end(fast, text, at);
+        pieces[count++] = bytes_of(text.data + at, end - at);
+        at = end;
+    }
+    *whole = bytes_of(text.data + at, text.length - at);
+    return count;
+}
+
 bool pretok_fast_find(const struct pretok_fast *fast, struct bytes whole, size_t from, size_t *begin, size_t *end)
 {
     struct subject text = {.data = whole.data, .length = whole.length, .classes = fast->classes};
     if (from >= text.length)
         return false;
-    if (fast->family == PRETOK_DIGITS) {
-        *begin = run_without(text, from, NUMERAL);
-        *end = numerals(text, *begin, fast->digits_max);
-        return *begin < text.length;
-    }
-    *begin = from; /* the alternatives cover every character */
-    *end = fast->family == PRETOK_GPT2     ? scan_gpt2(fast, text, from)
-           : fast->family == PRETOK_CL100K ? scan_cl100k(fast, text, from)
-                                           : scan_o200k(fast, text, from);
-    return true;
+    *begin = fast->family == PRETOK_DIGITS ? find_numeral(text, from) : from;
+    *end = *begin < text.length ? piece_end(fast, text, *begin) : *begin;
+    return *begin < text.length;
 }
 
 /* ---- which pattern it is ------------------------------------------------------------------------------------ */

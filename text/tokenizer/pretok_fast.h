@@ -39,5 +39,8 @@ bool pretok_fast_known(struct bytes pattern, struct pretok_fast *out);
 MUST_CHECK enum status pretok_fast_prepare(struct pretok_fast *fast, struct error *error);
 /* The leftmost match at or behind `from` in valid UTF-8: false when there is none. pretok_fast_prepare came before. */
 bool pretok_fast_find(const struct pretok_fast *fast, struct bytes text, size_t from, size_t *begin, size_t *end);
+/* Cuts pieces off the front of *text, at most `most`, and says how many: matches and what lies between them, none empty.
+ * No pattern looks back, so what is left is a text like any other. */
+size_t pretok_fast_cut(const struct pretok_fast *fast, struct bytes *text, struct bytes *pieces, size_t most);
 
 #endif

@@ -86,6 +86,11 @@ void regex_free(struct regex *regex)
     mem_free(regex);
 }
 
+const struct pretok_fast *regex_scanner(const struct regex *regex)
+{
+    return regex->is_known ? &regex->known : NULL;
+}
+
 struct regex_scratch *regex_scratch_new(void)
 {
     struct regex_scratch *scratch = mem_new(struct regex_scratch);

@@ -13,6 +13,7 @@
 #include "base/bytes.h"
 #include "base/status.h"
 
+struct pretok_fast;
 struct regex;
 struct regex_scratch;
 
@@ -21,6 +22,8 @@ MUST_CHECK enum status regex_compile(struct bytes pattern, struct regex **out, s
 /* The same without the scanners of text/tokenizer/pretok_fast: what they are tested against. */
 MUST_CHECK enum status regex_compile_plain(struct bytes pattern, struct regex **out, struct error *error);
 void regex_free(struct regex *regex);
+/* Its scanner, which cuts many pieces at a time; NULL: it has none. */
+const struct pretok_fast *regex_scanner(const struct regex *regex);
 
 struct regex_scratch *regex_scratch_new(void);
 void regex_scratch_free(struct regex_scratch *scratch);

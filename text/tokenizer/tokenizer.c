@@ -19,6 +19,7 @@
 #include "text/tokenizer/decode.h"
 #include "text/tokenizer/matches.h"
 #include "text/tokenizer/normalize.h"
+#include "text/tokenizer/pretok_fast.h"
 #include "text/tokenizer/pretokenize.h"
 #include "text/tokenizer/regex.h"
 #include "text/tokenizer/sentencepiece.h"
@@ -31,8 +32,6 @@ enum { TEXT_MAX = 32 << 20, NORMALISED_MAX = TEXT_MAX * 4, SPARE_SYMBOLS_MAX = 6
 static const uint8_t SPACE_MARK[3] = {0xe2, 0x96, 0x81}; /* U+2581 */
 
 /* What one encode works with. */
-enum { AHEAD = 8 }; /* a power of two */
-
 struct encoder {
     const struct tokenizer *tokenizer;
     struct added_policy policy;
@@ -40,9 +39,9 @@ struct encoder {
     struct error *error;
     struct bytes text; /* the whole: a piece that starts with it may get its first space */
     struct workspace *work;
-    struct tokenizer_marks *marks; /* NULL: nobody wants them */
-    struct bytes ahead[AHEAD];     /* pieces that are found, but not yet encoded */
-    size_t found, encoded;         /* of all pieces */
+    struct tokenizer_marks *marks;      /* NULL: nobody wants them */
+    struct bytes found[BPE_PIECES_MAX]; /* pieces that are not yet encoded */
+    size_t found_count;
 };
 
 struct workspace {
@@ -332,20 +331,28 @@ static enum status encode_word(void *owner, struct bytes word, struct error *err
     return bpe_encode(tokenizer->bpe, &encoder->work->bpe, word, control, encoder->out);
 }
 
-static enum status encode_next(struct encoder *encoder)
+static enum status encode_found(struct encoder *encoder)
 {
-    return bpe_encode(encoder->tokenizer->bpe, &encoder->work->bpe, encoder->ahead[encoder->encoded++ % AHEAD],
-                      encoder->policy.specials == TOKENIZER_SPECIALS_ALL, encoder->out);
+    const size_t count = encoder->found_count;
+    encoder->found_count = 0;
+    return bpe_encode_all(encoder->tokenizer->bpe, &encoder->work->bpe, encoder->found, count,
+                          encoder->policy.specials == TOKENIZER_SPECIALS_ALL, encoder->out);
 }
 
-/* The memory that a piece is looked up in is on its way while those before it are encoded. */
-static enum status encode_later(struct encoder *encoder, struct bytes piece)
+static enum status encode_if_full(struct encoder *encoder)
+{
+    return encoder->found_count == BPE_PIECES_MAX ? encode_found(encoder) : STATUS_OK;
+}
+
+/* The last regex, where it has a scanner. */
+static enum status scan(struct encoder *encoder, const struct pretok_fast *scanner, struct bytes text)
 {
     enum status status = STATUS_OK;
-    bpe_expect(encoder->tokenizer->bpe, &encoder->work->bpe, piece);
-    if (encoder->found - encoder->encoded == AHEAD)
-        status = encode_next(encoder);
-    encoder->ahead[encoder->found++ % AHEAD] = piece;
+    while (status == STATUS_OK && text.length > 0) {
+        encoder->found_count += pretok_fast_cut(scanner, &text, encoder->found + encoder->found_count,
+                                                BPE_PIECES_MAX - encoder->found_count);
+        status = encode_if_full(encoder);
+    }
     return status;
 }
 
@@ -355,8 +362,13 @@ static enum status split_on(struct encoder *encoder, size_t level, struct bytes 
     const struct tokenizer *tokenizer = encoder->tokenizer;
     if (piece.length == 0)
         return STATUS_OK;
-    if (level == tokenizer->regexes_count)
-        return encode_later(encoder, piece);
+    if (level == tokenizer->regexes_count) {
+        encoder->found[encoder->found_count++] = piece;
+        return encode_if_full(encoder);
+    }
+    const struct pretok_fast *scanner = regex_scanner(tokenizer->regexes[level]);
+    if (scanner != NULL && level + 1 == tokenizer->regexes_count)
+        return scan(encoder, scanner, piece);
     if (encoder->work->regex == NULL)
         encoder->work->regex = regex_scratch_new();
     struct matches matches;
@@ -379,10 +391,8 @@ static enum status split_on(struct encoder *encoder, size_t level, struct bytes 
 /* The piece may be forgotten behind the call. */
 static enum status split(struct encoder *encoder, struct bytes piece)
 {
-    enum status status = split_on(encoder, 0, piece);
-    while (status == STATUS_OK && encoder->encoded < encoder->found)
-        status = encode_next(encoder);
-    return status;
+    const enum status status = split_on(encoder, 0, piece);
+    return status == STATUS_OK ? encode_found(encoder) : status;
 }
 
 static enum status pretokenize(struct encoder *encoder, struct bytes piece, bool first)

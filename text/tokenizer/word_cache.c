@@ -4,9 +4,6 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "text/tokenizer/word_hash.h"
-
-enum { CONTROL = 0x80 };
 
 void word_cache_free(struct word_cache *cache)
 {
@@ -14,9 +11,11 @@ void word_cache_free(struct word_cache *cache)
     *cache = (struct word_cache){0};
 }
 
-static void make(struct word_cache *cache)
+void word_cache_open(struct word_cache *cache)
 {
     enum { LINE = sizeof(struct word_cache_entry) };
+    if (cache->entries != NULL)
+        return;
     cache->memory = mem_alloc((WORD_CACHE_ENTRIES + 1) * (size_t)LINE);
     cache->entries = (void *)(((uintptr_t)cache->memory + LINE - 1) / LINE * LINE);
 }
@@ -26,11 +25,9 @@ struct word_cache_entry *word_cache_find(struct word_cache *cache, struct bytes 
     *known = false;
     if (word.length > WORD_CACHE_LENGTH_MAX)
         return NULL;
-    if (cache->entries == NULL)
-        make(cache);
-    struct word_cache_entry *entry = &cache->entries[word_hash(word) % WORD_CACHE_ENTRIES];
-    *known =
-        entry->length == (word.length | (control ? CONTROL : 0)) && word_hash_same(entry->word, word.data, word.length);
+    word_cache_open(cache);
+    struct word_cache_entry *entry = word_cache_place(cache, word_hash(word));
+    *known = word_cache_has(entry, word, control);
     return entry;
 }
 
@@ -38,7 +35,7 @@ bool word_cache_put(struct word_cache_entry *entry, struct bytes word, bool cont
 {
     if (count > WORD_CACHE_IDS_MAX)
         return false;
-    entry->length = (uint8_t)(word.length | (control ? CONTROL : 0));
+    entry->length = (uint8_t)(word.length | (control ? WORD_CACHE_CONTROL : 0));
     entry->count = (uint8_t)count;
     memcpy(entry->word, word.data, word.length);
     memcpy(entry->ids, ids, count * sizeof *ids);

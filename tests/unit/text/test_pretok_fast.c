@@ -61,10 +61,30 @@ static void pair_free(struct pair *pair)
     regex_scratch_free(pair->scratch);
 }
 
+/* Cut a few at a time, the pieces are the engine's matches and what lies between them. */
+static void compare_pieces(struct pair *pair, struct bytes text)
+{
+    struct error error = {0};
+    struct bytes pieces[3], rest = text;
+    size_t from = 0;
+    for (size_t count; (count = pretok_fast_cut(regex_scanner(pair->fast), &rest, pieces, COUNT_OF(pieces))) > 0;) {
+        for (size_t i = 0; i < count; from += pieces[i++].length) {
+            size_t begin, end;
+            if (regex_find(pair->plain, pair->scratch, text, from, &begin, &end, &error) != STATUS_OK)
+                begin = end = text.length;
+            assert_ptr_equal(pieces[i].data, text.data + from);
+            assert_int_equal(from + pieces[i].length, begin > from ? begin : end);
+        }
+    }
+    assert_int_equal(from, text.length);
+}
+
 static void compare(struct pair *pair, const char *pattern, struct bytes text)
 {
     struct error error = {0};
     size_t begin[2] = {0, 0}, end[2] = {0, 0};
+    if (text.length > 0)
+        compare_pieces(pair, text);
     for (size_t from = 0; from < text.length; from = end[0]) {
         enum status fast = regex_find(pair->fast, pair->scratch, text, from, &begin[0], &end[0], &error);
         enum status plain = regex_find(pair->plain, pair->scratch, text, from, &begin[1], &end[1], &error);
