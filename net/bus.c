@@ -35,6 +35,19 @@ void bus_socket_mark(struct bus_socket *socket)
     }
 }
 
+static void again_is_due(struct loop_timer *timer)
+{
+    bus_socket_mark(timer->context);
+}
+
+void bus_socket_sent_bundles(struct bus_socket *socket, bool all)
+{
+    list_remove(&socket->dirty);
+    if (!all) {
+        loop_timer_start(&socket->again, BUS_AGAIN_MS, 0);
+    }
+}
+
 /* Drains what is dirty now; false: nothing is left. */
 static bool pump_round(struct bus *bus)
 {
@@ -142,6 +155,7 @@ enum status bus_socket_open(struct bus *bus, int type, void *owner, bool (*drain
         mem_free(socket);
         return status;
     }
+    loop_timer_init(bus->loop, &socket->again, socket, again_is_due);
     socket->zmq = zmq;
     *out = socket;
     status = bus_socket_set(socket, ZMQ_LINGER, 0, error);
@@ -156,6 +170,7 @@ void bus_socket_close(struct bus_socket *socket)
     }
     list_remove(&socket->dirty);
     loop_poll_close(&socket->poll);
+    loop_timer_close(&socket->again);
     zmq_close(socket->zmq);
     socket->zmq = NULL;
     loop_release(socket->bus->loop, socket, mem_free);
@@ -268,18 +283,54 @@ void bus_socket_drop_parts(struct bus_socket *socket, bool more)
     }
 }
 
-int bus_socket_send_note(struct bus_socket *socket, enum bus_note note)
+int bus_socket_send_note(struct bus_socket *socket, enum bus_note note, struct bytes second)
 {
     uint8_t first = (uint8_t)note;
     int fault = bus_socket_send(socket, &first, sizeof(first), ZMQ_SNDMORE);
-    return fault == 0 ? bus_socket_send(socket, "", 0, 0) : fault;
+    return fault == 0 ? bus_socket_send(socket, second.data, second.length, 0) : fault;
 }
 
-enum bus_note bus_socket_receive_note(struct bus_socket *socket, zmq_msg_t *first)
+static struct bytes bytes_of_part(zmq_msg_t *part)
 {
-    bus_socket_drop_parts(socket, zmq_msg_more(first));
-    uint8_t note = zmq_msg_size(first) == 1 ? *(const uint8_t *)zmq_msg_data(first) : BUS_NOTE_NONE;
-    return note == BUS_NOTE_BEAT || note == BUS_NOTE_BYE ? (enum bus_note)note : BUS_NOTE_NONE;
+    return bytes_of(zmq_msg_data(part), zmq_msg_size(part));
+}
+
+static void read_note(struct bus_message *message)
+{
+    const struct bytes first = bytes_of_part(&message->first), second = bytes_of_part(&message->second);
+    const uint8_t letter = first.length == 1 ? first.data[0] : BUS_NOTE_NONE;
+    if (letter == BUS_NOTE_BUNDLE) {
+        message->frames_count = bus_bundle_read(second, message->frames);
+    } else if (letter == BUS_NOTE_BEAT || letter == BUS_NOTE_BYE) {
+        message->note = (enum bus_note)letter;
+        message->reads_bundles = second.length > 0 && memchr(second.data, BUS_NOTE_BUNDLE, second.length) != NULL;
+    }
+}
+
+bool bus_message_receive(struct bus_socket *socket, struct bus_message *message)
+{
+    zmq_msg_init(&message->first);
+    if (!bus_socket_receive(socket, &message->first)) {
+        zmq_msg_close(&message->first);
+        return false;
+    }
+    zmq_msg_init(&message->second);
+    message->note = BUS_NOTE_NONE;
+    message->reads_bundles = false;
+    message->frames_count = 0;
+    if (!zmq_msg_more(&message->first)) {
+        message->frames[message->frames_count++] = bytes_of_part(&message->first);
+    } else if (bus_socket_receive(socket, &message->second)) {
+        bus_socket_drop_parts(socket, zmq_msg_more(&message->second));
+        read_note(message);
+    }
+    return true;
+}
+
+void bus_message_close(struct bus_message *message)
+{
+    zmq_msg_close(&message->first);
+    zmq_msg_close(&message->second);
 }
 
 enum status bus_monitor_open(struct bus_socket *watched, int events, void *owner, bool (*drain)(void *owner),
@@ -366,7 +417,7 @@ uint64_t bus_refused(const struct bus *bus)
 
 static bool part_is(zmq_msg_t *part, const char *text)
 {
-    return bytes_equal(bytes_of(zmq_msg_data(part), zmq_msg_size(part)), bytes_of_text(text));
+    return bytes_equal(bytes_of_part(part), bytes_of_text(text));
 }
 
 /* The key's Z85 text when the request may pass: it becomes the User-Id of every message of that connection. */

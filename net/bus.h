@@ -7,6 +7,9 @@
  * through their loops, so that either notices when the other one is stopped or cut off; a loop may be held up for 4 s
  * without losing a connection.
  *
+ * A side that says much in short frames may bundle them: they then leave when its loop is about to sleep, not at once
+ * (bus_bundle.h). The receiver sees no difference.
+ *
  * Loop's thread only. ZMQ_FD is edge-triggered: the implementation drains after every send and receive and looks again
  * in a prepare handle. */
 #ifndef SHOAL_NET_BUS_H
@@ -51,6 +54,7 @@ struct bus_server_config {
     const char *endpoint;   /* tcp://host:port, a name of this host too; port 0 or * takes a free one */
     size_t frame_bytes_max; /* a peer that sends a larger one loses its connection, and nobody else does */
     int queue_max;          /* messages per peer and direction, beside what the kernel's buffers hold */
+    bool bundles;           /* a bundle is one message */
     void *context;
     void (*received)(void *context, const struct bus_peer *peer, struct bytes frame);
     /* The connection is gone: at once when its process died or closed it, after 5 to 6 s of silence otherwise, and
@@ -73,6 +77,7 @@ struct bus_client_config {
     const struct bus_identity *identity; /* who dials, as long as the client lives; NULL: the bus's own */
     size_t frame_bytes_max;
     int queue_max;
+    bool bundles;
     void *context;
     void (*received)(void *context, struct bytes frame);
     /* The connection's handshake succeeded / it broke, or the server was silent for 5 to 6 s (it is dialled again by

@@ -32,9 +32,11 @@ struct bus_client {
     struct bus_socket *monitor;
     struct loop_timer timer; /* DIALLING: the attempt's end; WAITING: the next one's begin */
     uint64_t wait_ms;
+    struct bus_bundle bundle;
     /* Of this connection (bus_internal.h tells of beats): */
     bool said;        /* something, since our last beat */
     bool beats;       /* the server does: its silence means something */
+    bool bundles;     /* we do, and the server reads them */
     bool beat_due;    /* one of ours is to be counted when all is read */
     unsigned unheard; /* beats of ours since we heard it */
     bool refused;     /* the last attempt was, for our key */
@@ -59,6 +61,7 @@ static void drop_sockets(struct bus_client *client)
     bus_socket_close(client->dealer);
     client->monitor = NULL;
     client->dealer = NULL;
+    bus_bundle_drop(&client->bundle);
 }
 
 static void enter_waiting(struct bus_client *client)
@@ -75,9 +78,9 @@ static void enter_connected(struct bus_client *client)
     client->state = CLIENT_CONNECTED;
     client->wait_ms = WAIT_FIRST_MS;
     client->refused = client->refused_logged = false;
-    client->beats = client->beat_due = false;
+    client->beats = client->bundles = client->beat_due = false;
     client->unheard = 0;
-    client->said = bus_socket_send_note(client->dealer, BUS_NOTE_BEAT) == 0; /* so that the server knows of us */
+    client->said = bus_socket_send_note(client->dealer, BUS_NOTE_BEAT, BUS_BEAT_SAYS) == 0; /* so it knows of us */
     if (client->config.connected != NULL) {
         client->config.connected(client->config.context);
     }
@@ -165,10 +168,11 @@ static void client_broke(struct bus_client *client, unsigned event)
     }
 }
 
-static void take_note(struct bus_client *client, enum bus_note note)
+static void take_note(struct bus_client *client, const struct bus_message *message)
 {
-    client->beats = client->beats || note == BUS_NOTE_BEAT;
-    if (note == BUS_NOTE_BYE && client->state == CLIENT_CONNECTED) {
+    client->beats = client->beats || message->note == BUS_NOTE_BEAT;
+    client->bundles = client->bundles || (client->config.bundles && message->reads_bundles);
+    if (message->note == BUS_NOTE_BYE && client->state == CLIENT_CONNECTED) {
         log_event(LOG_INFO, "net", "given_up_by_server", "endpoint=%s", client->endpoint);
         client_broke(client, 0);
     }
@@ -184,27 +188,31 @@ static void count_beat(struct bus_client *client)
     }
 }
 
-/* Takes up to BUS_DRAIN_MAX frames; false: nothing waits. `dealer` tells whether a callback ended this attempt. */
+/* Takes about BUS_DRAIN_MAX frames; false: nothing waits. `dealer` tells whether a callback ended this attempt. */
 static bool receive_some(struct bus_client *client, struct bus_socket *dealer)
 {
-    for (int i = 0; i < BUS_DRAIN_MAX; i++) {
-        zmq_msg_t frame;
-        zmq_msg_init(&frame);
-        bool taken = bus_socket_receive(dealer, &frame);
-        if (taken) {
-            client->unheard = 0;
+    struct bus_message message;
+    for (size_t taken = 0; taken < BUS_DRAIN_MAX; taken += MAX_OF(message.frames_count, 1U)) {
+        if (!bus_message_receive(dealer, &message)) {
+            return false;
         }
-        if (taken && zmq_msg_more(&frame)) {
-            take_note(client, bus_socket_receive_note(dealer, &frame));
-        } else if (taken) {
-            client->config.received(client->config.context, bytes_of(zmq_msg_data(&frame), zmq_msg_size(&frame)));
+        client->unheard = 0;
+        take_note(client, &message);
+        for (size_t i = 0; i < message.frames_count && client->dealer == dealer; i++) {
+            client->config.received(client->config.context, message.frames[i]);
         }
-        zmq_msg_close(&frame);
-        if (!taken || client->dealer != dealer) {
+        bus_message_close(&message);
+        if (client->dealer != dealer) {
             return false;
         }
     }
     return true;
+}
+
+/* As bus_socket_send. */
+static int send_bundle(struct bus_client *client)
+{
+    return client->bundle.count > 0 ? bus_bundle_send(&client->bundle, client->dealer) : 0;
 }
 
 static void read_events(struct bus_client *client, const struct bus_socket *monitor)
@@ -239,6 +247,7 @@ static bool client_drain(void *owner)
     if (client->dealer != dealer) {
         return false;
     }
+    bus_socket_sent_bundles(dealer, send_bundle(client) == 0);
     bool more = receive_some(client, dealer);
     /* A monitor only receives, so its descriptor tells of all that comes: asking it costs system calls at every frame. */
     if (client->dealer == dealer && !more && (monitor->has_news || client->state == CLIENT_DIALLING)) {
@@ -256,7 +265,8 @@ void bus_client_beat(struct bus_client *client)
         return;
     }
     if (!client->said) {
-        (void)bus_socket_send_note(client->dealer, BUS_NOTE_BEAT); /* full: what fills it is a sign of life, too */
+        /* Full: what fills it is a sign of life, too. */
+        (void)bus_socket_send_note(client->dealer, BUS_NOTE_BEAT, BUS_BEAT_SAYS);
     }
     client->said = false;
     client->beat_due = true;
@@ -277,6 +287,7 @@ enum status bus_dial(struct bus *bus, const struct bus_client_config *config, st
     client->bus = bus;
     client->config = *config;
     client->wait_ms = WAIT_FIRST_MS;
+    bus_bundle_init(&client->bundle, config->frame_bytes_max);
     memcpy(client->endpoint, config->endpoint, strlen(config->endpoint) + 1);
     client->config.endpoint = client->endpoint;
     loop_timer_init(bus->loop, &client->timer, client, client_timer_fired);
@@ -290,6 +301,20 @@ enum status bus_dial(struct bus *bus, const struct bus_client_config *config, st
     return STATUS_OK;
 }
 
+/* Into the bundle, into the next one, or by itself. */
+static int send_frame(struct bus_client *client, struct bytes frame)
+{
+    bus_socket_mark(client->dealer);
+    if (client->bundles && bus_bundle_add(&client->bundle, frame)) {
+        return 0;
+    }
+    const int fault = send_bundle(client);
+    if (fault != 0 || (client->bundles && bus_bundle_add(&client->bundle, frame))) {
+        return fault;
+    }
+    return bus_socket_send(client->dealer, frame.data, frame.length, 0);
+}
+
 enum status bus_client_send(struct bus_client *client, struct bytes frame)
 {
     if (client->state != CLIENT_CONNECTED) {
@@ -298,7 +323,7 @@ enum status bus_client_send(struct bus_client *client, struct bytes frame)
     if (frame.length > client->config.frame_bytes_max) {
         return STATUS_LIMIT;
     }
-    int fault = bus_socket_send(client->dealer, frame.data, frame.length, 0);
+    int fault = send_frame(client, frame);
     client->said = client->said || fault == 0;
     return fault == 0 ? STATUS_OK : fault == EAGAIN ? STATUS_FULL : STATUS_CLOSED;
 }
@@ -317,6 +342,7 @@ void bus_client_close(struct bus_client *client)
 {
     CHECK(client->state != CLIENT_CLOSED);
     client->state = CLIENT_CLOSED;
+    (void)send_bundle(client);
     list_remove(&client->link);
     drop_sockets(client);
     loop_timer_close(&client->timer);

@@ -23,9 +23,11 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "net/bus.h"
+#include "net/bus_bundle.h"
 
 enum {
     BUS_DRAIN_MAX = 256, /* messages taken from a socket at a time */
+    BUS_AGAIN_MS = 5,
     BUS_BEAT_MS = 1000,
     BUS_SILENT_BEATS = 5,
     BUS_HANDSHAKE_MS = 3000,
@@ -38,7 +40,20 @@ enum {
 enum bus_note {
     BUS_NOTE_NONE = 0,
     BUS_NOTE_BEAT = 'b',
+    BUS_NOTE_BUNDLE = 'm',
     BUS_NOTE_BYE = 'x' /* the server has given this connection up: dial again */
+};
+
+/* A beat's second part: the letters of further notes that its sender reads. */
+#define BUS_BEAT_SAYS BYTES_LITERAL("m")
+
+/* What came over a connection: a frame, or a note. */
+struct bus_message {
+    zmq_msg_t first, second;
+    enum bus_note note;
+    bool reads_bundles; /* a beat that says so */
+    struct bytes frames[BUS_BUNDLE_FRAMES_MAX];
+    size_t frames_count;
 };
 
 struct bus_socket {
@@ -49,6 +64,7 @@ struct bus_socket {
     struct list dirty;          /* in bus->dirty, or alone */
     bool has_news;              /* it was announced since the last time that nothing waited */
     struct loop_poll poll;
+    struct loop_timer again;
 };
 
 struct bus {
@@ -73,6 +89,9 @@ MUST_CHECK enum status bus_socket_open(struct bus *bus, int type, void *owner, b
                                        struct bus_socket **out, struct error *error);
 void bus_socket_close(struct bus_socket *socket); /* NULL is fine; drain does not run again */
 void bus_socket_mark(struct bus_socket *socket);
+/* For a drain that has sent its bundles and is about to receive, so those sends need no further drain. Where one found no
+ * room there is another after BUS_AGAIN_MS: receiving may swallow the news that there is some. */
+void bus_socket_sent_bundles(struct bus_socket *socket, bool all);
 MUST_CHECK enum status bus_socket_set(struct bus_socket *socket, int option, int value, struct error *error);
 MUST_CHECK enum status bus_socket_set_key(struct bus_socket *socket, int option, const uint8_t key[CURVE_KEY_BYTES],
                                           struct error *error);
@@ -89,9 +108,10 @@ bool bus_socket_receive(struct bus_socket *socket, zmq_msg_t *part); /* false: n
 int bus_socket_bind(struct bus_socket *socket, const char *endpoint);
 int bus_socket_connect(struct bus_socket *socket, const char *endpoint);
 /* As bus_socket_send; a ROUTER's routing id goes before it. */
-int bus_socket_send_note(struct bus_socket *socket, enum bus_note note);
-/* The rest of a message that `first` began; BUS_NOTE_NONE for shapes that nobody knows. */
-enum bus_note bus_socket_receive_note(struct bus_socket *socket, zmq_msg_t *first);
+int bus_socket_send_note(struct bus_socket *socket, enum bus_note note, struct bytes second);
+/* False: nothing waits. Else the message is to be closed; a shape that nobody knows has neither a note nor frames. */
+bool bus_message_receive(struct bus_socket *socket, struct bus_message *message);
+void bus_message_close(struct bus_message *message);
 /* The monitor of `watched`, open in *out. */
 MUST_CHECK enum status bus_monitor_open(struct bus_socket *watched, int events, void *owner, bool (*drain)(void *owner),
                                         struct bus_socket **out, struct error *error);

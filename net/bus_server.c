@@ -42,6 +42,9 @@ struct channel {
     bool gone;          /* the connection is */
     unsigned unheard;   /* beats of ours since it was heard */
     struct list ending; /* in server->ending, or alone */
+    bool bundles;       /* we do, and the client reads them */
+    struct bus_bundle bundle;
+    struct list holding; /* in server->holding while the bundle has frames */
     char user_id[CURVE_TEXT_BYTES];
 };
 
@@ -54,7 +57,8 @@ struct bus_server {
     struct map by_routing;
     struct map by_fd;
     struct list ending; /* channels that `closed` is to be told of */
-    struct list link;   /* in bus->servers */
+    struct list holding;
+    struct list link; /* in bus->servers */
     uint32_t gone[GONE_REMEMBERED];
     size_t gone_next;
     size_t gone_count;
@@ -108,12 +112,68 @@ static int channel_address(struct bus_server *server, struct channel *channel)
 static void channel_note(struct bus_server *server, struct channel *channel, enum bus_note note)
 {
     if (!channel->gone && channel_address(server, channel) == 0) {
-        (void)bus_socket_send_note(server->router, note);
+        (void)bus_socket_send_note(server->router, note, note == BUS_NOTE_BEAT ? BUS_BEAT_SAYS : BYTES_LITERAL(""));
     }
+}
+
+/* As channel_address. */
+static int channel_send_bundle(struct bus_server *server, struct channel *channel)
+{
+    if (channel->bundle.count == 0) {
+        return 0;
+    }
+    const int fault = channel_address(server, channel);
+    if (fault == 0) {
+        CHECK(bus_bundle_send(&channel->bundle, server->router) == 0);
+        list_remove(&channel->holding);
+    }
+    return fault;
+}
+
+static bool channel_hold(struct bus_server *server, struct channel *channel, struct bytes frame)
+{
+    if (!channel->bundles || !bus_bundle_add(&channel->bundle, frame)) {
+        return false;
+    }
+    if (list_empty(&channel->holding)) {
+        list_push_back(&server->holding, &channel->holding);
+    }
+    bus_socket_mark(server->router);
+    return true;
+}
+
+/* Into the bundle, into the next one, or by itself. */
+static int channel_send(struct bus_server *server, struct channel *channel, struct bytes frame)
+{
+    if (channel_hold(server, channel, frame)) {
+        return 0;
+    }
+    int fault = channel_send_bundle(server, channel);
+    if (fault != 0 || channel_hold(server, channel, frame)) {
+        return fault;
+    }
+    /* Room and route are settled with the routing id; the rest of the message can't be refused. */
+    fault = channel_address(server, channel);
+    CHECK(fault != 0 || bus_socket_send(server->router, frame.data, frame.length, 0) == 0);
+    return fault;
+}
+
+static void send_bundles(struct bus_server *server)
+{
+    LIST_FOR_EACH (node, &server->holding) {
+        (void)channel_send_bundle(server, LIST_ENTRY(node, struct channel, holding));
+    }
+}
+
+static void channel_drop_bundle(struct channel *channel)
+{
+    list_remove(&channel->holding);
+    bus_bundle_drop(&channel->bundle);
 }
 
 static void channel_give_up(struct bus_server *server, struct channel *channel)
 {
+    channel_drop_bundle(channel);
     channel->over = true;
     channel_note(server, channel, BUS_NOTE_BYE);
     channel_end(server, channel);
@@ -126,6 +186,7 @@ static void channel_forget(struct bus_server *server, struct channel *channel)
     server->gone[server->gone_next] = channel->routing;
     server->gone_next = (server->gone_next + 1) % GONE_REMEMBERED;
     server->gone_count = MIN_OF(server->gone_count + 1, (size_t)GONE_REMEMBERED);
+    channel_drop_bundle(channel);
     mem_free(channel);
 }
 
@@ -190,6 +251,8 @@ static struct channel *channel_make(struct bus_server *server, uint32_t routing,
     channel->routing = routing;
     channel->fd = (int)strtol(fd_text, NULL, 10);
     list_init(&channel->ending);
+    list_init(&channel->holding);
+    bus_bundle_init(&channel->bundle, server->config.frame_bytes_max);
     struct channel *before = map_get_u64(&server->by_fd, (uint64_t)channel->fd);
     if (before != NULL) {
         channel_gone(server, before); /* two can't share a descriptor: the monitor lost an event */
@@ -284,45 +347,42 @@ static struct channel *sender_of(struct bus_server *server, uint32_t routing, zm
     return channel;
 }
 
-static void take_note(struct bus_server *server, struct channel *channel, enum bus_note note)
+static void take_message(struct bus_server *server, struct channel *channel, const struct bus_message *message)
 {
-    if (note == BUS_NOTE_BEAT && !channel->beats) {
+    const struct bus_peer peer = channel->peer;
+    channel->bundles = channel->bundles || (server->config.bundles && message->reads_bundles);
+    if (message->note == BUS_NOTE_BEAT && !channel->beats) {
         channel->beats = true;
         channel_note(server, channel, BUS_NOTE_BEAT); /* at once, so that it knows the same of us */
     }
+    for (size_t i = 0; i < message->frames_count && !server->closing && !channel->over; i++) {
+        channel->known = true;
+        server->config.received(server->config.context, &peer, message->frames[i]);
+    }
 }
 
-static void deliver(struct bus_server *server, struct channel *channel, zmq_msg_t *payload)
+/* A message has a routing id in front; shapes that nobody knows are dropped. Returns for how many frames it counts; 0:
+ * nothing waits. */
+static size_t receive_one(struct bus_server *server)
 {
-    channel->known = true;
-    struct bus_peer peer = channel->peer;
-    server->config.received(server->config.context, &peer, bytes_of(zmq_msg_data(payload), zmq_msg_size(payload)));
-}
-
-/* False: nothing waits. A message is [routing id, frame] or [routing id, note]; other shapes are dropped. */
-static bool receive_one(struct bus_server *server)
-{
-    zmq_msg_t identity, payload;
+    zmq_msg_t identity;
+    struct bus_message message;
     zmq_msg_init(&identity);
-    zmq_msg_init(&payload);
-    bool taken = bus_socket_receive(server->router, &identity);
-    if (taken && zmq_msg_more(&identity) && bus_socket_receive(server->router, &payload)) {
-        bool is_note = zmq_msg_more(&payload);
-        enum bus_note note = is_note ? bus_socket_receive_note(server->router, &payload) : BUS_NOTE_NONE;
+    size_t count = bus_socket_receive(server->router, &identity) ? 1 : 0;
+    if (count > 0 && zmq_msg_more(&identity) && bus_message_receive(server->router, &message)) {
         uint32_t routing;
-        bool is_known = routing_of(&identity, &routing) && (!is_note || note != BUS_NOTE_NONE);
-        struct channel *channel = is_known ? sender_of(server, routing, &payload) : NULL;
-        if (channel != NULL && is_note) {
-            take_note(server, channel, note);
-        } else if (channel != NULL) {
-            deliver(server, channel, &payload);
+        bool is_known = routing_of(&identity, &routing) && (message.note != BUS_NOTE_NONE || message.frames_count > 0);
+        struct channel *channel = is_known ? sender_of(server, routing, &message.first) : NULL;
+        if (channel != NULL) {
+            take_message(server, channel, &message);
         } else if (!is_known) {
-            GARBAGE_DROP(GARBAGE_FRAME, "net", "frame_refused", "bytes=%zu", zmq_msg_size(&payload));
+            GARBAGE_DROP(GARBAGE_FRAME, "net", "frame_refused", "bytes=%zu", zmq_msg_size(&message.first));
         }
+        count = MAX_OF(count, message.frames_count);
+        bus_message_close(&message);
     }
     zmq_msg_close(&identity);
-    zmq_msg_close(&payload);
-    return taken;
+    return count;
 }
 
 /* A peer's last words may be handed over a moment after the event of its end: `closed` waits until everything was read
@@ -331,8 +391,12 @@ static bool server_drain(void *owner)
 {
     struct bus_server *server = owner;
     bool more = true;
-    for (int i = 0; more && i < BUS_DRAIN_MAX; i++) {
-        more = receive_one(server);
+    send_bundles(server);
+    bus_socket_sent_bundles(server->router, list_empty(&server->holding));
+    for (size_t taken = 0; more && taken < BUS_DRAIN_MAX;) {
+        const size_t count = receive_one(server);
+        more = count > 0;
+        taken += count;
         if (server->closing) {
             return false;
         }
@@ -388,6 +452,7 @@ enum status bus_serve(struct bus *bus, const struct bus_server_config *config, s
     map_init(&server->by_routing, CHANNELS_MAX);
     map_init(&server->by_fd, CHANNELS_MAX);
     list_init(&server->ending);
+    list_init(&server->holding);
     list_push_back(&bus->servers, &server->link);
     enum status status = server_open(server, error);
     char endpoint[ENDPOINT_MAX] = "";
@@ -423,13 +488,8 @@ enum status bus_server_send(struct bus_server *server, uint64_t number, struct b
     if (frame.length > server->config.frame_bytes_max) {
         return STATUS_LIMIT;
     }
-    int fault = channel_address(server, channel);
-    if (fault != 0) {
-        return fault == EAGAIN ? STATUS_FULL : STATUS_CLOSED;
-    }
-    /* Room and route were settled with the routing id; the rest of the message can't be refused. */
-    CHECK(bus_socket_send(server->router, frame.data, frame.length, 0) == 0);
-    return STATUS_OK;
+    const int fault = channel_send(server, channel, frame);
+    return fault == 0 ? STATUS_OK : fault == EAGAIN ? STATUS_FULL : STATUS_CLOSED;
 }
 
 static void server_free(void *memory)
@@ -439,6 +499,7 @@ static void server_free(void *memory)
     struct bytes key;
     void *channel;
     while (map_next(&server->by_number, &at, &key, &channel)) {
+        channel_drop_bundle(channel);
         mem_free(channel);
     }
     map_free(&server->by_number);
@@ -450,6 +511,7 @@ static void server_free(void *memory)
 void bus_server_close(struct bus_server *server)
 {
     server->closing = true;
+    send_bundles(server);
     list_remove(&server->link);
     bus_monitor_close(server->router, server->monitor);
     bus_socket_close(server->router);

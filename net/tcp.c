@@ -29,6 +29,7 @@ enum {
     LINGER_MS = 2000,         /* without a byte */
     LINGER_US_MAX = 30000000, /* in all */
     LINGER_BYTES_MAX = 64 << 20,
+    GATHERED_BYTES_FIRST = 1 << 10,
     GATHERED_BYTES_MAX = 16 << 10,
     BUFFER_KEPT_MAX = 16 << 10 /* what an idle connection may keep */
 };
@@ -216,6 +217,9 @@ enum status tcp_write(struct tcp *tcp, struct bytes data)
         return STATUS_FULL;
     }
     if (tcp->write_busy || uv_is_active((uv_handle_t *)&tcp->gathering)) {
+        if (tcp->waiting.capacity == 0 && tcp->queue_max >= GATHERED_BYTES_FIRST) { /* more will come */
+            (void)buf_reserve(&tcp->waiting, GATHERED_BYTES_FIRST - 1);
+        }
         buf_append_bytes(&tcp->waiting, data);
     } else if (data.length > 0) {
         write_now(tcp, data);

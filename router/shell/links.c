@@ -46,6 +46,7 @@ void links_dial(struct shell *shell, uint64_t number, const char *endpoint, cons
         .endpoint = endpoint,
         .frame_bytes_max = PROTO_FRAME_BYTES_MAX,
         .queue_max = LINK_QUEUE_MAX,
+        .bundles = true,
         .context = link,
         .received = link_received,
         .connected = link_connected,

@@ -248,8 +248,11 @@ static enum status listen_to_both(char **words, struct error *error)
     struct tcp_listener *listener;
     char endpoint[64];
     (void)snprintf(endpoint, sizeof(endpoint), "tcp://127.0.0.1:%s", words[3]);
-    const struct bus_server_config engine = {
-        .endpoint = endpoint, .frame_bytes_max = PROTO_FRAME_BYTES_MAX, .queue_max = 1 << 16, .received = frame_came};
+    const struct bus_server_config engine = {.endpoint = endpoint,
+                                             .frame_bytes_max = PROTO_FRAME_BYTES_MAX,
+                                             .queue_max = 1 << 16,
+                                             .bundles = true,
+                                             .received = frame_came};
     const struct tcp_listen_config http = {
         .port = (uint16_t)strtoul(words[4], NULL, 10), .backlog = 4096, .queue_max = 64 << 20, .incoming = client_came};
     enum status status;

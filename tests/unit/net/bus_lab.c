@@ -120,6 +120,7 @@ void serve(struct lab *lab)
     struct bus_server_config config = {.endpoint = "tcp://127.0.0.1:*",
                                        .frame_bytes_max = FRAME_MAX,
                                        .queue_max = QUEUE_MAX,
+                                       .bundles = lab->bundles,
                                        .context = lab,
                                        .received = server_received,
                                        .closed = server_closed};
@@ -195,6 +196,7 @@ struct bus_client *dial(struct lab *lab, const char *endpoint, const uint8_t ser
     struct bus_client_config config = {.endpoint = endpoint,
                                        .frame_bytes_max = FRAME_MAX,
                                        .queue_max = QUEUE_MAX,
+                                       .bundles = lab->bundles,
                                        .context = lab,
                                        .received = client_received,
                                        .connected = client_connected,

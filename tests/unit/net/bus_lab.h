@@ -47,6 +47,7 @@ struct lab {
     struct keys peer_keys[PEERS_MAX];
     struct proc peers[PEERS_MAX];
     uint64_t peers_ended;
+    bool bundles; /* its server and clients do */
     struct seen seen;
 };
 

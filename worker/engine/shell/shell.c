@@ -316,7 +316,8 @@ static void become_ready(struct shell *shell, const struct report *report)
                                              .queue_max = QUEUE_MAX,
                                              .context = shell,
                                              .received = shell_router_received,
-                                             .closed = shell_router_closed};
+                                             .closed = shell_router_closed,
+                                             .bundles = true};
     struct error error = {0};
     if (shell->options.stage > 0) { /* its routers are the head's */
         LOG_I("engine", "ready", "replica=%s stage=%d class=%016" PRIx64 " cpu=%s weights=%s", shell->options.replica,
