@@ -157,6 +157,7 @@ static void test_products_are_equal_on_all_paths_at_every_m(void **state)
     }
     check_product(&rng, MODEL_Q4_0, 17, 3104, 181); /* more activations than a core's cache keeps */
     check_product(&rng, MODEL_Q6_K, 17, 3072, 181);
+    check_product(&rng, MODEL_BF16, 37, 3104, 181);
     static const size_t columns[] = {1, 3, 31, 172, 577};
     for (size_t i = 0; i < COUNT_OF(columns); i++) {
         check_product(&rng, MODEL_F32, 18, columns[i], 7);

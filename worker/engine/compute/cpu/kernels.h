@@ -87,7 +87,7 @@ KERNEL_INLINE vf16 panel_load(const enum panel_type type, const uint8_t *base, s
 KERNEL_INLINE void panel(const int tokens, const enum panel_type type, const uint8_t *w, size_t stride, size_t k_count,
                          const float *const *x, vf16 *acc)
 {
-    const size_t element_bytes = type == PANEL_F32 ? 4 : type == PANEL_I8 ? 1 : 2;
+    const size_t element_bytes = type == PANEL_F32 ? 4 : 2;
     for (size_t k = 0; k < k_count; k++) {
         const vf16 row = panel_load(type, w, k * stride);
         if (tokens == 1)
@@ -162,6 +162,48 @@ static void matmul_float(const struct backend_matmul *call, panel_function *func
         function(tokens, w, BACKEND_PACK, call->matrix->columns, x, acc);
         tile_store(call, pack, token, tokens, acc);
     }
+}
+
+/* A whole tile of tokens with two packs: twice the sums that wait for nobody, and each activation is read once for both. */
+KERNEL_INLINE void panel_pair(const enum panel_type type, const struct backend_matmul *call, size_t pack, size_t token)
+{
+    const uint8_t *w = call->matrix->data + pack * call->matrix->pack_bytes, *w_next = w + call->matrix->pack_bytes;
+    const float *x = call->x + token * call->x_stride;
+    vf16 acc[2][VEC_TILE_FLOAT];
+    KERNEL_UNROLL
+    for (int t = 0; t < VEC_TILE_FLOAT; t++)
+        acc[0][t] = acc[1][t] = vf_set1(0.0f);
+    for (size_t k = 0; k < call->matrix->columns; k++) {
+        const vf16 row = panel_load(type, w, k * BACKEND_PACK), row_next = panel_load(type, w_next, k * BACKEND_PACK);
+        KERNEL_UNROLL
+        for (int t = 0; t < VEC_TILE_FLOAT; t++) {
+            const vf16 a = vf_set1(x[t * call->x_stride + k]);
+            acc[0][t] = vf_fma(row, a, acc[0][t]);
+            acc[1][t] = vf_fma(row_next, a, acc[1][t]);
+        }
+    }
+    tile_store(call, pack, token, VEC_TILE_FLOAT, acc[0]);
+    tile_store(call, pack + 1, token, VEC_TILE_FLOAT, acc[1]);
+}
+
+/* Where there are registers enough, pairs of packs take whole tiles of tokens, as many at a time as stay in the core's
+ * cache. What is left over of either goes pack by pack. */
+KERNEL_INLINE void matmul_floats(const enum panel_type type, panel_function *function,
+                                 const struct backend_matmul *call, size_t first, size_t last)
+{
+    enum { CACHED_FLOATS = 96 << 10 };
+    const size_t paired = VEC_REGISTERS >= 4 * VEC_TILE_FLOAT ? last - (last - first) % 2 : first;
+    const size_t most = MAX_OF(CACHED_FLOATS / VEC_TILE_FLOAT / call->matrix->columns, (size_t)4) * VEC_TILE_FLOAT;
+    struct backend_matmul rest = *call;
+    rest.token_first = call->token_last - (call->token_last - call->token_first) % VEC_TILE_FLOAT;
+    for (size_t begin = call->token_first; begin < rest.token_first; begin += most) {
+        for (size_t pack = first; pack < paired; pack += 2) {
+            for (size_t token = begin; token < MIN_OF(begin + most, rest.token_first); token += VEC_TILE_FLOAT)
+                panel_pair(type, call, pack, token);
+        }
+    }
+    for (size_t pack = first; pack < last; pack++)
+        matmul_float(pack < paired ? &rest : call, function, pack);
 }
 
 #define TILE_CASE(n, call_tile)                                                                                        \
@@ -339,19 +381,10 @@ TYPES_WIDE(MATMUL_WIDE)
         matmul_##name(call, pack);                                                                                     \
         break;
 
-static void kernel_matmul(const struct backend_matmul *call, size_t first, size_t last)
+static void matmul_integers(const struct backend_matmul *call, size_t first, size_t last)
 {
     for (size_t pack = first; pack < last; pack++) {
         switch (call->matrix->type) {
-        case MODEL_F32:
-            matmul_float(call, panel_f32, pack);
-            break;
-        case MODEL_F16:
-            matmul_float(call, panel_f16, pack);
-            break;
-        case MODEL_BF16:
-            matmul_float(call, panel_bf16, pack);
-            break;
         case MODEL_Q8_0:
             matmul_q8_0(call, pack);
             break;
@@ -366,6 +399,18 @@ static void kernel_matmul(const struct backend_matmul *call, size_t first, size_
             UNREACHABLE();
         }
     }
+}
+
+static void kernel_matmul(const struct backend_matmul *call, size_t first, size_t last)
+{
+    if (call->matrix->type == MODEL_F32)
+        matmul_floats(PANEL_F32, panel_f32, call, first, last);
+    else if (call->matrix->type == MODEL_F16)
+        matmul_floats(PANEL_F16, panel_f16, call, first, last);
+    else if (call->matrix->type == MODEL_BF16)
+        matmul_floats(PANEL_BF16, panel_bf16, call, first, last);
+    else
+        matmul_integers(call, first, last);
 }
 
 static void kernel_gather(const struct backend_matrix *matrix, size_t row, float *out)
