@@ -218,9 +218,9 @@ static void rate(const struct fleet *fleet, const struct fleet_need *need, const
     }
     match_prefixes(need, options, count, candidates);
     for (size_t i = 0; i < count; i++) {
-        const uint64_t cached = MIN_OF(candidates[i].cached_tokens, need->ids_count);
-        candidates[i].longer_tokens = route_load_longer(&options[i].replica->load, need->ids_count - cached);
+        route_look_ahead(&candidates[i], &options[i].replica->load, need->ids_count);
     }
+    route_allow_for_others(candidates, count);
 }
 
 static uint64_t seed_of(const struct fleet *fleet, const struct fleet_need *need)

@@ -7,6 +7,11 @@
 #include "base/check.h"
 #include "base/hash.h"
 
+/* Both are fitted to recorded requests (docs/decisions/0022). */
+#define OVERTAKING_MAX 0.3 /* shorter prompts get half of a step at most, and a rush ends */
+#define OVERTAKING_SHORTER                                                                                             \
+    6 /* they take of a shorter stream's half of each step, and so do those but one size shorter */
+
 static double token_s_of(const struct route_candidate *candidate)
 {
     return candidate->last.cost.token_s > 0 ? candidate->last.cost.token_s : ROUTE_TOKEN_S_UNKNOWN;
@@ -28,12 +33,40 @@ static double expense(const struct route_candidate *candidate, const struct rout
     return price * token_s_of(candidate) * (double)uncached(candidate, need);
 }
 
+void route_allow_for_others(struct route_candidate *candidates, size_t count)
+{
+    uint64_t all = 0, own = 0, least_cached = UINT64_MAX;
+    for (size_t i = 0; i < count; i++) {
+        all += MAX_OF(candidates[i].streams, candidates[i].own_streams);
+        own += candidates[i].own_streams;
+        least_cached = MIN_OF(least_cached, candidates[i].cached_tokens);
+    }
+    const double others = MIN_OF((double)(all - own) / (double)(own + 1), (double)ROUTE_OTHERS_MAX);
+    for (struct route_candidate *it = candidates; it < candidates + count; it++) {
+        const uint64_t since = it->queued_tokens - MIN_OF(it->last.queued_tokens, it->queued_tokens);
+        it->presumed_tokens = it->cached_tokens == least_cached ? (uint64_t)(others * (double)since) : 0;
+    }
+}
+
+static uint64_t queued_by_all(const struct route_candidate *candidate)
+{
+    return candidate->queued_tokens + candidate->presumed_tokens;
+}
+
 double route_score(const struct route_candidate *candidate, const struct route_need *need)
 {
-    const double wait_s = token_s_of(candidate) * (double)(candidate->queued_tokens + uncached(candidate, need));
+    const double wait_s = token_s_of(candidate) * (double)(queued_by_all(candidate) + uncached(candidate, need));
     const double own_s = token_s_of(candidate) * (double)uncached(candidate, need);
     const double dearer_s = 2 * (expense(candidate, need) - own_s);
     return wait_s + 2 * own_s + MIN_OF(MAX_OF(dearer_s, -ROUTE_PRICE_S), ROUTE_PRICE_S);
+}
+
+void route_look_ahead(struct route_candidate *candidate, const struct route_load *load, uint64_t tokens)
+{
+    const uint64_t lacking = tokens - MIN_OF(candidate->cached_tokens, tokens);
+    candidate->longer_tokens = route_load_longer(load, lacking);
+    candidate->unseen_tokens = route_load_unseen(load);
+    candidate->overtaking = route_load_overtaking(load, lacking);
 }
 
 double route_predict(const struct route_candidate *candidate, const struct route_need *need)
@@ -41,15 +74,20 @@ double route_predict(const struct route_candidate *candidate, const struct route
     const struct route_report *last = &candidate->last;
     const uint64_t own = uncached(candidate, need), cached = need->tokens - own;
     const uint64_t step_tokens = MAX_OF(last->step_tokens, 1U);
-    const uint64_t shorter = candidate->queued_tokens - MIN_OF(candidate->longer_tokens, candidate->queued_tokens);
+    const uint64_t queued = candidate->queued_tokens + candidate->unseen_tokens;
+    const uint64_t shorter = candidate->queued_tokens - MIN_OF(candidate->longer_tokens, candidate->queued_tokens) +
+                             candidate->unseen_tokens / 2;
     /* It has half of each step, which the others fill, and waits for the one under way. */
     const uint64_t shared = (2 * (shorter + own) + step_tokens - 1) / step_tokens * step_tokens + step_tokens / 2;
-    const uint64_t before = MIN_OF(candidate->queued_tokens, shared - MIN_OF(own, shared));
+    /* Either way, in its turn or as a shorter one: about as much comes meanwhile as is computed. */
+    const double in_turn = (double)queued * (1 + MIN_OF(candidate->overtaking, OVERTAKING_MAX));
+    const double as_shorter = (double)shared * (1 + OVERTAKING_SHORTER * candidate->overtaking) - (double)own;
+    const uint64_t before = (uint64_t)MIN_OF(in_turn, as_shorter);
     const uint64_t steps = last->step_tokens > 0 ? (before + own + step_tokens - 1) / step_tokens : 1;
     const double step_s = last->cost.base_s + token_s_of(candidate) * (double)last->decode_streams +
                           last->cost.kv_token_s * (double)last->decode_kv_tokens;
     const double read = (double)cost_kv_tokens(cached, own) +
-                        (double)last->queued_kv_tokens * (double)before / (double)MAX_OF(candidate->queued_tokens, 1U);
+                        (double)last->queued_kv_tokens * (double)before / (double)MAX_OF(queued, 1U);
     return (double)steps * step_s + token_s_of(candidate) * (double)(before + own) + last->cost.kv_token_s * read;
 }
 
@@ -80,7 +118,7 @@ static double work_s(const struct route_candidate *candidate, const struct route
 {
     const uint64_t own = uncached(candidate, need);
     return candidate->stale ? (double)candidate->own_streams + (double)own / (double)(need->tokens + 1)
-                            : token_s_of(candidate) * (double)(candidate->queued_tokens + own + candidate->streams);
+                            : token_s_of(candidate) * (double)(queued_by_all(candidate) + own + candidate->streams);
 }
 
 static bool has_less_to_do(const struct route_candidate *a, const struct route_candidate *b,

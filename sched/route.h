@@ -8,7 +8,8 @@
  * which another replica has already is taken from those who come next. The lowest wins. A price moves the score by
  * ROUTE_PRICE_S at most, or long prompts would queue at cheap replicas for seconds (docs/decisions/0022).
  *
- * Between two reports several routers would all send to the same replica. So scores within ROUTE_TIE_S are equal, and
+ * Between two reports several routers would all send to the same replica. So what this one has sent there since counts
+ * once for each of them, as they will have done the same (Suresh et al., C3, NSDI 2015). And scores within ROUTE_TIE_S are equal, and
  * a hash of router and stream names two of the equal ones; of these the stream takes the one that has less to do,
  * streams that run counted. Without a report for ROUTE_STALE_US a replica is taken only when no other has one either:
  * then the hash names two, and this router's own streams decide.
@@ -31,7 +32,7 @@
 #define ROUTE_TIE_S           0.1
 #define ROUTE_PRICE_S         0.1
 
-enum { ROUTE_STALE_US = 300000 };
+enum { ROUTE_STALE_US = 300000, ROUTE_OTHERS_MAX = 7 };
 
 struct route_candidate {
     const char *name;
@@ -40,7 +41,10 @@ struct route_candidate {
     uint64_t cached_tokens;   /* of this stream's, and */
     uint64_t others_tokens;   /* as far as another has them that it could fetch from; 0: none has more */
     uint64_t queued_tokens;
-    uint64_t longer_tokens; /* of these, those of prompts longer than what it lacks of this one */
+    uint64_t longer_tokens;   /* of these, those of prompts longer than what it lacks of this one */
+    uint64_t presumed_tokens; /* for the choice alone: route_allow_for_others */
+    uint64_t unseen_tokens;   /* for predictions alone, as sched/route_load has it, and so is */
+    double overtaking;
     uint64_t streams;
     uint64_t own_streams;     /* of this router */
     struct route_report last; /* what else the engine said; its cost.token_s 0: not known */
@@ -56,9 +60,17 @@ struct route_need {
     double first_s;           /* the first token is wanted within so long; 0: as the score has it */
 };
 
+/* Fills in what other routers will have sent since the reports. They are as many as the candidates have streams for each
+ * of this router's, ROUTE_OTHERS_MAX at most. Nothing is presumed of a replica that has more of the prompt than another:
+ * a guess shall not tear a chat from its prefix. */
+void route_allow_for_others(struct route_candidate *candidates, size_t count);
+/* Fills in what a prediction for a stream of so many tokens needs beside the report; after cached_tokens. */
+void route_look_ahead(struct route_candidate *candidate, const struct route_load *load, uint64_t tokens);
+
 double route_score(const struct route_candidate *candidate, const struct route_need *need);
 /* Seconds until the stream's first token there: the steps that this takes, each with what the running streams cost,
- * and the prompts before it with its own. Long prompts leave half of each step to shorter ones (sched/batch). */
+ * and the prompts before it with its own. Long prompts leave half of each step to shorter ones (sched/batch),
+ * also to those that come while it waits. */
 double route_predict(const struct route_candidate *candidate, const struct route_need *need);
 /* The best candidate's index, or ROUTE_NONE when none has the capacity. */
 size_t route_pick(const struct route_candidate *candidates, size_t count, const struct route_need *need);

@@ -5,6 +5,11 @@
 
 #include "base/check.h"
 
+static uint32_t size_of(uint64_t tokens)
+{
+    return batch_size_of((uint32_t)MIN_OF(tokens, (uint64_t)UINT32_MAX));
+}
+
 static void forget_first(struct route_load *load, size_t count)
 {
     load->sent_count -= count;
@@ -13,11 +18,16 @@ static void forget_first(struct route_load *load, size_t count)
 
 void route_load_reported(struct route_load *load, const struct route_report *report)
 {
-    load->report = *report;
+    uint64_t known = load->report.queued_tokens;
     size_t counted = 0;
     while (counted < load->sent_count && load->sent[counted].submit < report->submits_end) {
-        counted++;
+        known += load->sent[counted++].tokens;
     }
+    if (counted > 0) {
+        memmove(load->company + 1, load->company, sizeof(load->company) - sizeof(*load->company));
+        load->company[0] = report->queued_tokens - MIN_OF(known, report->queued_tokens);
+    }
+    load->report = *report;
     forget_first(load, counted);
 }
 
@@ -28,6 +38,10 @@ void route_load_sent(struct route_load *load, uint64_t submit, uint64_t tokens)
         forget_first(load, 1);
     }
     load->sent[load->sent_count++] = (struct route_sent){.submit = submit, .tokens = tokens};
+    for (size_t i = 0; i < BATCH_SIZES; i++) {
+        load->mix[i] = load->mix[i] < 1 ? 0 : load->mix[i] * (1 - 1.0 / ROUTE_MIX_SUBMITS);
+    }
+    load->mix[size_of(tokens)] += (double)tokens;
 }
 
 void route_load_done(struct route_load *load, uint64_t submit, uint64_t tokens)
@@ -58,16 +72,37 @@ uint64_t route_load_queued(const struct route_load *load)
 
 uint64_t route_load_longer(const struct route_load *load, uint64_t tokens)
 {
-    const uint32_t size = batch_size_of((uint32_t)MIN_OF(tokens, (uint64_t)UINT32_MAX));
+    const uint32_t size = size_of(tokens);
     uint64_t longer = 0;
     for (uint32_t i = size + 1; i < BATCH_SIZES; i++) {
         longer += load->report.queued_by_size[i];
     }
     for (size_t i = 0; i < load->sent_count; i++) {
         const uint64_t its = load->sent[i].tokens;
-        longer += batch_size_of((uint32_t)MIN_OF(its, (uint64_t)UINT32_MAX)) > size ? its : 0;
+        longer += size_of(its) > size ? its : 0;
     }
     return MIN_OF(longer, route_load_queued(load));
+}
+
+double route_load_overtaking(const struct route_load *load, uint64_t tokens)
+{
+    const uint32_t size = size_of(tokens);
+    double shorter = 0, all = (double)tokens;
+    for (uint32_t i = 0; i < BATCH_SIZES; i++) {
+        shorter += i + 1 < size ? load->mix[i] : 0;
+        all += load->mix[i];
+    }
+    return shorter > 0 ? shorter / all : 0;
+}
+
+/* By the median, which one rush does not move. Half of them were there first; and who has more than a step's worth
+ * of them has long ones, which let shorter ones pass. */
+uint64_t route_load_unseen(const struct route_load *load)
+{
+    _Static_assert(ROUTE_COMPANY_REPORTS == 3, "the median of three");
+    const uint64_t *last = load->company, low = MIN_OF(last[0], last[1]), high = MAX_OF(last[0], last[1]);
+    const uint64_t median = last[2] < low ? low : MIN_OF(last[2], high);
+    return MIN_OF(median / 2, load->report.step_tokens);
 }
 
 uint64_t route_load_streams(const struct route_load *load)

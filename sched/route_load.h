@@ -3,7 +3,10 @@
  * A report says it for everybody's streams, at the moment when the engine made it. What this router has sent since is
  * missing there, and would be for 100 ms; so the router keeps its newest submits, and adds them until a report names a
  * later one. Engines of release 44adf0e don't say which submits they have counted: then the router's own unfinished
- * prompts are the least that there is. Bounded: of more than ROUTE_SENT_MAX submits the oldest count as one. Pure. */
+ * prompts are the least that there is. Bounded: of more than ROUTE_SENT_MAX submits the oldest count as one.
+ *
+ * For predictions it also keeps what the past says of streams that nobody has reported: how long this router's last
+ * prompts there were, and how much other routers sent at the same time as they. Pure. */
 #ifndef SHOAL_SCHED_ROUTE_LOAD_H
 #define SHOAL_SCHED_ROUTE_LOAD_H
 
@@ -27,7 +30,7 @@ struct route_report {
     double pull_token_s; /* a token's time, if it is fetched from another replica; 0: not known */
 };
 
-enum { ROUTE_SENT_MAX = 64 };
+enum { ROUTE_SENT_MAX = 64, ROUTE_MIX_SUBMITS = 32, ROUTE_COMPANY_REPORTS = 3 };
 
 struct route_load {
     struct route_report report;
@@ -36,6 +39,8 @@ struct route_load {
         uint64_t tokens; /* to compute for it */
     } sent[ROUTE_SENT_MAX];
     size_t sent_count;
+    double mix[BATCH_SIZES]; /* tokens of about the last ROUTE_MIX_SUBMITS submits, by the size of their prompts */
+    uint64_t company[ROUTE_COMPANY_REPORTS]; /* in the last reports that counted some of them: what else was new */
 };
 
 void route_load_reported(struct route_load *load, const struct route_report *report);
@@ -47,6 +52,11 @@ void route_load_done(struct route_load *load, uint64_t submit, uint64_t tokens);
 uint64_t route_load_queued(const struct route_load *load);
 /* Of these, those of prompts that lack more than `tokens`, which such a stream need not wait for. */
 uint64_t route_load_longer(const struct route_load *load, uint64_t tokens);
+/* Of the prompt tokens that will come later, the share in prompts that are two sizes shorter than such a stream's, or
+ * more: those go before it, and before its equals in the queue. 0 to 1. */
+double route_load_overtaking(const struct route_load *load, uint64_t tokens);
+/* Prompt tokens that other routers are likely to have sent since the report, and that go before this router's next. */
+uint64_t route_load_unseen(const struct route_load *load);
 /* Streams there, those under way included. */
 uint64_t route_load_streams(const struct route_load *load);
 

@@ -113,17 +113,17 @@ static double seconds_until_first(const struct choice *choice, size_t replica)
 static struct route_candidate candidate_of(const struct choice *choice, size_t replica)
 {
     const struct sim_view *view = &choice->router->views[replica];
-    const uint64_t own = choice->question->ids_count, cached = choice->cached[replica];
-    return (struct route_candidate){
+    struct route_candidate candidate = {
         .name = view->name,
         .capacity_tokens = choice->question->is_second && choice->question->first == replica ? 0 : UINT64_MAX,
         .cached_tokens = choice->cached[replica],
         .queued_tokens = route_load_queued(&view->load),
-        .longer_tokens = route_load_longer(&view->load, own - MIN_OF(cached, own)),
         .streams = route_load_streams(&view->load),
         .own_streams = view->streams,
         .last = view->load.report,
         .price = view->price};
+    route_look_ahead(&candidate, &view->load, choice->question->ids_count);
+    return candidate;
 }
 
 static struct route_need need_of(const struct choice *choice)
@@ -139,6 +139,7 @@ static size_t choose_shoal(const struct choice *choice)
     struct route_candidate candidates[SIM_REPLICAS_MAX];
     for (size_t i = 0; i < choice->router->replicas; i++)
         candidates[i] = candidate_of(choice, i);
+    route_allow_for_others(candidates, choice->router->replicas);
     const struct route_need need = need_of(choice);
     return route_pick(candidates, choice->router->replicas, &need);
 }

@@ -161,7 +161,7 @@ static void the_cheapest_node_gets_the_stream(void **state)
     assert_ptr_equal(fleet_pick(&fleet, &need, &choice), at(&fleet, 0));
     take_view(&fleet, nodes, COUNT_OF(nodes), &actions);
     for (size_t i = 1; i < REPLICAS; i++) { /* all but the dear one have a little to do; those without a price, much */
-        route_load_sent(&at(&fleet, i)->load, 1, i == 7 ? 50 : 1000);
+        at(&fleet, i)->load.report.queued_tokens = i == 7 ? 50 : 1000;
     }
     assert_ptr_equal(fleet_pick(&fleet, &need, &choice), at(&fleet, 7));
     fleet_free(&fleet);

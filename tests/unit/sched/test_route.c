@@ -238,6 +238,46 @@ static void a_short_prompt_need_not_wait_for_long_ones(void **state)
     assert_seconds(&it, 2.3);
 }
 
+static void streams_that_nobody_has_reported_are_waited_for(void **state)
+{
+    (void)state;
+    struct route_candidate it = idle("m/0");
+    it.last.step_tokens = 500;
+    it.unseen_tokens = 500;
+    assert_seconds(&it, 2.5);
+    it.unseen_tokens = 0;
+    it.overtaking = 0.1;
+    assert_seconds(&it, 2); /* it begins at once */
+    it.queued_tokens = 100000;
+    assert_seconds(&it, 112);
+    it.overtaking = 1; /* they don't get all of a step */
+    assert_seconds(&it, 132);
+    it.longer_tokens = 100000;
+    it.overtaking = 0.25;
+    assert_seconds(&it, 4.25 * 2.5);
+}
+
+/* The first had 400 tokens less by the reports, and has got 200 of this router since. */
+static void what_was_sent_since_the_report_counts_for_each_router(void **state)
+{
+    (void)state;
+    struct route_candidate both[] = {idle("m/0"), idle("m/1")};
+    both[0].queued_tokens = 200;
+    both[1].queued_tokens = both[1].last.queued_tokens = 400;
+    both[0].streams = both[0].own_streams = both[1].streams = both[1].own_streams = 2;
+    route_allow_for_others(both, 2);
+    assert_int_equal(pick(&both[0], &both[1], &need_2000), 0);
+    both[0].streams = both[1].streams = 10;
+    route_allow_for_others(both, 2);
+    assert_int_equal(pick(&both[0], &both[1], &need_2000), 1);
+    both[0].streams = 10000;
+    route_allow_for_others(both, 2);
+    assert_int_equal(both[0].presumed_tokens, ROUTE_OTHERS_MAX * 200);
+    both[0].cached_tokens = 16;
+    route_allow_for_others(both, 2);
+    assert_int_equal(pick(&both[0], &both[1], &need_2000), 0);
+}
+
 /* 64 replicas hold all, half or nothing of a prompt of 8,000 tokens, whose chain the stream has kept. The time is that
  * of a quiet core; the test only ends what takes twenty times as much. */
 static void a_choice_among_many_replicas_is_quick(void **state)
@@ -296,6 +336,8 @@ int main(void)
         cmocka_unit_test(who_names_a_time_gets_the_cheapest_that_meets_it),
         cmocka_unit_test(every_term_of_the_prediction_counts),
         cmocka_unit_test(a_short_prompt_need_not_wait_for_long_ones),
+        cmocka_unit_test(streams_that_nobody_has_reported_are_waited_for),
+        cmocka_unit_test(what_was_sent_since_the_report_counts_for_each_router),
         cmocka_unit_test(a_choice_among_many_replicas_is_quick),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

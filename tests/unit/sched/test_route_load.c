@@ -90,6 +90,49 @@ static void longer_prompts_are_told_apart(void **state)
     assert_int_equal(route_load_longer(&load, 100000), 0);
 }
 
+/* One submit of 100 tokens to an idle replica, whose next report has so many more. */
+static void send_beside(struct route_load *load, uint64_t submit, uint64_t others_tokens)
+{
+    struct route_report next = {.step_tokens = 1000, .submits_end = submit};
+    route_load_reported(load, &next);
+    route_load_sent(load, submit, 100);
+    next.queued_tokens = 100 + others_tokens;
+    next.submits_end++;
+    route_load_reported(load, &next);
+}
+
+static void others_are_expected_where_they_came_as_a_rule(void **state)
+{
+    (void)state;
+    struct route_load load = {0};
+    send_beside(&load, 1, 50000);
+    assert_int_equal(route_load_unseen(&load), 0);
+    send_beside(&load, 2, 600);
+    assert_int_equal(route_load_unseen(&load), 300);
+    send_beside(&load, 3, 50000);
+    assert_int_equal(route_load_unseen(&load), 1000);
+    send_beside(&load, 4, 0);
+    send_beside(&load, 5, 0);
+    assert_int_equal(route_load_unseen(&load), 0);
+}
+
+static void later_prompts_are_like_the_last_ones(void **state)
+{
+    (void)state;
+    struct route_load load = {0};
+    assert_true(route_load_overtaking(&load, 0) == 0);
+    for (uint64_t submit = 1; submit <= 300; submit++) {
+        route_load_sent(&load, submit, submit % 2 == 0 ? 1000 : 3000);
+    }
+    assert_true(route_load_overtaking(&load, 1000) == 0 && route_load_overtaking(&load, 2000) == 0);
+    assert_float_equal(route_load_overtaking(&load, 3000), 0.25, 0.02);
+    assert_true(route_load_overtaking(&load, 9000) > 0.85);
+    for (uint64_t submit = 301; submit <= 600; submit++) {
+        route_load_sent(&load, submit, 3000);
+    }
+    assert_true(route_load_overtaking(&load, 3000) < 0.01);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -98,6 +141,8 @@ int main(void)
         cmocka_unit_test(an_old_engines_report_is_never_less_than_our_own),
         cmocka_unit_test(longer_prompts_are_told_apart),
         cmocka_unit_test(a_burst_is_bounded_and_loses_no_token),
+        cmocka_unit_test(others_are_expected_where_they_came_as_a_rule),
+        cmocka_unit_test(later_prompts_are_like_the_last_ones),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
