@@ -511,6 +511,16 @@ size_t fleet_serving(const struct fleet *fleet, const char *model)
     return count;
 }
 
+size_t fleet_streams(const struct fleet *fleet, const char *model)
+{
+    size_t count = 0;
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        count += strcmp(replica->model, model) == 0 ? replica->streams_count : 0;
+    }
+    return count;
+}
+
 /* What an engine last reported. */
 struct fact {
     const char *name, *help;

@@ -182,6 +182,7 @@ uint64_t fleet_capacity(const struct fleet *fleet, const char *model);
 /* Has a replica of the model a place that is not kept for a suspect, or among the last ones that it leaves to others? */
 bool fleet_takes(const struct fleet *fleet, const char *model, uint64_t leaves);
 size_t fleet_serving(const struct fleet *fleet, const char *model); /* NULL: of any model */
+size_t fleet_streams(const struct fleet *fleet, const char *model); /* of this router, at its replicas */
 /* What the replicas last reported, in Prometheus' text format: their number changes, so they are no fixed series. */
 void fleet_print(const struct fleet *fleet, struct buf *out);
 

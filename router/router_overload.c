@@ -60,6 +60,7 @@ void overload_tick(struct router *router)
     LIST_FOR_EACH (node, &router->models) {
         struct model_words *model = LIST_ENTRY(node, struct model_words, node);
         note(router, model, model->waiting);
+        model->pace.taken = model->waiting > 0 ? fleet_streams(&router->fleet, model->name) : 0;
     }
 }
 

@@ -25,7 +25,10 @@ void pace_freed(struct pace *pace, uint64_t now_us)
 
 double pace_wait_s(const struct pace *pace, uint64_t before)
 {
-    return pace->count < PACE_LEAST ? 0 : pace->gap_s * (double)(before + 1);
+    const uint64_t most = MAX_OF(pace->count + pace->taken, (uint64_t)PACE_LEAST);
+    const double gap_s =
+        pace->count < PACE_LEAST ? (pace->gap_s * pace->count + pace->open_s) / (double)most : pace->gap_s;
+    return gap_s * (double)(before + 1);
 }
 
 unsigned pace_again_s(struct pace *pace, double excess_s, uint64_t now_us)

@@ -1,8 +1,9 @@
 /* sched/pace: how quickly places become free where streams wait for them, and so how long one more would wait.
  *
  * Only time in which somebody waits counts: then as many streams come as places become free, and their rate is what the
- * replicas can do. It is the mean of the last PACE_MEMORY places; before there were PACE_LEAST nothing is known, and
- * nothing is said. So a burst whose end nobody has seen is not taken for an overload. (How long streams keep their places
+ * replicas can do. It is the mean of the last PACE_MEMORY places. Before there were PACE_LEAST the best is assumed: that
+ * all places that are taken become free this moment, and no fewer than PACE_LEAST in all. So a burst whose end nobody has
+ * seen is not taken for an overload, and neither does a sudden overload fill the queue with streams that wait in vain. (How long streams keep their places
  * would say the same by Little's law, but only when an overload has lasted for as long as they stay.)
  *
  * Whoever is sent away is told when to come again: each of them one place later than the one before, or all would come
@@ -22,6 +23,7 @@ enum {
 struct pace {
     double gap_s; /* between two places, on the mean */
     uint32_t count;
+    uint64_t taken;      /* places, as their owner last counted */
     bool somebody_waits; /* since at_us */
     uint64_t at_us;
     double open_s;     /* that somebody waited since the last place, until at_us */
@@ -32,7 +34,7 @@ struct pace {
 void pace_pass(struct pace *pace, bool somebody_waits, uint64_t now_us);
 /* A place became free. */
 void pace_freed(struct pace *pace, uint64_t now_us);
-/* Until there is one for a stream that waits behind `before` others; 0: not known. */
+/* Until there is one for a stream that waits behind `before` others; 0: nobody has waited yet. */
 double pace_wait_s(const struct pace *pace, uint64_t before);
 /* When somebody should come again who would wait `excess_s` too long: 1 to PACE_AGAIN_S_MAX. */
 unsigned pace_again_s(struct pace *pace, double excess_s, uint64_t now_us);

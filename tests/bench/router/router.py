@@ -195,12 +195,14 @@ def measure_refusals(options: argparse.Namespace) -> None:
             os.sched_setaffinity(0, {MEASURED_CORE})  # the other core is the engine's
             request = write_request(Path(name), 8, False, ignore_eos=True)
             peak = load(router, request, 8, 10)["rate"]
-            crowd = load(router, request, 4000, 40, 10 * peak)
+            crowds = {name: load(router, request, 4000, 40, 10 * peak) for name in ("a router's first overload", "its second")}
         finally:
             os.sched_setaffinity(0, {OTHER_CORE})
             fleet.stop()
-    print(f"peak {peak:.1f} answers/s; at ten times as many requests {crowd['rate'] / peak:.2f} of that, and {crowd['refused']:.0f} "
-          f"refusals after p50 {crowd['refused_p50_us'] / 1000:.2f} ms, {crowd['refused_in_10_ms'] / crowd['refused']:.1%} of them within 10 ms")
+    print(f"peak {peak:.1f} answers/s; ten times as many requests:")
+    for name, crowd in crowds.items():
+        print(f"{name}: {crowd['rate'] / peak:.2f} of the peak, and {crowd['refused']:.0f} refusals after p50 "
+              f"{crowd['refused_p50_us'] / 1000:.2f} ms, {crowd['refused_in_10_ms'] / crowd['refused']:.1%} of them within 10 ms")
 
 
 def main() -> None:

@@ -19,11 +19,16 @@ static struct pace pace_of(unsigned count, uint64_t gap_us)
     return pace;
 }
 
-static void nothing_is_said_before_some_places_became_free(void **state)
+static void the_best_is_assumed_before_some_places_became_free(void **state)
 {
     (void)state;
-    const struct pace few = pace_of(PACE_LEAST - 1, SECOND), enough = pace_of(PACE_LEAST, SECOND);
-    assert_true(pace_wait_s(&few, 1000) == 0);
+    struct pace none = pace_of(0, 0), few = pace_of(PACE_LEAST / 2, SECOND), enough = pace_of(PACE_LEAST, SECOND);
+    assert_true(pace_wait_s(&none, 1000) == 0);
+    none.taken = 100;
+    pace_pass(&none, true, 11 * SECOND);
+    assert_true(fabs(pace_wait_s(&none, 199) - 20) < 1e-6);
+    assert_true(fabs(pace_wait_s(&few, 999) - 500) < 1e-6);
+    enough.taken = 100;
     assert_true(fabs(pace_wait_s(&enough, 1000) - 1001) < 1e-6);
 }
 
@@ -71,7 +76,7 @@ static void each_comes_again_for_a_place_of_its_own(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(nothing_is_said_before_some_places_became_free),
+        cmocka_unit_test(the_best_is_assumed_before_some_places_became_free),
         cmocka_unit_test(only_time_in_which_somebody_waits_counts),
         cmocka_unit_test(the_mean_follows_what_changes),
         cmocka_unit_test(each_comes_again_for_a_place_of_its_own),
