@@ -16,6 +16,19 @@ function(shoal_program name)
     target_link_libraries(${name} PRIVATE shoal_flags ${ARG_LIBS})
 endfunction()
 
+# shoal_optimise_whole(PROGRAM rooms…): gcc optimises the program and these rooms as one when it links them. That is worth
+# a tenth where work is many small calls across files, and takes half a minute.
+function(shoal_optimise_whole program)
+    if(NOT CMAKE_C_COMPILER_ID STREQUAL "GNU" OR CMAKE_BUILD_TYPE STREQUAL "Debug" OR SHOAL_SANITIZE)
+        return()
+    endif()
+    foreach(target ${program} ${ARGN})
+        target_compile_options(${target} PRIVATE -flto -ffat-lto-objects)
+    endforeach()
+    set_target_properties(${program} PROPERTIES SHOAL_WHOLE ON)
+    target_link_options(${program} PRIVATE -ffile-prefix-map=${CMAKE_SOURCE_DIR}/= -ffile-prefix-map=${CMAKE_BINARY_DIR}=build)
+endfunction()
+
 # A Debian library by its pkg-config name, as an imported target PkgConfig::VAR; those in pinned.cmake are static.
 macro(shoal_pkg var name)
     if(TARGET PkgConfig::${var})

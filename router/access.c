@@ -2,10 +2,10 @@
 #include "router/access.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
+#include "base/format.h"
 #include "base/log.h"
 #include "router/api.h"
 #include "router/request.h"
@@ -33,7 +33,7 @@ void access_begin(struct access *access, const struct api_http *http, struct byt
 
 void access_placed(struct access *access, const char *replica, uint64_t now_us)
 {
-    (void)snprintf(access->replica, sizeof(access->replica), "%s", replica);
+    (void)format_into(access->replica, sizeof(access->replica), "%s", replica);
     access->placed_us = access->placed_us != 0 ? access->placed_us : now_us;
     access->attempts++;
 }
@@ -48,7 +48,7 @@ static const char *since(const struct request *request, const char *name, uint64
 {
     out[0] = '\0';
     if (at_us != 0) {
-        (void)snprintf(out, out_size, " %s=%" PRIu64, name, (at_us - request->arrived_us) / 1000);
+        (void)format_into(out, out_size, " %s=%" PRIu64, name, (at_us - request->arrived_us) / 1000);
     }
     return out;
 }

@@ -5,6 +5,7 @@
 #include <stddef.h>
 #include <stdio.h>
 
+#include "base/format.h"
 #include "base/json.h"
 
 enum { RETRY_S_MAX = 60 /* the official clients sleep for no longer, and would come too early */ };
@@ -30,7 +31,7 @@ static void fill(struct openai_error *error, unsigned http_status, const char *c
     error->type = type_of_status(http_status);
     error->code = code;
     error->retry_after_s = 0;
-    (void)snprintf(error->param, sizeof(error->param), "%s", param != NULL ? param : "");
+    (void)format_into(error->param, sizeof(error->param), "%s", param != NULL ? param : "");
     (void)vsnprintf(error->message, sizeof(error->message), format, args);
 }
 
@@ -76,9 +77,9 @@ void openai_retry_headers(unsigned http_status, unsigned retry_after_s, char *ou
         retry_after_s > RETRY_S_MAX || (retry_after_s == 0 && (http_status == 429 || http_status == 500));
     char after[32] = "";
     if (retry_after_s > 0) {
-        (void)snprintf(after, sizeof(after), "Retry-After: %u\r\n", retry_after_s);
+        (void)format_into(after, sizeof(after), "Retry-After: %u\r\n", retry_after_s);
     }
-    (void)snprintf(out, out_size, "%s%s", after, is_vain ? "x-should-retry: false\r\n" : "");
+    (void)format_into(out, out_size, "%s%s", after, is_vain ? "x-should-retry: false\r\n" : "");
 }
 
 static void write_text_or_null(struct buf *out, const char *text)

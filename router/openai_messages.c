@@ -2,9 +2,9 @@
  *
  * What the template sees is a tree of its own whose texts are the body's: nothing is copied, and nothing unchecked gets
  * in. */
-#include <stdio.h>
 
 #include "base/check.h"
+#include "base/format.h"
 #include "router/openai_request.h"
 #include "router/openai_values.h"
 
@@ -37,13 +37,13 @@ static bool add_part(const struct json *part, const char *at, struct json *list,
     }
     const struct json *type = json_get(part, "type");
     if (!json_is_string(type, "text")) {
-        (void)snprintf(param, sizeof(param), "%s.type", at);
+        (void)format_into(param, sizeof(param), "%s.type", at);
         return openai_fail(error, 400, "invalid_value", param, "Invalid value: '%.64s'. Supported values are: 'text'.",
                            json_text(type) != NULL ? json_text(type) : "(none)");
     }
     const struct json *value = json_get(part, "text");
     if (json_kind(value) != JSON_STRING) {
-        (void)snprintf(param, sizeof(param), "%s.text", at);
+        (void)format_into(param, sizeof(param), "%s.text", at);
         return openai_wrong_type(error, param, "a string", openai_kind_name(value));
     }
     struct json *made = json_new_object();
@@ -61,7 +61,7 @@ static bool add_parts(const struct json *parts, const char *at, struct json *mes
     put(message, "content", list);
     for (size_t i = 0; i < json_count(parts); i++) {
         char param[OPENAI_PARAM_MAX - 8];
-        (void)snprintf(param, sizeof(param), "%s[%zu]", at, i);
+        (void)format_into(param, sizeof(param), "%s[%zu]", at, i);
         if (!add_part(json_at(parts, i), param, list, ignored, error)) {
             return false;
         }
@@ -74,7 +74,7 @@ static bool add_content(const struct json *content, bool null_allowed, const cha
                         struct openai_ignored *ignored, struct openai_error *error)
 {
     char param[OPENAI_PARAM_MAX - 32];
-    (void)snprintf(param, sizeof(param), "%s.content", at);
+    (void)format_into(param, sizeof(param), "%s.content", at);
     const enum json_kind kind = json_kind(content);
     if (kind == JSON_ARRAY) {
         return add_parts(content, param, message, ignored, error);
@@ -113,7 +113,7 @@ static bool get_string(const struct json *object, const char *name, const char *
                        struct openai_error *error)
 {
     char param[OPENAI_PARAM_MAX];
-    (void)snprintf(param, sizeof(param), "%.70s.%.20s", at, name);
+    (void)format_into(param, sizeof(param), "%.70s.%.20s", at, name);
     const struct json *value = json_get(object, name);
     if (json_kind(value) == JSON_NULL) {
         return openai_missing(error, param);
@@ -137,13 +137,13 @@ static bool add_call(const struct json *call, const char *at, struct json *list,
     }
     const struct json *type = json_get(call, "type");
     if (json_kind(type) != JSON_NULL && !json_is_string(type, "function")) {
-        (void)snprintf(param, sizeof(param), "%s.type", at);
+        (void)format_into(param, sizeof(param), "%s.type", at);
         return openai_fail(error, 400, "invalid_value", param,
                            "Invalid value: '%.64s'. Supported values are: 'function'.",
                            json_text(type) != NULL ? json_text(type) : openai_kind_name(type));
     }
     const struct json *function = json_get(call, "function");
-    (void)snprintf(param, sizeof(param), "%s.function", at);
+    (void)format_into(param, sizeof(param), "%s.function", at);
     if (json_kind(function) == JSON_NULL) {
         return openai_missing(error, param);
     }
@@ -178,7 +178,7 @@ static bool add_calls(const struct json *calls, const char *at, struct json *mes
     put(message, "tool_calls", list);
     for (size_t i = 0; i < json_count(calls); i++) {
         char param[OPENAI_PARAM_MAX - 32];
-        (void)snprintf(param, sizeof(param), "%.40s[%zu]", at, i);
+        (void)format_into(param, sizeof(param), "%.40s[%zu]", at, i);
         if (!add_call(json_at(calls, i), param, list, ignored, error)) {
             return false;
         }
@@ -239,7 +239,7 @@ static bool add_others(const struct json *message, enum message_role role, const
             continue;
         }
         char param[OPENAI_PARAM_MAX];
-        (void)snprintf(param, sizeof(param), "%.40s.%.*s", at, (int)MIN_OF(key.length, 48U), key.data);
+        (void)format_into(param, sizeof(param), "%.40s.%.*s", at, (int)MIN_OF(key.length, 48U), key.data);
         if (is_text_member(key, role)) {
             if (json_kind(value) != JSON_STRING) {
                 return openai_wrong_type(error, param, "a string", openai_kind_name(value));
@@ -267,11 +267,11 @@ static bool add_message(const struct json *message, size_t index, struct json *l
                         struct openai_error *error)
 {
     char at[32], param[OPENAI_PARAM_MAX];
-    (void)snprintf(at, sizeof(at), "messages[%zu]", index);
+    (void)format_into(at, sizeof(at), "messages[%zu]", index);
     if (json_kind(message) != JSON_OBJECT) {
         return openai_wrong_type(error, at, "an object", openai_kind_name(message));
     }
-    (void)snprintf(param, sizeof(param), "%s.role", at);
+    (void)format_into(param, sizeof(param), "%s.role", at);
     const struct json *role = json_get(message, "role");
     if (json_kind(role) == JSON_NULL) {
         return openai_missing(error, param);
@@ -361,7 +361,7 @@ bool openai_read_documents(struct openai_request *request, const char *name, con
     for (size_t i = 0; i < json_count(value); i++) {
         if (json_kind(json_at(value, i)) != JSON_OBJECT) {
             char param[OPENAI_PARAM_MAX];
-            (void)snprintf(param, sizeof(param), "%s[%zu]", name, i);
+            (void)format_into(param, sizeof(param), "%s[%zu]", name, i);
             return openai_wrong_type(error, param, "an object", openai_kind_name(json_at(value, i)));
         }
     }

@@ -3,10 +3,10 @@
 #include "router/router.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
+#include "base/format.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "router/anthropic_error.h"
@@ -211,10 +211,15 @@ const struct proto_view *router_view(const struct router *router)
 
 void router_count(struct router *router, unsigned http_status)
 {
-    char code[8];
-    (void)snprintf(code, sizeof(code), "%u", http_status);
-    metric_add(metrics_counter(router->config.metrics, "shoal_requests_total", "requests by HTTP status", "code", code),
-               1);
+    struct metric *series = http_status == 200 ? router->metrics.served : NULL;
+    if (series == NULL) {
+        char code[8];
+        (void)format_into(code, sizeof(code), "%u", http_status);
+        series =
+            metrics_counter(router->config.metrics, "shoal_requests_total", "requests by HTTP status", "code", code);
+        router->metrics.served = http_status == 200 ? series : router->metrics.served;
+    }
+    metric_add(series, 1);
 }
 
 void router_answer_error(struct router *router, uint64_t number, const struct openai_error *error)
@@ -249,12 +254,11 @@ static void take_model(struct router *router, const struct proto_view_model *see
     }
     if (model == NULL) {
         model = mem_new(struct model_words);
-        (void)snprintf(model->name, sizeof(model->name), "%.*s", (int)seen->name.length, seen->name.data);
+        (void)format_into(model->name, sizeof(model->name), "%.*s", (int)seen->name.length, seen->name.data);
         model->path = mem_strndup((const char *)seen->path.data, seen->path.length);
         list_push_back(&router->models, &model->node);
         CHECK(map_put(&router->models_by_name, seen->name, model) == STATUS_OK);
         load_words(router, model);
-        counts_model(router, model->name);
     }
     memcpy(model->files, files, sizeof(model->files));
     model->in_view = true;
@@ -274,6 +278,9 @@ static void take_models(struct router *router)
             counts_model_gone(router, model->name);
             drop_words(router, model);
         }
+    }
+    LIST_FOR_EACH (node, &router->models) { /* last: a series that several share may have gone with one of them */
+        counts_model(router, LIST_ENTRY(node, struct model_words, node));
     }
 }
 
@@ -435,7 +442,8 @@ static bool authenticate(struct router *router, const struct router_event *event
 static void name_request(struct router *router, const struct router_event *event)
 {
     const struct bytes id = event->http->request_id;
-    (void)snprintf(router->anthropic_id, sizeof(router->anthropic_id), "%.*s", (int)id.length, (const char *)id.data);
+    (void)format_into(router->anthropic_id, sizeof(router->anthropic_id), "%.*s", (int)id.length,
+                      (const char *)id.data);
     actions_open(router->actions, ROUTER_ADD_HEADER, event->target);
     buf_printf(&router->actions->payload, "request-id: %s\r\n", router->anthropic_id);
     actions_close(router->actions);

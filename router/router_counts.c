@@ -2,8 +2,8 @@
  *
  * A label is never a client's text: a model is one that the view has, or "other". A series begins at 0 with what it is
  * about, so that the first event shows as an increase; those of a model end when the view has lost it. */
-#include <stdio.h>
 
+#include "base/format.h"
 #include "router/router_internal.h"
 
 static const char *const move_reasons[] = {"disconnected", "new_incarnation", "new_epoch", "moved",     "unplaced",
@@ -20,7 +20,7 @@ static struct metric *moves(const struct router *router, const char *why)
 static struct metric *requests(const struct router *router, const char *model, unsigned http_status)
 {
     char code[8];
-    (void)snprintf(code, sizeof(code), "%u", http_status);
+    (void)format_into(code, sizeof(code), "%u", http_status);
     const struct metrics_label labels[] = {{"model", model}, {"code", code}};
     return metrics_series(router->config.metrics, METRIC_COUNTER, "shoal_model_requests_total",
                           "calls of the API, by model and HTTP status; 499: the client went first", labels, 2);
@@ -38,9 +38,10 @@ static struct metric *first_token(const struct router *router, const char *model
                              model);
 }
 
-static const char *known(const struct router *router, const char *model)
+/* NULL: it counts as "other". */
+static const struct model_words *known(const struct router *router, const char *model)
 {
-    return map_get(&router->models_by_name, bytes_of_text(model)) != NULL ? model : "other";
+    return map_get(&router->models_by_name, bytes_of_text(model));
 }
 
 void counts_begin(const struct router *router)
@@ -50,11 +51,11 @@ void counts_begin(const struct router *router)
     }
 }
 
-void counts_model(const struct router *router, const char *model)
+void counts_model(const struct router *router, struct model_words *model)
 {
-    (void)requests(router, model, 200);
-    (void)queued(router, model);
-    (void)first_token(router, model);
+    model->served = requests(router, model->name, 200);
+    model->queued = queued(router, model->name);
+    model->first_token = first_token(router, model->name);
 }
 
 void counts_model_gone(const struct router *router, const char *model)
@@ -64,13 +65,17 @@ void counts_model_gone(const struct router *router, const char *model)
 
 void counts_call(const struct router *router, const char *model, unsigned http_status)
 {
-    metric_add(requests(router, known(router, model), http_status), 1);
+    const struct model_words *its = known(router, model);
+    metric_add(its != NULL && http_status == 200 ? its->served
+                                                 : requests(router, its != NULL ? model : "other", http_status),
+               1);
 }
 
 void counts_submission(const struct router *router, const struct stream *stream)
 {
     if (stream->attempt == 1) {
-        metric_observe(queued(router, known(router, stream_model(stream))),
+        const struct model_words *model = known(router, stream_model(stream));
+        metric_observe(model != NULL ? model->queued : queued(router, "other"),
                        (double)(router->now_us - stream->queued_us) / 1e6);
     }
     if (stream->resuming) {
@@ -80,6 +85,7 @@ void counts_submission(const struct router *router, const struct stream *stream)
 
 void counts_first_token(const struct router *router, const struct stream *stream)
 {
-    metric_observe(first_token(router, known(router, stream_model(stream))),
+    const struct model_words *model = known(router, stream_model(stream));
+    metric_observe(model != NULL ? model->first_token : first_token(router, "other"),
                    (double)(router->now_us - stream->request->arrived_us) / 1e6);
 }

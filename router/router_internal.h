@@ -45,12 +45,14 @@ struct model_words {
     struct pace pace;       /* at which places become free there */
     struct hedge hedge;
     struct retry retry;
+    struct metric *served, *queued, *first_token; /* its series that every request counts in */
 };
 
 struct router_metrics {
     struct metric *resumed, *restarted, *taken_over, *class_changed, *parked, *tokens, *cached_tokens, *open, *waiting,
         *serving, *view_index, *contact_age, *unpaid, *kept_bytes;
     struct metric *chat_bytes, *chat_bytes_reused, *next_turns, *ignored, *ttft, *itl;
+    struct metric *served; /* NULL until a request was */
 };
 
 struct router {
@@ -99,7 +101,7 @@ void router_count(struct router *router, unsigned http_status);
 void router_count_chats(struct router *router, struct model_words *model);
 /* router_counts.c: series by model and by reason. */
 void counts_begin(const struct router *router);
-void counts_model(const struct router *router, const char *model); /* it is in the view */
+void counts_model(const struct router *router, struct model_words *model); /* it is in the view */
 void counts_model_gone(const struct router *router, const char *model);
 /* A call of the API is over. `model`: as served; "": it came to none. */
 void counts_call(const struct router *router, const char *model, unsigned http_status);

@@ -1,10 +1,10 @@
 /* router_requests: what clients want: a request is read and encoded, then its streams wait for replicas; a client that
  * does not read, or goes, takes them off their engines. See request.h and stream.h for the states. */
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
+#include "base/format.h"
 #include "base/rng.h"
 #include "router/openai_tier.h"
 #include "router/openai_tokens.h"
@@ -161,7 +161,7 @@ static struct bytes only_model(const struct router *router, const struct proto_v
 static uint64_t serving(const struct router *router, const struct proto_view_model *model)
 {
     char name[97];
-    (void)snprintf(name, sizeof(name), "%.*s", (int)model->name.length, (const char *)model->name.data);
+    (void)format_into(name, sizeof(name), "%.*s", (int)model->name.length, (const char *)model->name.data);
     return fleet_serving(&router->fleet, name);
 }
 
@@ -216,7 +216,7 @@ static const struct proto_view_model *choose_model(const struct router *router, 
         if (model == NULL || model->name.length >= sizeof(name)) {
             continue;
         }
-        (void)snprintf(name, sizeof(name), "%.*s", (int)model->name.length, (const char *)model->name.data);
+        (void)format_into(name, sizeof(name), "%.*s", (int)model->name.length, (const char *)model->name.data);
         const int fitness = fleet_takes(&router->fleet, name, false) ? 2 : fleet_serving(&router->fleet, name) > 0;
         if (fitness > best) {
             chosen = model;
@@ -284,8 +284,8 @@ static void begin_answer(struct request *request, const struct router_event *eve
         [OPENAI_CHAT] = "chatcmpl-", [OPENAI_COMPLETION] = "cmpl-",   [OPENAI_EMBEDDING] = "embd-",
         [OPENAI_TOKENIZE] = "cmpl-", [OPENAI_DETOKENIZE] = "cmpl-",   [OPENAI_RESPONSES] = "resp_",
         [OPENAI_MESSAGES] = "msg_",  [OPENAI_MESSAGES_COUNT] = "msg_"};
-    (void)snprintf(request->answer_id, sizeof(request->answer_id), "%s%016" PRIx64 "%016" PRIx64, kinds[kind],
-                   event->random[0], event->random[1]);
+    (void)format_into(request->answer_id, sizeof(request->answer_id), "%s%016" PRIx64 "%016" PRIx64, kinds[kind],
+                      event->random[0], event->random[1]);
     request_begin_answer(request, kind, event->wall_s);
 }
 

@@ -2,10 +2,10 @@
 #include "router/totals.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
+#include "base/format.h"
 #include "base/json.h"
 #include "base/mem.h"
 
@@ -16,8 +16,8 @@ void totals_init(struct totals *totals)
     *totals = (struct totals){.list = mem_new_array(struct total, TOTALS_MAX + 1)};
     map_init(&totals->by_name, TOTALS_MAX);
     struct total *others = &totals->list[TOTALS_MAX];
-    (void)snprintf(others->tenant, sizeof(others->tenant), "other");
-    (void)snprintf(others->model, sizeof(others->model), "other");
+    (void)format_into(others->tenant, sizeof(others->tenant), "other");
+    (void)format_into(others->model, sizeof(others->model), "other");
 }
 
 void totals_free(struct totals *totals)
@@ -29,7 +29,7 @@ void totals_free(struct totals *totals)
 struct total *totals_of(struct totals *totals, const char *tenant, const char *model)
 {
     char name[sizeof(((struct total *)0)->tenant) + sizeof(((struct total *)0)->model)];
-    const int length = snprintf(name, sizeof(name), "%s\n%s", tenant, model);
+    const int length = format_into(name, sizeof(name), "%s\n%s", tenant, model);
     CHECK(length > 0 && (size_t)length < sizeof(name));
     const struct bytes key = bytes_of(name, (size_t)length);
     struct total *total = map_get(&totals->by_name, key);
@@ -40,8 +40,8 @@ struct total *totals_of(struct totals *totals, const char *tenant, const char *m
         return &totals->list[TOTALS_MAX];
     }
     total = &totals->list[totals->count++];
-    (void)snprintf(total->tenant, sizeof(total->tenant), "%s", tenant);
-    (void)snprintf(total->model, sizeof(total->model), "%s", model);
+    (void)format_into(total->tenant, sizeof(total->tenant), "%s", tenant);
+    (void)format_into(total->model, sizeof(total->model), "%s", model);
     CHECK(map_put(&totals->by_name, key, total) == STATUS_OK);
     return total;
 }

@@ -80,6 +80,16 @@ static void write_all(struct conn1 *conn, struct bytes data)
     /* Anything else is a connection that broke: conn_ended is on its way. */
 }
 
+static void write_piece(struct conn1 *conn)
+{
+    struct buf *piece = &conn->base.http->piece;
+    write_all(conn, buf_bytes(piece));
+    if (piece->capacity > PIECE_BYTES) {
+        buf_free(piece);
+    }
+    buf_clear(piece);
+}
+
 static void close_conn(struct conn1 *conn, bool after_write)
 {
     if (conn->state != CLOSING) {
@@ -98,17 +108,15 @@ static void close_conn(struct conn1 *conn, bool after_write)
 /* With the lines that all answers have; `extra` are those of this one. */
 static void write_head(struct conn1 *conn, struct http1_answer answer, const char *extra)
 {
-    struct buf headers, out;
+    struct buf headers;
     conn->keep_alive =
         conn->keep_alive && !conn->base.http->shell->leaving; /* so the client's next request goes elsewhere */
     answer.keep_alive = answer.keep_alive && conn->keep_alive;
     exchange_write_headers(&conn->exchange, extra, &headers);
     answer.extra_headers = buf_text(&headers);
     answer.head_only = conn->exchange.head_only;
-    buf_init(&out, CONN_ANSWER_BYTES_MAX);
-    http1_write_answer(&out, &answer);
-    write_all(conn, buf_bytes(&out));
-    buf_free(&out);
+    http1_write_answer(&conn->base.http->piece, &answer);
+    write_piece(conn);
     buf_free(&headers);
 }
 
@@ -190,11 +198,8 @@ static void stream_data(struct exchange *exchange, struct bytes data, bool may_w
     if (conn->until_close) {
         write_all(conn, data);
     } else {
-        struct buf out;
-        buf_init(&out, CONN_ANSWER_BYTES_MAX);
-        http1_write_chunk(&out, data);
-        write_all(conn, buf_bytes(&out));
-        buf_free(&out);
+        http1_write_chunk(&conn->base.http->piece, data);
+        write_piece(conn);
     }
     if (!may_wait) {
         wire_flush(conn->base.wire);
@@ -209,11 +214,8 @@ static void stream_end(struct exchange *exchange)
 {
     struct conn1 *conn = conn_of(exchange);
     if (!conn->until_close) {
-        struct buf out;
-        buf_init(&out, 64);
-        http1_write_last_chunk(&out);
-        write_all(conn, buf_bytes(&out));
-        buf_free(&out);
+        http1_write_last_chunk(&conn->base.http->piece);
+        write_piece(conn);
     }
     wire_flush(conn->base.wire);
     request_done(conn);
@@ -337,11 +339,8 @@ static void body_came(struct conn1 *conn)
         wire_read_pause(conn->base.wire, true);
     }
     if (http1_wants_continue(conn->http1)) {
-        struct buf out;
-        buf_init(&out, 256);
-        http1_write_continue(&out);
-        write_all(conn, buf_bytes(&out));
-        buf_free(&out);
+        http1_write_continue(&conn->base.http->piece);
+        write_piece(conn);
     }
 }
 

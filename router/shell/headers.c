@@ -2,10 +2,11 @@
 #include "router/shell/headers.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 #include <time.h>
+
+#include "base/format.h"
 
 enum status headers_check_origin(const char *origin, struct error *error)
 {
@@ -58,7 +59,7 @@ void headers_take_id(char out[ACCESS_ID_MAX + 1], struct bytes clients, uint64_t
         memcpy(out, clients.data, clients.length);
         out[clients.length] = '\0';
     } else {
-        (void)snprintf(out, ACCESS_ID_MAX + 1, "req_%016" PRIx64, random);
+        (void)format_into(out, ACCESS_ID_MAX + 1, "req_%016" PRIx64, random);
     }
 }
 

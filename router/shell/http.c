@@ -165,6 +165,7 @@ enum status http_open(struct shell *shell, struct http **out, struct error *erro
     struct http *http = mem_new(struct http);
     http->shell = shell;
     list_init(&http->conns);
+    buf_init(&http->piece, CONN_ANSWER_BYTES_MAX);
     map_init(&http->exchanges, 2 * (size_t)shell->options.connections_max);
     bodies_init(&http->bodies, (uint64_t)shell->options.bodies_mib_max << 20);
     wire_port_init(&http->port, &shell->loop);
@@ -220,6 +221,7 @@ static void http_gone(void *memory)
 {
     struct http *http = memory;
     map_free(&http->exchanges);
+    buf_free(&http->piece);
     mem_free(http);
 }
 

@@ -20,6 +20,7 @@ struct http {
     struct map exchanges; /* by number, those that the core knows of */
     struct bodies bodies;
     uint64_t request_last;
+    struct buf piece;     /* on its way to a connection of HTTP/1.1; empty between two writes */
     uint8_t random[1024]; /* for exchanges; each byte is used once */
     size_t random_left;
     struct metric *open, *refused, *expires;

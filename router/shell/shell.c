@@ -92,8 +92,20 @@ static void perform(struct shell *shell, const struct router_action *action, boo
     }
 }
 
+static void turn_is_over(struct loop_timer *timer)
+{
+    struct shell *shell = timer->context;
+    shell->gathers_log = false;
+    log_flush();
+}
+
 void shell_step(struct shell *shell, struct router_event *event)
 {
+    if (shell->is_busy && !shell->gathers_log) {
+        shell->gathers_log = true;
+        log_gather();
+        loop_timer_start(&shell->turn_end, 0, 0);
+    }
     event->now_us = loop_now_us(&shell->loop);
     router_step(shell->router, event, &shell->actions);
     if (shell->performing) {
@@ -396,6 +408,7 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
     handover_open(&shell->handover, &shell->service, shell, on_succeeded);
     shell->opened_us = loop_now_us(&shell->loop);
     loop_timer_init(&shell->loop, &shell->tick, shell, tick_due);
+    loop_timer_init(&shell->loop, &shell->turn_end, shell, turn_is_over);
     loop_timer_start(&shell->tick, TICK_MS, TICK_MS);
     read_kept_view(shell);
     LOG_I("router", "started", "name=%s address=%s coordinators=%zu view_index=%llu", shell->identity.name,
@@ -406,12 +419,15 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
 bool shell_run(struct shell *shell)
 {
     loop_run(&shell->loop);
+    shell->is_busy = false;
+    log_flush();
     return !shell->failed;
 }
 
 void shell_close(struct shell *shell)
 {
     loop_timer_close(&shell->tick);
+    loop_timer_close(&shell->turn_end);
     loop_signals_close(&shell->signals);
     handover_close(&shell->handover);
     service_close(&shell->service);

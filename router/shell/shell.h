@@ -81,6 +81,8 @@ struct shell {
     struct router_actions actions;
     uint64_t tick_us, tick_cpu_us; /* the last tick, and the loop's processor time then */
     bool is_busy;                  /* it worked for most of the time before that tick */
+    struct loop_timer turn_end;    /* runs while a busy router gathers the lines of its log */
+    bool gathers_log;
     bool performing;
     bool leaving; /* told to end; serves on while balancers take note */
     uint64_t leaving_since_us;

@@ -193,7 +193,6 @@ static void give_back(struct words *words, struct job *job)
     if (job->action.kind != ROUTER_DROP) {
         shell_step(words->shell, &job->event);
     }
-    free_job(job);
 }
 
 static void woken(struct loop_wake *wake)
@@ -209,7 +208,9 @@ static void woken(struct loop_wake *wake)
         if (node == NULL) {
             return;
         }
-        give_back(words, LIST_ENTRY(node, struct job, order.node));
+        struct job *job = LIST_ENTRY(node, struct job, order.node);
+        give_back(words, job);
+        free_job(job);
     }
 }
 
@@ -347,17 +348,16 @@ void words_load(struct words *words, uint64_t model, const char *path)
 
 void words_ask(struct words *words, const struct router_action *action)
 {
-    struct job *job = mem_new(struct job);
-    job->action = *action;
+    struct job job = {.action = *action};
     if (action->kind == ROUTER_PARSE) {
-        job->body = http_give_body(words->shell->http, action->target);
+        job.body = http_give_body(words->shell->http, action->target);
     }
     const bool is_short = action->body_bytes <= ROUTER_SHORT_BODY_BYTES;
     if (is_short &&
         (action->kind == ROUTER_PARSE || (action->kind == ROUTER_ENCODE && !bound_is_wanted(action->request)))) {
-        work(job);
-        give_back(words, job);
+        work(&job);
+        give_back(words, &job);
     } else {
-        enqueue(words, job);
+        enqueue(words, mem_dup(&job, sizeof(job)));
     }
 }

@@ -42,7 +42,8 @@ def output_of(command, folder=ROOT):
 def clang_tidy(build, path):
     headers = "|".join(re.escape(header) for header in new_files.new_headers(ROOT))
     return output_of(["clang-tidy", "--quiet", "--config-file=" + os.path.join(ROOT, ".clang-tidy"),
-                      f"--header-filter=^{re.escape(ROOT)}/({headers})$", "-p", build, path])
+                      f"--header-filter=^{re.escape(ROOT)}/({headers})$", "-p", build, path,
+                      "--extra-arg=-Wno-ignored-optimization-argument"])  # gcc's
 
 
 def seen_by_compiler(entry):
