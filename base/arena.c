@@ -7,7 +7,8 @@
 #include "base/check.h"
 #include "base/mem.h"
 
-enum { ALIGNMENT = 16, BLOCK_FIRST = 992 /* a small one to the allocator, with its head */, BLOCK_MAX = 1 << 20 };
+/* With its header, the first block is 1 KiB: the largest that mem_alloc takes from its quick path. */
+enum { ALIGNMENT = 16, BLOCK_FIRST = 992, BLOCK_MAX = 1 << 20 };
 
 struct arena_block {
     struct arena_block *older;

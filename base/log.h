@@ -21,8 +21,8 @@ bool log_is_journal(void); /* as of log_init */
 
 /* `format` makes the key=value part; quote texts with %s through log_quoted when they may hold spaces. */
 void log_event(enum log_level level, const char *room, const char *event, const char *format, ...) PRINTF_LIKE(4, 5);
-/* From here to log_flush the calling thread's lines leave several in one write; a warning takes them all along at once.
- * Whoever is killed meanwhile loses up to 4 KiB of them. */
+/* From here to log_flush the calling thread's lines are buffered; a warning or an error writes them out at once.
+ * A process that dies meanwhile loses up to 4 KiB of them. */
 void log_gather(void);
 void log_flush(void);
 const char *log_quoted(const char *text); /* a quoted copy in one of 8 rotating thread-local buffers */

@@ -45,14 +45,14 @@ struct model_words {
     struct pace pace;       /* at which places become free there */
     struct hedge hedge;
     struct retry retry;
-    struct metric *served, *queued, *first_token; /* its series that every request counts in */
+    struct metric *served, *queued, *first_token; /* its series, looked up once for each view */
 };
 
 struct router_metrics {
     struct metric *resumed, *restarted, *taken_over, *class_changed, *parked, *tokens, *cached_tokens, *open, *waiting,
         *serving, *view_index, *contact_age, *unpaid, *kept_bytes;
     struct metric *chat_bytes, *chat_bytes_reused, *next_turns, *ignored, *ttft, *itl;
-    struct metric *served; /* NULL until a request was */
+    struct metric *served; /* requests with status 200; NULL until the first */
 };
 
 struct router {

@@ -1,10 +1,11 @@
 /* sched/pace: how quickly places become free where streams wait for them, and so how long one more would wait.
  *
  * Only time in which somebody waits counts: then as many streams come as places become free, and their rate is what the
- * replicas can do. It is the mean of the last PACE_MEMORY places. Before there were PACE_LEAST the best is assumed: that
- * all places that are taken become free this moment, and no fewer than PACE_LEAST in all. So a burst whose end nobody has
- * seen is not taken for an overload, and neither does a sudden overload fill the queue with streams that wait in vain. (How long streams keep their places
- * would say the same by Little's law, but only when an overload has lasted for as long as they stay.)
+ * replicas can do. It is the mean of the last PACE_MEMORY places. Until PACE_LEAST have become free, the estimate is
+ * optimistic: as if every occupied place, and at least PACE_LEAST in all, were freed this moment. So a burst whose end
+ * nobody has seen is not taken for an overload; the price is that some streams of a first overload wait in vain. (How
+ * long streams keep their places would say the same by Little's law, but only when an overload has lasted for as long
+ * as they stay.)
  *
  * Whoever is sent away is told when to come again: each of them one place later than the one before, or all would come
  * at once for the same one. Pure. */
@@ -23,7 +24,7 @@ enum {
 struct pace {
     double gap_s; /* between two places, on the mean */
     uint32_t count;
-    uint64_t taken;      /* places, as their owner last counted */
+    uint64_t taken;      /* occupied places; the caller keeps this up to date */
     bool somebody_waits; /* since at_us */
     uint64_t at_us;
     double open_s;     /* that somebody waited since the last place, until at_us */

@@ -7,10 +7,10 @@
 #include "base/check.h"
 #include "base/hash.h"
 
-/* Both are fitted to recorded requests (docs/decisions/0022). */
-#define OVERTAKING_MAX 0.3 /* shorter prompts get half of a step at most, and a rush ends */
-#define OVERTAKING_SHORTER                                                                                             \
-    6 /* they take of a shorter stream's half of each step, and so do those but one size shorter */
+/* How much later, shorter prompts lengthen a wait: at most by this share for a stream that waits its turn, and by this
+ * multiple of their share for one that passes longer prompts itself. Both are fitted to traces (docs/decisions/0022). */
+#define OVERTAKING_MAX     0.3
+#define OVERTAKING_SHORTER 6
 
 static double token_s_of(const struct route_candidate *candidate)
 {

@@ -9,10 +9,10 @@
  * ROUTE_PRICE_S at most, or long prompts would queue at cheap replicas for seconds (docs/decisions/0022).
  *
  * Between two reports several routers would all send to the same replica. So what this one has sent there since counts
- * once for each of them, as they will have done the same (Suresh et al., C3, NSDI 2015). And scores within ROUTE_TIE_S are equal, and
- * a hash of router and stream names two of the equal ones; of these the stream takes the one that has less to do,
- * streams that run counted. Without a report for ROUTE_STALE_US a replica is taken only when no other has one either:
- * then the hash names two, and this router's own streams decide.
+ * once for each of them, as they will have done the same (Suresh et al., C3, NSDI 2015). Scores within ROUTE_TIE_S
+ * are equal, and a hash of router and stream names two of the equal ones; of these the stream takes the one that has
+ * less to do, streams that run counted. Without a report for ROUTE_STALE_US a replica is taken only when no other has
+ * one either: then the hash names two, and this router's own streams decide.
  *
  * Replicas of the stream's numerics class come first, whatever the score, because only there its tokens go on bit by
  * bit. route_predict says when the first token will come; whoever needs it by a given time gets the cheapest replica
@@ -43,8 +43,8 @@ struct route_candidate {
     uint64_t queued_tokens;
     uint64_t longer_tokens;   /* of these, those of prompts longer than what it lacks of this one */
     uint64_t presumed_tokens; /* for the choice alone: route_allow_for_others */
-    uint64_t unseen_tokens;   /* for predictions alone, as sched/route_load has it, and so is */
-    double overtaking;
+    uint64_t unseen_tokens;   /* for predictions alone: route_load_unseen */
+    double overtaking;        /* likewise: route_load_overtaking */
     uint64_t streams;
     uint64_t own_streams;     /* of this router */
     struct route_report last; /* what else the engine said; its cost.token_s 0: not known */

@@ -95,8 +95,8 @@ double route_load_overtaking(const struct route_load *load, uint64_t tokens)
     return shorter > 0 ? shorter / all : 0;
 }
 
-/* By the median, which one rush does not move. Half of them were there first; and who has more than a step's worth
- * of them has long ones, which let shorter ones pass. */
+/* The median, so that a single burst does not count. About half of those tokens arrive first. More than a step's worth
+ * means long prompts, which let shorter ones pass. */
 uint64_t route_load_unseen(const struct route_load *load)
 {
     _Static_assert(ROUTE_COMPANY_REPORTS == 3, "the median of three");
