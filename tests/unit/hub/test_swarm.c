@@ -22,9 +22,12 @@
 #include "coordinator/givers.h"
 #include "hub/swarm/give.h"
 #include "hub/swarm/take.h"
+#include "hub/swarm/wire.h"
 #include "net/loop.h"
 
-enum { BYTES = 3000001, GIVERS = 2, TAKERS = 5, TICK_MS = 5 };
+/* More than a taker asks for at once: a giver that stops at its first part has not given it all. */
+enum { BYTES = SWARM_ASKS_MAX * SWARM_PART_BYTES + 700001 };
+enum { GIVERS = 2, TAKERS = 5, TICK_MS = 5 };
 
 #define LIST "00112233445566778899aabbccddeeff"
 
@@ -235,7 +238,7 @@ static void test_a_giver_that_stops_is_replaced(void **state)
 {
     (void)state;
     open_cluster(good, good, UINT64_C(1) << 30);
-    struct taken taken = {.stop_at = BYTES / 2};
+    struct taken taken = {.stop_at = 1};
     struct swarm_take *them = new_take(&taken);
     assert_int_equal(read_all(them, &taken, "model.gguf"), STATUS_OK);
     assert_true(taken.at == BYTES && memcmp(taken.bytes, data, BYTES) == 0);
