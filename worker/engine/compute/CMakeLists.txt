@@ -10,7 +10,7 @@ if(SHOAL_SANITIZE) # which would take minutes over a function for each number of
     set_property(SOURCE cpu/path_avx2.c APPEND PROPERTY COMPILE_OPTIONS "-DWITHOUT_SIXES")
 endif()
 set(avx512 "-O2;-mavx2;-mfma;-mf16c;-mavx512f;-mavx512bw;-mavx512dq;-mavx512vl;-mprefer-vector-width=512")
-if(SHOAL_SANITIZE) # which would take minutes; unit.worker.kernels_standins has the same source checked
+if(SHOAL_SANITIZE) # which would take minutes; the other two paths have most of the same source checked
     string(APPEND avx512 ";-fno-sanitize=all")
 endif()
 set_source_files_properties(cpu/path_avx512bw.c PROPERTIES COMPILE_OPTIONS "${avx512}")

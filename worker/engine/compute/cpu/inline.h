@@ -5,7 +5,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#if defined(KERNEL_SMALL) /* for sanitizers, which take minutes over a copy for each type and number of tokens */
+#define KERNEL_INLINE static inline __attribute__((unused))
+#else
 #define KERNEL_INLINE static inline __attribute__((always_inline))
+#endif
 
 #if defined(KERNEL_UNROLL)
 #define KERNEL_ROLLED /* whoever compiles this prefers small code */
