@@ -10,6 +10,8 @@ import pytest
 
 from tests.e2e.cluster import BIN, ROOT
 
+pytestmark = pytest.mark.outside
+
 EXPOSED_MAX = {"shoal-coordinator": 1.5, "shoal-router": 1.5, "shoal-worker": 3, "shoal-engines": 3}
 
 
@@ -57,8 +59,17 @@ def pack(folder, kind, pattern):
     return package
 
 
-def test_a_debian_package_has_it_all(tmp_path):
-    package = pack(tmp_path, "DEB", "shoal_*.deb")
+@pytest.fixture(scope="module")
+def package(tmp_path_factory):
+    return pack(tmp_path_factory.mktemp("packages"), "DEB", "shoal_*.deb")
+
+
+@pytest.fixture(scope="module")
+def archive(tmp_path_factory):
+    return pack(tmp_path_factory.mktemp("archive"), "TGZ", "shoal-*.tar.gz")
+
+
+def test_a_debian_package_has_it_all(tmp_path, package):
     files = subprocess.run(["dpkg-deb", "--contents", package], capture_output=True, text=True, check=True).stdout
     for path in ("bin/shoal-worker", "lib/systemd/system/shoal-router.service", "share/man/man1/shoal.1.gz",
                  "share/doc/shoal/changelog.gz"):
@@ -72,23 +83,22 @@ def test_a_debian_package_has_it_all(tmp_path):
         named = re.search(rb"[ `(\"](?:build|chaos|tests|tools)/[a-z][^\0]*", program.read_bytes())
         assert not named, f"{program.name} sends people to what is not installed: {named[0].decode()}"
     built = (BIN.parent / "CMakeCache.txt").read_text()
-    if "CMAKE_C_COMPILER_LAUNCHER" not in built and "SHOAL_SANITIZE:STRING=\n" in built:  # cmake/options.cmake says why
+    if "CMAKE_C_COMPILER_LAUNCHER" not in built:  # cmake/options.cmake says why
         for program in (tmp_path / "root/usr/bin").iterdir():
             assert str(ROOT).encode() not in program.read_bytes(), f"{program.name} says where it was built"
 
 
 @pytest.mark.long
 @pytest.mark.skipif(shutil.which("lintian") is None, reason="lintian is not installed")
-def test_lintian_finds_no_error_in_any_package(tmp_path):
-    pack(tmp_path, "DEB", "shoal_*.deb")
-    found = subprocess.run(["lintian", "--fail-on", "error", *tmp_path.glob("*.deb")], capture_output=True, text=True, check=False)
+def test_lintian_finds_no_error_in_any_package(package):
+    found = subprocess.run(["lintian", "--fail-on", "error", *package.parent.glob("*.deb")], capture_output=True, text=True,
+                           check=False)
     assert found.returncode == 0, found.stdout + found.stderr
 
 
-def test_the_module_for_gpus_is_a_package_of_its_own(tmp_path):
-    package = pack(tmp_path, "DEB", "shoal_*.deb")
+def test_the_module_for_gpus_is_a_package_of_its_own(package):
     assert "shoal-cuda" not in subprocess.run(["dpkg-deb", "--contents", package], capture_output=True, text=True, check=True).stdout
-    modules = list(tmp_path.glob("shoal-cuda_*.deb"))
+    modules = list(package.parent.glob("shoal-cuda_*.deb"))
     assert len(modules) == (BIN / "shoal-cuda.so").exists()
     for module in modules:
         said = subprocess.run(["dpkg-deb", "--info", module], capture_output=True, text=True, check=True).stdout
@@ -96,14 +106,12 @@ def test_the_module_for_gpus_is_a_package_of_its_own(tmp_path):
         assert f"Depends: shoal (= {version})" in said
 
 
-@pytest.mark.parametrize(("kind", "pattern"), [("DEB", "shoal_*.deb"), ("TGZ", "shoal-*.tar.gz")])
-def test_the_same_build_gives_the_same_package(tmp_path, kind, pattern):
-    first, second = (pack(tmp_path / name, kind, pattern).read_bytes() for name in ("first", "second"))
-    assert first == second
+def test_the_same_build_gives_the_same_packages(tmp_path, package, archive):
+    for kind, first in (("DEB", package), ("TGZ", archive)):
+        assert pack(tmp_path, kind, first.name).read_bytes() == first.read_bytes(), kind
 
 
-def test_an_archives_units_start_what_it_unpacks(tmp_path):
-    archive = pack(tmp_path, "TGZ", "shoal-*.tar.gz")
+def test_an_archives_units_start_what_it_unpacks(archive):
     units = subprocess.run(["tar", "xOf", archive, "--wildcards", "*.service"], capture_output=True, text=True,
                            check=True).stdout
     assert set(re.findall(r"=(\S+)/shoal-\w+ --config", units)) == {"/usr/bin"}
