@@ -74,10 +74,16 @@ function(shoal_fuzz room name)
     endif()
     add_executable(same_${room}_${name} ${CMAKE_CURRENT_SOURCE_DIR}/same.c ${source})
     target_link_libraries(same_${room}_${name} PRIVATE shoal_flags ${ARG_LIBS} shoal_base)
-    add_dependencies(fuzzers same_${room}_${name})
     file(GLOB seeds CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${room}_${name}/*) # sorted
     add_test(NAME fuzz.${room}.${name}
         COMMAND same_${room}_${name} ${ARG_INPUTS} ${CMAKE_CURRENT_BINARY_DIR}/died_of_${room}_${name} ${seeds})
-    set_tests_properties(fuzz.${room}.${name} PROPERTIES TIMEOUT 600 LABELS fuzz # tools/test runs them beside others
-        ENVIRONMENT "ASAN_OPTIONS=hard_rss_limit_mb=2048")
+    set_tests_properties(fuzz.${room}.${name} PROPERTIES LABELS fuzz ENVIRONMENT "ASAN_OPTIONS=hard_rss_limit_mb=2048")
+    shoal_background(fuzz.${room}.${name})
+endfunction()
+
+# shoal_background(TESTS…): they compute for long and never look at a clock, so tools/test runs them with what the others
+# leave of the processors. That may be nothing for a good while.
+function(shoal_background)
+    set_property(TEST ${ARGN} APPEND PROPERTY LABELS background)
+    set_tests_properties(${ARGN} PROPERTIES TIMEOUT 3600)
 endfunction()

@@ -1,15 +1,21 @@
 """runner: builds shoal and runs its tests part by part, shows what it does, and adds the results up.
 
-tools/test calls it once the machine is set up. Each part (unit, e2e, asan, tsan, fuzz) builds one CMake preset and runs
-CTest or pytest, whose output goes straight to the terminal; their JUnit files give the counts. The part debian13 does so
-in a root of that release (tests/debian). A part that can't be built counts as one failure and the others still run.
-End-to-end tests mostly wait, so the later parts' presets are built beside them, the fuzz targets run and the roots are made
-there, with what they leave of the processors. The part fleet (tests/fleet: hosts that boot, programs of the last release)
-has its rarer tests only where --only names it without asan; named with asan, it runs beside that. A passed CTest that
-printed "SKIP name: reason" counts as passed and its inner skip as skipped. What a sanitizer finds in any process, daemons
-included, is a failure. Exit status 1 when anything failed.
+tools/test calls it once the machine is set up. Each part builds one CMake preset and runs CTest or pytest; their JUnit files
+give the counts. The part debian13 does so in a root of that release (tests/debian). A part that can't be built counts as one
+failure and the others still run. A passed CTest that printed "SKIP name: reason" counts as passed and its inner skip as
+skipped. What a sanitizer finds in any process, daemons included, is a failure. Exit status 1 when anything failed.
+
+End-to-end tests mostly wait, so two lanes work beside the tests that write to the terminal:
+
+    terminal     release: build, unit, e2e ─── tsan ─── asan: unit, e2e
+    background                   sanitizers' builds, roots, fuzz, tests labelled `background`
+    hosts                                                           fleet, debian13
+
+The background gets only what the others leave of the processors, so nothing in it may look at a clock. The part fleet
+(tests/fleet: hosts that boot, programs of the last release) has its rarer tests only where --only names it without asan.
 """
 import argparse
+import functools
 import os
 import re
 import resource
@@ -24,7 +30,7 @@ import xml.etree.ElementTree as ElementTree
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 SKIPS = os.path.join(ROOT, "tests", "skips.txt")
-PARTS = ["unit", "e2e", "asan", "fleet", "tsan", "fuzz", "debian13"]
+PARTS = ["unit", "e2e", "tsan", "asan", "fleet", "debian13", "fuzz"]
 QUICK_PARTS = ["unit", "e2e"]
 SKIPPED = 77  # the exit status of a script that can't run here
 CTEST_OUTPUT_BYTES = 1 << 20
@@ -73,104 +79,63 @@ def giving_way(log):
     return ["chrt", "--idle", "0"] if log and shutil.which("chrt") else []
 
 
-def targets_of(preset):
-    """What is built of a preset; nothing: all of it."""
-    return {"tsan": [f"unit_{room}" for room in TSAN_ROOMS], "fuzz": ["fuzzers"]}.get(preset, [])
-
-
-def build(preset, log=None):
-    """Configures and builds; a sentence when that fails, else None. With a log it writes there, and gives way to
-    whatever else wants the processors."""
-    started, targets = time.monotonic(), targets_of(preset)
-    way = giving_way(log)
-    if not log:
-        say(f"build {preset}")
+def build(preset, results, log=None):
+    """Configures and builds. With a log it writes there, and gives way to whatever else wants the processors."""
+    started, way = time.monotonic(), giving_way(log)
+    targets = ["--target", *(f"unit_{room}" for room in TSAN_ROOMS)] if preset == "tsan" else []
+    quiet = [] if sys.stdout.isatty() and not log else ["--", "--quiet"]  # a terminal gets ninja's one line of progress
     # Tests on: tools/quickstart may have configured this folder without them.
     if run([*way, "cmake", "--preset", preset, "--log-level=WARNING", "-DSHOAL_TESTS=ON"], log) != 0:
-        return f"the preset {preset} could not be configured"
-    quiet = [] if sys.stdout.isatty() and not log else ["--", "--quiet"]  # a terminal gets ninja's one line of progress
-    command = ["cmake", "--build", f"build/{preset}", *(["--target", *targets] if targets else []), *quiet]
-    if run([*way, *command], log) != 0:
-        return f"the preset {preset} could not be built"
-    if not log:
-        say(f"built {preset} in {time.monotonic() - started:.0f} s")
-    return None
+        results.fail(preset, "the preset could not be configured")
+    elif run([*way, "cmake", "--build", f"build/{preset}", *targets, *quiet], log) != 0:
+        results.fail(preset, "the preset could not be built")
+    else:
+        print(f"== built {preset} in {time.monotonic() - started:.0f} s", file=log, flush=True)
 
 
-class Ahead:
-    """Builds presets one after the other beside the tests, from begin() on, and fuzzes then. built(preset) waits for one
-    and shows what was said; what nobody builds ahead it builds here and now. The roots of debian13 and fleet count as
-    presets."""
-
-    def __init__(self, chosen, named=True):
-        self.presets = [part for part in ("asan", "tsan", "fuzz", "fleet", "debian13") if part in chosen]
-        self.done, self.failures, self.fuzzed = {}, {}, Results()
-        self.fleet = Beside() if named and "asan" in chosen and "fleet" in chosen else None
-        self.rare = named and not self.fleet  # whether the part fleet has all of its tests
-
-    def begin(self):
-        self.done = {preset: threading.Event() for preset in self.presets}
-        threading.Thread(target=self._work, daemon=True).start()
-
-    def _log(self, preset):
-        return os.path.join(ROOT, "build", f"ahead-{preset}.log")
-
-    def _work(self):
-        for preset, done in self.done.items():
-            self.failures[preset] = "what ran beside the tests broke off"
-            try:
-                with open(self._log(preset), "w", encoding="utf-8") as log:
-                    self.failures[preset] = self._make(preset, log)
-            finally:
-                done.set()
-
-    def _make(self, preset, log):
-        if preset == "debian13":
-            run([*giving_way(log), "tests/debian", "13", "--prepare"], log)
-            return None  # the part itself says what is wrong
-        if preset == "fleet":
-            run([*giving_way(log), "chaos/fleet", "prepare"], log)
-            if self.rare:
-                run([*giving_way(log), "tests/older", OLDER], log)
-            return None  # so do its tests
-        failure = build(preset, log)
-        if preset == "fuzz" and not failure:
-            fuzz(self.fuzzed, log)
-        return failure
-
-    def built(self, preset):
-        if preset not in self.done:
-            return build(preset)
-        say(f"build {preset}, begun beside the end-to-end tests")
-        self.done[preset].wait()
-        with open(self._log(preset), encoding="utf-8", errors="replace") as log:
-            print(log.read(), end="", flush=True)
-        return self.failures[preset]
-
-
-class Beside:
-    """The part fleet beside another one's tests, from begin() on; end() waits for it and shows what it said."""
+class Lane:
+    """Jobs that run one after the other on a thread of their own, from begin() on. A job is work(results, log)."""
 
     def __init__(self):
-        self.results, self.log, self.thread = Results(), os.path.join(ROOT, "build", "fleet.log"), None
+        self.jobs, self.results, self.ended, self.shown = {}, {}, {}, set()
+
+    def add(self, name, work):
+        self.jobs[name], self.results[name] = work, Results()
 
     def begin(self):
-        failure = build("release")  # nothing to do where it was tested before
-        if failure:
-            self.results.fail("fleet", failure)
-        self.thread = threading.Thread(target=(lambda: None) if failure else self._work, daemon=True)
-        self.thread.start()
+        """With those that have not run yet."""
+        names = [name for name in self.jobs if name not in self.ended and name not in self.shown]
+        self.ended.update({name: threading.Event() for name in names})
+        threading.Thread(target=self._work, args=(names,), daemon=True).start()
 
-    def _work(self):
-        with open(self.log, "w", encoding="utf-8") as log:
-            booted_hosts(self.results, False, log)
+    def _log(self, name):
+        return os.path.join(ROOT, "build", name.replace(" ", "-") + ".log")
 
-    def end(self, results):
-        self.thread.join()
-        if os.path.exists(self.log):
-            with open(self.log, encoding="utf-8", errors="replace") as log:
-                print(log.read(), end="", flush=True)
-        results.add(self.results)
+    def _work(self, names):
+        for name in names:
+            started = time.monotonic()
+            try:
+                with open(self._log(name), "w", encoding="utf-8") as log:
+                    self.jobs[name](self.results[name], log)
+                    print(f"== {name} took {time.monotonic() - started:.0f} s beside the others", file=log)
+            except Exception as problem:  # whoever waits for it must hear of it
+                self.results[name].fail(name, f"broke off: {problem!r}")
+            self.ended[name].set()
+
+    def finish(self, name, results):
+        """Waits for a job and shows what it said, or runs it now where the lane has not begun; both only once. Whether
+        it went well."""
+        if name not in self.shown:
+            self.shown.add(name)
+            say(name)
+            if name in self.ended:
+                self.ended[name].wait()
+                with open(self._log(name), encoding="utf-8", errors="replace") as log:
+                    print(log.read(), end="", flush=True)
+            else:
+                self.jobs[name](self.results[name], None)
+            results.add(self.results[name])
+        return not self.results[name].failed
 
 
 def first_line(text):
@@ -204,12 +169,13 @@ def read_junit(path, prefix, results):
                 results.skipped[f"{prefix}{inner_name}"] = reason
 
 
-def ctest(preset, prefix, selection, results, log=None):
-    """With a log it writes there, and gives way to whatever else wants the processors."""
-    junit = os.path.join(ROOT, "build", preset, "ctest.xml")
+def ctest(folder, prefix, selection, results, log=None):
+    """In a folder below build/; two that run at once need one each. With a log it writes there, and gives way to
+    whatever else wants the processors."""
+    junit = os.path.join(ROOT, "build", folder, "ctest.xml")
     if os.path.exists(junit):
         os.remove(junit)
-    status = run([*giving_way(log), "ctest", "--test-dir", f"build/{preset}", "--output-on-failure", "--no-tests=error",
+    status = run([*giving_way(log), "ctest", "--test-dir", f"build/{folder}", "--output-on-failure", "--no-tests=error",
                   "--test-output-size-passed", str(CTEST_OUTPUT_BYTES),
                   "--test-output-size-failed", str(CTEST_OUTPUT_BYTES),
                   "--timeout", "900", "-j", str(os.cpu_count() or 1), "--output-junit", junit, *selection], log)
@@ -245,69 +211,8 @@ def read_reports(folder, prefix, results):
         results.fail(f"{prefix}report.{name}", summary[-1].strip() if summary else first_line(report))
 
 
-def part_unit(results, quick, ahead):
-    failure = ahead.built("release")
-    if failure:
-        results.fail("unit", failure)
-        return
-    ctest("release", "", ["-LE", "long|bench"] if quick else ["-LE", "bench"], results)
-
-
-def part_e2e(results, quick, ahead):
-    failure = ahead.built("release")
-    if failure:
-        results.fail("e2e", failure)
-        return
-    ahead.begin()
-    end_to_end("release", "", "not long" if quick else None, results)
-
-
-def part_asan(results, quick, ahead):
-    """Unit tests, then the quick end-to-end ones on the tiny models: the real one takes minutes for a sentence here."""
-    failure = ahead.built("asan")
-    if failure:
-        results.fail("asan", failure)
-        return
-    ctest("asan", "asan:", ["-L", "unit", "-LE", "long|bench"], results)
-    reports = os.path.join(ROOT, "build", "asan", "reports")
-    shutil.rmtree(reports, ignore_errors=True)
-    os.makedirs(reports)
-    options = f"log_path={reports}/report"
-    if ahead.fleet:
-        ahead.fleet.begin()
-    end_to_end("asan", "asan:", "not long and not demo and not memory", results,
-               {"ASAN_OPTIONS": options, "UBSAN_OPTIONS": options + ":print_stacktrace=1",
-                "SHOAL_TEST_PATIENCE": ASAN_PATIENCE})
-    read_reports(reports, "asan:", results)
-
-
-def part_tsan(results, quick, ahead):
-    failure = ahead.built("tsan")
-    if failure:
-        results.fail("tsan", failure)
-        return
-    ctest("tsan", "tsan:", ["-R", f"^unit\\.({'|'.join(TSAN_ROOMS)})\\.", "-LE", "long|bench"], results)
-
-
-def fuzz(results, log=None):
-    ctest("fuzz", "", ["-L", "fuzz"], results, log)
-
-
-def part_fuzz(results, quick, ahead):
-    failure = ahead.built("fuzz")
-    if failure:
-        results.fail("fuzz", failure)
-    elif ahead.done:
-        results.add(ahead.fuzzed)
-    else:
-        fuzz(results)
-
-
-def part_debian13(results, quick, ahead):
-    if ahead.done:
-        ahead.built("debian13")
-    say("quickstart and unit tests on Debian 13")
-    status = run(["tests/debian", "13"])
+def debian13(results, log=None):
+    status = run(["tests/debian", "13"], log)
     folder = os.path.join(ROOT, "build", "debian13")
     if status == SKIPPED:
         with open(os.path.join(folder, "skipped"), encoding="utf-8") as file:
@@ -324,21 +229,97 @@ def part_debian13(results, quick, ahead):
         results.fail("debian13:ctest", f"ended with {status}, although no test failed")
 
 
-def booted_hosts(results, rare, log=None):
-    """With a log it runs beside other tests."""
-    end_to_end("release", "", None if rare else "not rare", results, {"SHOAL_TEST_PATIENCE": FLEET_PATIENCE}, "tests/fleet", log)
+class Run:
+    """The chosen parts, a method each, and the jobs that they leave to the lanes."""
 
+    def __init__(self, chosen, quick=False, named=False):
+        self.chosen, self.results = chosen, Results()
+        self.left_out = "long|bench" if quick else "bench"
+        self.quick, self.rare = quick, named and "asan" not in chosen
+        self.terminal, self.background, self.hosts = Lane(), Lane(), Lane()
+        jobs = [(self.terminal, "build release", PARTS, functools.partial(build, "release")),
+                (self.background, "build tsan", ["tsan"], functools.partial(build, "tsan")),
+                (self.background, "build asan", ["asan", "fuzz"], functools.partial(build, "asan")),
+                (self.background, "roots", ["fleet", "debian13"], self._roots),
+                (self.background, "fuzz", ["fuzz"], self._fuzz),
+                (self.background, "background tests", ["unit"], self._background_tests),
+                (self.hosts, "fleet", ["fleet"], self._fleet),
+                (self.hosts, "debian13", ["debian13"], debian13)]
+        for lane, name, parts, work in jobs:
+            if set(parts) & set(chosen):
+                lane.add(name, work)
 
-def part_fleet(results, quick, ahead):
-    if ahead.fleet and ahead.fleet.thread:
-        say("hosts that boot, begun beside the end-to-end tests")
-        ahead.fleet.end(results)
-        return
-    failure = ahead.built("release")
-    if failure:
-        results.fail("fleet", failure)
-        return
-    booted_hosts(results, ahead.rare)
+    def _roots(self, results, log):
+        """The tests that need them say what is wrong with them."""
+        if "fleet" in self.chosen:
+            run([*giving_way(log), "chaos/fleet", "prepare"], log)
+        if "fleet" in self.chosen and self.rare:
+            run([*giving_way(log), "tests/older", OLDER], log)
+        if "debian13" in self.chosen:
+            run([*giving_way(log), "tests/debian", "13", "--prepare"], log)
+
+    def _fuzz(self, results, log):
+        if not self.background.results["build asan"].failed:
+            ctest("asan/tests/fuzz", "", ["-L", "fuzz"], results, log)
+
+    def _background_tests(self, results, log):
+        ctest("release/tests", "", ["-L", "background", "-LE", self.left_out], results, log)
+
+    def _fleet(self, results, log):
+        end_to_end("release", "", None if self.rare else "not rare", results, {"SHOAL_TEST_PATIENCE": FLEET_PATIENCE},
+                   "tests/fleet", log)
+
+    def has_release(self):
+        return self.terminal.finish("build release", self.results)
+
+    def unit(self):
+        if self.has_release():
+            self.background.begin()
+            ctest("release", "", ["-LE", self.left_out + "|background"], self.results)
+
+    def e2e(self):
+        if self.has_release():
+            self.background.begin()
+            end_to_end("release", "", "not long" if self.quick else None, self.results)
+
+    def tsan(self):
+        if self.background.finish("build tsan", self.results):
+            ctest("tsan", "tsan:", ["-R", f"^unit\\.({'|'.join(TSAN_ROOMS)})\\.", "-LE", "long|bench"], self.results)
+
+    def asan(self):
+        """Unit tests, then the quick end-to-end ones on the tiny models: the real one takes minutes for a sentence here."""
+        if not self.background.finish("build asan", self.results):
+            return
+        ctest("asan", "asan:", ["-L", "unit", "-LE", "long|bench"], self.results)
+        reports = os.path.join(ROOT, "build", "asan", "reports")
+        shutil.rmtree(reports, ignore_errors=True)
+        os.makedirs(reports)
+        options = f"log_path={reports}/report"
+        if self.hosts.jobs and self.has_release():
+            self.background.finish("roots", self.results)
+            self.hosts.begin()
+        end_to_end("asan", "asan:", "not (long or demo or memory or outside)", self.results,
+                   {"ASAN_OPTIONS": options, "UBSAN_OPTIONS": options + ":print_stacktrace=1",
+                    "SHOAL_TEST_PATIENCE": ASAN_PATIENCE})
+        read_reports(reports, "asan:", self.results)
+
+    def fleet(self):
+        if self.has_release():
+            self.background.finish("roots", self.results)
+            self.hosts.finish("fleet", self.results)
+
+    def debian13(self):
+        self.background.finish("roots", self.results)
+        self.hosts.finish("debian13", self.results)
+
+    def fuzz(self):
+        if self.background.finish("build asan", self.results):
+            self.background.finish("fuzz", self.results)
+
+    def rest(self):
+        """Of the part unit: what may take until the end."""
+        if "unit" in self.chosen and self.has_release():
+            self.background.finish("background tests", self.results)
 
 
 def read_skips():
@@ -380,15 +361,13 @@ def main():
     unknown = set(chosen) - set(PARTS)
     if unknown:
         parser.error(f"unknown part {', '.join(sorted(unknown))}; there are {', '.join(PARTS)}")
-    runs = {"unit": part_unit, "e2e": part_e2e, "asan": part_asan, "tsan": part_tsan, "fuzz": part_fuzz,
-            "debian13": part_debian13, "fleet": part_fleet}
-    results = Results()
-    times = []
+    parts, times = Run(chosen, options.quick, named=bool(only)), []
+    results = parts.results
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's `&` has it ignored, and tests would inherit that
-    ahead = Ahead(chosen, named=bool(only))
-    for part in [part for part in PARTS if part in chosen]:
+    os.makedirs(os.path.join(ROOT, "build"), exist_ok=True)
+    for part in [*(part for part in PARTS if part in chosen), "rest"]:
         started, used = time.monotonic(), cpu_seconds()
-        runs[part](results, options.quick, ahead)
+        getattr(parts, part)()
         times.append(f"{part} {time.monotonic() - started:.0f} s with {cpu_seconds() - used:.0f} s of CPU")
     say("results (" + ", ".join(times) + ")")
     judge_skips(results)

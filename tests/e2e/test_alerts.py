@@ -55,6 +55,7 @@ def expect(told, alert):
     assert told.paged() == [("trigger", alert), ("resolve", alert)]
 
 
+@pytest.mark.outside
 def test_a_lost_replica_wakes_somebody(tmp_path, tiny_model, told):
     """The only one, with its machine."""
     alert = "ShoalNothingServed: no replica of tiny is ready"
@@ -68,6 +69,7 @@ def test_a_lost_replica_wakes_somebody(tmp_path, tiny_model, told):
         expect(told, alert)
 
 
+@pytest.mark.outside
 def test_a_lost_quorum_wakes_somebody(tmp_path, tiny_model, told):
     alert = ("ShoalNoLeader: no coordinator leads: requests are served, but nothing can be changed or repaired")
     with watched(tmp_path, tiny_model, told, "--nodes", 1) as cluster:

@@ -1,7 +1,7 @@
-# Fuzz targets (libFuzzer, clang): the preset `fuzz` builds them, `ctest -L fuzz` runs each for a fixed number of inputs,
-# the same ones every time, and tools/fuzz goes on searching with new ones for as long as one likes. A target is a file
+# Fuzz targets (libFuzzer, clang): in the preset `asan`, `ctest -L fuzz` runs each for a fixed number of inputs, the same
+# ones every time. tools/fuzz goes on searching with new ones in the preset `fuzz`, which sees coverage. A target is a file
 # fuzz_ROOM_NAME.c that defines LLVMFuzzerTestOneInput and links shoal_ROOM; nothing else to declare. Its seeds lie in
-# corpus/ROOM_NAME; put what was found and fixed there, too: builds without libFuzzer replay that folder as the test
+# corpus/ROOM_NAME; put what was found and fixed there, too: every build replays that folder as the test
 # unit.replay.ROOM.NAME.
 set(with_coordinator_cluster shoal_consensus_test shoal_seeds) # seeds of a whole cluster instead of bytes for a parser
 
@@ -24,9 +24,6 @@ set(inputs_router_request 80000)
 set(inputs_text_context 300000)
 set(inputs_text_template 250000)
 set(inputs_text_tokenizer 110000)
-if(SHOAL_FUZZ)
-    add_custom_target(fuzzers)
-endif()
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/fuzz_*.c)
 foreach(source ${sources})
     string(REGEX MATCH "fuzz_([a-z0-9]+)_([a-z0-9_]+)\\.c$" matched ${source})
@@ -36,13 +33,13 @@ foreach(source ${sources})
     if(NOT TARGET shoal_${room})
         message(FATAL_ERROR "${source}: there is no library shoal_${room}")
     endif()
-    if(SHOAL_FUZZ)
+    if(SHOAL_SANITIZE MATCHES "address" AND CMAKE_C_COMPILER_ID STREQUAL "Clang")
         if(NOT DEFINED inputs_${room}_${name})
             set(inputs_${room}_${name} ${inputs_default})
         endif()
         shoal_fuzz(${room} ${name} INPUTS ${inputs_${room}_${name}} LIBS shoal_${room} ${with_${room}_${name}})
-        add_dependencies(fuzzers fuzz_${room}_${name})
-    elseif(EXISTS ${seeds})
+    endif()
+    if(EXISTS ${seeds})
         add_executable(replay_${room}_${name} replay.c ${source})
         target_link_libraries(replay_${room}_${name} PRIVATE shoal_flags shoal_${room})
         add_test(NAME unit.replay.${room}.${name} COMMAND replay_${room}_${name} ${seeds})

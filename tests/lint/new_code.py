@@ -3,10 +3,11 @@
 fault in a bad sample.
 
 Run as `new_code.py clang-tidy|ruff|mypy [BUILD]`, BUILD being the build folder with compile_commands.json. clang-tidy
-takes seconds for a file, so what passed leaves a mark in BUILD, named after all that the compiler sees of it. Exit status
-77 where the tool is not installed.
+takes seconds for a file, so what passed leaves a mark in ~/.cache/shoal/tidy, named after all that the verdict depends on.
+Exit status 77 where the tool is not installed.
 """
 import concurrent.futures
+import functools
 import hashlib
 import json
 import os
@@ -17,9 +18,11 @@ import sys
 import tempfile
 
 import new_files
+import tree
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 SETTINGS = os.path.join(ROOT, "tests", "lint")
+MARKS = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "shoal", "tidy")
 SKIPPED = 77
 
 BAD_C = """int half_of(int number)
@@ -39,34 +42,44 @@ def output_of(command, folder=ROOT):
     return done.returncode == 0, done.stdout + done.stderr
 
 
+@functools.cache
+def new_headers():
+    return "|".join(re.escape(header) for header in new_files.new_headers(ROOT))
+
+
 def clang_tidy(build, path):
-    headers = "|".join(re.escape(header) for header in new_files.new_headers(ROOT))
     return output_of(["clang-tidy", "--quiet", "--config-file=" + os.path.join(ROOT, ".clang-tidy"),
-                      f"--header-filter=^{re.escape(ROOT)}/({headers})$", "-p", build, path,
+                      f"--header-filter=^{re.escape(ROOT)}/({new_headers()})$", "-p", build, path,
                       "--extra-arg=-Wno-ignored-optimization-argument"])  # gcc's
 
 
+@functools.cache
+def settings():
+    """clang-tidy's version, and the files that say what it looks for and where."""
+    version = [line for line in output_of(["clang-tidy", "--version"])[1].splitlines() if "version" in line]
+    texts = [tree.read(ROOT, path) for path in (".clang-tidy", new_files.EXEMPT, "tests/lint/new_code.py")]
+    return "".join(version + texts).encode()
+
+
 def seen_by_compiler(entry):
-    """A digest of the preprocessed file and the settings, the same in every clone; None when it can't be had."""
+    """A digest of the file with all that it includes, macros and comments too, of its flags and of the settings; the same
+    in every clone. None when it can't be had."""
     words = shlex.split(entry["command"])
-    if os.path.basename(words[0]) == "ccache":
-        words = words[1:]
-    words = words[:words.index("-o")] + ["-E", entry["file"]]
+    words = words[:words.index("-o")] + ["-E", "-C", "-dD", entry["file"]]
     done = subprocess.run(words, cwd=entry["directory"], capture_output=True, check=False)
-    with open(os.path.join(ROOT, ".clang-tidy"), "rb") as file:
-        return hashlib.sha256(done.stdout.replace(ROOT.encode(), b".") + file.read()).hexdigest() if done.returncode == 0 else None
+    seen = (done.stdout + shlex.join(words).encode()).replace(ROOT.encode(), b".")
+    return hashlib.sha256(seen + settings()).hexdigest() if done.returncode == 0 else None
 
 
 def check_c(build, entry):
     """What clang-tidy has against a file; nothing when all is well."""
-    marks = os.path.join(build, "tidy")
-    os.makedirs(marks, exist_ok=True)
+    os.makedirs(MARKS, exist_ok=True)
     digest = seen_by_compiler(entry)
-    if digest and os.path.exists(os.path.join(marks, digest)):
+    if digest and os.path.exists(os.path.join(MARKS, digest)):
         return ""
     passed, said = clang_tidy(build, entry["file"])
     if passed and digest:
-        with open(os.path.join(marks, digest), "w", encoding="ascii"):
+        with open(os.path.join(MARKS, digest), "w", encoding="ascii"):
             pass
     return "" if passed else said
 

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Checks that tests/runner.py counts honestly: every way in which CTest and pytest report a test lands where it belongs,
-and in CI a skip fails unless tests/skips.txt names it.
+so does what ran in a lane, and in CI a skip fails unless tests/skips.txt names it.
 """
+import collections
 import contextlib
 import importlib.util
 import io
@@ -63,29 +64,35 @@ def of_debian13(status, **files):
             with open(os.path.join(folder, name.replace("_", ".")), "w", encoding="utf-8") as file:
                 file.write(text)
         runner.ROOT, runner.run = root, lambda *command, **more: status
-        runner.part_debian13(results, False, runner.Ahead([]))
+        runner.debian13(results)
     return len(results.passed), len(results.failed), results.skipped
 
 
-def of_fleet_beside_asan(text):
-    """What comes of a part that ran beside another one's tests, and which of its tests were asked for."""
-    asked = []
+def of_run(chosen, broken=None):
+    """A run in which each CTest and pytest has one test, named after where it ran and what was asked for, and a command
+    with the word `broken` fails: (the tests that passed, the failures, how often each preset was built)."""
+    built = collections.Counter()
 
     def run(command, log=None, **more):
-        if "--junit-xml" in command:
-            asked.append(command[command.index("-m", 3) + 1])
-            with open(command[command.index("--junit-xml") + 1], "w", encoding="utf-8") as file:
-                file.write(text)
-        return 0
+        for flag in {"--output-junit", "--junit-xml"} & set(command):
+            junit = command[command.index(flag) + 1]
+            os.makedirs(os.path.dirname(junit), exist_ok=True)
+            with open(junit, "w", encoding="utf-8") as file:
+                name = f"{os.path.relpath(junit, os.path.join(root, 'build'))} {command[-1]}"
+                file.write(f"<testsuite><testcase name='{name}'/></testsuite>")
+        if "--build" in command:
+            built[command[command.index("--build") + 1].removeprefix("build/")] += 1
+        if broken == "tests/debian" and command == [broken, "13"]:
+            raise OSError("no such program")
+        return 1 if broken in command[1:] else 0
 
-    results = runner.Results()
     with tempfile.TemporaryDirectory() as root, contextlib.redirect_stdout(io.StringIO()):
-        os.makedirs(os.path.join(root, "build", "release"))
+        os.makedirs(os.path.join(root, "build"))
         runner.ROOT, runner.run = root, run
-        ahead = runner.Ahead(["asan", "fleet"])
-        ahead.fleet.begin()
-        runner.part_fleet(results, False, ahead)
-    return len(results.passed), len(results.failed), asked
+        parts = runner.Run(chosen, named=True)
+        for part in [*chosen, "rest"]:
+            getattr(parts, part)()
+    return sorted(parts.results.passed), parts.results.failed, dict(built)
 
 
 def main():
@@ -107,7 +114,16 @@ def main():
         (of_debian13(1), (0, 1, {})),
         (of_debian13(1, ctest_xml=CTEST)[:2], (3, 1)),
         (of_debian13(8, ctest_xml="<testsuite><testcase name='unit.a' status='run'/></testsuite>")[:2], (2, 1)),
-        (of_fleet_beside_asan(PYTEST), (1, 2, ["not rare"])),
+        (of_run(["unit", "e2e", "asan", "fleet", "fuzz"]),
+         (["asan/tests/fuzz/ctest.xml fuzz", "asan:asan/ctest.xml long|bench",
+           "asan:asan/e2e.xml not (long or demo or memory or outside)", "release/ctest.xml bench|background",
+           "release/e2e.xml -ra", "release/fleet.xml not rare", "release/tests/ctest.xml bench"],
+          [], {"release": 1, "asan": 1})),
+        (of_run(["fleet"]), (["release/fleet.xml -ra"], [], {"release": 1})),
+        (of_run(["e2e", "asan", "fuzz"], "build/asan"),
+         (["release/e2e.xml -ra"], ["asan: the preset could not be built"], {"release": 1, "asan": 1})),
+        (of_run(["unit", "e2e"], "build/release")[:2], ([], ["release: the preset could not be built"])),
+        (of_run(["asan", "debian13"], "tests/debian")[1], ["debian13: broke off: OSError('no such program')"]),
         (judged(CTEST, "", False, ""), (2, 1, 3)),
         (judged(CTEST, "", True, ""), (1, 4, 0)),
         (judged(CTEST, "asan:", True, skips), (2, 1, 3)),

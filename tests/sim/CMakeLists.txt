@@ -24,4 +24,5 @@ endif()
 # The same program again, for more histories.
 add_test(NAME unit.sim.coordinators_2000 COMMAND test_sim_coordinators WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
 set_tests_properties(unit.sim.coordinators_2000 PROPERTIES
-    ENVIRONMENT "SHOAL_SEEDS=1000" TIMEOUT 900 LABELS "unit;long") # with three coordinators, and with five
+    ENVIRONMENT "SHOAL_SEEDS=1000" LABELS "unit;long") # with three coordinators, and with five
+shoal_background(unit.sim.coordinators_2000)

@@ -1,8 +1,10 @@
 # The checkers are checked, too: reference and tiny models, in the Python environment that tools/deps --all makes.
-add_test(NAME support.reference
-    COMMAND /bin/sh -c "[ -x .venv/bin/python ] || { echo 'SKIP support.reference: no .venv; tools/deps --all makes it'; exit 77; }; exec .venv/bin/python tests/support/test_reference.py"
-    WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
-set_tests_properties(support.reference PROPERTIES TIMEOUT 120 LABELS unit SKIP_RETURN_CODE 77)
+if(NOT SHOAL_SANITIZE)
+    add_test(NAME support.reference
+        COMMAND /bin/sh -c "[ -x .venv/bin/python ] || { echo 'SKIP support.reference: no .venv; tools/deps --all makes it'; exit 77; }; exec .venv/bin/python tests/support/test_reference.py"
+        WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
+    set_tests_properties(support.reference PROPERTIES TIMEOUT 120 LABELS unit SKIP_RETURN_CODE 77)
+endif()
 
 # For every unit test: the loop over seeds.
 add_library(shoal_seeds STATIC ${CMAKE_CURRENT_SOURCE_DIR}/seeds.c)

@@ -39,7 +39,8 @@ endforeach()
 
 if(SHOAL_SANITIZE) # several times as slow
     set_tests_properties(unit.coordinator.budgets unit.coordinator.limits PROPERTIES ENVIRONMENT "SHOAL_SEEDS=10")
-    set_tests_properties(unit.coordinator.replog_cluster PROPERTIES ENVIRONMENT "SHOAL_SEEDS=20")
+    set_tests_properties(unit.coordinator.replog_cluster unit.coordinator.fsm_replicas unit.coordinator.control_memory
+        PROPERTIES ENVIRONMENT "SHOAL_SEEDS=20")
 endif()
 
 # The same program again, for a hundred rounds.
@@ -48,4 +49,5 @@ set_tests_properties(unit.coordinator.replog_kill_100 PROPERTIES
     ENVIRONMENT "SHOAL_ROUNDS=100;SHOAL_SEED=2" TIMEOUT 300 LABELS "unit;long")
 
 add_test(NAME unit.coordinator.budgets_10000 COMMAND test_coordinator_budgets WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
-set_tests_properties(unit.coordinator.budgets_10000 PROPERTIES ENVIRONMENT "SHOAL_SEEDS=10000" TIMEOUT 900 LABELS "unit;long")
+set_tests_properties(unit.coordinator.budgets_10000 PROPERTIES ENVIRONMENT "SHOAL_SEEDS=10000" LABELS "unit;long")
+shoal_background(unit.coordinator.budgets_10000)
