@@ -8,7 +8,7 @@
 #include "router/openai_responses_answer.h"
 #include "router/openai_tier.h"
 
-enum { RECORD_BYTES_MAX = 32768, MEMORY_BYTES_MAX = 1 << 20 };
+enum { RECORD_BYTES_MAX = (1 << 20) + (32 << 10), MEMORY_BYTES_MAX = 4 << 20 };
 
 bool record_is_wanted(const struct request *request)
 {

@@ -19,6 +19,9 @@ ASKED = {
                                        "properties": {"to": {"type": "string", "minLength": 200}}}}}]}),
     "several": ("/chat/completions", {**CHAT, "n": 3, "temperature": 0.9}),
     "responses": ("/responses", {"input": "Tell me of the small fish.", "instructions": "Be brief."}),
+    # Its last event repeats the request's tools, which coding agents have many of. This one stays out of the prompt.
+    "long responses": ("/responses", {"input": "Tell me of the small fish.", "ignore_eos": True, "tools": [
+        {"type": "web_search", "filters": {"allowed_domains": [f"bay{number}.example" for number in range(10000)]}}]}),
     "messages": ("/messages", CHAT),
 }
 TOKENS = {"/responses": "max_output_tokens"}
