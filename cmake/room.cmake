@@ -85,5 +85,5 @@ endfunction()
 # leave of the processors. That may be nothing for a good while.
 function(shoal_background)
     set_property(TEST ${ARGN} APPEND PROPERTY LABELS background)
-    set_tests_properties(${ARGN} PROPERTIES TIMEOUT 3600)
+    set_tests_properties(${ARGN} PROPERTIES TIMEOUT 7200)
 endfunction()

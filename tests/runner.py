@@ -36,6 +36,8 @@ SKIPPED = 77  # the exit status of a script that can't run here
 CTEST_OUTPUT_BYTES = 1 << 20
 # The rooms that have threads, or whose order of events is the whole point, are run under ThreadSanitizer.
 TSAN_ROOMS = ["worker", "net", "coordinator"]
+# But not their slow tests that start no thread.
+ONE_THREAD = r"coordinator\.(control|fsm|givers|replog_cluster|replog_members)|worker\.(kernels|sampler)"
 # How much longer an end-to-end test may wait for a state in an instrumented build.
 ASAN_PATIENCE = "5"
 # The same for hosts that boot, several on one machine.
@@ -284,7 +286,8 @@ class Run:
 
     def tsan(self):
         if self.background.finish("build tsan", self.results):
-            ctest("tsan", "tsan:", ["-R", f"^unit\\.({'|'.join(TSAN_ROOMS)})\\.", "-LE", "long|bench"], self.results)
+            rooms = f"^unit\\.({'|'.join(TSAN_ROOMS)})\\."
+            ctest("tsan", "tsan:", ["-R", rooms, "-E", ONE_THREAD, "-LE", "long|bench"], self.results)
 
     def asan(self):
         """Unit tests, then the quick end-to-end ones on the tiny models: the real one takes minutes for a sentence here."""

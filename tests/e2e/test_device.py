@@ -21,6 +21,7 @@ def modules(monkeypatch):
     monkeypatch.setenv("SHOAL_MODULES", str(folder))
 
 
+@pytest.mark.long
 def test_run_says_the_same_on_a_device(tiny_model):
     lines = [{"id": i, "prompt": PROMPT[:20 + 40 * i], "max_tokens": 12, "temperature": 0.8 * (i % 2), "seed": i}
              for i in range(4)]
@@ -41,8 +42,8 @@ def ask(cluster, text):
     return answer.choices[0].text, answer.usage.prompt_tokens_details.cached_tokens
 
 
-@pytest.mark.parametrize("layout", ["tp=1", pytest.param("tp=2", marks=pytest.mark.long),
-                                    pytest.param("tp=2,pp=2", marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("layout", ["tp=1", "tp=2", "tp=2,pp=2"])
 def test_a_cluster_on_devices(tmp_path, tiny_model, layout):
     """Ranks as processes with a device each. A killed engine's successor finds the prefixes that the devices computed."""
     if "tp=2" in layout and shutil.which("mpirun") is None:
