@@ -1,12 +1,12 @@
 # The operator's tool: everything but main is a library, so that its parts can be tested.
-file(GLOB cli_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
+file(GLOB_RECURSE cli_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
 list(FILTER cli_sources EXCLUDE REGEX "/main\\.c$")
 shoal_pkg(EDIT libedit)
 shoal_pkg(YAML yaml-0.1)
 shoal_room(cli SOURCES ${cli_sources}
     LIBS shoal_router shoal_sim shoal_engine shoal_text shoal_hub shoal_model shoal_net shoal_proto shoal_sched shoal_base
     PRIVATE_LIBS PkgConfig::EDIT PkgConfig::YAML)
-set_source_files_properties(version.c preflight.c PROPERTIES COMPILE_DEFINITIONS SHOAL_VERSION="${SHOAL_VERSION}")
+set_source_files_properties(version.c preflight/preflight.c PROPERTIES COMPILE_DEFINITIONS SHOAL_VERSION="${SHOAL_VERSION}")
 shoal_program(shoal SOURCES main.c LIBS shoal_cli)
 
 # Man pages, completion and the schema of a fleet's file, printed by the programs themselves: the target `share` puts them beside bin/, where man and

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "cli/command.h"
+#include "cli/common/command.h"
 #include "cli/completion_scripts.h"
 
 enum { COMMANDS_MAX = 128, NAME_BYTES = 48 };

@@ -9,7 +9,7 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/mem.h"
-#include "cli/command.h"
+#include "cli/common/command.h"
 
 enum { OVERVIEW_MAX = 64 << 10 };
 

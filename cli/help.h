@@ -6,7 +6,7 @@
 
 #include <stdio.h>
 
-#include "cli/command.h"
+#include "cli/common/command.h"
 
 void help_overview(FILE *to);
 /* Lists a group's commands. */

@@ -6,7 +6,7 @@
 #include "base/log.h"
 #include "base/nearest.h"
 #include "base/terminal.h"
-#include "cli/command.h"
+#include "cli/common/command.h"
 #include "cli/help.h"
 
 static const struct command commands[] = {

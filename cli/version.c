@@ -1,7 +1,7 @@
 /* cli/version: `shoal version`. */
 #include <stdio.h>
 
-#include "cli/command.h"
+#include "cli/common/command.h"
 
 int command_version(int argc, char **argv)
 {

@@ -39,8 +39,8 @@ macro(shoal_pkg var name)
     endif()
 endmacro()
 
-# shoal_unit_test(ROOM NAME LIBS libs… [TIMEOUT s] [LABELS long]): tests/unit/ROOM/test_NAME.c as the CTest
-# unit.ROOM.NAME. The label `long` keeps it out of tools/test --quick. Exit status 77 means skipped. The target
+# shoal_unit_test(ROOM NAME LIBS libs… [TIMEOUT s] [LABELS long]): test_NAME.c, in or below tests/unit/ROOM, as the
+# CTest unit.ROOM.NAME. The label `long` keeps it out of tools/test --quick. Exit status 77 means skipped. The target
 # unit_ROOM builds all of a room's.
 function(shoal_unit_test room name)
     cmake_parse_arguments(ARG "" "TIMEOUT" "LIBS;SOURCES;LABELS" ${ARGN})
@@ -49,7 +49,8 @@ function(shoal_unit_test room name)
     endif()
     shoal_pkg(CMOCKA cmocka)
     set(target test_${room}_${name})
-    add_executable(${target} ${CMAKE_CURRENT_SOURCE_DIR}/test_${name}.c ${ARG_SOURCES})
+    file(GLOB_RECURSE source ${CMAKE_CURRENT_SOURCE_DIR}/test_${name}.c)
+    add_executable(${target} ${source} ${ARG_SOURCES})
     target_link_libraries(${target} PRIVATE shoal_flags ${ARG_LIBS} shoal_seeds PkgConfig::CMOCKA)
     add_test(NAME unit.${room}.${name} COMMAND ${target} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
     set_tests_properties(unit.${room}.${name} PROPERTIES TIMEOUT ${ARG_TIMEOUT} SKIP_RETURN_CODE 77

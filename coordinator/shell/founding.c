@@ -7,7 +7,7 @@
  *   - a leader says that no other log was ever made under its name.
  *
  * Two that lost their disks while the third of three is away can't be told from a first start: whoever starts coordinators keeps
- * a mark of his own elsewhere, where he can (cli/supervise.c). A leader knows by claims: each log has one, drawn at its
+ * a mark of his own elsewhere, where he can (cli/up/supervise.c). A leader knows by claims: each log has one, drawn at its
  * beginning, which the others are told with every report and which the replicated state keeps. */
 #include <stdio.h>
 #include <string.h>

@@ -52,7 +52,7 @@ THIRD_PARTY = [
     (r"sodium\.h", r"base/crypto\.c"),
     (r"curl/curl\.h", r"hub/http\.c"),
     (r"xxh(ash|_x86dispatch)\.h", r"base/hash\.c"),
-    (r"yaml\.h", r"cli/manifest_yaml\.c"),
+    (r"yaml\.h", r"cli/manifest/manifest_yaml\.c"),
     (r"pcre2\.h", r"text/tokenizer/regex\.[ch]"),
     (r"utf8proc\.h", r"text/unicode/unicode\.[ch]|grammar/property\.c"),
     (r"msgpack(\.h|/.*)", r"proto/codec[a-z_]*\.c"),
@@ -65,7 +65,7 @@ THIRD_PARTY = [
     (r"hwloc(\.h|/.*)", r"worker/agent/inventory[a-z_]*\.[ch]"),
     (r"mpi\.h", r"worker/engine/(shell/)?[a-z_]*mpi[a-z_]*\.[ch]"),
     (r"nccl\.h", r"worker/engine/compute/cuda/[a-z_]*nccl[a-z_]*\.(c|h|cu)"),
-    (r"histedit\.h", r"cli/input_line\.c"),
+    (r"histedit\.h", r"cli/chat/input_line\.c"),
     (r"(cuda|cublas|nv).*\.h", r"worker/engine/compute/cuda/.*"),
 ]
 

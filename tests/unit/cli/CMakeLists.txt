@@ -1,5 +1,5 @@
 # The tests of cli/; those that need more of the cluster than the operator's tool name it.
-file(GLOB cli_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
+file(GLOB_RECURSE cli_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
 foreach(path ${cli_tests})
     get_filename_component(name ${path} NAME_WE)
     string(REPLACE "test_" "" name ${name})

@@ -1,0 +1,355 @@
+/* cli/client/home.c: see home.h. */
+#include "cli/client/home.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/buf.h"
+#include "base/file.h"
+#include "base/input.h"
+#include "base/json.h"
+#include "base/mem.h"
+#include "cli/common/quote.h"
+#include "net/proc.h"
+
+enum { HOME_FILE_MAX = 64 << 10 };
+
+char *home_folder(const char *given)
+{
+    const char *usual = getenv("SHOAL_DIR");
+    if (given == NULL && usual != NULL && usual[0] != '\0') {
+        given = usual;
+    }
+    if (given != NULL) {
+        char here[4096];
+        return given[0] == '/' || getcwd(here, sizeof(here)) == NULL ? mem_strdup(given) : file_join(here, given);
+    }
+    const char *state = getenv("XDG_STATE_HOME");
+    if (state != NULL && state[0] == '/') {
+        return file_join(state, "shoal");
+    }
+    const char *home = getenv("HOME");
+    return file_join(home != NULL ? home : "/root", ".local/state/shoal");
+}
+
+char *home_command(const char *dir, const char *words)
+{
+    struct buf line;
+    buf_init(&line, HOME_FILE_MAX);
+    buf_printf(&line, "shoal %s", words);
+    char *usual = home_folder(NULL);
+    if (strcmp(usual, dir) != 0) {
+        buf_append_text(&line, " --dir ");
+        quote_word(&line, dir);
+    }
+    mem_free(usual);
+    char *text = mem_strdup(buf_text(&line));
+    buf_free(&line);
+    return text;
+}
+
+static bool has_file(const char *dir, const char *name)
+{
+    char *path = home_path(dir, name, NULL);
+    const bool found = file_exists(path);
+    mem_free(path);
+    return found;
+}
+
+enum status home_check_exists(const char *dir, struct error *error)
+{
+    if (has_file(dir, "up.json") || has_file(dir, "keys/members.json")) {
+        return STATUS_OK;
+    }
+    char *up = home_command(dir, "up");
+    enum status status = error_set(error, STATUS_NOT_FOUND, "no cluster in %s: `%s` makes one", dir, up);
+    mem_free(up);
+    return status;
+}
+
+/* Pids tell nothing where programs have hosts of their own, or where the folder only has an operator's keys. */
+enum status home_check_runs(const char *dir, struct error *error)
+{
+    enum status status = home_check_exists(dir, error);
+    bool runs =
+        status != STATUS_OK || !has_file(dir, "up.json") || has_file(dir, "hosts.json") || home_supervisor(dir) != 0;
+    for (int i = 1; i <= HOME_COORDINATORS_MAX && !runs; i++) {
+        char name[16];
+        snprintf(name, sizeof(name), "c%d", i);
+        runs = home_child(dir, name) != 0;
+    }
+    if (!runs) {
+        char *up = home_command(dir, "up");
+        status = error_set(error, STATUS_UNREACHABLE, "the cluster in %s is stopped: `%s` starts it", dir, up);
+        mem_free(up);
+    }
+    return status;
+}
+
+char *home_cache(const char *name)
+{
+    const char *cache = getenv("XDG_CACHE_HOME"), *home = getenv("HOME");
+    char *base =
+        cache != NULL && cache[0] == '/' ? mem_strdup(cache) : file_join(home != NULL ? home : "/root", ".cache");
+    char *folder = file_join(base, "shoal");
+    char *path = file_join(folder, name);
+    mem_free(base);
+    mem_free(folder);
+    return path;
+}
+
+char *home_path(const char *dir, const char *part, const char *name)
+{
+    char *path = file_join(dir, part);
+    if (name == NULL) {
+        return path;
+    }
+    char *whole = file_join(path, name);
+    mem_free(path);
+    return whole;
+}
+
+static enum status read_json(const char *dir, const char *name, struct json **out, struct error *error)
+{
+    char *path = home_path(dir, name, NULL);
+    struct buf text;
+    buf_init(&text, HOME_FILE_MAX);
+    enum status status = file_exists(path) ? file_read(path, HOME_FILE_MAX, &text, error)
+                                           : error_set(error, STATUS_NOT_FOUND, "there is no %s", path);
+    if (status == STATUS_OK) {
+        status = input_json(buf_bytes(&text), out, error);
+        if (status != STATUS_OK) {
+            error_prefix(error, "%s", path);
+        }
+    }
+    buf_free(&text);
+    mem_free(path);
+    return status;
+}
+
+static enum status write_json(const char *dir, const char *name, const struct buf *text, struct error *error)
+{
+    char *path = home_path(dir, name, NULL);
+    enum status status = file_write_atomic(path, buf_bytes(text), 0600, error);
+    mem_free(path);
+    return status;
+}
+
+static void take_text(char *to, size_t to_size, const struct json *value)
+{
+    const char *text = json_text(value);
+    snprintf(to, to_size, "%s", text != NULL ? text : "");
+}
+
+enum status home_up_read(const char *dir, struct home_up *out, struct error *error)
+{
+    struct json *root = NULL;
+    enum status status = read_json(dir, "up.json", &root, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    struct home_up up = {.coordinators = json_integer(json_get(root, "coordinators"), 0),
+                         .nodes = json_integer(json_get(root, "nodes"), 0),
+                         .routers = json_integer(json_get(root, "routers"), 0),
+                         .replicas = json_integer(json_get(root, "replicas"), 0),
+                         .ranks = json_integer(json_get(root, "ranks"), 1),
+                         .stages = json_integer(json_get(root, "stages"), 1),
+                         .prefill_replicas = json_integer(json_get(root, "prefill_replicas"), 0),
+                         .decode_replicas = json_integer(json_get(root, "decode_replicas"), 0),
+                         .pool_tokens = json_integer(json_get(root, "pool_tokens"), 0),
+                         .context_tokens = json_integer(json_get(root, "context_tokens"), 0),
+                         .tier_mib = json_integer(json_get(root, "tier_mib"), 0),
+                         .devices = json_integer(json_get(root, "devices"), 0),
+                         .http_port = json_integer(json_get(root, "http_port"), 0),
+                         .port_asked = json_integer(json_get(root, "port_asked"), 0)};
+    take_text(up.model_path, sizeof(up.model_path), json_get(root, "model_path"));
+    take_text(up.model_name, sizeof(up.model_name), json_get(root, "model_name"));
+    take_text(up.kv_type, sizeof(up.kv_type), json_get(root, "kv_type"));
+    take_text(up.tls_cert, sizeof(up.tls_cert), json_get(root, "tls_cert"));
+    take_text(up.tls_key, sizeof(up.tls_key), json_get(root, "tls_key"));
+    take_text(up.device, sizeof(up.device), json_get(root, "device"));
+    take_text(up.tool_format, sizeof(up.tool_format), json_get(root, "tool_format"));
+    take_text(up.reasoning_format, sizeof(up.reasoning_format), json_get(root, "reasoning_format"));
+    up.client_specials = json_bool(json_get(root, "client_specials"), false);
+    up.is_logged = json_bool(json_get(root, "is_logged"), false);
+    const struct json *ports = json_get(root, "coordinator_ports");
+    bool sound = up.coordinators >= 1 && up.coordinators <= HOME_COORDINATORS_MAX && up.nodes >= 1 &&
+                 up.nodes <= HOME_NODES_MAX && up.ranks >= 1 && up.stages >= 1 && up.routers >= 1 &&
+                 up.routers <= HOME_ROUTERS_MAX && json_count(ports) == (size_t)up.coordinators;
+    for (size_t i = 0; sound && i < json_count(ports); i++) {
+        up.coordinator_ports[i] = json_integer(json_at(ports, i), 0);
+    }
+    json_free(root);
+    if (!sound) {
+        return error_set(error, STATUS_CORRUPT, "%s/up.json is damaged: remove %s and run shoal up anew", dir, dir);
+    }
+    *out = up;
+    return STATUS_OK;
+}
+
+enum status home_up_write(const char *dir, const struct home_up *up, struct error *error)
+{
+    struct buf text;
+    buf_init(&text, HOME_FILE_MAX);
+    buf_append_text(&text, "{\"model_path\": ");
+    json_write_text(&text, up->model_path);
+    buf_append_text(&text, ", \"model_name\": ");
+    json_write_text(&text, up->model_name);
+    buf_append_text(&text, ", \"kv_type\": ");
+    json_write_text(&text, up->kv_type);
+    buf_append_text(&text, ", \"tls_cert\": ");
+    json_write_text(&text, up->tls_cert);
+    buf_append_text(&text, ", \"tls_key\": ");
+    json_write_text(&text, up->tls_key);
+    buf_append_text(&text, ", \"device\": ");
+    json_write_text(&text, up->device);
+    buf_append_text(&text, ", \"tool_format\": ");
+    json_write_text(&text, up->tool_format);
+    buf_append_text(&text, ", \"reasoning_format\": ");
+    json_write_text(&text, up->reasoning_format);
+    buf_printf(&text, ", \"client_specials\": %s, \"is_logged\": %s", up->client_specials ? "true" : "false",
+               up->is_logged ? "true" : "false");
+    buf_printf(&text,
+               ",\n \"coordinators\": %" PRId64 ", \"nodes\": %" PRId64 ", \"routers\": %" PRId64
+               ", \"replicas\": %" PRId64 ",\n \"ranks\": %" PRId64 ", \"stages\": %" PRId64
+               ", \"prefill_replicas\": %" PRId64 ", \"decode_replicas\": %" PRId64 ",\n \"pool_tokens\": %" PRId64
+               ", \"context_tokens\": %" PRId64 ", \"tier_mib\": %" PRId64 ", \"devices\": %" PRId64
+               ",\n \"http_port\": %" PRId64 ", \"port_asked\": %" PRId64 ", \"coordinator_ports\": [",
+               up->coordinators, up->nodes, up->routers, up->replicas, up->ranks, up->stages, up->prefill_replicas,
+               up->decode_replicas, up->pool_tokens, up->context_tokens, up->tier_mib, up->devices, up->http_port,
+               up->port_asked);
+    for (int64_t i = 0; i < up->coordinators; i++) {
+        buf_printf(&text, "%s%" PRId64, i > 0 ? ", " : "", up->coordinator_ports[i]);
+    }
+    buf_append_text(&text, "]}\n");
+    enum status status = write_json(dir, "up.json", &text, error);
+    buf_free(&text);
+    return status;
+}
+
+enum status home_client_read(const char *dir, struct home_client *out, struct error *error)
+{
+    struct json *root = NULL;
+    enum status status = read_json(dir, "client.json", &root, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    take_text(out->url, sizeof(out->url), json_get(root, "url"));
+    take_text(out->api_key, sizeof(out->api_key), json_get(root, "api_key"));
+    take_text(out->model, sizeof(out->model), json_get(root, "model"));
+    json_free(root);
+    return STATUS_OK;
+}
+
+enum status home_client_write(const char *dir, const struct home_client *client, struct error *error)
+{
+    struct buf text;
+    buf_init(&text, HOME_FILE_MAX);
+    buf_append_text(&text, "{\"url\": ");
+    json_write_text(&text, client->url);
+    buf_append_text(&text, ", \"api_key\": ");
+    json_write_text(&text, client->api_key);
+    buf_append_text(&text, ", \"model\": ");
+    json_write_text(&text, client->model);
+    buf_append_text(&text, "}\n");
+    enum status status = write_json(dir, "client.json", &text, error);
+    buf_free(&text);
+    return status;
+}
+
+static int read_supervisor(const char *dir, uint64_t *start_ticks)
+{
+    struct json *root = NULL;
+    struct error error;
+    if (read_json(dir, "supervisor.json", &root, &error) != STATUS_OK) {
+        return 0;
+    }
+    int64_t pid = json_integer(json_get(root, "pid"), 0);
+    *start_ticks = (uint64_t)json_integer(json_get(root, "start_ticks"), 0);
+    json_free(root);
+    return pid > 0 && pid <= INT32_MAX && *start_ticks != 0 ? (int)pid : 0;
+}
+
+int home_supervisor(const char *dir)
+{
+    uint64_t start_ticks = 0;
+    int pid = read_supervisor(dir, &start_ticks);
+    return pid != 0 && proc_start_ticks(pid) == start_ticks ? pid : 0;
+}
+
+enum status home_supervisor_write(const char *dir, int pid, struct error *error)
+{
+    struct buf text;
+    buf_init(&text, HOME_FILE_MAX);
+    buf_printf(&text, "{\"pid\": %d, \"start_ticks\": %" PRIu64 "}\n", pid, proc_start_ticks(pid));
+    enum status status = write_json(dir, "supervisor.json", &text, error);
+    buf_free(&text);
+    return status;
+}
+
+int home_child(const char *dir, const char *name)
+{
+    struct json *root = NULL;
+    struct error error;
+    if (read_json(dir, "children.json", &root, &error) != STATUS_OK) {
+        return 0;
+    }
+    int64_t pid = json_integer(json_get(json_get(root, name), "pid"), 0);
+    uint64_t start_ticks = (uint64_t)json_integer(json_get(json_get(root, name), "start_ticks"), 0);
+    json_free(root);
+    bool runs = pid > 0 && pid <= INT32_MAX && start_ticks != 0 && proc_start_ticks((int)pid) == start_ticks;
+    return runs ? (int)pid : 0;
+}
+
+char *home_program(const char *name)
+{
+    char path[4096];
+    ssize_t length = readlink("/proc/self/exe", path, sizeof(path) - 1);
+    if (length <= 0) {
+        return mem_strdup(name);
+    }
+    path[length] = '\0';
+    char *slash = strrchr(path, '/');
+    *slash = '\0';
+    return file_join(path, name);
+}
+
+/* What stands between "://" and a port or a path. */
+static struct bytes host_of(const char *url)
+{
+    const char *begin = strstr(url, "://");
+    begin = begin != NULL ? begin + 3 : url;
+    return bytes_of(begin, begin[0] == '[' ? strcspn(begin, "]/") : strcspn(begin, ":/"));
+}
+
+static bool is_loopback(struct bytes host)
+{
+    size_t digits = 0;
+    while (digits < host.length && strchr("0123456789.", host.data[digits]) != NULL)
+        digits++;
+    return bytes_equal(host, BYTES_LITERAL("localhost")) || bytes_equal(host, BYTES_LITERAL("[::1")) ||
+           (bytes_starts_with(host, BYTES_LITERAL("127.")) && digits == host.length);
+}
+
+bool home_client_is_at(const struct home_client *client, const char *url)
+{
+    const struct bytes own = host_of(client->url), other = host_of(url);
+    return strchr(url, '@') == NULL && (bytes_equal(own, other) || (is_loopback(own) && is_loopback(other)));
+}
+
+void home_up_forget(const char *dir, const char *command, const char *model)
+{
+    struct home_up *up = mem_new(struct home_up);
+    struct error error;
+    if (home_up_read(dir, up, &error) == STATUS_OK && strcmp(up->model_name, model) == 0) {
+        up->model_name[0] = up->model_path[0] = '\0';
+        up->is_logged = true;
+        if (home_up_write(dir, up, &error) != STATUS_OK) {
+            fprintf(stderr, "shoal %s: %s\n", command, error.text);
+        }
+    }
+    mem_free(up);
+}

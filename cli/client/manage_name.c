@@ -1,0 +1,20 @@
+/* cli/client/manage_name.c: what may be a name. Apart from cli/client/manage.c, since it needs no cluster. */
+#include <string.h>
+
+#include "cli/client/manage.h"
+
+enum status manage_check_name(const char *what, const char *name, size_t length_max, struct error *error)
+{
+    const size_t length = strlen(name);
+    if (length == 0 || length > length_max) {
+        return error_set(error, STATUS_INVALID, "the name of a %s has 1 to %zu bytes, not %zu", what, length_max,
+                         length);
+    }
+    for (size_t i = 0; i < length; i++) {
+        if ((unsigned char)name[i] <= ' ' || name[i] == ',' || name[i] == 0x7f) {
+            return error_set(error, STATUS_INVALID, "the name of a %s has no blanks, commas or control characters: %s",
+                             what, name);
+        }
+    }
+    return STATUS_OK;
+}

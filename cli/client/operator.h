@@ -1,0 +1,88 @@
+/* cli/client/operator: an operator's channel to the coordinators, made synchronous: ask, and wait with a deadline.
+ *
+ * Dials every coordinator of members.json with the operator's key and asks the one that leads. STATUS_UNREACHABLE: no
+ * leader answered in time. STATUS_DENIED: they refuse the key. One thread; owns a loop of its own. */
+#ifndef SHOAL_CLI_CLIENT_OPERATOR_H
+#define SHOAL_CLI_CLIENT_OPERATOR_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/arena.h"
+#include "base/status.h"
+#include "net/identity.h"
+#include "proto/proto.h"
+
+struct operator_channel;
+
+MUST_CHECK enum status operator_open(const char *identity_path, const char *members_path, struct operator_channel **out,
+                                     struct error *error);
+/* As whoever has these keys, over the coordinators of `members`, which it takes over; after crypto_init. */
+MUST_CHECK enum status operator_open_as(const struct identity *identity, struct members *members,
+                                        struct operator_channel **out, struct error *error);
+/* From the state folder of `shoal up`. */
+MUST_CHECK enum status operator_open_dir(const char *dir, struct operator_channel **out, struct error *error);
+void operator_close(struct operator_channel *channel);
+
+/* The answer lives in the operator until its next call. */
+MUST_CHECK enum status operator_status(struct operator_channel *channel, uint64_t timeout_ms,
+                                       const struct proto_status **out, struct error *error);
+MUST_CHECK enum status operator_nodes(struct operator_channel *channel, uint64_t timeout_ms,
+                                      const struct proto_nodes **out, struct error *error);
+/* What operators asked for. UNSUPPORTED: the coordinators are of the release before the one that can tell. */
+MUST_CHECK enum status operator_wanted(struct operator_channel *channel, uint64_t timeout_ms,
+                                       const struct proto_wanted **out, struct error *error);
+/* The same with budgets, nodes and replicas, as the fleet's file needs it; or, instead of replicas, with its history. */
+MUST_CHECK enum status operator_fleet(struct operator_channel *channel, bool with_history, uint64_t timeout_ms,
+                                      const struct proto_fleet **out, struct error *error);
+/* What was used; asked->request is the channel's to say. UNSUPPORTED: as above. */
+MUST_CHECK enum status operator_usage(struct operator_channel *channel, const struct proto_usage_ask *asked,
+                                      uint64_t timeout_ms, const struct proto_usage **out, struct error *error);
+/* Budgets, and which routers hold how much of them: those of an owner such as "tenant/search"; "": all. */
+MUST_CHECK enum status operator_budgets(struct operator_channel *channel, const char *owner, uint64_t timeout_ms,
+                                        const struct proto_budgets **out, struct error *error);
+/* Who belongs to the cluster. */
+MUST_CHECK enum status operator_roster(struct operator_channel *channel, uint64_t timeout_ms,
+                                       const struct proto_members **out, struct error *error);
+/* Over a channel with a join token's keys: makes who has `key` a member; endpoint: "", or where a
+ * coordinator is reached. May be repeated. DENIED and EXISTS say why not. */
+MUST_CHECK enum status operator_join(struct operator_channel *channel, const char *name,
+                                     const uint8_t key[CURVE_KEY_BYTES], const char *endpoint, uint64_t timeout_ms,
+                                     struct error *error);
+/* Until that coordinator leads. NOT_FOUND: it has no vote. */
+MUST_CHECK enum status operator_hand_on(struct operator_channel *channel, const char *to, uint64_t timeout_ms,
+                                        struct error *error);
+/* A part of the leader's whole state, and of the files that belong to it; asked->request is the channel's to say. */
+MUST_CHECK enum status operator_backup(struct operator_channel *channel, const struct proto_backup_ask *asked,
+                                       uint64_t timeout_ms, const struct proto_backup **out, struct error *error);
+MUST_CHECK enum status operator_usage_file(struct operator_channel *channel, const struct proto_usage_file_ask *asked,
+                                           uint64_t timeout_ms, const struct proto_usage_file **out,
+                                           struct error *error);
+/* What coordinators ask of this machine, whenever the channel waits for something. */
+struct operator_ear {
+    void *context;
+    void (*hear)(void *context, size_t from, const struct proto_message *message); /* file_ask and offered */
+    void (*due)(void *context);                                                    /* every second */
+};
+void operator_listen(struct operator_channel *channel, const struct operator_ear *ear); /* NULL: not any more */
+/* Says something to a coordinator, `from` above, without waiting for an answer; what can't be sent is dropped. */
+enum { OPERATOR_ALL = 1 << 20 };
+void operator_tell(struct operator_channel *channel, size_t to, enum proto_opcode opcode, const void *message);
+/* Waits for so long, and listens. */
+void operator_rest(struct operator_channel *channel, uint64_t ms);
+
+/* Where the last command stands in the log. */
+uint64_t operator_index(const struct operator_channel *channel);
+/* As the operator's file has them: the cluster may have others by now. */
+const struct members *operator_members(const struct operator_channel *channel);
+/* What a command that only shows something does: opens the folder's channel, asks once, shows the answer. The exit
+ * code; failures are said on behalf of `command`. */
+int operator_show_status(const char *command, const char *dir, double timeout_s,
+                         void (*show)(const struct proto_status *status));
+/* One command through the log; its own outcome's status and text on refusal. While it is unknown whether it was applied
+ * it is repeated under the same number, by which the log takes it once. UNREACHABLE: it may still come to be applied.
+ * The command may point into the last answer. */
+MUST_CHECK enum status operator_propose(struct operator_channel *channel, enum proto_opcode opcode, const void *command,
+                                        uint64_t timeout_ms, struct error *error);
+
+#endif

@@ -1,0 +1,75 @@
+/* cli/client/readiness.c: see readiness.h. */
+#include "cli/client/readiness.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+enum {
+    STRAGGLERS_MAX_US = 10000000, /* what serves already doesn't wait longer for a node that doesn't come */
+    FAILING_MAX_US = 2000000      /* an agent has then tried three times to start an engine that ends at once */
+};
+
+static void say_row(char *out, size_t out_size, const struct proto_status_row *row)
+{
+    snprintf(out, out_size, "%.*s is %.*s: %.*s", (int)row->name.length, (const char *)row->name.data,
+             (int)row->state.length, (const char *)row->state.data, (int)row->reason.length,
+             (const char *)row->reason.data);
+}
+
+void readiness_read(const struct proto_status *status, const char *model, struct readiness *out)
+{
+    *out = (struct readiness){0};
+    for (size_t i = 0; i < status->rows_count; i++) {
+        const struct proto_status_row *row = &status->rows[i];
+        const bool is_unfit = bytes_equal(row->state, bytes_of_text("unfit"));
+        if (bytes_equal(row->role, bytes_of_text("node"))) {
+            out->nodes += is_unfit || bytes_equal(row->state, bytes_of_text("up"));
+            if (is_unfit) {
+                say_row(out->unfit, sizeof(out->unfit), row);
+            }
+        }
+        if (!bytes_equal(row->role, bytes_of_text("replica")) || !bytes_equal(row->model, bytes_of_text(model))) {
+            continue;
+        }
+        /* The log may call ready what ran before the last `shoal down`: a living engine also reports its load. */
+        out->ready += bytes_equal(row->state, bytes_of_text("ready")) && row->has_load;
+        out->pending += bytes_equal(row->state, bytes_of_text("pending"));
+        out->failed += bytes_equal(row->state, bytes_of_text("failed"));
+        out->files_done += row->files_done;
+        out->files_bytes += row->files_bytes;
+        out->is_checking |= row->files_done > 0 && row->state.length > 8 && memcmp(row->state.data, "checking", 8) == 0;
+        if (row->reason.length > 0) {
+            say_row(out->reason, sizeof(out->reason), row);
+        }
+    }
+}
+
+static uint64_t since(uint64_t *begin_us, bool holds, uint64_t now_us)
+{
+    *begin_us = !holds ? 0 : *begin_us != 0 ? *begin_us : now_us;
+    return holds ? now_us - *begin_us : 0;
+}
+
+enum status readiness_judge(const struct readiness *state, const struct readiness_wanted *wanted, bool is_settled,
+                            struct readiness_watch *watch, uint64_t now_us, struct error *error)
+{
+    const bool only_pending = state->ready + state->pending >= wanted->replicas;
+    /* A node that is just joining may take what is pending. */
+    const bool is_final = is_settled && state->nodes >= wanted->nodes;
+    const uint64_t serving_us = since(&watch->serving_us, only_pending && state->ready > 0, now_us);
+    watch->heard = watch->heard || is_settled;
+    const uint64_t failing_us = since(&watch->failing_us, watch->heard && state->failed > 0, now_us);
+    if (state->ready >= wanted->replicas ||
+        (state->ready > 0 && only_pending && (is_final || serving_us >= STRAGGLERS_MAX_US))) {
+        return STATUS_OK;
+    }
+    if ((only_pending && is_final) || failing_us >= FAILING_MAX_US || wanted->is_late) {
+        const bool has_unfit = state->ready == 0 && state->unfit[0] != '\0';
+        return error_set(error, wanted->is_late ? STATUS_TIMEOUT : STATUS_LIMIT,
+                         "only %" PRIu64 " of %" PRIu64 " replicas got ready%s%s%s%s", state->ready, wanted->replicas,
+                         state->reason[0] != '\0' ? ": " : "", state->reason, has_unfit ? "; " : "",
+                         has_unfit ? state->unfit : "");
+    }
+    return STATUS_AGAIN;
+}

@@ -1,0 +1,40 @@
+/* cli/client/readiness: how far a model's replicas are, as the status table tells it, and whether waiting for more makes sense.
+ * Pure: times come with the calls. */
+#ifndef SHOAL_CLI_CLIENT_READINESS_H
+#define SHOAL_CLI_CLIENT_READINESS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/status.h"
+#include "proto/proto.h"
+
+struct readiness {
+    uint64_t ready, pending, failed, nodes;
+    uint64_t files_done, files_bytes; /* of the model's files, on all nodes that check or fetch them */
+    bool is_checking;                 /* a node compares files that it has */
+    char reason[600];                 /* of a replica that isn't ready */
+    char unfit[600];                  /* of a node that may take none */
+};
+
+void readiness_read(const struct proto_status *status, const char *model, struct readiness *out);
+
+struct readiness_wanted {
+    uint64_t replicas;
+    uint64_t nodes; /* that are still to come may take what is pending */
+    bool is_late;
+};
+
+/* What was seen of the replicas so far; begins with zeros. */
+struct readiness_watch {
+    bool heard;                      /* the leader has heard the nodes: what it says is of this life, not of the log */
+    uint64_t failing_us, serving_us; /* since when one has failed; since when only pending ones are missing */
+};
+
+/* OK: it serves, with all replicas that have a node. AGAIN: it may still come. TIMEOUT, LIMIT: it won't; the error says
+ * why. */
+MUST_CHECK enum status readiness_judge(const struct readiness *state, const struct readiness_wanted *wanted,
+                                       bool is_settled, struct readiness_watch *watch, uint64_t now_us,
+                                       struct error *error);
+
+#endif

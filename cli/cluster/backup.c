@@ -1,0 +1,391 @@
+/* cli/cluster/backup: `shoal backup` and `shoal restore`: what the coordinators know, in a file for the holder of a key, and back. */
+#include <errno.h>
+#include <spawn.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/crypto.h"
+#include "base/file.h"
+#include "base/mem.h"
+#include "cli/client/manage.h"
+#include "cli/common/amounts.h"
+#include "cli/common/command.h"
+#include "cli/common/times.h"
+#include "proto/backup.h"
+
+extern char **environ;
+
+enum { FILES_MAX = 4096, ARENA_BYTES = 16 << 20 };
+
+struct backup_options {
+    struct manage_options manage; /* the first, as its rows want it */
+    const char *recipient, *key;
+    bool verify;
+};
+
+/* ---- making one -------------------------------------------------------------------------------------------------- */
+
+struct part {
+    uint32_t number;
+    uint64_t bytes;
+};
+
+struct making {
+    struct manage *manage;
+    struct backup_file *file;
+    struct part *files; /* of usage, that belong to the state */
+    size_t files_count;
+    uint64_t index, bytes;
+};
+
+static enum status add(struct making *making, enum proto_opcode opcode, const void *message, size_t length,
+                       bool is_last, struct error *error)
+{
+    struct buf frame;
+    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    enum status status = proto_encode(&frame, opcode, message, error);
+    if (status == STATUS_OK) {
+        status = backup_add(making->file, buf_bytes(&frame), is_last, error);
+    }
+    making->bytes += length;
+    buf_free(&frame);
+    return status;
+}
+
+static enum status add_state(struct making *making, struct error *error)
+{
+    struct proto_backup_ask ask = {0};
+    const struct proto_backup *part;
+    do {
+        enum status status =
+            operator_backup(making->manage->channel, &ask, manage_ms_left(making->manage), &part, error);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        if (part->index == 0) {
+            return error_set(error, STATUS_CONFLICT,
+                             "another backup has begun meanwhile, or another coordinator leads: make it again");
+        }
+        for (size_t i = 0; ask.index == 0 && i < part->files_count && i < FILES_MAX; i++) {
+            making->files[making->files_count++] =
+                (struct part){.number = (uint32_t)part->files[i].number, .bytes = part->files[i].bytes};
+        }
+        ask.index = making->index = part->index;
+        ask.offset = part->offset + part->data.length;
+        const bool is_last = ask.offset >= part->total_bytes && making->files_count == 0;
+        status = add(making, PROTO_BACKUP, part, part->data.length, is_last, error);
+        if (status != STATUS_OK) {
+            return status;
+        }
+    } while (ask.offset < part->total_bytes);
+    return STATUS_OK;
+}
+
+static enum status add_file(struct making *making, const struct part *file, bool is_last, struct error *error)
+{
+    struct proto_usage_file_ask ask = {.number = file->number};
+    while (ask.offset < file->bytes) {
+        const struct proto_usage_file *found;
+        enum status status =
+            operator_usage_file(making->manage->channel, &ask, manage_ms_left(making->manage), &found, error);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        struct proto_usage_file part = *found;
+        part.data.length = MIN_OF(part.data.length, (size_t)(file->bytes - ask.offset)); /* it may have grown since */
+        if (part.data.length == 0) {
+            if (manage_is_late(making->manage)) {
+                return error_set(error, STATUS_UNREACHABLE,
+                                 "the leading coordinator has not checked its usage files yet");
+            }
+            manage_pause(making->manage);
+            continue;
+        }
+        ask.offset += part.data.length;
+        status = add(making, PROTO_USAGE_FILE, &part, part.data.length, is_last && ask.offset >= file->bytes, error);
+        if (status != STATUS_OK) {
+            return status;
+        }
+    }
+    return STATUS_OK;
+}
+
+static enum status make(struct manage *manage, struct error *error)
+{
+    const struct backup_options *options = (const void *)manage->options;
+    uint8_t recipient[CURVE_KEY_BYTES];
+    struct making making = {.manage = manage, .files = mem_new_array(struct part, FILES_MAX)};
+    enum status status = crypto_z85_decode(recipient, options->recipient);
+    if (status != STATUS_OK) {
+        (void)error_set(error, status, "--for is a public key, as `shoal identity FILE` prints it");
+    } else {
+        status = backup_create(manage->words[0], recipient, &making.file, error);
+    }
+    if (status == STATUS_OK) {
+        status = add_state(&making, error);
+    }
+    for (size_t i = 0; i < making.files_count && status == STATUS_OK; i++) {
+        status = add_file(&making, &making.files[i], i + 1 == making.files_count, error);
+    }
+    if (status == STATUS_OK) {
+        char size[32];
+        fprintf(stderr, "%s has the state of index %llu and %zu usage files, %s\n", manage->words[0],
+                (unsigned long long)making.index, making.files_count, amounts_bytes(making.bytes, size));
+    }
+    backup_close(making.file);
+    mem_free(making.files);
+    return status;
+}
+
+/* ---- looking at one ---------------------------------------------------------------------------------------------- */
+
+struct seen {
+    uint64_t index, wall_s, state_bytes, state_total, usage_bytes, usage_total;
+};
+
+static enum status see_frame(struct seen *seen, struct bytes frame, struct error *error)
+{
+    struct arena arena;
+    struct proto_message message;
+    arena_init(&arena, ARENA_BYTES);
+    const enum status status = proto_decode(frame, &arena, &message, error);
+    if (status == STATUS_OK && message.opcode == PROTO_BACKUP) {
+        const struct proto_backup *part = &message.any.backup;
+        seen->index = part->index;
+        seen->wall_s = part->wall_s;
+        seen->state_total = part->total_bytes;
+        seen->state_bytes += part->data.length;
+        for (size_t i = 0; i < part->files_count; i++) {
+            seen->usage_total += part->files[i].bytes;
+        }
+    } else if (status == STATUS_OK && message.opcode == PROTO_USAGE_FILE) {
+        seen->usage_bytes += message.any.usage_file.data.length;
+    }
+    arena_free(&arena);
+    return status;
+}
+
+/* Reads all of it. */
+static enum status look_at(const char *path, const char *key_path, struct seen *seen, struct error *error)
+{
+    struct identity key = {0};
+    struct backup_file *file = NULL;
+    struct buf frame;
+    bool is_last = false;
+    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    enum status status = crypto_init();
+    if (status == STATUS_OK) {
+        status = identity_read(key_path, &key, error);
+    }
+    if (status == STATUS_OK) {
+        status = backup_open(path, key.keys.public_key, key.keys.secret_key, &file, error);
+    }
+    while (status == STATUS_OK && !is_last) {
+        status = backup_next(file, &frame, &is_last, error);
+        if (status == STATUS_OK) {
+            status = see_frame(seen, buf_bytes(&frame), error);
+        }
+    }
+    if (status == STATUS_OK &&
+        (seen->index == 0 || seen->state_bytes != seen->state_total || seen->usage_bytes != seen->usage_total)) {
+        status = error_set(error, STATUS_CORRUPT, "%s lacks a part of the state", path);
+    }
+    backup_close(file);
+    buf_free(&frame);
+    crypto_wipe(&key, sizeof(key));
+    return status;
+}
+
+static void tell(const char *path, const struct seen *seen)
+{
+    char when[TIMES_BYTES], size[32];
+    printf("%s is whole: index %llu of %s, %s\n", path, (unsigned long long)seen->index,
+           times_write(seen->wall_s, when), amounts_bytes(seen->state_bytes + seen->usage_bytes, size));
+}
+
+int command_backup(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"for", 0, OPTS_TEXT, offsetof(struct backup_options, recipient), NULL, 0, 0, NULL, "KEY",
+         "the public key of who shall be able to read it; `shoal identity FILE --name backup` makes a pair"},
+        {"verify", 0, OPTS_FLAG, offsetof(struct backup_options, verify), NULL, 0, 0, NULL, NULL,
+         "make none, but read all of FILE, with --key"},
+        {"key", 0, OPTS_TEXT, offsetof(struct backup_options, key), NULL, 0, 0, NULL, "FILE",
+         "the key file whose public half it was made for"},
+        MANAGE_DIR,
+        MANAGE_TIMEOUT("60", "how long it may take"),
+    };
+    static const struct opts opts = {
+        .usage = "shoal backup FILE --for KEY [options]\n       shoal backup FILE --verify --key FILE",
+        .summary = "Writes all that the coordinators know into a file that only the holder of a key can read.",
+        .details = "That is: models, tenants, keys, budgets, members, and what was used. Serving goes on.\n"
+                   "`shoal restore` brings it back.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct backup_options options = {0};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    if (options.verify ? options.key == NULL : options.recipient == NULL) {
+        (void)error_set(&error, STATUS_INVALID, options.verify ? "--verify needs --key" : "--for says for whom");
+        exit_code = command_fail("backup", STATUS_INVALID, &error);
+        return exit_code;
+    }
+    if (!options.verify) {
+        return manage_perform(&manage, make);
+    }
+    struct seen seen = {0};
+    const enum status status = look_at(manage.words[0], options.key, &seen, &error);
+    if (status == STATUS_OK) {
+        tell(manage.words[0], &seen);
+    }
+    return status == STATUS_OK ? EXIT_OK : command_fail("backup", status, &error);
+}
+
+/* ---- bringing one back ------------------------------------------------------------------------------------------- */
+
+/* Runs shoal-coordinator on its own files until it ends. */
+static enum status restore_one(const struct manage *manage, const char *name, const char *key, struct error *error)
+{
+    char key_name[64];
+    (void)snprintf(key_name, sizeof(key_name), "%s.key", name);
+    char *program = home_program("shoal-coordinator"), *identity = home_path(manage->dir, "keys", key_name);
+    char *members = home_path(manage->dir, "keys", "members.json"), *state = home_path(manage->dir, name, NULL);
+    char *const words[] = {program,
+                           "--identity",
+                           identity,
+                           "--members",
+                           members,
+                           "--state",
+                           state,
+                           "--log-level",
+                           "warn",
+                           "--restore",
+                           manage->words[0],
+                           "--restore-key",
+                           (char *)(uintptr_t)key,
+                           NULL};
+    int pid, ended = -1;
+    const bool started = posix_spawn(&pid, program, NULL, NULL, words, environ) == 0 && waitpid(pid, &ended, 0) == pid;
+    const enum status status = started && ended == 0
+                                   ? STATUS_OK
+                                   : error_set(error, STATUS_IO, "%s did not take it; its last line says why", name);
+    mem_free(program);
+    mem_free(identity);
+    mem_free(members);
+    mem_free(state);
+    return status;
+}
+
+/* The state that was there goes aside: c1 becomes c1.before-1000. */
+static char *aside_path(const char *dir, int64_t coordinator, uint64_t time_s)
+{
+    char name[96];
+    (void)snprintf(name, sizeof(name), "c%lld.before-%llu", (long long)coordinator, (unsigned long long)time_s);
+    return home_path(dir, name, NULL);
+}
+
+/* Whether an earlier restore has set any coordinator's state aside under that time. */
+static bool is_time_taken(const char *dir, int64_t coordinators, uint64_t time_s)
+{
+    bool is_taken = false;
+    for (int64_t i = 1; i <= coordinators && !is_taken; i++) {
+        char *aside = aside_path(dir, i, time_s);
+        is_taken = file_exists(aside);
+        mem_free(aside);
+    }
+    return is_taken;
+}
+
+static enum status set_aside(const char *dir, const char *name, const char *aside, struct error *error)
+{
+    char *state = home_path(dir, name, NULL);
+    const enum status status =
+        !file_exists(state) || rename(state, aside) == 0
+            ? STATUS_OK
+            : error_set(error, STATUS_IO, "%s can't be set aside as %s: %s", state, aside, strerror(errno));
+    mem_free(state);
+    return status;
+}
+
+static enum status restore(struct manage *manage, const char *key, struct error *error)
+{
+    struct seen seen = {0};
+    struct home_up up;
+    char when[TIMES_BYTES], what[256];
+    enum status status = home_check_exists(manage->dir, error);
+    if (status == STATUS_OK && home_supervisor(manage->dir) != 0) {
+        status = error_set(error, STATUS_BUSY, "the cluster runs: `shoal down` stops it");
+    }
+    if (status == STATUS_OK) {
+        status = home_up_read(manage->dir, &up, error);
+    }
+    if (status == STATUS_OK) {
+        status = look_at(manage->words[0], key, &seen, error);
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    (void)snprintf(what, sizeof(what), "What changed since %s is lost.", times_write(seen.wall_s, when));
+    status = manage_confirm(manage, what, error);
+    uint64_t time_s = clock_wall_us() / 1000000;
+    while (is_time_taken(manage->dir, up.coordinators, time_s)) {
+        time_s++;
+    }
+    for (int64_t i = 1; i <= up.coordinators && status == STATUS_OK; i++) {
+        char name[32], *aside = aside_path(manage->dir, i, time_s);
+        (void)snprintf(name, sizeof(name), "c%lld", (long long)i);
+        status = set_aside(manage->dir, name, aside, error);
+        mem_free(aside);
+        if (status == STATUS_OK) {
+            status = restore_one(manage, name, key, error);
+        }
+    }
+    if (status == STATUS_OK) {
+        char *command = home_command(manage->dir, "up");
+        fprintf(stderr, "restored the state of %s; `%s` goes on from there\n", when, command);
+        mem_free(command);
+    }
+    return status;
+}
+
+int command_restore(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"key", 0, OPTS_TEXT, offsetof(struct backup_options, key), NULL, 0, 0, NULL, "FILE",
+         "the key file whose public half the backup was made for; needed"},
+        MANAGE_DIR,
+        MANAGE_YES,
+    };
+    static const struct opts opts = {
+        .usage = "shoal restore FILE --key FILE [options]",
+        .summary = "Gives a stopped cluster of `shoal up` the state that a backup has.",
+        .details = "What its coordinators had is set aside beside it. Under systemd each coordinator takes a backup\n"
+                   "by itself: shoal-coordinator --restore.",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct backup_options options = {0};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    manage.dir = home_folder(options.manage.dir);
+    const enum status status = options.key != NULL ? restore(&manage, options.key, &error)
+                                                   : error_set(&error, STATUS_INVALID, "--key says who can read it");
+    mem_free(manage.dir);
+    return status == STATUS_OK ? EXIT_OK : command_fail("restore", status, &error);
+}

@@ -1,0 +1,296 @@
+/* cli/cluster/coordinator: `shoal coordinator`: who agrees on what the cluster is. New ones come by a join token, or by `add`. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "cli/client/manage.h"
+#include "cli/common/command.h"
+#include "cli/common/json_member.h"
+#include "cli/common/table.h"
+#include "net/address.h"
+
+enum { OUTPUT_MAX = 64 << 10, TEXT_BYTES = 160 };
+
+struct coordinator_options {
+    struct manage_options manage; /* the first, as its rows want it */
+    const char *name, *endpoint, *key;
+    char url[ADDRESS_TEXT_MAX];
+    uint8_t public_key[CURVE_KEY_BYTES];
+};
+
+/* ---- ls ---------------------------------------------------------------------------------------------------------- */
+
+static const char *role_text(const struct proto_seat_report *seat)
+{
+    static const char *const names[] = {"awaited", "joins", "joins", "votes"};
+    return names[MIN_OF(seat->role, (uint64_t)PROTO_SEAT_VOTER)];
+}
+
+static const char *state_text(const struct proto_seat_report *seat)
+{
+    return seat->leads ? "leader" : seat->is_up ? "follower" : "silent";
+}
+
+static void show(const struct proto_members *members, bool is_json)
+{
+    const char *const head[] = {"NAME", "ENDPOINT", "RAFT ID", "ROLE", "STATE"};
+    struct table *table = table_new(COUNT_OF(head));
+    struct buf out;
+    buf_init(&out, OUTPUT_MAX);
+    table_add(table, head);
+    for (size_t i = 0; i < members->coordinators_count; i++) {
+        const struct proto_view_coordinator *one = &members->coordinators[i];
+        const struct proto_seat_report seat =
+            i < members->seats_count ? members->seats[i] : (struct proto_seat_report){0};
+        char name[TEXT_BYTES], endpoint[TEXT_BYTES], raft_id[32];
+        snprintf(name, sizeof(name), "%.*s", (int)one->name.length, (const char *)one->name.data);
+        snprintf(endpoint, sizeof(endpoint), "%.*s", (int)one->endpoint.length, (const char *)one->endpoint.data);
+        snprintf(raft_id, sizeof(raft_id), "%" PRIu64, one->raft_id);
+        const char *const cells[] = {name, endpoint, raft_id, role_text(&seat), state_text(&seat)};
+        table_add(table, cells);
+        buf_append_text(&out, i > 0 ? ",\n {" : "{");
+        json_member_text(&out, "name", one->name);
+        buf_append_text(&out, ", ");
+        json_member_text(&out, "endpoint", one->endpoint);
+        buf_append_text(&out, ", ");
+        json_member_text(&out, "key", one->key);
+        buf_printf(&out, ", \"raft_id\": %s, \"role\": \"%s\", \"state\": \"%s\"}", raft_id, role_text(&seat),
+                   state_text(&seat));
+    }
+    if (is_json) {
+        printf("[%s]\n", buf_text(&out));
+    } else {
+        table_print(table, stdout);
+    }
+    buf_free(&out);
+    table_free(table);
+}
+
+static enum status list(struct manage *manage, struct error *error)
+{
+    const struct proto_members *members;
+    const enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    if (status == STATUS_OK) {
+        show(members, manage->options->output == MANAGE_JSON);
+    }
+    return status;
+}
+
+static int coordinator_ls(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
+    static const struct opts opts = {
+        .usage = "shoal coordinator ls [options]",
+        .summary = "Lists the coordinators: where they are, and whether they vote.",
+        .details = "ROLE: awaited: it has not started yet; joins: it gets the log; votes: it counts for a majority.",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, list);
+}
+
+/* ---- add --------------------------------------------------------------------------------------------------------- */
+
+static enum status add(struct manage *manage, struct error *error)
+{
+    const struct coordinator_options *options = (const void *)manage->options;
+    const struct proto_cmd_coordinator_put command = {.name = bytes_of_text(options->name),
+                                                      .key = bytes_of(options->public_key, sizeof(options->public_key)),
+                                                      .endpoint = bytes_of_text(options->url)};
+    const enum status status = manage_propose(manage, PROTO_CMD_COORDINATOR_PUT, &command, error);
+    if (status == STATUS_OK) {
+        fprintf(stderr, "%s is awaited: start its shoal-coordinator, with the others' members.json\n", options->name);
+    }
+    return status;
+}
+
+static enum status check_add(struct coordinator_options *options, struct error *error)
+{
+    struct address address;
+    if (options->name == NULL || options->key == NULL || options->endpoint == NULL) {
+        return error_set(error, STATUS_INVALID, "--name, --key and --endpoint are all needed");
+    }
+    if (crypto_z85_decode(options->public_key, options->key) != STATUS_OK) {
+        return error_set(
+            error, STATUS_INVALID,
+            "--key wants the 40 characters of a public key, as `shoal identity FILE` prints it: quote them");
+    }
+    const enum status status = address_read("--endpoint", options->endpoint, &address, error);
+    snprintf(options->url, sizeof(options->url), "tcp://%s", options->endpoint);
+    return status == STATUS_OK ? manage_check_name("coordinator", options->name, MEMBER_NAME_MAX, error) : status;
+}
+
+static int coordinator_add(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"name", 0, OPTS_TEXT, offsetof(struct coordinator_options, name), NULL, 0, 0, NULL, "NAME",
+         "as its key file has it, such as c4; needed, as the next two"},
+        {"key", 0, OPTS_TEXT, offsetof(struct coordinator_options, key), NULL, 0, 0, NULL, "KEY",
+         "its public key, which `shoal identity` prints"},
+        {"endpoint", 0, OPTS_TEXT, offsetof(struct coordinator_options, endpoint), NULL, 0, 0, NULL, "HOST:PORT",
+         "where everybody else reaches it"},
+        MANAGE_DIR,
+        MANAGE_DO_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal coordinator add --name NAME --key KEY --endpoint HOST:PORT [options]",
+        .summary = "Lets a coordinator in whose key file is made already. Nothing restarts.",
+        .details = "`shoal token create --role coordinator` needs no key beforehand: the new host makes it.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
+    struct coordinator_options options = {0};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    if (check_add(&options, &error) != STATUS_OK) {
+        (void)command_fail(manage.command, STATUS_INVALID, &error);
+        return EXIT_USAGE;
+    }
+    return manage_perform(&manage, add);
+}
+
+/* ---- remove ------------------------------------------------------------------------------------------------------ */
+
+static enum status find(struct manage *manage, const char *name, const struct proto_members **members,
+                        struct error *error)
+{
+    const enum status status = operator_roster(manage->channel, manage_ms_left(manage), members, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    for (size_t i = 0; i < (*members)->coordinators_count; i++) {
+        if (bytes_equal((*members)->coordinators[i].name, bytes_of_text(name))) {
+            return STATUS_OK;
+        }
+    }
+    return manage_unknown("coordinator", name, (*members)->coordinators, sizeof((*members)->coordinators[0]),
+                          (*members)->coordinators_count, error);
+}
+
+/* Until the log counts without it. */
+static enum status wait_until_gone(struct manage *manage, const char *name, struct error *error)
+{
+    for (;;) {
+        const struct proto_members *members;
+        const enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+        if (status == STATUS_OK && !members->has_leavers) {
+            return STATUS_OK;
+        }
+        if (manage_is_late(manage)) {
+            return error_set(
+                error, STATUS_TIMEOUT,
+                "%s is removed, but the log still counts it as a voter: leave it running, and look at `shoal "
+                "coordinator ls`",
+                name);
+        }
+        manage_pause(manage);
+    }
+}
+
+static enum status remove_one(struct manage *manage, struct error *error)
+{
+    const char *name = manage->words[0];
+    const struct proto_members *members;
+    char what_goes[300];
+    enum status status = find(manage, name, &members, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    snprintf(what_goes, sizeof(what_goes),
+             "%s is no coordinator any more: %zu are left. Its key and its log are never used again.", name,
+             members->coordinators_count - 1);
+    const struct proto_cmd_coordinator_remove command = {.name = bytes_of_text(name)};
+    status = manage_confirm(manage, what_goes, error);
+    if (status == STATUS_OK) {
+        status = manage_propose(manage, PROTO_CMD_COORDINATOR_REMOVE, &command, error);
+    }
+    if (status == STATUS_OK && (status = wait_until_gone(manage, name, error)) == STATUS_OK) {
+        fprintf(stderr, "%s is removed; its shoal-coordinator can be stopped\n", name);
+    }
+    return status;
+}
+
+static int coordinator_remove(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_YES, MANAGE_DIR, MANAGE_DO_TIMEOUT};
+    static const struct opts opts = {
+        .usage = "shoal coordinator remove [options] NAME",
+        .summary = "Takes a coordinator out: one that is lost, or whose host is needed elsewhere.",
+        .details = "One that leads hands on first. Refused where no majority of the others could be heard.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, remove_one);
+}
+
+/* ---- transfer ---------------------------------------------------------------------------------------------------- */
+
+/* The one of that name, or any that does not lead (NULL), if it can; NULL: none can. */
+static const struct proto_view_coordinator *next_leader(const struct proto_members *members, const char *name)
+{
+    for (size_t i = 0; i < members->coordinators_count && i < members->seats_count; i++) {
+        const struct proto_seat_report *seat = &members->seats[i];
+        const struct proto_view_coordinator *one = &members->coordinators[i];
+        const bool is_meant = name != NULL ? bytes_equal(one->name, bytes_of_text(name)) : !seat->leads;
+        if (is_meant && seat->role == PROTO_SEAT_VOTER && seat->is_up) {
+            return one;
+        }
+    }
+    return NULL;
+}
+
+static enum status transfer(struct manage *manage, struct error *error)
+{
+    const struct proto_members *members;
+    char name[MEMBER_NAME_MAX + 1];
+    enum status status = manage->words_count > 0
+                             ? find(manage, manage->words[0], &members, error)
+                             : operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    const char *asked = manage->words_count > 0 ? manage->words[0] : NULL;
+    const struct proto_view_coordinator *next = next_leader(members, asked);
+    if (next == NULL) {
+        return error_set(error, STATUS_CONFLICT, "%s lead now: `shoal coordinator ls` says who votes and is there",
+                         asked != NULL ? "it can't" : "no other coordinator can");
+    }
+    snprintf(name, sizeof(name), "%.*s", (int)next->name.length, (const char *)next->name.data);
+    status = operator_hand_on(manage->channel, name, manage_ms_left(manage), error);
+    if (status == STATUS_OK) {
+        fprintf(stderr, "%s leads\n", name);
+    }
+    return status;
+}
+
+static int coordinator_transfer(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_DO_TIMEOUT};
+    static const struct opts opts = {
+        .usage = "shoal coordinator transfer [options] [NAME]",
+        .summary = "Lets another coordinator lead, at once and in order: before the leader's host is restarted.",
+        .details = "Without NAME: one of the others that can.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_max = 1};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, transfer);
+}
+
+const struct command coordinator_commands[] = {
+    {"ls", "list them, and whether they vote", coordinator_ls},
+    {"add", "let one in whose key is known", coordinator_add},
+    {"remove", "take one out", coordinator_remove},
+    {"transfer", "let another one lead", coordinator_transfer},
+    {NULL, NULL, NULL},
+};

@@ -1,0 +1,293 @@
+/* cli/cluster/member: `shoal member`: which routers, nodes and operators belong to a cluster, by their public keys. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/mem.h"
+#include "base/terminal.h"
+#include "cli/client/manage.h"
+#include "cli/cluster/member_rotate.h"
+#include "cli/cluster/node_view.h"
+#include "cli/common/command.h"
+#include "cli/common/json_member.h"
+#include "cli/common/table.h"
+#include "net/identity.h"
+
+enum { OUTPUT_MAX = 4 << 20, NAME_BYTES = 80 };
+
+struct member_options {
+    struct manage_options manage; /* the first, as its rows want it */
+    int role;                     /* of role_choices */
+    const char *name, *key;
+    uint8_t public_key[CURVE_KEY_BYTES];
+};
+
+static const char role_choices[] = "router|node|operator"; /* as enum proto_member_role, from 1 */
+
+static const char *role_name(uint64_t role)
+{
+    return member_role_name((enum member_role)MIN_OF(role, (uint64_t)MEMBER_OPERATOR)); /* numbered alike */
+}
+
+/* ---- ls ---------------------------------------------------------------------------------------------------------- */
+
+struct list {
+    bool is_json;
+    size_t count;
+    struct buf out;
+    struct table *table;
+};
+
+/* is_rotated: a former key still holds. */
+static void add_row(struct list *list, const char *role, struct bytes name, struct bytes key, struct bytes endpoint,
+                    bool is_rotated)
+{
+    if (list->is_json) {
+        buf_append_text(&list->out, list->count++ > 0 ? ",\n {" : "{");
+        json_member_text(&list->out, "role", bytes_of_text(role));
+        buf_append_text(&list->out, ", ");
+        json_member_text(&list->out, "name", name);
+        buf_append_text(&list->out, ", ");
+        json_member_text(&list->out, "key", key);
+        buf_append_text(&list->out, ", ");
+        json_member_text(&list->out, "endpoint", endpoint);
+        buf_printf(&list->out, ", \"rotating\": %s}", is_rotated ? "true" : "false");
+        return;
+    }
+    char name_text[NAME_BYTES], key_text[CURVE_TEXT_BYTES];
+    snprintf(name_text, sizeof(name_text), "%s/%.*s", role, (int)name.length, (const char *)name.data);
+    snprintf(key_text, sizeof(key_text), "%.*s", (int)key.length, (const char *)key.data);
+    const char *const cells[] = {name_text, key_text, is_rotated ? "and its former one" : ""};
+    table_add(list->table, cells);
+}
+
+static void add_members(struct list *list, const struct proto_members *members)
+{
+    const struct bytes nowhere = {0};
+    for (size_t i = 0; i < members->coordinators_count; i++) {
+        const struct proto_view_coordinator *one = &members->coordinators[i];
+        add_row(list, "coordinator", one->name, one->key, one->endpoint, false);
+    }
+    for (uint64_t role = PROTO_MEMBER_ROUTER; role <= PROTO_MEMBER_OPERATOR; role++) {
+        for (size_t i = 0; i < members->members_count; i++) {
+            const struct proto_member *one = &members->members[i];
+            char key[CURVE_TEXT_BYTES] = "";
+            if (one->role == role && one->key.length == CURVE_KEY_BYTES) {
+                crypto_z85_encode(key, one->key.data);
+                add_row(list, role_name(role), one->name, bytes_of_text(key), nowhere, one->former_key.length > 0);
+            }
+        }
+    }
+}
+
+static enum status list_members(struct manage *manage, struct error *error)
+{
+    const struct proto_members *members;
+    const enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    struct list list = {.is_json = manage->options->output == MANAGE_JSON, .table = table_new(3)};
+    const char *const head[] = {"MEMBER", "PUBLIC KEY", ""};
+    buf_init(&list.out, OUTPUT_MAX);
+    table_add(list.table, head);
+    add_members(&list, members);
+    if (list.is_json) {
+        printf("[%s]\n", buf_text(&list.out));
+    } else {
+        table_print(list.table, stdout);
+    }
+    table_free(list.table);
+    buf_free(&list.out);
+    return STATUS_OK;
+}
+
+static int member_ls(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
+    static const struct opts opts = {.usage = "shoal member ls [options]",
+                                     .summary = "Lists who belongs to the cluster, with their public keys.",
+                                     .details = "`shoal status` says who of them is there.",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries)};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, list_members);
+}
+
+/* ---- add --------------------------------------------------------------------------------------------------------- */
+
+static enum status add(struct manage *manage, struct error *error)
+{
+    const struct member_options *options = (const void *)manage->options;
+    const struct proto_cmd_member_put command = {
+        .member = {.role = (uint64_t)options->role + PROTO_MEMBER_ROUTER,
+                   .name = bytes_of_text(options->name),
+                   .key = bytes_of(options->public_key, sizeof(options->public_key))}};
+    const enum status status = manage_propose(manage, PROTO_CMD_MEMBER_PUT, &command, error);
+    if (status == STATUS_OK) {
+        fprintf(stderr, "%s/%s is a member\n", role_name(command.member.role), options->name);
+    }
+    return status;
+}
+
+static int member_add(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"role", 0, OPTS_CHOICE, offsetof(struct member_options, role), NULL, 0, 0, role_choices, "ROLE",
+         "what it may do; needed, as the next two"},
+        {"name", 0, OPTS_TEXT, offsetof(struct member_options, name), NULL, 0, 0, NULL, "NAME",
+         "as its key file has it, such as n3"},
+        {"key", 0, OPTS_TEXT, offsetof(struct member_options, key), NULL, 0, 0, NULL, "KEY",
+         "its public key, which `shoal identity` prints"},
+        MANAGE_DIR,
+        MANAGE_DO_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal member add --role ROLE --name NAME --key KEY [options]",
+        .summary = "Lets a router, a node or an operator into a running cluster. Nothing restarts.",
+        .details = "The same again changes nothing. A member that gets another key is removed first.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
+    struct member_options options = {.role = -1};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    enum status status = STATUS_OK;
+    if (options.role < 0 || options.name == NULL || options.key == NULL) {
+        status = error_set(&error, STATUS_INVALID, "--role, --name and --key are all needed");
+    } else if (crypto_z85_decode(options.public_key, options.key) != STATUS_OK) {
+        status = error_set(&error, STATUS_INVALID,
+                           "--key wants the 40 characters of a public key, as `shoal identity "
+                           "FILE` prints it: quote them");
+    } else {
+        status = manage_check_name("member", options.name, MEMBER_NAME_MAX, &error);
+    }
+    if (status != STATUS_OK) {
+        (void)command_fail(manage.command, status, &error);
+        return EXIT_USAGE;
+    }
+    return manage_perform(&manage, add);
+}
+
+/* ---- remove ------------------------------------------------------------------------------------------------------ */
+
+/* NULL: there is none of that name, "node/n3". */
+static const struct proto_member *find(const struct proto_members *members, const char *name)
+{
+    for (size_t i = 0; i < members->members_count; i++) {
+        const struct proto_member *one = &members->members[i];
+        char text[NAME_BYTES];
+        snprintf(text, sizeof(text), "%s/%.*s", role_name(one->role), (int)one->name.length,
+                 (const char *)one->name.data);
+        if (strcmp(text, name) == 0) {
+            return one;
+        }
+    }
+    return NULL;
+}
+
+static enum status say_unknown(const struct proto_members *members, const char *name, struct error *error)
+{
+    if (strncmp(name, "coordinator/", 12) == 0) {
+        return error_set(error, STATUS_UNSUPPORTED, "that is for `shoal coordinator remove %s`", name + 12);
+    }
+    const size_t count = members->members_count;
+    struct bytes *names = mem_new_array(struct bytes, count + 1);
+    char(*texts)[NAME_BYTES] = mem_alloc((count + 1) * NAME_BYTES);
+    for (size_t i = 0; i < count; i++) {
+        snprintf(texts[i], NAME_BYTES, "%s/%.*s", role_name(members->members[i].role),
+                 (int)members->members[i].name.length, (const char *)members->members[i].name.data);
+        names[i] = bytes_of_text(texts[i]);
+    }
+    const enum status status = manage_unknown("member", name, names, sizeof(names[0]), count, error);
+    mem_free(texts);
+    mem_free(names);
+    return status;
+}
+
+/* What is said before it goes; the answer that the member is of ends. */
+static enum status say_what_goes(struct manage *manage, uint64_t role, const char *name, char *out, size_t out_size,
+                                 struct error *error)
+{
+    const struct proto_nodes *nodes;
+    if (role == PROTO_MEMBER_ROUTER) {
+        snprintf(out, out_size,
+                 "Coordinators and engines hear router %s no more: the answers that it has open break off.", name);
+        return STATUS_OK;
+    }
+    if (role == PROTO_MEMBER_OPERATOR) {
+        snprintf(out, out_size, "Whoever has the key of operator %s can ask and change nothing any more.", name);
+        return STATUS_OK;
+    }
+    const enum status status = operator_nodes(manage->channel, manage_ms_left(manage), &nodes, error);
+    const struct proto_node_report *node = status == STATUS_OK ? node_view_find(nodes, name) : NULL;
+    if (node != NULL && node->replicas > 0) {
+        return error_set(
+            error, STATUS_BUSY,
+            "%s has replicas: `shoal node drain %s` moves them to others first; if it is lost, `shoal node "
+            "remove --dead %s` forgets them",
+            name, name, name);
+    }
+    snprintf(out, out_size, "The cluster forgets node %s, and hears it no more.", name);
+    return status;
+}
+
+static enum status remove_member(struct manage *manage, struct error *error)
+{
+    const char *full_name = manage->words[0];
+    const struct proto_members *members;
+    char what_goes[300], name[MEMBER_NAME_MAX + 1];
+    enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    const struct proto_member *member = find(members, full_name);
+    if (member == NULL) {
+        return say_unknown(members, full_name, error);
+    }
+    const uint64_t role = member->role;
+    snprintf(name, sizeof(name), "%.*s", (int)member->name.length, (const char *)member->name.data);
+    const struct proto_cmd_member_remove command = {.role = role, .name = bytes_of_text(name)};
+    status = say_what_goes(manage, role, name, what_goes, sizeof(what_goes), error);
+    if (status == STATUS_OK) {
+        status = manage_confirm(manage, what_goes, error);
+    }
+    if (status == STATUS_OK) {
+        status = manage_propose(manage, PROTO_CMD_MEMBER_REMOVE, &command, error);
+    }
+    if (status == STATUS_OK) {
+        fprintf(stderr, "%s is removed\n", full_name);
+    }
+    return status;
+}
+
+static int member_remove(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_YES, MANAGE_DIR, MANAGE_DO_TIMEOUT};
+    static const struct opts opts = {
+        .usage = "shoal member remove [options] ROLE/NAME",
+        .summary = "Takes a router, a node or an operator out of the cluster: its key is refused from then on.",
+        .details =
+            "ROLE/NAME is as `shoal member ls` shows it, such as router/r2. No members.json brings the key back, "
+            "but `shoal member add` does.\n"
+            "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, remove_member);
+}
+
+const struct command member_commands[] = {
+    {"ls", "list them with their public keys", member_ls},
+    {"add", "let one in", member_add},
+    {"rotate", "give one another key", member_rotate},
+    {"remove", "refuse one from now on", member_remove},
+    {NULL, NULL, NULL},
+};

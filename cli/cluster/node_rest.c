@@ -1,0 +1,312 @@
+/* cli/cluster/node_rest.c: see node_rest.h. */
+#include "cli/cluster/node_rest.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <time.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "cli/client/manage.h"
+#include "cli/cluster/node_view.h"
+#include "cli/common/command.h"
+#include "cli/common/times.h"
+
+enum {
+    LOOK_MS = 200,
+    ENGINE_END_S = 5,   /* an agent kills an engine that has not ended by then */
+    STRAGGLERS_S = 60,  /* what is not gone so long after the deadline is somebody else's trouble */
+    REST_BEGINS_S = 60, /* streams have moved by then, or are resubmitted */
+    DEADLINE_MAX_S = 31536000
+};
+
+struct rest_options {
+    struct manage_options manage; /* the first, as its rows want it */
+    const char *deadline;
+    uint64_t deadline_s;
+    bool accepts_loss, detach, is_dead, stays;
+};
+
+/* The node as the leader has it; NOT_FOUND names the one that may have been meant. */
+static enum status look_at(struct manage *manage, const struct proto_node_report **out, struct error *error)
+{
+    const struct proto_nodes *nodes;
+    const char *name = manage->words[0];
+    const enum status status = operator_nodes(manage->channel, manage_ms_left(manage), &nodes, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    *out = node_view_find(nodes, name);
+    return *out != NULL
+               ? STATUS_OK
+               : manage_unknown("node", name, nodes->nodes, sizeof(nodes->nodes[0]), nodes->nodes_count, error);
+}
+
+static enum status wish(struct manage *manage, enum proto_node_wish wish, struct error *error)
+{
+    const struct rest_options *options = (const void *)manage->options;
+    const struct proto_node_report *node;
+    const struct proto_cmd_node_wish command = {.name = bytes_of_text(manage->words[0]),
+                                                .wish = wish,
+                                                .deadline_s = options->deadline_s,
+                                                .accepts_loss = options->accepts_loss};
+    const enum status status = look_at(manage, &node, error);
+    return status == STATUS_OK ? manage_propose(manage, PROTO_CMD_NODE_WISH, &command, error) : status;
+}
+
+static enum status cordon(struct manage *manage, struct error *error)
+{
+    const enum status status = wish(manage, PROTO_WISH_CORDONED, error);
+    if (status == STATUS_OK) {
+        fprintf(stderr, "%s gets nothing new; what it has stays\n", manage->words[0]);
+    }
+    return status;
+}
+
+static enum status undrain(struct manage *manage, struct error *error)
+{
+    const enum status status = wish(manage, PROTO_WISH_OPEN, error);
+    if (status == STATUS_OK) {
+        fprintf(stderr, "%s takes part again\n", manage->words[0]);
+    }
+    return status;
+}
+
+/* Until nothing is left there. TIMEOUT: the deadline came first, or somebody has changed his mind. */
+static enum status watch(struct manage *manage, uint64_t begin_us, struct error *error)
+{
+    const struct rest_options *options = (const void *)manage->options;
+    const char *name = manage->words[0];
+    const struct timespec pause = {.tv_nsec = LOOK_MS * 1000000}; /* it may take long: don't keep the leader busy */
+    const uint64_t deadline_us = begin_us + options->deadline_s * 1000000;
+    manage->deadline_us = deadline_us + STRAGGLERS_S * 1000000ull;
+    for (uint64_t shown = UINT64_MAX;;) {
+        const struct proto_node_report *node;
+        const enum status status = look_at(manage, &node, error);
+        if (status == STATUS_NOT_FOUND || (status != STATUS_OK && manage_is_late(manage))) {
+            return status;
+        }
+        if (status == STATUS_OK && node->replicas != shown) {
+            shown = node->replicas;
+            if (shown > 0) {
+                fprintf(stderr, "%s has %" PRIu64 " replica%s left\n", name, shown, shown == 1 ? "" : "s");
+            }
+        }
+        if (status == STATUS_OK && shown == 0) {
+            break;
+        }
+        if (status == STATUS_OK && !bytes_equal(node->state, BYTES_LITERAL("draining")) &&
+            (bytes_equal(node->state, BYTES_LITERAL("up")) || bytes_equal(node->state, BYTES_LITERAL("cordoned")))) {
+            return error_set(error, STATUS_TIMEOUT, "%s does not drain any more: somebody wants it otherwise", name);
+        }
+        if (manage_is_late(manage)) {
+            return error_set(error, STATUS_TIMEOUT, "%s still has replicas; `shoal status` says more", name);
+        }
+        (void)nanosleep(&pause, NULL);
+    }
+    if (clock_mono_us() >= deadline_us) {
+        return error_set(error, STATUS_TIMEOUT,
+                         "%s has nothing left, but the deadline came first: what was there had to leave at once", name);
+    }
+    fprintf(stderr, "%s has nothing left\n", name);
+    return STATUS_OK;
+}
+
+/* Until no engine is left there. */
+static enum status watch_rest(struct manage *manage, struct error *error)
+{
+    const char *name = manage->words[0];
+    const struct timespec pause = {.tv_nsec = LOOK_MS * 1000000};
+    manage->deadline_us = clock_mono_us() + REST_BEGINS_S * 1000000ull;
+    for (;;) {
+        const struct proto_node_report *node;
+        const enum status status = look_at(manage, &node, error);
+        if (status == STATUS_OK && !bytes_equal(node->state, BYTES_LITERAL("resting"))) {
+            return error_set(error, STATUS_TIMEOUT,
+                             "%s does not rest any more: it has started anew, or somebody wants it so", name);
+        }
+        if (status == STATUS_OK && node->engines == 0) {
+            return STATUS_OK;
+        }
+        if (status == STATUS_NOT_FOUND || manage_is_late(manage)) {
+            return status != STATUS_OK ? status : error_set(error, STATUS_TIMEOUT, "%s still runs engines", name);
+        }
+        (void)nanosleep(&pause, NULL);
+    }
+}
+
+static enum status rest(struct manage *manage, struct error *error)
+{
+    const struct rest_options *options = (const void *)manage->options;
+    const char *name = manage->words[0];
+    char until[TIMES_BYTES];
+    enum status status = wish(manage, PROTO_WISH_RESTING, error);
+    if (status == STATUS_LIMIT) {
+        const struct error why = *error;
+        return error_set(error, status, "nothing was done: %s. --accept-loss goes on nevertheless", why.text);
+    }
+    (void)times_write(clock_wall_us() / 1000000 + options->deadline_s, until);
+    if (status == STATUS_OK && !options->detach) {
+        status = watch_rest(manage, error);
+    }
+    if (status == STATUS_OK) {
+        fprintf(
+            stderr,
+            "%s %s: start its shoal-worker or its machine anew. If it is not back by %s, its replicas go elsewhere\n",
+            name, options->detach ? "comes to rest" : "rests", until);
+    }
+    return status;
+}
+
+static enum status drain(struct manage *manage, struct error *error)
+{
+    const struct rest_options *options = (const void *)manage->options;
+    const uint64_t begin_us = clock_mono_us();
+    char until[TIMES_BYTES];
+    const enum status status = wish(manage, PROTO_WISH_DRAINING, error);
+    if (status == STATUS_LIMIT) {
+        const struct error why = *error;
+        return error_set(error, status, "nothing was done: %s. --accept-loss drains %s nevertheless", why.text,
+                         manage->words[0]);
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    (void)times_write(clock_wall_us() / 1000000 + options->deadline_s + ENGINE_END_S, until);
+    fprintf(stderr, "%s drains: all that it has is gone by %s at the latest\n", manage->words[0], until);
+    const enum status watched = options->detach ? STATUS_OK : watch(manage, begin_us, error);
+    const struct proto_status *answer;
+    struct error unsaid;
+    if (watched == STATUS_OK && !options->detach && manage_status(manage, &answer, &unsaid) == STATUS_OK &&
+        answer->lacks_spare.length > 0) {
+        fprintf(stderr, "Without it, the other nodes have no room for the loss of %.*s\n",
+                (int)answer->lacks_spare.length, (const char *)answer->lacks_spare.data);
+    }
+    return watched;
+}
+
+static enum status remove_node(struct manage *manage, struct error *error)
+{
+    const struct rest_options *options = (const void *)manage->options;
+    const char *name = manage->words[0];
+    const struct proto_node_report *node;
+    char what_goes[300];
+    enum status status = look_at(manage, &node, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (node->replicas > 0 && !options->is_dead) {
+        return error_set(error, STATUS_BUSY,
+                         "%" PRIu64 " replica%s placed on %s: drain it first, or say --dead if it won't come back",
+                         node->replicas, node->replicas == 1 ? " is" : "s are", name);
+    }
+    snprintf(what_goes, sizeof(what_goes), "The cluster forgets %s%s.", name,
+             node->replicas > 0 ? ", and places what it had on other nodes" : "");
+    const struct proto_cmd_node_remove command = {.name = bytes_of_text(name), .is_dead = options->is_dead};
+    status = manage_confirm(manage, what_goes, error);
+    if (status == STATUS_OK) {
+        status = manage_propose(manage, PROTO_CMD_NODE_REMOVE, &command, error);
+    }
+    if (status == STATUS_OK) {
+        fprintf(stderr, "%s is removed\n", name);
+    }
+    return status;
+}
+
+int node_cordon(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_DO_TIMEOUT};
+    static const struct opts opts = {.usage = "shoal node cordon [options] NAME",
+                                     .summary = "Places nothing new on a node. What it has stays there.",
+                                     .details = "`shoal node undrain` takes that back.\n"
+                                                "\n" COMMAND_EXIT_CODES,
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries),
+                                     .positional_min = 1,
+                                     .positional_max = 1};
+    struct rest_options options = {0};
+    return manage_run(&opts, argc, argv, &options, cordon);
+}
+
+int node_undrain(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_DO_TIMEOUT};
+    static const struct opts opts = {.usage = "shoal node undrain [options] NAME",
+                                     .summary = "Lets a node that was cordoned or drained take part again.",
+                                     .details = "What has left it does not come back by itself.\n"
+                                                "\n" COMMAND_EXIT_CODES,
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries),
+                                     .positional_min = 1,
+                                     .positional_max = 1};
+    struct rest_options options = {0};
+    return manage_run(&opts, argc, argv, &options, undrain);
+}
+
+int node_drain(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"deadline", 0, OPTS_TEXT, offsetof(struct rest_options, deadline), "10m", 0, 0, NULL, "TIME",
+         "when all has to be gone, such as 90s or 2h; what is left by then leaves at once. With --stay: when it has to "
+         "be back"},
+        {"accept-loss", 0, OPTS_FLAG, offsetof(struct rest_options, accepts_loss), NULL, 0, 0, NULL, NULL,
+         "also where no other node has room for what it has, or, with --stay, no other replica serves"},
+        {"stay", 0, OPTS_FLAG, offsetof(struct rest_options, stays), NULL, 0, 0, NULL, NULL,
+         "it only starts anew: its streams move, its replicas keep their places and are back when it is"},
+        {"detach", 'd', OPTS_FLAG, offsetof(struct rest_options, detach), NULL, 0, 0, NULL, NULL,
+         "don't wait until it is empty"},
+        MANAGE_DIR,
+        MANAGE_DO_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal node drain [options] NAME",
+        .summary = "Moves all that a node has to others, so that its machine can be taken out.",
+        .details =
+            "Each replica gets a substitute on another node first; when that serves, the streams move there.\n"
+            "The drain goes on when this command is interrupted; given again, it watches. `shoal node undrain` "
+            "ends it.\n"
+            "With --stay the node is about to start anew, for newer programs or a reboot: its engines end, others "
+            "serve meanwhile, and nothing is loaded elsewhere.\n"
+            "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct rest_options options = {0};
+    struct manage manage;
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    if (!times_parse_length(options.deadline, &options.deadline_s) || options.deadline_s == 0 ||
+        options.deadline_s > DEADLINE_MAX_S) {
+        fprintf(stderr, "shoal node drain: --deadline wants a time up to 365d, such as 90s, 10m or 2h, not '%s'\n",
+                options.deadline);
+        return EXIT_USAGE;
+    }
+    return manage_perform(&manage, options.stays ? rest : drain);
+}
+
+int node_remove(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"dead", 0, OPTS_FLAG, offsetof(struct rest_options, is_dead), NULL, 0, 0, NULL, NULL,
+         "it is lost for good: what it had is placed on other nodes"},
+        MANAGE_YES,
+        MANAGE_DIR,
+        MANAGE_DO_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal node remove [options] NAME",
+        .summary = "Forgets a node whose machine has gone.",
+        .details = "Its shoal-worker must have stopped: a node that reports is back at once.\n"
+                   "When more than a third of the nodes fall silent together, nothing is placed any more, since that "
+                   "is rather the network. If they are lost, --dead for each of them lets placement go on.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct rest_options options = {0};
+    return manage_run(&opts, argc, argv, &options, remove_node);
+}

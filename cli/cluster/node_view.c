@@ -1,0 +1,162 @@
+/* cli/cluster/node_view.c: see node_view.h. */
+#include "cli/cluster/node_view.h"
+
+#include <inttypes.h>
+
+#include "base/buf.h"
+#include "base/check.h"
+#include "base/json.h"
+#include "cli/common/amounts.h"
+#include "cli/common/json_member.h"
+#include "cli/common/money.h"
+#include "cli/common/table.h"
+
+enum { OUTPUT_MAX = 16 << 20, TEXT_BYTES = 129, NUMBER_BYTES = 24, COLUMNS = 9 };
+
+/* A leader that has not heard a node yet doesn't know what it has. */
+static void write_size(struct buf *out, const char *key, uint64_t size)
+{
+    if (size > 0) {
+        buf_printf(out, ", \"%s\": %" PRIu64, key, size);
+    } else {
+        buf_printf(out, ", \"%s\": null", key);
+    }
+}
+
+/* Up to its "=". */
+static size_t label_key_length(struct bytes label)
+{
+    size_t length = 0;
+    while (length + 1 < label.length && label.data[length] != '=') {
+        length++;
+    }
+    return length;
+}
+
+static void write_json(struct buf *out, const struct proto_node_report *node)
+{
+    char price[MONEY_BYTES] = "";
+    if (node->price_hour > 0) {
+        (void)money_write(node->price_hour, 0, price);
+    }
+    buf_append_u8(out, '{');
+    json_member_text(out, "name", node->name);
+    buf_append_text(out, ", ");
+    json_member_text(out, "state", node->state);
+    buf_append_text(out, ", ");
+    json_member_text(out, "host", node->host);
+    write_size(out, "cores", node->inventory.cores);
+    write_size(out, "memory_bytes", node->inventory.memory_bytes);
+    buf_printf(out, ", \"replicas\": %" PRIu64 ", ", node->replicas);
+    json_member_text(out, "price", bytes_of_text(price));
+    buf_append_text(out, ", \"labels\": {");
+    for (size_t i = 0; i < node->labels_count; i++) {
+        const struct bytes label = node->labels[i].name;
+        const size_t key = label_key_length(label);
+        buf_append_text(out, i > 0 ? ", " : "");
+        json_write_string(out, bytes_of(label.data, key));
+        buf_append_text(out, ": ");
+        json_write_string(out, bytes_of(label.data + key + 1, label.length - key - 1));
+    }
+    buf_printf(out, "}, \"copies\": %" PRIu64 ", \"devices_used\": %" PRIu64 ", \"devices\": [", node->copies,
+               node->devices_used);
+    for (size_t i = 0; i < node->inventory.devices_count; i++) {
+        const struct proto_device *device = &node->inventory.devices[i];
+        buf_append_text(out, i > 0 ? ", {" : "{");
+        json_member_text(out, "kind", device->kind);
+        buf_printf(out, ", \"memory_bytes\": %" PRIu64 "}", device->memory_bytes);
+    }
+    buf_append_text(out, "]}");
+}
+
+/* "2 of 4 NVIDIA H100"; of different ones, the first's kind. */
+static void describe_devices(const struct proto_node_report *node, char out[TEXT_BYTES])
+{
+    const struct proto_inventory *inventory = &node->inventory;
+    size_t count = 0;
+    for (size_t i = 0; i < inventory->devices_count; i++) {
+        count += inventory->devices[i].memory_bytes > 0;
+    }
+    const struct bytes kind = count > 0 ? inventory->devices[0].kind : (struct bytes){0};
+    snprintf(out, TEXT_BYTES, "%" PRIu64 " of %zu%s%.*s", node->devices_used, count, kind.length > 0 ? " " : "",
+             (int)kind.length, kind.length > 0 ? (const char *)kind.data : "");
+    if (inventory->devices_count == 0) {
+        snprintf(out, TEXT_BYTES, "-");
+    }
+}
+
+/* Columns that are empty for all nodes are left out. */
+static void add_node(struct table *table, const struct proto_node_report *node, bool with_devices)
+{
+    char devices[TEXT_BYTES];
+    char name[TEXT_BYTES], state[TEXT_BYTES], host[TEXT_BYTES];
+    char cores[NUMBER_BYTES] = "-", memory[32] = "-", replicas[NUMBER_BYTES], price[MONEY_BYTES] = "-";
+    snprintf(name, sizeof(name), "%.*s", (int)node->name.length, (const char *)node->name.data);
+    snprintf(state, sizeof(state), "%.*s", (int)node->state.length, (const char *)node->state.data);
+    snprintf(host, sizeof(host), "%.*s", (int)node->host.length, (const char *)node->host.data);
+    snprintf(replicas, sizeof(replicas), "%" PRIu64, node->replicas);
+    if (node->inventory.cores > 0) {
+        snprintf(cores, sizeof(cores), "%" PRIu64, node->inventory.cores);
+        (void)amounts_bytes(node->inventory.memory_bytes, memory);
+    }
+    if (node->price_hour > 0) {
+        (void)money_write(node->price_hour, 4, price);
+    }
+    struct buf labels;
+    buf_init(&labels, OUTPUT_MAX);
+    for (size_t i = 0; i < node->labels_count; i++) {
+        buf_append_text(&labels, i > 0 ? " " : "");
+        buf_append_bytes(&labels, node->labels[i].name);
+    }
+    describe_devices(node, devices);
+    const char *cells[COLUMNS] = {name, state, host, cores, memory, replicas, price};
+    size_t count = COLUMNS - 2;
+    if (with_devices) {
+        cells[count++] = devices;
+    }
+    cells[count] = labels.length > 0 ? buf_text(&labels) : "";
+    table_add(table, cells);
+    buf_free(&labels);
+}
+
+const struct proto_node_report *node_view_find(const struct proto_nodes *nodes, const char *name)
+{
+    for (size_t i = 0; i < nodes->nodes_count; i++) {
+        if (bytes_equal(nodes->nodes[i].name, bytes_of_text(name))) {
+            return &nodes->nodes[i];
+        }
+    }
+    return NULL;
+}
+
+void node_view_list(const struct proto_nodes *nodes, bool as_json, size_t columns, FILE *to)
+{
+    if (as_json) {
+        struct buf out;
+        buf_init(&out, OUTPUT_MAX);
+        for (size_t i = 0; i < nodes->nodes_count; i++) {
+            buf_append_text(&out, i > 0 ? ",\n " : "");
+            write_json(&out, &nodes->nodes[i]);
+        }
+        fprintf(to, "[%s]\n", buf_text(&out));
+        buf_free(&out);
+        return;
+    }
+    const char *head[COLUMNS] = {"NODE",     "STATE",      "HOST", "CORES", "MEMORY",
+                                 "REPLICAS", "PRICE/HOUR", "GPUS", "LABELS"};
+    bool any_labels = false, any_devices = false;
+    for (size_t i = 0; i < nodes->nodes_count; i++) {
+        any_labels = any_labels || nodes->nodes[i].labels_count > 0;
+        any_devices = any_devices || nodes->nodes[i].inventory.devices_count > 0;
+    }
+    head[COLUMNS - 2] = any_devices ? head[COLUMNS - 2] : head[COLUMNS - 1];
+    struct table *table = table_new((size_t)COLUMNS - !any_labels - !any_devices);
+    table->is_number[3] = table->is_number[4] = table->is_number[5] = table->is_number[6] = true;
+    table_add(table, head);
+    for (size_t i = 0; i < nodes->nodes_count; i++) {
+        add_node(table, &nodes->nodes[i], any_devices);
+    }
+    const struct table_look look = {.width = columns, .all_give_way = true};
+    table_print_as(table, &look, to);
+    table_free(table);
+}

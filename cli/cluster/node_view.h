@@ -1,0 +1,16 @@
+/* cli/cluster/node_view: the nodes of a cluster, a line each: where they are, what they have, what runs there, what they cost. */
+#ifndef SHOAL_CLI_CLUSTER_NODE_VIEW_H
+#define SHOAL_CLI_CLUSTER_NODE_VIEW_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include "proto/proto.h"
+
+/* NULL: there is none of that name. */
+const struct proto_node_report *node_view_find(const struct proto_nodes *nodes, const char *name);
+/* columns: of a line of the table; 0: any. */
+void node_view_list(const struct proto_nodes *nodes, bool as_json, size_t columns, FILE *to);
+
+#endif

@@ -1,0 +1,292 @@
+/* cli/cluster/token: `shoal token`: tokens by which new hosts join a cluster. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/crypto.h"
+#include "cli/client/manage.h"
+#include "cli/cluster/ticket.h"
+#include "cli/common/command.h"
+#include "cli/common/json_member.h"
+#include "cli/common/table.h"
+#include "cli/common/times.h"
+#include "net/identity.h"
+#include "proto/directory.h"
+
+enum { OUTPUT_MAX = 1 << 20, ID_BYTES = 13, ID_KEY_BYTES = 6, TEXT_BYTES = 80, TTL_MAX_S = 31536000 };
+
+struct token_options {
+    struct manage_options manage; /* the first, as its rows want it */
+    int role;                     /* of the choices */
+    const char *name, *ttl;
+    uint64_t ttl_s;
+};
+
+static const char *role_name(uint64_t role)
+{
+    return member_role_name((enum member_role)MIN_OF(role, (uint64_t)MEMBER_OPERATOR)); /* numbered alike */
+}
+
+/* ---- create ------------------------------------------------------------------------------------------------------ */
+
+/* Choices of --role, in their order. */
+static uint64_t role_of(const struct token_options *options)
+{
+    static const uint64_t roles[] = {PROTO_MEMBER_ROUTER, PROTO_MEMBER_NODE, PROTO_MEMBER_OPERATOR,
+                                     PROTO_MEMBER_COORDINATOR};
+    return roles[options->role];
+}
+
+/* A name that is taken would be refused only when somebody stands at the new host. */
+static enum status check_free(const struct proto_members *members, uint64_t role, const char *name, struct error *error)
+{
+    for (size_t i = 0; name != NULL && role == PROTO_MEMBER_COORDINATOR && i < members->coordinators_count; i++) {
+        if (bytes_equal(members->coordinators[i].name, bytes_of_text(name))) {
+            return error_set(
+                error, STATUS_EXISTS,
+                "there is a coordinator %s already; if it is lost, `shoal coordinator remove %s` comes first", name,
+                name);
+        }
+    }
+    for (size_t i = 0; name != NULL && i < members->members_count; i++) {
+        if (members->members[i].role == role && bytes_equal(members->members[i].name, bytes_of_text(name))) {
+            return error_set(error, STATUS_EXISTS, "there is a %s/%s already", role_name(role), name);
+        }
+    }
+    return STATUS_OK;
+}
+
+static bool is_here_only(const struct proto_ticket *ticket)
+{
+    for (size_t i = 0; i < ticket->coordinators_count; i++) {
+        if (!bytes_starts_with(ticket->coordinators[i].endpoint, BYTES_LITERAL("tcp://127.")) &&
+            !bytes_starts_with(ticket->coordinators[i].endpoint, BYTES_LITERAL("tcp://localhost:"))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void print_token(const struct token_options *options, const struct proto_ticket *ticket,
+                        const uint8_t key[CURVE_KEY_BYTES])
+{
+    char id[ID_BYTES], until[TIMES_BYTES];
+    struct buf text;
+    buf_init(&text, TICKET_TEXT_MAX);
+    ticket_write(ticket, &text);
+    crypto_hex(id, key, ID_KEY_BYTES);
+    fprintf(stderr, "token %s for one %s%s%s, until %s%s; on its host: shoal join TOKEN\n", id, role_name(ticket->role),
+            options->name != NULL ? " " : "", options->name != NULL ? options->name : "",
+            times_write(clock_wall_us() / 1000000 + options->ttl_s, until),
+            is_here_only(ticket) ? " (this machine only: the coordinators listen nowhere else)" : "");
+    if (options->manage.output == MANAGE_JSON) {
+        printf("{\"id\": \"%s\", \"token\": \"%s\"}\n", id, buf_text(&text));
+    } else {
+        puts(buf_text(&text));
+    }
+    (void)fflush(stdout);
+    crypto_wipe(text.data, text.length);
+    buf_free(&text);
+}
+
+static enum status create(struct manage *manage, struct error *error)
+{
+    const struct token_options *options = (const void *)manage->options;
+    const uint64_t role = role_of(options);
+    const char *name = options->name != NULL ? options->name : "";
+    const struct members *known = operator_members(manage->channel);
+    struct directory directory = {0};
+    struct proto_view_coordinator coordinators[DIRECTORY_MAX];
+    struct proto_ticket ticket = {.cluster_id = bytes_of(known->cluster_id, sizeof(known->cluster_id)),
+                                  .role = role,
+                                  .name = bytes_of_text(name),
+                                  .coordinators = coordinators};
+    const struct proto_members *members;
+    uint8_t public_key[CURVE_KEY_BYTES], secret_key[CURVE_KEY_BYTES];
+    enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    if (status != STATUS_OK || (status = check_free(members, role, options->name, error)) != STATUS_OK) {
+        return status;
+    }
+    for (size_t i = 0; i < members->coordinators_count; i++) { /* copied: the next answer takes the place of this one */
+        const struct proto_view_coordinator *one = &members->coordinators[i];
+        if (!one->awaited) {
+            directory_add(&directory, one->name, one->endpoint, one->key, one->raft_id);
+        }
+    }
+    ticket.coordinators_count = directory_told(&directory, coordinators).coordinators_count;
+    crypto_curve_keypair(public_key, secret_key);
+    ticket.secret = bytes_of(secret_key, sizeof(secret_key));
+    const struct proto_cmd_token_put command = {.key = bytes_of(public_key, sizeof(public_key)),
+                                                .role = role,
+                                                .name = bytes_of_text(name),
+                                                .length_s = options->ttl_s};
+    status = manage_propose(manage, PROTO_CMD_TOKEN_PUT, &command, error);
+    if (status == STATUS_OK) {
+        print_token(options, &ticket, public_key);
+    }
+    crypto_wipe(secret_key, sizeof(secret_key));
+    return status;
+}
+
+static enum status check(struct token_options *options, struct error *error)
+{
+    if (options->role < 0) {
+        return error_set(error, STATUS_INVALID, "--role is needed: router, node, operator or coordinator");
+    }
+    if (!times_parse_length(options->ttl, &options->ttl_s) || options->ttl_s == 0 || options->ttl_s > TTL_MAX_S) {
+        return error_set(error, STATUS_INVALID, "--ttl wants a time up to 365d, such as 30m, 1h or 7d, not '%s'",
+                         options->ttl);
+    }
+    return options->name != NULL ? manage_check_name("member", options->name, MEMBER_NAME_MAX, error) : STATUS_OK;
+}
+
+static int token_create(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"role", 0, OPTS_CHOICE, offsetof(struct token_options, role), NULL, 0, 0, "router|node|operator|coordinator",
+         "ROLE", "what the new host is to be; needed"},
+        {"name", 0, OPTS_TEXT, offsetof(struct token_options, name), NULL, 0, 0, NULL, "NAME",
+         "only under this name (default: the new host chooses)"},
+        {"ttl", 0, OPTS_TEXT, offsetof(struct token_options, ttl), "1h", 0, 0, NULL, "TIME",
+         "how long it can be used: 30m, 1h, 7d"},
+        MANAGE_DIR,
+        {"output", 'o', OPTS_CHOICE, offsetof(struct manage_options, output), "table", 0, 0, "table|json", "FORMAT",
+         "the token alone, or an object with id and token"},
+        MANAGE_DO_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal token create --role ROLE [options]",
+        .summary = "Makes a token by which one new host joins the cluster, and prints it.",
+        .details =
+            "On that host: shoal join TOKEN. Whoever has the token can join with it, once: treat it as a password.\n"
+            "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
+    struct token_options options = {.role = -1};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    if (check(&options, &error) != STATUS_OK) {
+        (void)command_fail(manage.command, STATUS_INVALID, &error);
+        return EXIT_USAGE;
+    }
+    return manage_perform(&manage, create);
+}
+
+/* ---- ls ---------------------------------------------------------------------------------------------------------- */
+
+static void show_json(const struct proto_members *members)
+{
+    struct buf out;
+    buf_init(&out, OUTPUT_MAX);
+    for (size_t i = 0; i < members->tokens_count; i++) {
+        const struct proto_token *token = &members->tokens[i];
+        char id[ID_BYTES];
+        crypto_hex(id, token->key.data, ID_KEY_BYTES);
+        buf_printf(&out, "%s{\"id\": \"%s\", \"role\": \"%s\", ", i > 0 ? ",\n " : "", id, role_name(token->role));
+        json_member_text(&out, "name", token->name);
+        buf_append_text(&out, ", ");
+        json_member_time(&out, "created", token->created_s);
+        buf_append_text(&out, ", ");
+        json_member_time(&out, "expires", token->expires_s);
+        buf_append_text(&out, ", ");
+        json_member_text(&out, "used_by", token->used_by);
+        buf_append_text(&out, ", ");
+        json_member_time(&out, "used", token->used_s);
+        buf_append_u8(&out, '}');
+    }
+    printf("[%s]\n", buf_text(&out));
+    buf_free(&out);
+}
+
+static void show_table(const struct proto_members *members)
+{
+    const char *const head[] = {"TOKEN", "FOR", "EXPIRES", "USED BY"};
+    struct table *table = table_new(COUNT_OF(head));
+    table_add(table, head);
+    for (size_t i = 0; i < members->tokens_count; i++) {
+        const struct proto_token *token = &members->tokens[i];
+        char id[ID_BYTES], role[TEXT_BYTES], expires[TIMES_BYTES], used_by[TEXT_BYTES];
+        crypto_hex(id, token->key.data, ID_KEY_BYTES);
+        snprintf(role, sizeof(role), "%s%s%.*s", role_name(token->role), token->name.length > 0 ? "/" : "",
+                 (int)token->name.length, (const char *)token->name.data);
+        snprintf(used_by, sizeof(used_by), "%.*s", (int)token->used_by.length, (const char *)token->used_by.data);
+        const char *const cells[] = {id, role, times_write(token->expires_s, expires),
+                                     used_by[0] != '\0' ? used_by : "-"};
+        table_add(table, cells);
+    }
+    table_print(table, stdout);
+    table_free(table);
+}
+
+static enum status list_tokens(struct manage *manage, struct error *error)
+{
+    const struct proto_members *members;
+    const enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    if (status == STATUS_OK) {
+        (manage->options->output == MANAGE_JSON ? show_json : show_table)(members);
+    }
+    return status;
+}
+
+static int token_ls(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
+    static const struct opts opts = {.usage = "shoal token ls [options]",
+                                     .summary = "Lists the join tokens, and who has used them. The tokens themselves "
+                                                "nobody can show.",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries)};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, list_tokens);
+}
+
+/* ---- remove ------------------------------------------------------------------------------------------------------ */
+
+static enum status remove_token(struct manage *manage, struct error *error)
+{
+    const struct proto_cmd_token_remove command = {.id = bytes_of_text(manage->words[0])};
+    const enum status status = manage_propose(manage, PROTO_CMD_TOKEN_REMOVE, &command, error);
+    if (status == STATUS_OK) {
+        fprintf(stderr, "nobody can join with %s any more\n", manage->words[0]);
+    }
+    return status == STATUS_NOT_FOUND
+               ? error_set(error, status, "there is no token %s; `shoal token ls` lists their ids", manage->words[0])
+               : status;
+}
+
+static int token_remove(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_DO_TIMEOUT};
+    static const struct opts opts = {.usage = "shoal token remove [options] ID",
+                                     .summary = "Takes a join token back.",
+                                     .details = "Whoever has joined with it stays: `shoal member remove` is for that.\n"
+                                                "\n" COMMAND_EXIT_CODES,
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries),
+                                     .positional_min = 1,
+                                     .positional_max = 1};
+    struct manage_options options = {0};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    if (strlen(manage.words[0]) != ID_BYTES - 1) {
+        (void)error_set(&error, STATUS_INVALID, "a token's id has %d digits: `shoal token ls` shows it", ID_BYTES - 1);
+        return command_fail(manage.command, STATUS_INVALID, &error);
+    }
+    return manage_perform(&manage, remove_token);
+}
+
+const struct command token_commands[] = {
+    {"create", "make one", token_create},
+    {"ls", "list them, and who has used them", token_ls},
+    {"remove", "take one back", token_remove},
+    {NULL, NULL, NULL},
+};

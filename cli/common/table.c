@@ -1,0 +1,181 @@
+/* cli/common/table.c: see table.h. Widths count UTF-8 characters; no line ends in spaces. */
+#include "cli/common/table.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/fill.h"
+#include "base/mem.h"
+#include "base/terminal.h"
+
+enum { NOTE_INDENT = 4, FIRST_COLUMN_MIN = 12, COLUMN_MIN = 8, ANY_WIDTH = 1 << 20 };
+
+struct table *table_new(size_t columns)
+{
+    CHECK(columns > 0 && columns <= TABLE_COLUMNS_MAX);
+    struct table *table = mem_new(struct table);
+    table->columns = columns;
+    return table;
+}
+
+void table_free(struct table *table)
+{
+    for (size_t row = 0; row < table->rows; row++) {
+        for (size_t column = 0; column < table->columns; column++) {
+            mem_free(table->cells[row][column]);
+        }
+        mem_free(table->notes[row]);
+    }
+    mem_free(table);
+}
+
+static char *cleaned(const char *text)
+{
+    char *copy = mem_strdup(text);
+    terminal_clean_line(copy);
+    return copy;
+}
+
+void table_add(struct table *table, const char *const *cells)
+{
+    if (table->rows == TABLE_ROWS_MAX) {
+        return;
+    }
+    for (size_t column = 0; column < table->columns; column++) {
+        table->cells[table->rows][column] = cleaned(cells[column]);
+    }
+    table->rows++;
+}
+
+void table_note(struct table *table, const char *text)
+{
+    CHECK(table->rows > 0);
+    mem_free(table->notes[table->rows - 1]);
+    table->notes[table->rows - 1] = cleaned(text);
+}
+
+static size_t width_of(const char *text)
+{
+    return fill_width_of(text, strlen(text));
+}
+
+/* Of each column; returns that of a row. */
+static size_t measure(const struct table *table, size_t *widths)
+{
+    size_t whole = 0;
+    for (size_t column = 0; column < table->columns; column++) {
+        widths[column] = 0;
+        for (size_t row = 0; row < table->rows; row++) {
+            widths[column] = MAX_OF(widths[column], width_of(table->cells[row][column]));
+        }
+        whole += widths[column] + (column > 0 && widths[column] > 0 ? 2 : 0);
+    }
+    return whole;
+}
+
+/* The first column's width where all would take `whole`. */
+static size_t narrowed(size_t first, size_t whole, size_t width_max)
+{
+    const size_t others = whole - first, room = width_max > others ? width_max - others : 0;
+    return whole > width_max ? MIN_OF(first, MAX_OF(room, (size_t)FIRST_COLUMN_MIN)) : first;
+}
+
+/* Takes from the widest column of texts until all fit, or none can give more. */
+static void narrow_all(const struct table *table, size_t *widths, size_t columns, size_t whole, size_t width_max)
+{
+    while (whole > width_max) {
+        size_t widest = columns;
+        for (size_t i = 0; i < columns; i++) {
+            const bool gives = !table->is_number[i] && !table->is_whole[i] && widths[i] > COLUMN_MIN;
+            widest = gives && (widest == columns || widths[i] > widths[widest]) ? i : widest;
+        }
+        if (widest == columns) {
+            return;
+        }
+        widths[widest]--;
+        whole--;
+    }
+}
+
+/* Where the character with this index begins. */
+static const char *character(const char *text, size_t index)
+{
+    for (; *text != '\0'; text++) {
+        if (((unsigned char)*text & 0xC0) != 0x80 && index-- == 0) {
+            break;
+        }
+    }
+    return text;
+}
+
+/* Names differ at their ends: where one is too long, its middle goes. */
+static void print_cell(const char *text, size_t width, FILE *to)
+{
+    const size_t length = width_of(text);
+    if (length <= width) {
+        fputs(text, to);
+        return;
+    }
+    const size_t tail = width / 2, head = width - tail - 1;
+    fprintf(to, "%.*s…%s", (int)(character(text, head) - text), text, character(text, length - tail));
+}
+
+static void print_row(const struct table *table, size_t row, size_t columns, const size_t *widths,
+                      const struct table_look *look, FILE *to)
+{
+    size_t gap = 0; /* before the next text that is not empty */
+    for (size_t column = 0; column < columns; column++) {
+        const char *text = table->cells[row][column];
+        const size_t width = MIN_OF(width_of(text), widths[column]), blanks = widths[column] - width;
+        const char *colour = look->colour != NULL ? look->colour(row, column, text) : "";
+        if (text[0] != '\0') {
+            fprintf(to, "%*s%s", (int)(gap + (table->is_number[column] ? blanks : 0)), "", colour);
+            print_cell(text, widths[column], to);
+            fputs(colour[0] != '\0' ? "\033[0m" : "", to);
+            gap = table->is_number[column] ? 0 : blanks;
+        } else {
+            gap += blanks;
+        }
+        gap += widths[column] > 0 ? 2 : 0;
+    }
+    fputc('\n', to);
+}
+
+static void print_note(const char *note, size_t width, FILE *to)
+{
+    struct fill fill = {.to = to, .indent = NOTE_INDENT, .width = width, .column = NOTE_INDENT};
+    if (note != NULL && note[0] != '\0') {
+        fprintf(to, "%*s", NOTE_INDENT, "");
+        fill_words(&fill, note, strlen(note));
+        fputc('\n', to);
+    }
+}
+
+void table_print_as(const struct table *table, const struct table_look *look, FILE *to)
+{
+    const size_t width = look->width > 0 ? look->width : ANY_WIDTH;
+    size_t widths[TABLE_COLUMNS_MAX] = {0}, columns = table->columns;
+    size_t whole = measure(table, widths);
+    const bool is_folded = look->folds && whole > width;
+    if (is_folded) {
+        whole -= widths[--columns] + 2;
+    }
+    if (look->all_give_way) {
+        narrow_all(table, widths, columns, whole, width);
+    } else {
+        widths[0] = narrowed(widths[0], whole, width);
+    }
+    for (size_t row = 0; row < table->rows; row++) {
+        print_row(table, row, columns, widths, look, to);
+        if (is_folded && row > 0) { /* the first is the heads' */
+            print_note(table->cells[row][columns], width, to);
+        }
+        print_note(table->notes[row], width, to);
+    }
+}
+
+void table_print(const struct table *table, FILE *to)
+{
+    const struct table_look plain = {0};
+    table_print_as(table, &plain, to);
+}

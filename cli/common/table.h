@@ -1,0 +1,39 @@
+/* cli/common/table: rows of text in aligned columns (the last one ragged), as `shoal status` prints them. */
+#ifndef SHOAL_CLI_COMMON_TABLE_H
+#define SHOAL_CLI_COMMON_TABLE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdio.h>
+
+enum { TABLE_COLUMNS_MAX = 12, TABLE_ROWS_MAX = 4096 };
+
+struct table {
+    size_t columns;
+    size_t rows;
+    char *cells[TABLE_ROWS_MAX][TABLE_COLUMNS_MAX]; /* owned */
+    char *notes[TABLE_ROWS_MAX];                    /* owned; NULL: none */
+    /* To be set by the owner. */
+    bool is_number[TABLE_COLUMNS_MAX]; /* this column is aligned at its right, and stays whole */
+    bool is_whole[TABLE_COLUMNS_MAX];  /* it stays whole where columns of texts give way */
+};
+
+struct table_look {
+    size_t width;      /* the first column gives way where a table would be wider, and notes are filled; 0: any */
+    bool folds;        /* but before it does, the last column goes below the rows, like notes */
+    bool all_give_way; /* every column of texts gives way, the widest first, and not the first alone */
+    /* The escape sequence before a cell, "" for none; NULL: no colours. */
+    const char *(*colour)(size_t row, size_t column, const char *cell);
+};
+
+struct table *table_new(size_t columns);
+void table_free(struct table *table);
+/* Copies `columns` texts, with '?' for control characters (texts come from other machines, and go to a terminal); rows
+ * beyond TABLE_ROWS_MAX are dropped. */
+void table_add(struct table *table, const char *const *cells);
+/* A text below the last row, on lines of its own; likewise copied. */
+void table_note(struct table *table, const char *text);
+void table_print(const struct table *table, FILE *to);
+void table_print_as(const struct table *table, const struct table_look *look, FILE *to);
+
+#endif

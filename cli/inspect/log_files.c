@@ -1,0 +1,78 @@
+/* cli/inspect/log_files.c: see log_files.h. */
+#include "cli/inspect/log_files.h"
+
+#include <ctype.h>
+#include <glob.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/mem.h"
+
+enum { PATTERN_MAX = 16 << 10 };
+
+/* <dir>/logs/r1.log is r1's, <dir>/n1/jobs/tiny_1.s1/engine.log is tiny/1.s1's: the last '_' was the name's '/'. */
+static void name_of(const char *path, bool is_engine, char *name)
+{
+    const char *end = strrchr(path, is_engine ? '/' : '.');
+    const char *begin = end;
+    while (begin > path && begin[-1] != '/') {
+        begin--;
+    }
+    snprintf(name, LOG_NAME_MAX + 1, "%.*s", (int)(end - begin), begin);
+    char *underscore = is_engine ? strrchr(name, '_') : NULL;
+    if (underscore != NULL) {
+        *underscore = '/';
+    }
+}
+
+static bool is_meant(const char *name, const char *wanted)
+{
+    const size_t length = wanted != NULL ? strlen(wanted) : 0;
+    const bool begins = wanted == NULL || strncmp(name, wanted, length) == 0;
+    return wanted == NULL ||
+           (begins && (name[length] == '\0' || /* or a stage of it */
+                       (strncmp(name + length, ".s", 2) == 0 && isdigit((unsigned char)name[length + 2]))));
+}
+
+static void add_matches(const char *dir, const char *pattern, bool is_engine, const char *wanted,
+                        struct log_files *files)
+{
+    struct buf whole;
+    buf_init(&whole, PATTERN_MAX);
+    for (const char *at = dir; *at != '\0'; at++) { /* the folder's name is no pattern */
+        if (strchr("*?[\\", *at) != NULL) {
+            buf_append_u8(&whole, '\\');
+        }
+        buf_append_u8(&whole, (uint8_t)*at);
+    }
+    buf_append_text(&whole, pattern);
+    glob_t found = {0};
+    const bool any = glob(buf_text(&whole), 0, NULL, &found) == 0;
+    for (size_t i = 0; any && i < found.gl_pathc && files->count < LOG_FILES_MAX; i++) {
+        struct log_file *file = &files->list[files->count];
+        name_of(found.gl_pathv[i], is_engine, file->name);
+        if (is_meant(file->name, wanted)) {
+            file->path = mem_strdup(found.gl_pathv[i]);
+            files->count++;
+        }
+    }
+    globfree(&found);
+    buf_free(&whole);
+}
+
+void log_files_find(const char *dir, const char *name, struct log_files *out)
+{
+    out->count = 0;
+    add_matches(dir, "/logs/*.log", false, name, out);
+    add_matches(dir, "/n*/jobs/*/engine.log", true, name, out);
+}
+
+void log_files_free(struct log_files *files)
+{
+    for (size_t i = 0; i < files->count; i++) {
+        mem_free(files->list[i].path);
+    }
+    files->count = 0;
+}

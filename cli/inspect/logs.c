@@ -1,0 +1,179 @@
+/* cli/inspect/logs: `shoal logs`: what the cluster's programs and engines have logged, in order of time. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/buf.h"
+#include "base/check.h"
+#include "base/mem.h"
+#include "base/terminal.h"
+#include "cli/client/home.h"
+#include "cli/common/command.h"
+#include "cli/inspect/log_files.h"
+#include "cli/inspect/log_merge.h"
+
+enum { LOGS_POLL_MS = 100, NAMES_MAX = 64 << 10, FOLLOWED_LINES = 10, NAME_COLUMNS_MAX = 24 };
+
+struct logs_options {
+    const char *dir;
+    bool follow, names;
+    int64_t lines;
+};
+
+struct logs {
+    const struct logs_options *options;
+    const char *dir, *name; /* name NULL: all */
+    struct log_files files;
+    struct log_merge merge;
+    int name_columns; /* 0: the only name is not shown */
+};
+
+/* "c1, r1, tiny/1": each name once. */
+static void list_names(const struct log_files *files, const char *between, struct buf *out)
+{
+    for (size_t i = 0; i < files->count; i++) {
+        bool known = false;
+        for (size_t j = 0; j < i && !known; j++) {
+            known = strcmp(files->list[j].name, files->list[i].name) == 0;
+        }
+        if (!known) {
+            buf_printf(out, "%s%s", out->length > 0 ? between : "", files->list[i].name);
+        }
+    }
+}
+
+static enum status nothing_found(struct logs *logs, struct error *error)
+{
+    struct buf names;
+    buf_init(&names, NAMES_MAX);
+    log_files_find(logs->dir, NULL, &logs->files);
+    list_names(&logs->files, ", ", &names);
+    const enum status status =
+        logs->files.count > 0
+            ? error_set(error, STATUS_NOT_FOUND, "there is no log of %s, only of %s", logs->name, buf_text(&names))
+            : error_set(error, STATUS_NOT_FOUND, "nothing was logged in %s yet", logs->dir);
+    buf_free(&names);
+    return status;
+}
+
+/* Prints what is there; the first `skipped` lines are left out. */
+static void print_lines(struct logs *logs, uint64_t skipped)
+{
+    const struct log_reader *reader;
+    char piece[LOG_PIECE_MAX + 1];
+    while ((reader = log_merge_next(&logs->merge)) != NULL) {
+        if (skipped > 0) {
+            skipped -= reader->ends_line;
+            continue;
+        }
+        snprintf(piece, sizeof(piece), "%s", reader->piece);
+        terminal_clean(piece);
+        if (reader->begins_line && logs->name_columns > 0) {
+            printf("%-*s  ", logs->name_columns, reader->name);
+        }
+        printf("%s%s", piece, reader->ends_line ? "\n" : "");
+    }
+    (void)fflush(stdout);
+}
+
+/* Adds the logs that are new; returns how many lines they begin with, if these are counted. */
+static uint64_t add_logs(struct logs *logs, uint64_t lines_max)
+{
+    uint64_t lines = 0;
+    for (size_t i = 0; i < logs->files.count; i++) {
+        const struct log_file *file = &logs->files.list[i];
+        const int columns = (int)MIN_OF(strlen(file->name), (size_t)NAME_COLUMNS_MAX);
+        const bool is_only = logs->name != NULL && strcmp(logs->name, file->name) == 0;
+        logs->name_columns = is_only ? logs->name_columns : MAX_OF(logs->name_columns, columns);
+        lines += log_merge_add(&logs->merge, file, lines_max);
+    }
+    return lines;
+}
+
+static void follow(struct logs *logs)
+{
+    const struct timespec pause = {.tv_nsec = LOGS_POLL_MS * 1000000};
+    while (!ferror(stdout)) {
+        (void)nanosleep(&pause, NULL); /* other processes write; engines and their logs come and go */
+        log_files_free(&logs->files);
+        log_files_find(logs->dir, logs->name, &logs->files);
+        (void)add_logs(logs, UINT64_MAX);
+        log_merge_refresh(&logs->merge);
+        print_lines(logs, 0);
+    }
+}
+
+static enum status show(struct logs *logs, struct error *error)
+{
+    const struct logs_options *options = logs->options;
+    enum status status = home_check_exists(logs->dir, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    log_files_find(logs->dir, logs->name, &logs->files);
+    if (logs->files.count == 0) {
+        return nothing_found(logs, error);
+    }
+    if (options->names) {
+        struct buf names;
+        buf_init(&names, NAMES_MAX);
+        list_names(&logs->files, "\n", &names);
+        puts(buf_text(&names));
+        buf_free(&names);
+        return STATUS_OK;
+    }
+    const int64_t wanted = options->lines < 0 && options->follow ? FOLLOWED_LINES : options->lines;
+    const uint64_t lines_max = wanted < 0 ? UINT64_MAX : (uint64_t)wanted;
+    const uint64_t lines = add_logs(logs, lines_max);
+    logs->merge.follows = options->follow;
+    print_lines(logs, lines > lines_max ? lines - lines_max : 0);
+    if (options->follow) {
+        follow(logs);
+    }
+    return STATUS_OK;
+}
+
+int command_logs(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"dir", 0, OPTS_TEXT, offsetof(struct logs_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP},
+        {"follow", 'f', OPTS_FLAG, offsetof(struct logs_options, follow), NULL, 0, 0, NULL, NULL,
+         "go on with what is logged from now on"},
+        {"lines", 'n', OPTS_INT, offsetof(struct logs_options, lines), NULL, 0, 1e9, NULL, "N",
+         "only the last N lines (default: all; 10 with --follow)"},
+        {"names", 0, OPTS_FLAG, offsetof(struct logs_options, names), NULL, 0, 0, NULL, NULL,
+         "print whose logs there are, and no lines"},
+    };
+    static const struct opts opts = {
+        .usage = "shoal logs [options] [PROGRAM]",
+        .summary = "Prints what the cluster's programs and engines have logged, in order of time.",
+        .details =
+            "PROGRAM is one of them (c1, r1, n1, supervisor) or a replica (model/1), as `shoal status` has them;\n"
+            "without it, lines of all begin with their names.\n\n"
+            "Examples:\n"
+            "  shoal logs -f\n"
+            "  shoal logs r1 | grep level=error",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_max = 1};
+    struct logs_options options = {.lines = -1};
+    char **positional;
+    size_t positional_count;
+    int exit_code;
+    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code)) {
+        return exit_code;
+    }
+    char *dir = home_folder(options.dir);
+    struct error error = {0};
+    struct logs *logs = mem_new(struct logs);
+    logs->options = &options;
+    logs->dir = dir;
+    logs->name = positional_count > 0 ? positional[0] : NULL;
+    const enum status status = show(logs, &error);
+    log_merge_free(&logs->merge);
+    log_files_free(&logs->files);
+    mem_free(logs);
+    mem_free(dir);
+    return status == STATUS_OK ? EXIT_OK : command_fail("logs", status, &error);
+}

@@ -1,0 +1,236 @@
+/* cli/inspect/simulate: `shoal simulate routes`: how long a recorded day's requests would wait in a fleet that one only thinks
+ * of, and what another way to choose replicas would make of it. Needs no cluster and no model. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/file.h"
+#include "base/input.h"
+#include "base/json.h"
+#include "base/terminal.h"
+#include "cli/common/command.h"
+#include "cli/common/lines.h"
+#include "sim/routes.h"
+
+enum { TRACE_BYTES_MAX = 1 << 30 };
+
+struct simulate_options {
+    const char *trace;
+    struct opts_list policies;
+    int64_t replicas, routers, slow, dear, pausing, step_tokens, streams, pool_tokens;
+    double speed, step_ms, token_us, kv_token_ns, report_ms;
+    bool hedges, hides_prices;
+    int output;
+};
+
+static const struct opts_entry entries[] = {
+    {"trace", 0, OPTS_TEXT, offsetof(struct simulate_options, trace), NULL, 0, 0, NULL, "FILE",
+     "the requests: JSON lines or CSV, see below; - is standard input"},
+    {"speed", 0, OPTS_REAL, offsetof(struct simulate_options, speed), "1", 0.001, 100000, NULL, NULL,
+     "play the trace so many times as fast"},
+    {"replicas", 0, OPTS_INT, offsetof(struct simulate_options, replicas), "16", 1, SIM_REPLICAS_MAX, NULL, NULL,
+     "engines that serve the model"},
+    {"routers", 0, OPTS_INT, offsetof(struct simulate_options, routers), "1", 1, SIM_ROUTERS_MAX, NULL, NULL,
+     "requests are dealt out among them in turn"},
+    {"policy", 0, OPTS_LIST, offsetof(struct simulate_options, policies), NULL, 0, 0, NULL, "NAME",
+     "how routers choose: round-robin, fewest-streams, sglang, dynamo, soonest or shoal; may be given several times "
+     "(default: all)"},
+    {"step-ms", 0, OPTS_REAL, offsetof(struct simulate_options, step_ms), "10", 0, 100000, NULL, NULL,
+     "what a step of an engine takes, whatever it computes"},
+    {"token-us", 0, OPTS_REAL, offsetof(struct simulate_options, token_us), "60", 0.001, 10000000, NULL, NULL,
+     "… and for each token that it computes"},
+    {"kv-token-ns", 0, OPTS_REAL, offsetof(struct simulate_options, kv_token_ns), "4", 0, 1000000, NULL, NULL,
+     "… and for each earlier token that it looks at"},
+    {"step-tokens", 0, OPTS_INT, offsetof(struct simulate_options, step_tokens), "2048", 16, 65536, NULL, NULL,
+     "the most tokens in a step"},
+    {"streams", 0, OPTS_INT, offsetof(struct simulate_options, streams), "256", 1, 4096, NULL, NULL,
+     "the most streams in a step"},
+    {"pool-tokens", 0, OPTS_INT, offsetof(struct simulate_options, pool_tokens), "1000000", 1024, 100000000, NULL, NULL,
+     "KV cache of a replica"},
+    {"slow", 0, OPTS_INT, offsetof(struct simulate_options, slow), "0", 0, SIM_REPLICAS_MAX, NULL, NULL,
+     "so many of the replicas take twice as long"},
+    {"dear", 0, OPTS_INT, offsetof(struct simulate_options, dear), "0", 0, SIM_REPLICAS_MAX, NULL, NULL,
+     "so many of the others cost three times as much"},
+    {"hide-prices", 0, OPTS_FLAG, offsetof(struct simulate_options, hides_prices), NULL, 0, 0, NULL, NULL,
+     "routers don't know which those are: to see what knowing it saves"},
+    {"pausing", 0, OPTS_INT, offsetof(struct simulate_options, pausing), "0", 0, SIM_REPLICAS_MAX, NULL, NULL,
+     "so many of the replicas stand still for 2 s in each minute, one after the other"},
+    {"hedge", 0, OPTS_FLAG, offsetof(struct simulate_options, hedges), NULL, 0, 0, NULL, NULL,
+     "policy shoal: ask a second replica where a first token takes three times as long as predicted"},
+    {"report-ms", 0, OPTS_REAL, offsetof(struct simulate_options, report_ms), "100", 1, 60000, NULL, NULL,
+     "how often a replica tells routers of its load"},
+    {"output", 'o', OPTS_CHOICE, offsetof(struct simulate_options, output), "table", 0, 0, "table|json", "FORMAT",
+     "json is a line for each policy, for programs"},
+};
+
+static const struct opts opts = {
+    .usage = "shoal simulate routes --trace FILE [options]",
+    .summary = "Plays recorded requests to a simulated fleet, and says how long they wait for their first token.",
+    .details =
+        "Routing and batching are the product's own code on a virtual clock; an engine's time is a cost model's.\n"
+        "For engines that run, a router's /metrics have it: shoal_replica_step_seconds and the two after it.\n"
+        "\n"
+        "A trace is JSON lines with timestamp (ms), input_length, output_length and hash_ids (one for the content of\n"
+        "each 512 tokens of the prompt), or CSV with TIMESTAMP, ContextTokens and GeneratedTokens. A packed one is\n"
+        "unpacked first: zcat FILE.gz | shoal simulate routes --trace -\n"
+        "\n"
+        "COMPUTED is the share of prompt tokens that no cache had; BUSY the share of the time in which engines\n"
+        "computed; ERROR how far the predicted first token is off, in the median.\n"
+        "\n"
+        "Examples:\n"
+        "  shoal simulate routes --trace day.jsonl --replicas 12 --policy shoal\n"
+        "  shoal simulate routes --trace day.jsonl --speed 3 --replicas 16 --routers 8\n",
+    .entries = entries,
+    .entries_count = COUNT_OF(entries),
+    .needed = 1,
+    .positional_min = 1,
+    .positional_max = 1,
+};
+
+/* ---- input */
+
+static enum status read_text(const char *path, struct buf *text, struct error *error)
+{
+    if (strcmp(path, "-") == 0)
+        return lines_read_text(NULL, text, error);
+    buf_init(text, TRACE_BYTES_MAX);
+    enum status status = file_read(path, TRACE_BYTES_MAX, text, error);
+    if (status == STATUS_OK && text->length > 1 && text->data[0] == 0x1f && text->data[1] == 0x8b)
+        return error_set(error, STATUS_UNSUPPORTED, "%s is packed: zcat it, and give --trace -", path);
+    if (status == STATUS_OK)
+        status = input_decode(text, error);
+    return status == STATUS_OK ? input_check_utf8(buf_bytes(text), error) : status;
+}
+
+static enum status read_trace(const char *path, struct trace *trace, struct error *error)
+{
+    struct buf text;
+    enum status status = read_text(path, &text, error);
+    if (status == STATUS_OK)
+        status = trace_read(trace, buf_bytes(&text), strcmp(path, "-") == 0 ? "standard input" : path, error);
+    buf_free(&text);
+    return status;
+}
+
+/* False: there is no such policy. */
+static bool take_policies(const struct opts_list *names, bool wanted[POLICY_COUNT], struct error *error)
+{
+    for (int policy = 0; policy < POLICY_COUNT; policy++)
+        wanted[policy] = names->count == 0;
+    for (size_t i = 0; i < names->count; i++) {
+        int policy = 0;
+        while (policy < POLICY_COUNT && strcmp(policy_name((enum policy)policy), names->items[i]) != 0)
+            policy++;
+        if (policy == POLICY_COUNT) {
+            (void)error_set(error, STATUS_INVALID,
+                            "--policy %s: there are round-robin, fewest-streams, sglang, dynamo, soonest and shoal",
+                            names->items[i]);
+            return false;
+        }
+        wanted[policy] = true;
+    }
+    return true;
+}
+
+/* ---- output */
+
+static void print_row(const struct simulate_options *options, const char *name, const struct sim_result *result)
+{
+    char price[32] = "";
+    if (options->dear > 0)
+        snprintf(price, sizeof(price), "  %7.0f", result->price);
+    printf("%-14s  %7.2f  %7.2f  %7.2f  %7.1f%%  %4.0f%%%s  %4.0f%%\n", name, result->first_p50_s, result->first_p90_s,
+           result->first_p99_s, 100 * (double)result->computed_tokens / (double)MAX_OF(result->prompt_tokens, 1U),
+           100 * result->busy, price, 100 * result->prediction_error);
+    (void)fflush(stdout);
+}
+
+static void print_json(const char *name, const struct sim_result *result)
+{
+    printf("{\"policy\":\"%s\",\"requests\":%zu,\"left_out\":%zu,\"first_p50_s\":%.4f,\"first_p90_s\":%.4f,"
+           "\"first_p99_s\":%.4f,\"span_s\":%.1f,\"prompt_tokens\":%" PRIu64 ",\"computed_tokens\":%" PRIu64
+           ",\"busy\":%.4f,\"price\":%.1f,\"prediction_error\":%.4f,\"hedged\":%zu}\n",
+           name, result->requests, result->left_out, result->first_p50_s, result->first_p90_s, result->first_p99_s,
+           result->span_s, result->prompt_tokens, result->computed_tokens, result->busy, result->price,
+           result->prediction_error, result->hedged);
+    (void)fflush(stdout);
+}
+
+static void simulate(const struct simulate_options *options, const struct trace *trace, const bool wanted[POLICY_COUNT])
+{
+    const struct sim_config config = {.replicas = (size_t)options->replicas,
+                                      .routers = (size_t)options->routers,
+                                      .slow = (size_t)options->slow,
+                                      .dear = (size_t)options->dear,
+                                      .pausing = (size_t)options->pausing,
+                                      .hedges = options->hedges,
+                                      .hides_prices = options->hides_prices,
+                                      .speed = options->speed,
+                                      .step = {.base_s = options->step_ms / 1e3,
+                                               .token_s = options->token_us / 1e6,
+                                               .kv_token_s = options->kv_token_ns / 1e9},
+                                      .step_tokens = (uint32_t)options->step_tokens,
+                                      .slots = (uint32_t)options->streams,
+                                      .pool_tokens = (uint32_t)options->pool_tokens,
+                                      .report_s = options->report_ms / 1e3};
+    const bool as_table = options->output == 0;
+    if (as_table)
+        printf("%zu requests in %.0f s; the first token after …\n%-14s  %7s  %7s  %7s  %8s  %5s%s  %5s\n", trace->count,
+               trace->requests[trace->count - 1].at_s / options->speed, "POLICY", "P50 s", "P90 s", "P99 s", "COMPUTED",
+               "BUSY", options->dear > 0 ? "    PRICE" : "", "ERROR");
+    size_t left_out = 0;
+    for (int policy = 0; policy < POLICY_COUNT; policy++) {
+        struct sim_result result;
+        if (!wanted[policy])
+            continue;
+        sim_routes(&config, trace, (enum policy)policy, &result);
+        left_out = MAX_OF(left_out, result.left_out);
+        if (as_table)
+            print_row(options, policy_name((enum policy)policy), &result);
+        else
+            print_json(policy_name((enum policy)policy), &result);
+    }
+    if (as_table && left_out > 0)
+        printf("up to %zu requests were left out: longer than --pool-tokens %" PRId64 ", or too many waited\n",
+               left_out, options->pool_tokens);
+}
+
+static int refuse(struct error *error)
+{
+    terminal_clean(error->text);
+    fprintf(stderr, "shoal simulate: %s\n", error->text);
+    return EXIT_USAGE;
+}
+
+int command_simulate(int argc, char **argv)
+{
+    struct simulate_options options = {0};
+    char **positional;
+    size_t positional_count;
+    int exit_code;
+    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code))
+        return exit_code;
+    struct error error = {0};
+    struct trace trace = {0};
+    bool wanted[POLICY_COUNT];
+    if (strcmp(positional[0], "routes") != 0) {
+        (void)error_set(&error, STATUS_INVALID, "%s: what can be simulated is `routes`", positional[0]);
+        return refuse(&error);
+    }
+    if (options.slow + options.dear > options.replicas) {
+        (void)error_set(&error, STATUS_INVALID, "--slow and --dear name more replicas than the %" PRId64 " there are",
+                        options.replicas);
+        return refuse(&error);
+    }
+    if (options.pausing > options.replicas) {
+        (void)error_set(&error, STATUS_INVALID, "--pausing names more replicas than the %" PRId64 " there are",
+                        options.replicas);
+        return refuse(&error);
+    }
+    if (!take_policies(&options.policies, wanted, &error) || read_trace(options.trace, &trace, &error) != STATUS_OK)
+        return refuse(&error);
+    simulate(&options, &trace, wanted);
+    trace_free(&trace);
+    return EXIT_OK;
+}

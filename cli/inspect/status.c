@@ -1,0 +1,232 @@
+/* cli/inspect/status: `shoal status`: the cluster's table, from the leading coordinator. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/json.h"
+#include "base/mem.h"
+#include "base/terminal.h"
+#include "cli/client/home.h"
+#include "cli/client/operator.h"
+#include "cli/common/command.h"
+#include "cli/common/table.h"
+#include "cli/inspect/show.h"
+#include "cli/inspect/status_view.h"
+
+enum { OUTPUT_TABLE, OUTPUT_JSON, OUTPUT_WIDE };
+
+struct status_options {
+    const char *dir;
+    int output;
+    double timeout_s;
+    bool watch;
+};
+
+static void copy(char *to, size_t to_size, struct bytes text)
+{
+    snprintf(to, to_size, "%.*s", (int)text.length, (const char *)text.data);
+}
+
+void show_status_wide(const struct proto_status *status, FILE *to)
+{
+    struct table *table = table_new(9);
+    const char *const head[] = {"ROLE", "NAME", "ADDR", "STATE", "MODEL", "KV%", "REQS", "TOK/S", ""};
+    table_add(table, head);
+    for (size_t i = 0; i < status->rows_count; i++) {
+        const struct proto_status_row *row = &status->rows[i];
+        char role[20], name[132], address[132], state[36], model[100], reason[488] = "", kv[16] = "-",
+                                                                       requests[24] = "-", tokens[24] = "-";
+        copy(role, sizeof(role), row->role);
+        copy(name, sizeof(name), row->name);
+        copy(address, sizeof(address), row->address);
+        copy(state, sizeof(state), row->state);
+        copy(model, sizeof(model), row->model);
+        copy(reason, sizeof(reason), row->reason.length > 0 ? row->reason : row->detail);
+        if (row->has_load) {
+            bool has_pool = bytes_equal(row->role, bytes_of_text("replica"));
+            if (has_pool) {
+                snprintf(kv, sizeof(kv), "%.1f", (double)row->kv_permille / 10);
+                snprintf(tokens, sizeof(tokens), "%.0f", row->tokens_per_s);
+            }
+            snprintf(requests, sizeof(requests), "%" PRIu64, row->requests);
+        }
+        const char *const cells[] = {
+            role,   name,  address[0] != '\0' ? address : "-", state, model[0] != '\0' ? model : "-", kv, requests,
+            tokens, reason};
+        table_add(table, cells);
+    }
+    table_print(table, to);
+    table_free(table);
+}
+
+void show_status_json(const struct proto_status *status, FILE *to)
+{
+    struct buf out;
+    buf_init(&out, 64 << 20);
+    buf_append_text(&out, "{\"leader\": ");
+    json_write_string(&out, status->leader);
+    buf_printf(&out,
+               ", \"term\": %" PRIu64 ", \"incarnation\": %" PRIu64 ", \"index\": %" PRIu64
+               ", \"settled\": %s, \"lacks_spare\": ",
+               status->term, status->incarnation, status->index, status->is_settled ? "true" : "false");
+    json_write_string(&out, status->lacks_spare);
+    buf_append_text(&out, ", \"rows\": [");
+    for (size_t i = 0; i < status->rows_count; i++) {
+        const struct proto_status_row *row = &status->rows[i];
+        const struct {
+            const char *name;
+            struct bytes text;
+        } fields[] = {{"role", row->role},   {"name", row->name},     {"address", row->address}, {"state", row->state},
+                      {"model", row->model}, {"reason", row->reason}, {"detail", row->detail}};
+        buf_append_text(&out, i > 0 ? ",\n  {" : "\n  {");
+        for (size_t j = 0; j < COUNT_OF(fields); j++) {
+            buf_printf(&out, "%s\"%s\": ", j > 0 ? ", " : "", fields[j].name);
+            json_write_string(&out, fields[j].text);
+        }
+        if (row->node.length > 0) {
+            buf_append_text(&out, ", \"node\": ");
+            json_write_string(&out, row->node);
+        }
+        if (bytes_equal(row->role, bytes_of_text("router"))) {
+            buf_printf(&out, ", \"view_index\": %" PRIu64, row->view_index);
+        }
+        if (row->files_bytes > 0) {
+            buf_printf(&out, ", \"files_done\": %" PRIu64 ", \"files_bytes\": %" PRIu64, row->files_done,
+                       row->files_bytes);
+        }
+        if (row->files_from.length > 0) {
+            buf_append_text(&out, ", \"files_from\": ");
+            json_write_string(&out, row->files_from);
+        }
+        if (row->kernels.length > 0) {
+            buf_append_text(&out, ", \"kernels\": ");
+            json_write_string(&out, row->kernels);
+        }
+        if (row->has_load && bytes_equal(row->role, bytes_of_text("replica"))) {
+            buf_append_text(&out, ", \"tokens_per_s\": ");
+            json_write_number(&out, row->tokens_per_s);
+        }
+        if (row->has_load) {
+            buf_printf(&out, ", \"requests\": %" PRIu64 ", \"kv_percent\": ", row->requests);
+            json_write_number(&out, (double)row->kv_permille / 10);
+        }
+        buf_append_u8(&out, '}');
+    }
+    buf_append_text(&out, "]}\n");
+    fwrite(out.data, 1, out.length, to);
+    buf_free(&out);
+}
+
+/* Fitted to the terminal that it will be on; nothing is cut off for programs. */
+static void show_to_people(const struct proto_status *status, const char *url, FILE *terminal, FILE *to)
+{
+    const struct status_look look = {
+        .url = url, .columns = terminal_columns(terminal, 0), .has_colour = terminal_has_colour(terminal)};
+    status_view(status, &look, to);
+}
+
+void show_status_table(const struct proto_status *status, FILE *to)
+{
+    show_to_people(status, NULL, to, to);
+}
+
+static void show(const struct proto_status *status, const struct status_options *options, const char *url, FILE *to)
+{
+    if (options->output == OUTPUT_JSON) {
+        show_status_json(status, to);
+    } else if (options->output == OUTPUT_WIDE) {
+        show_status_wide(status, to);
+    } else {
+        show_to_people(status, url, stdout, to);
+    }
+}
+
+static enum status ask_and_show(struct operator_channel *channel, const struct status_options *options, const char *url,
+                                FILE *to, struct error *error)
+{
+    const struct proto_status *answer = NULL;
+    const enum status status = operator_status(channel, (uint64_t)(options->timeout_s * 1000), &answer, error);
+    if (status == STATUS_OK) {
+        show(answer, options, url, to);
+    }
+    return status;
+}
+
+/* Draws again each second, over what stood there, until it is interrupted. */
+static void watch(struct operator_channel *channel, const struct status_options *options, const char *url)
+{
+    const struct timespec pause = {.tv_sec = 1};
+    const bool is_terminal = isatty(STDOUT_FILENO);
+    for (bool is_first = true; !ferror(stdout); is_first = false) {
+        char *text = NULL;
+        size_t length = 0;
+        struct error error = {0};
+        FILE *to = open_memstream(&text, &length);
+        CHECK(to != NULL);
+        if (ask_and_show(channel, options, url, to, &error) != STATUS_OK) {
+            fprintf(to, "%s; trying again\n", error.text); /* a leader is elected, or the cluster was stopped */
+        }
+        CHECK(fclose(to) == 0);
+        if (is_terminal) {
+            terminal_redraw(stdout, text, is_first);
+        } else {
+            fprintf(stdout, "%s%s", is_first || options->output == OUTPUT_JSON ? "" : "\n", text);
+        }
+        (void)fflush(stdout);
+        free(text);
+        (void)nanosleep(&pause, NULL);
+    }
+}
+
+static enum status status_of(const char *dir, const struct status_options *options, struct error *error)
+{
+    struct operator_channel *channel = NULL;
+    struct home_client client = {0};
+    enum status status = operator_open_dir(dir, &channel, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    const bool has_url = home_client_read(dir, &client, NULL) == STATUS_OK && client.url[0] != '\0';
+    const char *url = has_url ? client.url : NULL;
+    if (options->watch) {
+        watch(channel, options, url);
+    } else {
+        status = ask_and_show(channel, options, url, stdout, error);
+    }
+    operator_close(channel);
+    return status;
+}
+
+int command_status(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"dir", 0, OPTS_TEXT, offsetof(struct status_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP},
+        {"output", 'o', OPTS_CHOICE, offsetof(struct status_options, output), "table", 0, 0, "table|json|wide",
+         "FORMAT", "how to print; wide has addresses, and json is for programs"},
+        {"watch", 'w', OPTS_FLAG, offsetof(struct status_options, watch), NULL, 0, 0, NULL, NULL,
+         "draw it again each second, until Ctrl-C"},
+        {"timeout", 0, OPTS_REAL, offsetof(struct status_options, timeout_s), "3", 0.1, 600, NULL, "SECONDS",
+         "how long to wait for a leading coordinator"},
+    };
+    static const struct opts opts = {.usage = "shoal status [options]",
+                                     .summary = "Shows what is served and where, and how replicas and programs do.",
+                                     .details =
+                                         "REQS: requests that run or wait. TOK/S: new tokens in the last second. "
+                                         "KV%: of the KV cache, what requests hold.\n"
+                                         "Exit codes: 0 ok, 1 failed, 2 usage, 4 no coordinator answered.",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries)};
+    struct status_options options = {0};
+    struct error error = {0};
+    int exit_code;
+    if (!command_parse(&opts, argc, argv, &options, NULL, NULL, &exit_code)) {
+        return exit_code;
+    }
+    char *dir = home_folder(options.dir);
+    const enum status status = status_of(dir, &options, &error);
+    mem_free(dir);
+    return status == STATUS_OK ? EXIT_OK : command_fail("status", status, &error);
+}

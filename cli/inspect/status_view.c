@@ -1,0 +1,247 @@
+/* cli/inspect/status_view.c: see status_view.h. */
+#include "cli/inspect/status_view.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/bytes.h"
+#include "base/check.h"
+#include "base/fill.h"
+#include "base/terminal.h"
+#include "cli/common/table.h"
+
+enum { TEXT_BYTES = 512, PROGRAMS_INDENT = 14, NAMED_MAX = 12, ANY_COLUMNS = 1 << 20, STATE_COLUMN = 2 };
+
+static const char *const reset = "\033[0m", *const bold = "\033[1m", *const red = "\033[31m", *const green = "\033[32m",
+                         *const yellow = "\033[33m";
+
+static bool is_text(struct bytes bytes, const char *text)
+{
+    return bytes_equal(bytes, bytes_of_text(text));
+}
+
+static const char *copy(char *to, struct bytes text)
+{
+    snprintf(to, TEXT_BYTES, "%.*s", (int)text.length, (const char *)text.data);
+    terminal_clean_line(to);
+    return to;
+}
+
+static bool is_well(const struct proto_status_row *row)
+{
+    return is_text(row->state, "up") || is_text(row->state, "ready") || is_text(row->state, "leader") ||
+           is_text(row->state, "follower");
+}
+
+static const char *colour_of_state(const char *state)
+{
+    static const char *const troubles[] = {"failed", "lost", "down", "silent", "unfit"};
+    for (size_t i = 0; i < COUNT_OF(troubles); i++) {
+        if (strcmp(state, troubles[i]) == 0) {
+            return red;
+        }
+    }
+    return strcmp(state, "ready") == 0 ? green : yellow;
+}
+
+/* "tiny  ready, 1 of 2 replicas  http://…": a replica counts when its engine reports, too, not only by the log. */
+static void show_model(const struct proto_status *status, struct bytes model, const struct status_look *look, FILE *to)
+{
+    size_t ready = 0, replicas = 0;
+    for (size_t i = 0; i < status->rows_count; i++) {
+        const struct proto_status_row *row = &status->rows[i];
+        if (is_text(row->role, "replica") && bytes_equal(row->model, model)) {
+            replicas++;
+            ready += is_text(row->state, "ready") && row->has_load;
+        }
+    }
+    char name[TEXT_BYTES], state[80];
+    snprintf(state, sizeof(state), "%s", ready > 0 ? "ready" : "not ready");
+    if (ready < replicas && ready > 0) {
+        snprintf(state, sizeof(state), "ready, %zu of %zu replicas", ready, replicas);
+    }
+    copy(name, model);
+    const char *colour = ready == replicas ? green : ready > 0 ? yellow : red;
+    fprintf(to, "%s%s%s  %s%s%s", look->has_colour ? bold : "", name, look->has_colour ? reset : "",
+            look->has_colour ? colour : "", state, look->has_colour ? reset : "");
+    if (look->url != NULL) {
+        const size_t width = fill_width_of(name, strlen(name)) + strlen(state) + strlen(look->url) + 4;
+        fprintf(to, "%s%s", look->columns > 0 && width > look->columns ? "\n  " : "  ", look->url);
+    }
+    fputc('\n', to);
+}
+
+static void show_models(const struct proto_status *status, const struct status_look *look, FILE *to)
+{
+    bool any = false;
+    for (size_t i = 0; i < status->rows_count; i++) {
+        const struct proto_status_row *row = &status->rows[i];
+        bool is_first = is_text(row->role, "replica");
+        for (size_t j = 0; j < i && is_first; j++) {
+            is_first = !is_text(status->rows[j].role, "replica") || !bytes_equal(status->rows[j].model, row->model);
+        }
+        if (is_first) {
+            show_model(status, row->model, look, to);
+            any = true;
+        }
+    }
+    fputs(any ? "" : "no model is served\n", to);
+}
+
+static const char *colour_of_cell(size_t row, size_t column, const char *cell)
+{
+    return row == 0 ? bold : column == STATE_COLUMN ? colour_of_state(cell) : "";
+}
+
+static void add_replica(struct table *table, const struct proto_status_row *row)
+{
+    char name[TEXT_BYTES], node[TEXT_BYTES], state[TEXT_BYTES], detail[TEXT_BYTES], reason[TEXT_BYTES];
+    char requests[24] = "-", tokens[24] = "-", kv[16] = "-";
+    const bool is_stage = is_text(row->role, "stage");
+    const uint8_t *stage = is_stage ? memmem(row->name.data, row->name.length, " stage ", 7) : NULL;
+    copy(name, stage != NULL ? bytes_of(stage, row->name.length - (size_t)(stage - row->name.data)) : row->name);
+    copy(detail, is_stage ? (struct bytes){0} : row->detail); /* a stage's is where it listens */
+    if (row->files_from.length > 0) {
+        const size_t used = strlen(detail);
+        snprintf(detail + used, sizeof(detail) - used, "%sfrom %.128s", used > 0 ? ", " : "",
+                 copy(reason, row->files_from));
+    }
+    if (row->has_load) {
+        snprintf(requests, sizeof(requests), "%" PRIu64, row->requests);
+        snprintf(tokens, sizeof(tokens), "%.0f", row->tokens_per_s);
+        snprintf(kv, sizeof(kv), "%.1f", (double)row->kv_permille / 10);
+    }
+    const char *const cells[] = {name,
+                                 row->node.length > 0 ? copy(node, row->node) : "-",
+                                 copy(state, row->state),
+                                 is_stage ? "" : requests,
+                                 is_stage ? "" : tokens,
+                                 is_stage ? "" : kv,
+                                 detail};
+    table_add(table, cells);
+    if (row->reason.length > 0) {
+        table_note(table, copy(reason, row->reason));
+    }
+}
+
+static void show_replicas(const struct proto_status *status, const struct status_look *look, FILE *to)
+{
+    const char *const head[] = {"REPLICA", "NODE", "STATE", "REQS", "TOK/S", "KV%", ""};
+    struct table *table = table_new(COUNT_OF(head));
+    table->is_number[3] = table->is_number[4] = table->is_number[5] = true;
+    table_add(table, head);
+    for (size_t i = 0; i < status->rows_count; i++) {
+        if (is_text(status->rows[i].role, "replica") || is_text(status->rows[i].role, "stage")) {
+            add_replica(table, &status->rows[i]);
+        }
+    }
+    const struct table_look table_look = {.width = look->columns, .colour = look->has_colour ? colour_of_cell : NULL};
+    if (table->rows > 1) {
+        fputc('\n', to);
+        table_print_as(table, &table_look, to);
+    }
+    table_free(table);
+}
+
+/* Whoever reads "pending" wonders whether to wait. */
+static void show_whether_to_wait(const struct proto_status *status, FILE *to)
+{
+    for (size_t i = 0; i < status->rows_count && status->is_settled; i++) {
+        if (is_text(status->rows[i].role, "replica") && is_text(status->rows[i].state, "pending")) {
+            fputs("\nWhat is pending stays so until nodes or models change.\n", to);
+            return;
+        }
+    }
+}
+
+static void show_lack_of_spare(const struct proto_status *status, FILE *to)
+{
+    if (status->lacks_spare.length > 0) {
+        fprintf(to, "\nThe other nodes have no room for the loss of %.*s\n", (int)status->lacks_spare.length,
+                (const char *)status->lacks_spare.data);
+    }
+}
+
+/* "n2 down": its name, and its state where that is worth a word. */
+static void describe(const struct proto_status_row *row, char *out, size_t out_size)
+{
+    char name[TEXT_BYTES], state[TEXT_BYTES];
+    copy(name, row->name);
+    copy(state, row->state);
+    if (is_text(row->state, "leader")) {
+        snprintf(out, out_size, "%s leads", name);
+    } else if (is_text(row->role, "router") && row->has_load && row->requests > 0) {
+        snprintf(out, out_size, "%s (%" PRIu64 " request%s)", name, row->requests, row->requests == 1 ? "" : "s");
+    } else {
+        snprintf(out, out_size, "%s%s%s", name, is_well(row) ? "" : " ", is_well(row) ? "" : state);
+    }
+}
+
+/* "nodes         n1, n2 down, n3": all on a line; of many, only those are named that are not well. */
+static void show_programs(const struct proto_status *status, const char *role, const char *label,
+                          const struct status_look *look, FILE *to)
+{
+    size_t count = 0, well = 0, shown = 0;
+    for (size_t i = 0; i < status->rows_count; i++) {
+        count += is_text(status->rows[i].role, role);
+        well += is_text(status->rows[i].role, role) && is_well(&status->rows[i]);
+    }
+    struct fill fill = {.to = to,
+                        .indent = PROGRAMS_INDENT,
+                        .width = look->columns > 0 ? look->columns : ANY_COLUMNS,
+                        .column = PROGRAMS_INDENT};
+    char text[2 * TEXT_BYTES + 64];
+    fprintf(to, "%-*s", PROGRAMS_INDENT, label);
+    if (count > NAMED_MAX || count == 0) {
+        snprintf(text, sizeof(text), count > 0 ? "%zu up" : "none yet", well);
+        fill_words(&fill, text, strlen(text));
+        shown++;
+    }
+    for (size_t i = 0; i < status->rows_count; i++) {
+        const struct proto_status_row *row = &status->rows[i];
+        if (!is_text(row->role, role) || (count > NAMED_MAX && is_well(row))) {
+            continue;
+        }
+        if (shown++ > 0) {
+            fputc(',', to);
+            fill.column++;
+        }
+        describe(row, text, sizeof(text));
+        const bool is_coloured = look->has_colour && !is_well(row);
+        fputs(is_coloured ? red : "", to);
+        fill_words(&fill, text, strlen(text));
+        fputs(is_coloured ? reset : "", to);
+    }
+    fputc('\n', to);
+}
+
+static void show_reasons(const struct proto_status *status, const struct status_look *look, FILE *to)
+{
+    for (size_t i = 0; i < status->rows_count; i++) {
+        const struct proto_status_row *row = &status->rows[i];
+        char name[TEXT_BYTES], reason[TEXT_BYTES], text[2 * TEXT_BYTES + 8];
+        if (is_text(row->role, "node") && row->reason.length > 0) {
+            struct fill fill = {.to = to,
+                                .indent = PROGRAMS_INDENT,
+                                .width = look->columns > 0 ? look->columns : ANY_COLUMNS,
+                                .column = PROGRAMS_INDENT};
+            snprintf(text, sizeof(text), "%s: %s", copy(name, row->name), copy(reason, row->reason));
+            fprintf(to, "%*s", PROGRAMS_INDENT, "");
+            fill_words(&fill, text, strlen(text));
+            fputc('\n', to);
+        }
+    }
+}
+
+void status_view(const struct proto_status *status, const struct status_look *look, FILE *to)
+{
+    show_models(status, look, to);
+    show_replicas(status, look, to);
+    show_whether_to_wait(status, to);
+    show_lack_of_spare(status, to);
+    fputc('\n', to);
+    show_programs(status, "coordinator", "coordinators", look, to);
+    show_programs(status, "router", "routers", look, to);
+    show_programs(status, "node", "nodes", look, to);
+    show_reasons(status, look, to);
+}

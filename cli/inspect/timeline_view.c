@@ -1,0 +1,120 @@
+/* timeline_view: see timeline_view.h. */
+#include "cli/inspect/timeline_view.h"
+
+#include <inttypes.h>
+#include <stdbool.h>
+
+#include "base/buf.h"
+#include "base/check.h"
+#include "base/json.h"
+#include "worker/engine/group/group.h"
+
+struct view {
+    FILE *to;
+    uint64_t begin_ns;
+    size_t thread;
+};
+
+static bool is_idle(const struct timeline_mark *mark)
+{
+    return mark->what == GROUP_IDLE || mark->what == TIMELINE_SLEEP;
+}
+
+/* Waits belong to the layer in which they are. */
+static bool is_in_layer(const struct timeline_mark *mark)
+{
+    return (mark->what >= GROUP_QKV && mark->what <= GROUP_GATHER) || mark->what == TIMELINE_WAIT;
+}
+
+static const char *name_of(const struct view *view, const struct timeline_mark *mark)
+{
+    switch (mark->what) {
+    case TIMELINE_WAIT:
+        return "wait for threads";
+    case TIMELINE_SLEEP:
+        return "wait for work";
+    case GROUP_IDLE:
+        return view->thread == 0 ? "schedule" : "wait for a plan";
+    default:
+        return group_operation_name(mark->what);
+    }
+}
+
+static void write_slice(const struct view *view, const char *name, const struct timeline_mark *from, uint64_t end_ns)
+{
+    const uint64_t begin_ns = from->at_ns - view->begin_ns, length_ns = end_ns - from->at_ns;
+    fprintf(view->to,
+            ",\n{\"ph\":\"X\",\"pid\":1,\"tid\":%zu,\"name\":\"%s\",\"ts\":%" PRIu64 ".%03" PRIu64 ",\"dur\":%" PRIu64
+            ".%03" PRIu64,
+            view->thread, name, begin_ns / 1000, begin_ns % 1000, length_ns / 1000, length_ns % 1000);
+    if (is_idle(from)) {
+        fprintf(view->to, "}");
+    } else {
+        fprintf(view->to, ",\"args\":{\"step\":%" PRIu32 ",\"layer\":%u}}", from->step, from->layer);
+    }
+}
+
+/* The first mark behind `from` that is of another plan, or of another layer. */
+static size_t end_of(const struct timeline_track *track, size_t from, bool layer)
+{
+    const struct timeline_mark *const first = &track->marks[from];
+    size_t i = from + 1;
+    while (i < track->count && !is_idle(&track->marks[i]) && track->marks[i].step == first->step &&
+           (!layer || (is_in_layer(&track->marks[i]) && track->marks[i].layer == first->layer))) {
+        i++;
+    }
+    return i;
+}
+
+/* Whole ones only: the last mark says when the one before it ended, and no more. */
+static size_t write_track(const struct view *view, const struct timeline_track *track)
+{
+    size_t plans = 0, plan_end = 0, layer_end = 0;
+    for (size_t i = 0; i + 1 < track->count; i++) {
+        const struct timeline_mark *const mark = &track->marks[i];
+        char name[48];
+        if (view->thread == 0 && i >= plan_end && !is_idle(mark)) {
+            plan_end = MIN_OF(end_of(track, i, false), track->count - 1);
+            (void)snprintf(name, sizeof(name), "plan %" PRIu32, mark->step);
+            write_slice(view, name, mark, track->marks[plan_end].at_ns);
+            plans++;
+        }
+        if (view->thread == 0 && i >= layer_end && (mark->what == GROUP_QKV || mark->what == GROUP_DEVICE)) {
+            layer_end = MIN_OF(end_of(track, i, true), track->count - 1);
+            (void)snprintf(name, sizeof(name), "layer %u", mark->layer);
+            write_slice(view, name, mark, track->marks[layer_end].at_ns);
+        }
+        write_slice(view, name_of(view, mark), mark, track->marks[i + 1].at_ns);
+    }
+    return plans;
+}
+
+static void write_name(FILE *to, const char *kind, size_t thread, const char *name)
+{
+    struct buf text;
+    buf_init(&text, 4096);
+    json_write_text(&text, name);
+    fprintf(to, "{\"ph\":\"M\",\"pid\":1,\"tid\":%zu,\"name\":\"%s\",\"args\":{\"name\":%s}}", thread, kind,
+            buf_text(&text));
+    buf_free(&text);
+}
+
+size_t timeline_view_write(FILE *to, const char *replica, const struct timeline_track *tracks, size_t tracks_count)
+{
+    struct view view = {.to = to, .begin_ns = UINT64_MAX};
+    size_t plans = 0;
+    for (size_t i = 0; i < tracks_count; i++) {
+        view.begin_ns = tracks[i].count > 0 ? MIN_OF(view.begin_ns, tracks[i].marks[0].at_ns) : view.begin_ns;
+    }
+    fprintf(to, "{\"displayTimeUnit\":\"ns\",\"traceEvents\":[\n");
+    write_name(to, "process_name", 0, replica);
+    for (view.thread = 0; view.thread < tracks_count; view.thread++) {
+        char name[48];
+        (void)snprintf(name, sizeof(name), "thread %zu", view.thread);
+        fprintf(to, ",\n");
+        write_name(to, "thread_name", view.thread, name);
+        plans += write_track(&view, &tracks[view.thread]);
+    }
+    fprintf(to, "\n]}\n");
+    return plans;
+}

@@ -1,0 +1,46 @@
+/* model_facts: see model_facts.h. */
+#include "cli/local/model_facts.h"
+
+static void add(struct model_facts *facts, const struct model_tensor *tensor)
+{
+    if (tensor->data == NULL)
+        return;
+    const uint64_t weights = (uint64_t)tensor->rows * tensor->columns;
+    facts->parameters += weights;
+    facts->types[tensor->type].tensors++;
+    facts->types[tensor->type].bytes += weights / model_type_block(tensor->type) * model_type_block_bytes(tensor->type);
+}
+
+void model_facts_read(const struct model_desc *desc, struct model_facts *out)
+{
+    static const struct {
+        const char *name;
+        enum decoder_kv_type type;
+    } kv_types[MODEL_FACTS_KV_TYPES] = {
+        {"f16", DECODER_KV_F16}, {"bf16", DECODER_KV_BF16}, {"int8", DECODER_KV_INT8}, {"f32", DECODER_KV_F32}};
+    *out = (struct model_facts){0};
+    add(out, &desc->embedding);
+    add(out, &desc->output_norm);
+    if (!desc->tied)
+        add(out, &desc->output);
+    for (size_t l = 0; l < desc->layers; l++) {
+        for (size_t role = 0; role < ROLE_COUNT; role++)
+            add(out, &desc->layer[l].tensor[role]);
+    }
+    for (size_t i = 0; i < desc->encoder_tensors_count; i++)
+        add(out, &desc->encoder_tensors[i]);
+    out->kv_count = desc->encoder ? 1 : MODEL_FACTS_KV_TYPES;
+    for (size_t i = 0; i < out->kv_count; i++) {
+        const struct engine_config config = {.desc = desc, .kv_type = kv_types[i].type, .streams_max = 1};
+        struct error error = {0};
+        out->kv[i].type = desc->encoder ? "none" : kv_types[i].name;
+        out->kv[i].fits = engine_estimate(&config, 0, &out->kv[i].needs, &error) == STATUS_OK;
+        if (i == 0)
+            out->misfit = error;
+    }
+}
+
+uint64_t model_facts_bytes(const struct model_facts_kv *kv, uint64_t tokens)
+{
+    return kv->needs.fixed_bytes + tokens * kv->needs.token_bytes;
+}

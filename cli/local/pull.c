@@ -1,0 +1,229 @@
+/* cli/local/pull: `shoal pull`, and models by name for the other commands: see pull.h. */
+#include "cli/local/pull.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/file.h"
+#include "base/mem.h"
+#include "base/nearest.h"
+#include "cli/common/command.h"
+#include "cli/local/pull_watch.h"
+#include "hub/name.h"
+#include "hub/pull.h"
+#include "hub/settings.h"
+
+enum { NAMES_BYTES = 1000 };
+
+struct pull_options {
+    bool quiet;
+};
+
+static const char *variable(const char *name)
+{
+    return getenv(name);
+}
+
+enum status pull_settings(struct hub_settings *out, struct error *error)
+{
+    if (crypto_init() != STATUS_OK)
+        return error_set(error, STATUS_IO, "the cryptography library does not start");
+    return hub_settings_read(variable, out, error);
+}
+
+/* A listed model in shoal's own folder, where tools/fetch-model puts it; NULL: it isn't there. */
+static char *listed_file(const struct hub_settings *settings, const char *model)
+{
+    const char *name, *file;
+    for (size_t i = 0; (name = hub_name_listed(i, &file)) != NULL; i++) {
+        if (strcasecmp(name, model) != 0)
+            continue;
+        char *path = file_join(settings->models, file);
+        if (file_exists(path))
+            return path;
+        mem_free(path);
+    }
+    return NULL;
+}
+
+static enum status fetch(const char *command, bool quiet, const struct hub_settings *settings,
+                         const struct hub_name *name, char **path, struct error *error)
+{
+    const struct hub_watch watch = pull_watch_open(command, quiet);
+    const enum status status = hub_pull(settings, name, &watch, path, error);
+    pull_watch_close();
+    if (status == STATUS_CANCELLED)
+        error_set(error, status, "interrupted; what has come stays, and the next pull goes on there");
+    return status;
+}
+
+/* With `fresh`, what is here is compared with the hub's. */
+static enum status take(const char *command, const char *model, bool fresh, bool quiet, char **path,
+                        struct error *error)
+{
+    struct hub_settings settings = {0};
+    struct hub_name name;
+    enum status status = hub_name_parse(model, &name, error);
+    if (status == STATUS_OK)
+        status = pull_settings(&settings, error);
+    if (status != STATUS_OK)
+        return status;
+    *path = listed_file(&settings, model);
+    if (*path == NULL && (fresh || hub_pull_find(&settings, &name, path, error) != STATUS_OK))
+        status = fetch(command, quiet, &settings, &name, path, error);
+    hub_settings_free(&settings);
+    return status;
+}
+
+/* Whether it is a path, or at least no name. */
+static bool is_path(const char *model)
+{
+    struct hub_name name;
+    return file_exists(model) || hub_name_parse(model, &name, &(struct error){0}) == STATUS_NOT_FOUND;
+}
+
+/* A single word that is neither: other programs have lists of such names, so people try them. */
+static enum status check_word(const char *model, struct error *error)
+{
+    const char *name, *file, *end = strrchr(model, '.');
+    if (file_exists(model) || strchr(model, '/') != NULL || (end != NULL && strcasecmp(end, ".gguf") == 0))
+        return STATUS_OK;
+    struct nearest nearest = nearest_begin(model, strlen(model));
+    struct buf names;
+    buf_init(&names, NAMES_BYTES);
+    for (size_t i = 0; (name = hub_name_listed(i, &file)) != NULL; i++) {
+        buf_printf(&names, "%s%s", i > 0 ? ", " : "", name);
+        nearest_offer(&nearest, name);
+    }
+    if (nearest.word != NULL)
+        (void)error_set(error, STATUS_NOT_FOUND, "there is no %.200s here; did you mean %s?", model, nearest.word);
+    else
+        (void)error_set(error, STATUS_NOT_FOUND,
+                        "there is no %.200s here; models by name are %s, and OWNER/NAME on Hugging Face", model,
+                        buf_text(&names));
+    buf_free(&names);
+    return STATUS_NOT_FOUND;
+}
+
+static enum status take_path(const char *model, char **path, struct error *error)
+{
+    const enum status status = check_word(model, error);
+    if (status == STATUS_OK)
+        *path = mem_strdup(model);
+    return status;
+}
+
+enum status pull_model(const char *command, const char *model, char **path, struct error *error)
+{
+    if (is_path(model))
+        return take_path(model, path, error);
+    const enum status status = take(command, model, false, false, path, error);
+    const bool is_doubtful = status != STATUS_OK && status != STATUS_CANCELLED && status != STATUS_UNSUPPORTED;
+    if (is_doubtful && strstr(model, "://") == NULL)
+        error_prefix(error, "no file here is called %.200s, and as a model's name", model);
+    return status;
+}
+
+enum status pull_present_model(const char *model, char **path, struct error *error)
+{
+    struct hub_settings settings = {0};
+    struct hub_name name;
+    if (is_path(model))
+        return take_path(model, path, error);
+    enum status status = hub_name_parse(model, &name, error);
+    if (status == STATUS_OK)
+        status = pull_settings(&settings, error);
+    if (status != STATUS_OK)
+        return status;
+    *path = listed_file(&settings, model);
+    if (*path == NULL && hub_pull_find(&settings, &name, path, error) != STATUS_OK)
+        status = error_set(error, STATUS_NOT_FOUND,
+                           "there is no %.200s here; `shoal pull` fetches models by such names", model);
+    hub_settings_free(&settings);
+    return status;
+}
+
+/* Absolute, through links, but for one from a name to a nameless blob: the name says what the file is. */
+static char *absolute(const char *path)
+{
+    char *whole = realpath(path, NULL);
+    const char *end = strrchr(path, '.'), *name = strrchr(path, '/');
+    if (whole == NULL || end == NULL || strcasecmp(end, ".gguf") != 0 || strstr(whole, "/blobs/") == NULL)
+        return whole;
+    char *folder = name != NULL ? mem_strndup(path, (size_t)(name - path)) : mem_strdup(".");
+    free(whole);
+    whole = realpath(folder[0] != '\0' ? folder : "/", NULL);
+    mem_free(folder);
+    char *joined = whole != NULL ? file_join(whole, name != NULL ? name + 1 : path) : NULL;
+    free(whole);
+    return joined;
+}
+
+enum status pull_served_model(const char *command, const char *model, char **path, struct error *error)
+{
+    const char *file;
+    char *found = NULL;
+    const enum status status = model != NULL ? pull_model(command, model, &found, error)
+                                             : take(command, hub_name_listed(0, &file), false, false, &found, error);
+    if (status != STATUS_OK) {
+        if (model == NULL)
+            error_prefix(error, "no model: give --model, since the demo model can't be fetched");
+        return status;
+    }
+    *path = absolute(found);
+    mem_free(found);
+    return *path != NULL ? STATUS_OK : error_set(error, STATUS_NOT_FOUND, "there is no %s", model);
+}
+
+static const struct opts_entry entries[] = {
+    {"quiet", 'q', OPTS_FLAG, offsetof(struct pull_options, quiet), NULL, 0, 0, NULL, NULL, "no progress"},
+};
+
+int command_pull(int argc, char **argv)
+{
+    static const struct opts opts = {
+        .usage = "shoal pull [options] NAME",
+        .summary =
+            "Fetches a model, or what is new of it, and prints its path. `shoal run` and `shoal up --model` take\n"
+            "the same names, and fetch what is not here.",
+        .details =
+            "A name is\n"
+            "  smollm2-135m-instruct          the demo model, 98 MB\n"
+            "  qwen3-0.6b, qwen3-1.7b, qwen3-4b, qwen3-8b, qwen3-14b\n"
+            "                                 Qwen 3, 0.6 to 9.0 GB: thinks, and calls tools\n"
+            "  gemma3-270m, gemma3-4b         Gemma 3, 0.3 and 2.5 GB, on Google's terms\n"
+            "  OWNER/NAME                     a repository on Hugging Face, with or without huggingface.co/ before "
+            "it;\n"
+            "  OWNER/NAME:Q4_K_M              one of its GGUFs; OWNER/NAME@REVISION a branch, tag or commit\n"
+            "  https://huggingface.co/…       as the browser shows a model, a folder or a file\n"
+            "  https://…/MODEL.gguf           any other file\n"
+            "\n"
+            "Models from Hugging Face go to the cache that its own client uses. HF_TOKEN, HF_HOME, HF_HUB_CACHE,\n"
+            "HF_ENDPOINT and HF_HUB_OFFLINE mean what they mean there, and so does the token of `hf auth login`.\n",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct pull_options options = {0};
+    char **positional, *path = NULL;
+    size_t positional_count;
+    int exit_code;
+    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code))
+        return exit_code;
+    struct error error = {0};
+    const enum status status =
+        file_exists(positional[0])
+            ? error_set(&error, STATUS_EXISTS, "%s is a path here, which any command takes", positional[0])
+            : take("pull", positional[0], true, options.quiet, &path, &error);
+    if (status == STATUS_NOT_FOUND && is_path(positional[0]))
+        (void)check_word(positional[0], &error);
+    if (status != STATUS_OK)
+        return command_fail("pull", status, &error);
+    puts(path);
+    mem_free(path);
+    return EXIT_OK;
+}

@@ -1,0 +1,169 @@
+/* cli/local/pull_local: the models on this disk: `shoal models --local` and `shoal rm`. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/buf.h"
+#include "base/check.h"
+#include "base/file.h"
+#include "base/json.h"
+#include "base/mem.h"
+#include "cli/client/home.h"
+#include "cli/client/operator.h"
+#include "cli/common/amounts.h"
+#include "cli/common/command.h"
+#include "cli/common/table.h"
+#include "cli/local/pull.h"
+#include "hub/pull.h"
+#include "hub/remove.h"
+#include "hub/shelf.h"
+
+enum { ANSWER_MS = 3000 };
+
+static void print_table(const struct hub_shelf *shelf)
+{
+    struct table *table = table_new(5);
+    const char *const head[] = {"MODEL", "FAMILY", "TYPE", "SIZE", "LAST USED"};
+    table_add(table, head);
+    for (size_t i = 0; i < shelf->count; i++) {
+        const struct hub_item *item = &shelf->list[i];
+        const time_t used = (time_t)item->used_s;
+        struct tm parts;
+        char size[32], when[32] = "-";
+        if (localtime_r(&used, &parts) != NULL)
+            (void)strftime(when, sizeof when, "%Y-%m-%d", &parts);
+        const char *const cells[] = {item->name, item->family[0] != '\0' ? item->family : "-",
+                                     item->type[0] != '\0' ? item->type : "-", amounts_bytes(item->bytes, size), when};
+        table_add(table, cells);
+    }
+    table_print(table, stdout);
+    table_free(table);
+}
+
+static void write_member(struct buf *out, const char *key, const char *text)
+{
+    buf_printf(out, "\"%s\": ", key);
+    if (text[0] != '\0')
+        json_write_text(out, text);
+    else
+        buf_append_text(out, "null");
+    buf_append_text(out, ", ");
+}
+
+static void print_json(const struct hub_shelf *shelf)
+{
+    struct buf out;
+    buf_init(&out, 64 << 20);
+    buf_append_u8(&out, '[');
+    for (size_t i = 0; i < shelf->count; i++) {
+        const struct hub_item *item = &shelf->list[i];
+        buf_append_text(&out, i > 0 ? ",\n {" : "{");
+        write_member(&out, "model", item->name);
+        write_member(&out, "family", item->family);
+        write_member(&out, "type", item->type);
+        write_member(&out, "path", item->path);
+        buf_printf(&out, "\"bytes\": %" PRIu64 ", \"last_used\": %" PRId64 "}", item->bytes, item->used_s);
+    }
+    printf("%s]\n", buf_text(&out));
+    buf_free(&out);
+}
+
+static void print_names(const struct hub_shelf *shelf)
+{
+    for (size_t i = 0; i < shelf->count; i++)
+        puts(shelf->list[i].name);
+}
+
+int pull_show_local(enum pull_form form)
+{
+    static void (*const print[])(const struct hub_shelf *shelf) = {
+        [PULL_TABLE] = print_table, [PULL_JSON] = print_json, [PULL_NAMES] = print_names};
+    struct hub_settings settings;
+    struct hub_shelf shelf;
+    struct error error = {0};
+    const enum status status = pull_settings(&settings, &error);
+    if (status != STATUS_OK)
+        return command_fail("models", status, &error);
+    hub_shelf_read(&settings, &shelf);
+    print[form](&shelf);
+    hub_shelf_free(&shelf);
+    hub_settings_free(&settings);
+    return EXIT_OK;
+}
+
+/* BUSY, with its name: a cluster that runs serves a model from there, and would not start its engines again. */
+static enum status check_unserved(const char *dir, const char *path, struct error *error)
+{
+    struct operator_channel *channel = NULL;
+    const struct proto_wanted *wanted;
+    enum status status = STATUS_OK;
+    if (operator_open_dir(dir, &channel, NULL) != STATUS_OK)
+        return STATUS_OK;
+    if (operator_wanted(channel, ANSWER_MS, &wanted, error) != STATUS_OK) {
+        error_prefix(error, "can't tell whether the cluster in %s serves it", dir);
+        status = STATUS_BUSY;
+    }
+    for (size_t i = 0; status == STATUS_OK && i < wanted->models_count; i++) {
+        const struct bytes name = wanted->models[i].name;
+        if (bytes_starts_with(wanted->models[i].path, bytes_of_text(path)))
+            status = error_set(error, STATUS_BUSY, "the cluster in %s serves it: shoal model remove %.*s comes first",
+                               dir, (int)name.length, (const char *)name.data);
+    }
+    operator_close(channel);
+    return status;
+}
+
+static enum status check_unused(const struct hub_settings *settings, const struct hub_name *name, struct error *error)
+{
+    char *dir = home_folder(NULL), *path = NULL;
+    const bool is_here = home_supervisor(dir) != 0 && hub_pull_find(settings, name, &path, NULL) == STATUS_OK;
+    const enum status status = is_here ? check_unserved(dir, path, error) : STATUS_OK;
+    mem_free(path);
+    mem_free(dir);
+    return status;
+}
+
+static enum status remove_model(const char *model, uint64_t *bytes, struct error *error)
+{
+    struct hub_settings settings = {0};
+    struct hub_name name;
+    enum status status = hub_name_parse(model, &name, error);
+    if (status == STATUS_NOT_FOUND && file_exists(model))
+        return error_set(error, STATUS_INVALID,
+                         "%.300s is a path; this removes models by the names of shoal models --local", model);
+    if (status == STATUS_NOT_FOUND) /* often the name that a cluster has for it, from `shoal models` */
+        return error_set(error, status, "%.300s is not here; shoal models --local lists what is on this disk", model);
+    if (status == STATUS_OK)
+        status = pull_settings(&settings, error);
+    if (status == STATUS_OK)
+        status = check_unused(&settings, &name, error);
+    if (status == STATUS_OK)
+        status = hub_remove(&settings, &name, bytes, error);
+    hub_settings_free(&settings);
+    return status;
+}
+
+int command_rm(int argc, char **argv)
+{
+    static const struct opts opts = {
+        .usage = "shoal rm NAME",
+        .summary = "Removes a model from this disk. NAME is as `shoal models --local` shows it.",
+        .details =
+            "OWNER/NAME removes all that is here of the repository, also what other programs have fetched of it;\n"
+            "OWNER/NAME:Q4_K_M that GGUF only.\n",
+        .positional_min = 1,
+        .positional_max = 1};
+    char **positional, size[32];
+    size_t positional_count;
+    int exit_code;
+    struct error error = {0};
+    uint64_t bytes = 0;
+    if (!command_parse(&opts, argc, argv, NULL, &positional, &positional_count, &exit_code))
+        return exit_code;
+    const enum status status = remove_model(positional[0], &bytes, &error);
+    if (status != STATUS_OK)
+        return command_fail("rm", status, &error);
+    printf("%s is removed; the disk has %s more\n", positional[0], amounts_bytes(bytes, size));
+    return EXIT_OK;
+}

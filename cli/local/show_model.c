@@ -1,0 +1,299 @@
+/* cli/local/show_model: `shoal show`: what a model is, which memory it needs, and whether this machine runs it. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/host_memory.h"
+#include "base/json.h"
+#include "base/mem.h"
+#include "cli/common/amounts.h"
+#include "cli/common/command.h"
+#include "cli/common/table.h"
+#include "cli/local/model_facts.h"
+#include "cli/local/pull.h"
+
+struct show_options {
+    int output;
+};
+
+/* What was found, whether the model runs or not. */
+struct shown {
+    const struct model_desc *desc;
+    struct model_facts facts; /* only of a model that runs */
+    struct error refusal;     /* why shoal doesn't run it; "": it does */
+    struct host_memory memory;
+    uint64_t contexts[3]; /* for which memory is told */
+    size_t contexts_count;
+};
+
+static const struct opts_entry entries[] = {
+    {"output", 'o', OPTS_CHOICE, offsetof(struct show_options, output), "text", 0, 0, "text|json", "FORMAT",
+     "how to print"},
+};
+
+static const struct opts opts = {
+    .usage = "shoal show [options] MODEL",
+    .summary =
+        "Says what a model is, which memory it needs, and whether this machine runs it. MODEL is a .gguf file or a\n"
+        "folder as on Hugging Face. Nothing is loaded.",
+    .details =
+        "Memory is that of `shoal run`, for one conversation. A server's other conversations take as much again for\n"
+        "their own tokens, and nothing for those that they share.\n",
+    .entries = entries,
+    .entries_count = COUNT_OF(entries),
+    .positional_min = 1,
+    .positional_max = 1,
+};
+
+static bool runs(const struct shown *shown)
+{
+    return shown->refusal.text[0] == '\0';
+}
+
+static void choose_contexts(struct shown *shown)
+{
+    static const uint64_t usual[] = {4096, 32768};
+    const uint64_t whole = shown->desc->context_tokens;
+    for (size_t i = 0; i < COUNT_OF(usual) && usual[i] < whole; i++)
+        shown->contexts[shown->contexts_count++] = usual[i];
+    shown->contexts[shown->contexts_count++] = whole;
+}
+
+/* ── for people ──────────────────────────────────────────────────────────────────────────────────────────────── */
+
+/* 1234567 as 1,234,567. */
+static const char *count_text(uint64_t number, char out[32])
+{
+    char digits[24];
+    const size_t length = (size_t)snprintf(digits, sizeof digits, "%" PRIu64, number);
+    size_t at = 0;
+    for (size_t i = 0; i < length; i++) {
+        if (i > 0 && (length - i) % 3 == 0)
+            out[at++] = ',';
+        out[at++] = digits[i];
+    }
+    out[at] = '\0';
+    return out;
+}
+
+static void print_types(const struct model_facts *facts)
+{
+    uint64_t bytes = 0;
+    const char *between = "";
+    char size[32];
+    for (size_t i = 0; i < MODEL_TYPE_COUNT; i++)
+        bytes += facts->types[i].bytes;
+    printf("weights       %s; tensors:", amounts_bytes(bytes, size));
+    for (size_t i = 0; i < MODEL_TYPE_COUNT; i++) {
+        if (facts->types[i].tensors == 0)
+            continue;
+        printf("%s %" PRIu64 " in %s", between, facts->types[i].tensors, model_type_name((enum model_type)i));
+        between = ",";
+    }
+    putchar('\n');
+}
+
+static const char *pooling_text(enum model_pooling pooling)
+{
+    return pooling == MODEL_POOLING_MEAN    ? "the mean of its tokens'"
+           : pooling == MODEL_POOLING_FIRST ? "those of its first token"
+                                            : "those of its last token";
+}
+
+static void print_sizes(const struct shown *shown)
+{
+    const struct model_desc *desc = shown->desc;
+    char text[32];
+    printf("model         %s\nfamily        %s\n", desc->id, desc->architecture);
+    if (runs(shown)) {
+        printf("parameters    %s\n", count_text(shown->facts.parameters, text));
+        print_types(&shown->facts);
+        printf("layers        %zu, %zu wide; %zu heads of %zu", desc->layers, desc->hidden, desc->q_heads,
+               desc->head_dim);
+        if (desc->encoder)
+            puts("; each token sees all others");
+        else
+            printf(", %zu for keys and values\n", desc->kv_heads);
+    }
+    if (desc->context_tokens > 0)
+        printf("context       %s tokens\n", count_text(desc->context_tokens, text));
+    printf("vocabulary    %s tokens\n", count_text(desc->vocab_size, text));
+    if (desc->pooling != MODEL_POOLING_NONE) {
+        printf("embeddings    %zu numbers a text, %s\n", desc->hidden, pooling_text(desc->pooling));
+        puts("chat          no: it makes vectors of texts, and writes none");
+        return;
+    }
+    printf("chat          %s\n", desc->chat_template != NULL ? "yes, with the model's own template"
+                                                             : "no: it has no template, and continues texts");
+}
+
+static void print_memory(const struct shown *shown)
+{
+    char head[3][48], cells[5][32];
+    if (shown->desc->encoder) {
+        printf("\nMemory, of the model with one text at a time: %s\n",
+               amounts_bytes(model_facts_bytes(&shown->facts.kv[0], shown->desc->context_tokens), cells[0]));
+        return;
+    }
+    struct table *table = table_new(shown->contexts_count + 2);
+    const char *row[5] = {"--kv-type", "a token"};
+    for (size_t i = 0; i < shown->contexts_count; i++) {
+        char count[32];
+        snprintf(head[i], sizeof head[i], "%s tokens", count_text(shown->contexts[i], count));
+        row[i + 2] = head[i];
+    }
+    table_add(table, row);
+    for (size_t k = 0; k < shown->facts.kv_count; k++) {
+        const struct model_facts_kv *kv = &shown->facts.kv[k];
+        row[0] = kv->type;
+        row[1] = amounts_bytes(kv->needs.token_bytes, cells[1]);
+        for (size_t i = 0; i < shown->contexts_count; i++)
+            row[i + 2] = amounts_bytes(model_facts_bytes(kv, shown->contexts[i]), cells[i + 2]);
+        table_add(table, row);
+    }
+    puts("\nMemory, of the model with one conversation:");
+    table_print(table, stdout);
+    table_free(table);
+}
+
+static void print_verdict(const struct shown *shown)
+{
+    const struct model_facts_kv *kv = &shown->facts.kv[0];
+    char total[32], available[32], context[32];
+    if (!runs(shown)) {
+        printf("\nshoal doesn't run it: %s\n", shown->refusal.text);
+        return;
+    }
+    if (shown->memory.total > 0)
+        printf("\nThis machine has %s, and %s are free.\n", amounts_bytes(shown->memory.total, total),
+               amounts_bytes(shown->memory.available, available));
+    if (kv->needs.present_bytes > 0)
+        printf("Running engines have %s of it in memory already, and share them with others.\n",
+               amounts_bytes(kv->needs.present_bytes, total));
+    if (!kv->fits)
+        printf("It doesn't run here: %s\n", shown->facts.misfit.text);
+    else if (kv->needs.context_tokens < shown->desc->context_tokens)
+        printf("It runs here with a context of %s tokens.\n", count_text(kv->needs.context_tokens, context));
+    else
+        puts("It runs here with its whole context.");
+}
+
+static void print_text(const struct shown *shown)
+{
+    print_sizes(shown);
+    if (runs(shown))
+        print_memory(shown);
+    print_verdict(shown);
+}
+
+/* ── for programs ────────────────────────────────────────────────────────────────────────────────────────────── */
+
+static void write_types(const struct model_facts *facts, struct buf *out)
+{
+    bool first = true;
+    buf_append_text(out, ",\n \"types\": [");
+    for (size_t i = 0; i < MODEL_TYPE_COUNT; i++) {
+        if (facts->types[i].tensors == 0)
+            continue;
+        buf_printf(out, "%s{\"type\": \"%s\", \"tensors\": %" PRIu64 ", \"bytes\": %" PRIu64 "}", first ? "" : ", ",
+                   model_type_name((enum model_type)i), facts->types[i].tensors, facts->types[i].bytes);
+        first = false;
+    }
+    buf_append_u8(out, ']');
+}
+
+static void write_memory(const struct shown *shown, struct buf *out)
+{
+    buf_append_text(out, ",\n \"memory\": [");
+    for (size_t k = 0; k < shown->facts.kv_count; k++) {
+        const struct model_facts_kv *kv = &shown->facts.kv[k];
+        buf_printf(out,
+                   "%s\n  {\"kv_type\": \"%s\", \"token_bytes\": %" PRIu64 ", \"context_here\": %" PRIu32
+                   ", \"bytes\": {",
+                   k > 0 ? "," : "", kv->type, kv->needs.token_bytes, kv->fits ? kv->needs.context_tokens : 0);
+        for (size_t i = 0; i < shown->contexts_count; i++)
+            buf_printf(out, "%s\"%" PRIu64 "\": %" PRIu64, i > 0 ? ", " : "", shown->contexts[i],
+                       model_facts_bytes(kv, shown->contexts[i]));
+        buf_append_text(out, "}}");
+    }
+    buf_append_text(out, "]");
+}
+
+static void print_json(const struct shown *shown)
+{
+    const struct model_desc *desc = shown->desc;
+    struct buf out;
+    buf_init(&out, 1 << 20);
+    buf_append_text(&out, "{\"model\": ");
+    json_write_text(&out, desc->id);
+    buf_append_text(&out, ", \"family\": ");
+    json_write_text(&out, desc->architecture);
+    buf_printf(&out, ", \"context\": %zu, \"vocabulary\": %zu, \"chat\": %s", desc->context_tokens, desc->vocab_size,
+               desc->chat_template != NULL ? "true" : "false");
+    if (desc->pooling != MODEL_POOLING_NONE)
+        buf_printf(&out, ", \"embedding\": %zu", desc->hidden);
+    buf_append_text(&out, ",\n \"refused\": ");
+    if (runs(shown))
+        buf_append_text(&out, "null");
+    else
+        json_write_text(&out, shown->refusal.text);
+    if (runs(shown)) {
+        buf_printf(&out,
+                   ",\n \"parameters\": %" PRIu64
+                   ", \"layers\": %zu, \"hidden\": %zu, \"heads\": %zu, \"kv_heads\": %zu, "
+                   "\"head_dim\": %zu",
+                   shown->facts.parameters, desc->layers, desc->hidden, desc->q_heads, desc->kv_heads, desc->head_dim);
+        write_types(&shown->facts, &out);
+        write_memory(shown, &out);
+    }
+    buf_printf(&out,
+               ",\n \"machine\": {\"memory\": %" PRIu64 ", \"available\": %" PRIu64 ", \"weights_shared\": %" PRIu64
+               "}}",
+               shown->memory.total, shown->memory.available, shown->facts.kv[0].needs.present_bytes);
+    puts(buf_text(&out));
+    buf_free(&out);
+}
+
+/* A model that shoal doesn't run still says what its files are, as far as that needs no weights. */
+static enum status open_model(const char *path, struct model_desc **desc, struct shown *shown, struct error *error)
+{
+    static const struct model_options whole = {0}, texts = {.vocab_only = true};
+    if (crypto_init() != STATUS_OK)
+        return error_set(error, STATUS_IO, "the cryptography library does not start");
+    enum status status = model_open(path, &whole, desc, error);
+    if (status == STATUS_OK) {
+        model_facts_read(*desc, &shown->facts);
+        return STATUS_OK;
+    }
+    shown->refusal = *error;
+    return model_open(path, &texts, desc, &(struct error){0}) == STATUS_OK ? STATUS_OK : status;
+}
+
+int command_show(int argc, char **argv)
+{
+    struct show_options options = {0};
+    char **positional;
+    size_t positional_count;
+    int exit_code;
+    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code))
+        return exit_code;
+    struct error error = {0};
+    struct model_desc *desc = NULL;
+    struct shown shown = {0};
+    char *path = NULL;
+    enum status status = pull_present_model(positional[0], &path, &error);
+    if (status == STATUS_OK)
+        status = open_model(path, &desc, &shown, &error);
+    mem_free(path);
+    if (status != STATUS_OK)
+        return command_fail("show", status, &error);
+    shown.desc = desc;
+    host_memory_read("", &shown.memory);
+    choose_contexts(&shown);
+    (options.output == 1 ? print_json : print_text)(&shown);
+    model_close(desc);
+    return EXIT_OK;
+}

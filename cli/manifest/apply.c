@@ -1,0 +1,364 @@
+/* cli/manifest/apply: `shoal export`, `shoal plan` and `shoal apply`: what operators want of a cluster, as one file.
+ *
+ * A file is compared with what the coordinators have, and the differences are one command of the log. It holds the index of
+ * the last change that it knows of: whoever changed something since is not overwritten. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/file.h"
+#include "base/input.h"
+#include "base/mem.h"
+#include "base/terminal.h"
+#include "cli/client/manage.h"
+#include "cli/common/command.h"
+#include "cli/manifest/manifest_apply.h"
+#include "cli/manifest/manifest_changes.h"
+#include "cli/manifest/manifest_forecast.h"
+#include "cli/manifest/manifest_memory.h"
+#include "cli/manifest/manifest_schema.h"
+#include "cli/manifest/manifest_view.h"
+#include "cli/models/giving.h"
+#include "cli/models/model_files.h"
+
+struct apply_options {
+    struct manage_options manage; /* the first, as its rows want it */
+    int64_t check_index;          /* 0: not said */
+    bool prune, schema;
+    struct manifest *wanted; /* the file's */
+    bool *found;             /* whether `plan` found changes */
+};
+
+/* ---- export ------------------------------------------------------------------------------------------------------ */
+
+static enum status export_fleet(struct manage *manage, struct error *error)
+{
+    const struct proto_fleet *state;
+    const enum status status = operator_fleet(manage->channel, false, manage_ms_left(manage), &state, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    struct manifest manifest;
+    struct buf text;
+    manifest_init(&manifest);
+    buf_init(&text, YAML_BYTES_MAX);
+    manifest_take(&manifest, state);
+    manifest_write(&manifest, &text);
+    fwrite(text.data, 1, text.length, stdout);
+    buf_free(&text);
+    manifest_free(&manifest);
+    return STATUS_OK;
+}
+
+int command_export(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"schema", 0, OPTS_FLAG, offsetof(struct apply_options, schema), NULL, 0, 0, NULL, NULL,
+         "print the JSON schema of such files instead, for editors"},
+        MANAGE_DIR,
+        MANAGE_ASK_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal export [options] > fleet.yaml",
+        .summary = "Prints what the cluster shall serve, to whom and at what price, as a YAML file.",
+        .details = "`shoal apply` takes the file back. Keys are in it by their hashes: it holds no secret.",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
+    struct apply_options options = {0};
+    struct manage manage;
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    if (options.schema) {
+        manifest_schema_print(stdout);
+        return EXIT_OK;
+    }
+    return manage_perform(&manage, export_fleet);
+}
+
+/* ---- what differs ------------------------------------------------------------------------------------------------ */
+
+struct difference {
+    const struct proto_fleet *state;
+    struct manifest present;
+    struct manifest_changes changes;
+    struct model_files *files; /* of each change; NULL: nobody has looked */
+};
+
+static void difference_free(struct difference *difference)
+{
+    for (size_t i = 0; difference->files != NULL && i < difference->changes.count; i++) {
+        model_files_free(&difference->files[i]);
+    }
+    mem_free(difference->files);
+    manifest_changes_free(&difference->changes);
+    manifest_free(&difference->present);
+}
+
+/* Between the file and the cluster as it is; to be freed also on failure. */
+static enum status compare(struct manage *manage, struct difference *out, struct error *error)
+{
+    const struct apply_options *options = (const void *)manage->options;
+    *out = (struct difference){0};
+    manifest_init(&out->present);
+    enum status status = operator_fleet(manage->channel, false, manage_ms_left(manage), &out->state, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    manifest_take(&out->present, out->state);
+    status = manifest_compare(&out->present, options->wanted, options->prune, &out->changes, error);
+    if (status != STATUS_OK) {
+        error_prefix(error, "%s", manage->words[0]);
+    }
+    manifest_reckon(out->state, &out->changes);
+    return status;
+}
+
+static bool is_found_elsewhere(const struct manifest_change *change)
+{
+    const struct proto_view_model *model = &change->record.model;
+    return change->present == NULL || !bytes_equal(change->present->record.model.path, model->path) ||
+           !bytes_equal(change->present->record.model.source, model->source);
+}
+
+static bool is_here(const struct proto_view_model *model)
+{
+    char *path = mem_strndup((const char *)model->path.data, model->path.length);
+    const bool here = file_exists(path);
+    mem_free(path);
+    return here;
+}
+
+/* Models that come, or get another path or source, need a list of their files where nodes are to check or fetch them. Those that
+ * are here are read once, and their digests remembered; `all`: those at a source, too. */
+static enum status list_files(struct manage *manage, struct difference *difference, bool all, struct error *error)
+{
+    struct manifest_changes *changes = &difference->changes;
+    const uint64_t begin_us = clock_mono_us();
+    enum status status = STATUS_OK;
+    difference->files = mem_new_array(struct model_files, changes->count);
+    for (size_t i = 0; i < changes->count && status == STATUS_OK; i++) {
+        struct manifest_change *change = &changes->list[i];
+        const struct manifest_item *item = change->wanted != NULL ? change->wanted : change->present;
+        if (item->kind != MANIFEST_MODEL || (change->action != MANIFEST_CREATE && change->action != MANIFEST_CHANGE) ||
+            !is_found_elsewhere(change) || (!all && !is_here(&change->record.model))) {
+            continue;
+        }
+        const struct bytes said = change->record.model.source;
+        status =
+            model_files_complete(manage->command, manage->dir, &change->record.model, &difference->files[i], error);
+        if (status == STATUS_OK && said.length > 0 && !bytes_equal(said, change->record.model.source)) {
+            status = error_set(error, STATUS_INVALID, "its files are in %s: let `from` say that",
+                               difference->files[i].source); /* or the next plan would find a difference */
+        }
+        if (status != STATUS_OK) {
+            error_prefix(error, "%.*s", (int)item->name.length, (const char *)item->name.data);
+        }
+    }
+    manage->deadline_us += clock_mono_us() - begin_us; /* much to read takes its time */
+    return status;
+}
+
+/* Parses, and reads the file before any cluster is looked for; the exit code. */
+static int run(const struct opts *opts, int argc, char **argv, struct apply_options *options, manage_act *act)
+{
+    struct manage manage;
+    struct manifest wanted;
+    struct buf text;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, opts, argc, argv, options, &exit_code)) {
+        return exit_code;
+    }
+    manifest_init(&wanted);
+    buf_init(&text, YAML_BYTES_MAX);
+    const char *path = strcmp(manage.words[0], "-") == 0 ? "/dev/stdin" : manage.words[0];
+    enum status status = input_read(path, YAML_BYTES_MAX, &text, &error);
+    if (status == STATUS_OK && (status = manifest_read(&wanted, buf_bytes(&text), &error)) != STATUS_OK) {
+        error_prefix(&error, "%s", manage.words[0]);
+    }
+    options->wanted = &wanted;
+    exit_code = status == STATUS_OK ? manage_perform(&manage, act) : command_fail(manage.command, status, &error);
+    options->wanted = NULL;
+    buf_free(&text);
+    manifest_free(&wanted);
+    return exit_code;
+}
+
+/* clang-format off */
+#define PRUNE(help) {"prune", 0, OPTS_FLAG, offsetof(struct apply_options, prune), NULL, 0, 0, NULL, NULL, help}
+/* clang-format on */
+
+/* ---- plan -------------------------------------------------------------------------------------------------------- */
+
+/* Without it, the forecast is less sure. */
+static void ask_for_disks(struct manage *manage, struct manifest_disks *disks)
+{
+    const struct proto_nodes *nodes;
+    struct error error;
+    if (operator_nodes(manage->channel, manage_ms_left(manage), &nodes, &error) == STATUS_OK) {
+        manifest_disks_take(disks, nodes);
+    }
+}
+
+static enum status plan(struct manage *manage, struct error *error)
+{
+    const struct apply_options *options = (const void *)manage->options;
+    struct difference difference;
+    struct manifest_disks disks = {0};
+    ask_for_disks(manage, &disks);
+    enum status status = compare(manage, &difference, error);
+    if (status == STATUS_OK) {
+        status = list_files(manage, &difference, false, error);
+    }
+    if (status == STATUS_OK) {
+        struct manifest_forecast forecast;
+        const uint64_t index = difference.state->wanted_index;
+        *options->found = difference.changes.changing > 0;
+        manifest_foresee(difference.state, &disks, &difference.changes, &forecast);
+        if (manage->options->output == MANAGE_JSON) {
+            manifest_view_json(&difference.changes, &forecast, index, stdout);
+        } else {
+            manifest_view_changes(&difference.changes, stdout);
+            if (*options->found) {
+                manifest_view_forecast(&forecast, terminal_columns(stdout, 0), stdout);
+            }
+            printf("%zu change%s; index %" PRIu64 "\n", difference.changes.changing,
+                   difference.changes.changing == 1 ? "" : "s", index);
+        }
+        manifest_forecast_free(&forecast);
+    }
+    difference_free(&difference);
+    manifest_disks_free(&disks);
+    return status;
+}
+
+int command_plan(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        PRUNE("as `shoal apply --prune` would do it"),
+        MANAGE_DIR,
+        MANAGE_OUTPUT,
+        MANAGE_ASK_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal plan [options] FILE",
+        .summary = "Shows what a file would change: models, tenants, keys, prices; which replicas would start, move or "
+                   "wait, and each node's memory.",
+        .details = "FILE is as `shoal export` prints it; - is standard input. The last line has the index for `shoal "
+                   "apply --check-index`.\n"
+                   "\n"
+                   "Exit codes: 0 nothing to change, 3 there are changes, 1 the file can't be applied, 2 usage,\n"
+                   "4 no coordinator answered.",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    bool found = false;
+    struct apply_options options = {.found = &found};
+    const int exit_code = run(&opts, argc, argv, &options, plan);
+    return exit_code == EXIT_OK && found ? EXIT_CHANGES : exit_code;
+}
+
+/* ---- apply ------------------------------------------------------------------------------------------------------- */
+
+/* Models whose files may be here alone. */
+static struct giving *give_files(struct manage *manage, const struct difference *difference)
+{
+    const struct manifest_changes *changes = &difference->changes;
+    struct proto_view_model *named = mem_new_array(struct proto_view_model, changes->count);
+    const struct proto_view_model **models = mem_new_array(const struct proto_view_model *, changes->count);
+    size_t count = 0;
+    for (size_t i = 0; i < changes->count; i++) {
+        if (difference->files[i].list.length > 0 && difference->files[i].source == NULL) {
+            const struct manifest_change *change = &changes->list[i];
+            named[count] = change->record.model; /* which has no name: the item has it */
+            named[count].name = (change->wanted != NULL ? change->wanted : change->present)->name;
+            models[count] = &named[count];
+            count++;
+        }
+    }
+    struct giving *giving = count > 0 ? giving_open(manage, models, count) : NULL;
+    mem_free(models);
+    mem_free(named);
+    return giving;
+}
+
+/* One try. CONFLICT: something was changed meanwhile. *giving: to be closed. */
+static enum status apply_once(struct manage *manage, const struct manifest_guard *guard, bool *is_done,
+                              struct giving **giving, struct error *error)
+{
+    const struct apply_options *options = (const void *)manage->options;
+    struct difference difference;
+    enum status status = compare(manage, &difference, error);
+    const uint64_t index = status == STATUS_OK ? difference.state->wanted_index : 0;
+    if (status == STATUS_OK && options->check_index != 0 && (uint64_t)options->check_index < index) {
+        status = error_set(error, STATUS_CONFLICT,
+                           "what is wanted was changed at index %" PRIu64 ", after the %" PRId64
+                           " that you checked: nothing was done; look at `shoal plan` again",
+                           index, options->check_index);
+    }
+    *is_done = status == STATUS_OK && difference.changes.changing == 0;
+    if (status == STATUS_OK && !*is_done) {
+        status = list_files(manage, &difference, true, error);
+    }
+    if (status == STATUS_OK && !*is_done) {
+        *giving = give_files(manage, &difference);
+        status = manifest_apply(manage, guard, difference.state, &difference.changes, error);
+    }
+    difference_free(&difference);
+    return status;
+}
+
+static enum status apply(struct manage *manage, struct error *error)
+{
+    const struct apply_options *options = (const void *)manage->options;
+    struct manifest_guard guard;
+    struct giving *giving = NULL;
+    bool is_done = false;
+    enum status status = manifest_guard_open(manage, options->prune, &guard, error);
+    if (status == STATUS_OK) {
+        do {
+            giving_close(giving);
+            giving = NULL;
+            status = apply_once(manage, &guard, &is_done, &giving, error);
+        } while (status == STATUS_CONFLICT && options->check_index == 0 && !manage_is_late(manage));
+    }
+    manifest_guard_free(&guard);
+    if (status == STATUS_OK && is_done) {
+        fprintf(stderr, "The cluster is as the file says\n");
+    } else if (status == STATUS_OK && (status = manage_tell_routers(manage, error)) == STATUS_OK &&
+               (status = giving_hand_over(manage, giving, error)) == STATUS_OK) {
+        fprintf(stderr, "Done; `shoal status` shows how far the replicas are\n");
+    }
+    giving_close(giving);
+    return status;
+}
+
+int command_apply(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"check-index", 0, OPTS_INT, offsetof(struct apply_options, check_index), NULL, 1, 1e15, NULL, "N",
+         "only if nobody has changed anything since `shoal plan` said this index"},
+        PRUNE("also remove what the file does not name; what it does not say of the rest gets its default"),
+        MANAGE_DIR,
+        MANAGE_YES,
+        MANAGE_TOLD_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal apply [options] FILE",
+        .summary = "Makes the cluster as the file says: all of it, or nothing.",
+        .details =
+            "FILE is as `shoal export` prints it, or - for standard input; `shoal plan` shows what would happen.\n"
+            "What it does not name stays as it is. Nothing is done where nothing differs.\n"
+            "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct apply_options options = {0};
+    return run(&opts, argc, argv, &options, apply);
+}

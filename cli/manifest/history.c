@@ -1,0 +1,186 @@
+/* cli/manifest/history: `shoal history` and `shoal revert`: who changed what of a cluster, and how it was before. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/check.h"
+#include "cli/common/command.h"
+#include "cli/common/json_member.h"
+#include "cli/common/times.h"
+#include "cli/manifest/manifest_apply.h"
+#include "cli/manifest/manifest_history.h"
+#include "cli/manifest/manifest_memory.h"
+#include "cli/manifest/manifest_view.h"
+
+enum { OUTPUT_MAX = 256 << 20 };
+
+struct history_options {
+    struct manage_options manage; /* the first, as its rows want it */
+    int64_t last;
+    uint64_t index; /* of `revert` */
+};
+
+/* ---- history ----------------------------------------------------------------------------------------------------- */
+
+static void show_event(const struct manifest_event *event)
+{
+    char time[TIMES_BYTES] = "-";
+    const struct proto_kept_change *kept = event->kept;
+    if (kept->wall_s != 0) {
+        (void)times_write(kept->wall_s, time);
+    }
+    printf("%" PRIu64 "  %s  %.*s\n", kept->index, time, kept->who.length > 0 ? (int)kept->who.length : 11,
+           kept->who.length > 0 ? (const char *)kept->who.data : "the cluster");
+    manifest_view_changes(&event->changes, stdout);
+    if (kept->past.length == 0) {
+        puts("  too much to be remembered");
+    } else if (event->changes.changing == 0) { /* a key's hash, of which the history has nothing */
+        printf("  %.*s\n", (int)kept->command.length, (const char *)kept->command.data);
+    }
+}
+
+static void show_json(const struct manifest_history *history, size_t count)
+{
+    struct buf out;
+    buf_init(&out, OUTPUT_MAX);
+    buf_append_u8(&out, '[');
+    for (size_t i = 0; i < count; i++) {
+        const struct proto_kept_change *kept = history->events[i].kept;
+        buf_printf(&out, "%s{\"index\": %" PRIu64 ", ", i > 0 ? ",\n " : "", kept->index);
+        json_member_time(&out, "time", kept->wall_s);
+        buf_append_text(&out, ", ");
+        json_member_text(&out, "who", kept->who);
+        buf_append_text(&out, ", ");
+        json_member_text(&out, "command", kept->command);
+        buf_append_text(&out, ", \"changes\": ");
+        manifest_view_changes_json(&history->events[i].changes, &out);
+        buf_append_u8(&out, '}');
+    }
+    printf("%s]\n", buf_text(&out));
+    buf_free(&out);
+}
+
+static enum status show(struct manage *manage, struct error *error)
+{
+    const struct history_options *options = (const void *)manage->options;
+    const struct proto_fleet *state;
+    struct manifest_history history;
+    enum status status = operator_fleet(manage->channel, true, manage_ms_left(manage), &state, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = manifest_history_read(state, &history, error);
+    const size_t count = MIN_OF(history.count, (size_t)options->last);
+    if (status == STATUS_OK && options->manage.output == MANAGE_JSON) {
+        show_json(&history, count);
+    }
+    for (size_t i = 0; status == STATUS_OK && options->manage.output != MANAGE_JSON && i < count; i++) {
+        show_event(&history.events[i]);
+    }
+    manifest_history_free(&history);
+    return status;
+}
+
+int command_history(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"last", 'n', OPTS_INT, offsetof(struct history_options, last), "20", 1, 1000, NULL, "N", "how many"},
+        MANAGE_DIR,
+        MANAGE_OUTPUT,
+        MANAGE_ASK_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal history [options]",
+        .summary = "Lists who changed what: models, tenants, keys, budgets, limits and prices, the newest first.",
+        .details = "Each begins with its index: `shoal revert INDEX` makes all as it was after that change.\n"
+                   "The cluster remembers the last 256 changes, or fewer large ones.",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
+    struct history_options options = {0};
+    return manage_run(&opts, argc, argv, &options, show);
+}
+
+/* ---- revert ------------------------------------------------------------------------------------------------------ */
+
+static enum status revert_once(struct manage *manage, const struct manifest_guard *guard, bool *is_done,
+                               struct error *error)
+{
+    const struct history_options *options = (const void *)manage->options;
+    const struct proto_fleet *state;
+    struct manifest_history history;
+    struct manifest_revert revert = {0};
+    enum status status = operator_fleet(manage->channel, true, manage_ms_left(manage), &state, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = manifest_history_read(state, &history, error);
+    if (status == STATUS_OK) {
+        status = manifest_history_revert(&history, state, options->index, &revert, error);
+    }
+    if (revert.lost > 0) {
+        fprintf(stderr, "%zu key%s revoked since: nothing brings a key back\n", revert.lost,
+                revert.lost == 1 ? " was" : "s were");
+    }
+    *is_done = status == STATUS_OK && revert.changes.changing == 0;
+    if (status == STATUS_OK && !*is_done) {
+        manifest_reckon(state, &revert.changes);
+        status = manifest_apply(manage, guard, state, &revert.changes, error);
+    }
+    manifest_revert_free(&revert);
+    manifest_history_free(&history);
+    return status;
+}
+
+static enum status revert_to(struct manage *manage, struct error *error)
+{
+    struct manifest_guard guard;
+    bool is_done = false;
+    enum status status = manifest_guard_open(manage, true, &guard, error);
+    if (status == STATUS_OK) {
+        do {
+            status = revert_once(manage, &guard, &is_done, error);
+        } while (status == STATUS_CONFLICT && !manage_is_late(manage));
+    }
+    manifest_guard_free(&guard);
+    if (status == STATUS_OK && is_done) {
+        fprintf(stderr, "It is as it was then\n");
+        return STATUS_OK;
+    }
+    return status == STATUS_OK ? manage_tell_routers(manage, error) : status;
+}
+
+static bool read_index(const char *text, uint64_t *index)
+{
+    const size_t digits = strspn(text, "0123456789");
+    *index = 0;
+    for (size_t i = 0; i < digits && i < 18; i++) {
+        *index = *index * 10 + (uint64_t)(text[i] - '0');
+    }
+    return digits > 0 && digits <= 18 && text[digits] == '\0';
+}
+
+int command_revert(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_YES, MANAGE_TOLD_TIMEOUT};
+    static const struct opts opts = {
+        .usage = "shoal revert [options] INDEX",
+        .summary = "Makes what was changed since as it was after the change at INDEX, by one more change.",
+        .details = "INDEX is as `shoal history` shows it. Keys that were revoked or replaced since stay so.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct history_options options = {0};
+    struct manage manage;
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    if (!read_index(manage.words[0], &options.index)) {
+        fprintf(stderr, "shoal revert: INDEX is a number, as `shoal history` shows it, not %s\n", manage.words[0]);
+        return EXIT_USAGE;
+    }
+    return manage_perform(&manage, revert_to);
+}

@@ -1,0 +1,442 @@
+/* cli/manifest/manifest.c: see manifest.h. */
+#include "cli/manifest/manifest.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/mem.h"
+#include "base/nearest.h"
+#include "cli/client/key_secret.h"
+
+enum { ARENA_BYTES = 256 << 20, MODEL_NAME_MAX = 96, OTHER_NAME_MAX = 64 };
+
+void manifest_init(struct manifest *manifest)
+{
+    *manifest = (struct manifest){0};
+    arena_init(&manifest->arena, ARENA_BYTES);
+}
+
+void manifest_free(struct manifest *manifest)
+{
+    mem_free(manifest->items);
+    arena_free(&manifest->arena);
+}
+
+static struct manifest_item *add(struct manifest *manifest, enum manifest_kind kind, struct bytes name)
+{
+    if (manifest->count == manifest->capacity) {
+        manifest->capacity = manifest->capacity == 0 ? 16 : 2 * manifest->capacity;
+        manifest->items = mem_realloc_array(manifest->items, manifest->capacity, sizeof(*manifest->items));
+    }
+    struct manifest_item *item = &manifest->items[manifest->count++];
+    *item = (struct manifest_item){.kind = kind, .name = name};
+    const struct manifest_fields *fields = manifest_fields(kind);
+    for (size_t i = 0; i < fields->count; i++) {
+        manifest_field_clear(&fields->list[i], &item->record);
+    }
+    return item;
+}
+
+static int compare_items(const void *left, const void *right)
+{
+    const struct manifest_item *a = left, *b = right;
+    return a->kind != b->kind ? (a->kind > b->kind) - (a->kind < b->kind) : bytes_compare(a->name, b->name);
+}
+
+void manifest_add(struct manifest *manifest, const struct manifest_item *item)
+{
+    *add(manifest, item->kind, item->name) = *item;
+}
+
+void manifest_sort(struct manifest *manifest)
+{
+    if (manifest->count > 0) {
+        qsort(manifest->items, manifest->count, sizeof(*manifest->items), compare_items);
+    }
+}
+
+static struct manifest_item *find(const struct manifest *manifest, enum manifest_kind kind, struct bytes name)
+{
+    const struct manifest_item sought = {.kind = kind, .name = name};
+    return manifest->count > 0 ? bsearch(&sought, manifest->items, manifest->count, sizeof(sought), compare_items)
+                               : NULL;
+}
+
+const struct manifest_item *manifest_find(const struct manifest *manifest, enum manifest_kind kind, struct bytes name)
+{
+    return find(manifest, kind, name);
+}
+
+/* ---- from the coordinators --------------------------------------------------------------------------------------- */
+
+static struct bytes copy(struct manifest *manifest, struct bytes text)
+{
+    const char *copied = arena_strndup(&manifest->arena, (const char *)text.data, text.length);
+    CHECK(copied != NULL);
+    return bytes_of(copied, text.length);
+}
+
+/* "tenant/NAME" or "key/ID"; nothing: the defaults. */
+static struct manifest_item *find_owner(const struct manifest *manifest, struct bytes owner)
+{
+    const bool is_key = owner.length > 4 && memcmp(owner.data, "key/", 4) == 0;
+    const size_t prefix = is_key ? 4 : 7;
+    if (owner.length <= prefix) {
+        return owner.length == 0 ? find(manifest, MANIFEST_DEFAULTS, BYTES_LITERAL(MANIFEST_DEFAULTS_NAME)) : NULL;
+    }
+    return find(manifest, is_key ? MANIFEST_KEY : MANIFEST_TENANT,
+                bytes_of(owner.data + prefix, owner.length - prefix));
+}
+
+static void take_budget(const struct manifest *manifest, const struct proto_kept_budget *budget)
+{
+    struct manifest_item *item = find_owner(manifest, budget->owner);
+    if (item != NULL && budget->kind < BUDGET_KINDS) {
+        item->record.budgets[budget->kind] = budget->limit + 1;
+    }
+}
+
+static void take_limits(struct manifest_record *record, uint64_t requests, uint64_t tokens, uint64_t streams)
+{
+    record->limits[LIMIT_REQUESTS] = requests;
+    record->limits[LIMIT_TOKENS] = tokens;
+    record->limits[LIMIT_STREAMS] = streams;
+}
+
+void manifest_take(struct manifest *manifest, const struct proto_fleet *state)
+{
+    for (size_t i = 0; i < state->models_count; i++) {
+        struct proto_view_model *model =
+            &add(manifest, MANIFEST_MODEL, copy(manifest, state->models[i].name))->record.model;
+        *model = state->models[i];
+        model->ranks = MAX_OF(model->ranks, (uint64_t)1);
+        model->stages = MAX_OF(model->stages, (uint64_t)1);
+    }
+    for (size_t i = 0; i < state->tenants_count; i++) {
+        const struct proto_view_tenant *tenant = &state->tenants[i];
+        take_limits(&add(manifest, MANIFEST_TENANT, copy(manifest, tenant->name))->record, tenant->limit_requests,
+                    tenant->limit_tokens, tenant->limit_streams);
+    }
+    for (size_t i = 0; i < state->keys_count; i++) {
+        const struct proto_view_key *key = &state->keys[i];
+        char id[KEY_ID_BYTES];
+        if (!key->replaced) {
+            key_secret_id_of(key, id);
+            struct manifest_item *item = add(manifest, MANIFEST_KEY, copy(manifest, bytes_of_text(id)));
+            item->owner = key->tenant;
+            item->record.key = *key;
+            take_limits(&item->record, key->limit_requests, key->limit_tokens, key->limit_streams);
+        }
+    }
+    for (size_t i = 0; i < state->nodes_count; i++) {
+        struct manifest_record *record = &add(manifest, MANIFEST_NODE, copy(manifest, state->nodes[i].name))->record;
+        record->price_hour = state->nodes[i].price_hour;
+        record->labels = state->nodes[i].labels;
+        record->labels_count = state->nodes[i].labels_count;
+        record->copies = state->nodes[i].copies;
+    }
+    for (size_t i = 0; i < state->alerts_count; i++) {
+        if (state->alerts[i].owner.length == 0) {
+            add(manifest, MANIFEST_DEFAULTS, BYTES_LITERAL(MANIFEST_DEFAULTS_NAME));
+        }
+    }
+    manifest_sort(manifest);
+    size_t kept = 0; /* `shoal up` may have put a rotated key's first hash back beside its newest */
+    for (size_t i = 0; i < manifest->count; i++) {
+        if (kept == 0 || compare_items(&manifest->items[kept - 1], &manifest->items[i]) != 0) {
+            manifest->items[kept++] = manifest->items[i];
+        }
+    }
+    manifest->count = kept;
+    for (size_t i = 0; i < state->budgets_count; i++) {
+        take_budget(manifest, &state->budgets[i]);
+    }
+    for (size_t i = 0; i < state->alerts_count; i++) {
+        struct manifest_item *item = find_owner(manifest, state->alerts[i].owner);
+        if (item != NULL) {
+            item->record.alert_url = state->alerts[i].url;
+        }
+    }
+}
+
+/* ---- from a file ------------------------------------------------------------------------------------------------- */
+
+/* What a map of that kind takes besides its fields. */
+static const char *const extra[MANIFEST_KINDS] = {[MANIFEST_TENANT] = "keys", [MANIFEST_KEY] = "id"};
+
+static bool is_called(const struct yaml *key, const char *name)
+{
+    return name != NULL && bytes_equal(key->text, bytes_of_text(name));
+}
+
+/* There is no such field, with the one that may have been meant. group: NULL or the map that it stands in. */
+static enum status unknown_field(const struct yaml *key, enum manifest_kind kind, const char *group,
+                                 struct error *error)
+{
+    const struct manifest_fields *fields = manifest_fields(kind);
+    const char *typed = (const char *)key->text.data;
+    struct nearest nearest = nearest_begin(typed, key->text.length);
+    for (size_t i = 0; i < fields->count; i++) {
+        const struct manifest_field *field = &fields->list[i];
+        if (group == NULL) {
+            nearest_offer(&nearest, field->group != NULL ? field->group : field->name);
+        } else if (field->group != NULL && strcmp(field->group, group) == 0) {
+            nearest_offer(&nearest, field->name);
+        }
+    }
+    if (group == NULL && extra[kind] != NULL) {
+        nearest_offer(&nearest, extra[kind]);
+    }
+    const char *a = kind == MANIFEST_DEFAULTS ? "" : "a ";
+    return yaml_fault(key, error, "unknown key %.100s in %s%s%s%s%s%s%s", typed, group != NULL ? group : "",
+                      group != NULL ? " of " : "", a, fields->name, nearest.word != NULL ? "; did you mean " : "",
+                      nearest.word != NULL ? nearest.word : "", nearest.word != NULL ? "?" : "");
+}
+
+/* The value of a field, or of a whole group: `group` is NULL at first. */
+static enum status read_field(struct manifest *manifest, struct manifest_item *item, const struct yaml *value,
+                              const char *group, struct error *error)
+{
+    const struct manifest_fields *fields = manifest_fields(item->kind);
+    const struct manifest_field *opens = NULL;
+    for (size_t i = 0; i < fields->count; i++) {
+        const struct manifest_field *field = &fields->list[i];
+        const bool is_in =
+            group == NULL ? field->group == NULL : field->group != NULL && strcmp(field->group, group) == 0;
+        if (is_in && is_called(value->key, field->name)) {
+            item->said |= UINT64_C(1) << i;
+            return manifest_field_read(field, value, &manifest->arena, &item->record, error);
+        }
+        if (group == NULL && is_called(value->key, field->group)) {
+            opens = opens != NULL ? opens : field;
+            item->said |= value->kind == YAML_NULL ? UINT64_C(1) << i : 0; /* none of it all */
+        }
+    }
+    if (opens == NULL) {
+        return unknown_field(value->key, item->kind, group, error);
+    }
+    if (value->kind != YAML_MAP && value->kind != YAML_NULL) {
+        return yaml_fault(value, error, "%s is a map, such as {%s: …}", opens->group, opens->name);
+    }
+    enum status status = STATUS_OK;
+    for (const struct yaml *member = value->children; member != NULL && status == STATUS_OK; member = member->next) {
+        status = read_field(manifest, item, member, opens->group, error);
+    }
+    return status;
+}
+
+static enum status read_keys(struct manifest *manifest, struct bytes tenant, const struct yaml *list,
+                             struct error *error);
+
+static bool is_id(struct bytes text)
+{
+    return text.length == KEY_ID_BYTES - 1 && strspn((const char *)text.data, "0123456789abcdef") == text.length;
+}
+
+/* All that a map says of the item, which may move when others are added: hence its position. */
+static enum status read_item(struct manifest *manifest, size_t position, const struct yaml *map, struct error *error)
+{
+    enum status status = STATUS_OK;
+    const enum manifest_kind kind = manifest->items[position].kind;
+    if (map->kind != YAML_MAP && map->kind != YAML_NULL) {
+        return kind == MANIFEST_DEFAULTS
+                   ? yaml_fault(map, error, "defaults is a map, such as {budget: …}")
+                   : yaml_fault(map, error, "a %s is a map of what is said of it", manifest_fields(kind)->name);
+    }
+    for (const struct yaml *value = map->children; value != NULL && status == STATUS_OK; value = value->next) {
+        if (!is_called(value->key, extra[kind])) {
+            status = read_field(manifest, &manifest->items[position], value, NULL, error);
+        } else if (kind == MANIFEST_TENANT) {
+            status = read_keys(manifest, manifest->items[position].name, value, error);
+        } else if (value->kind != YAML_TEXT || !is_id(value->text)) {
+            status = yaml_fault(value, error, "an id has %d digits, as `shoal key ls` shows it", KEY_ID_BYTES - 1);
+        } else {
+            manifest->items[position].name = value->text;
+        }
+    }
+    return status;
+}
+
+static enum status read_keys(struct manifest *manifest, struct bytes tenant, const struct yaml *list,
+                             struct error *error)
+{
+    if (list->kind != YAML_LIST && list->kind != YAML_NULL) {
+        return yaml_fault(list, error, "keys is a list, each with a - before it");
+    }
+    for (const struct yaml *key = list->children; key != NULL; key = key->next) {
+        const size_t position = manifest->count;
+        struct manifest_item *item = add(manifest, MANIFEST_KEY, (struct bytes){0});
+        item->at = *key;
+        item->owner = tenant;
+        const enum status status = read_item(manifest, position, key, error);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        item = &manifest->items[position];
+        const struct bytes hash = item->record.key.hash;
+        if (hash.length == 0) {
+            return yaml_fault(key, error, "a key needs its hash: `shoal key hash` makes it of a key");
+        }
+        if (item->name.length == 0) {
+            char id[KEY_ID_BYTES];
+            key_secret_id(hash.data, id);
+            item->name = copy(manifest, bytes_of_text(id));
+        }
+    }
+    return STATUS_OK;
+}
+
+static enum status read_section(struct manifest *manifest, const struct yaml *section, struct error *error)
+{
+    struct nearest nearest = nearest_begin((const char *)section->key->text.data, section->key->text.length);
+    enum manifest_kind kind = MANIFEST_KINDS;
+    for (enum manifest_kind i = 0; i < MANIFEST_KINDS; i++) {
+        const char *name = manifest_fields(i)->plural;
+        if (i != MANIFEST_KEY) { /* they stand with their tenants */
+            nearest_offer(&nearest, name);
+            kind = is_called(section->key, name) ? i : kind;
+        }
+    }
+    if (kind == MANIFEST_KINDS) {
+        return yaml_fault(section->key, error, "unknown key %.100s%s%s%s", (const char *)section->key->text.data,
+                          nearest.word != NULL ? "; did you mean " : ": a file has models, tenants, nodes and defaults",
+                          nearest.word != NULL ? nearest.word : "", nearest.word != NULL ? "?" : "");
+    }
+    if (kind == MANIFEST_DEFAULTS) {
+        const size_t position = manifest->count;
+        add(manifest, kind, BYTES_LITERAL(MANIFEST_DEFAULTS_NAME))->at = *section->key;
+        return read_item(manifest, position, section, error);
+    }
+    if (section->kind != YAML_MAP && section->kind != YAML_NULL) {
+        return yaml_fault(section, error, "%s is a map of names", manifest_fields(kind)->plural);
+    }
+    for (const struct yaml *value = section->children; value != NULL; value = value->next) {
+        const size_t position = manifest->count, length_max = kind == MANIFEST_MODEL ? MODEL_NAME_MAX : OTHER_NAME_MAX;
+        if (value->key->text.length > length_max) {
+            return yaml_fault(value->key, error, "the name of a %s has at most %zu bytes", manifest_fields(kind)->name,
+                              length_max);
+        }
+        add(manifest, kind, value->key->text)->at = *value->key;
+        const enum status status = read_item(manifest, position, value, error);
+        if (status != STATUS_OK) {
+            return status;
+        }
+    }
+    return STATUS_OK;
+}
+
+enum status manifest_read(struct manifest *manifest, struct bytes text, struct error *error)
+{
+    const struct yaml *root;
+    enum status status = yaml_read(text, &manifest->arena, &root, error);
+    if (status == STATUS_OK && root->kind != YAML_MAP && root->kind != YAML_NULL) {
+        status = yaml_fault(root, error, "a fleet's file is a map with models, tenants and nodes");
+    }
+    for (const struct yaml *section = status == STATUS_OK ? root->children : NULL;
+         section != NULL && status == STATUS_OK; section = section->next) {
+        status = read_section(manifest, section, error);
+    }
+    manifest_sort(manifest);
+    for (size_t i = 1; i < manifest->count && status == STATUS_OK; i++) { /* only keys can come twice */
+        const struct manifest_item *item = &manifest->items[i];
+        if (compare_items(item - 1, item) == 0) {
+            status = yaml_fault(&item->at, error, "key %s stands in line %u, too", (const char *)item->name.data,
+                                item[-1].at.line);
+        }
+    }
+    return status;
+}
+
+/* ---- to a file --------------------------------------------------------------------------------------------------- */
+
+/* Prices are written together, since what isn't said of one follows from the others. */
+static bool is_written(const struct manifest_field *field, const struct manifest_record *record)
+{
+    return field->is_always || !manifest_field_is_default(field, record) ||
+           (field->type == MANIFEST_PRICE &&
+            (record->model.price_input | record->model.price_cached | record->model.price_output) != 0);
+}
+
+static void begin_line(struct buf *out, const char *indent, bool *is_first)
+{
+    /* The first line of a list's item stands behind its dash. */
+    buf_append_text(out, *is_first ? "" : indent);
+    *is_first = false;
+}
+
+static void write_fields(const struct manifest_item *item, const char *indent, bool is_first, struct buf *out)
+{
+    const struct manifest_fields *fields = manifest_fields(item->kind);
+    const char *open = NULL; /* the group whose map is */
+    for (size_t i = 0; i < fields->count; i++) {
+        const struct manifest_field *field = &fields->list[i];
+        if (!is_written(field, &item->record)) {
+            continue;
+        }
+        if (open != NULL && (field->group == NULL || strcmp(field->group, open) != 0)) {
+            buf_append_text(out, "}\n");
+            open = NULL;
+        }
+        if (open != NULL) {
+            buf_append_text(out, ", ");
+        } else {
+            begin_line(out, indent, &is_first);
+            if ((open = field->group) != NULL) {
+                buf_printf(out, "%s: {", open);
+            }
+        }
+        buf_printf(out, "%s: ", field->name);
+        manifest_field_write(field, &item->record, out);
+        buf_append_text(out, open == NULL ? "\n" : "");
+    }
+    buf_append_text(out, open != NULL ? "}\n" : "");
+}
+
+static void write_keys(const struct manifest *manifest, struct bytes tenant, struct buf *out)
+{
+    bool is_any = false;
+    for (size_t i = 0; i < manifest->count; i++) {
+        const struct manifest_item *item = &manifest->items[i];
+        char id[KEY_ID_BYTES];
+        if (item->kind != MANIFEST_KEY || !bytes_equal(item->owner, tenant)) {
+            continue;
+        }
+        buf_append_text(out, is_any ? "      - " : "    keys:\n      - ");
+        is_any = true;
+        key_secret_id(item->record.key.hash.data, id);
+        const bool has_other_id = !bytes_equal(bytes_of_text(id), item->name);
+        if (has_other_id) { /* it was rotated */
+            buf_printf(out, "id: \"%s\"\n", (const char *)item->name.data);
+        }
+        write_fields(item, "        ", !has_other_id, out);
+    }
+}
+
+void manifest_write(const struct manifest *manifest, struct buf *out)
+{
+    enum manifest_kind section = MANIFEST_KINDS;
+    for (size_t i = 0; i < manifest->count; i++) {
+        const struct manifest_item *item = &manifest->items[i];
+        if (item->kind == MANIFEST_KEY || (item->kind == MANIFEST_NODE && item->record.price_hour == 0 &&
+                                           item->record.labels_count == 0 && item->record.copies == 0)) {
+            continue;
+        }
+        if (item->kind != section) {
+            section = item->kind;
+            buf_printf(out, "%s:\n", manifest_fields(section)->plural);
+        }
+        if (section == MANIFEST_DEFAULTS) {
+            write_fields(item, "  ", false, out);
+            continue;
+        }
+        buf_append_text(out, "  ");
+        yaml_write_text(out, item->name);
+        buf_append_text(out, ":\n");
+        write_fields(item, "    ", false, out);
+        if (item->kind == MANIFEST_TENANT) {
+            write_keys(manifest, item->name, out);
+        }
+    }
+}

@@ -1,0 +1,58 @@
+/* cli/manifest/manifest: what operators want of a cluster, as a file says it and as the coordinators have it: the same struct for both.
+ *
+ *   models:
+ *     qwen3-8b:
+ *       path: /srv/models/qwen3-8b
+ *       replicas: 4
+ *       layout: {tp: 2}
+ *   tenants:
+ *     search:
+ *       budget: {month: 500}
+ *       keys:
+ *         - {label: ci, hash: "9f2c…", models: [qwen3-8b]}
+ *   nodes:
+ *     node-1: {price: 2.10}
+ *   defaults:
+ *     budget: {alert_url: "https://alerts.example.com/shoal"}
+ *
+ * Which fields there are says cli/manifest/manifest_fields. Items are sorted by kind and name. Pure. */
+#ifndef SHOAL_CLI_MANIFEST_MANIFEST_H
+#define SHOAL_CLI_MANIFEST_MANIFEST_H
+
+#include "base/arena.h"
+#include "base/buf.h"
+#include "base/status.h"
+#include "cli/manifest/manifest_fields.h"
+
+#define MANIFEST_DEFAULTS_NAME "*"
+
+struct manifest_item {
+    enum manifest_kind kind;
+    struct bytes name;  /* zero-terminated besides; of a key: its id; of the defaults: MANIFEST_DEFAULTS_NAME */
+    struct bytes owner; /* a key's tenant */
+    struct yaml at;     /* where the file has it */
+    uint64_t said;      /* 1 << the position of each field that the file names */
+    struct manifest_record record;
+};
+
+struct manifest {
+    struct manifest_item *items;
+    size_t count, capacity;
+    struct arena arena; /* of their texts */
+};
+
+void manifest_init(struct manifest *manifest);
+void manifest_free(struct manifest *manifest);
+/* From a file's text. Errors begin with line and column. */
+MUST_CHECK enum status manifest_read(struct manifest *manifest, struct bytes text, struct error *error);
+/* From the coordinators' answer, to which its texts then point. A key that is being rotated has its newest hash. */
+void manifest_take(struct manifest *manifest, const struct proto_fleet *state);
+/* As manifest_read takes it back. */
+void manifest_write(const struct manifest *manifest, struct buf *out);
+/* A copy of the item, whose texts stay where they are; manifest_sort when all are there. */
+void manifest_add(struct manifest *manifest, const struct manifest_item *item);
+void manifest_sort(struct manifest *manifest);
+/* NULL: there is none. */
+const struct manifest_item *manifest_find(const struct manifest *manifest, enum manifest_kind kind, struct bytes name);
+
+#endif

@@ -1,0 +1,48 @@
+/* cli/manifest/manifest_changes: what a file would change of a cluster, and the one command that does it.
+ *
+ * What the file does not name stays as it is: things, and fields of those that it names. With `prune` things go, and
+ * fields get their defaults. A key is known by its id: one that was rotated since the file was written keeps its present
+ * hash, so that no file can bring a key back that was replaced. Pure, but for the secrets of new tenants. */
+#ifndef SHOAL_CLI_MANIFEST_MANIFEST_CHANGES_H
+#define SHOAL_CLI_MANIFEST_MANIFEST_CHANGES_H
+
+#include "cli/manifest/manifest.h"
+
+enum manifest_action { MANIFEST_CREATE, MANIFEST_CHANGE, MANIFEST_REMOVE, MANIFEST_STAY };
+
+struct manifest_change {
+    enum manifest_action action;
+    const struct manifest_item *present, *wanted; /* NULL: it is not there, or not in the file */
+    struct manifest_record record; /* as it shall be; model.memory_bytes is 0 where it isn't known any more */
+    uint64_t fields;               /* 1 << the position of each that changes */
+    uint64_t kept;                 /* and of each that the file doesn't name, and that is no default */
+    bool is_moved;                 /* a key of another tenant's */
+    bool is_rotated;               /* the file has an earlier hash of the key */
+};
+
+struct manifest_changes {
+    struct manifest_change *list; /* in the order of the items; what is as the file says is left out */
+    size_t count;
+    size_t changing; /* of them, those that are no MANIFEST_STAY */
+    size_t removing;
+};
+
+/* `present` and `wanted` must outlive the changes. The error of something that can't be begins with its line. */
+MUST_CHECK enum status manifest_compare(const struct manifest *present, const struct manifest *wanted, bool prune,
+                                        struct manifest_changes *out, struct error *error);
+/* The same between two states that have been, whose things can be as they are. */
+void manifest_differ(const struct manifest *present, const struct manifest *wanted, bool prune,
+                     struct manifest_changes *out);
+void manifest_changes_free(struct manifest_changes *changes);
+
+/* The one command of all changes, which points to the rest of this. */
+struct manifest_command {
+    struct proto_cmd_apply apply;
+    struct buf frames; /* one behind the other */
+};
+/* `state` is what `present` was taken from. LIMIT: they are too many for one command. To be freed also then. */
+MUST_CHECK enum status manifest_changes_command(const struct manifest_changes *changes, const struct proto_fleet *state,
+                                                uint64_t now_s, struct manifest_command *out, struct error *error);
+void manifest_command_free(struct manifest_command *command);
+
+#endif

@@ -1,0 +1,225 @@
+/* cli/manifest/manifest_compare.c: what differs between a file and a cluster. See manifest_changes.h. */
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "base/nearest.h"
+#include "cli/client/manage.h"
+#include "cli/manifest/manifest_changes.h"
+#include "cli/models/served.h"
+
+static bool has_price(const struct manifest_record *record)
+{
+    return (record->model.price_input | record->model.price_cached | record->model.price_output) != 0;
+}
+
+static bool is_said(const struct manifest_item *wanted, const uint64_t *price)
+{
+    const struct manifest_fields *fields = manifest_fields(MANIFEST_MODEL);
+    for (size_t i = 0; i < fields->count; i++) {
+        if ((const char *)&wanted->record + fields->list[i].offset == (const char *)price) {
+            return (wanted->said >> i & 1) != 0;
+        }
+    }
+    return false;
+}
+
+/* Cached input is never free by an oversight: until it has a price, it costs what other input does. */
+static void price_cached_input(const struct manifest_item *wanted, bool had_price, struct manifest_record *record)
+{
+    if (!had_price && is_said(wanted, &wanted->record.model.price_input) &&
+        !is_said(wanted, &wanted->record.model.price_cached)) {
+        record->model.price_cached = record->model.price_input;
+    }
+}
+
+/* What follows from the rest of the file is no news: it costs what other input does. */
+static bool is_implied(const struct manifest_field *field, const struct manifest_change *change)
+{
+    const struct proto_view_model *model = &change->record.model;
+    return field->type == MANIFEST_PRICE && field->offset == offsetof(struct manifest_record, model.price_cached) &&
+           change->wanted != NULL && is_said(change->wanted, &change->wanted->record.model.price_input) &&
+           model->price_cached == model->price_input;
+}
+
+/* Fills what becomes of something that is there or in the file, or both. */
+static void settle(const struct manifest_item *present, const struct manifest_item *wanted, bool prune,
+                   struct manifest_change *change)
+{
+    CHECK(present != NULL || wanted != NULL);
+    const enum manifest_kind kind = (present != NULL ? present : wanted)->kind;
+    const struct manifest_fields *fields = manifest_fields(kind);
+    const uint64_t said = wanted != NULL ? wanted->said : 0;
+    *change = (struct manifest_change){.present = present, .wanted = wanted};
+    change->record = (present != NULL ? present : wanted)->record;
+    for (size_t i = 0; i < fields->count; i++) {
+        const struct manifest_field *field = &fields->list[i];
+        if (present != NULL && field->type == MANIFEST_HASH) {
+            continue;
+        }
+        if ((said >> i & 1) != 0) {
+            if (!manifest_field_equal(field, &change->record, &wanted->record)) { /* or f16 would start f16 again */
+                manifest_field_copy(field, &change->record, &wanted->record);
+            }
+        } else if (prune) {
+            manifest_field_clear(field, &change->record);
+        }
+    }
+    if (kind == MANIFEST_MODEL && wanted != NULL) {
+        price_cached_input(wanted, present != NULL && !prune && has_price(&present->record), &change->record);
+        if (present == NULL || served_takes_other_memory(&present->record.model, &change->record.model)) {
+            change->record.model.memory_bytes = 0;
+        }
+        if (!bytes_equal(change->record.model.path, (present != NULL ? present : wanted)->record.model.path)) {
+            change->record.model.files = wanted->record.model.files; /* none, unless it is as it was once */
+        }
+    }
+    for (size_t i = 0; i < fields->count; i++) {
+        const struct manifest_field *field = &fields->list[i];
+        const uint64_t bit = UINT64_C(1) << i;
+        const bool differs = present == NULL ? !manifest_field_is_default(field, &change->record)
+                                             : !manifest_field_equal(field, &change->record, &present->record);
+        const bool is_kept = present != NULL && (said & bit) == 0 && field->type != MANIFEST_HASH &&
+                             !manifest_field_is_default(field, &present->record) && !is_implied(field, change);
+        change->fields |= differs ? bit : 0;
+        change->kept |= !differs && is_kept ? bit : 0;
+    }
+    if (present != NULL && wanted != NULL && kind == MANIFEST_KEY) {
+        change->is_moved = !bytes_equal(present->owner, wanted->owner);
+        change->is_rotated = wanted->record.key.hash.length > 0 && /* the past has none */
+                             !bytes_equal(present->record.key.hash, wanted->record.key.hash);
+    }
+}
+
+static enum manifest_action decide(const struct manifest_change *change, bool prune)
+{
+    if (change->present == NULL) {
+        const bool is_nothing = change->wanted->kind == MANIFEST_DEFAULTS && change->fields == 0;
+        return is_nothing ? MANIFEST_STAY : MANIFEST_CREATE;
+    }
+    if (change->wanted == NULL && prune && change->present->kind != MANIFEST_NODE) {
+        return MANIFEST_REMOVE;
+    }
+    return change->fields != 0 || change->is_moved ? MANIFEST_CHANGE : MANIFEST_STAY;
+}
+
+/* ---- rules ------------------------------------------------------------------------------------------------------- */
+
+/* A model that a key names: there already, or in the file, or named by the key before. */
+static enum status check_models(const struct manifest *present, const struct manifest *wanted,
+                                const struct manifest_change *change, struct error *error)
+{
+    const struct proto_view_key *key = &change->record.key;
+    for (size_t i = 0; i < key->models_count; i++) {
+        const struct bytes name = key->models[i].name;
+        bool is_known =
+            manifest_find(present, MANIFEST_MODEL, name) != NULL || manifest_find(wanted, MANIFEST_MODEL, name) != NULL;
+        for (size_t j = 0; change->present != NULL && j < change->present->record.key.models_count && !is_known; j++) {
+            is_known = bytes_equal(change->present->record.key.models[j].name, name);
+        }
+        if (is_known) {
+            continue;
+        }
+        struct nearest nearest = nearest_begin((const char *)name.data, name.length);
+        for (size_t j = 0; j < present->count + wanted->count; j++) {
+            const struct manifest_item *item =
+                j < present->count ? &present->items[j] : &wanted->items[j - present->count];
+            if (item->kind == MANIFEST_MODEL) {
+                nearest_offer(&nearest, (const char *)item->name.data);
+            }
+        }
+        return yaml_fault(&change->wanted->at, error, "there is no model %.*s%s%s%s", (int)name.length,
+                          (const char *)name.data, nearest.word != NULL ? "; did you mean " : "",
+                          nearest.word != NULL ? nearest.word : "", nearest.word != NULL ? "?" : "");
+    }
+    return STATUS_OK;
+}
+
+static enum status check_model(const struct manifest_change *change, struct error *error)
+{
+    const struct proto_view_model *model = &change->record.model;
+    if (model->path.length == 0) {
+        return yaml_fault(&change->wanted->at, error, "the model %s needs a path",
+                          (const char *)change->wanted->name.data);
+    }
+    const uint64_t roles = model->prefill_replicas + model->decode_replicas;
+    if (roles > model->replicas) {
+        return yaml_fault(&change->wanted->at, error,
+                          "the roles of the model %s need %" PRIu64 " replicas, and it has %" PRIu64,
+                          (const char *)change->wanted->name.data, roles, model->replicas);
+    }
+    return STATUS_OK;
+}
+
+static enum status check(const struct manifest *present, const struct manifest *wanted,
+                         const struct manifest_change *change, struct error *error)
+{
+    const struct manifest_item *item = change->wanted;
+    if (item == NULL || change->action == MANIFEST_STAY) {
+        return STATUS_OK;
+    }
+    if (item->kind == MANIFEST_NODE && change->present == NULL) {
+        return yaml_fault(&item->at, error, "there is no node %s; `shoal node ls` lists them",
+                          (const char *)item->name.data);
+    }
+    struct error why;
+    if (change->action == MANIFEST_CREATE && item->kind != MANIFEST_KEY && item->kind != MANIFEST_DEFAULTS &&
+        manage_check_name(manifest_fields(item->kind)->name, (const char *)item->name.data, item->name.length, &why) !=
+            STATUS_OK) {
+        return yaml_fault(&item->at, error, "%s", why.text);
+    }
+    return item->kind == MANIFEST_MODEL ? check_model(change, error)
+           : item->kind == MANIFEST_KEY ? check_models(present, wanted, change, error)
+                                        : STATUS_OK;
+}
+
+/* ---- all of it --------------------------------------------------------------------------------------------------- */
+
+static int order(const struct manifest_item *a, const struct manifest_item *b)
+{
+    return a->kind != b->kind ? (a->kind > b->kind) - (a->kind < b->kind) : bytes_compare(a->name, b->name);
+}
+
+void manifest_differ(const struct manifest *present, const struct manifest *wanted, bool prune,
+                     struct manifest_changes *out)
+{
+    *out = (struct manifest_changes){.list = mem_new_array(struct manifest_change, present->count + wanted->count + 1)};
+    for (size_t i = 0, j = 0; i < present->count || j < wanted->count;) {
+        const int which = i == present->count  ? 1
+                          : j == wanted->count ? -1
+                                               : order(&present->items[i], &wanted->items[j]);
+        struct manifest_change *change = &out->list[out->count];
+        settle(which <= 0 ? &present->items[i] : NULL, which >= 0 ? &wanted->items[j] : NULL, prune, change);
+        i += which <= 0;
+        j += which >= 0;
+        change->action = decide(change, prune);
+        const bool is_silent_node = change->wanted == NULL && change->present->kind == MANIFEST_NODE &&
+                                    change->kept == 0 && change->fields == 0;
+        const bool is_news = change->action != MANIFEST_STAY || change->kept != 0 || change->is_rotated ||
+                             (change->wanted == NULL && !is_silent_node);
+        out->count += is_news;
+        out->changing += change->action != MANIFEST_STAY;
+        out->removing += change->action == MANIFEST_REMOVE;
+    }
+}
+
+enum status manifest_compare(const struct manifest *present, const struct manifest *wanted, bool prune,
+                             struct manifest_changes *out, struct error *error)
+{
+    enum status status = STATUS_OK;
+    manifest_differ(present, wanted, prune, out);
+    for (size_t i = 0; i < out->count && status == STATUS_OK; i++) {
+        status = check(present, wanted, &out->list[i], error);
+    }
+    if (status != STATUS_OK) {
+        manifest_changes_free(out);
+    }
+    return status;
+}
+
+void manifest_changes_free(struct manifest_changes *changes)
+{
+    mem_free(changes->list);
+    *changes = (struct manifest_changes){0};
+}

@@ -1,0 +1,128 @@
+/* cli/manifest/manifest_guard.c: see manifest_guard.h. */
+#include "cli/manifest/manifest_guard.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/mem.h"
+#include "cli/manifest/manifest_view.h"
+#include "cli/tenants/owner.h"
+
+enum { HOUR_S = 3600, WHAT_BYTES = 440, REMOVED_BYTES = 240 };
+
+struct guard_budget {
+    char owner[OWNER_BYTES];
+    uint64_t kind, used; /* spent, and held by routers */
+};
+
+static enum status find_spent(struct manage *manage, struct cost_sum *spent, struct error *error)
+{
+    struct proto_usage_ask question = {.from_hour = cost_begin(COST_MONTH, clock_wall_us() / 1000000) / HOUR_S};
+    const struct proto_usage *answer;
+    do {
+        enum status status = operator_usage(manage->channel, &question, manage_ms_left(manage), &answer, error);
+        for (size_t i = 0; status == STATUS_OK && i < answer->rows_count; i++) {
+            status = answer->rows[i].node.length == 0 ? cost_sum_add(spent, &answer->rows[i], error) : STATUS_OK;
+        }
+        if (status != STATUS_OK) {
+            return status;
+        }
+        question.after = answer->next != question.after ? answer->next : 0;
+    } while (question.after != 0);
+    return STATUS_OK;
+}
+
+enum status manifest_guard_open(struct manage *manage, bool prune, struct manifest_guard *out, struct error *error)
+{
+    const struct cost_by by = {.columns = {COST_TENANT}, .count = 1};
+    const struct proto_budgets *answer;
+    *out = (struct manifest_guard){0};
+    cost_sum_init(&out->spent, &by);
+    enum status status = prune ? find_spent(manage, &out->spent, error) : STATUS_OK;
+    if (status == STATUS_OK) {
+        status = operator_budgets(manage->channel, "", manage_ms_left(manage), &answer, error);
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    out->budgets = mem_new_array(struct guard_budget, answer->budgets_count + 1);
+    for (size_t i = 0; i < answer->budgets_count; i++) {
+        const struct proto_budget_report *from = &answer->budgets[i];
+        struct guard_budget *to = &out->budgets[out->budgets_count++];
+        snprintf(to->owner, sizeof(to->owner), "%.*s", (int)from->owner.length, (const char *)from->owner.data);
+        to->kind = from->kind;
+        to->used = from->spent + from->held;
+    }
+    return STATUS_OK;
+}
+
+void manifest_guard_free(struct manifest_guard *guard)
+{
+    cost_sum_free(&guard->spent);
+    mem_free(guard->budgets);
+}
+
+/* What a tenant owes is not to be lost by a file that forgot it. */
+static enum status check_spent(const struct manifest_guard *guard, const struct manifest_changes *changes,
+                               struct error *error)
+{
+    size_t count;
+    enum status status = STATUS_OK;
+    const struct cost_row **rows = cost_sum_sorted(&guard->spent, &count);
+    for (size_t i = 0; i < changes->count && status == STATUS_OK; i++) {
+        const struct manifest_change *change = &changes->list[i];
+        const bool goes = change->action == MANIFEST_REMOVE && change->present->kind == MANIFEST_TENANT;
+        for (size_t j = 0; goes && j < count; j++) {
+            const char *name = (const char *)change->present->name.data;
+            if (rows[j]->sum.amount > 0 && bytes_equal(rows[j]->names[COST_TENANT], change->present->name)) {
+                status = error_set(error, STATUS_DENIED,
+                                   "the tenant %s would go, and has spent money this month. Nothing was done: "
+                                   "`shoal tenant remove %s` removes it",
+                                   name, name);
+            }
+        }
+    }
+    mem_free(rows);
+    return status;
+}
+
+/* What routers hold can't be taken from them by a lower limit. */
+static void add_lower(const struct manifest_guard *guard, const struct manifest_change *change, char what[WHAT_BYTES])
+{
+    const struct manifest_item *item = change->wanted != NULL ? change->wanted : change->present;
+    char owner[OWNER_BYTES + 8];
+    snprintf(owner, sizeof(owner), "%s/%s", manifest_fields(item->kind)->name, (const char *)item->name.data);
+    for (size_t i = 0; i < guard->budgets_count; i++) {
+        const struct guard_budget *budget = &guard->budgets[i];
+        const uint64_t limit = change->record.budgets[budget->kind];
+        char phrase[2 * MONEY_BYTES], used[MONEY_BYTES];
+        if (change->action == MANIFEST_CHANGE && limit != 0 && limit != change->present->record.budgets[budget->kind] &&
+            limit - 1 < budget->used && strcmp(budget->owner, owner) == 0) {
+            const size_t length = strlen(what);
+            snprintf(what + length, WHAT_BYTES - length,
+                     "%sOf %s, %s are spent or at hand for routers, which may still spend them: %s is less.",
+                     length > 0 ? " " : "", owner, budget_amount(budget->kind, budget->used, used),
+                     budget_phrase(budget->kind, limit - 1, phrase));
+        }
+    }
+}
+
+enum status manifest_guard_ask(struct manage *manage, const struct manifest_guard *guard,
+                               const struct manifest_changes *changes, struct error *error)
+{
+    char what[WHAT_BYTES] = "", removed[REMOVED_BYTES];
+    const enum status status = check_spent(guard, changes, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (changes->removing > 0) {
+        snprintf(what, sizeof(what), "These go for good: %s.",
+                 manifest_view_removed(changes, removed, sizeof(removed)));
+    }
+    for (size_t i = 0; i < changes->count; i++) {
+        add_lower(guard, &changes->list[i], what);
+    }
+    return what[0] != '\0' ? manage_confirm(manage, what, error) : STATUS_OK;
+}

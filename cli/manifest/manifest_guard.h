@@ -1,0 +1,24 @@
+/* cli/manifest/manifest_guard: what `shoal apply` refuses, or asks about first, because it would take something away. */
+#ifndef SHOAL_CLI_MANIFEST_MANIFEST_GUARD_H
+#define SHOAL_CLI_MANIFEST_MANIFEST_GUARD_H
+
+#include "cli/client/manage.h"
+#include "cli/manifest/manifest_changes.h"
+#include "cli/tenants/cost_sum.h"
+
+struct manifest_guard {
+    struct cost_sum spent; /* this month, by tenant */
+    struct guard_budget *budgets;
+    size_t budgets_count;
+};
+
+/* Asks the coordinators what is spent, before the state that changes are reckoned from. To be freed also on failure.
+ * prune: whether tenants may go. */
+MUST_CHECK enum status manifest_guard_open(struct manage *manage, bool prune, struct manifest_guard *out,
+                                           struct error *error);
+void manifest_guard_free(struct manifest_guard *guard);
+/* DENIED: a tenant that spent money this month would go. CANCELLED: the operator did not say yes. */
+MUST_CHECK enum status manifest_guard_ask(struct manage *manage, const struct manifest_guard *guard,
+                                          const struct manifest_changes *changes, struct error *error);
+
+#endif

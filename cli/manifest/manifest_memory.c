@@ -1,0 +1,76 @@
+/* cli/manifest/manifest_memory.c: see manifest_memory.h. */
+#include "cli/manifest/manifest_memory.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+#include "base/file.h"
+#include "model/desc.h"
+#include "worker/engine/engine.h"
+
+enum { PATH_BYTES = 4097, STREAMS = 64, STEP_TOKENS = 512 }; /* as engines have them that nobody told otherwise */
+
+static enum decoder_kv_type kv_type_of(const struct proto_view_model *model)
+{
+    static const char *const names[] = {"f32", "f16", "bf16", "int8"}; /* as in decoder_kv_type */
+    enum decoder_kv_type type = DECODER_KV_F16;
+    for (size_t i = 0; i < COUNT_OF(names); i++) {
+        type = bytes_equal(model->kv_type, bytes_of_text(names[i])) ? (enum decoder_kv_type)i : type;
+    }
+    return type;
+}
+
+/* Replicas on one machine take its weights once, and each counts its part (coordinator/control_memory.c). */
+static uint64_t sharers_of(const struct proto_fleet *state, const struct proto_view_model *model)
+{
+    uint64_t beside = 0;
+    for (size_t i = 0; i < state->nodes_count; i++) {
+        beside += bytes_equal(state->nodes[i].host, state->nodes[0].host);
+    }
+    return model->stages > 1 ? 1 : MAX_OF(MIN_OF(beside, model->replicas), (uint64_t)1);
+}
+
+/* Of one replica, as cmd_model_put has it; 0: the nodes will reckon it. */
+static uint64_t reckon(const struct proto_fleet *state, const struct proto_view_model *model)
+{
+    char path[PATH_BYTES];
+    static const struct model_options whole = {0};
+    struct engine_config config = {.kv_type = kv_type_of(model),
+                                   .pool_tokens = model->pool_tokens,
+                                   .context_tokens = (uint32_t)model->context_tokens,
+                                   .streams_max = STREAMS,
+                                   .step_tokens_max = STEP_TOKENS,
+                                   .ranks = (unsigned)model->ranks,
+                                   .stages = (unsigned)model->stages};
+    const uint64_t stages = MAX_OF(model->stages, (uint64_t)1), sharers = sharers_of(state, model);
+    uint64_t largest = 0;
+    struct model_desc *desc = NULL;
+    snprintf(path, sizeof(path), "%.*s", (int)model->path.length, (const char *)model->path.data);
+    if (!file_exists(path) || model_open(path, &whole, &desc, NULL) != STATUS_OK) {
+        return 0;
+    }
+    config.desc = desc;
+    for (unsigned stage = 0; stage < stages; stage++) {
+        struct engine_needs needs = {0};
+        struct error error;
+        const enum status status = engine_estimate(&config, stage, &needs, &error);
+        const uint64_t shared = stages > 1 ? 0 : MIN_OF(needs.shareable_bytes, needs.fixed_bytes);
+        if (status == STATUS_OK || needs.fixed_bytes > 0) { /* more than this machine has, which the nodes may have */
+            largest = MAX_OF(largest, needs.fixed_bytes + needs.pool_bytes - (shared - shared / sharers));
+        }
+    }
+    model_close(desc);
+    return largest * stages;
+}
+
+void manifest_reckon(const struct proto_fleet *state, struct manifest_changes *changes)
+{
+    for (size_t i = 0; i < changes->count; i++) {
+        struct manifest_change *change = &changes->list[i];
+        const struct manifest_item *item = change->wanted != NULL ? change->wanted : change->present;
+        if (item->kind == MANIFEST_MODEL && change->record.model.memory_bytes == 0 &&
+            (change->action == MANIFEST_CREATE || change->action == MANIFEST_CHANGE)) {
+            change->record.model.memory_bytes = reckon(state, &change->record.model);
+        }
+    }
+}

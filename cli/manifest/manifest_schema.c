@@ -1,0 +1,105 @@
+/* cli/manifest/manifest_schema.c: see manifest_schema.h. */
+#include "cli/manifest/manifest_schema.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/json.h"
+#include "cli/manifest/manifest_fields.h"
+
+enum { SCHEMA_BYTES_MAX = 1 << 20 };
+
+/* What YAML readers make of a plain value: a number or a text. Nothing: the default. */
+static void write_type(const struct manifest_field *field, struct buf *out)
+{
+    switch (field->type) {
+    case MANIFEST_WORD:
+    case MANIFEST_FLAG:
+    case MANIFEST_CHOICE:
+        buf_append_text(out, "\"enum\": [null");
+        for (const char *at = field->words; *at != '\0'; at += strcspn(at, "|"), at += *at == '|') {
+            buf_printf(out, ", \"%.*s\"", (int)strcspn(at, "|"), at);
+        }
+        buf_append_u8(out, ']');
+        break;
+    case MANIFEST_NUMBER:
+        buf_printf(out,
+                   "\"type\": [\"integer\", \"string\", \"null\"], \"minimum\": %" PRIu64 ", \"maximum\": %" PRIu64
+                   ", \"pattern\": \"^[0-9]+([.][0-9]+)?[kMB]?$\"",
+                   field->least, field->most);
+        break;
+    case MANIFEST_MONEY:
+    case MANIFEST_PRICE:
+    case MANIFEST_HOURLY:
+        buf_append_text(out, "\"type\": [\"number\", \"string\", \"null\"], \"minimum\": 0, "
+                             "\"pattern\": \"^[0-9]+([.][0-9]+)?$\"");
+        break;
+    case MANIFEST_NAMES:
+        buf_printf(out, "\"type\": [\"array\", \"null\"], \"items\": {\"type\": \"string\"}, \"maxItems\": %" PRIu64,
+                   field->most);
+        break;
+    case MANIFEST_HASH:
+        buf_append_text(out, "\"type\": \"string\", \"pattern\": \"^[0-9a-fA-F]{64}$\"");
+        break;
+    default:
+        buf_append_text(out, "\"type\": [\"string\", \"null\"]");
+        break;
+    }
+}
+
+static void write_kind(enum manifest_kind kind, struct buf *out)
+{
+    const struct manifest_fields *fields = manifest_fields(kind);
+    const char *open = NULL;
+    buf_append_text(out, "{\"type\": [\"object\", \"null\"], \"additionalProperties\": false, \"properties\": {");
+    for (size_t i = 0; i < fields->count; i++) {
+        const struct manifest_field *field = &fields->list[i];
+        const bool is_same = open != NULL && field->group != NULL && strcmp(open, field->group) == 0;
+        buf_append_text(out, open != NULL && !is_same ? "}}" : "");
+        buf_append_text(out, i > 0 ? ",\n  " : "\n  ");
+        if (field->group != NULL && !is_same) {
+            buf_printf(
+                out,
+                "\"%s\": {\"type\": [\"object\", \"null\"], \"additionalProperties\": false, \"properties\": {\n  ",
+                field->group);
+        }
+        open = field->group;
+        buf_printf(out, "\"%s\": {\"description\": ", field->name);
+        json_write_text(out, field->help);
+        buf_append_text(out, ", ");
+        write_type(field, out);
+        buf_append_u8(out, '}');
+    }
+    buf_append_text(out, open != NULL ? "}}" : "");
+    if (kind == MANIFEST_TENANT) {
+        buf_append_text(out, ",\n  \"keys\": {\"type\": [\"array\", \"null\"], \"items\": ");
+        write_kind(MANIFEST_KEY, out);
+        buf_append_u8(out, '}');
+    } else if (kind == MANIFEST_KEY) {
+        buf_append_text(out, ",\n  \"id\": {\"description\": \"of a key that was rotated\", \"type\": \"string\"}");
+    }
+    buf_append_text(out, kind == MANIFEST_KEY ? "}, \"required\": [\"hash\"]}" : "}}");
+}
+
+void manifest_schema_print(FILE *to)
+{
+    static const enum manifest_kind kinds[] = {MANIFEST_MODEL, MANIFEST_TENANT, MANIFEST_NODE, MANIFEST_DEFAULTS};
+    struct buf out;
+    buf_init(&out, SCHEMA_BYTES_MAX);
+    buf_append_text(&out, "{\"$schema\": \"https://json-schema.org/draft/2020-12/schema\",\n"
+                          " \"title\": \"What a shoal cluster serves, to whom and at what price\",\n"
+                          " \"type\": \"object\", \"additionalProperties\": false, \"properties\": {");
+    for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
+        buf_printf(&out, "%s\n \"%s\": ", i > 0 ? "," : "", manifest_fields(kinds[i])->plural);
+        if (kinds[i] == MANIFEST_DEFAULTS) {
+            write_kind(kinds[i], &out);
+            continue;
+        }
+        buf_append_text(&out, "{\"type\": [\"object\", \"null\"], \"additionalProperties\": ");
+        write_kind(kinds[i], &out);
+        buf_append_u8(&out, '}');
+    }
+    buf_append_text(&out, "}}\n");
+    fwrite(out.data, 1, out.length, to);
+    buf_free(&out);
+}

@@ -1,0 +1,315 @@
+/* cli/manifest/manifest_view.c: see manifest_view.h. */
+#include "cli/manifest/manifest_view.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/json.h"
+#include "cli/common/amounts.h"
+#include "cli/common/json_member.h"
+#include "cli/common/table.h"
+
+enum { OUTPUT_MAX = 256 << 20, NAME_BYTES = 320 };
+
+static const char *const fates[] = {[MANIFEST_STARTS] = "starts",
+                                    [MANIFEST_MOVES] = "moves",
+                                    [MANIFEST_RESTARTS] = "restarts",
+                                    [MANIFEST_STOPS] = "stops",
+                                    [MANIFEST_WAITS] = "pending"};
+
+static const struct manifest_item *item_of(const struct manifest_change *change)
+{
+    return change->wanted != NULL ? change->wanted : change->present;
+}
+
+/* "key 1f2e3d4c5b6a (ci) of tenant search" */
+static const char *describe(const struct manifest_change *change, char out[NAME_BYTES])
+{
+    const struct manifest_item *item = item_of(change);
+    const bool is_gone = change->action == MANIFEST_REMOVE;
+    const struct bytes label = (is_gone ? &change->present->record : &change->record)->key.label;
+    const char *name = (const char *)item->name.data;
+    if (item->kind != MANIFEST_KEY) {
+        const bool is_alone = item->kind == MANIFEST_DEFAULTS;
+        snprintf(out, NAME_BYTES, "%s%s%s", manifest_fields(item->kind)->name, is_alone ? "" : " ",
+                 is_alone ? "" : name);
+        return out;
+    }
+    snprintf(out, NAME_BYTES, "key %s%s%.*s%s of tenant %.*s", name, label.length > 0 ? " (" : "", (int)label.length,
+             (const char *)label.data, label.length > 0 ? ")" : "", (int)item->owner.length,
+             (const char *)item->owner.data);
+    return out;
+}
+
+/* ---- for people -------------------------------------------------------------------------------------------------- */
+
+/* Texts come from others, and go to a terminal. */
+static void print(const struct buf *line, FILE *to)
+{
+    for (size_t i = 0; i < line->length; i++) {
+        const uint8_t byte = line->data[i];
+        fputc(byte < ' ' || byte == 0x7f ? '?' : byte, to);
+    }
+    fputc('\n', to);
+}
+
+static void add_fields(const struct manifest_change *change, uint64_t which, bool with_before, struct buf *line)
+{
+    const struct manifest_fields *fields = manifest_fields(item_of(change)->kind);
+    const char *between = ": ";
+    for (size_t i = 0; i < fields->count; i++) {
+        char name[32];
+        if ((which >> i & 1) == 0 || fields->list[i].type == MANIFEST_HASH) { /* the id has its first digits */
+            continue;
+        }
+        buf_printf(line, "%s%s ", between, manifest_field_name(&fields->list[i], name));
+        between = ", ";
+        if (with_before) {
+            manifest_field_write(&fields->list[i], &change->present->record, line);
+            buf_append_text(line, " -> ");
+        }
+        manifest_field_write(&fields->list[i], &change->record, line);
+    }
+}
+
+static void view_change(const struct manifest_change *change, FILE *to)
+{
+    char name[NAME_BYTES];
+    struct buf line;
+    buf_init(&line, OUTPUT_MAX);
+    const char signs[] = {[MANIFEST_CREATE] = '+', [MANIFEST_CHANGE] = '~', [MANIFEST_REMOVE] = '-'};
+    buf_printf(&line, "%c %s", signs[change->action], describe(change, name));
+    if (change->action != MANIFEST_REMOVE) {
+        add_fields(change, change->fields, change->action == MANIFEST_CHANGE, &line);
+    }
+    if (change->is_moved) {
+        buf_printf(&line, ", was of tenant %.*s", (int)change->present->owner.length,
+                   (const char *)change->present->owner.data);
+    }
+    print(&line, to);
+    buf_free(&line);
+}
+
+/* What is there and not in the file: all of something, or fields of it. */
+static void view_kept(const struct manifest_change *change, FILE *to)
+{
+    char name[NAME_BYTES];
+    struct buf line;
+    buf_init(&line, OUTPUT_MAX);
+    buf_printf(&line, "  stays, not in the file: %s", describe(change, name));
+    if (change->wanted != NULL || change->present->kind == MANIFEST_NODE) {
+        add_fields(change, change->kept, false, &line);
+    }
+    print(&line, to);
+    buf_free(&line);
+}
+
+void manifest_view_changes(const struct manifest_changes *changes, FILE *to)
+{
+    char name[NAME_BYTES];
+    for (size_t i = 0; i < changes->count; i++) {
+        if (changes->list[i].action != MANIFEST_STAY) {
+            view_change(&changes->list[i], to);
+        }
+    }
+    for (size_t i = 0; i < changes->count; i++) {
+        const struct manifest_change *change = &changes->list[i];
+        if (change->kept != 0 || (change->action == MANIFEST_STAY && change->wanted == NULL)) {
+            view_kept(change, to);
+        }
+        if (change->is_rotated) {
+            struct buf line;
+            buf_init(&line, OUTPUT_MAX);
+            buf_printf(&line, "  %s was rotated since the file was written: it stays as it is", describe(change, name));
+            print(&line, to);
+            buf_free(&line);
+        }
+    }
+}
+
+void manifest_view_forecast(const struct manifest_forecast *forecast, size_t columns, FILE *to)
+{
+    const struct table_look look = {.width = columns, .folds = true};
+    if (forecast->replicas_count > 0) {
+        const char *const head[] = {"REPLICA", "WHAT", "FROM", "TO", "FETCHES"};
+        uint64_t fetches = 0;
+        for (size_t i = 0; i < forecast->replicas_count; i++) {
+            fetches += forecast->replicas[i].fetch_bytes;
+        }
+        struct table *table = table_new(COUNT_OF(head) - (fetches == 0));
+        table_add(table, head);
+        for (size_t i = 0; i < forecast->replicas_count; i++) {
+            const struct manifest_forecast_replica *row = &forecast->replicas[i];
+            char fetched[32];
+            const char *const cells[] = {row->name, fates[row->fate], row->before[0] != '\0' ? row->before : "-",
+                                         row->after[0] != '\0' ? row->after : "-",
+                                         row->fetch_bytes > 0 ? amounts_bytes(row->fetch_bytes, fetched) : "-"};
+            table_add(table, cells);
+            if (row->reason[0] != '\0') {
+                table_note(table, row->reason);
+            }
+        }
+        table_print_as(table, &look, to);
+        table_free(table);
+    }
+    const char *const head[] = {"NODE", "MEMORY BEFORE", "AFTER", "OF"};
+    struct table *table = table_new(COUNT_OF(head));
+    table->is_number[1] = table->is_number[2] = table->is_number[3] = true;
+    table_add(table, head);
+    for (size_t i = 0; i < forecast->nodes_count; i++) {
+        const struct manifest_forecast_node *node = &forecast->nodes[i];
+        char before[32], after[32], all[32];
+        const char *const cells[] = {node->name, amounts_bytes(node->before_bytes, before),
+                                     amounts_bytes(node->after_bytes, after), amounts_bytes(node->memory_bytes, all)};
+        table_add(table, cells);
+    }
+    table_print_as(table, &look, to);
+    table_free(table);
+    if (forecast->lacks_spare[0] != '\0') {
+        fprintf(to, "The other nodes would have no room for the loss of %s\n", forecast->lacks_spare);
+    }
+}
+
+const char *manifest_view_removed(const struct manifest_changes *changes, char *out, size_t size)
+{
+    size_t used = 0, more = 0;
+    out[0] = '\0';
+    for (size_t i = 0; i < changes->count; i++) {
+        char name[NAME_BYTES];
+        if (changes->list[i].action != MANIFEST_REMOVE) {
+            continue;
+        }
+        describe(&changes->list[i], name);
+        if (used + strlen(name) + sizeof(" and 4294967295 more") > size) {
+            more++;
+            continue;
+        }
+        used += (size_t)snprintf(out + used, size - used, "%s%s", used > 0 ? ", " : "", name);
+    }
+    if (more > 0) {
+        snprintf(out + used, size - used, " and %zu more", more);
+    }
+    return out;
+}
+
+/* ---- for programs ------------------------------------------------------------------------------------------------ */
+
+static void begin_object(const struct manifest_change *change, struct buf *out, bool is_first)
+{
+    const struct manifest_item *item = item_of(change);
+    buf_append_text(out, is_first ? "\n  {" : ",\n  {");
+    json_member_text(out, "kind", bytes_of_text(manifest_fields(item->kind)->name));
+    buf_append_text(out, ", ");
+    json_member_text(out, "name", item->name);
+    if (item->kind == MANIFEST_KEY) {
+        buf_append_text(out, ", ");
+        json_member_text(out, "tenant", item->owner);
+    }
+}
+
+static void write_change(const struct manifest_change *change, struct buf *out)
+{
+    static const char *const actions[] = {
+        [MANIFEST_CREATE] = "create", [MANIFEST_CHANGE] = "change", [MANIFEST_REMOVE] = "remove"};
+    const struct manifest_fields *fields = manifest_fields(item_of(change)->kind);
+    buf_printf(out, ", \"action\": \"%s\", \"fields\": {", actions[change->action]);
+    bool is_any = false;
+    for (size_t i = 0; i < fields->count && change->action != MANIFEST_REMOVE; i++) {
+        char name[32];
+        if ((change->fields >> i & 1) == 0) {
+            continue;
+        }
+        buf_printf(out, "%s\"%s\": {\"from\": ", is_any ? ", " : "", manifest_field_name(&fields->list[i], name));
+        is_any = true;
+        if (change->present != NULL) {
+            manifest_field_write_json(&fields->list[i], &change->present->record, out);
+        } else {
+            buf_append_text(out, "null");
+        }
+        buf_append_text(out, ", \"to\": ");
+        manifest_field_write_json(&fields->list[i], &change->record, out);
+        buf_append_u8(out, '}');
+    }
+    buf_append_text(out, "}}");
+}
+
+static void write_kept(const struct manifest_change *change, struct buf *out)
+{
+    const struct manifest_fields *fields = manifest_fields(item_of(change)->kind);
+    bool is_any = false;
+    buf_append_text(out, ", \"fields\": [");
+    for (size_t i = 0; i < fields->count; i++) {
+        char name[32];
+        if ((change->kept >> i & 1) != 0) {
+            buf_printf(out, "%s\"%s\"", is_any ? ", " : "", manifest_field_name(&fields->list[i], name));
+            is_any = true;
+        }
+    }
+    buf_append_text(out, "]}");
+}
+
+static void write_forecast(const struct manifest_forecast *forecast, struct buf *out)
+{
+    buf_append_text(out, ",\n \"replicas\": [");
+    for (size_t i = 0; i < forecast->replicas_count; i++) {
+        const struct manifest_forecast_replica *row = &forecast->replicas[i];
+        buf_append_text(out, i > 0 ? ",\n  {" : "\n  {");
+        json_member_text(out, "name", bytes_of_text(row->name));
+        buf_printf(out, ", \"what\": \"%s\", ", fates[row->fate]);
+        json_member_text(out, "from", bytes_of_text(row->before));
+        buf_append_text(out, ", ");
+        json_member_text(out, "to", bytes_of_text(row->after));
+        buf_append_text(out, ", ");
+        json_member_text(out, "reason", bytes_of_text(row->reason));
+        buf_printf(out, ", \"fetch_bytes\": %" PRIu64 "}", row->fetch_bytes);
+    }
+    buf_append_text(out, "],\n ");
+    json_member_text(out, "lacks_spare", bytes_of_text(forecast->lacks_spare));
+    buf_append_text(out, ",\n \"nodes\": [");
+    for (size_t i = 0; i < forecast->nodes_count; i++) {
+        const struct manifest_forecast_node *node = &forecast->nodes[i];
+        buf_append_text(out, i > 0 ? ",\n  {" : "\n  {");
+        json_member_text(out, "name", bytes_of_text(node->name));
+        buf_printf(out, ", \"before_bytes\": %" PRIu64 ", \"after_bytes\": %" PRIu64 ", \"memory_bytes\": %" PRIu64 "}",
+                   node->before_bytes, node->after_bytes, node->memory_bytes);
+    }
+    buf_append_text(out, "]}\n");
+}
+
+void manifest_view_changes_json(const struct manifest_changes *changes, struct buf *out)
+{
+    bool is_first = true;
+    buf_append_u8(out, '[');
+    for (size_t i = 0; i < changes->count; i++) {
+        if (changes->list[i].action != MANIFEST_STAY) {
+            begin_object(&changes->list[i], out, is_first);
+            write_change(&changes->list[i], out);
+            is_first = false;
+        }
+    }
+    buf_append_u8(out, ']');
+}
+
+void manifest_view_json(const struct manifest_changes *changes, const struct manifest_forecast *forecast,
+                        uint64_t index, FILE *to)
+{
+    struct buf out;
+    bool is_first = true;
+    buf_init(&out, OUTPUT_MAX);
+    buf_printf(&out, "{\"index\": %" PRIu64 ", \"changes\": ", index);
+    manifest_view_changes_json(changes, &out);
+    buf_append_text(&out, ",\n \"stays\": [");
+    for (size_t i = 0; i < changes->count; i++) {
+        const struct manifest_change *change = &changes->list[i];
+        if (change->kept != 0 || (change->action == MANIFEST_STAY && change->wanted == NULL)) {
+            begin_object(change, &out, is_first);
+            write_kept(change, &out);
+            is_first = false;
+        }
+    }
+    buf_append_u8(&out, ']');
+    write_forecast(forecast, &out);
+    fwrite(out.data, 1, out.length, to);
+    buf_free(&out);
+}

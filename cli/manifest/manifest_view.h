@@ -1,0 +1,22 @@
+/* cli/manifest/manifest_view: what a file would change, as people and programs read it. */
+#ifndef SHOAL_CLI_MANIFEST_MANIFEST_VIEW_H
+#define SHOAL_CLI_MANIFEST_MANIFEST_VIEW_H
+
+#include <stdio.h>
+
+#include "cli/manifest/manifest_changes.h"
+#include "cli/manifest/manifest_forecast.h"
+
+/* A line for each change, and one for what the file does not name. */
+void manifest_view_changes(const struct manifest_changes *changes, FILE *to);
+/* The changes alone, as an array. */
+void manifest_view_changes_json(const struct manifest_changes *changes, struct buf *out);
+/* What becomes of replicas and nodes. columns: of a line; 0: any. */
+void manifest_view_forecast(const struct manifest_forecast *forecast, size_t columns, FILE *to);
+/* All of it as one object. */
+void manifest_view_json(const struct manifest_changes *changes, const struct manifest_forecast *forecast,
+                        uint64_t index, FILE *to);
+/* "Model a and 2 keys": what goes; returns `out`. */
+const char *manifest_view_removed(const struct manifest_changes *changes, char *out, size_t size);
+
+#endif

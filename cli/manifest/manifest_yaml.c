@@ -1,0 +1,284 @@
+/* cli/manifest/manifest_yaml.c: see manifest_yaml.h. libyaml's events, one by one, so that nothing is built before it is checked. */
+#include "cli/manifest/manifest_yaml.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+#include <yaml.h>
+
+#include "base/check.h"
+#include "base/map.h"
+
+enum { KEYS_MAX = 1 << 20 };
+
+struct reading {
+    yaml_parser_t parser;
+    yaml_event_t event; /* the last; to be deleted when has_event */
+    bool has_event;
+    struct arena *arena;
+    struct error *error;
+};
+
+enum status yaml_fault(const struct yaml *at, struct error *error, const char *format, ...)
+{
+    char text[ERROR_TEXT_MAX];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    return error_set(error, STATUS_INVALID, "line %u, column %u: %s", at->line, at->column, text);
+}
+
+static struct yaml place_of(yaml_mark_t mark)
+{
+    return (struct yaml){.line = (unsigned)mark.line + 1, .column = (unsigned)mark.column + 1};
+}
+
+static enum status next_event(struct reading *reading)
+{
+    if (reading->has_event) {
+        yaml_event_delete(&reading->event);
+    }
+    reading->has_event = yaml_parser_parse(&reading->parser, &reading->event) != 0;
+    if (reading->has_event) {
+        return STATUS_OK;
+    }
+    const yaml_parser_t *parser = &reading->parser;
+    if (parser->error == YAML_MEMORY_ERROR) {
+        return error_set(reading->error, STATUS_NO_MEMORY, "no memory for the file");
+    }
+    if (parser->error == YAML_READER_ERROR) {
+        return error_set(reading->error, STATUS_INVALID, "byte %zu: %s", parser->problem_offset, parser->problem);
+    }
+    const struct yaml at = place_of(parser->problem_mark);
+    return yaml_fault(&at, reading->error, "%s%s%s", parser->problem != NULL ? parser->problem : "no YAML",
+                      parser->context != NULL ? ", " : "", parser->context != NULL ? parser->context : "");
+}
+
+/* What nothing else than a program that wants to be clever writes. */
+static enum status check_plain(const struct reading *reading, const yaml_char_t *anchor, const yaml_char_t *tag)
+{
+    const struct yaml at = place_of(reading->event.start_mark);
+    if (reading->event.type == YAML_ALIAS_EVENT || anchor != NULL) {
+        return yaml_fault(&at, reading->error,
+                          "anchors and aliases (& and *) are not taken: write it out, or quote it");
+    }
+    return tag != NULL ? yaml_fault(&at, reading->error, "tags (!) are not taken: a text that begins so is quoted")
+                       : STATUS_OK;
+}
+
+static enum status take_scalar(struct reading *reading, struct yaml *node)
+{
+    const char *text = (const char *)reading->event.data.scalar.value;
+    const size_t length = reading->event.data.scalar.length;
+    const bool is_plain = reading->event.data.scalar.style == YAML_PLAIN_SCALAR_STYLE;
+    if (memchr(text, '\0', length) != NULL) {
+        return yaml_fault(node, reading->error, "a text holds a zero byte");
+    }
+    const char *copy = arena_strndup(reading->arena, text, length);
+    if (copy == NULL) {
+        return error_set(reading->error, STATUS_LIMIT, "the file holds too much");
+    }
+    node->kind =
+        is_plain && (length == 0 || strcmp(text, "~") == 0 || strcmp(text, "null") == 0) ? YAML_NULL : YAML_TEXT;
+    node->text = bytes_of(copy, length);
+    return STATUS_OK;
+}
+
+static enum status read_node(struct reading *reading, unsigned depth, struct yaml **out);
+
+/* A key: a text, also where it looks like nothing. */
+static enum status read_key(struct reading *reading, struct map *known, struct yaml **out)
+{
+    enum status status = read_node(reading, YAML_DEPTH_MAX, out);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    struct yaml *key = *out;
+    if ((key->kind != YAML_TEXT && key->kind != YAML_NULL) || key->text.length == 0) {
+        return yaml_fault(key, reading->error, "a key is a text");
+    }
+    const struct yaml *before = map_get(known, key->text);
+    if (before != NULL) {
+        return yaml_fault(key, reading->error, "%s stands in line %u already", (const char *)key->text.data,
+                          before->line);
+    }
+    return map_put(known, key->text, key) == STATUS_OK
+               ? STATUS_OK
+               : error_set(reading->error, STATUS_LIMIT, "the file holds too much");
+}
+
+/* All children of the list or map that has just begun. */
+static enum status read_children(struct reading *reading, struct yaml *node, unsigned depth)
+{
+    const yaml_event_type_t end = node->kind == YAML_MAP ? YAML_MAPPING_END_EVENT : YAML_SEQUENCE_END_EVENT;
+    struct yaml **link = &node->children;
+    struct map known;
+    map_init(&known, KEYS_MAX);
+    enum status status;
+    while ((status = next_event(reading)) == STATUS_OK && reading->event.type != end) {
+        struct yaml *key = NULL;
+        if (node->kind == YAML_MAP && (status = read_key(reading, &known, &key)) == STATUS_OK) {
+            status = next_event(reading);
+        }
+        if (status != STATUS_OK || (status = read_node(reading, depth, link)) != STATUS_OK) {
+            break;
+        }
+        CHECK(*link != NULL);
+        (*link)->key = key;
+        link = &(*link)->next;
+        node->count++;
+    }
+    map_free(&known);
+    return status;
+}
+
+/* The value whose first event is there. */
+static enum status read_node(struct reading *reading, unsigned depth, struct yaml **out)
+{
+    const yaml_event_t *event = &reading->event;
+    struct yaml *node = arena_alloc(reading->arena, sizeof(*node));
+    if (node == NULL) {
+        return error_set(reading->error, STATUS_LIMIT, "the file holds too much");
+    }
+    *node = place_of(event->start_mark);
+    *out = node;
+    enum status status;
+    if (event->type == YAML_SCALAR_EVENT) {
+        status = check_plain(reading, event->data.scalar.anchor, event->data.scalar.tag);
+        return status == STATUS_OK ? take_scalar(reading, node) : status;
+    }
+    const bool is_map = event->type == YAML_MAPPING_START_EVENT;
+    status = is_map ? check_plain(reading, event->data.mapping_start.anchor, event->data.mapping_start.tag)
+             : event->type == YAML_SEQUENCE_START_EVENT
+                 ? check_plain(reading, event->data.sequence_start.anchor, event->data.sequence_start.tag)
+                 : check_plain(reading, NULL, NULL);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (depth >= YAML_DEPTH_MAX) {
+        return yaml_fault(node, reading->error, "a %s does not belong here", is_map ? "map" : "list");
+    }
+    node->kind = is_map ? YAML_MAP : YAML_LIST;
+    return read_children(reading, node, depth + 1);
+}
+
+static enum status read_document(struct reading *reading, struct yaml **out)
+{
+    enum status status;
+    do { /* the stream's begin, and that of the document */
+        status = next_event(reading);
+    } while (status == STATUS_OK &&
+             (reading->event.type == YAML_STREAM_START_EVENT || reading->event.type == YAML_DOCUMENT_START_EVENT));
+    if (status == STATUS_OK && reading->event.type == YAML_STREAM_END_EVENT) {
+        *out = arena_alloc(reading->arena, sizeof(**out));
+        CHECK(*out != NULL);
+        **out = (struct yaml){.kind = YAML_NULL, .line = 1, .column = 1};
+        return STATUS_OK;
+    }
+    if (status == STATUS_OK) {
+        status = read_node(reading, 0, out);
+    }
+    if (status == STATUS_OK) {
+        status = next_event(reading); /* the document's end */
+    }
+    if (status == STATUS_OK) {
+        status = next_event(reading);
+    }
+    if (status == STATUS_OK && reading->event.type != YAML_STREAM_END_EVENT) {
+        const struct yaml at = place_of(reading->event.start_mark);
+        status = yaml_fault(&at, reading->error, "a second document begins here; one is taken");
+    }
+    return status;
+}
+
+enum status yaml_read(struct bytes text, struct arena *arena, const struct yaml **out, struct error *error)
+{
+    struct reading reading = {.arena = arena, .error = error};
+    struct yaml *root = NULL;
+    if (text.length > YAML_BYTES_MAX) {
+        return error_set(error, STATUS_LIMIT, "%zu bytes are too many: %d at most", text.length, YAML_BYTES_MAX);
+    }
+    if (yaml_parser_initialize(&reading.parser) == 0) {
+        return error_set(error, STATUS_NO_MEMORY, "no memory for the file");
+    }
+    yaml_parser_set_encoding(&reading.parser, YAML_UTF8_ENCODING);
+    yaml_parser_set_input_string(&reading.parser, text.length > 0 ? text.data : (const uint8_t *)"", text.length);
+    const enum status status = read_document(&reading, &root);
+    if (reading.has_event) {
+        yaml_event_delete(&reading.event);
+    }
+    yaml_parser_delete(&reading.parser);
+    *out = root;
+    return status;
+}
+
+/* ---- writing ----------------------------------------------------------------------------------------------------- */
+
+/* Words that some reader of YAML takes for something else than a text. */
+static bool is_word_of_yaml(struct bytes text)
+{
+    static const char *const words[] = {"y", "n", "yes", "no", "on", "off", "true", "false", "null"};
+    bool is_one = false;
+    for (size_t i = 0; i < COUNT_OF(words); i++) {
+        is_one = is_one ||
+                 (strlen(words[i]) == text.length && strncasecmp(words[i], (const char *)text.data, text.length) == 0);
+    }
+    return is_one;
+}
+
+static bool is_letter(uint8_t byte)
+{
+    return (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z');
+}
+
+/* Begins with a letter or a slash, and goes on with nothing that means anything in YAML. */
+static bool is_safe(struct bytes text)
+{
+    bool safe = text.length > 0 && (is_letter(text.data[0]) || text.data[0] == '/') && !is_word_of_yaml(text);
+    for (size_t i = 1; i < text.length && safe; i++) {
+        const uint8_t byte = text.data[i];
+        safe = is_letter(byte) || (byte >= '0' && byte <= '9') || strchr("_-./+@", byte) != NULL;
+    }
+    return safe && memchr(text.data, '\0', text.length) == NULL;
+}
+
+/* The character at `at` and its length; the text is valid UTF-8. */
+static uint32_t character(struct bytes text, size_t at, size_t *length)
+{
+    const uint8_t first = text.data[at];
+    *length = first < 0x80 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
+    uint32_t code = first < 0x80 ? first : first & (0xffu >> (*length + 1));
+    for (size_t i = 1; i < *length && at + i < text.length; i++) {
+        code = code << 6 | (text.data[at + i] & 0x3f);
+    }
+    return code;
+}
+
+/* Not printable in YAML, or a line's end to it, or a mark that editors drop. */
+static bool needs_escape(uint32_t code)
+{
+    return code < 0x20 || (code >= 0x7f && code < 0xa0) || code == 0x2028 || code == 0x2029 || code == 0xfeff ||
+           code == 0xfffe || code == 0xffff;
+}
+
+void yaml_write_text(struct buf *out, struct bytes text)
+{
+    if (is_safe(text)) {
+        buf_append_bytes(out, text);
+        return;
+    }
+    buf_append_u8(out, '"');
+    for (size_t at = 0, length; at < text.length; at += length) {
+        const uint32_t code = character(text, at, &length);
+        if (needs_escape(code)) {
+            buf_printf(out, "\\u%04x", code);
+        } else if (code == '"' || code == '\\') {
+            buf_printf(out, "\\%c", (char)code);
+        } else {
+            buf_append(out, text.data + at, MIN_OF(length, text.length - at));
+        }
+    }
+    buf_append_u8(out, '"');
+}

@@ -1,9 +1,0 @@
-/* cli/manifest_schema: the JSON schema of a fleet's file, for editors, made of the table in cli/manifest_fields. */
-#ifndef SHOAL_CLI_MANIFEST_SCHEMA_H
-#define SHOAL_CLI_MANIFEST_SCHEMA_H
-
-#include <stdio.h>
-
-void manifest_schema_print(FILE *to);
-
-#endif

@@ -1,0 +1,567 @@
+/* cli/models/model: `shoal model`: the models of a cluster that runs: added, changed and removed one by one. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/file.h"
+#include "base/mem.h"
+#include "cli/client/manage.h"
+#include "cli/client/readiness.h"
+#include "cli/common/command.h"
+#include "cli/local/pull.h"
+#include "cli/models/giving.h"
+#include "cli/models/model_files.h"
+#include "cli/models/model_view.h"
+#include "cli/models/served.h"
+#include "model/desc.h"
+#include "sched/labels.h"
+
+enum { MODEL_NAME_MAX = 96, MODEL_ALIASES_MAX = 16 };
+
+struct model_command {
+    struct manage_options manage; /* the first, as its rows want it */
+    struct served_options served;
+    struct opts_list aliases, on;
+    const char *name, *from, *spread;
+    int64_t keep_answers_s, weight; /* -1: not said, as the next */
+    int hedges, keeps_room;
+    bool detach;
+};
+
+/* Of a record; it must outlive its proposal. */
+struct model_lists {
+    struct proto_name aliases[OPTS_LIST_MAX], on[LABELS_MAX];
+    struct labels labels;
+};
+
+#define MODEL_REPLICAS(help)                                                                                           \
+    {                                                                                                                  \
+        "replicas", 0, OPTS_INT, offsetof(struct model_command, served.replicas), NULL, 1, SERVED_REPLICAS_MAX, NULL,  \
+            "N", help                                                                                                  \
+    }
+#define MODEL_ALIAS                                                                                                    \
+    {                                                                                                                  \
+        "alias", 0, OPTS_LIST, offsetof(struct model_command, aliases), NULL, 0, 0, NULL, "NAME",                      \
+            "another name that clients may ask for; repeat it for several"                                             \
+    }
+#define MODEL_WEIGHT                                                                                                   \
+    {                                                                                                                  \
+        "weight", 0, OPTS_INT, offsetof(struct model_command, weight), NULL, 0, 1000000, NULL, "N",                    \
+            "its part of the requests for an alias that other models have, too: with 1 beside 9, every tenth"          \
+    }
+#define MODEL_ON                                                                                                       \
+    {                                                                                                                  \
+        "on", 0, OPTS_LIST, offsetof(struct model_command, on), NULL, 0, 0, NULL, "KEY=VALUE",                         \
+            "only on nodes with this label; repeat it for several"                                                     \
+    }
+#define MODEL_SPREAD                                                                                                   \
+    {                                                                                                                  \
+        "spread", 0, OPTS_TEXT, offsetof(struct model_command, spread), NULL, 0, 0, NULL, "KEY",                       \
+            "on nodes that differ in this label, such as rack, as far as there are"                                    \
+    }
+#define MODEL_FROM                                                                                                     \
+    {                                                                                                                  \
+        "from", 0, OPTS_TEXT, offsetof(struct model_command, from), NULL, 0, 0, NULL, "SOURCE",                        \
+            "a folder or an http address that has the model's files: nodes and routers without them fetch them there"  \
+    }
+#define MODEL_KEEP_ANSWERS                                                                                             \
+    {                                                                                                                  \
+        "keep-answers-s", 0, OPTS_INT, offsetof(struct model_command, keep_answers_s), NULL, 0, 31536000, NULL,        \
+            "SECONDS",                                                                                                 \
+            "routers keep answers for so long, and give them to equal requests of the tenant; 0: they don't"           \
+    }
+#define MODEL_HEDGE                                                                                                    \
+    {                                                                                                                  \
+        "hedge", 0, OPTS_CHOICE, offsetof(struct model_command, hedges), NULL, 0, 0, "off|on", "HOW",                  \
+            "on: where a first token takes three times as long as predicted, ask a second replica, too"                \
+    }
+#define MODEL_KEEP_ROOM                                                                                                \
+    {                                                                                                                  \
+        "keep-room", 0, OPTS_CHOICE, offsetof(struct model_command, keeps_room), NULL, 0, 0, "off|on", "HOW",          \
+            "on: so much stays free on the nodes that any one may be lost, and its replicas of the model fit on the "  \
+            "others"                                                                                                   \
+    }
+#define MODEL_DETACH                                                                                                   \
+    {                                                                                                                  \
+        "detach", 'd', OPTS_FLAG, offsetof(struct model_command, detach), NULL, 0, 0, NULL, NULL,                      \
+            "don't wait until it serves"                                                                               \
+    }
+#define MODEL_SERVES_TIMEOUT MANAGE_TIMEOUT("60", "how long to wait until it serves")
+
+static const struct proto_view_model *find_model(const struct proto_wanted *wanted, const char *name)
+{
+    for (size_t i = 0; i < wanted->models_count; i++) {
+        if (bytes_equal(wanted->models[i].name, bytes_of_text(name))) {
+            return &wanted->models[i];
+        }
+    }
+    return NULL;
+}
+
+static enum status unknown_model(const struct proto_wanted *wanted, const char *name, struct error *error)
+{
+    return manage_unknown("model", name, wanted->models, sizeof(wanted->models[0]), wanted->models_count, error);
+}
+
+/* Those that were said take the place of all that there were; a single '' takes them away. */
+static enum status apply_aliases(const struct opts_list *said, struct proto_name *names,
+                                 struct proto_view_model *record, struct error *error)
+{
+    if (said->count == 0) {
+        return STATUS_OK;
+    }
+    record->aliases = names;
+    record->aliases_count = 0;
+    if (said->count == 1 && said->items[0][0] == '\0') {
+        return STATUS_OK;
+    }
+    if (said->count > MODEL_ALIASES_MAX) {
+        return error_set(error, STATUS_INVALID, "a model has %d aliases at most, not %zu", MODEL_ALIASES_MAX,
+                         said->count);
+    }
+    enum status status = STATUS_OK;
+    for (size_t i = 0; i < said->count && status == STATUS_OK; i++) {
+        status = manage_check_name("alias", said->items[i], MODEL_NAME_MAX, error);
+        names[record->aliases_count++].name = bytes_of_text(said->items[i]);
+    }
+    return status;
+}
+
+/* What is on or off, or lasts. */
+static void apply_choices(const struct model_command *options, struct proto_view_model *record)
+{
+    if (options->keep_answers_s >= 0) {
+        record->keep_answers_s = (uint64_t)options->keep_answers_s;
+    }
+    if (options->weight >= 0) {
+        record->weight = (uint64_t)options->weight;
+    }
+    if (options->hedges >= 0) {
+        record->hedges = options->hedges == 1;
+    }
+    if (options->keeps_room >= 0) {
+        record->keeps_room = options->keeps_room == 1;
+    }
+}
+
+/* Likewise the labels that its nodes must have. */
+static enum status apply_where(const struct model_command *options, struct model_lists *lists,
+                               struct proto_view_model *record, struct error *error)
+{
+    const char *fault = NULL;
+    if (options->spread != NULL) {
+        record->spread = bytes_of_text(options->spread);
+        fault = record->spread.length > 0 ? labels_key_fault(record->spread) : NULL;
+    }
+    if (fault != NULL) {
+        return error_set(error, STATUS_INVALID, "--spread: '%s' %s", options->spread, fault);
+    }
+    if (options->on.count == 0) {
+        return STATUS_OK;
+    }
+    lists->labels = (struct labels){0};
+    for (size_t i = 0; i < options->on.count && (options->on.count > 1 || options->on.items[0][0] != '\0'); i++) {
+        const struct bytes label = bytes_of_text(options->on.items[i]);
+        fault = labels_fault(label);
+        if (fault != NULL || !labels_set(&lists->labels, label)) {
+            return error_set(error, STATUS_INVALID, "--on: '%s' %s", options->on.items[i],
+                             fault != NULL ? fault : "is one too many");
+        }
+    }
+    record->on = lists->on;
+    record->on_count = lists->labels.count;
+    for (size_t i = 0; i < record->on_count; i++) {
+        lists->on[i].name = bytes_of_text(lists->labels.list[i]);
+    }
+    return STATUS_OK;
+}
+
+static enum status apply_lists(const struct model_command *options, struct model_lists *lists,
+                               struct proto_view_model *record, struct error *error)
+{
+    const enum status status = apply_aliases(&options->aliases, lists->aliases, record, error);
+    return status == STATUS_OK ? apply_where(options, lists, record, error) : status;
+}
+
+/* Until the replicas that it shall have are ready: then the leader has nothing to change any more, either. TIMEOUT: what
+ * was asked for stands, and the error says why it does not serve (whole) yet. */
+static enum status wait_until_served(struct manage *manage, const struct giving *giving, const char *name,
+                                     uint64_t replicas, struct error *error)
+{
+    struct readiness_watch watch = {0};
+    struct giving_progress progress = {0};
+    for (uint64_t shown = UINT64_MAX;;) {
+        const struct proto_status *answer;
+        struct readiness state;
+        enum status status = manage_status(manage, &answer, error);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        readiness_read(answer, name, &state);
+        giving_follow(manage, &state, &progress);
+        if (giving_is_alone(giving, bytes_of_text(name))) {
+            state.failed = 0; /* for want of files, before they were here */
+        }
+        if (state.ready != shown) {
+            fprintf(stderr, "%" PRIu64 " of %" PRIu64 " replicas of %s are ready\n", state.ready, replicas, name);
+            shown = state.ready;
+        }
+        const struct readiness_wanted wanted = {.replicas = replicas, .is_late = manage_is_late(manage)};
+        status = readiness_judge(&state, &wanted, answer->is_settled, &watch, clock_mono_us(), error);
+        if (status == STATUS_OK && (answer->is_settled || wanted.is_late)) {
+            return STATUS_OK;
+        }
+        if (status != STATUS_AGAIN && status != STATUS_OK) {
+            error_prefix(error, "%s is as you want it, but does not serve so yet", name);
+            return STATUS_TIMEOUT;
+        }
+        manage_pause(manage);
+    }
+}
+
+static enum status wait_for_all(struct manage *manage, const struct model_command *options, struct giving *giving,
+                                const char *name, uint64_t replicas, struct error *error)
+{
+    const enum status status = manage_tell_routers(manage, error);
+    return status != STATUS_OK ? status
+           : options->detach   ? giving_hand_over(manage, giving, error)
+                               : wait_until_served(manage, giving, name, replicas, error);
+}
+
+/* The model's whole path, and the name that it gets by itself. *path: mem_free. */
+static enum status look_at(const struct manage *manage, const char *model, const char *from, char **path,
+                           char name[MODEL_NAME_MAX + 1], struct error *error)
+{
+    static const struct model_options whole = {0};
+    struct model_desc *desc = NULL;
+    if (model[0] == '/' && !file_exists(model) && (from != NULL || model_files_are_elsewhere(manage->dir))) {
+        *path = mem_strdup(model);
+        model_id_of_path(model, name, MODEL_NAME_MAX + 1);
+        if (from == NULL) {
+            fprintf(stderr, "%s is not on this machine: the nodes look for it on theirs\n", model);
+        }
+        return STATUS_OK;
+    }
+    enum status status = pull_served_model("model add", model, path, error);
+    if (status == STATUS_OK && (status = model_open(*path, &whole, &desc, error)) == STATUS_OK) {
+        snprintf(name, MODEL_NAME_MAX + 1, "%s", desc->id);
+        model_close(desc);
+    }
+    return status;
+}
+
+/* Another try with files that no node could get so far goes on where the last one ended. */
+static bool goes_on(struct manage *manage, const struct giving *giving, const struct proto_view_model *record)
+{
+    const struct proto_wanted *wanted;
+    char *name = mem_strndup((const char *)record->name.data, record->name.length);
+    const struct proto_view_model *model =
+        giving_is_alone(giving, record->name) && manage_wanted(manage, &wanted, NULL) == STATUS_OK
+            ? find_model(wanted, name)
+            : NULL;
+    const bool is_same = model != NULL && bytes_equal(model->files, record->files);
+    if (is_same) {
+        fprintf(stderr, "there is a model %s already, and no node has its files: they get them now\n", name);
+    }
+    mem_free(name);
+    return is_same;
+}
+
+static enum status add(struct manage *manage, struct error *error)
+{
+    const struct model_command *options = (const void *)manage->options;
+    struct proto_cmd_model_put command = {
+        .model = {.replicas = 1, .ranks = 1, .stages = 1, .created_s = clock_wall_us() / 1000000}, .is_new = true};
+    char name[MODEL_NAME_MAX + 1] = "", *path = NULL;
+    struct model_lists lists;
+    enum status status = served_apply(&options->served, &command.model, error);
+    apply_choices(options, &command.model);
+    if (status == STATUS_OK) {
+        status = apply_lists(options, &lists, &command.model, error);
+    }
+    if (status == STATUS_OK && options->name != NULL) {
+        status = manage_check_name("model", options->name, MODEL_NAME_MAX, error);
+    }
+    const uint64_t begin_us = clock_mono_us();
+    struct model_files files = {0};
+    if (status != STATUS_OK ||
+        (status = look_at(manage, manage->words[0], options->from, &path, name, error)) != STATUS_OK) {
+        mem_free(path);
+        return status;
+    }
+    command.model.path = bytes_of_text(path);
+    command.model.source = bytes_of_text(options->from != NULL ? options->from : "");
+    status = model_files_complete("model add", manage->dir, &command.model, &files, error);
+    if (status != STATUS_OK) {
+        model_files_free(&files);
+        mem_free(path);
+        return status;
+    }
+    manage->deadline_us += clock_mono_us() - begin_us; /* a download takes the time that it takes */
+    if (options->name != NULL) {
+        snprintf(name, sizeof(name), "%s", options->name);
+    }
+    command.model.name = bytes_of_text(name);
+    const struct proto_view_model *const given = &command.model;
+    struct giving *giving = giving_open(manage, &given, 1);
+    status = manage_propose(manage, PROTO_CMD_MODEL_PUT, &command, error);
+    if (status == STATUS_EXISTS) {
+        status = goes_on(manage, giving, given)
+                     ? STATUS_OK
+                     : error_set(error, status,
+                                 "there is a model %s already: `shoal model set %s` changes it, --name gives this one "
+                                 "another name",
+                                 name, name);
+    }
+    model_files_free(&files);
+    mem_free(path);
+    if (status == STATUS_OK &&
+        (status = wait_for_all(manage, options, giving, name, command.model.replicas, error)) == STATUS_OK) {
+        printf("%s\n", name);
+    }
+    giving_close(giving);
+    return status;
+}
+
+static int model_add(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"name", 0, OPTS_TEXT, offsetof(struct model_command, name), NULL, 0, 0, NULL, "NAME",
+         "what clients call it (default: after its file or folder)"},
+        MODEL_FROM,
+        MODEL_ALIAS,
+        MODEL_WEIGHT,
+        MODEL_REPLICAS("replicas of the model (default 1): one per node, or as many as its GPUs or --copies allow"),
+        MODEL_ON,
+        MODEL_SPREAD,
+        MODEL_KEEP_ROOM,
+        SERVED_ENTRIES(struct model_command, served),
+        MODEL_KEEP_ANSWERS,
+        MODEL_HEDGE,
+        MODEL_DETACH,
+        MANAGE_DIR,
+        MODEL_SERVES_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal model add [options] MODEL",
+        .summary = "Serves another model beside those that are there, and prints its name.",
+        .details = "MODEL is a .gguf file, a Hugging Face folder or a name, see `shoal pull`. Nodes that don't have it "
+                   "get it\n"
+                   "from here. It may also be a path that only nodes have, or, with --from, that it shall have there.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct model_command options = {.keep_answers_s = -1, .weight = -1, .hedges = -1, .keeps_room = -1};
+    return manage_run(&opts, argc, argv, &options, add);
+}
+
+/* Shows all models, or the one that was named. */
+static enum status show(struct manage *manage, struct error *error)
+{
+    const char *name = manage->words_count > 0 ? manage->words[0] : NULL;
+    const struct proto_status *answer;
+    const struct proto_wanted *wanted;
+    struct model_ready ready;
+    enum status status = manage_status(manage, &answer, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    model_ready_read(answer, &ready);
+    status = manage_wanted(manage, &wanted, error);
+    const bool as_json = manage->options->output == MANAGE_JSON;
+    const struct proto_view_model *model = status == STATUS_OK && name != NULL ? find_model(wanted, name) : NULL;
+    if (status == STATUS_OK && name == NULL) {
+        model_view_list(wanted, &ready, as_json);
+    } else if (model != NULL) {
+        model_view_one(model, &ready, as_json);
+    } else if (status == STATUS_OK) {
+        status = unknown_model(wanted, name, error);
+    }
+    model_ready_free(&ready);
+    return status;
+}
+
+static int model_ls(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
+    static const struct opts opts = {.usage = "shoal model ls [options]",
+                                     .summary = "Lists the models that the cluster shall serve.",
+                                     .details = "`shoal status` shows their replicas, and why one does not serve.",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries)};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, show);
+}
+
+static int model_show(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
+    static const struct opts opts = {.usage = "shoal model show [options] NAME",
+                                     .summary = "Shows all that was said of one model.",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries),
+                                     .positional_min = 1,
+                                     .positional_max = 1};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, show);
+}
+
+/* Whoever had no list of the model's files needs one now. */
+static enum status change_source(struct manage *manage, const char *from, struct model_files *files,
+                                 struct proto_view_model *model, struct error *error)
+{
+    char *path = mem_strndup((const char *)model->path.data, model->path.length);
+    const uint64_t begin_us = clock_mono_us();
+    const bool is_listed = model->files.length > 0 || from[0] == '\0';
+    const enum status status = is_listed ? model_files_source(path, from, files, error)
+                                         : model_files_find("model set", path, from, files, error);
+    manage->deadline_us += clock_mono_us() - begin_us;
+    model_files_put(files, model);
+    mem_free(path);
+    return status;
+}
+
+/* Reads the model as it is, puts what was said on top, and proposes that for the model as it was read: whoever was
+ * quicker keeps what is theirs. */
+static enum status change(struct manage *manage, struct error *error)
+{
+    const struct model_command *options = (const void *)manage->options;
+    const char *name = manage->words[0];
+    uint64_t replicas;
+    enum status status;
+    do {
+        const struct proto_wanted *wanted;
+        status = manage_wanted(manage, &wanted, error);
+        const struct proto_view_model *model = status == STATUS_OK ? find_model(wanted, name) : NULL;
+        if (status != STATUS_OK || model == NULL) {
+            return status != STATUS_OK ? status : unknown_model(wanted, name, error);
+        }
+        struct proto_cmd_model_put command = {.model = *model, .expected_index = model->changed_index};
+        command.model.changed_index = 0; /* the coordinators' to say */
+        struct model_lists lists;
+        struct model_files files = {0};
+        status = served_apply(&options->served, &command.model, error);
+        apply_choices(options, &command.model);
+        if (status == STATUS_OK) {
+            status = apply_lists(options, &lists, &command.model, error);
+        }
+        if (status == STATUS_OK && options->from != NULL) {
+            status = change_source(manage, options->from, &files, &command.model, error);
+        }
+        replicas = command.model.replicas;
+        if (status == STATUS_OK) {
+            status = manage_propose(manage, PROTO_CMD_MODEL_PUT, &command, error);
+        }
+        model_files_free(&files);
+    } while (status == STATUS_CONFLICT && !manage_is_late(manage));
+    return status == STATUS_OK ? wait_for_all(manage, options, NULL, name, replicas, error) : status;
+}
+
+static int model_set(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        MODEL_FROM,
+        MODEL_ALIAS,
+        MODEL_REPLICAS("replicas of the model"),
+        MODEL_ON,
+        MODEL_SPREAD,
+        SERVED_ENTRIES(struct model_command, served),
+        MODEL_KEEP_ANSWERS,
+        MODEL_HEDGE,
+        MODEL_DETACH,
+        MODEL_KEEP_ROOM,
+        MODEL_WEIGHT,
+        MANAGE_DIR,
+        MODEL_SERVES_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal model set [options] NAME",
+        .summary = "Changes a model that is served: what the options name, and nothing else.",
+        .details =
+            "Another layout, KV pool, context or KV type starts its engines again; their streams go on in those.\n"
+            "What is named takes the place of what there was; '' takes it away: --alias '', --on '', --spread '', "
+            "--from ''.\n"
+            "Replicas on nodes without the labels of --on move, each once another one serves in its place.\n"
+            "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct model_command options = {.keep_answers_s = -1, .weight = -1, .hedges = -1, .keeps_room = -1};
+    struct manage manage;
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    if (!served_is_said(&options.served) && options.aliases.count == 0 && options.on.count == 0 &&
+        options.spread == NULL && options.from == NULL && options.keep_answers_s < 0 && options.weight < 0 &&
+        options.hedges < 0 && options.keeps_room < 0) {
+        fprintf(stderr, "shoal model set: say what to change, such as --replicas 3; see --help\n");
+        return EXIT_USAGE;
+    }
+    return manage_perform(&manage, change);
+}
+
+static enum status remove_model(struct manage *manage, struct error *error)
+{
+    const char *name = manage->words[0];
+    const struct proto_status *answer;
+    const struct proto_wanted *wanted;
+    struct readiness state;
+    char what_goes[400];
+    uint64_t requests = 0;
+    enum status status = manage_wanted(manage, &wanted, error);
+    if (status != STATUS_OK || find_model(wanted, name) == NULL) {
+        return status != STATUS_OK ? status : unknown_model(wanted, name, error);
+    }
+    if ((status = manage_status(manage, &answer, error)) != STATUS_OK) {
+        return status;
+    }
+    readiness_read(answer, name, &state);
+    for (size_t i = 0; i < answer->rows_count; i++) {
+        const struct proto_status_row *row = &answer->rows[i];
+        const bool is_its =
+            bytes_equal(row->role, BYTES_LITERAL("replica")) && bytes_equal(row->model, bytes_of_text(name));
+        requests += is_its ? row->requests : 0;
+    }
+    snprintf(what_goes, sizeof(what_goes),
+             "Model %s goes with %" PRIu64 " ready replica%s and %" PRIu64
+             " open request%s: whoever asks for it gets 404 from then on.",
+             name, state.ready, state.ready == 1 ? "" : "s", requests, requests == 1 ? "" : "s");
+    status = manage_confirm(manage, what_goes, error);
+    const struct proto_cmd_model_remove command = {.name = bytes_of_text(name)};
+    if (status == STATUS_OK &&
+        (status = manage_propose(manage, PROTO_CMD_MODEL_REMOVE, &command, error)) == STATUS_OK) {
+        home_up_forget(manage->dir, manage->command, name);
+        status = manage_tell_routers(manage, error);
+    }
+    if (status == STATUS_OK) {
+        fprintf(stderr, "model %s is removed\n", name);
+    }
+    return status;
+}
+
+static int model_remove(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_YES, MANAGE_TOLD_TIMEOUT};
+    static const struct opts opts = {.usage = "shoal model remove [options] NAME",
+                                     .summary = "Serves a model no more. Its files stay; `shoal rm` removes those that "
+                                                "were fetched.",
+                                     .details = COMMAND_EXIT_CODES,
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries),
+                                     .positional_min = 1,
+                                     .positional_max = 1};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, remove_model);
+}
+
+const struct command model_commands[] = {
+    {"add", "serve another model", model_add},        {"ls", "list them", model_ls},
+    {"show", "all that was said of one", model_show}, {"set", "change one", model_set},
+    {"remove", "serve one no more", model_remove},    {NULL, NULL, NULL},
+};

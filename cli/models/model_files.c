@@ -1,0 +1,137 @@
+/* cli/models/model_files.c: see model_files.h. */
+#include "cli/models/model_files.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/file.h"
+#include "base/mem.h"
+#include "cli/client/home.h"
+#include "cli/local/pull.h"
+#include "cli/local/pull_watch.h"
+#include "hub/listing.h"
+#include "hub/origin.h"
+#include "hub/supply.h"
+#include "hub/survey.h"
+
+static const char *name_of(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    return slash != NULL ? slash + 1 : path;
+}
+
+/* Whether the model is a file, whose source is the folder that has it; by the name, where the path is another machine's. */
+static bool is_file(const char *path)
+{
+    const size_t length = strlen(path);
+    return file_exists(path) ? !file_is_dir(path) : length > 5 && strcmp(path + length - 5, ".gguf") == 0;
+}
+
+enum status model_files_source(const char *path, const char *from, struct model_files *out, struct error *error)
+{
+    if (from == NULL || from[0] == '\0') {
+        return STATUS_OK;
+    }
+    char *whole = from[0] != '/' && strstr(from, "://") == NULL ? realpath(from, NULL) : NULL;
+    out->source = mem_strdup(whole != NULL ? whole : from);
+    free(whole);
+    for (size_t length = strlen(out->source); length > 1 && out->source[length - 1] == '/'; length--) {
+        out->source[length - 1] = '\0';
+    }
+    char *name = strrchr(out->source, '/');
+    if (is_file(path) && name != NULL && name != out->source && strcmp(name + 1, name_of(path)) == 0) {
+        *name = '\0'; /* the file itself was named */
+    }
+    const enum status status = hub_source_check(out->source, error);
+    if (status != STATUS_OK) {
+        error_prefix(error, "--from");
+    }
+    return status;
+}
+
+static enum status survey(const char *command, const char *path, const struct model_files *files, struct buf *out,
+                          struct error *error)
+{
+    struct hub_sums sums;
+    struct hub_settings settings = {0};
+    const struct hub_watch watch = pull_watch_open(command, false);
+    char *remembered = home_cache("sums");
+    char *place = file_exists(path) ? mem_strdup(path)
+                  : is_file(path)   ? file_join(files->source, name_of(path))
+                                    : mem_strdup(files->source);
+    hub_sums_open(remembered, &sums);
+    enum status status;
+    if (strstr(place, "://") == NULL) {
+        status = hub_survey(place, &sums, &watch, out, error);
+    } else if ((status = pull_settings(&settings, error)) == STATUS_OK) {
+        status = hub_survey_address(files->source, is_file(path) ? name_of(path) : NULL, &settings, &watch, out, error);
+    }
+    hub_settings_free(&settings);
+    hub_sums_close(&sums);
+    pull_watch_close();
+    mem_free(place);
+    mem_free(remembered);
+    return status;
+}
+
+enum status model_files_find(const char *command, const char *path, const char *from, struct model_files *out,
+                             struct error *error)
+{
+    *out = (struct model_files){0};
+    buf_init(&out->list, HUB_LISTING_BYTES_MAX);
+    const enum status status = model_files_source(path, from, out, error);
+    return status == STATUS_OK ? survey(command, path, out, &out->list, error) : status;
+}
+
+bool model_files_are_elsewhere(const char *dir)
+{
+    char *up = home_path(dir, "up.json", NULL), *hosts = home_path(dir, "hosts.json", NULL);
+    const bool elsewhere = !file_exists(up) || file_exists(hosts);
+    mem_free(up);
+    mem_free(hosts);
+    return elsewhere;
+}
+
+static char *origin_of(const char *path)
+{
+    struct hub_settings settings = {0};
+    char *origin = pull_settings(&settings, NULL) == STATUS_OK ? hub_origin_of(&settings, path) : NULL;
+    hub_settings_free(&settings);
+    return origin;
+}
+
+enum status model_files_complete(const char *command, const char *dir, struct proto_view_model *record,
+                                 struct model_files *out, struct error *error)
+{
+    *out = (struct model_files){0};
+    char *path = mem_strndup((const char *)record->path.data, record->path.length), *from = NULL;
+    const bool elsewhere = model_files_are_elsewhere(dir);
+    if (record->source.length > 0) {
+        from = mem_strndup((const char *)record->source.data, record->source.length);
+    } else if (elsewhere) {
+        from = origin_of(path);
+    }
+    enum status status = STATUS_OK;
+    if (record->files.length == 0 && (from != NULL || (elsewhere && file_exists(path)))) {
+        status = model_files_find(command, path, from, out, error);
+        model_files_put(out, record);
+    }
+    mem_free(from);
+    mem_free(path);
+    return status;
+}
+
+void model_files_put(const struct model_files *files, struct proto_view_model *record)
+{
+    record->source = bytes_of_text(files->source != NULL ? files->source : "");
+    if (files->list.length > 0) {
+        record->files = buf_bytes(&files->list);
+    }
+}
+
+void model_files_free(struct model_files *files)
+{
+    mem_free(files->source);
+    buf_free(&files->list);
+    *files = (struct model_files){0};
+}

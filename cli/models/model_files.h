@@ -1,0 +1,36 @@
+/* cli/models/model_files: what the cluster is told of a model's files, so that its nodes can check and fetch them: their list, made
+ * from what is here or from their source, and that source. */
+#ifndef SHOAL_CLI_MODELS_MODEL_FILES_H
+#define SHOAL_CLI_MODELS_MODEL_FILES_H
+
+#include <stdbool.h>
+
+#include "base/buf.h"
+#include "base/status.h"
+#include "proto/proto.h"
+
+struct model_files {
+    char *source;    /* NULL: none */
+    struct buf list; /* as view_model.files has it */
+};
+
+/* The list of the model at `path`: of the files here, or, where there are none, of those at the source. `from`: NULL or ""
+ * for none; what people write, such as the file's own address. Shows its progress on behalf of `command`. To be freed in
+ * any case. */
+MUST_CHECK enum status model_files_find(const char *command, const char *path, const char *from,
+                                        struct model_files *out, struct error *error);
+/* Only the source, for files that are listed already. */
+MUST_CHECK enum status model_files_source(const char *path, const char *from, struct model_files *out,
+                                          struct error *error);
+/* The same for a model that a cluster is to serve, whose record has path, source and perhaps a list already: nothing is done
+ * where its programs are all on this machine, and open the same files. What was fetched from a hub has that as its source,
+ * unless it has another. The record's texts then point to *out. */
+MUST_CHECK enum status model_files_complete(const char *command, const char *dir, struct proto_view_model *record,
+                                            struct model_files *out, struct error *error);
+/* Whether the programs of the cluster are on hosts of their own, so that a path may be one of theirs. */
+bool model_files_are_elsewhere(const char *dir);
+/* The record's texts then point to `files`. */
+void model_files_put(const struct model_files *files, struct proto_view_model *record);
+void model_files_free(struct model_files *files);
+
+#endif

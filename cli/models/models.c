@@ -1,0 +1,150 @@
+/* cli/models/models: `shoal models`: what the cluster serves, as its coordinators see it; its names alone are for completion. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/check.h"
+#include "base/json.h"
+#include "base/mem.h"
+#include "cli/client/home.h"
+#include "cli/client/operator.h"
+#include "cli/common/command.h"
+#include "cli/common/table.h"
+#include "cli/local/pull.h"
+
+enum { MODELS_MAX = 1024 };
+
+struct models_options {
+    const char *dir;
+    int output;
+    double timeout_s;
+    bool local, names;
+};
+
+struct model_line {
+    struct bytes name;
+    uint64_t replicas, ready;
+};
+
+struct model_lines {
+    struct model_line list[MODELS_MAX];
+    size_t count;
+};
+
+static void count_replicas(const struct proto_status *status, struct model_lines *lines)
+{
+    for (size_t i = 0; i < status->rows_count; i++) {
+        const struct proto_status_row *row = &status->rows[i];
+        if (!bytes_equal(row->role, bytes_of_text("replica"))) {
+            continue;
+        }
+        size_t at = 0;
+        while (at < lines->count && !bytes_equal(lines->list[at].name, row->model)) {
+            at++;
+        }
+        if (at == MODELS_MAX) {
+            continue;
+        }
+        if (at == lines->count) {
+            lines->list[lines->count++] = (struct model_line){.name = row->model};
+        }
+        lines->list[at].replicas++;
+        lines->list[at].ready += bytes_equal(row->state, bytes_of_text("ready"));
+    }
+}
+
+static void show_table(const struct model_lines *lines)
+{
+    struct table *table = table_new(3);
+    const char *const head[] = {"MODEL", "READY", "REPLICAS"};
+    table_add(table, head);
+    for (size_t i = 0; i < lines->count; i++) {
+        char name[100], ready[24], replicas[24];
+        snprintf(name, sizeof(name), "%.*s", (int)lines->list[i].name.length, (const char *)lines->list[i].name.data);
+        snprintf(ready, sizeof(ready), "%" PRIu64, lines->list[i].ready);
+        snprintf(replicas, sizeof(replicas), "%" PRIu64, lines->list[i].replicas);
+        const char *const cells[] = {name, ready, replicas};
+        table_add(table, cells);
+    }
+    table_print(table, stdout);
+    table_free(table);
+}
+
+static void show_json(const struct model_lines *lines)
+{
+    struct buf out;
+    buf_init(&out, 1 << 20);
+    buf_append_u8(&out, '[');
+    for (size_t i = 0; i < lines->count; i++) {
+        buf_append_text(&out, i > 0 ? ",\n {\"model\": " : "{\"model\": ");
+        json_write_string(&out, lines->list[i].name);
+        buf_printf(&out, ", \"ready\": %" PRIu64 ", \"replicas\": %" PRIu64 "}", lines->list[i].ready,
+                   lines->list[i].replicas);
+    }
+    printf("%s]\n", buf_text(&out));
+    buf_free(&out);
+}
+
+static void show_names(const struct model_lines *lines)
+{
+    for (size_t i = 0; i < lines->count; i++) {
+        printf("%.*s\n", (int)lines->list[i].name.length, (const char *)lines->list[i].name.data);
+    }
+}
+
+static void print(const struct proto_status *status, void (*show)(const struct model_lines *lines))
+{
+    struct model_lines *lines = mem_new(struct model_lines);
+    count_replicas(status, lines);
+    show(lines);
+    mem_free(lines);
+}
+
+static void print_table(const struct proto_status *status)
+{
+    print(status, show_table);
+}
+
+static void print_json(const struct proto_status *status)
+{
+    print(status, show_json);
+}
+
+static void print_names(const struct proto_status *status)
+{
+    print(status, show_names);
+}
+
+int command_models(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"dir", 0, OPTS_TEXT, offsetof(struct models_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP},
+        {"local", 'l', OPTS_FLAG, offsetof(struct models_options, local), NULL, 0, 0, NULL, NULL,
+         "instead, the models on this disk: family, type, size and last use"},
+        {"names", 0, OPTS_FLAG, offsetof(struct models_options, names), NULL, 0, 0, NULL, NULL,
+         "print their names, and no more"},
+        {"output", 'o', OPTS_CHOICE, offsetof(struct models_options, output), "table", 0, 0, "table|json", "FORMAT",
+         "how to print"},
+        {"timeout", 0, OPTS_REAL, offsetof(struct models_options, timeout_s), "3", 0.1, 600, NULL, "SECONDS",
+         "how long to wait for a leading coordinator"},
+    };
+    static const struct opts opts = {.usage = "shoal models [options]",
+                                     .summary = "Lists the models of the cluster and how many replicas are ready.",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries)};
+    struct models_options options = {0};
+    char **positional;
+    size_t positional_count;
+    int exit_code;
+    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code)) {
+        return exit_code;
+    }
+    if (options.local) {
+        return pull_show_local(options.names ? PULL_NAMES : options.output == 1 ? PULL_JSON : PULL_TABLE);
+    }
+    return operator_show_status("models", options.dir, options.timeout_s,
+                                options.names         ? print_names
+                                : options.output == 1 ? print_json
+                                                      : print_table);
+}

@@ -1,0 +1,208 @@
+/* cli/preflight/doctor: `shoal doctor`: what the preflights of the cluster's nodes found, from the leading coordinator. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/json.h"
+#include "base/mem.h"
+#include "base/terminal.h"
+#include "cli/client/home.h"
+#include "cli/client/operator.h"
+#include "cli/common/command.h"
+#include "cli/common/table.h"
+#include "cli/preflight/preflight.h"
+
+struct doctor_options {
+    const char *dir;
+    int output;
+    double timeout_s;
+    bool all;
+};
+
+enum { COLUMNS = 5, CELL_BYTES = 224 };
+
+static void copy(char *to, struct bytes text)
+{
+    snprintf(to, CELL_BYTES, "%.*s", (int)text.length, (const char *)text.data);
+}
+
+static void add_row(struct table *table, const char *node, const char *result, const char *check, const char *found,
+                    const char *advice)
+{
+    const char *const cells[COLUMNS] = {node, result, check, found, advice};
+    table_add(table, cells);
+}
+
+/* "up, not examined": what there is to say of the node as a whole. */
+static void add_summary(struct table *table, const char *name, const struct proto_node_report *node)
+{
+    static const char *const results[] = {"unknown", "examining", "ok", "fail"};
+    static const char *const advice[] = {"its agent runs without a preflight, or it could not be run: its log says why",
+                                         "", "", "no new work until this is mended; looked at again every minute"};
+    const struct proto_inventory *inventory = &node->inventory;
+    char found[CELL_BYTES], state[CELL_BYTES], cpu[CELL_BYTES];
+    copy(state, node->state);
+    copy(cpu, inventory->cpu);
+    if (inventory->cores == 0 && inventory->memory_bytes == 0) {
+        snprintf(found, sizeof(found), "%.32s", state);
+        add_row(table, name, "unknown", "node", found, "this leader has not heard it yet");
+        return;
+    }
+    snprintf(found, sizeof(found), "%.32s, %" PRIu64 " core%s, %.1f GiB, %.60s", state, inventory->cores,
+             inventory->cores == 1 ? "" : "s", (double)inventory->memory_bytes / (double)(1 << 30), cpu);
+    add_row(table, name, results[inventory->fitness], "node", found, advice[inventory->fitness]);
+}
+
+static void add_checks(struct table *table, const char *name, const struct proto_inventory *inventory, bool all)
+{
+    for (size_t i = 0; i < inventory->checks_count; i++) {
+        const struct proto_check *check = &inventory->checks[i];
+        char what[CELL_BYTES], found[CELL_BYTES], advice[CELL_BYTES];
+        copy(what, check->name);
+        copy(found, check->found);
+        copy(advice, check->advice);
+        if (all || check->level != PREFLIGHT_OK)
+            add_row(table, name, preflight_level_name((enum preflight_level)check->level), what, found, advice);
+    }
+    struct preflight_row clock;
+    preflight_judge_clock(inventory->clock_offset_s, &clock);
+    if (inventory->clock_known && (all || clock.level != PREFLIGHT_OK))
+        add_row(table, name, preflight_level_name(clock.level), clock.check, clock.found, clock.advice);
+}
+
+static void show_table(const struct proto_nodes *nodes, bool all)
+{
+    struct table *table = table_new(COLUMNS);
+    add_row(table, "NODE", "RESULT", "CHECK", "FOUND", "WHAT TO DO");
+    for (size_t i = 0; i < nodes->nodes_count; i++) {
+        char name[CELL_BYTES];
+        copy(name, nodes->nodes[i].name);
+        add_summary(table, name, &nodes->nodes[i]);
+        add_checks(table, name, &nodes->nodes[i].inventory, all);
+    }
+    const struct table_look look = {.width = terminal_columns(stdout, 0), .folds = true};
+    table_print_as(table, &look, stdout);
+    table_free(table);
+}
+
+static void write_check(struct buf *out, const char *level, struct bytes name, struct bytes found, struct bytes advice)
+{
+    buf_append_text(out, "{\"result\": ");
+    json_write_text(out, level);
+    buf_append_text(out, ", \"check\": ");
+    json_write_string(out, name);
+    buf_append_text(out, ", \"found\": ");
+    json_write_string(out, found);
+    buf_append_text(out, ", \"advice\": ");
+    json_write_string(out, advice);
+    buf_append_u8(out, '}');
+}
+
+static void write_node(struct buf *out, const struct proto_node_report *node)
+{
+    static const char *const results[] = {"unknown", "examining", "ok", "fail"};
+    const struct proto_inventory *inventory = &node->inventory;
+    const struct {
+        const char *key;
+        struct bytes text;
+    } texts[] = {{"{\"name\": ", node->name},
+                 {", \"host\": ", node->host},
+                 {", \"state\": ", node->state},
+                 {", \"result\": ", bytes_of_text(results[inventory->fitness])},
+                 {", \"cpu\": ", inventory->cpu},
+                 {", \"kernels\": ", inventory->cpu_path},
+                 {", \"version\": ", inventory->version}};
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        buf_append_text(out, texts[i].key);
+        json_write_string(out, texts[i].text);
+    }
+    buf_printf(out, ", \"cores\": %" PRIu64 ", \"memory_bytes\": %" PRIu64 ", \"memory_free_bytes\": %" PRIu64,
+               inventory->cores, inventory->memory_bytes, inventory->memory_free_bytes);
+    if (inventory->clock_known) {
+        buf_append_text(out, ", \"clock_offset_s\": ");
+        json_write_number(out, inventory->clock_offset_s);
+    }
+    buf_append_text(out, ",\n  \"checks\": [");
+    for (size_t i = 0; i < inventory->checks_count; i++) {
+        const struct proto_check *check = &inventory->checks[i];
+        buf_append_text(out, i > 0 ? ",\n    " : "\n    ");
+        write_check(out, preflight_level_name((enum preflight_level)check->level), check->name, check->found,
+                    check->advice);
+    }
+    buf_append_text(out, "]}");
+}
+
+static void show_json(const struct proto_nodes *nodes)
+{
+    struct buf out;
+    buf_init(&out, 256 << 20);
+    buf_append_u8(&out, '[');
+    for (size_t i = 0; i < nodes->nodes_count; i++) {
+        buf_append_text(&out, i > 0 ? ",\n " : "");
+        write_node(&out, &nodes->nodes[i]);
+    }
+    buf_append_text(&out, "]\n");
+    fwrite(out.data, 1, out.length, stdout);
+    buf_free(&out);
+}
+
+static bool any_failed(const struct proto_nodes *nodes)
+{
+    for (size_t i = 0; i < nodes->nodes_count; i++) {
+        const struct proto_inventory *inventory = &nodes->nodes[i].inventory;
+        struct preflight_row clock;
+        preflight_judge_clock(inventory->clock_offset_s, &clock);
+        if (inventory->fitness == PROTO_FITNESS_UNFIT || (inventory->clock_known && clock.level == PREFLIGHT_FAIL))
+            return true;
+    }
+    return false;
+}
+
+static int show(const struct doctor_options *options)
+{
+    struct operator_channel *channel = NULL;
+    struct error error = {0};
+    const struct proto_nodes *nodes = NULL;
+    char *folder = home_folder(options->dir);
+    int exit_code = EXIT_OK;
+    enum status status = operator_open_dir(folder, &channel, &error);
+    if (status == STATUS_OK)
+        status = operator_nodes(channel, (uint64_t)(options->timeout_s * 1000), &nodes, &error);
+    if (status == STATUS_OK) {
+        if (options->output == 1)
+            show_json(nodes);
+        else
+            show_table(nodes, options->all);
+        exit_code = any_failed(nodes) ? EXIT_FAILED : EXIT_OK;
+    }
+    if (channel != NULL)
+        operator_close(channel);
+    mem_free(folder);
+    return status == STATUS_OK ? exit_code : command_fail("doctor", status, &error);
+}
+
+int command_doctor(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"dir", 0, OPTS_TEXT, offsetof(struct doctor_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP},
+        {"all", 'a', OPTS_FLAG, offsetof(struct doctor_options, all), NULL, 0, 0, NULL, NULL, "show what is well, too"},
+        {"output", 'o', OPTS_CHOICE, offsetof(struct doctor_options, output), "table", 0, 0, "table|json", "FORMAT",
+         "how to print; json holds everything"},
+        {"timeout", 0, OPTS_REAL, offsetof(struct doctor_options, timeout_s), "3", 0.1, 600, NULL, "SECONDS",
+         "how long to wait for a leading coordinator"},
+    };
+    static const struct opts opts = {.usage = "shoal doctor [options]",
+                                     .summary = "Shows what the nodes' preflights found, and what to do.",
+                                     .details = "Exit codes: 0 ok or warnings, 1 a node failed, 2 usage, 4 no "
+                                                "coordinator answered.",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries)};
+    struct doctor_options options = {0};
+    char **positional;
+    size_t positional_count;
+    int exit_code;
+    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code))
+        return exit_code;
+    return show(&options);
+}

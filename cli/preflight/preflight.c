@@ -1,0 +1,262 @@
+/* cli/preflight/preflight: `shoal preflight`: is this machine fit to be a node. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/file.h"
+#include "base/host_memory.h"
+#include "base/json.h"
+#include "base/mem.h"
+#include "base/terminal.h"
+#include "cli/client/home.h"
+#include "cli/common/command.h"
+#include "cli/common/table.h"
+#include "cli/preflight/preflight.h"
+#include "cli/preflight/preflight_peer.h"
+
+struct preflight_options {
+    const char *state, *cache, *serve, *peer;
+    bool gpus;
+    int output;
+    int who; /* any, node */
+};
+
+enum { CACHE_MAX = 1 << 20, DISTURBED_COUNTS_S = 60 };
+
+static void write_begin(const char *boot_id, const struct preflight_row *rows, size_t count, struct buf *out)
+{
+    buf_append_text(out, "{\"boot_id\": ");
+    json_write_text(out, boot_id);
+    buf_append_text(out, ", \"version\": ");
+    json_write_text(out, SHOAL_VERSION);
+    buf_append_text(out, ", \"result\": ");
+    json_write_text(out, preflight_level_name(preflight_worst(rows, count)));
+}
+
+struct figure {
+    const char *name;
+    double value;
+};
+
+static void write_figures(const struct figure *figures, size_t count, struct buf *out)
+{
+    for (size_t i = 0; i < count; i++) {
+        buf_printf(out, ", \"%s\": ", figures[i].name);
+        json_write_number(out, figures[i].value);
+    }
+}
+
+static void write_rows(const struct preflight_row *rows, size_t count, struct buf *out)
+{
+    buf_append_text(out, ",\n \"rows\": [");
+    for (size_t i = 0; i < count; i++) {
+        buf_append_text(out, i > 0 ? ",\n  {\"result\": " : "\n  {\"result\": ");
+        json_write_text(out, preflight_level_name(rows[i].level));
+        buf_append_text(out, ", \"check\": ");
+        json_write_text(out, rows[i].check);
+        buf_append_text(out, ", \"found\": ");
+        json_write_text(out, rows[i].found);
+        buf_append_text(out, ", \"advice\": ");
+        json_write_text(out, rows[i].advice);
+        buf_append_u8(out, '}');
+    }
+    buf_append_text(out, "]}\n");
+}
+
+static void write_json(const struct preflight_facts *facts, const struct preflight_row *rows, size_t count,
+                       struct buf *out)
+{
+    const struct figure figures[] = {{"read_bytes_per_s", facts->read_bytes_per_s},
+                                     {"dot_ops_per_s", facts->dot_ops_per_s},
+                                     {"fsync_median_s", facts->fsync_median_s},
+                                     {"fsync_worst_s", facts->fsync_worst_s},
+                                     {"memory_bytes", (double)facts->memory_bytes}};
+    write_begin(facts->boot_id, rows, count, out);
+    write_figures(figures, COUNT_OF(figures), out);
+    buf_printf(out, ", \"disturbed\": %s", preflight_is_disturbed(facts) ? "true" : "false");
+    write_rows(rows, count, out);
+}
+
+static const char *member(const struct json *object, const char *key)
+{
+    const char *text = json_text(json_get(object, key));
+    return text != NULL ? text : "";
+}
+
+static enum preflight_level print_result(struct bytes text, int output)
+{
+    struct json *root = NULL;
+    struct error error;
+    CHECK(json_parse(text, &root, &error) == STATUS_OK); /* our own */
+    const struct json *rows = json_get(root, "rows");
+    if (output == 1) {
+        fwrite(text.data, 1, text.length, stdout);
+    } else {
+        struct table *table = table_new(4);
+        const char *const head[] = {"RESULT", "CHECK", "FOUND", "WHAT TO DO"};
+        table_add(table, head);
+        for (size_t i = 0; i < json_count(rows); i++) {
+            const struct json *row = json_at(rows, i);
+            const char *const cells[] = {member(row, "result"), member(row, "check"), member(row, "found"),
+                                         member(row, "advice")};
+            table_add(table, cells);
+        }
+        const struct table_look look = {.width = terminal_columns(stdout, 0), .folds = true};
+        table_print_as(table, &look, stdout);
+        table_free(table);
+    }
+    enum preflight_level worst = json_is_string(json_get(root, "result"), "fail") ? PREFLIGHT_FAIL : PREFLIGHT_OK;
+    json_free(root);
+    return worst;
+}
+
+/* True for a result of a machine that was busy, once the agents that started together have had it. */
+static bool is_outdated(const char *path, const struct json *root)
+{
+    struct stat info;
+    return json_bool(json_get(root, "disturbed"), false) && stat(path, &info) == 0 &&
+           time(NULL) - info.st_mtime > DISTURBED_COUNTS_S;
+}
+
+/* The file holds this very version's result of this very boot, under the same memory limit, and nothing failed: a
+ * failure may be mended by now. */
+static bool cached(const char *path, struct buf *text)
+{
+    struct error error;
+    struct host_memory memory;
+    struct json *root = NULL;
+    struct buf boot;
+    buf_init(&boot, 64);
+    host_memory_read("", &memory);
+    bool fresh = path != NULL && file_exists(path) && file_read(path, CACHE_MAX, text, &error) == STATUS_OK &&
+                 file_read("/proc/sys/kernel/random/boot_id", 64, &boot, &error) == STATUS_OK &&
+                 json_parse(buf_bytes(text), &root, &error) == STATUS_OK &&
+                 json_is_string(json_get(root, "version"), SHOAL_VERSION) && json_count(json_get(root, "rows")) > 0 &&
+                 (uint64_t)json_integer(json_get(root, "memory_bytes"), 0) == memory.total;
+    const char *known = member(root, "boot_id");
+    fresh = fresh && !json_is_string(json_get(root, "result"), "fail") && !is_outdated(path, root) &&
+            boot.length > strlen(known) && memcmp(boot.data, known, strlen(known)) == 0 && known[0] != '\0';
+    json_free(root);
+    buf_free(&boot);
+    if (!fresh)
+        text->length = 0;
+    return fresh;
+}
+
+/* Two that measure at once disturb each other: the second waits, and finds the first one's result. −1: without. */
+static int lock_cache(const char *cache)
+{
+    if (cache == NULL)
+        return -1;
+    struct error error;
+    char *folder = mem_strdup(cache);
+    char *slash = strrchr(folder, '/');
+    bool is_there = slash == NULL || slash == folder;
+    if (!is_there) {
+        *slash = '\0';
+        is_there = file_make_dirs(folder, 0700, &error) == STATUS_OK;
+    }
+    mem_free(folder);
+    if (!is_there)
+        return -1; /* writing the result will say why */
+    struct buf path;
+    buf_init(&path, 4096);
+    buf_printf(&path, "%s.lock", cache);
+    int fd = open(buf_text(&path), O_CREAT | O_RDWR | O_CLOEXEC, 0600);
+    buf_free(&path);
+    while (fd >= 0 && flock(fd, LOCK_EX) != 0 && errno == EINTR) {
+    }
+    return fd;
+}
+
+static void examine(const struct preflight_options *options, struct buf *text)
+{
+    struct preflight_facts facts = {.only_node = options->who == 1};
+    struct preflight_row rows[PREFLIGHT_ROWS_MAX];
+    char *state = home_folder(options->state);
+    preflight_facts(state, &facts);
+    mem_free(state);
+    preflight_speed(&facts);
+    preflight_programs(&facts);
+    size_t count = preflight_judge(&facts, rows);
+    write_json(&facts, rows, count, text);
+    struct error error; /* the result counts, whether it can be kept or not */
+    if (options->cache != NULL && file_write_atomic(options->cache, buf_bytes(text), 0600, &error) != STATUS_OK)
+        fprintf(stderr, "shoal preflight: the result is not kept: %s\n", error.text);
+}
+
+static enum status examine_link(const struct preflight_options *options, struct buf *text, struct error *error)
+{
+    struct preflight_link found;
+    struct preflight_row rows[PREFLIGHT_LINK_ROWS];
+    enum status status = preflight_ask(options->peer, &found, error);
+    if (status == STATUS_OK) {
+        const struct figure figures[] = {{"half_trip_s", found.half_trip_s}, {"bytes_per_s", found.bytes_per_s}};
+        size_t count = preflight_judge_link(&found, rows);
+        write_begin("", rows, count, text);
+        write_figures(figures, COUNT_OF(figures), text);
+        write_rows(rows, count, text);
+    }
+    return status;
+}
+
+int command_preflight(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"state", 0, OPTS_TEXT, offsetof(struct preflight_options, state), NULL, 0, 0, NULL, "FOLDER",
+         "whose disk is timed (default ~/.local/state/shoal)"},
+        {"cache", 0, OPTS_TEXT, offsetof(struct preflight_options, cache), NULL, 0, 0, NULL, "FILE",
+         "keep the result there; show it again until the machine boots anew"},
+        {"for", 0, OPTS_CHOICE, offsetof(struct preflight_options, who), "any", 0, 0, "any|node", "ROLE",
+         "what it shall be: any role, or a worker node and no coordinator"},
+        {"serve", 0, OPTS_TEXT, offsetof(struct preflight_options, serve), NULL, 0, 0, NULL, "ADDRESS",
+         "instead: wait on this address of this machine for another one that measures the link to it"},
+        {"peer", 0, OPTS_TEXT, offsetof(struct preflight_options, peer), NULL, 0, 0, NULL, "ADDRESS:PORT/CODE",
+         "instead: measure the link to a machine that serves; this is what it printed"},
+        {"gpus", 0, OPTS_FLAG, offsetof(struct preflight_options, gpus), NULL, 0, 0, NULL, NULL,
+         "instead: try this machine's GPUs together (NCCL)"},
+        {"output", 'o', OPTS_CHOICE, offsetof(struct preflight_options, output), "table", 0, 0, "table|json", "FORMAT",
+         "how to print"},
+    };
+    static const struct opts opts = {.usage = "shoal preflight [options]",
+                                     .summary = "Looks whether this machine is fit to be a node; takes some seconds.",
+                                     .details = "Exit codes: 0 ok or warnings, 1 a check failed, 2 usage.",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries)};
+    struct preflight_options options = {0};
+    char **positional;
+    size_t positional_count;
+    int exit_code;
+    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code))
+        return exit_code;
+    if (options.gpus)
+        return preflight_gpus(stdout) ? EXIT_OK : EXIT_FAILED;
+    struct error error = {0};
+    if (options.serve != NULL) {
+        enum status served = preflight_serve(options.serve, &error);
+        return served == STATUS_OK ? EXIT_OK : command_fail("preflight", served, &error);
+    }
+    struct buf text;
+    buf_init(&text, CACHE_MAX);
+    if (options.peer != NULL) {
+        enum status asked = examine_link(&options, &text, &error);
+        exit_code = asked == STATUS_OK ? (print_result(buf_bytes(&text), options.output), EXIT_OK)
+                                       : command_fail("preflight", asked, &error);
+        buf_free(&text);
+        return exit_code;
+    }
+    int lock = lock_cache(options.cache);
+    if (!cached(options.cache, &text))
+        examine(&options, &text);
+    if (lock >= 0)
+        close(lock);
+    exit_code = print_result(buf_bytes(&text), options.output) == PREFLIGHT_FAIL ? EXIT_FAILED : EXIT_OK;
+    buf_free(&text);
+    return exit_code;
+}

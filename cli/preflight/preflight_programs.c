@@ -1,0 +1,108 @@
+/* cli/preflight/preflight_programs: what can only be tried: the driver of GPUs, and GPUs together. See preflight.h.
+ * Children write to a scratch file beside the disk's; one that does not end in time is killed. */
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/buf.h"
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/file.h"
+#include "base/gpu.h"
+#include "base/mem.h"
+#include "cli/preflight/preflight.h"
+#include "net/loop.h"
+#include "net/proc.h"
+
+enum { TRY_MS = 10000, OUTPUT_MAX = 4 << 20 };
+
+struct attempt {
+    struct loop loop;
+    struct loop_timer timer;
+    struct proc proc;
+    int exit_status;
+};
+
+static void on_exit_of(struct proc *proc, int exit_status, int signal_number)
+{
+    struct attempt *attempt = proc->context;
+    attempt->exit_status = signal_number != 0 ? 128 + signal_number : exit_status;
+    loop_stop(&attempt->loop);
+}
+
+static void on_late(struct loop_timer *timer)
+{
+    struct attempt *attempt = timer->context;
+    (void)kill(-attempt->proc.pid, SIGKILL); /* it leads a session of its own */
+    (void)kill(attempt->proc.pid, SIGKILL);
+}
+
+/* Runs argv and appends what it prints to `output`; its exit status, −1 when it did not start. */
+static int run_program(const char *const *argv, const char *scratch, struct buf *output, double *seconds)
+{
+    struct attempt attempt = {.exit_status = -1};
+    struct error error;
+    (void)unlink(scratch);
+    if (loop_init(&attempt.loop, &error) != STATUS_OK)
+        return -1;
+    attempt.proc = (struct proc){.context = &attempt, .exited = on_exit_of};
+    loop_timer_init(&attempt.loop, &attempt.timer, &attempt, on_late);
+    loop_timer_start(&attempt.timer, TRY_MS, 0);
+    const struct proc_config config = {.argv = argv, .log_path = scratch, .new_session = true};
+    const uint64_t begin_ns = clock_mono_ns();
+    if (proc_start(&attempt.loop, &config, &attempt.proc, &error) == STATUS_OK)
+        loop_run(&attempt.loop);
+    *seconds = (double)(clock_mono_ns() - begin_ns) * 1e-9;
+    loop_timer_close(&attempt.timer);
+    loop_close(&attempt.loop);
+    if (file_read(scratch, OUTPUT_MAX, output, &error) != STATUS_OK)
+        output->length = 0;
+    (void)unlink(scratch);
+    return attempt.exit_status;
+}
+
+static void first_line(const struct buf *output, char *out, size_t out_size)
+{
+    const char *text = (const char *)output->data;
+    size_t length = 0;
+    while (length < output->length && text[length] != '\n')
+        length++;
+    snprintf(out, out_size, "%.*s", (int)length, text != NULL ? text : "");
+}
+
+static void look_for_gpus(struct preflight_facts *facts)
+{
+    struct gpu_driver *driver = gpu_driver_open();
+    if (driver == NULL)
+        return;
+    facts->nvidia_driver = true;
+    gpu_driver_version(driver, facts->driver, sizeof(facts->driver));
+    facts->gpus_count = MIN_OF(gpu_count(driver), (unsigned)PREFLIGHT_GPUS_MAX);
+    for (unsigned i = 0; i < facts->gpus_count; i++)
+        (void)gpu_read(driver, i, &facts->gpus[i]);
+    gpu_driver_close(driver);
+}
+
+static void try_nccl(struct preflight_facts *facts, const char *scratch)
+{
+    static const char *const argv[] = {"/proc/self/exe", "preflight", "--gpus", NULL};
+    struct preflight_trial *trial = &facts->nccl;
+    struct buf output;
+    buf_init(&output, OUTPUT_MAX);
+    trial->found = true;
+    trial->worked = run_program(argv, scratch, &output, &trial->seconds) == 0;
+    first_line(&output, trial->detail, sizeof(trial->detail));
+    buf_free(&output);
+}
+
+void preflight_programs(struct preflight_facts *facts)
+{
+    look_for_gpus(facts);
+    if (facts->gpus_count == 0)
+        return;
+    char *scratch = file_join(facts->state_folder, "preflight.output");
+    try_nccl(facts, scratch);
+    mem_free(scratch);
+}

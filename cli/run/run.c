@@ -1,0 +1,249 @@
+/* cli/run/run: `shoal run`: a model right here, without a cluster: one streamed answer, a chat, or JSON lines. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/mem.h"
+#include "base/terminal.h"
+#include "cli/common/command.h"
+#include "cli/common/layout.h"
+#include "cli/common/piped.h"
+#include "cli/common/waiting.h"
+#include "cli/common/wrap.h"
+#include "cli/run/run.h"
+
+static const struct opts_entry entries[] = {
+    {"max-tokens", 'n', OPTS_INT, offsetof(struct run_options, max_tokens), NULL, 1, 1e9, NULL, "N",
+     "the most new tokens, within the context (default: 256; in a chat, what the context leaves)"},
+    {"temperature", 't', OPTS_REAL, offsetof(struct run_options, temperature), "0", 0, 100, NULL, "T",
+     "0 takes the likeliest token each time"},
+    {"top-k", 0, OPTS_INT, offsetof(struct run_options, top_k), "0", 0, 4294967295.0, NULL, "K",
+     "draw from the K likeliest only; 0: off"},
+    {"top-p", 0, OPTS_REAL, offsetof(struct run_options, top_p), "1", 1e-6, 1, NULL, "P",
+     "draw from the likeliest that make up P together"},
+    {"min-p", 0, OPTS_REAL, offsetof(struct run_options, min_p), "0", 0, 0.999999, NULL, "P",
+     "leave out what is less likely than P times the likeliest"},
+    {"presence-penalty", 0, OPTS_REAL, offsetof(struct run_options, presence_penalty), "0", -2, 2, NULL, "X",
+     "make what the answer has already less likely (below 0: more)"},
+    {"frequency-penalty", 0, OPTS_REAL, offsetof(struct run_options, frequency_penalty), "0", -2, 2, NULL, "X",
+     "the same, for each time that it is there"},
+    {"repetition-penalty", 0, OPTS_REAL, offsetof(struct run_options, repetition_penalty), "1", 0.01, 100, NULL, "X",
+     "make what prompt or answer have already less likely; 1: off, 1.1 is usual"},
+    {"seed", 's', OPTS_INT, offsetof(struct run_options, seed), "0", 0, 0, NULL, "N",
+     "of the random numbers; the same seed gives the same text. At 0 each answer of a chat draws its own"},
+    {"stop", 0, OPTS_LIST, offsetof(struct run_options, stop), NULL, 0, 0, NULL, "TEXT", "end before this text"},
+    {"ignore-eos", 0, OPTS_FLAG, offsetof(struct run_options, ignore_eos), NULL, 0, 0, NULL, NULL,
+     "go on to --max-tokens, whatever the model says"},
+    {"raw", 0, OPTS_FLAG, offsetof(struct run_options, raw), NULL, 0, 0, NULL, NULL,
+     "go on with PROMPT as a text, also where the model has a chat template"},
+    {"system", 0, OPTS_TEXT, offsetof(struct run_options, system), NULL, 0, 0, NULL, "TEXT",
+     "a system message before the prompt"},
+    {"jsonl", 0, OPTS_FLAG, offsetof(struct run_options, jsonl), NULL, 0, 0, NULL, NULL,
+     "requests are JSON lines on standard input, answers JSON lines in the same order"},
+    {"input", 'i', OPTS_TEXT, offsetof(struct run_options, input), NULL, 0, 0, NULL, "FILE",
+     "with --jsonl: read the requests from here"},
+    {"threads", 0, OPTS_INT, offsetof(struct run_options, threads), "0", 0, 1024, NULL, "N",
+     "that compute; 0: one for each core"},
+    {"kv-type", 0, OPTS_CHOICE, offsetof(struct run_options, kv_type), "f16", 0, 0, "f32|f16|bf16|int8", "TYPE",
+     "of keys and values in memory"},
+    {"context", 0, OPTS_INT, offsetof(struct run_options, context), "0", 0, 4294967295.0, NULL, "N",
+     "tokens of prompt and answer together; 0: the model's own"},
+    {"pool-tokens", 0, OPTS_INT, offsetof(struct run_options, pool_tokens), "0", 0, 1e12, NULL, "N",
+     "tokens that keys and values are kept of, over all streams; 0: a sensible number"},
+    {"cpu", 0, OPTS_TEXT, offsetof(struct run_options, cpu), NULL, 0, 0, NULL, "KERNELS",
+     "c, avx2, avx512bw, avx512 or amx; by default the best that this machine has"},
+    {"device", 0, OPTS_TEXT, offsetof(struct run_options, device), NULL, 0, 0, NULL, "DEVICE",
+     "cuda, or cuda:N for the machine's device N, computes; ranks take those behind it; by default the CPU does"},
+    {"layout", 0, OPTS_TEXT, offsetof(struct run_options, layout), NULL, 0, 0, NULL, "tp=N,pp=N",
+     "split each layer over tp ranks and the layers over pp stages, all threads right here; the output is the same"},
+    {"output", 'o', OPTS_CHOICE, offsetof(struct run_options, output), "text", 0, 0, "text|json", "FORMAT",
+     "of a single prompt's answer; json comes as one line at the end"},
+    {"stats", 0, OPTS_FLAG, offsetof(struct run_options, stats), NULL, 0, 0, NULL, NULL,
+     "print times and rates on standard error"},
+};
+
+static const struct opts opts = {
+    .usage = "shoal run [options] MODEL [PROMPT]",
+    .summary = "Runs a model right here, without a cluster. MODEL is a .gguf file, a Hugging Face folder,\n"
+               "or a name (see shoal pull).",
+    .details =
+        "PROMPT is a user's message where the model has a chat template, and a text to go on with elsewhere (or\n"
+        "with --raw). Text on standard input is added to it, or stands for it. Without either, at a terminal, a chat\n"
+        "begins; /help lists what it can do.\n"
+        "\n"
+        "A line of --jsonl is {\"id\", \"prompt\" | \"ids\" | \"messages\"} with any of max_tokens, temperature,\n"
+        "top_k, top_p, min_p, presence_penalty, frequency_penalty,\n"
+        "repetition_penalty, min_tokens, seed, stop, stop_ids, ignore_eos and tools; what it doesn't say comes from "
+        "the\n"
+        "options. \"prompt\" is always a text to go on with. Its answer is {\"id\", \"ids\", \"text\",\n"
+        "\"finish_reason\"}, or {\"id\", \"error\"} and exit code 1 in the end. A line of OpenAI's Batch API,\n"
+        "{\"custom_id\", \"method\", \"url\", \"body\"}, is answered in that API's form.\n"
+        "\n"
+        "Examples:\n"
+        "  shoal run model.gguf\n"
+        "  shoal run model.gguf \"Why is exercise good for you?\"\n"
+        "  cat report.txt | shoal run model.gguf \"Summarise:\"\n"
+        "  echo '{\"id\": 1, \"prompt\": \"Once upon a time\"}' | shoal run model.gguf --jsonl\n",
+    .entries = entries,
+    .entries_count = COUNT_OF(entries),
+    .positional_min = 1,
+    .positional_max = 2,
+};
+
+/* Prints what is new of the text; on a terminal, broken between words and without commands to it. */
+static void print_new(const struct run_stream *stream, size_t *printed, struct wrap *wrap)
+{
+    const struct bytes text = bytes_of(stream->text.data + *printed, stream->text.length - *printed);
+    struct buf shown;
+    buf_init(&shown, 4 * text.length + (1 << 20));
+    if (wrap->columns == 0)
+        buf_append_bytes(&shown, text);
+    else if (text.length > 0)
+        wrap_push(wrap, text, &shown);
+    if (wrap->columns > 0 && stream->done)
+        wrap_finish(wrap, &shown);
+    fwrite(shown.data, 1, shown.length, stdout);
+    fflush(stdout);
+    buf_free(&shown);
+    *printed = stream->text.length;
+}
+
+static enum status run_stream(const struct run_options *options, struct run_model *model, struct run_stream *stream,
+                              struct run_stats *stats, struct error *error)
+{
+    size_t printed = 0;
+    struct wrap wrap;
+    wrap_init(&wrap, terminal_columns(stdout, 0));
+    struct waiting *waiting = options->output == RUN_OUTPUT_TEXT ? waiting_begin(stream->prompt_tokens) : NULL;
+    enum status status = STATUS_OK;
+    while (status == STATUS_OK && !stream->done) {
+        struct engine_step out;
+        uint64_t begin_us = clock_mono_us();
+        status = engine_step(model->engine, clock_mono_us, &out, error);
+        if (status != STATUS_OK)
+            break;
+        run_stats_add(stats, &out, (double)(clock_mono_us() - begin_us) / 1e6);
+        for (size_t i = 0; i < out.events_count && !stream->done; i++) {
+            if (out.events[i].kind == BATCH_FINISHED)
+                run_stream_finish(stream, &out.events[i]);
+            else if (run_stream_token(stream, out.events[i].id))
+                engine_cancel(model->engine, stream->handle);
+        }
+        if (stream->text.length > 0) {
+            waiting_end(waiting);
+            waiting = NULL;
+        }
+        if (options->output == RUN_OUTPUT_TEXT)
+            print_new(stream, &printed, &wrap);
+    }
+    waiting_end(waiting);
+    wrap_free(&wrap);
+    return status;
+}
+
+static void print_answer(const struct run_options *options, const struct run_stream *stream)
+{
+    if (options->output == RUN_OUTPUT_TEXT) {
+        fputc('\n', stdout);
+        return;
+    }
+    struct buf line;
+    buf_init(&line, 512 << 20);
+    run_stream_json(stream, false, &line);
+    fwrite(line.data, 1, line.length, stdout);
+    buf_free(&line);
+}
+
+static int run_prompt(const struct run_options *options, struct run_model *model)
+{
+    struct error error = {0};
+    struct run_request request;
+    enum status status = run_request_of_options(options, model, &request, &error);
+    if (status != STATUS_OK)
+        return command_fail("run", status, &error);
+    struct run_stream *stream = run_stream_new(1);
+    struct run_stats stats = {0};
+    status = run_stream_submit(stream, model, &request, &error);
+    if (status == STATUS_OK)
+        status = run_stream(options, model, stream, &stats, &error);
+    if (status == STATUS_OK)
+        print_answer(options, stream);
+    if (status == STATUS_OK && (fflush(stdout) != 0 || ferror(stdout)))
+        status = error_set_errno(&error, STATUS_IO, errno, "the output cannot be written");
+    if (status == STATUS_OK && options->stats)
+        run_stats_print(&stats, model);
+    run_stream_free(stream);
+    run_request_free(&request);
+    return status == STATUS_OK ? EXIT_OK : command_fail("run", status, &error);
+}
+
+static int usage_error(const char *sentence)
+{
+    char text[300];
+    snprintf(text, sizeof(text), "%s (see shoal run --help)", sentence);
+    terminal_say("shoal run", text);
+    return EXIT_USAGE;
+}
+
+/* Nothing was asked, and somebody sits at the terminal. */
+static bool wants_chat(const struct run_options *options)
+{
+    return !options->jsonl && !options->raw && options->output == RUN_OUTPUT_TEXT && options->prompt == NULL &&
+           isatty(STDIN_FILENO) && isatty(STDOUT_FILENO);
+}
+
+/* A text to go on with may be empty, a question may not. */
+static bool asks_nothing(const struct run_options *options, const struct run_model *model)
+{
+    return options->prompt != NULL && !options->raw && model->template != NULL && piped_is_blank(options->prompt);
+}
+
+int command_run(int argc, char **argv)
+{
+    struct run_options options = {0};
+    char **positional;
+    size_t positional_count;
+    int exit_code;
+    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code))
+        return exit_code;
+    options.model_path = positional[0];
+    options.prompt = positional_count > 1 ? positional[1] : NULL;
+    if (options.jsonl && options.prompt != NULL)
+        return usage_error("--jsonl reads its prompts from standard input; PROMPT is one too many");
+    if (options.input != NULL && !options.jsonl)
+        return usage_error("--input needs --jsonl");
+    if (options.stop.count > STOP_STRINGS_MAX)
+        return usage_error("too many --stop");
+    if (!layout_parse(options.layout, &options.ranks, &options.stages))
+        return usage_error("--layout is tp=N, pp=N or tp=N,pp=N, each from 1 to 64");
+    char *read = NULL;
+    struct error error = {0};
+    const bool is_chat = wants_chat(&options);
+    if (!options.jsonl && !is_chat) {
+        if (options.prompt == NULL && isatty(STDIN_FILENO))
+            return usage_error("PROMPT is missing: shoal run MODEL \"…\" asks once");
+        enum status status = options.prompt == NULL ? piped_read("run", &read, &error)
+                                                    : piped_join("run", options.prompt, &read, &error);
+        if (status != STATUS_OK)
+            return command_fail("run", status, &error);
+        options.prompt = read;
+    }
+    struct run_model model;
+    enum status status = run_model_open(&options, &model, &error);
+    if (status == STATUS_OK && asks_nothing(&options, &model)) {
+        exit_code = usage_error("there is nothing to ask: PROMPT is empty");
+    } else {
+        if (status == STATUS_OK)
+            status = run_model_start(&options, &model, &error);
+        exit_code = status != STATUS_OK ? command_fail("run", status, &error)
+                    : options.jsonl     ? run_jsonl(&options, &model)
+                    : is_chat           ? run_chat(&options, &model)
+                                        : run_prompt(&options, &model);
+    }
+    run_model_close(&model);
+    mem_free(read);
+    return exit_code;
+}

@@ -1,0 +1,432 @@
+/* cli/tenants/budget: `shoal budget`: what a tenant or a key may use in a day, in a month or altogether. The coordinators hand the
+ * money out to the routers, which spend it without asking; so what is lost with a router stays held until somebody who
+ * knows says that it won't come back. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/terminal.h"
+#include "base/url.h"
+#include "cli/client/manage.h"
+#include "cli/common/amounts.h"
+#include "cli/common/command.h"
+#include "cli/tenants/budget_view.h"
+#include "cli/tenants/owner.h"
+#include "cli/tenants/price.h"
+
+enum { LEDGER_BYTES = 16, WHAT_BYTES = 400 };
+
+struct budget_options {
+    struct manage_options manage; /* the first, as its rows want it */
+    const char *tenant, *key, *accept, *alert_url;
+    const char *limits[BUDGET_KINDS]; /* as they were typed; NULL: not this one */
+    bool removed[BUDGET_KINDS];
+    uint64_t amounts[BUDGET_KINDS]; /* what `limits` say */
+    uint64_t accepted;
+    uint8_t ledger[LEDGER_BYTES];
+};
+
+/* clang-format off */
+#define TENANT {"tenant", 't', OPTS_TEXT, offsetof(struct budget_options, tenant), NULL, 0, 0, NULL, "TENANT", "whose budget it is"}
+#define KEY {"key", 'k', OPTS_TEXT, offsetof(struct budget_options, key), NULL, 0, 0, NULL, "ID", "or the key's alone, as `shoal key ls` shows it"}
+#define LIMIT(name, kind, value, help) \
+    {name, 0, OPTS_TEXT, offsetof(struct budget_options, limits[kind]), NULL, 0, 0, NULL, value, help}
+#define REMOVED(name, kind, help) \
+    {name, 0, OPTS_FLAG, offsetof(struct budget_options, removed[kind]), NULL, 0, 0, NULL, NULL, help}
+/* clang-format on */
+
+/* A command's own check of its words, before it looks for a cluster. */
+typedef enum status check_options(const struct manage *manage, struct budget_options *options, struct error *error);
+
+static int run(const struct opts *opts, int argc, char **argv, check_options *check, manage_act *act)
+{
+    struct budget_options options = {0};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, opts, argc, argv, &options, &exit_code))
+        return exit_code;
+    if (check(&manage, &options, &error) != STATUS_OK) {
+        (void)command_fail(manage.command, STATUS_INVALID, &error);
+        return EXIT_USAGE;
+    }
+    return manage_perform(&manage, act);
+}
+
+static enum status check_owner(const struct budget_options *options, bool may_be_all, struct error *error)
+{
+    if (options->tenant != NULL && options->key != NULL)
+        return error_set(error, STATUS_INVALID, "a budget is a tenant's or a key's: say --tenant or --key, not both");
+    if (options->tenant == NULL && options->key == NULL && !may_be_all)
+        return error_set(error, STATUS_INVALID, "say whose budget it is: --tenant NAME or --key ID");
+    return STATUS_OK;
+}
+
+static enum status find_owner(struct manage *manage, char owner[OWNER_BYTES], struct error *error)
+{
+    const struct budget_options *options = (const void *)manage->options;
+    return owner_find(manage, options->tenant, options->key, owner, error);
+}
+
+/* The owner's budgets as they are, one for each kind; those that there aren't have no owner. */
+static enum status find_budgets(struct manage *manage, const char *owner, struct proto_budget_report out[BUDGET_KINDS],
+                                struct error *error)
+{
+    const struct proto_budgets *budgets;
+    const enum status status = operator_budgets(manage->channel, owner, manage_ms_left(manage), &budgets, error);
+    memset(out, 0, BUDGET_KINDS * sizeof(*out));
+    for (size_t i = 0; status == STATUS_OK && i < budgets->budgets_count; i++) {
+        if (bytes_equal(budgets->budgets[i].owner, bytes_of_text(owner)))
+            out[budgets->budgets[i].kind] = budgets->budgets[i];
+    }
+    return status;
+}
+
+static bool is_there(const struct proto_budget_report *budget)
+{
+    return budget->owner.length > 0;
+}
+
+/* Set. */
+
+static const char no_alerts[] = "none";
+
+static enum status check_alert_url(const char *url, struct error *error)
+{
+    const char *fault = url != NULL && strcmp(url, no_alerts) != 0 ? url_fault(bytes_of_text(url)) : NULL;
+    return fault == NULL ? STATUS_OK
+                         : error_set(error, STATUS_INVALID,
+                                     "--alert-url is an address such as https://alerts.example.com/shoal, or none: "
+                                     "%.200s %s",
+                                     url, fault);
+}
+
+static enum status check_set(const struct manage *manage, struct budget_options *options, struct error *error)
+{
+    (void)manage;
+    bool is_any = false;
+    enum status status = check_alert_url(options->alert_url, error);
+    for (size_t kind = 0; kind < BUDGET_KINDS && status == STATUS_OK; kind++) {
+        char option[32];
+        const char *text = options->limits[kind];
+        snprintf(option, sizeof(option), "--%s", budget_name(kind));
+        is_any = is_any || text != NULL;
+        if (text != NULL && kind < PROTO_BUDGET_DAY_TOKENS)
+            status = money_read_amount(option, text, &options->amounts[kind], error);
+        else if (text != NULL && !amounts_read_tokens(text, &options->amounts[kind]))
+            status = error_set(error, STATUS_INVALID, "%s is a number of tokens such as 20M, 200k or 5000, not %s",
+                               option, text);
+    }
+    if (status == STATUS_OK)
+        status = check_owner(options, options->alert_url != NULL && !is_any, error);
+    return status == STATUS_OK && !is_any && options->alert_url == NULL
+               ? error_set(error, STATUS_INVALID, "say a limit, such as --month 500; see --help")
+               : status;
+}
+
+/* What routers hold can't be taken from them by a lower limit. */
+static enum status confirm_lower(struct manage *manage, const struct budget_options *options, const char *owner,
+                                 const struct proto_budget_report now[BUDGET_KINDS], struct error *error)
+{
+    char what[WHAT_BYTES] = "";
+    for (size_t kind = 0, used = 0; kind < BUDGET_KINDS; kind++) {
+        char limit[2 * MONEY_BYTES], spent[MONEY_BYTES], held[MONEY_BYTES];
+        if (options->limits[kind] == NULL || !is_there(&now[kind]) ||
+            options->amounts[kind] >= now[kind].spent + now[kind].held)
+            continue;
+        snprintf(what + used, sizeof(what) - used,
+                 "%sOf %s, %s are spent, and routers may spend %s more without asking: %s is less.",
+                 used > 0 ? " " : "", owner, budget_amount(kind, now[kind].spent, spent),
+                 budget_amount(kind, now[kind].held, held), budget_phrase(kind, options->amounts[kind], limit));
+        used = strlen(what);
+    }
+    return what[0] != '\0' ? manage_confirm(manage, what, error) : STATUS_OK;
+}
+
+static enum status put(struct manage *manage, const char *owner, size_t kind, struct error *error)
+{
+    const struct budget_options *options = (const void *)manage->options;
+    char phrase[2 * MONEY_BYTES];
+    const struct proto_cmd_budget_put command = {
+        .owner = bytes_of_text(owner), .kind = kind, .limit = options->amounts[kind]};
+    const enum status status = manage_propose(manage, PROTO_CMD_BUDGET_PUT, &command, error);
+    if (status == STATUS_OK)
+        fprintf(stderr, "%s may use %s\n", owner, budget_phrase(kind, options->amounts[kind], phrase));
+    else
+        error_prefix(error, "--%s", budget_name(kind));
+    return status;
+}
+
+/* Of the owner's budgets, or of all that have no address of their own. */
+static enum status put_alert(struct manage *manage, const char *owner, struct error *error)
+{
+    const struct budget_options *options = (const void *)manage->options;
+    const bool is_none = strcmp(options->alert_url, no_alerts) == 0;
+    const struct proto_cmd_alert_put command = {
+        .alert = {.owner = bytes_of_text(owner), .url = bytes_of_text(is_none ? "" : options->alert_url)}};
+    const enum status status = manage_propose(manage, PROTO_CMD_ALERT_PUT, &command, error);
+    if (status == STATUS_OK)
+        fprintf(stderr, "budgets of %s: %.*s%s\n", owner[0] != '\0' ? owner : "everybody",
+                is_none ? 0 : (int)url_host_length(options->alert_url), options->alert_url,
+                is_none ? "no address of their own" : " is told when 50, 80 and 100 % are used");
+    return status;
+}
+
+/* Money is spent only where tokens have a price. */
+static void tell_of_prices(struct manage *manage)
+{
+    const struct budget_options *options = (const void *)manage->options;
+    const struct proto_wanted *wanted;
+    bool is_money = false;
+    for (size_t kind = 0; kind < PROTO_BUDGET_DAY_TOKENS; kind++)
+        is_money = is_money || options->limits[kind] != NULL;
+    if (is_money && manage_wanted(manage, &wanted, NULL) == STATUS_OK && !price_is_any(wanted))
+        fprintf(stderr, "No model has a price, so nothing is spent; this sets one: "
+                        "shoal price set MODEL --input 0.15 --output 0.60\n");
+}
+
+/* Routers hear of a budget when it is new, and of its limit never. New ones come last, since the wait is for the last. */
+static enum status set(struct manage *manage, struct error *error)
+{
+    const struct budget_options *options = (const void *)manage->options;
+    char owner[OWNER_BYTES];
+    struct proto_budget_report now[BUDGET_KINDS];
+    bool is_known[BUDGET_KINDS], is_new = false;
+    enum status status = find_owner(manage, owner, error);
+    if (status == STATUS_OK)
+        status = find_budgets(manage, owner, now, error);
+    if (status == STATUS_OK)
+        status = confirm_lower(manage, options, owner, now, error);
+    if (status == STATUS_OK && options->alert_url != NULL)
+        status = put_alert(manage, owner, error);
+    for (size_t kind = 0; kind < BUDGET_KINDS && status == STATUS_OK; kind++) {
+        is_known[kind] = is_there(&now[kind]);
+        if (options->limits[kind] != NULL && is_known[kind])
+            status = put(manage, owner, kind, error);
+    }
+    for (size_t kind = 0; kind < BUDGET_KINDS && status == STATUS_OK; kind++) {
+        if (options->limits[kind] != NULL && !is_known[kind]) {
+            status = put(manage, owner, kind, error);
+            is_new = true;
+        }
+    }
+    if (status == STATUS_OK)
+        tell_of_prices(manage);
+    return status == STATUS_OK && is_new ? manage_tell_routers(manage, error) : status;
+}
+
+static int budget_set(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        TENANT,
+        KEY,
+        LIMIT("month", PROTO_BUDGET_MONTH, "AMOUNT", "money in a month"),
+        LIMIT("day", PROTO_BUDGET_DAY, "AMOUNT", "money in a day"),
+        LIMIT("total", PROTO_BUDGET_TOTAL, "AMOUNT", "money altogether"),
+        LIMIT("tokens-month", PROTO_BUDGET_MONTH_TOKENS, "TOKENS", "tokens in a month, input and output: 20M, 200k"),
+        LIMIT("tokens-day", PROTO_BUDGET_DAY_TOKENS, "TOKENS", "tokens in a day"),
+        LIMIT("tokens-total", PROTO_BUDGET_TOTAL_TOKENS, "TOKENS", "tokens altogether"),
+        {"alert-url", 0, OPTS_TEXT, offsetof(struct budget_options, alert_url), NULL, 0, 0, NULL, "URL",
+         "where to POST that 50, 80 and 100 % are used; none: nowhere"},
+        MANAGE_DIR,
+        MANAGE_YES,
+        MANAGE_TOLD_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal budget set --tenant TENANT|--key ID [options]",
+        .summary = "Says what a tenant or a key may use: what the options name, and nothing else.",
+        .details = "AMOUNT is in the currency of `shoal price`. Days and months are those\n"
+                   "of UTC. Where several budgets apply, each of them holds. --alert-url without a\n"
+                   "tenant or key is for all budgets whose tenant or key has none of its own.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
+    return run(&opts, argc, argv, check_set, set);
+}
+
+/* Show. */
+
+static enum status check_show(const struct manage *manage, struct budget_options *options, struct error *error)
+{
+    (void)manage;
+    return check_owner(options, true, error);
+}
+
+static enum status show(struct manage *manage, struct error *error)
+{
+    const struct budget_options *options = (const void *)manage->options;
+    char owner[OWNER_BYTES];
+    const struct proto_budgets *budgets;
+    enum status status = find_owner(manage, owner, error);
+    if (status == STATUS_OK)
+        status = operator_budgets(manage->channel, owner, manage_ms_left(manage), &budgets, error);
+    if (status == STATUS_OK) {
+        budget_view_list(budgets, manage->options->output == MANAGE_JSON, terminal_columns(stdout, 0), stdout);
+        if (budgets->budgets_count == 0 && manage->options->output != MANAGE_JSON)
+            fprintf(stderr, "There is no budget%s%s; this sets one: shoal budget set --%s --month 500\n",
+                    owner[0] != '\0' ? " of " : "", owner, options->key != NULL ? "key ID" : "tenant NAME");
+    }
+    return status;
+}
+
+static int budget_show(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {TENANT, KEY, MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
+    static const struct opts opts = {
+        .usage = "shoal budget show [options]",
+        .summary = "Shows budgets: all, or those of a tenant or a key.",
+        .details = "LEFT is what may still be used, and HELD the part of it that routers have at hand. A router that\n"
+                   "holds something and is silent is named below.",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
+    return run(&opts, argc, argv, check_show, show);
+}
+
+/* Remove. */
+
+static enum status check_remove(const struct manage *manage, struct budget_options *options, struct error *error)
+{
+    (void)manage;
+    bool is_any = false;
+    for (size_t kind = 0; kind < BUDGET_KINDS; kind++)
+        is_any = is_any || options->removed[kind];
+    const enum status status = check_owner(options, false, error);
+    return status == STATUS_OK && !is_any ? error_set(error, STATUS_INVALID, "say which, such as --month; see --help")
+                                          : status;
+}
+
+static enum status remove_budgets(struct manage *manage, struct error *error)
+{
+    const struct budget_options *options = (const void *)manage->options;
+    char owner[OWNER_BYTES], what[WHAT_BYTES];
+    struct proto_budget_report now[BUDGET_KINDS];
+    size_t used = 0;
+    enum status status = find_owner(manage, owner, error);
+    if (status == STATUS_OK)
+        status = find_budgets(manage, owner, now, error);
+    snprintf(what, sizeof(what), "%s is no more bound to ", owner);
+    for (size_t kind = 0; kind < BUDGET_KINDS && status == STATUS_OK; kind++) {
+        char phrase[2 * MONEY_BYTES];
+        if (!options->removed[kind])
+            continue;
+        if (!is_there(&now[kind]))
+            return error_set(error, STATUS_NOT_FOUND, "%s has no budget --%s; `shoal budget show` lists them", owner,
+                             budget_name(kind));
+        const size_t length = strlen(what);
+        snprintf(what + length, sizeof(what) - length, "%s%s", used++ > 0 ? ", " : "",
+                 budget_phrase(kind, now[kind].limit, phrase));
+    }
+    const size_t length = strlen(what);
+    snprintf(what + length, sizeof(what) - length, ".");
+    if (status == STATUS_OK)
+        status = manage_confirm(manage, what, error);
+    for (size_t kind = 0; kind < BUDGET_KINDS && status == STATUS_OK; kind++) {
+        const struct proto_cmd_budget_remove command = {.owner = bytes_of_text(owner), .kind = kind};
+        if (options->removed[kind])
+            status = manage_propose(manage, PROTO_CMD_BUDGET_REMOVE, &command, error);
+    }
+    if (status == STATUS_OK && (status = manage_tell_routers(manage, error)) == STATUS_OK)
+        fprintf(stderr, "%s\n", what);
+    return status;
+}
+
+static int budget_remove(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        TENANT,
+        KEY,
+        REMOVED("month", PROTO_BUDGET_MONTH, "money in a month"),
+        REMOVED("day", PROTO_BUDGET_DAY, "money in a day"),
+        REMOVED("total", PROTO_BUDGET_TOTAL, "money altogether"),
+        REMOVED("tokens-month", PROTO_BUDGET_MONTH_TOKENS, "tokens in a month"),
+        REMOVED("tokens-day", PROTO_BUDGET_DAY_TOKENS, "tokens in a day"),
+        REMOVED("tokens-total", PROTO_BUDGET_TOTAL_TOKENS, "tokens altogether"),
+        MANAGE_DIR,
+        MANAGE_YES,
+        MANAGE_TOLD_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal budget remove --tenant TENANT|--key ID [options]",
+        .summary = "Takes the named limits away, so that they no longer bound what is used.",
+        .details = "What was spent is kept until the month or day is over, and counts when the budget is set again.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
+    return run(&opts, argc, argv, check_remove, remove_budgets);
+}
+
+/* Release. */
+
+static enum status check_release(const struct manage *manage, struct budget_options *options, struct error *error)
+{
+    if (crypto_unhex(options->ledger, sizeof(options->ledger), manage->words[0]) != STATUS_OK)
+        return error_set(error, STATUS_INVALID,
+                         "LEDGER has 32 hexadecimal digits, as `shoal budget show` has it, not %s", manage->words[0]);
+    return options->accept != NULL ? money_read_amount("--accept", options->accept, &options->accepted, error)
+                                   : STATUS_OK;
+}
+
+static enum status release(struct manage *manage, struct error *error)
+{
+    const struct budget_options *options = (const void *)manage->options;
+    const struct bytes ledger = bytes_of(options->ledger, sizeof(options->ledger));
+    const struct proto_budgets *budgets;
+    struct budget_held held;
+    char money[MONEY_BYTES], tokens[64] = "";
+    enum status status = operator_budgets(manage->channel, "", manage_ms_left(manage), &budgets, error);
+    if (status != STATUS_OK)
+        return status;
+    if (!budget_held_by(budgets, ledger, &held))
+        return error_set(error, STATUS_NOT_FOUND,
+                         "no budget knows of this ledger; `shoal budget show -o json` has them");
+    const int name_length = (int)held.router.length;
+    const char *name = (const char *)held.router.data;
+    if (held.silent_ms < BUDGET_SILENT_MS)
+        return error_set(error, STATUS_INVALID, "router %.*s uses this ledger, and gives back by itself what it holds",
+                         name_length, name);
+    if (held.tokens > 0)
+        snprintf(tokens, sizeof(tokens), " and %" PRIu64 " tokens", held.tokens);
+    (void)money_write(held.money, 0, money);
+    if (options->accept == NULL || options->accepted < held.money)
+        return error_set(error, STATUS_CANCELLED,
+                         "If router %.*s still runs somewhere, %s%s more than the budgets allow may be spent. Nothing "
+                         "was done: --accept %s does it",
+                         name_length, name, money, tokens, money);
+    const struct proto_cmd_ledger_release command = {.ledger = ledger, .accepted = options->accepted};
+    status = manage_propose(manage, PROTO_CMD_LEDGER_RELEASE, &command, error);
+    if (status == STATUS_OK)
+        fprintf(stderr, "%s%s are free again, and this ledger is closed for good\n", money, tokens);
+    return status;
+}
+
+static int budget_release(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"accept", 0, OPTS_TEXT, offsetof(struct budget_options, accept), NULL, 0, 0, NULL, "AMOUNT",
+         "what may be spent beyond the budgets if the router still runs; without, the command only says how much"},
+        MANAGE_DIR,
+        MANAGE_DO_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal budget release [options] LEDGER",
+        .summary = "Frees what a lost router held of budgets.",
+        .details = "A router that is killed goes on with its ledger by itself. Whose machine lost power or is gone\n"
+                   "begins a new one, and what the old one held stays held until the day or month is over, or until\n"
+                   "this. `shoal budget show` names such ledgers.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    return run(&opts, argc, argv, check_release, release);
+}
+
+const struct command budget_commands[] = {
+    {"set", "say what a tenant or a key may use", budget_set},
+    {"show", "show what is spent, and what is left", budget_show},
+    {"remove", "take a limit away", budget_remove},
+    {"release", "free what a lost router held", budget_release},
+    {NULL, NULL, NULL},
+};

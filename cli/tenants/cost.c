@@ -1,0 +1,246 @@
+/* cli/tenants/cost: `shoal cost`: what was used, by whom, and what it costs. Asks the coordinators page by page, and for no more
+ * time at once than it has to add up, so that a year of hours needs no more memory than a day of them. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/mem.h"
+#include "base/terminal.h"
+#include "cli/client/manage.h"
+#include "cli/common/command.h"
+#include "cli/common/times.h"
+#include "cli/tenants/cost_view.h"
+#include "cli/tenants/price.h"
+
+enum { HOUR_S = 3600, CURRENCY_LETTERS = 3 };
+
+struct range {
+    uint64_t from_s, until_s;
+};
+
+struct cost_options {
+    struct manage_options manage; /* the first, as its rows want it */
+    const char *by, *since, *until, *currency;
+    struct range range; /* what these say, as the next */
+    struct cost_view view;
+};
+
+/* "30d" ago, or a date. */
+static enum status read_time(const char *option, const char *text, uint64_t now_s, uint64_t *out, struct error *error)
+{
+    uint64_t length_s;
+    if (text == NULL || times_parse_point(text, out)) {
+        return STATUS_OK;
+    }
+    if (!times_parse_length(text, &length_s) || length_s > now_s) {
+        return error_set(error, STATUS_INVALID,
+                         "%s is a length of time before now, such as 30d or 12h, or a date such as "
+                         "2026-12-01, not %s",
+                         option, text);
+    }
+    *out = now_s - length_s;
+    return STATUS_OK;
+}
+
+/* Usage is counted by the hour: an hour that has begun counts whole. */
+static enum status read_range(const struct cost_options *options, uint64_t now_s, struct range *out,
+                              struct error *error)
+{
+    *out = (struct range){.from_s = cost_begin(COST_MONTH, now_s), .until_s = now_s};
+    enum status status = read_time("--since", options->since, now_s, &out->from_s, error);
+    if (status == STATUS_OK) {
+        status = read_time("--until", options->until, now_s, &out->until_s, error);
+    }
+    if (status == STATUS_OK && out->from_s >= out->until_s) {
+        status = error_set(error, STATUS_INVALID, "--since has to be before --until, and before now");
+    }
+    out->from_s = cost_begin(COST_HOUR, out->from_s);
+    out->until_s = cost_begin(COST_HOUR, out->until_s + HOUR_S - 1);
+    return status;
+}
+
+/* The first of what the coordinators could not read is what is said. */
+static void take_missing(struct cost_view *view, struct bytes missing)
+{
+    if (view->missing[0] == '\0') {
+        snprintf(view->missing, sizeof(view->missing), "%.*s", (int)missing.length, (const char *)missing.data);
+    }
+}
+
+static enum status add_up(struct manage *manage, const struct range *range, struct cost_sum *sum,
+                          struct cost_view *view, struct error *error)
+{
+    struct proto_usage_ask question = {.from_hour = range->from_s / HOUR_S,
+                                       .until_hour = range->until_s / HOUR_S,
+                                       .nodes = cost_by_has(&sum->by, COST_NODE)};
+    const struct proto_usage *answer;
+    do {
+        const enum status status =
+            operator_usage(manage->channel, &question, (uint64_t)(manage->options->timeout_s * 1000), &answer, error);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        for (size_t i = 0; i < answer->rows_count; i++) {
+            const bool is_of_node = answer->rows[i].node.length > 0; /* an older coordinator has none */
+            const enum status added =
+                is_of_node == question.nodes ? cost_sum_add(sum, &answer->rows[i], error) : STATUS_OK;
+            if (added != STATUS_OK) {
+                return added;
+            }
+        }
+        take_missing(view, answer->missing);
+        if (answer->next != 0 && answer->next == question.after) {
+            return error_set(error, STATUS_INVALID, "the coordinators answer with the same page of usage again");
+        }
+        question.after = answer->next;
+    } while (question.after != 0);
+    return STATUS_OK;
+}
+
+/* One stretch of time, whose rows are in order among themselves. */
+static enum status show_range(struct manage *manage, const struct range *range, struct cost_view *view,
+                              struct error *error)
+{
+    struct cost_sum sum;
+    cost_sum_init(&sum, &view->by);
+    enum status status = add_up(manage, range, &sum, view, error);
+    if (status == STATUS_OK) {
+        size_t count;
+        const struct cost_row **rows = cost_sum_sorted(&sum, &count);
+        for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+            status = cost_view_add(view, rows[i], error);
+        }
+        mem_free(rows);
+    }
+    cost_sum_free(&sum);
+    return status;
+}
+
+/* Rows by the hour are asked for day by day, those by the day or month by the month. */
+static enum status show_all(struct manage *manage, const struct range *range, struct cost_view *view,
+                            struct error *error)
+{
+    const enum cost_column time = cost_by_time(&view->by);
+    enum status status = STATUS_OK;
+    for (struct range part = {.from_s = range->from_s}; part.from_s < range->until_s && status == STATUS_OK;
+         part.from_s = part.until_s) {
+        part.until_s =
+            time >= COST_TENANT ? range->until_s : cost_next(time == COST_HOUR ? COST_DAY : COST_MONTH, part.from_s);
+        part.until_s = MIN_OF(part.until_s, range->until_s);
+        status = show_range(manage, &part, view, error);
+    }
+    return status;
+}
+
+static void advise_prices(const struct cost_view *view, bool is_priced)
+{
+    if (view->total.node_us > 0) {
+        fprintf(stderr, "No node had a price; this sets one, from now on: shoal node set NODE --price 2.10\n");
+    } else if (!is_priced && !cost_by_has(&view->by, COST_NODE)) {
+        fprintf(stderr, "No model has a price; this sets one: shoal price set MODEL --input 0.15 --output 0.60\n");
+    }
+}
+
+static enum status show(struct manage *manage, struct error *error)
+{
+    const struct cost_options *options = (const void *)manage->options;
+    struct cost_view view = options->view;
+    const struct proto_wanted *wanted;
+    struct cost_labels labels;
+    enum status status = manage_wanted(manage, &wanted, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    const bool is_priced = price_is_any(wanted);
+    cost_labels_read(wanted, &labels);
+    view.labels = &labels;
+    cost_view_begin(&view);
+    status = show_all(manage, &options->range, &view, error);
+    cost_view_end(&view, status == STATUS_OK);
+    cost_labels_free(&labels);
+    if (status == STATUS_OK && (fflush(view.to) != 0 || ferror(view.to) != 0)) {
+        status = error_set(error, STATUS_IO, "the output can't be written");
+    }
+    if (status == STATUS_OK && view.missing[0] != '\0') {
+        return error_set(error, STATUS_CORRUPT,
+                         "these sums lack something: %s. The coordinators mend it by themselves: ask again in a moment",
+                         view.missing);
+    }
+    if (status == STATUS_OK && view.total.amount == 0 && view.format == COST_TABLE) {
+        advise_prices(&view, is_priced);
+    }
+    return status;
+}
+
+static bool is_currency(const char *text)
+{
+    return strlen(text) == CURRENCY_LETTERS && strspn(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") == CURRENCY_LETTERS;
+}
+
+static enum status read_options(struct cost_options *options, struct error *error)
+{
+    static const struct cost_by focus = {.columns = {COST_DAY, COST_TENANT, COST_KEY, COST_MODEL}, .count = 4};
+    struct cost_view *view = &options->view;
+    *view = (struct cost_view){.format = (enum cost_format)options->manage.output,
+                               .by = focus,
+                               .currency = options->currency,
+                               .columns = terminal_columns(stdout, 0),
+                               .to = stdout};
+    if (view->format == COST_FOCUS && options->by != NULL) {
+        return error_set(error, STATUS_INVALID, "-o focus has rows by day, tenant, key and model: leave --by out");
+    }
+    if (!is_currency(options->currency)) {
+        return error_set(error, STATUS_INVALID, "--currency has three capital letters, such as USD or EUR, not %s",
+                         options->currency);
+    }
+    enum status status = STATUS_OK;
+    if (view->format != COST_FOCUS) {
+        status = cost_by_read(options->by != NULL ? options->by : "tenant,model", &view->by, error);
+    }
+    if (status == STATUS_OK) {
+        status = read_range(options, clock_wall_us() / 1000000, &options->range, error);
+    }
+    view->since_s = options->range.from_s;
+    view->until_s = options->range.until_s;
+    return status;
+}
+
+int command_cost(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"by", 0, OPTS_TEXT, offsetof(struct cost_options, by), NULL, 0, 0, NULL, "WHAT,WHAT",
+         "a row for each: hour, day, month, tenant, key, model (default: tenant,model); node: what the machines' time "
+         "cost, for which model, or idle"},
+        {"since", 0, OPTS_TEXT, offsetof(struct cost_options, since), NULL, 0, 0, NULL, "TIME",
+         "from when on: 30d, 12h, or a date, 2026-12-01 (default: this month's first day)"},
+        {"until", 0, OPTS_TEXT, offsetof(struct cost_options, until), NULL, 0, 0, NULL, "TIME",
+         "up to when, likewise; a date's own day is not in it (default: now)"},
+        {"output", 'o', OPTS_CHOICE, offsetof(struct manage_options, output), "table", 0, 0, "table|json|csv|focus",
+         "FORMAT", "how to print; focus: the FinOps specification FOCUS 1.2, as CSV"},
+        {"currency", 0, OPTS_TEXT, offsetof(struct cost_options, currency), "USD", 0, 0, NULL, "CODE",
+         "in which the prices are; only FOCUS names it"},
+        MANAGE_DIR,
+        MANAGE_ASK_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal cost [options]",
+        .summary = "Shows what was used, by whom, and what it costs.",
+        .details =
+            "Input has the cached tokens in it, as in the usage of the answers. Times are in UTC, whole hours.\n"
+            "Amounts are exact; `shoal price` has the prices. What was used within the last seconds may be missing.",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
+    struct cost_options options = {0};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    if (read_options(&options, &error) != STATUS_OK) {
+        (void)command_fail(manage.command, STATUS_INVALID, &error);
+        return EXIT_USAGE;
+    }
+    return manage_perform(&manage, show);
+}

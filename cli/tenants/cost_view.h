@@ -1,0 +1,55 @@
+/* cli/tenants/cost_view: what was used and what it costs, as a table, JSON, CSV, or a FOCUS data set.
+ *
+ * Takes rows as they are added up, one stretch of time after the other, and writes them at once; only a table waits for
+ * its end. */
+#ifndef SHOAL_CLI_TENANTS_COST_VIEW_H
+#define SHOAL_CLI_TENANTS_COST_VIEW_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+
+#include "cli/common/csv.h"
+#include "cli/common/table.h"
+#include "cli/tenants/cost_sum.h"
+
+enum cost_format { COST_TABLE, COST_JSON, COST_CSV, COST_FOCUS };
+
+/* What keys are called, by their ids. */
+struct cost_labels {
+    struct map by_id;
+    struct arena arena;
+};
+
+void cost_labels_read(const struct proto_wanted *wanted, struct cost_labels *out);
+void cost_labels_free(struct cost_labels *labels);
+/* Empty: it has none, or is gone. */
+struct bytes cost_labels_find(const struct cost_labels *labels, struct bytes id);
+
+struct cost_view {
+    enum cost_format format;
+    struct cost_by by;
+    const struct cost_labels *labels;
+    const char *currency;      /* as ISO 4217 has it; FOCUS wants to know */
+    uint64_t since_s, until_s; /* what was asked for */
+    size_t columns;            /* of a line of a table; 0: any */
+    FILE *to;
+    char missing[481]; /* what could not be read, so that the sums lack it; empty: nothing */
+    /* Its own. */
+    struct cost_numbers total;
+    size_t rows;
+    struct csv text;
+    struct table *table;
+    size_t decimals;                   /* that the table's amounts need */
+    const struct cost_number *numbers; /* that rows have, the amount last */
+    size_t numbers_count;
+};
+
+void cost_view_begin(struct cost_view *view);
+/* LIMIT: a table would be longer than anybody reads, or the total too large. */
+MUST_CHECK enum status cost_view_add(struct cost_view *view, const struct cost_row *row, struct error *error);
+/* Not whole: what could not be shown to its end gets none. */
+void cost_view_end(struct cost_view *view, bool is_whole);
+
+#endif

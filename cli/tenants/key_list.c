@@ -1,0 +1,159 @@
+/* cli/tenants/key_list.c: see key_list.h. */
+#include "cli/tenants/key_list.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/json.h"
+#include "base/mem.h"
+#include "base/terminal.h"
+#include "cli/common/json_member.h"
+#include "cli/common/table.h"
+#include "cli/common/times.h"
+
+enum { TEXT_BYTES = 512, OUTPUT_MAX = 256 << 20, DATE_LENGTH = 10 };
+
+static struct key_item *item_of(struct key_list *list, const char *id)
+{
+    for (size_t i = 0; i < list->count; i++) {
+        if (strcmp(list->items[i].id, id) == 0) {
+            return &list->items[i];
+        }
+    }
+    snprintf(list->items[list->count].id, KEY_ID_BYTES, "%s", id);
+    return &list->items[list->count++];
+}
+
+void key_list_read(const struct proto_wanted *wanted, struct key_list *out)
+{
+    *out = (struct key_list){.items = mem_new_array(struct key_item, MAX_OF(wanted->keys_count, (size_t)1))};
+    for (size_t i = 0; i < wanted->keys_count; i++) {
+        const struct proto_view_key *key = &wanted->keys[i];
+        char id[KEY_ID_BYTES];
+        key_secret_id_of(key, id);
+        struct key_item *item = item_of(out, id);
+        *(key->replaced ? &item->former : &item->now) = key;
+    }
+    for (size_t i = 0; i < out->count; i++) {
+        struct key_item *item = &out->items[i];
+        if (item->now == NULL) { /* the newest hash was taken away alone */
+            item->now = item->former;
+            item->former = NULL;
+        }
+    }
+}
+
+void key_list_free(struct key_list *list)
+{
+    mem_free(list->items);
+}
+
+const struct key_item *key_list_find(const struct key_list *list, const char *id_or_key)
+{
+    uint8_t hash[CRYPTO_HASH_BYTES];
+    key_secret_hash(id_or_key, hash);
+    for (size_t i = 0; i < list->count; i++) {
+        const struct key_item *item = &list->items[i];
+        const struct bytes wanted = bytes_of(hash, sizeof(hash));
+        if (strcmp(item->id, id_or_key) == 0 || bytes_equal(item->now->hash, wanted) ||
+            (item->former != NULL && bytes_equal(item->former->hash, wanted))) {
+            return item;
+        }
+    }
+    return NULL;
+}
+
+static const char *tier_name(uint64_t tier)
+{
+    static const char *const names[] = {
+        [PROTO_TIER_DEFAULT] = "default", [PROTO_TIER_FLEX] = "flex", [PROTO_TIER_PRIORITY] = "priority"};
+    return names[MIN_OF(tier, (uint64_t)PROTO_TIER_PRIORITY)];
+}
+
+static void show_json(const struct key_list *list)
+{
+    struct buf out;
+    buf_init(&out, OUTPUT_MAX);
+    buf_append_u8(&out, '[');
+    for (size_t i = 0; i < list->count; i++) {
+        const struct key_item *item = &list->items[i];
+        const struct proto_view_key *key = item->now;
+        buf_append_text(&out, i > 0 ? ",\n {" : "{");
+        json_member_text(&out, "id", bytes_of_text(item->id));
+        buf_append_text(&out, ", ");
+        json_member_text(&out, "tenant", key->tenant);
+        buf_append_text(&out, ", ");
+        json_member_text(&out, "label", key->label);
+        buf_append_text(&out, key->models_count > 0 ? ", \"models\": [" : ", \"models\": null");
+        for (size_t j = 0; j < key->models_count; j++) {
+            buf_append_text(&out, j > 0 ? ", " : "");
+            json_write_string(&out, key->models[j].name);
+        }
+        buf_append_text(&out, key->models_count > 0 ? "], " : ", ");
+        json_member_time(&out, "created", key->created_s);
+        buf_append_text(&out, ", ");
+        json_member_time(&out, "expires", key->expires_s);
+        buf_append_text(&out, ", ");
+        json_member_time(&out, "former_expires", item->former != NULL ? item->former->expires_s : 0);
+        buf_append_text(&out, ", ");
+        json_member_text(&out, "tier", bytes_of_text(tier_name(key->tier)));
+        buf_append_u8(&out, '}');
+    }
+    printf("%s]\n", buf_text(&out));
+    buf_free(&out);
+}
+
+static const char *date(uint64_t seconds, char out[TIMES_BYTES])
+{
+    if (seconds == 0) {
+        return "-";
+    }
+    (void)times_write(seconds, out);
+    out[DATE_LENGTH] = '\0';
+    return out;
+}
+
+static void add_row(struct table *table, const struct key_item *item)
+{
+    const struct proto_view_key *key = item->now;
+    char tenant[TEXT_BYTES], label[TEXT_BYTES], models[TEXT_BYTES] = "all", created[TIMES_BYTES], expires[TIMES_BYTES];
+    snprintf(tenant, sizeof(tenant), "%.*s", (int)key->tenant.length, (const char *)key->tenant.data);
+    snprintf(label, sizeof(label), "%.*s", (int)key->label.length, (const char *)key->label.data);
+    for (size_t i = 0, used = 0; i < key->models_count && used < sizeof(models); i++) {
+        used += (size_t)snprintf(models + used, sizeof(models) - used, "%s%.*s", i > 0 ? ", " : "",
+                                 (int)key->models[i].name.length, (const char *)key->models[i].name.data);
+    }
+    const char *shown = label[0] != '\0' ? label : "-"; /* first, where a table is shortened */
+    const char *const cells[] = {shown, item->id, tenant, date(key->created_s, created), date(key->expires_s, expires),
+                                 models};
+    table_add(table, cells);
+    if (key->tier != PROTO_TIER_DEFAULT) {
+        char note[TEXT_BYTES];
+        snprintf(note, sizeof(note), "tier %s", tier_name(key->tier));
+        table_note(table, note);
+    }
+    if (item->former != NULL) {
+        char until[TIMES_BYTES], note[TEXT_BYTES];
+        snprintf(note, sizeof(note), "replaced; the former key holds until %s",
+                 times_write(item->former->expires_s, until));
+        table_note(table, note);
+    }
+}
+
+void key_list_show(const struct key_list *list, bool as_json)
+{
+    if (as_json) {
+        show_json(list);
+        return;
+    }
+    const char *const head[] = {"LABEL", "ID", "TENANT", "CREATED", "EXPIRES", "MODELS"};
+    struct table *table = table_new(COUNT_OF(head));
+    table_add(table, head);
+    for (size_t i = 0; i < list->count; i++) {
+        add_row(table, &list->items[i]);
+    }
+    const struct table_look look = {.width = terminal_columns(stdout, 0), .folds = true};
+    table_print_as(table, &look, stdout);
+    table_free(table);
+}

@@ -1,0 +1,338 @@
+/* cli/tenants/limit: `shoal limit`: how much a tenant or a key may use in a minute, and how many answers it may have under way. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "cli/client/manage.h"
+#include "cli/common/amounts.h"
+#include "cli/common/command.h"
+#include "cli/common/json_member.h"
+#include "cli/common/table.h"
+#include "cli/tenants/key_list.h"
+#include "cli/tenants/owner.h"
+#include "sched/share.h"
+
+enum { WHAT_BYTES = 400, NUMBER_BYTES = 24, OUTPUT_MAX = 64 << 20 };
+
+struct limit_options {
+    struct manage_options manage; /* the first, as its rows want it */
+    const char *tenant, *key;
+    const char *limits[LIMIT_KINDS]; /* as they were typed; NULL: not this one */
+    bool removed[LIMIT_KINDS];
+    uint64_t amounts[LIMIT_KINDS]; /* what `limits` say */
+};
+
+static const char *const names[LIMIT_KINDS] = {
+    [LIMIT_REQUESTS] = "requests", [LIMIT_TOKENS] = "tokens", [LIMIT_STREAMS] = "streams"};
+static const char *const units[LIMIT_KINDS] = {
+    [LIMIT_REQUESTS] = "requests a minute", [LIMIT_TOKENS] = "tokens a minute", [LIMIT_STREAMS] = "answers at once"};
+
+/* clang-format off */
+#define TENANT {"tenant", 't', OPTS_TEXT, offsetof(struct limit_options, tenant), NULL, 0, 0, NULL, "TENANT", "whose limit it is"}
+#define KEY {"key", 'k', OPTS_TEXT, offsetof(struct limit_options, key), NULL, 0, 0, NULL, "ID", "or the key's alone, as `shoal key ls` shows it"}
+#define LIMIT(name, kind, value, help) \
+    {name, 0, OPTS_TEXT, offsetof(struct limit_options, limits[kind]), NULL, 0, 0, NULL, value, help}
+#define REMOVED(name, kind, help) \
+    {name, 0, OPTS_FLAG, offsetof(struct limit_options, removed[kind]), NULL, 0, 0, NULL, NULL, help}
+/* clang-format on */
+
+/* A command's own check of its words, before it looks for a cluster. */
+typedef enum status check_options(struct limit_options *options, struct error *error);
+
+static int run(const struct opts *opts, int argc, char **argv, check_options *check, manage_act *act)
+{
+    struct limit_options options = {0};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, opts, argc, argv, &options, &exit_code))
+        return exit_code;
+    if (check(&options, &error) != STATUS_OK) {
+        (void)command_fail(manage.command, STATUS_INVALID, &error);
+        return EXIT_USAGE;
+    }
+    return manage_perform(&manage, act);
+}
+
+static enum status check_owner(const struct limit_options *options, bool may_be_all, struct error *error)
+{
+    if (options->tenant != NULL && options->key != NULL)
+        return error_set(error, STATUS_INVALID, "a limit is a tenant's or a key's: say --tenant or --key, not both");
+    if (options->tenant == NULL && options->key == NULL && !may_be_all)
+        return error_set(error, STATUS_INVALID, "say whose limit it is: --tenant NAME or --key ID");
+    return STATUS_OK;
+}
+
+static enum status find_owner(struct manage *manage, char owner[OWNER_BYTES], struct error *error)
+{
+    const struct limit_options *options = (const void *)manage->options;
+    return owner_find(manage, options->tenant, options->key, owner, error);
+}
+
+static enum status propose(struct manage *manage, const char *owner, uint64_t kinds,
+                           const uint64_t amounts[LIMIT_KINDS], struct error *error)
+{
+    const struct proto_cmd_limit_put command = {.owner = bytes_of_text(owner),
+                                                .kinds = kinds,
+                                                .requests = amounts[LIMIT_REQUESTS],
+                                                .tokens = amounts[LIMIT_TOKENS],
+                                                .streams = amounts[LIMIT_STREAMS]};
+    const enum status status = manage_propose(manage, PROTO_CMD_LIMIT_PUT, &command, error);
+    return status == STATUS_OK ? manage_tell_routers(manage, error) : status;
+}
+
+/* ", 600 requests a minute" */
+static void add_phrase(char what[WHAT_BYTES], size_t kind, uint64_t amount, bool is_first)
+{
+    const size_t length = strlen(what);
+    snprintf(what + length, WHAT_BYTES - length, "%s%" PRIu64 " %s", is_first ? "" : ", ", amount, units[kind]);
+}
+
+/* Set. */
+
+/* "600/min", or 600 alone. */
+static bool read_amount(const char *text, size_t kind, uint64_t *amount)
+{
+    char number[NUMBER_BYTES];
+    const char *slash = strchr(text, '/');
+    const size_t length = slash != NULL ? (size_t)(slash - text) : strlen(text);
+    if (length >= sizeof(number) || (slash != NULL && (kind == LIMIT_STREAMS || strcmp(slash, "/min") != 0)))
+        return false;
+    snprintf(number, sizeof(number), "%.*s", (int)length, text);
+    return amounts_read_tokens(number, amount) && *amount > 0;
+}
+
+static enum status check_set(struct limit_options *options, struct error *error)
+{
+    bool is_any = false;
+    enum status status = check_owner(options, false, error);
+    for (size_t kind = 0; kind < LIMIT_KINDS && status == STATUS_OK; kind++) {
+        const char *text = options->limits[kind];
+        is_any = is_any || text != NULL;
+        if (text != NULL && !read_amount(text, kind, &options->amounts[kind]))
+            status = error_set(error, STATUS_INVALID, "--%s is a number such as %s, not %s%s", names[kind],
+                               kind == LIMIT_STREAMS ? "32" : "600/min or 200k/min", text,
+                               strcmp(text, "0") == 0 ? "; `shoal limit remove` takes a limit away" : "");
+    }
+    return status == STATUS_OK && !is_any
+               ? error_set(error, STATUS_INVALID, "say a limit, such as --requests 600/min; see --help")
+               : status;
+}
+
+static enum status set(struct manage *manage, struct error *error)
+{
+    const struct limit_options *options = (const void *)manage->options;
+    char owner[OWNER_BYTES], what[WHAT_BYTES] = "";
+    uint64_t kinds = 0;
+    enum status status = find_owner(manage, owner, error);
+    for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
+        if (options->limits[kind] != NULL) {
+            add_phrase(what, kind, options->amounts[kind], kinds == 0);
+            kinds |= UINT64_C(1) << kind;
+        }
+    }
+    if (status == STATUS_OK && (status = propose(manage, owner, kinds, options->amounts, error)) == STATUS_OK)
+        fprintf(stderr, "%s may have %s\n", owner, what);
+    return status;
+}
+
+static int limit_set(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        TENANT,
+        KEY,
+        LIMIT("requests", LIMIT_REQUESTS, "N/min", "requests in a minute: 600/min"),
+        LIMIT("tokens", LIMIT_TOKENS, "N/min", "tokens in a minute, input and output: 200k/min"),
+        LIMIT("streams", LIMIT_STREAMS, "N", "answers under way at once: 32"),
+        MANAGE_DIR,
+        MANAGE_TOLD_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal limit set --tenant TENANT|--key ID [options]",
+        .summary = "Says how fast a tenant or a key may use the cluster: what the options name, and nothing else.",
+        .details = "Where a tenant and its key have limits, both hold. Whoever reaches one gets a 429 that\n"
+                   "says when to come again.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
+    return run(&opts, argc, argv, check_set, set);
+}
+
+/* Show. */
+
+struct limit_row {
+    char owner[OWNER_BYTES];
+    uint64_t limits[LIMIT_KINDS];
+};
+
+static void add_row(struct limit_row *rows, size_t *count, const struct limit_row *row, const char *wanted)
+{
+    const bool has_any = (row->limits[LIMIT_REQUESTS] | row->limits[LIMIT_TOKENS] | row->limits[LIMIT_STREAMS]) != 0;
+    if (has_any && (wanted[0] == '\0' || strcmp(wanted, row->owner) == 0))
+        rows[(*count)++] = *row;
+}
+
+/* Tenants first. `rows` has room for all of them and all keys. */
+static size_t read_rows(const struct proto_wanted *wanted, const char *owner, struct limit_row *rows)
+{
+    size_t count = 0;
+    struct key_list keys;
+    for (size_t i = 0; i < wanted->tenants_count; i++) {
+        const struct proto_view_tenant *tenant = &wanted->tenants[i];
+        struct limit_row row = {.limits = {tenant->limit_requests, tenant->limit_tokens, tenant->limit_streams}};
+        snprintf(row.owner, sizeof(row.owner), "tenant/%.*s", (int)tenant->name.length,
+                 (const char *)tenant->name.data);
+        add_row(rows, &count, &row, owner);
+    }
+    key_list_read(wanted, &keys);
+    for (size_t i = 0; i < keys.count; i++) {
+        const struct proto_view_key *key = keys.items[i].now != NULL ? keys.items[i].now : keys.items[i].former;
+        struct limit_row row = {.limits = {key->limit_requests, key->limit_tokens, key->limit_streams}};
+        snprintf(row.owner, sizeof(row.owner), "key/%s", keys.items[i].id);
+        add_row(rows, &count, &row, owner);
+    }
+    key_list_free(&keys);
+    return count;
+}
+
+static void show_json(const struct limit_row *rows, size_t count)
+{
+    struct buf out;
+    buf_init(&out, OUTPUT_MAX);
+    for (size_t i = 0; i < count; i++) {
+        buf_append_text(&out, i > 0 ? ",\n {" : "{");
+        json_member_text(&out, "owner", bytes_of_text(rows[i].owner));
+        for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
+            buf_printf(&out, ", \"%s\": ", names[kind]);
+            if (rows[i].limits[kind] != 0)
+                buf_printf(&out, "%" PRIu64, rows[i].limits[kind]);
+            else
+                buf_append_text(&out, "null");
+        }
+        buf_append_u8(&out, '}');
+    }
+    printf("[%s]\n", buf_text(&out));
+    buf_free(&out);
+}
+
+static void show_table(const struct limit_row *rows, size_t count)
+{
+    const char *const head[] = {"OWNER", "REQUESTS/MIN", "TOKENS/MIN", "STREAMS"};
+    struct table *table = table_new(COUNT_OF(head));
+    table->is_number[1] = table->is_number[2] = table->is_number[3] = true;
+    table_add(table, head);
+    for (size_t i = 0; i < count; i++) {
+        char texts[LIMIT_KINDS][NUMBER_BYTES];
+        for (size_t kind = 0; kind < LIMIT_KINDS; kind++)
+            snprintf(texts[kind], NUMBER_BYTES, rows[i].limits[kind] != 0 ? "%" PRIu64 : "-", rows[i].limits[kind]);
+        const char *const cells[] = {rows[i].owner, texts[LIMIT_REQUESTS], texts[LIMIT_TOKENS], texts[LIMIT_STREAMS]};
+        table_add(table, cells);
+    }
+    table_print(table, stdout);
+    table_free(table);
+}
+
+static enum status check_show(struct limit_options *options, struct error *error)
+{
+    return check_owner(options, true, error);
+}
+
+static enum status show(struct manage *manage, struct error *error)
+{
+    const struct proto_wanted *wanted;
+    char owner[OWNER_BYTES];
+    enum status status = find_owner(manage, owner, error);
+    if (status != STATUS_OK || (status = manage_wanted(manage, &wanted, error)) != STATUS_OK)
+        return status;
+    struct limit_row *rows = mem_new_array(struct limit_row, wanted->tenants_count + wanted->keys_count + 1);
+    const size_t count = read_rows(wanted, owner, rows);
+    (manage->options->output == MANAGE_JSON ? show_json : show_table)(rows, count);
+    if (count == 0 && manage->options->output != MANAGE_JSON)
+        fprintf(stderr, "There is no limit%s%s; this sets one: shoal limit set --tenant NAME --requests 600/min\n",
+                owner[0] != '\0' ? " of " : "", owner);
+    mem_free(rows);
+    return STATUS_OK;
+}
+
+static int limit_show(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {TENANT, KEY, MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
+    static const struct opts opts = {.usage = "shoal limit show [options]",
+                                     .summary = "Shows limits: all, or those of a tenant or a key.",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries)};
+    return run(&opts, argc, argv, check_show, show);
+}
+
+/* Remove. */
+
+static enum status check_remove(struct limit_options *options, struct error *error)
+{
+    return check_owner(options, false, error);
+}
+
+static enum status remove_limits(struct manage *manage, struct error *error)
+{
+    const struct limit_options *options = (const void *)manage->options;
+    const bool all =
+        !options->removed[LIMIT_REQUESTS] && !options->removed[LIMIT_TOKENS] && !options->removed[LIMIT_STREAMS];
+    static const uint64_t none[LIMIT_KINDS];
+    const struct proto_wanted *wanted;
+    char owner[OWNER_BYTES], what[WHAT_BYTES];
+    uint64_t kinds = 0;
+    enum status status = find_owner(manage, owner, error);
+    if (status != STATUS_OK || (status = manage_wanted(manage, &wanted, error)) != STATUS_OK)
+        return status;
+    struct limit_row *rows = mem_new_array(struct limit_row, wanted->tenants_count + wanted->keys_count + 1);
+    const size_t count = read_rows(wanted, owner, rows);
+    snprintf(what, sizeof(what), "%s is no more bound to ", owner);
+    for (size_t kind = 0; kind < LIMIT_KINDS && status == STATUS_OK; kind++) {
+        const uint64_t limit = count > 0 ? rows[0].limits[kind] : 0;
+        if (limit != 0 && (all || options->removed[kind])) {
+            add_phrase(what, kind, limit, kinds == 0);
+            kinds |= UINT64_C(1) << kind;
+        } else if (options->removed[kind]) {
+            status = error_set(error, STATUS_NOT_FOUND, "%s has no limit --%s; `shoal limit show` lists them", owner,
+                               names[kind]);
+        }
+    }
+    mem_free(rows);
+    if (status == STATUS_OK && kinds == 0)
+        status = error_set(error, STATUS_NOT_FOUND, "%s has no limit; `shoal limit show` lists them", owner);
+    const size_t length = strlen(what);
+    snprintf(what + length, sizeof(what) - length, ".");
+    if (status == STATUS_OK)
+        status = manage_confirm(manage, what, error);
+    if (status == STATUS_OK && (status = propose(manage, owner, kinds, none, error)) == STATUS_OK)
+        fprintf(stderr, "%s\n", what);
+    return status;
+}
+
+static int limit_remove(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        TENANT,
+        KEY,
+        REMOVED("requests", LIMIT_REQUESTS, "requests in a minute"),
+        REMOVED("tokens", LIMIT_TOKENS, "tokens in a minute"),
+        REMOVED("streams", LIMIT_STREAMS, "answers under way at once"),
+        MANAGE_DIR,
+        MANAGE_YES,
+        MANAGE_TOLD_TIMEOUT,
+    };
+    static const struct opts opts = {.usage = "shoal limit remove --tenant TENANT|--key ID [options]",
+                                     .summary = "Takes the named limits away, or all where none is named.",
+                                     .details = COMMAND_EXIT_CODES,
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries)};
+    return run(&opts, argc, argv, check_remove, remove_limits);
+}
+
+const struct command limit_commands[] = {
+    {"set", "say what a tenant or a key may use in a minute", limit_set},
+    {"show", "show the limits that there are", limit_show},
+    {"remove", "take limits away", limit_remove},
+    {NULL, NULL, NULL},
+};

@@ -1,0 +1,225 @@
+/* cli/tenants/price: `shoal price`: what the tokens of each model cost. A request pays the prices that it was admitted with. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/check.h"
+#include "base/terminal.h"
+#include "cli/client/manage.h"
+#include "cli/common/command.h"
+#include "cli/common/json_member.h"
+#include "cli/common/money.h"
+#include "cli/common/table.h"
+#include "cli/tenants/price.h"
+
+enum { PRICES_OUTPUT_MAX = 1 << 20, NAME_BYTES = 97 };
+
+struct prices {
+    uint64_t input, cached, output; /* of a token; UINT64_MAX: as it is */
+};
+
+struct price_options {
+    struct manage_options manage; /* the first, as its rows want it */
+    const char *input, *cached, *output;
+    struct prices prices; /* what these three say */
+};
+
+static enum status read_one(const char *option, const char *text, uint64_t *price, struct error *error)
+{
+    uint64_t amount;
+    *price = UINT64_MAX;
+    const enum status status = text != NULL ? money_read(option, text, &amount, error) : STATUS_OK;
+    if (text != NULL && status == STATUS_OK) {
+        *price = amount / MONEY_PRICED_TOKENS;
+    }
+    return status;
+}
+
+static enum status read_prices(struct price_options *options, struct error *error)
+{
+    if (options->input == NULL && options->cached == NULL && options->output == NULL) {
+        return error_set(error, STATUS_INVALID, "say a price, such as --input 0.15 --output 0.60; see --help");
+    }
+    enum status status = read_one("--input", options->input, &options->prices.input, error);
+    if (status == STATUS_OK) {
+        status = read_one("--cached", options->cached, &options->prices.cached, error);
+    }
+    return status == STATUS_OK ? read_one("--output", options->output, &options->prices.output, error) : status;
+}
+
+static bool has_price(const struct proto_view_model *model)
+{
+    return model->price_input != 0 || model->price_cached != 0 || model->price_output != 0;
+}
+
+bool price_is_any(const struct proto_wanted *wanted)
+{
+    bool is_any = false;
+    for (size_t i = 0; i < wanted->models_count; i++) {
+        is_any = is_any || has_price(&wanted->models[i]);
+    }
+    return is_any;
+}
+
+/* Cached input is never free by an oversight: until it has a price, it costs what other input does. */
+static void apply(const struct prices *prices, struct proto_view_model *model)
+{
+    const bool is_first = !has_price(model);
+    model->price_input = prices->input != UINT64_MAX ? prices->input : model->price_input;
+    model->price_output = prices->output != UINT64_MAX ? prices->output : model->price_output;
+    model->price_cached = prices->cached != UINT64_MAX ? prices->cached
+                          : is_first                   ? model->price_input
+                                                       : model->price_cached;
+}
+
+static const char *write_price(uint64_t price, char out[MONEY_BYTES])
+{
+    return money_write(price * MONEY_PRICED_TOKENS, 0, out);
+}
+
+static void say(const char *name, const struct proto_view_model *model)
+{
+    char input[MONEY_BYTES], cached[MONEY_BYTES], output[MONEY_BYTES];
+    fprintf(stderr, "a million tokens of %s cost %s input, %s cached input, %s output\n", name,
+            write_price(model->price_input, input), write_price(model->price_cached, cached),
+            write_price(model->price_output, output));
+}
+
+/* Proposes the prices for the model as it was read, so that others who change it meanwhile keep what is theirs. */
+static enum status set(struct manage *manage, struct error *error)
+{
+    const struct price_options *options = (const void *)manage->options;
+    const char *name = manage->words[0];
+    struct proto_cmd_model_put command;
+    enum status status;
+    do {
+        const struct proto_wanted *wanted;
+        if ((status = manage_wanted(manage, &wanted, error)) != STATUS_OK) {
+            return status;
+        }
+        const struct proto_view_model *model = NULL;
+        for (size_t i = 0; i < wanted->models_count && model == NULL; i++) {
+            model = bytes_equal(wanted->models[i].name, bytes_of_text(name)) ? &wanted->models[i] : NULL;
+        }
+        if (model == NULL) {
+            return manage_unknown("model", name, wanted->models, sizeof(wanted->models[0]), wanted->models_count,
+                                  error);
+        }
+        command = (struct proto_cmd_model_put){.model = *model, .expected_index = model->changed_index};
+        command.model.changed_index = 0; /* the coordinators' to say */
+        apply(&options->prices, &command.model);
+        status = manage_propose(manage, PROTO_CMD_MODEL_PUT, &command, error);
+    } while (status == STATUS_CONFLICT && !manage_is_late(manage));
+    if (status == STATUS_OK && (status = manage_tell_routers(manage, error)) == STATUS_OK) {
+        say(name, &command.model);
+    }
+    return status;
+}
+
+static int price_set(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"input", 0, OPTS_TEXT, offsetof(struct price_options, input), NULL, 0, 0, NULL, "PRICE",
+         "of a million tokens of input"},
+        {"cached", 0, OPTS_TEXT, offsetof(struct price_options, cached), NULL, 0, 0, NULL, "PRICE",
+         "of a million tokens of input that the prefix cache had (first default: as --input)"},
+        {"output", 0, OPTS_TEXT, offsetof(struct price_options, output), NULL, 0, 0, NULL, "PRICE",
+         "of a million tokens of output"},
+        MANAGE_DIR,
+        MANAGE_TOLD_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal price set [options] MODEL",
+        .summary = "Says what a model's tokens cost: what the options name, and nothing else.",
+        .details = "PRICE is a decimal number with at most four decimals, in the currency that you count in.\n"
+                   "Requests that run already keep the prices that they began with.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct price_options options = {0};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    if (read_prices(&options, &error) != STATUS_OK) {
+        (void)command_fail(manage.command, STATUS_INVALID, &error);
+        return EXIT_USAGE;
+    }
+    return manage_perform(&manage, set);
+}
+
+static void show_json(const struct proto_wanted *wanted)
+{
+    struct buf out;
+    buf_init(&out, PRICES_OUTPUT_MAX);
+    buf_append_u8(&out, '[');
+    for (size_t i = 0; i < wanted->models_count; i++) {
+        const struct proto_view_model *model = &wanted->models[i];
+        char input[MONEY_BYTES], cached[MONEY_BYTES], output[MONEY_BYTES];
+        buf_append_text(&out, i > 0 ? ",\n {" : "{");
+        json_member_text(&out, "model", model->name);
+        if (has_price(model)) {
+            buf_printf(&out, ", \"input\": \"%s\", \"cached\": \"%s\", \"output\": \"%s\"}",
+                       write_price(model->price_input, input), write_price(model->price_cached, cached),
+                       write_price(model->price_output, output));
+        } else {
+            buf_append_text(&out, ", \"input\": null, \"cached\": null, \"output\": null}");
+        }
+    }
+    printf("%s]\n", buf_text(&out));
+    buf_free(&out);
+}
+
+static void show_table(const struct proto_wanted *wanted)
+{
+    const char *const head[] = {"MODEL", "INPUT", "CACHED", "OUTPUT"};
+    struct table *table = table_new(COUNT_OF(head));
+    table->is_number[1] = table->is_number[2] = table->is_number[3] = true;
+    table_add(table, head);
+    for (size_t i = 0; i < wanted->models_count; i++) {
+        const struct proto_view_model *model = &wanted->models[i];
+        char name[NAME_BYTES], input[MONEY_BYTES] = "-", cached[MONEY_BYTES] = "-", output[MONEY_BYTES] = "-";
+        snprintf(name, sizeof(name), "%.*s", (int)model->name.length, (const char *)model->name.data);
+        if (has_price(model)) {
+            (void)money_write(model->price_input * MONEY_PRICED_TOKENS, 4, input);
+            (void)money_write(model->price_cached * MONEY_PRICED_TOKENS, 4, cached);
+            (void)money_write(model->price_output * MONEY_PRICED_TOKENS, 4, output);
+        }
+        const char *const cells[] = {name, input, cached, output};
+        table_add(table, cells);
+    }
+    const struct table_look look = {.width = terminal_columns(stdout, 0)};
+    table_print_as(table, &look, stdout);
+    table_free(table);
+}
+
+static enum status list_prices(struct manage *manage, struct error *error)
+{
+    const struct proto_wanted *wanted;
+    const enum status status = manage_wanted(manage, &wanted, error);
+    if (status == STATUS_OK) {
+        (manage->options->output == MANAGE_JSON ? show_json : show_table)(wanted);
+    }
+    return status;
+}
+
+static int price_ls(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
+    static const struct opts opts = {.usage = "shoal price ls [options]",
+                                     .summary = "Lists what a million tokens of each model cost.",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries)};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, list_prices);
+}
+
+const struct command price_commands[] = {
+    {"set", "say what a model's tokens cost", price_set},
+    {"ls", "list the prices", price_ls},
+    {NULL, NULL, NULL},
+};

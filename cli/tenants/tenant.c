@@ -1,0 +1,182 @@
+/* cli/tenants/tenant: `shoal tenant`: teams that have keys, and caches that no other team can look into. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/crypto.h"
+#include "cli/client/manage.h"
+#include "cli/common/command.h"
+#include "cli/common/json_member.h"
+#include "cli/common/table.h"
+#include "cli/common/times.h"
+
+enum { TENANT_NAME_MAX = 64, TENANTS_OUTPUT_MAX = 64 << 20 };
+
+static const struct proto_view_tenant *find_tenant(const struct proto_wanted *wanted, const char *name)
+{
+    for (size_t i = 0; i < wanted->tenants_count; i++) {
+        if (bytes_equal(wanted->tenants[i].name, bytes_of_text(name))) {
+            return &wanted->tenants[i];
+        }
+    }
+    return NULL;
+}
+
+/* Keys that are being rotated have two hashes and count once. */
+static size_t count_keys(const struct proto_wanted *wanted, struct bytes tenant)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < wanted->keys_count; i++) {
+        bool is_first = bytes_equal(wanted->keys[i].tenant, tenant);
+        for (size_t j = 0; j < i && is_first; j++) {
+            is_first = wanted->keys[i].id.length == 0 || !bytes_equal(wanted->keys[j].id, wanted->keys[i].id);
+        }
+        count += is_first;
+    }
+    return count;
+}
+
+static enum status add(struct manage *manage, struct error *error)
+{
+    const char *name = manage->words[0];
+    uint8_t secret[32];
+    crypto_random(secret, sizeof(secret));
+    const struct proto_cmd_tenant_put command = {.tenant = {.name = bytes_of_text(name),
+                                                            .secret = bytes_of(secret, sizeof(secret)),
+                                                            .created_s = clock_wall_us() / 1000000},
+                                                 .is_new = true};
+    const enum status status = manage_propose(manage, PROTO_CMD_TENANT_PUT, &command, error);
+    crypto_wipe(secret, sizeof(secret));
+    if (status == STATUS_OK) {
+        fprintf(stderr, "tenant %s is added; a key for it: shoal key create --tenant %s\n", name, name);
+    }
+    return status == STATUS_EXISTS ? error_set(error, status, "there is a tenant %s already", name) : status;
+}
+
+static int tenant_add(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_DO_TIMEOUT};
+    static const struct opts opts = {.usage = "shoal tenant add [options] NAME",
+                                     .summary = "Adds a tenant, for whom `shoal key create` then makes keys.",
+                                     .details = COMMAND_EXIT_CODES,
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries),
+                                     .positional_min = 1,
+                                     .positional_max = 1};
+    struct manage_options options = {0};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    const enum status status = manage_check_name("tenant", manage.words[0], TENANT_NAME_MAX, &error);
+    return status == STATUS_OK ? manage_perform(&manage, add) : command_fail(manage.command, status, &error);
+}
+
+static void show_json(const struct proto_wanted *wanted)
+{
+    struct buf out;
+    buf_init(&out, TENANTS_OUTPUT_MAX);
+    buf_append_u8(&out, '[');
+    for (size_t i = 0; i < wanted->tenants_count; i++) {
+        buf_append_text(&out, i > 0 ? ",\n {" : "{");
+        json_member_text(&out, "name", wanted->tenants[i].name);
+        buf_printf(&out, ", \"keys\": %zu, ", count_keys(wanted, wanted->tenants[i].name));
+        json_member_time(&out, "created", wanted->tenants[i].created_s);
+        buf_append_u8(&out, '}');
+    }
+    printf("%s]\n", buf_text(&out));
+    buf_free(&out);
+}
+
+static void show_table(const struct proto_wanted *wanted)
+{
+    struct table *table = table_new(3);
+    const char *const head[] = {"TENANT", "KEYS", "CREATED"};
+    table->is_number[1] = true;
+    table_add(table, head);
+    for (size_t i = 0; i < wanted->tenants_count; i++) {
+        const struct proto_view_tenant *tenant = &wanted->tenants[i];
+        char name[TENANT_NAME_MAX + 1], keys[24], created[TIMES_BYTES] = "-";
+        snprintf(name, sizeof(name), "%.*s", (int)tenant->name.length, (const char *)tenant->name.data);
+        snprintf(keys, sizeof(keys), "%zu", count_keys(wanted, tenant->name));
+        const char *const cells[] = {name, keys,
+                                     tenant->created_s != 0 ? times_write(tenant->created_s, created) : created};
+        table_add(table, cells);
+    }
+    table_print(table, stdout);
+    table_free(table);
+}
+
+static enum status list_tenants(struct manage *manage, struct error *error)
+{
+    const struct proto_wanted *wanted;
+    const enum status status = manage_wanted(manage, &wanted, error);
+    if (status == STATUS_OK) {
+        (manage->options->output == MANAGE_JSON ? show_json : show_table)(wanted);
+    }
+    return status;
+}
+
+static int tenant_ls(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
+    static const struct opts opts = {.usage = "shoal tenant ls [options]",
+                                     .summary = "Lists the tenants, and how many keys each has.",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries)};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, list_tenants);
+}
+
+static enum status remove_tenant(struct manage *manage, struct error *error)
+{
+    const char *name = manage->words[0];
+    const struct proto_wanted *wanted;
+    char what_goes[256];
+    enum status status = manage_wanted(manage, &wanted, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (find_tenant(wanted, name) == NULL) {
+        return manage_unknown("tenant", name, wanted->tenants, sizeof(wanted->tenants[0]), wanted->tenants_count,
+                              error);
+    }
+    const size_t keys = count_keys(wanted, bytes_of_text(name));
+    snprintf(what_goes, sizeof(what_goes), "Tenant %s goes with its %zu key%s: whoever uses %s gets 401 from then on.",
+             name, keys, keys == 1 ? "" : "s", keys == 1 ? "it" : "them");
+    status = manage_confirm(manage, what_goes, error);
+    const struct proto_cmd_tenant_remove command = {.name = bytes_of_text(name)};
+    if (status == STATUS_OK) {
+        status = manage_propose(manage, PROTO_CMD_TENANT_REMOVE, &command, error);
+    }
+    if (status == STATUS_OK && (status = manage_tell_routers(manage, error)) == STATUS_OK) {
+        fprintf(stderr, "tenant %s is removed\n", name);
+    }
+    return status;
+}
+
+static int tenant_remove(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_YES, MANAGE_TOLD_TIMEOUT};
+    static const struct opts opts = {.usage = "shoal tenant remove [options] NAME",
+                                     .summary = "Removes a tenant with all its keys, and waits until no router takes "
+                                                "them any more.",
+                                     .details = COMMAND_EXIT_CODES,
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries),
+                                     .positional_min = 1,
+                                     .positional_max = 1};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, remove_tenant);
+}
+
+const struct command tenant_commands[] = {
+    {"add", "add a tenant", tenant_add},
+    {"ls", "list them", tenant_ls},
+    {"remove", "remove one with its keys", tenant_remove},
+    {NULL, NULL, NULL},
+};

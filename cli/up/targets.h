@@ -1,0 +1,15 @@
+/* cli/up/targets: <dir>/metrics.json, which says where the programs of `shoal up` have their metrics: in the form that
+ * Prometheus reads by itself (file_sd_configs), and again whenever it changes.
+ *
+ * Coordinators and agents take any free port, and leave the address in <dir>/NAME/metrics (net/scrape.h). */
+#ifndef SHOAL_CLI_UP_TARGETS_H
+#define SHOAL_CLI_UP_TARGETS_H
+
+#include "base/buf.h"
+#include "cli/client/home.h"
+#include "cli/up/hosts.h"
+
+/* The whole text. Who has not said yet where it listens is absent. */
+void targets_write(const char *dir, const struct home_up *up, const struct hosts *hosts, struct buf *out);
+
+#endif

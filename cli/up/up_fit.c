@@ -1,0 +1,171 @@
+/* cli/up/up_fit: what can't run here is refused before anything is started: within a second, not at the time limit. See up.h.
+ *
+ * A model is opened as engines will open it, and its memory estimated as they do; the machine's nodes share that. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/statvfs.h>
+
+#include "base/check.h"
+#include "base/host_memory.h"
+#include "base/mem.h"
+#include "cli/up/hosts.h"
+#include "cli/up/up.h"
+#include "model/desc.h"
+#include "worker/engine/compute/device.h"
+#include "worker/engine/engine.h"
+
+enum {
+    DISK_OF_COORDINATOR = 4 << 20, /* its log's first file */
+    DISK_OF_ALL = 1 << 20,         /* keys, logs, engines' jobs */
+    DEVICES_MAX = 64,
+    DEVICES_OF_NODE_MAX = 16
+};
+
+static const double MB = 1e6, GB = 1e9;
+
+static enum status check_disk(const struct up *up, struct error *error)
+{
+    struct statvfs disk;
+    const uint64_t needed = DISK_OF_ALL + (up->is_new ? (uint64_t)up->asked.coordinators * DISK_OF_COORDINATOR : 0);
+    if (up->runs || statvfs(up->dir, &disk) != 0) {
+        return STATUS_OK;
+    }
+    const uint64_t there = (uint64_t)disk.f_bavail * disk.f_frsize;
+    return there >= needed ? STATUS_OK
+                           : error_set(error, STATUS_LIMIT,
+                                       "the disk is full: %s has %.1f MB left, and the cluster needs %.0f MB at its "
+                                       "start; free some, or take another --dir",
+                                       up->dir, (double)there / MB, (double)needed / MB);
+}
+
+/* The machine's devices are shared out between the nodes. Each has enough for a replica, or the last ones have none. */
+static int64_t devices_of_node(const struct device_ops *device, const struct home_up *asked)
+{
+    uint64_t free_bytes, total_bytes;
+    int64_t count = 0;
+    while (count < DEVICES_MAX && device->memory((unsigned)count, &free_bytes, &total_bytes, NULL) == STATUS_OK) {
+        count++;
+    }
+    return MIN_OF(MAX_OF(count / asked->nodes, asked->ranks), (int64_t)DEVICES_OF_NODE_MAX);
+}
+
+/* Each rank of each replica has a device of its own. */
+static enum status check_devices(struct home_up *asked, struct error *error)
+{
+    const struct device_ops *device;
+    unsigned unused;
+    uint64_t free_bytes, total_bytes;
+    if (asked->device[0] == '\0') {
+        return STATUS_OK;
+    }
+    enum status status = device_find(asked->device, 0, &device, &unused, error);
+    const int64_t devices = MIN_OF(asked->nodes, asked->replicas * asked->stages) * asked->ranks;
+    for (int64_t i = 0; status == STATUS_OK && i < devices; i++) {
+        status = device->memory((unsigned)i, &free_bytes, &total_bytes, error);
+    }
+    if (status != STATUS_OK) {
+        error_prefix(error, "--device %s, with %" PRId64 " to compute on", asked->device, devices);
+    } else {
+        asked->devices = devices_of_node(device, asked);
+    }
+    return status;
+}
+
+static enum status take_kv_type(const char *name, enum decoder_kv_type *out, struct error *error)
+{
+    static const char *const names[] = {"f32", "f16", "bf16", "int8"}; /* as in decoder_kv_type */
+    *out = DECODER_KV_F16;
+    for (size_t i = 0; i < COUNT_OF(names); i++) {
+        if (strcmp(name, names[i]) == 0) {
+            *out = (enum decoder_kv_type)i;
+            return STATUS_OK;
+        }
+    }
+    return name[0] == '\0' ? STATUS_OK : error_set(error, STATUS_INVALID, "--kv-type is f32, f16, bf16 or int8");
+}
+
+/* Replicas on one machine take the weights once. What is told of each is its part, so that all together are counted as
+ * what they take. */
+static uint64_t shared_elsewhere(const struct up *up, const struct engine_needs *needs)
+{
+    const struct home_up *asked = &up->asked;
+    struct hosts hosts;
+    struct error error;
+    const uint64_t replicas = (uint64_t)MIN_OF(asked->replicas, asked->nodes);
+    if (asked->stages > 1 || asked->device[0] != '\0' || replicas == 0 ||
+        hosts_read(up->dir, &hosts, &error) != STATUS_OK || hosts.count > 0) {
+        return 0;
+    }
+    return needs->shareable_bytes - needs->shareable_bytes / replicas;
+}
+
+/* Whether the nodes' shares of this machine hold a replica. On other hosts placement will know. */
+static enum status check_memory(const struct up *up, const struct engine_needs *needs, struct error *error)
+{
+    const struct home_up *asked = &up->asked;
+    struct hosts hosts;
+    struct host_memory memory;
+    enum status status = hosts_read(up->dir, &hosts, error);
+    host_memory_read("", &memory);
+    if (status != STATUS_OK || up->lives || hosts.count > 0 || asked->device[0] != '\0' || memory.total == 0) {
+        return status;
+    }
+    const double share = (double)memory.total * 0.9 / (double)asked->nodes; /* what placement gives out of a node's */
+    const double wanted = (double)up->replica_bytes / (double)asked->stages;
+    if (wanted <= share) {
+        return STATUS_OK;
+    }
+    char pool[64] = "";
+    if (asked->pool_tokens > 0) {
+        snprintf(pool, sizeof(pool), " (%.1f GB for --pool-tokens)",
+                 (double)needs->token_bytes * (double)asked->pool_tokens / GB);
+    }
+    return error_set(error, STATUS_LIMIT,
+                     "a node needs %.1f GB of memory for %s%s, and has %.1f GB, its share of this machine's: "
+                     "fewer --nodes, a smaller --pool-tokens or --kv-type int8 would help",
+                     wanted / GB, asked->model_name, pool, share / GB);
+}
+
+static enum status check_model(struct up *up, const struct model_desc *desc, struct error *error)
+{
+    struct home_up *asked = &up->asked;
+    struct engine_needs needs = {0};
+    struct engine_config config = {
+        .desc = desc, .context_tokens = (uint32_t)asked->context_tokens, .pool_tokens = (uint64_t)asked->pool_tokens};
+    snprintf(asked->model_name, sizeof(asked->model_name), "%s", desc->id);
+    up->own_context = asked->context_tokens == 0 && asked->pool_tokens == 0 ? desc->context_tokens : 0;
+    enum status status = take_kv_type(asked->kv_type, &config.kv_type, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    const enum status estimated = engine_estimate(&config, 0, &needs, error);
+    up->replica_bytes = needs.fixed_bytes + needs.pool_bytes - shared_elsewhere(up, &needs);
+    /* What runs already, this cluster's engines included, takes of the memory that is free. */
+    const bool is_final = asked->stages == 1 && asked->device[0] == '\0' && !up->lives;
+    return estimated != STATUS_OK && is_final ? estimated : check_memory(up, &needs, error);
+}
+
+enum status up_check_fit(struct up *up, struct error *error)
+{
+    static const struct model_options whole = {0};
+    struct model_desc *desc = NULL;
+    enum status status = check_disk(up, error);
+    if (status == STATUS_OK && !up->runs) {
+        status = check_devices(&up->asked, error);
+    }
+    if (status != STATUS_OK || up->asked.model_path[0] == '\0') { /* its model was removed */
+        return status;
+    }
+    status = model_open(up->asked.model_path, &whole, &desc, error);
+    if (status != STATUS_OK && up->runs && up->options->model == NULL) {
+        up->replica_bytes = 0; /* engines have it open; its file may be gone */
+        return STATUS_OK;
+    }
+    if (status == STATUS_OK) {
+        up->embeds = desc->pooling != MODEL_POOLING_NONE;
+        status = check_model(up, desc, error);
+        model_close(desc);
+    }
+    return status;
+}

@@ -1,0 +1,105 @@
+/* cli/up/up_ports: where the cluster's routers and coordinators listen. See up.h. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/buf.h"
+#include "base/check.h"
+#include "base/file.h"
+#include "base/json.h"
+#include "base/mem.h"
+#include "cli/up/up.h"
+
+enum { HTTP_PORT_FIRST = 8000, COORDINATOR_PORT_FIRST = 7401, CHILDREN_FILE_MAX = 64 << 10 };
+
+/* Whether the port is free, or in use by this cluster's own process of that name (whose supervisor may be gone). */
+static bool is_ours(struct up *up, int64_t port, char letter, int64_t number)
+{
+    char name[32];
+    snprintf(name, sizeof(name), "%c%" PRId64, letter, number);
+    return port != 0 && (home_child(up->dir, name) != 0 || ports_take(&up->ports, port) == PORT_FREE);
+}
+
+/* Routers listen on ports one behind the other. */
+static enum status take_http_ports(struct up *up, struct error *error)
+{
+    struct home_up *asked = &up->asked;
+    const int64_t first = up->options->port != 0  ? up->options->port
+                          : asked->http_port != 0 ? asked->http_port
+                                                  : HTTP_PORT_FIRST;
+    const int64_t last = first + asked->routers - 1;
+    bool keep = first == asked->http_port;
+    for (int64_t i = 0; keep && i < asked->routers; i++) {
+        keep = is_ours(up, first + i, 'r', i + 1);
+    }
+    if (!keep && port_look(first) == PORT_DENIED) {
+        return error_set(error, STATUS_DENIED,
+                         "permission denied: only root may listen on port %" PRId64 "; take a --port above 1023",
+                         first);
+    }
+    asked->port_asked = up->options->port != 0 ? first : asked->port_asked;
+    asked->http_port = keep ? first : ports_find(&up->ports, first, asked->routers);
+    if (asked->http_port == 0) {
+        return error_set(error, STATUS_UNREACHABLE,
+                         "no %" PRId64 " free ports in a row from %" PRId64 " on at 127.0.0.1", asked->routers, first);
+    }
+    if (asked->http_port != first && last == first) {
+        fprintf(stderr, "shoal up: port %" PRId64 " is taken, using %" PRId64 "\n", first, asked->http_port);
+    } else if (asked->http_port != first) {
+        fprintf(stderr,
+                "shoal up: ports %" PRId64 " to %" PRId64 " are not all free, using those from %" PRId64 " on\n", first,
+                last, asked->http_port);
+    }
+    return STATUS_OK;
+}
+
+enum status up_take_ports(struct up *up, struct error *error)
+{
+    struct home_up *asked = &up->asked;
+    if (up->runs) {
+        return STATUS_OK; /* they are ours, in use */
+    }
+    ports_release(&up->ports);
+    enum status status = take_http_ports(up, error);
+    int64_t next = COORDINATOR_PORT_FIRST;
+    for (int64_t i = 0; status == STATUS_OK && i < asked->coordinators; i++) {
+        int64_t *port = &asked->coordinator_ports[i];
+        if (!is_ours(up, *port, 'c', i + 1)) {
+            *port = ports_find(&up->ports, next, 1);
+        }
+        if (*port == 0) {
+            status = error_set(error, STATUS_UNREACHABLE, "no free port from %" PRId64 " on at 127.0.0.1", next);
+        }
+        next = *port + 1;
+    }
+    return status;
+}
+
+/* The supervisor notes in children.json whose port somebody else has. */
+enum status up_check_ports(const struct up *up, bool coordinators, struct error *error)
+{
+    char *path = home_path(up->dir, "children.json", NULL);
+    struct buf text;
+    struct error unread;
+    struct json *root = NULL;
+    enum status status = STATUS_OK;
+    buf_init(&text, CHILDREN_FILE_MAX);
+    if (file_exists(path) && file_read(path, CHILDREN_FILE_MAX, &text, &unread) == STATUS_OK &&
+        json_parse(buf_bytes(&text), &root, &unread) == STATUS_OK) {
+        for (int64_t i = coordinators ? 0 : HOME_COORDINATORS_MAX;
+             status == STATUS_OK && i < HOME_COORDINATORS_MAX + HOME_ROUTERS_MAX; i++) {
+            const bool is_router = i >= HOME_COORDINATORS_MAX;
+            char name[32];
+            snprintf(name, sizeof(name), "%c%" PRId64, is_router ? 'r' : 'c',
+                     is_router ? i - HOME_COORDINATORS_MAX + 1 : i + 1);
+            const int64_t port = json_integer(json_get(json_get(root, name), "port_taken"), 0);
+            if (port != 0) {
+                status = error_set(error, STATUS_BUSY, "another program has port %" PRId64 " of %s %s", port,
+                                   is_router ? "router" : "coordinator", name);
+            }
+        }
+    }
+    json_free(root);
+    buf_free(&text);
+    mem_free(path);
+    return status;
+}

@@ -1,0 +1,246 @@
+/* cli/up/up_put: what `shoal up` tells the coordinators. See up.h. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/crypto.h"
+#include "base/file.h"
+#include "base/mem.h"
+#include "cli/client/key_secret.h"
+#include "cli/up/hosts.h"
+#include "cli/up/up.h"
+
+enum { ANSWERS_END_US = 30000000 };
+
+/* A cluster at its first start has format level 0, which knows no conditions; nobody else changes anything then. */
+static bool knows_conditions(const struct proto_wanted *wanted)
+{
+    return wanted->level > 0;
+}
+
+static enum status ask_wanted(struct up *up, const struct proto_wanted **out, struct error *error)
+{
+    return operator_wanted(up->channel, up_ms_left(up), out, error);
+}
+
+static enum status put_tenant(struct up *up, bool is_new, struct error *error)
+{
+    uint8_t secret[32];
+    crypto_random(secret, sizeof(secret));
+    const struct proto_cmd_tenant_put command = {
+        .tenant = {.name = bytes_of_text("default"), .secret = bytes_of(secret, sizeof(secret))}, .is_new = is_new};
+    enum status status = operator_propose(up->channel, PROTO_CMD_TENANT_PUT, &command, up_ms_left(up), error);
+    crypto_wipe(secret, sizeof(secret));
+    return status == STATUS_EXISTS ? STATUS_OK : status;
+}
+
+static enum status put_key(struct up *up, struct error *error)
+{
+    uint8_t hash[CRYPTO_HASH_BYTES];
+    key_secret_hash(up->client.api_key, hash);
+    const struct proto_cmd_key_put command = {.key = {.hash = bytes_of(hash, sizeof(hash)),
+                                                      .tenant = bytes_of_text("default"),
+                                                      .label = bytes_of_text("shoal up")}};
+    return operator_propose(up->channel, PROTO_CMD_KEY_PUT, &command, up_ms_left(up), error);
+}
+
+static bool is_valid(const struct proto_wanted *wanted, const char *key)
+{
+    uint8_t hash[CRYPTO_HASH_BYTES];
+    key_secret_hash(key, hash);
+    size_t i = 0;
+    while (i < wanted->keys_count && !bytes_equal(wanted->keys[i].hash, bytes_of(hash, sizeof(hash)))) {
+        i++;
+    }
+    return i < wanted->keys_count;
+}
+
+static enum status write_client(struct up *up, struct error *error)
+{
+    struct hosts hosts;
+    enum status status = hosts_read(up->dir, &hosts, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    snprintf(up->client.url, sizeof(up->client.url), "%s://%s:%" PRId64 "/v1", up_scheme(up),
+             hosts_address(&hosts, "r1"), up->asked.http_port);
+    snprintf(up->client.model, sizeof(up->client.model), "%s", up->asked.model_name);
+    return home_client_write(up->dir, &up->client, error);
+}
+
+/* The key of client.json, or a new one. */
+enum status up_put_access(struct up *up, struct error *error)
+{
+    const struct proto_wanted *wanted;
+    char *path = home_path(up->dir, "client.json", NULL);
+    enum status status = file_exists(path) ? home_client_read(up->dir, &up->client, error) : STATUS_OK;
+    mem_free(path);
+    if (status != STATUS_OK || (status = ask_wanted(up, &wanted, error)) != STATUS_OK) {
+        return status;
+    }
+    if (up->chats[0] == '\0') { /* not after another try with other ports */
+        snprintf(up->chats, sizeof(up->chats), "%s", up->client.model);
+    }
+    const bool is_new = knows_conditions(wanted);
+    const bool has_key = up->client.api_key[0] != '\0', is_known = has_key && is_valid(wanted, up->client.api_key);
+    if (has_key && !is_known && up->was_logged) {
+        up_say(up, "the API key of client.json was revoked, or its time was over: here is a new one");
+    }
+    if (!is_known) { /* never the same again: it may be known to the wrong people */
+        key_secret_draw(up->client.api_key);
+    }
+    if ((status = write_client(up, error)) != STATUS_OK || is_known) {
+        return status;
+    }
+    status = put_key(up, error);
+    if (status == STATUS_NOT_FOUND) { /* its tenant isn't there (yet) */
+        status = put_tenant(up, is_new, error);
+        if (status == STATUS_OK) {
+            status = put_key(up, error);
+        }
+    }
+    return status;
+}
+
+static const struct proto_view_model *find_model(const struct proto_wanted *wanted, const char *name)
+{
+    for (size_t i = 0; i < wanted->models_count; i++) {
+        if (bytes_equal(wanted->models[i].name, bytes_of_text(name))) {
+            return &wanted->models[i];
+        }
+    }
+    return NULL;
+}
+
+static enum status propose_model(struct up *up, const struct proto_cmd_model_put *command, struct error *error)
+{
+    return operator_propose(up->channel, PROTO_CMD_MODEL_PUT, command, up_ms_left(up), error);
+}
+
+static enum status add_model(struct up *up, bool is_new, struct error *error)
+{
+    struct proto_cmd_model_put command = {.model = up_record(&up->asked), .is_new = is_new};
+    command.model.memory_bytes = up->replica_bytes;
+    command.model.created_s = clock_wall_us() / 1000000;
+    return propose_model(up, &command, error);
+}
+
+/* Puts what the command line says on top of what the model is. */
+static enum status change_model(struct up *up, const struct proto_view_model *model, struct error *error)
+{
+    const struct served_options *said = &up->options->served;
+    struct proto_cmd_model_put command = {.model = *model, .expected_index = model->changed_index};
+    command.model.changed_index = 0; /* the coordinators' to say */
+    const struct bytes path = bytes_of_text(up->asked.model_path);
+    const bool is_moved = up->options->model != NULL && !bytes_equal(path, model->path);
+    if (is_moved) {
+        command.model.path = path;
+        command.model.source = command.model.files = (struct bytes){0}; /* of what was there */
+    }
+    enum status status = served_apply(said, &command.model, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if ((is_moved || served_is_said(said)) && up->replica_bytes != 0) {
+        command.model.memory_bytes = up->replica_bytes;
+    }
+    struct home_up kept = up->asked; /* the record points into the coordinators' answer, which the next one replaces */
+    up_keep(&kept, &command.model);
+    status = is_moved || served_is_said(said) ? propose_model(up, &command, error) : STATUS_OK;
+    if (status == STATUS_OK) {
+        up->asked = kept;
+    }
+    return status;
+}
+
+/* The model of up.json was removed: what is served beside it takes its place there. */
+static enum status take_another(struct up *up, const struct proto_wanted *wanted, struct error *error)
+{
+    if (served_is_said(&up->options->served)) {
+        return error_set(
+            error, STATUS_NOT_FOUND,
+            "the model of the last `up` was removed: --model says which one is meant, or `shoal model set`");
+    }
+    const struct proto_view_model none = {.replicas = (uint64_t)up->asked.replicas};
+    up_keep(&up->asked, wanted->models_count > 0 ? &wanted->models[0] : &none);
+    return STATUS_OK;
+}
+
+enum status up_put_model(struct up *up, struct error *error)
+{
+    const struct proto_wanted *wanted;
+    enum status status;
+    do {
+        status = ask_wanted(up, &wanted, error);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        const struct proto_view_model *model = find_model(wanted, up->asked.model_name);
+        if (find_model(wanted, up->former_model) == NULL || strcmp(up->former_model, up->asked.model_name) == 0) {
+            up->former_model[0] = '\0';
+        }
+        status = model != NULL                                       ? change_model(up, model, error)
+                 : up->asked.is_logged && up->options->model == NULL ? take_another(up, wanted, error)
+                                                                     : add_model(up, knows_conditions(wanted), error);
+    } while ((status == STATUS_CONFLICT || status == STATUS_EXISTS) && !up_is_late(up)); /* others change it, too */
+    if (status != STATUS_OK) {
+        return status;
+    }
+    up->asked.is_logged = true;
+    status = home_up_write(up->dir, &up->asked, error);
+    return status == STATUS_OK ? write_client(up, error) : status;
+}
+
+enum status up_put_chat(struct up *up, struct error *error)
+{
+    const struct proto_wanted *wanted;
+    if (!up->embeds || up->chats[0] == '\0') {
+        return STATUS_OK;
+    }
+    const enum status status = ask_wanted(up, &wanted, error);
+    if (status != STATUS_OK || find_model(wanted, up->chats) == NULL) {
+        return status;
+    }
+    snprintf(up->client.model, sizeof(up->client.model), "%s", up->chats);
+    return home_client_write(up->dir, &up->client, error);
+}
+
+/* Requests that the model's replicas have. */
+static enum status count_requests(struct up *up, const char *model, uint64_t *count, struct error *error)
+{
+    const struct proto_status *answer;
+    enum status status = operator_status(up->channel, up_ms_left(up), &answer, error);
+    *count = 0;
+    for (size_t i = 0; status == STATUS_OK && i < answer->rows_count; i++) {
+        const struct proto_status_row *row = &answer->rows[i];
+        const bool is_its =
+            bytes_equal(row->role, BYTES_LITERAL("replica")) && bytes_equal(row->model, bytes_of_text(model));
+        *count += is_its ? row->requests : 0;
+    }
+    return status;
+}
+
+enum status up_make_room(struct up *up, struct error *error)
+{
+    char text[320];
+    uint64_t requests = 1;
+    const uint64_t begin_us = clock_mono_us();
+    snprintf(text, sizeof(text), "%s does not fit beside %s, which goes when its answers are over",
+             up->asked.model_name, up->former_model);
+    up_say(up, text);
+    enum status status = STATUS_OK;
+    while (status == STATUS_OK && requests > 0 && clock_mono_us() - begin_us < ANSWERS_END_US) {
+        status = count_requests(up, up->former_model, &requests, error);
+        if (requests > 0) {
+            up_pause();
+        }
+    }
+    up->deadline_us += clock_mono_us() - begin_us;
+    const struct proto_cmd_model_remove command = {.name = bytes_of_text(up->former_model)};
+    if (status == STATUS_OK) {
+        status = operator_propose(up->channel, PROTO_CMD_MODEL_REMOVE, &command, up_ms_left(up), error);
+    }
+    up->former_model[0] = '\0';
+    return status == STATUS_NOT_FOUND ? STATUS_OK : status;
+}

@@ -1,0 +1,161 @@
+/* cli/up/up_shape: which cluster and which model `shoal up` is asked for. See up.h. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/file.h"
+#include "base/mem.h"
+#include "cli/local/pull.h"
+#include "cli/up/up.h"
+
+enum status up_take_model(struct up *up, struct error *error)
+{
+    struct home_up *asked = &up->asked;
+    char *path;
+    up->was_logged = asked->is_logged;
+    if (up->options->model == NULL && (asked->model_path[0] != '\0' || asked->is_logged)) {
+        return STATUS_OK;
+    }
+    const uint64_t begin_us = clock_mono_us();
+    enum status status = pull_served_model("up", up->options->model, &path, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    up->deadline_us += clock_mono_us() - begin_us; /* a download takes the time that it takes */
+    asked->is_logged = false;
+    bool fits = strlen(path) < sizeof(asked->model_path);
+    snprintf(up->former_model, sizeof(up->former_model), "%s", asked->model_name);
+    snprintf(asked->model_path, sizeof(asked->model_path), "%s", path);
+    mem_free(path);
+    return fits ? STATUS_OK : error_set(error, STATUS_LIMIT, "the model's path is too long");
+}
+
+struct proto_view_model up_record(const struct home_up *asked)
+{
+    return (struct proto_view_model){.name = bytes_of_text(asked->model_name),
+                                     .path = bytes_of_text(asked->model_path),
+                                     .replicas = (uint64_t)asked->replicas,
+                                     .ranks = (uint64_t)asked->ranks,
+                                     .stages = (uint64_t)asked->stages,
+                                     .prefill_replicas = (uint64_t)asked->prefill_replicas,
+                                     .decode_replicas = (uint64_t)asked->decode_replicas,
+                                     .pool_tokens = (uint64_t)asked->pool_tokens,
+                                     .context_tokens = (uint64_t)asked->context_tokens,
+                                     .kv_type = bytes_of_text(asked->kv_type),
+                                     .client_specials = asked->client_specials,
+                                     .tool_format = bytes_of_text(asked->tool_format),
+                                     .reasoning_format = bytes_of_text(asked->reasoning_format)};
+}
+
+static void take_text(char *to, size_t to_size, struct bytes text)
+{
+    snprintf(to, to_size, "%.*s", (int)text.length, (const char *)text.data);
+}
+
+void up_keep(struct home_up *asked, const struct proto_view_model *record)
+{
+    struct home_up kept = *asked; /* the record may point into *asked */
+    take_text(kept.model_name, sizeof(kept.model_name), record->name);
+    take_text(kept.model_path, sizeof(kept.model_path), record->path);
+    take_text(kept.kv_type, sizeof(kept.kv_type), record->kv_type);
+    take_text(kept.tool_format, sizeof(kept.tool_format), record->tool_format);
+    take_text(kept.reasoning_format, sizeof(kept.reasoning_format), record->reasoning_format);
+    kept.replicas = (int64_t)record->replicas;
+    kept.ranks = (int64_t)MAX_OF(record->ranks, (uint64_t)1);
+    kept.stages = (int64_t)MAX_OF(record->stages, (uint64_t)1);
+    kept.prefill_replicas = (int64_t)record->prefill_replicas;
+    kept.decode_replicas = (int64_t)record->decode_replicas;
+    kept.pool_tokens = (int64_t)record->pool_tokens;
+    kept.context_tokens = (int64_t)record->context_tokens;
+    kept.client_specials = record->client_specials;
+    *asked = kept;
+}
+
+/* What the options say of the model, on top of what up.json has. */
+static enum status take_served(struct up *up, struct error *error)
+{
+    struct home_up *asked = &up->asked;
+    struct proto_view_model record = up_record(asked);
+    struct served_options first = up->options->served;
+    first.roles = NULL; /* they are of all replicas, whose number may follow from the layout */
+    enum status status = served_apply(&first, &record, error);
+    if (status == STATUS_OK && record.replicas == 0) { /* a stage each has a node of its own */
+        record.replicas = MAX_OF((uint64_t)asked->nodes / record.stages, (uint64_t)1);
+    }
+    if (status == STATUS_OK) {
+        status = served_apply(&up->options->served, &record, error);
+    }
+    if (status == STATUS_OK) {
+        up_keep(asked, &record);
+    }
+    return status;
+}
+
+/* What only a new supervisor would give its programs. */
+static enum status check_running(const struct up *up, struct error *error)
+{
+    const struct up_options *options = up->options;
+    const struct home_up *runs = &up->asked;
+    char what[160] = "";
+    if ((options->nodes != 0 && options->nodes != runs->nodes) ||
+        (options->routers != 0 && options->routers != runs->routers)) {
+        snprintf(what, sizeof(what), "runs with --nodes %" PRId64 " --routers %" PRId64, runs->nodes, runs->routers);
+    } else if (options->port != 0 && options->port != runs->http_port && options->port != runs->port_asked) {
+        snprintf(what, sizeof(what), "has its API on port %" PRId64, runs->http_port);
+    } else if (options->device != NULL && (strcmp(options->device, "cuda") == 0) != (runs->device[0] != '\0')) {
+        snprintf(what, sizeof(what), "computes on %s", runs->device[0] != '\0' ? runs->device : "cpu");
+    } else if (options->tier_mib >= 0 && options->tier_mib != runs->tier_mib) {
+        snprintf(what, sizeof(what), "runs with --tier-mib %" PRId64, runs->tier_mib);
+    } else if (up_is_other_certificate(up)) {
+        snprintf(what, sizeof(what), "speaks %s", runs->tls_cert[0] != '\0' ? "HTTPS with other files" : "plain HTTP");
+    }
+    if (what[0] == '\0') {
+        return STATUS_OK;
+    }
+    char *down = home_command(up->dir, "down");
+    (void)error_set(error, STATUS_CONFLICT, "this cluster %s; stop it first (%s), or take another --dir", what, down);
+    mem_free(down);
+    return STATUS_CONFLICT;
+}
+
+enum status up_take_shape(struct up *up, struct error *error)
+{
+    const struct up_options *options = up->options;
+    struct home_up *asked = &up->asked;
+    char *path = home_path(up->dir, "up.json", NULL);
+    bool known = file_exists(path);
+    mem_free(path);
+    up->is_new = !known;
+    if (known) {
+        enum status status = home_up_read(up->dir, asked, error);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        if (options->coordinators != 0 && options->coordinators != asked->coordinators) {
+            return error_set(error, STATUS_CONFLICT,
+                             "this cluster has %" PRId64
+                             " coordinators, for good: take another --dir for another number",
+                             asked->coordinators);
+        }
+        if (up->runs && (status = check_running(up, error)) != STATUS_OK) {
+            return status;
+        }
+    } else {
+        *asked = (struct home_up){.coordinators = 3, .nodes = 2, .routers = 1, .ranks = 1, .stages = 1};
+    }
+    asked->coordinators = options->coordinators != 0 ? options->coordinators : asked->coordinators;
+    asked->nodes = options->nodes != 0 ? options->nodes : asked->nodes;
+    asked->routers = options->routers != 0 ? options->routers : asked->routers;
+    asked->tier_mib = options->tier_mib >= 0 ? options->tier_mib : asked->tier_mib;
+    if (options->device != NULL) {
+        const bool is_cuda = strcmp(options->device, "cuda") == 0;
+        if (!is_cuda && strcmp(options->device, "cpu") != 0) {
+            return error_set(error, STATUS_INVALID, "--device is cpu or cuda");
+        }
+        snprintf(asked->device, sizeof(asked->device), "%s", is_cuda ? "cuda" : "");
+    }
+    const enum status status = up_take_certificate(up, error);
+    return status == STATUS_OK ? take_served(up, error) : status;
+}
