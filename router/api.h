@@ -8,10 +8,10 @@
 #include <stdbool.h>
 
 #include "base/bytes.h"
-#include "router/openai_error.h"
-#include "router/openai_request.h"
-#include "router/trace_context.h"
-#include "router/view.h"
+#include "router/fleet/view.h"
+#include "router/openai/openai_error.h"
+#include "router/openai/openai_request.h"
+#include "router/request/trace_context.h"
 
 enum { API_TIMEOUT_MS_MAX = 86400000 };
 

@@ -9,7 +9,7 @@
 #include "base/format.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "router/anthropic_error.h"
+#include "router/anthropic/anthropic_error.h"
 #include "router/router_internal.h"
 
 enum {

@@ -15,11 +15,11 @@
 #include <stdint.h>
 
 #include "base/metrics.h"
-#include "router/actions.h"
+#include "router/accounting/book.h"
 #include "router/api.h"
-#include "router/book.h"
-#include "router/bound.h"
-#include "router/text_model.h"
+#include "router/fleet/actions.h"
+#include "router/openai/bound.h"
+#include "router/openai/text_model.h"
 
 struct router;
 

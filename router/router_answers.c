@@ -5,9 +5,9 @@
 
 #include "base/check.h"
 #include "base/log.h"
-#include "router/openai_embeddings.h"
+#include "router/openai/openai_embeddings.h"
+#include "router/request/spans.h"
 #include "router/router_internal.h"
-#include "router/spans.h"
 
 void answers_observe(struct router *router, struct stream *stream, uint64_t count)
 {

@@ -4,12 +4,12 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "router/anthropic_answer.h"
-#include "router/anthropic_error.h"
-#include "router/openai_embeddings.h"
-#include "router/openai_translate.h"
+#include "router/anthropic/anthropic_answer.h"
+#include "router/anthropic/anthropic_error.h"
+#include "router/openai/openai_embeddings.h"
+#include "router/openai/openai_translate.h"
+#include "router/request/spans.h"
 #include "router/router_internal.h"
-#include "router/spans.h"
 
 enum {
     ENDING_US = 1000000, /* an engine confirms a cancel within a step; don't wait longer for a number */

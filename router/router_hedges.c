@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "base/log.h"
+#include "router/request/spans.h"
 #include "router/router_internal.h"
-#include "router/spans.h"
 
 static struct metric *count_of(const struct router *router, const char *won)
 {

@@ -4,7 +4,7 @@
  * prompts and with all of its answers. What the answers add in tokens counts as it comes, and holds up later requests; no
  * answer that has begun is ever held up. What has surely no room is refused before its text is read.
  *
- * Where this router's share (router/shares.h) is too small, the request waits for the leading coordinator. Without limits a
+ * Where this router's share (router/accounting/shares.h) is too small, the request waits for the leading coordinator. Without limits a
  * request has no struct limited, and all of this is one look at that. */
 #include <inttypes.h>
 #include <stdio.h>

@@ -3,7 +3,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "router/anthropic_models.h"
+#include "router/anthropic/anthropic_models.h"
 #include "router/router_internal.h"
 
 enum { LIMIT_MAX = 1000 };

@@ -2,7 +2,7 @@
  *
  * A request whose tenant or key has budgets reserves before it is dispatched: its prompts at full price and the first ids of
  * each answer; then more ids whenever half of those are left. An id is paid for when it is taken, before its client gets it.
- * Where the router's purses (router/wallet.h) have too little, the request waits at most WAIT_US for the leading
+ * Where the router's purses (router/accounting/wallet.h) have too little, the request waits at most WAIT_US for the leading
  * coordinator: before its first dispatch for all that it needs, then it is refused; in the middle as a stream without an
  * engine, like one whose client does not read, then the answer ends as if it had reached its max_tokens.
  *

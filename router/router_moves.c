@@ -5,8 +5,8 @@
 
 #include "base/check.h"
 #include "base/log.h"
+#include "router/request/spans.h"
 #include "router/router_internal.h"
-#include "router/spans.h"
 
 enum { FORGOTTEN_US = 2000000, UNCOUNTED_US = 10000000 };
 

@@ -6,11 +6,11 @@
 #include "base/check.h"
 #include "base/format.h"
 #include "base/rng.h"
-#include "router/openai_tier.h"
-#include "router/openai_tokens.h"
-#include "router/openai_translate.h"
+#include "router/openai/openai_tier.h"
+#include "router/openai/openai_tokens.h"
+#include "router/openai/openai_translate.h"
+#include "router/request/spans.h"
 #include "router/router_internal.h"
-#include "router/spans.h"
 
 static struct model_words *words_of(struct router *router, const struct request *request)
 {

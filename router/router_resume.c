@@ -1,7 +1,7 @@
 /* router_resume: a client is back whose router is gone, or whose connection broke: its answer goes on here.
  *
  *   GET /v1/streams/ID ──▶ every engine is asked for its streams (stream_ask; the engine's side is sched/keep)
- *     └─ found ──▶ a request of what the last router knew (router/record) ──▶ the ids so far make the same events again,
+ *     └─ found ──▶ a request of what the last router knew (router/request/record) ──▶ the ids so far make the same events again,
  *                  of which the client gets those that it lacks ──▶ its streams are submitted like any others
  *
  * The last router has counted what it took from engines, before its client heard of it; so nothing is counted here that an
@@ -13,7 +13,7 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "router/record.h"
+#include "router/request/record.h"
 #include "router/router_internal.h"
 
 enum {

@@ -18,7 +18,7 @@
  * or lower. A router that hears of it first forgets which version it has seen, so that no late answer of the old log counts,
  * and then states its purse. The log takes that as it is, once.
  *
- * These are the rules of the log; those of a router are in router/wallet.h. Pure. */
+ * These are the rules of the log; those of a router are in router/accounting/wallet.h. Pure. */
 #ifndef SHOAL_SCHED_PURSE_H
 #define SHOAL_SCHED_PURSE_H
 

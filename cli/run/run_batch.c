@@ -11,8 +11,8 @@
 #include "base/crypto.h"
 #include "base/mem.h"
 #include "router/api.h"
-#include "router/request.h"
-#include "router/stream.h"
+#include "router/request/request.h"
+#include "router/request/stream.h"
 
 enum { ID_BYTES_MAX = 1 << 20, BODY_BYTES_MAX = 512 << 20 };
 

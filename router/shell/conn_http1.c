@@ -6,7 +6,7 @@
  *
  * The core judges a head before any of its body is kept. A refused request's body is read on and dropped, so that the
  * client, which may look for an answer only when it has sent everything, gets to see it (SKIPPING: the answer is out,
- * the body is not over). Bodies share one limit, and have to come steadily: router/bodies.h.
+ * the body is not over). Bodies share one limit, and have to come steadily: router/request/bodies.h.
  *
  * It is read from all the while, so that a client's end is seen in the middle of a stream, unless it pipelines more than
  * a request's worth. What a client does not read waits in the connection's queue; above half of it the core hears

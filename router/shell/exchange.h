@@ -7,9 +7,9 @@
 
 #include "base/buf.h"
 #include "net/http_request.h"
-#include "router/access.h"
-#include "router/bodies.h"
-#include "router/openai_error.h"
+#include "router/openai/openai_error.h"
+#include "router/request/access.h"
+#include "router/request/bodies.h"
 #include "router/router.h"
 
 /* Above every stream of events. */

@@ -12,7 +12,7 @@
 #include "base/buf.h"
 #include "base/status.h"
 #include "net/http_request.h"
-#include "router/access.h"
+#include "router/request/access.h"
 
 /* What --cors-origin takes. */
 MUST_CHECK enum status headers_check_origin(const char *origin, struct error *error);

@@ -7,7 +7,7 @@
 #include "base/map.h"
 #include "net/http2_watch.h"
 #include "net/wire.h"
-#include "router/bodies.h"
+#include "router/request/bodies.h"
 #include "router/shell/shell.h"
 
 struct http {

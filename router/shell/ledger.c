@@ -16,7 +16,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "router/wallet.h"
+#include "router/accounting/wallet.h"
 
 enum { TELL_US = 1000000, LOOK_US = 30000000, LEDGERS_MAX = 16 };
 static const char older_prefix[] = "ledger-";

@@ -1,7 +1,7 @@
 /* router/shell/ledger: the file in which a router counts what is used, mapped into its memory: what was counted is there
  * when the process was killed a moment later, and nobody waits for a disk.
  *
- * `ledger` in the state folder is a book (router/book.h), of this process alone while it lives. A process that starts
+ * `ledger` in the state folder is a book (router/accounting/book.h), of this process alone while it lives. A process that starts
  * beside it has `ledger.2` and so on, until ledger_take_place: then the two files change names. The next process goes on
  * with it exactly, if it is the same file on a machine that has run on since. After anything else (a machine that
  * restarted, a copied or damaged file) the ledger begins anew under another id: its memory may have got lost in part, and
@@ -13,7 +13,7 @@
 #define SHOAL_ROUTER_SHELL_LEDGER_H
 
 #include "proto/proto.h"
-#include "router/book.h"
+#include "router/accounting/book.h"
 
 struct ledger;
 

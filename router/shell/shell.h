@@ -20,7 +20,7 @@
 #include "net/tcp.h"
 #include "net/tls.h"
 #include "proto/directory.h"
-#include "router/coordinators.h"
+#include "router/fleet/coordinators.h"
 #include "router/router.h"
 #include "router/shell/keeper.h"
 #include "router/shell/ledger.h"

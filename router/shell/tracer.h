@@ -28,7 +28,7 @@ MUST_CHECK enum status tracer_check(const char *url, struct error *error);
 /* UNSUPPORTED: there is no libcurl. */
 MUST_CHECK enum status tracer_open(const struct tracer_config *config, struct tracer **out, struct error *error);
 void tracer_close(struct tracer *tracer); /* sends what waits, if that takes no longer than 2 s; NULL is fine */
-/* `spans` of them, as router/spans writes them. Never waits. */
+/* `spans` of them, as router/request/spans writes them. Never waits. */
 void tracer_take(struct tracer *tracer, struct bytes json, size_t spans);
 
 #endif

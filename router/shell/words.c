@@ -3,7 +3,7 @@
  * files the cluster has a list of is opened by a thread of its own, since they may have to come from far away.
  *
  * Short requests are dealt with on the spot, unless a grammar is to be compiled. Jobs wait in the order of
- * router/text_jobs, results in a list, both under one lock; their number is bounded by what the core admits. What the
+ * router/request/text_jobs, results in a list, both under one lock; their number is bounded by what the core admits. What the
  * threads share of a text_model is immutable or locked. */
 #include <pthread.h>
 #include <stdatomic.h>
@@ -14,10 +14,10 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "proto/files.h"
-#include "router/openai_tokens.h"
+#include "router/openai/openai_tokens.h"
+#include "router/request/text_jobs.h"
 #include "router/shell/shell.h"
 #include "router/shell/word_files.h"
-#include "router/text_jobs.h"
 
 enum { THREADS_MIN = 2, THREADS_MAX = 8 }; /* one per core */
 

@@ -11,7 +11,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/opts.h"
-#include "router/wallet.h"
+#include "router/accounting/wallet.h"
 
 enum { INPUT = 1000, AHEAD = 256, OUTPUT = 100, PRICE = 15000, HOUR = 24 * 40, TENANTS_MAX = WALLET_PURSES_MAX / 3 };
 

@@ -14,8 +14,8 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/opts.h"
-#include "router/openai_answer.h"
-#include "router/text_model.h"
+#include "router/openai/openai_answer.h"
+#include "router/openai/text_model.h"
 #include "text/chat/template.h"
 
 enum { FILE_BYTES_MAX = 32 << 20, CHAT_BYTES = 128 << 10, CHATS_MAX = 7, KEPT_BYTES_MAX = TEXT_MODEL_REUSE_BYTES_MAX };

@@ -7,8 +7,8 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "router/fleet/view.h"
 #include "router/router.h"
-#include "router/view.h"
 
 enum { ROUNDS = 20, LOOKUPS = 100000, TENANTS = 1000 };
 

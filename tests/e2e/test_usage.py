@@ -9,7 +9,7 @@ import pytest
 
 from tests.e2e.fleet import Fleet, in_parallel
 
-BATCHES, BATCHES_AT, ROWS = 16, 4096 + (256 << 10), 512  # router/book.h
+BATCHES, BATCHES_AT, ROWS = 16, 4096 + (256 << 10), 512  # router/accounting/book.h
 ROW = struct.Struct("<Q72s16s104s5Q")
 STREAMS = 24
 

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "router/openai_error.h"
-#include "router/openai_request.h"
+#include "router/openai/openai_error.h"
+#include "router/openai/openai_request.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t length);
 

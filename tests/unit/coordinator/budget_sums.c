@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "router/wallet_page.h"
+#include "router/accounting/wallet_page.h"
 #include "tests/unit/coordinator/commands.h"
 
 void (*world_overspent)(void);

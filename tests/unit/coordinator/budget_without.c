@@ -5,7 +5,7 @@
 
 #include "coordinator/fsm_table.h"
 #include "coordinator/purses.h"
-#include "router/wallet_page.h"
+#include "router/accounting/wallet_page.h"
 
 #define WRAPPED(type, name, ...)                                                                                       \
     type __real_##name(__VA_ARGS__);                                                                                   \

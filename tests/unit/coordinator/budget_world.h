@@ -11,7 +11,7 @@
 #include "base/buf.h"
 #include "base/rng.h"
 #include "coordinator/purses.h"
-#include "router/wallet.h"
+#include "router/accounting/wallet.h"
 
 enum {
     WORLD_ROUTERS = 4,

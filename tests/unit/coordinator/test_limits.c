@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "base/rng.h"
 #include "coordinator/limits.h"
-#include "router/shares.h"
+#include "router/accounting/shares.h"
 #include "sched/deal.h"
 #include "tests/unit/coordinator/commands.h"
 

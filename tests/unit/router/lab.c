@@ -5,7 +5,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "model/desc.h"
-#include "router/openai_tokens.h"
+#include "router/openai/openai_tokens.h"
 #include "sched/prefix.h"
 #include "text/chat/template.h"
 

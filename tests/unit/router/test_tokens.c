@@ -1,5 +1,5 @@
 /* /tokenize and /detokenize: which bodies they take, and what comes of them without any engine; /ready and /version. */
-#include "router/openai_tokens.h"
+#include "router/openai/openai_tokens.h"
 #include "tests/unit/router/lab.h"
 
 static uint64_t post(struct lab *lab, const char *target, const char *key, const char *body)

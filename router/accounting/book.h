@@ -1,0 +1,93 @@
+/* router/accounting/book: the pages that a router counts in: batches of usage rows, laid out so that they outlive the process.
+ *
+ * The memory is the caller's: a mapped file (router/shell/ledger.h), or just memory. Rows go into the open batch; book_seal
+ * closes it and opens the next. A sealed batch never changes, and stays until the coordinators' log has it and its place
+ * is needed. Whoever is killed between two instructions leaves a book that holds: what makes a row or a batch valid is
+ * written last, and is one word.
+ *
+ * Not more than BOOK_ROWS different rows fit into a batch, nor BOOK_BATCHES batches into the book: then rows join coarser
+ * ones, without the key, then without the model, in the end without the tenant. No sum is lost. Pure. */
+#ifndef SHOAL_ROUTER_ACCOUNTING_BOOK_H
+#define SHOAL_ROUTER_ACCOUNTING_BOOK_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/buf.h"
+#include "base/status.h"
+
+enum {
+    BOOK_FORMAT = 1,
+    BOOK_ID_BYTES = 16,
+    BOOK_ROWS = 512, /* as many as a usage_report has */
+    BOOK_BATCHES = 16,
+    BOOK_HEAD_BYTES = 4096,
+    BOOK_PURSES_BYTES = 256 << 10
+};
+
+/* Of which hour, tenant, key and model; the rest of each text is zero, so that equal ones are equal bytes. */
+struct book_whose {
+    uint64_t hour; /* since 1970 */
+    char tenant[72];
+    char key[16];
+    char model[104];
+};
+
+struct book_row {
+    struct book_whose whose;
+    uint64_t requests;
+    uint64_t input_tokens;
+    uint64_t cached_tokens; /* of the input */
+    uint64_t output_tokens;
+    uint64_t amount; /* in 10⁻¹⁰ of the currency's unit */
+};
+
+struct book_batch {
+    uint64_t number;
+    uint32_t rows_count;
+    uint32_t checksum; /* of a sealed one's rows */
+    struct book_row rows[BOOK_ROWS];
+};
+
+struct book_head {
+    uint32_t format;
+    uint32_t unused;
+    uint8_t id[BOOK_ID_BYTES]; /* the ledger's */
+    /* Where the file was made: for the shell, which goes on with it only there. */
+    char machine[40], boot[40];
+    uint64_t device, inode, born_ns;
+    uint64_t open;  /* number of the open batch, from 1 */
+    uint64_t taken; /* the last one that the log has */
+};
+
+struct book {
+    union {
+        struct book_head head;
+        uint8_t page[BOOK_HEAD_BYTES];
+    };
+    uint8_t purses[BOOK_PURSES_BYTES]; /* router/accounting/wallet.h has them; zero: none */
+    struct book_batch batches[BOOK_BATCHES];
+};
+
+/* An empty one, in memory that is all zero, or was another's. */
+void book_begin(struct book *book, const uint8_t id[BOOK_ID_BYTES]);
+/* Whether it can be what book_begin and this file made of it: numbers in their ranges, texts with an end. */
+bool book_is_sound(const struct book *book);
+
+struct book_batch *book_open_batch(struct book *book);
+/* A new row of the open batch, all zero but `whose`; NULL: there are `rows_max` already. */
+struct book_row *book_add(struct book *book, const struct book_whose *whose, size_t rows_max);
+/* Closes the open batch. False: there is no place for another one, or nothing in this one. */
+bool book_seal(struct book *book);
+
+/* The first sealed batch that the log lacks; 0: it has them all. What a power failure left damaged is passed over. */
+uint64_t book_next(struct book *book);
+/* The log has all batches up to `number`. After the coordinators were restored it may have fewer than before. False: it
+ * has some that were never sealed here, so this is an old copy of the book. */
+bool book_taken(struct book *book, uint64_t number);
+/* A usage_report of that batch, which book_next named. */
+MUST_CHECK enum status book_report(const struct book *book, uint64_t number, const char *router, struct buf *out,
+                                   struct error *error);
+
+#endif

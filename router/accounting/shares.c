@@ -1,0 +1,351 @@
+/* router/accounting/shares.c: see shares.h. */
+#include "router/accounting/shares.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+
+enum { PASS_US_MAX = 100000 }; /* a process that stood still has not run meanwhile: the answer may be in its socket */
+
+void shares_open(struct shares *shares)
+{
+    *shares = (struct shares){0};
+    list_init(&shares->owners);
+    list_init(&shares->waiting);
+    map_init(&shares->owners_by_name, SHARES_OWNERS_MAX);
+}
+
+static void forget(struct shares *shares, struct shares_owner *owner)
+{
+    (void)map_remove(&shares->owners_by_name, bytes_of_text(owner->name));
+    list_remove(&owner->node);
+    mem_free(owner);
+}
+
+void shares_close(struct shares *shares)
+{
+    LIST_FOR_EACH (node, &shares->owners) {
+        forget(shares, LIST_ENTRY(node, struct shares_owner, node));
+    }
+    map_free(&shares->owners_by_name);
+    mem_free(shares->said);
+}
+
+/* ---- owners */
+
+struct shares_owner *shares_owner(const struct shares *shares, const char *name)
+{
+    return map_get(&shares->owners_by_name, bytes_of_text(name));
+}
+
+bool shares_enter(struct shares *shares, struct shares_hold *hold, const char *name, const uint64_t limits[LIMIT_KINDS])
+{
+    struct shares_owner *owner = shares_owner(shares, name);
+    if (owner == NULL && shares->owners_by_name.count == SHARES_OWNERS_MAX) {
+        return false;
+    }
+    if (owner == NULL) {
+        owner = mem_new(struct shares_owner);
+        (void)snprintf(owner->name, sizeof(owner->name), "%s", name);
+        list_push_back(&shares->owners, &owner->node);
+        CHECK(map_put(&shares->owners_by_name, bytes_of_text(owner->name), owner) == STATUS_OK);
+    }
+    for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
+        owner->parts[kind].limit = limits[kind];
+    }
+    hold->owners[hold->owners[0] != NULL] = owner;
+    owner->users++;
+    return true;
+}
+
+/* ---- what fits */
+
+static bool is_alone(const struct shares *shares)
+{
+    return shares->silent_us >= SHARE_HOLDS_US;
+}
+
+static uint64_t add(uint64_t a, uint64_t b)
+{
+    return a <= UINT64_MAX - b ? a + b : UINT64_MAX;
+}
+
+static uint64_t less(uint64_t from, uint64_t amount)
+{
+    return from > amount ? from - amount : 0;
+}
+
+static bool fits(const struct shares *shares, const struct shares_part *part, uint64_t needs, uint64_t now_us)
+{
+    if (part->limit == 0 || needs == 0) {
+        return true;
+    }
+    if (is_alone(shares)) {
+        return needs <= less(part->limit, part->share.used);
+    }
+    return now_us < shares->until_us && needs <= share_free(&part->share);
+}
+
+/* By what everybody has used. What a share lacks beside that, others have at hand. */
+static bool is_reached(const struct shares *shares, const struct shares_part *part, uint64_t needs, uint64_t now_us)
+{
+    if (part->limit == 0 || needs == 0) {
+        return false;
+    }
+    if (needs > part->limit) {
+        return true;
+    }
+    const uint64_t used = add(part->share.used, is_alone(shares) ? 0 : part->elsewhere);
+    return (is_alone(shares) || now_us < shares->until_us) && add(used, needs) > part->limit;
+}
+
+/* Others are taken to forget what they used at the same pace. */
+static uint64_t until_it_fits(const struct shares_part *part, enum limit_kind kind, uint64_t needs, uint64_t now_us)
+{
+    const uint64_t own = part->share.used, used = add(own, part->elsewhere);
+    if (needs > part->limit) {
+        return UINT64_MAX;
+    }
+    if (kind == LIMIT_STREAMS || own == 0) {
+        return 0;
+    }
+    const double excess = (double)add(used, needs) - (double)part->limit;
+    const uint64_t own_excess = excess > 0 ? (uint64_t)(excess * ((double)own / (double)used)) : 0;
+    return MIN_OF(share_until_us(&part->share, MAX_OF(own_excess, (uint64_t)1), now_us), (uint64_t)SHARE_MINUTE_US);
+}
+
+/* The first of the hold's limits for which that is so. */
+typedef bool part_is(const struct shares *shares, const struct shares_part *part, uint64_t needs, uint64_t now_us);
+
+static bool find(const struct shares *shares, struct shares_hold *hold, uint64_t now_us, part_is *is, bool wanted,
+                 struct shares_fault *fault)
+{
+    for (size_t i = 0; i < REQUEST_OWNERS && hold->owners[i] != NULL; i++) {
+        for (enum limit_kind kind = 0; kind < LIMIT_KINDS; kind++) {
+            struct shares_part *part = &hold->owners[i]->parts[kind];
+            const uint64_t needs = hold->needs[kind];
+            share_pass(&part->share, now_us);
+            if (is(shares, part, needs, now_us) == wanted) {
+                *fault = (struct shares_fault){.owner = hold->owners[i],
+                                               .kind = kind,
+                                               .needs = needs,
+                                               .until_us = until_it_fits(part, kind, needs, now_us)};
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+bool shares_refuses(const struct shares *shares, struct shares_hold *hold, uint64_t now_us, struct shares_fault *fault)
+{
+    return find(shares, hold, now_us, is_reached, true, fault);
+}
+
+static void take(struct shares_hold *hold, uint64_t now_us)
+{
+    for (size_t i = 0; i < REQUEST_OWNERS && hold->owners[i] != NULL; i++) {
+        struct shares_part *parts = hold->owners[i]->parts;
+        share_use(&parts[LIMIT_REQUESTS].share, hold->needs[LIMIT_REQUESTS], now_us);
+        share_use(&parts[LIMIT_TOKENS].share, hold->needs[LIMIT_TOKENS], now_us);
+        share_take(&parts[LIMIT_STREAMS].share, hold->needs[LIMIT_STREAMS]);
+    }
+    hold->taken = true;
+}
+
+enum shares_verdict shares_take(struct shares *shares, struct shares_hold *hold, uint64_t now_us,
+                                struct shares_fault *fault)
+{
+    CHECK(!hold->taken);
+    enum shares_verdict verdict = SHARES_WAITS;
+    if (!find(shares, hold, now_us, fits, false, fault)) {
+        take(hold, now_us);
+        verdict = SHARES_TAKEN;
+    } else if (hold->waited_us >= SHARES_WAIT_US || shares_refuses(shares, hold, now_us, fault)) {
+        verdict = SHARES_REFUSED;
+    }
+    if (verdict == SHARES_WAITS && !hold->waits) {
+        list_push_back(&shares->waiting, &hold->node);
+        hold->waits = true;
+        shares->urgent = true;
+    } else if (verdict != SHARES_WAITS && hold->waits) {
+        list_remove(&hold->node);
+        hold->waits = false;
+        shares->urgent = true; /* for those behind it */
+    }
+    return verdict;
+}
+
+void shares_count(struct shares_hold *hold, uint64_t tokens, uint64_t now_us)
+{
+    for (size_t i = 0; i < REQUEST_OWNERS && hold->owners[i] != NULL; i++) {
+        struct share *share = &hold->owners[i]->parts[LIMIT_TOKENS].share;
+        share_pass(share, now_us);
+        share_use(share, tokens, now_us);
+    }
+}
+
+void shares_leave(struct shares_hold *hold)
+{
+    for (size_t i = 0; i < REQUEST_OWNERS && hold->owners[i] != NULL; i++) {
+        if (hold->taken) {
+            share_return(&hold->owners[i]->parts[LIMIT_STREAMS].share, hold->needs[LIMIT_STREAMS]);
+        }
+        hold->owners[i]->users--;
+        hold->owners[i] = NULL;
+    }
+    if (hold->waits) {
+        list_remove(&hold->node);
+    }
+    hold->taken = hold->waits = false;
+}
+
+void shares_pass(struct shares *shares, uint64_t now_us)
+{
+    const uint64_t passed_us = MIN_OF(now_us - shares->passed_us, (uint64_t)PASS_US_MAX);
+    const bool asks = shares->has_limits || !list_empty(&shares->owners);
+    const bool is_served = shares->silent_us < (uint64_t)2 * SHARES_ASK_US && !shares->leader_is_new;
+    shares->passed_us = now_us;
+    shares->silent_us = asks ? shares->silent_us + passed_us : 0;
+    LIST_FOR_EACH (node, &shares->waiting) {
+        LIST_ENTRY(node, struct shares_hold, node)->waited_us += is_served ? passed_us : 0;
+    }
+}
+
+/* ---- the leader */
+
+/* What those who wait lack; only the first one of each share: it shall not wait for all the others' sake. */
+static void want(struct shares *shares)
+{
+    LIST_FOR_EACH (node, &shares->waiting) {
+        const struct shares_hold *hold = LIST_ENTRY(node, struct shares_hold, node);
+        for (size_t i = 0; i < REQUEST_OWNERS && hold->owners[i] != NULL; i++) {
+            for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
+                struct shares_part *part = &hold->owners[i]->parts[kind];
+                if (part->wants == 0 && part->limit != 0) {
+                    part->wants = less(add(part->share.used, hold->needs[kind]), part->share.held);
+                }
+            }
+        }
+    }
+}
+
+/* Gives back what is not needed, or all that is free where the shares have run out. */
+static void give_back(struct shares *shares, uint64_t now_us)
+{
+    const bool holds = now_us < shares->until_us;
+    LIST_FOR_EACH (node, &shares->owners) {
+        struct shares_owner *owner = LIST_ENTRY(node, struct shares_owner, node);
+        for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
+            struct shares_part *part = &owner->parts[kind];
+            share_pass(&part->share, now_us);
+            part->share.held = MIN_OF(part->share.held, add(part->share.used, holds ? part->keep : 0));
+            part->wants = 0;
+        }
+    }
+}
+
+static size_t say(struct shares *shares)
+{
+    size_t count = 0;
+    if (shares->said_capacity < shares->owners_by_name.count * LIMIT_KINDS) {
+        shares->said_capacity = 2 * shares->owners_by_name.count * LIMIT_KINDS;
+        shares->said = mem_realloc_array(shares->said, shares->said_capacity, sizeof(*shares->said));
+    }
+    LIST_FOR_EACH (node, &shares->owners) {
+        const struct shares_owner *owner = LIST_ENTRY(node, struct shares_owner, node);
+        for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
+            const struct shares_part *part = &owner->parts[kind];
+            if (part->limit != 0 || part->share.held != 0) {
+                shares->said[count++] = (struct proto_limit_share){.owner = bytes_of_text(owner->name),
+                                                                   .kind = kind,
+                                                                   .held = part->share.held,
+                                                                   .used = part->share.used,
+                                                                   .wants = part->wants};
+            }
+        }
+    }
+    return count;
+}
+
+bool shares_ask(struct shares *shares, uint64_t now_us, struct proto_limit_ask *out)
+{
+    const uint64_t since_us = now_us - shares->asked_us;
+    if ((!shares->has_limits && list_empty(&shares->owners)) || (shares->awaits && since_us < SHARES_AGAIN_US) ||
+        (!shares->urgent && shares->sequence != 0 && since_us < SHARES_ASK_US)) {
+        return false;
+    }
+    shares->session = shares->session != 0 ? shares->session : MAX_OF(now_us, (uint64_t)1);
+    give_back(shares, now_us);
+    want(shares);
+    shares->asked_us = now_us;
+    shares->awaits = true;
+    shares->urgent = false;
+    const size_t count = say(shares);
+    *out = (struct proto_limit_ask){.session = shares->session,
+                                    .sequence = ++shares->sequence,
+                                    .term = shares->term,
+                                    .shares = shares->said,
+                                    .shares_count = count};
+    return true;
+}
+
+static void forget_idle(struct shares *shares)
+{
+    LIST_FOR_EACH (node, &shares->owners) {
+        struct shares_owner *owner = LIST_ENTRY(node, struct shares_owner, node);
+        bool is_idle = owner->users == 0;
+        for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
+            is_idle = is_idle && owner->parts[kind].share.held == 0 && owner->parts[kind].share.used == 0;
+        }
+        if (is_idle) {
+            forget(shares, owner);
+        }
+    }
+}
+
+bool shares_answered(struct shares *shares, const struct proto_limit_answer *answer, uint64_t now_us)
+{
+    if (!shares->awaits || answer->session != shares->session || answer->sequence != shares->sequence ||
+        answer->term < shares->term) {
+        return false;
+    }
+    shares->awaits = false;
+    shares->urgent = shares->urgent || answer->term != shares->term; /* a new leader waits for a question to itself */
+    shares->term = answer->term;
+    shares->until_us = shares->asked_us + SHARE_HOLDS_US;
+    shares->leader_is_new = answer->is_new;
+    if (now_us < shares->until_us) {
+        shares->silent_us = 0;
+    }
+    for (size_t i = 0; i < answer->shares_count; i++) {
+        const struct proto_limit_given *given = &answer->shares[i];
+        struct shares_owner *owner = map_get(&shares->owners_by_name, given->owner);
+        if (owner != NULL) {
+            struct shares_part *part = &owner->parts[given->kind];
+            part->share.held = given->held;
+            part->keep = given->keep;
+            part->elsewhere = given->elsewhere;
+        }
+    }
+    forget_idle(shares);
+    return true;
+}
+
+/* ---- what clients are told */
+
+uint64_t shares_left(const struct shares_owner *owner, enum limit_kind kind)
+{
+    const struct shares_part *part = &owner->parts[kind];
+    return less(part->limit, add(part->share.used, part->elsewhere));
+}
+
+uint64_t shares_reset_us(const struct shares_owner *owner, enum limit_kind kind, uint64_t now_us)
+{
+    const struct shares_part *part = &owner->parts[kind];
+    if (part->share.used == 0) {
+        return part->elsewhere > 0 ? SHARE_MINUTE_US : 0;
+    }
+    return share_until_us(&part->share, part->share.used, now_us);
+}

@@ -1,0 +1,110 @@
+/* totals: see totals.h. */
+#include "router/accounting/totals.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/format.h"
+#include "base/json.h"
+#include "base/mem.h"
+
+static const double AMOUNTS_PER_UNIT = 1e10;
+
+void totals_init(struct totals *totals)
+{
+    *totals = (struct totals){.list = mem_new_array(struct total, TOTALS_MAX + 1)};
+    map_init(&totals->by_name, TOTALS_MAX);
+    struct total *others = &totals->list[TOTALS_MAX];
+    (void)format_into(others->tenant, sizeof(others->tenant), "other");
+    (void)format_into(others->model, sizeof(others->model), "other");
+}
+
+void totals_free(struct totals *totals)
+{
+    map_free(&totals->by_name);
+    mem_free(totals->list);
+}
+
+struct total *totals_of(struct totals *totals, const char *tenant, const char *model)
+{
+    char name[sizeof(((struct total *)0)->tenant) + sizeof(((struct total *)0)->model)];
+    const int length = format_into(name, sizeof(name), "%s\n%s", tenant, model);
+    CHECK(length > 0 && (size_t)length < sizeof(name));
+    const struct bytes key = bytes_of(name, (size_t)length);
+    struct total *total = map_get(&totals->by_name, key);
+    if (total != NULL) {
+        return total;
+    }
+    if (totals->count == TOTALS_MAX) {
+        return &totals->list[TOTALS_MAX];
+    }
+    total = &totals->list[totals->count++];
+    (void)format_into(total->tenant, sizeof(total->tenant), "%s", tenant);
+    (void)format_into(total->model, sizeof(total->model), "%s", model);
+    CHECK(map_put(&totals->by_name, key, total) == STATUS_OK);
+    return total;
+}
+
+/* As the text format wants a label's value. */
+static void print_label(struct buf *out, const char *name, const char *value)
+{
+    buf_printf(out, "%s=\"", name);
+    for (const char *at = value; *at != 0; at++) {
+        if (*at == '\n') {
+            buf_append_text(out, "\\n");
+            continue;
+        }
+        if (*at == '"' || *at == '\\') {
+            buf_append_u8(out, '\\');
+        }
+        buf_append_u8(out, (uint8_t)*at);
+    }
+    buf_append_u8(out, '"');
+}
+
+/* Up to the closing brace. */
+static void print_head(struct buf *out, const char *name, const struct total *total)
+{
+    buf_printf(out, "%s{", name);
+    print_label(out, "tenant", total->tenant);
+    buf_append_u8(out, ',');
+    print_label(out, "model", total->model);
+}
+
+static void print_tokens(struct buf *out, const struct total *total, const char *type, uint64_t value)
+{
+    print_head(out, "shoal_tokens_total", total);
+    buf_printf(out, ",type=\"%s\"} %" PRIu64 "\n", type, value);
+}
+
+/* The last one, of all others, once it has something. */
+static bool is_shown(const struct totals *totals, size_t i)
+{
+    return i < totals->count || totals->list[i].input + totals->list[i].output > 0;
+}
+
+void totals_print(const struct totals *totals, struct buf *out)
+{
+    buf_append_text(out,
+                    "# HELP shoal_tokens_total what tenants used, as their answers' usage says: cached is a part of "
+                    "input\n# TYPE shoal_tokens_total counter\n");
+    for (size_t i = 0; i <= TOTALS_MAX; i++) {
+        const struct total *total = &totals->list[i];
+        if (is_shown(totals, i)) {
+            print_tokens(out, total, "input", total->input);
+            print_tokens(out, total, "cached", total->cached);
+            print_tokens(out, total, "output", total->output);
+        }
+    }
+    buf_append_text(out, "# HELP shoal_cost_total what these tokens cost, in the currency of the prices\n"
+                         "# TYPE shoal_cost_total counter\n");
+    for (size_t i = 0; i <= TOTALS_MAX; i++) {
+        if (is_shown(totals, i)) {
+            print_head(out, "shoal_cost_total", &totals->list[i]);
+            buf_append_text(out, "} ");
+            json_write_number(out, (double)totals->list[i].amount / AMOUNTS_PER_UNIT);
+            buf_append_u8(out, '\n');
+        }
+    }
+}

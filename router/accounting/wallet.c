@@ -1,0 +1,415 @@
+/* wallet: see wallet.h. What it asks and gives back is in wallet_ask.c. */
+#include "router/accounting/wallet.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/mem.h"
+#include "router/accounting/wallet_page.h"
+
+/* ---- purses */
+
+static struct purse_name name_of(const struct wallet *wallet, const char *owner, enum purse_kind kind)
+{
+    struct purse_name name = {.kind = kind, .window = wallet->windows[kind]};
+    memcpy(name.owner, owner, strnlen(owner, sizeof(name.owner) - 1));
+    return name;
+}
+
+static struct wallet_purse *find(const struct wallet *wallet, const char *owner, enum purse_kind kind)
+{
+    const struct purse_name name = name_of(wallet, owner, kind);
+    return wallet->page->hour != 0 ? map_get(&wallet->purses, key_of(&name)) : NULL;
+}
+
+struct wallet_purse *wallet_purse_of(struct wallet *wallet, const char *owner, enum purse_kind kind)
+{
+    struct wallet_purse *purse = find(wallet, owner, kind);
+    if (purse != NULL || wallet->page->hour == 0) {
+        return purse;
+    }
+    for (size_t i = 0; i < WALLET_PURSES_MAX; i++) {
+        purse = &wallet->page->purses[i];
+        if (purse->top == 0) {
+            purse->name = name_of(wallet, owner, kind);
+            purse->spent = 0;
+            wallet->minds[i] = (struct wallet_mind){0};
+            set_top(purse, (struct purse_version){.incarnation = wallet->page->incarnation}, 0);
+            CHECK(map_put(&wallet->purses, key_of(&purse->name), purse) == STATUS_OK);
+            return purse;
+        }
+    }
+    return NULL;
+}
+
+static void find_windows(struct wallet *wallet)
+{
+    for (enum purse_kind kind = 0; kind < PURSE_KINDS; kind++) {
+        wallet->windows[kind] = (uint32_t)purse_window(kind, wallet->page->hour);
+    }
+}
+
+void wallet_open(struct wallet *wallet, uint8_t page[BOOK_PURSES_BYTES], const uint8_t ledger[BOOK_ID_BYTES])
+{
+    *wallet = (struct wallet){
+        .page = (void *)page, .ledger = ledger, .minds = mem_new_array(struct wallet_mind, WALLET_PURSES_MAX)};
+    wallet->is_unheard = wallet->page->incarnation != 0;
+    map_init(&wallet->purses, WALLET_PURSES_MAX);
+    list_init(&wallet->waiting);
+    find_windows(wallet);
+    for (size_t i = 0; i < WALLET_PURSES_MAX; i++) {
+        struct wallet_purse *purse = &wallet->page->purses[i];
+        if (purse->top != 0) {
+            CHECK(map_put(&wallet->purses, key_of(&purse->name), purse) == STATUS_OK);
+        }
+    }
+}
+
+void wallet_close(struct wallet *wallet)
+{
+    map_free(&wallet->purses);
+    mem_free(wallet->minds);
+    mem_free(wallet->wishes);
+}
+
+bool wallet_is_sound(const uint8_t page[BOOK_PURSES_BYTES])
+{
+    const struct wallet_page *purses = (const void *)page;
+    bool sound = purses->hour <= UINT32_MAX;
+    for (size_t i = 0; sound && i < WALLET_PURSES_MAX; i++) {
+        const struct wallet_purse *purse = &purses->purses[i];
+        sound =
+            purse->top == 0 || (purse->top <= COUNT_OF(purse->tops) && purse->name.kind < PURSE_KINDS &&
+                                purse->name.owner[OWNER_NAME_BYTES - 1] == 0 && purse->spent <= top_of(purse)->ceiling);
+    }
+    return sound;
+}
+
+uint64_t wallet_held(const struct wallet *wallet, const char *owner, enum purse_kind kind, uint64_t window)
+{
+    struct purse_name name = name_of(wallet, owner, kind);
+    name.window = (uint32_t)window;
+    const struct wallet_purse *purse = map_get(&wallet->purses, key_of(&name));
+    return purse != NULL ? top_of(purse)->ceiling - purse->spent : 0;
+}
+
+/* ---- holds */
+
+static bool has_enough(struct wallet *wallet, struct wallet_hold *hold, struct wallet_sum sum)
+{
+    bool enough = true;
+    FOR_EACH_BUDGET(hold, owner, kind)
+    {
+        const uint64_t more = amount_of(sum, kind);
+        if (more > 0) {
+            const struct wallet_purse *purse =
+                !wallet->is_released ? wallet_purse_of(wallet, hold->owners[owner], kind) : NULL;
+            const uint64_t need = need_of(&hold->parts[owner][kind], purse, more);
+            enough = enough && purse != NULL && need != UINT64_MAX && need <= free_of(wallet, purse);
+        }
+    }
+    return enough;
+}
+
+static void stop_waiting(struct wallet_hold *hold)
+{
+    if (hold->waits) {
+        list_remove(&hold->node);
+        hold->waits = false;
+    }
+}
+
+static void begin_to_wait(struct wallet *wallet, struct wallet_hold *hold, struct wallet_sum sum)
+{
+    hold->wants = sum;
+    if (!hold->waits) {
+        hold->waits = true;
+        hold->asked = 0;
+        list_push_back(&wallet->waiting, &hold->node);
+        wallet->urgent = true;
+    }
+}
+
+static void give_up(const struct wallet *wallet, struct wallet_part *part, uint64_t amount)
+{
+    const uint64_t paid = MIN_OF(amount, part->paid);
+    part->paid -= paid;
+    amount -= paid;
+    CHECK(amount <= part->left);
+    if (amount > 0) {
+        mind_of(wallet, part->purse)->reserved -= amount;
+        part->left -= amount;
+    }
+}
+
+static void give_up_all(const struct wallet *wallet, struct wallet_part *part)
+{
+    part->paid = 0;
+    give_up(wallet, part, part->left);
+}
+
+bool wallet_reserve(struct wallet *wallet, struct wallet_hold *hold, struct wallet_sum sum, uint64_t now_us)
+{
+    if (!has_enough(wallet, hold, sum)) {
+        begin_to_wait(wallet, hold, sum);
+        return false;
+    }
+    stop_waiting(hold);
+    FOR_EACH_BUDGET(hold, owner, kind)
+    {
+        const uint64_t more = amount_of(sum, kind);
+        if (more > 0) {
+            struct wallet_part *part = &hold->parts[owner][kind];
+            struct wallet_purse *purse = find(wallet, hold->owners[owner], kind);
+            struct wallet_mind *mind = mind_of(wallet, purse);
+            const uint64_t need = need_of(part, purse, more);
+            if (need > more) {
+                mind_of(wallet, part->purse)->reserved -= part->left;
+                part->left = 0;
+            }
+            part->purse = purse;
+            part->left += need;
+            mind->reserved += need;
+            mind->need = more;
+            mind->used_us = now_us;
+        }
+    }
+    return true;
+}
+
+void wallet_spend(struct wallet *wallet, struct wallet_hold *hold, struct wallet_sum sum)
+{
+    FOR_EACH_BUDGET(hold, owner, kind)
+    {
+        struct wallet_part *part = &hold->parts[owner][kind];
+        const uint64_t amount = amount_of(sum, kind);
+        if (amount > part->paid) {
+            CHECK(amount - part->paid <= part->left);
+            part->purse->spent += amount - part->paid;
+        }
+        give_up(wallet, part, amount);
+    }
+    in_this_order();
+}
+
+void wallet_return(struct wallet *wallet, struct wallet_hold *hold, struct wallet_sum sum)
+{
+    FOR_EACH_BUDGET(hold, owner, kind)
+    {
+        give_up(wallet, &hold->parts[owner][kind], amount_of(sum, kind));
+    }
+}
+
+void wallet_leave(struct wallet *wallet, struct wallet_hold *hold)
+{
+    FOR_EACH_BUDGET(hold, owner, kind)
+    {
+        give_up_all(wallet, &hold->parts[owner][kind]);
+    }
+    stop_waiting(hold);
+}
+
+void wallet_limit(struct wallet *wallet, struct wallet_hold *hold, const uint32_t budgets[REQUEST_OWNERS])
+{
+    FOR_EACH_BUDGET(hold, owner, kind)
+    {
+        if ((budgets[owner] >> kind & 1) == 0) {
+            give_up_all(wallet, &hold->parts[owner][kind]);
+        }
+    }
+    for (size_t i = 0; i < REQUEST_OWNERS; i++) {
+        hold->budgets[i] &= budgets[i];
+    }
+}
+
+/* What it waits for is another matter now. */
+static void ask_again(struct wallet *wallet, struct wallet_hold *hold)
+{
+    hold->asked = 0;
+    wallet->urgent = true;
+}
+
+void wallet_widen(struct wallet *wallet, struct wallet_hold *hold, const uint32_t budgets[REQUEST_OWNERS],
+                  struct wallet_sum under_way)
+{
+    for (size_t i = 0; i < REQUEST_OWNERS; i++) {
+        const uint32_t before = hold->budgets[i];
+        hold->budgets[i] |= budgets[i];
+        for (enum purse_kind kind = 0; kind < PURSE_KINDS; kind++) {
+            if ((hold->budgets[i] & ~before) >> kind & 1) {
+                hold->parts[i][kind] = (struct wallet_part){.paid = amount_of(under_way, kind)};
+            }
+        }
+    }
+    if (hold->waits) {
+        ask_again(wallet, hold);
+    }
+}
+
+/* Since the hold asked: nobody can give any back, here or elsewhere, and what is left is less than it needs. */
+static bool is_used_up(const struct wallet *wallet, const struct wallet_purse *purse, uint64_t need, uint64_t asked)
+{
+    const struct wallet_mind *mind = mind_of(wallet, purse);
+    return mind->used_up >= asked && mind->reserved == 0 && need > add(free_of(wallet, purse), mind->unheld);
+}
+
+enum wallet_lack wallet_why(const struct wallet *wallet, const struct wallet_hold *hold, struct wallet_fault *out)
+{
+    *out = (struct wallet_fault){0};
+    if (hold->asked == 0 || wallet->answered < hold->asked) {
+        return WALLET_LACKS_ANSWER;
+    }
+    enum wallet_lack lack = WALLET_LACKS_SOME;
+    FOR_EACH_BUDGET(hold, owner, kind)
+    {
+        const uint64_t more = amount_of(hold->wants, kind);
+        const struct wallet_purse *purse = find(wallet, hold->owners[owner], kind);
+        const uint64_t need = purse != NULL ? need_of(&hold->parts[owner][kind], purse, more) : 0;
+        if (more == 0 || lack == WALLET_LACKS_ALL || (purse != NULL && need <= free_of(wallet, purse))) {
+            continue;
+        }
+        *out = (struct wallet_fault){.owner = hold->owners[owner], .kind = kind, .window = wallet->windows[kind]};
+        lack = purse == NULL                                  ? WALLET_LACKS_ROOM
+               : is_used_up(wallet, purse, need, hold->asked) ? WALLET_LACKS_ALL
+                                                              : WALLET_LACKS_SOME;
+    }
+    return lack;
+}
+
+/* ---- answers */
+
+void wallet_hear(struct wallet *wallet, uint64_t incarnation)
+{
+    if (incarnation <= wallet->page->incarnation) {
+        return;
+    }
+    for (size_t i = 0; i < WALLET_PURSES_MAX; i++) {
+        struct wallet_purse *purse = &wallet->page->purses[i];
+        if (purse->top != 0 && top_of(purse)->version.incarnation < incarnation) {
+            set_top(purse, (struct purse_version){.incarnation = incarnation}, top_of(purse)->ceiling);
+            mind_of(wallet, purse)->is_unknown = false;
+        }
+    }
+    in_this_order();
+    wallet->is_unheard = wallet->page->incarnation != 0; /* a new ledger is awaited by nobody */
+    wallet->page->incarnation = incarnation;
+}
+
+/* Whoever waits does so for the new window's money. */
+static void turn(struct wallet *wallet, uint64_t hour)
+{
+    wallet->page->hour = hour;
+    find_windows(wallet);
+    LIST_FOR_EACH (node, &wallet->waiting) {
+        ask_again(wallet, LIST_ENTRY(node, struct wallet_hold, node));
+    }
+}
+
+static void take_purse(struct wallet *wallet, const struct proto_purse_state *state, uint64_t sequence)
+{
+    const struct proto_purse *said = &state->purse;
+    struct purse_name name = {.kind = (uint32_t)said->kind, .window = (uint32_t)said->window};
+    if (said->owner.length >= sizeof(name.owner)) {
+        return;
+    }
+    memcpy(name.owner, said->owner.data, said->owner.length);
+    struct wallet_purse *purse = map_get(&wallet->purses, key_of(&name));
+    if (purse == NULL) {
+        return;
+    }
+    const struct purse_version version = {.incarnation = said->incarnation, .index = said->index};
+    if (purse_version_is_newer(version, top_of(purse)->version)) {
+        set_top(purse, version, MAX_OF(said->ceiling, purse->spent));
+    }
+    struct wallet_mind *mind = mind_of(wallet, purse);
+    if (sequence >= mind->heard) {
+        mind->heard = sequence;
+        mind->log = (struct purse){.version = version, .spent = said->spent, .ceiling = said->ceiling};
+        mind->used_up = state->exhausted ? sequence : 0;
+        mind->unheld = state->free;
+        mind->is_short = state->is_short;
+        mind->is_unknown = false;
+        wallet->urgent = wallet->urgent || (mind->is_short && free_of(wallet, purse) > 0);
+    }
+}
+
+void wallet_take(struct wallet *wallet, const struct proto_purse_answer *answer)
+{
+    if (answer->incarnation < wallet->page->incarnation) {
+        return;
+    }
+    wallet_hear(wallet, answer->incarnation);
+    if (answer->hour > wallet->page->hour) {
+        turn(wallet, answer->hour);
+    }
+    for (size_t i = 0; i < answer->purses_count; i++) {
+        take_purse(wallet, &answer->purses[i], answer->sequence);
+    }
+    for (size_t i = 0; i < WALLET_PURSES_MAX; i++) {
+        struct wallet_mind *mind = &wallet->minds[i];
+        if (wallet->page->purses[i].top != 0 && mind->told == answer->sequence && mind->heard < answer->sequence) {
+            mind->is_unknown = true; /* it was asked for, and nothing was said */
+        }
+    }
+    wallet->answered = MAX_OF(wallet->answered, answer->sequence);
+    wallet->is_unheard = answer->is_awaited;
+    if (answer->is_closed && !wallet->is_released) {
+        wallet->is_released = wallet->urgent = true;
+    }
+}
+
+/* ---- a released ledger */
+
+struct bytes wallet_ledger(const struct wallet *wallet)
+{
+    static const uint8_t none[BOOK_ID_BYTES];
+    const bool is_own = memcmp(wallet->page->ledger, none, sizeof(none)) == 0;
+    return bytes_of(is_own ? wallet->ledger : wallet->page->ledger, BOOK_ID_BYTES);
+}
+
+void wallet_pay_ahead(struct wallet *wallet, struct wallet_hold *hold)
+{
+    FOR_EACH_BUDGET(hold, owner, kind)
+    {
+        struct wallet_part *part = &hold->parts[owner][kind];
+        const uint64_t left = part->left;
+        if (left > 0) {
+            const uint64_t spent = part->purse->spent + left;
+            if (spent > top_of(part->purse)->ceiling) { /* which the log has lowered meanwhile */
+                set_top(part->purse, top_of(part->purse)->version, spent);
+                in_this_order();
+            }
+            part->purse->spent = spent;
+            mind_of(wallet, part->purse)->reserved -= left;
+        }
+        *part = (struct wallet_part){.paid = part->paid + left};
+    }
+}
+
+/* The id follows from the one before, so that nothing here is random. Whoever is killed in the middle of it leaves a page
+ * without purses, under an id that nobody else has. */
+bool wallet_renew(struct wallet *wallet)
+{
+    uint8_t next[CRYPTO_HASH_BYTES];
+    const struct bytes before = wallet_ledger(wallet);
+    if (!wallet->is_released || !wallet_is_settled(wallet)) {
+        return false;
+    }
+    crypto_blake2b(next, BYTES_LITERAL("purses"), &before, 1);
+    for (size_t i = 0; i < WALLET_PURSES_MAX; i++) {
+        struct wallet_purse *purse = &wallet->page->purses[i];
+        if (purse->top != 0) {
+            CHECK(wallet->minds[i].reserved == 0);
+            (void)map_remove(&wallet->purses, key_of(&purse->name));
+            purse->top = 0;
+        }
+    }
+    in_this_order();
+    memcpy(wallet->page->ledger, next, sizeof(wallet->page->ledger));
+    wallet->is_released = false;
+    LIST_FOR_EACH (node, &wallet->waiting) {
+        ask_again(wallet, LIST_ENTRY(node, struct wallet_hold, node));
+    }
+    return true;
+}

@@ -1,0 +1,137 @@
+/* router/accounting/wallet: a router's purses: what it may spend of each budget without asking, and what it has spent.
+ *
+ * The rules of the log are in sched/purse.h; these are the router's.
+ *
+ *   wallet_reserve ──▶ wallet_spend, as ids are taken ──▶ wallet_return: what was not needed
+ *      │    ▲
+ *      │    └─── has it now? ─── wallet_take ◀── purse_answer ──┐
+ *      └─ no: the hold waits ──▶ wallet_ask ──▶ purse_ask ──▶ leader
+ *
+ * - Always spent + reserved ≤ ceiling. Spent is written before anybody gets what it paid for.
+ * - A ceiling comes from an answer whose version is newer than the purse's, never by arrival. To give something back, the
+ *   wallet lowers its own ceiling first, then says so.
+ * - When others are short of money, all that is not reserved goes back; also when the router ends, when nobody has used the
+ *   purse for a minute, and when its window is over. Nothing goes back because a coordinator can't be reached.
+ * - What is reserved is reserved from all of a request's budgets, or from none. After the turn of a window a request's next
+ *   reservation comes from the new purse, and takes along what was left in the old one.
+ * - An operator may take the ledger for lost and release what it holds. Where it is not, its purses end in order, and those of
+ *   a new ledger begin.
+ * - Hearing of a newer incarnation of the cluster comes first: from then on no answer of the old one counts.
+ *
+ * The purses lie in a page of the router's ledger (router/accounting/book.h), or just in memory, and outlive the process; what is
+ * reserved does not, and nobody needs it then. Whoever is killed between two instructions leaves a page that holds:
+ * version and ceiling have two places, and the word that says which one holds is written last. Pure. */
+#ifndef SHOAL_ROUTER_ACCOUNTING_WALLET_H
+#define SHOAL_ROUTER_ACCOUNTING_WALLET_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/list.h"
+#include "base/map.h"
+#include "proto/proto.h"
+#include "router/accounting/book.h"
+#include "router/accounting/owners.h"
+#include "sched/purse.h"
+
+enum {
+    WALLET_HEAD_BYTES = 64,
+    WALLET_PURSE_BYTES = 160,
+    WALLET_PURSES_MAX = (BOOK_PURSES_BYTES - WALLET_HEAD_BYTES) / WALLET_PURSE_BYTES,
+    WALLET_ASK_US = 200000
+};
+
+/* Of each budget by its kind: money in 10⁻¹⁰ of the currency's unit, or tokens. UINT64_MAX: more than there is. */
+struct wallet_sum {
+    uint64_t money, tokens;
+};
+
+/* What a request has reserved. Zeroed at first, then its owners and their budgets are set; it must not move while it waits
+ * or holds something. */
+struct wallet_hold {
+    struct list node; /* while it waits: in wallet->waiting, the oldest first */
+    char owners[REQUEST_OWNERS][OWNER_NAME_BYTES];
+    uint32_t budgets[REQUEST_OWNERS]; /* 1 << purse_kind; wallet_limit changes them */
+    struct wallet_part {
+        struct wallet_purse *purse; /* NULL: nothing of this budget */
+        uint64_t left;              /* reserved, and neither spent nor returned */
+        uint64_t paid;              /* may be spent before that, and is in no purse any more, or never was in one */
+    } parts[REQUEST_OWNERS][PURSE_KINDS];
+    bool waits;
+    struct wallet_sum wants; /* while it waits */
+    uint64_t asked; /* sequence of the first question about that; 0: none yet, or what was said shall not count */
+};
+
+struct wallet_mind;
+
+struct wallet {
+    struct wallet_page *page;      /* the caller's */
+    const uint8_t *ledger;         /* likewise */
+    struct wallet_mind *minds;     /* [WALLET_PURSES_MAX]: what need not outlive the process */
+    struct map purses;             /* by owner, kind and window */
+    uint32_t windows[PURSE_KINDS]; /* the current ones */
+    struct list waiting;           /* struct wallet_hold */
+    bool ending;                   /* the caller's: nothing new shall come, all may go back */
+    bool is_unheard;               /* the log of this incarnation may wait for our word, if only that we hold nothing */
+    bool urgent;                   /* somebody waits who was not asked for, or others wait for what is here */
+    uint64_t asked;                /* sequence and time of the last question, */
+    uint64_t answered;             /* and of the newest one that was answered */
+    bool is_released;              /* an operator took the ledger for lost: wallet_renew */
+    struct proto_purse_wish *wishes; /* of the last question */
+};
+
+/* `page` is all zero (no purses), or another life's; `ledger` is its book's id, and must stay. */
+void wallet_open(struct wallet *wallet, uint8_t page[BOOK_PURSES_BYTES], const uint8_t ledger[BOOK_ID_BYTES]);
+void wallet_close(struct wallet *wallet);
+/* Whether the page can be what this file made of it. */
+bool wallet_is_sound(const uint8_t page[BOOK_PURSES_BYTES]);
+
+/* So much more from all budgets of the hold. False: from none; it waits from here on, until this or wallet_leave has been
+ * called again. */
+MUST_CHECK bool wallet_reserve(struct wallet *wallet, struct wallet_hold *hold, struct wallet_sum sum, uint64_t now_us);
+/* Of what is reserved. It is in the page when this returns. */
+void wallet_spend(struct wallet *wallet, struct wallet_hold *hold, struct wallet_sum sum);
+void wallet_return(struct wallet *wallet, struct wallet_hold *hold, struct wallet_sum sum);
+/* Returns all that is left, and waits no more. May come again. */
+void wallet_leave(struct wallet *wallet, struct wallet_hold *hold);
+/* Only these of its budgets still exist. */
+void wallet_limit(struct wallet *wallet, struct wallet_hold *hold, const uint32_t budgets[REQUEST_OWNERS]);
+/* It has these, too, from here on. What is under way is no business of theirs. */
+void wallet_widen(struct wallet *wallet, struct wallet_hold *hold, const uint32_t budgets[REQUEST_OWNERS],
+                  struct wallet_sum under_way);
+
+/* Why a hold waits, as far as it is known since it began to. */
+enum wallet_lack {
+    WALLET_LACKS_ANSWER, /* no leader has said anything about it */
+    WALLET_LACKS_ROOM,   /* the page has no room for another purse */
+    WALLET_LACKS_SOME,   /* what is left is reserved, held elsewhere, or less than it wants */
+    WALLET_LACKS_ALL     /* the budget is used up */
+};
+struct wallet_fault { /* the budget that it is about; owner NULL: none in particular */
+    const char *owner;
+    enum purse_kind kind;
+    uint64_t window;
+};
+enum wallet_lack wallet_why(const struct wallet *wallet, const struct wallet_hold *hold, struct wallet_fault *out);
+
+/* The VIEW has this incarnation of the cluster. */
+void wallet_hear(struct wallet *wallet, uint64_t incarnation);
+/* The answer to a question, whichever. Whoever waits should try again before the next wallet_ask: that gives back. */
+void wallet_take(struct wallet *wallet, const struct proto_purse_answer *answer);
+/* Whose purses these are: another ledger's than the book's own after that was released. */
+struct bytes wallet_ledger(const struct wallet *wallet);
+/* After a release: what the hold has reserved counts as spent, whether it will be or not. Nothing new is reserved, */
+void wallet_pay_ahead(struct wallet *wallet, struct wallet_hold *hold);
+/* … and when all holds have paid and the log knows it, the purses of a new ledger begin. False: not yet, or no need. */
+bool wallet_renew(struct wallet *wallet);
+/* What is to be asked now, but `router`; views into the wallet until the next call. False: nothing yet. Cheap
+ * to call after each step. */
+bool wallet_ask(struct wallet *wallet, uint64_t now_us, struct proto_purse_ask *out);
+/* Nothing is held, and the log knows what was spent. */
+bool wallet_is_settled(const struct wallet *wallet);
+
+/* What the router may still spend of a budget without asking, with what is reserved; for tests and metrics. */
+uint64_t wallet_held(const struct wallet *wallet, const char *owner, enum purse_kind kind, uint64_t window);
+
+#endif

@@ -1,0 +1,126 @@
+/* wallet_page: the purses as they lie in their page, with what is only remembered of them. Private to wallet*.c. */
+#ifndef SHOAL_ROUTER_ACCOUNTING_WALLET_PAGE_H
+#define SHOAL_ROUTER_ACCOUNTING_WALLET_PAGE_H
+
+#include <stdatomic.h>
+
+#include "base/check.h"
+#include "router/accounting/wallet.h"
+
+/* Equal names are equal bytes. */
+struct purse_name {
+    char owner[OWNER_NAME_BYTES];
+    uint32_t kind, window;
+};
+
+struct purse_top {
+    struct purse_version version;
+    uint64_t ceiling;
+};
+
+struct wallet_purse {
+    struct purse_name name;
+    uint64_t spent;
+    struct purse_top tops[2];
+    uint64_t top; /* 0: there is no purse here; else the top that holds, from 1 */
+};
+
+struct wallet_page {
+    union {
+        struct {
+            uint64_t incarnation, hour;    /* of the cluster, the newest that were heard of; 0: none yet */
+            uint8_t ledger[BOOK_ID_BYTES]; /* instead of the book's own; zero: that holds */
+        };
+        uint8_t head[WALLET_HEAD_BYTES];
+    };
+    struct wallet_purse purses[WALLET_PURSES_MAX];
+};
+
+_Static_assert(sizeof(struct wallet_purse) == WALLET_PURSE_BYTES, "purses of older files could not be read");
+_Static_assert(sizeof(struct wallet_page) <= BOOK_PURSES_BYTES, "the purses have grown out of their page");
+_Static_assert(offsetof(struct book, purses) % _Alignof(struct wallet_page) == 0, "the page is not aligned");
+
+struct wallet_mind {
+    uint64_t reserved;
+    struct purse log;      /* as the log had it by the newest answer about it; zero: nothing was heard */
+    uint64_t heard;        /* that answer's sequence */
+    uint64_t told;         /* sequence of the last question that named it, */
+    uint64_t wished;       /* and of the last one that wanted more */
+    uint64_t used_up;      /* heard, if that answer said so; else 0 */
+    uint64_t unheld;       /* what no router held, by that answer */
+    bool is_short;         /* others want what is free */
+    bool is_unknown;       /* the log has no such purse, and makes none */
+    uint64_t used_us;      /* the last reservation, */
+    uint64_t need;         /* and how much it was */
+    uint64_t measured_us;  /* the rate, */
+    uint64_t measured;     /* and what was spent then */
+    uint64_t rate;         /* a second */
+    uint64_t wants, ahead; /* of the question that is being made */
+    uint64_t claimed;      /* by those who wait, so far */
+};
+
+/* What stands before it is in memory before what follows. The process may be killed in between, and the memory stays; no
+ * other processor looks on, so that the compiler keeps the order is enough. */
+static inline void in_this_order(void)
+{
+    atomic_signal_fence(memory_order_seq_cst);
+}
+
+static inline uint64_t add(uint64_t a, uint64_t b)
+{
+    return a <= UINT64_MAX - b ? a + b : UINT64_MAX;
+}
+
+static inline uint64_t less(uint64_t a, uint64_t b)
+{
+    return a > b ? a - b : 0;
+}
+
+static inline const struct purse_top *top_of(const struct wallet_purse *purse)
+{
+    return &purse->tops[purse->top - 1];
+}
+
+static inline void set_top(struct wallet_purse *purse, struct purse_version version, uint64_t ceiling)
+{
+    const size_t next = purse->top == 1; /* 0 for a new one */
+    purse->tops[next] = (struct purse_top){.version = version, .ceiling = ceiling};
+    in_this_order();
+    purse->top = next + 1;
+}
+
+static inline struct wallet_mind *mind_of(const struct wallet *wallet, const struct wallet_purse *purse)
+{
+    return &wallet->minds[purse - wallet->page->purses];
+}
+
+static inline uint64_t free_of(const struct wallet *wallet, const struct wallet_purse *purse)
+{
+    return less(top_of(purse)->ceiling, add(purse->spent, mind_of(wallet, purse)->reserved));
+}
+
+static inline struct bytes key_of(const struct purse_name *name)
+{
+    return bytes_of(name, sizeof(*name));
+}
+
+#define FOR_EACH_BUDGET(hold, owner, kind)                                                                             \
+    for (unsigned owner = 0; owner < REQUEST_OWNERS; owner++)                                                          \
+        for (unsigned kind = 0; kind < PURSE_KINDS; kind++)                                                            \
+            if (((hold)->budgets[owner] >> kind & 1) != 0)
+
+static inline uint64_t amount_of(struct wallet_sum sum, enum purse_kind kind)
+{
+    return purse_is_of_tokens(kind) ? sum.tokens : sum.money;
+}
+
+/* What the purse must have for so much more: what is left in an older window's comes along. */
+static inline uint64_t need_of(const struct wallet_part *part, const struct wallet_purse *purse, uint64_t more)
+{
+    return part->left > 0 && part->purse != purse ? add(more, part->left) : more;
+}
+
+/* The purse of the present window, made if need be. NULL: the window is not known yet, or there is no room. */
+struct wallet_purse *wallet_purse_of(struct wallet *wallet, const char *owner, enum purse_kind kind);
+
+#endif

@@ -1,0 +1,288 @@
+/* anthropic_answer: see anthropic_answer.h. */
+#include "router/anthropic/anthropic_answer.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "router/anthropic/anthropic_error.h"
+#include "router/responses/openai_responses_input.h"
+
+enum { TEXT_BYTES_MAX = 64 << 20 };
+
+struct anthropic *anthropic_new(const struct openai_request *asked, const char *request_id)
+{
+    struct anthropic *anthropic = mem_new(struct anthropic);
+    anthropic->asked = asked;
+    anthropic->request_id = request_id;
+    buf_init(&anthropic->name, TEXT_BYTES_MAX);
+    buf_init(&anthropic->text, TEXT_BYTES_MAX);
+    buf_init(&anthropic->content, JSON_LENGTH_MAX);
+    return anthropic;
+}
+
+void anthropic_free(struct anthropic *anthropic)
+{
+    if (anthropic != NULL) {
+        buf_free(&anthropic->name);
+        buf_free(&anthropic->text);
+        buf_free(&anthropic->content);
+        mem_free(anthropic);
+    }
+}
+
+/* ---- the message object */
+
+static void write_usage(struct buf *out, const struct openai_usage *usage)
+{
+    buf_printf(out,
+               "{\"input_tokens\":%" PRIu64 ",\"cache_creation_input_tokens\":0,\"cache_read_input_tokens\":%" PRIu64
+               ",\"output_tokens\":%" PRIu64 ",\"output_tokens_details\":{\"thinking_tokens\":%" PRIu64 "}",
+               usage->prompt_tokens - usage->cached_tokens, usage->cached_tokens, usage->completion_tokens,
+               usage->reasoning_tokens);
+}
+
+static void write_reason(struct buf *out, const struct anthropic *anthropic)
+{
+    buf_append_text(out, "\"stop_reason\":");
+    if (anthropic->reason != NULL) {
+        json_write_text(out, anthropic->reason);
+    } else {
+        buf_append_text(out, "null");
+    }
+    buf_append_text(out, ",\"stop_sequence\":");
+    if (anthropic->stop.length > 0) {
+        json_write_string(out, anthropic->stop);
+    } else {
+        buf_append_text(out, "null");
+    }
+}
+
+void anthropic_write_whole(const struct anthropic *anthropic, const struct openai_answer *answer,
+                           const struct openai_usage *usage, struct buf *out)
+{
+    buf_append_text(out, "{\"id\":");
+    json_write_text(out, answer->id);
+    buf_append_text(out, ",\"type\":\"message\",\"role\":\"assistant\",\"model\":");
+    json_write_string(out, answer->model);
+    buf_append_text(out, ",\"content\":[");
+    buf_append_bytes(out, buf_bytes(&anthropic->content));
+    buf_append_text(out, "],");
+    write_reason(out, anthropic);
+    buf_append_text(out, ",\"usage\":");
+    write_usage(out, usage);
+    const bool has_priority = answer->tier != NULL && strcmp(answer->tier, "priority") == 0;
+    buf_printf(out, ",\"service_tier\":\"%s\"}}", has_priority ? "priority" : "standard");
+}
+
+/* ---- events */
+
+static void begin_event(struct buf *events, const char *type)
+{
+    buf_printf(events, "event: %s\ndata: {\"type\":\"%s\"", type, type);
+}
+
+static void end_event(struct buf *events)
+{
+    buf_append_text(events, "}\n\n");
+}
+
+void anthropic_write_ping(struct buf *events)
+{
+    begin_event(events, "ping");
+    end_event(events);
+}
+
+void anthropic_write_failed(const struct anthropic *anthropic, const struct openai_error *error, struct buf *events)
+{
+    buf_append_text(events, "event: error\ndata: ");
+    anthropic_write_error(events, error, anthropic->request_id);
+    buf_append_text(events, "\n\n");
+}
+
+void anthropic_begin(struct anthropic *anthropic, const struct openai_answer *answer, struct buf *events)
+{
+    begin_event(events, "message_start");
+    buf_append_text(events, ",\"message\":");
+    anthropic_write_whole(anthropic, answer, &answer->begun, events);
+    end_event(events);
+}
+
+static void write_delta(struct buf *events, const struct anthropic *anthropic, const char *type, const char *member,
+                        struct bytes text)
+{
+    begin_event(events, "content_block_delta");
+    buf_printf(events, ",\"index\":%zu,\"delta\":{\"type\":\"%s\",\"%s\":", anthropic->blocks - 1, type, member);
+    json_write_string(events, text);
+    buf_append_u8(events, '}');
+    end_event(events);
+}
+
+/* ---- blocks */
+
+static bool is_sealed(const struct anthropic *anthropic)
+{
+    return anthropic->kind == PART_REASONING && anthropic->asked->thoughts == OPENAI_THOUGHTS_SEALED;
+}
+
+/* Clients must bring it back, and nobody looks at it where the thoughts came in clear. */
+static void write_signature(struct buf *out, const struct anthropic *anthropic)
+{
+    if (is_sealed(anthropic)) {
+        openai_responses_write_thought(out, buf_bytes(&anthropic->text));
+    } else {
+        buf_append_text(out, "\"shoal\"");
+    }
+}
+
+/* Templates and tools want an object, and a model may have written anything, or not have come to the end. */
+static void write_input(struct buf *out, struct bytes arguments)
+{
+    struct json *parsed = NULL;
+    struct error why;
+    if (json_parse(arguments, &parsed, &why) == STATUS_OK && json_kind(parsed) == JSON_OBJECT) {
+        buf_append_bytes(out, arguments);
+    } else {
+        buf_append_text(out, "{}");
+    }
+    json_free(parsed);
+}
+
+/* The open block, with its text so far. */
+static void write_block(struct buf *out, const struct anthropic *anthropic, const struct openai_answer *answer,
+                        bool is_new)
+{
+    const struct bytes text = is_new ? (struct bytes){0} : buf_bytes(&anthropic->text);
+    switch (anthropic->kind) {
+    case PART_REASONING:
+        buf_append_text(out, "{\"type\":\"thinking\",\"thinking\":");
+        json_write_string(out, is_sealed(anthropic) ? (struct bytes){0} : text);
+        buf_append_text(out, ",\"signature\":");
+        if (is_new) {
+            buf_append_text(out, "\"\"");
+        } else {
+            write_signature(out, anthropic);
+        }
+        break;
+    case PART_CALL:
+        buf_append_text(out, "{\"type\":\"tool_use\",\"id\":");
+        openai_write_call_id(out, answer, 0, anthropic->call);
+        buf_append_text(out, ",\"name\":");
+        json_write_string(out, buf_bytes(&anthropic->name));
+        buf_append_text(out, ",\"input\":");
+        write_input(out, text);
+        break;
+    default:
+        buf_append_text(out, "{\"type\":\"text\",\"text\":");
+        json_write_string(out, text);
+    }
+    buf_append_u8(out, '}');
+}
+
+static void open_block(struct anthropic *anthropic, const struct openai_answer *answer, enum part_kind kind,
+                       size_t call, struct bytes name, struct buf *events)
+{
+    anthropic->open = true;
+    anthropic->blocks++;
+    anthropic->kind = kind;
+    anthropic->call = call;
+    anthropic->called = anthropic->called || kind == PART_CALL;
+    buf_clear(&anthropic->text);
+    buf_clear(&anthropic->name);
+    buf_append_bytes(&anthropic->name, name);
+    if (events != NULL) {
+        begin_event(events, "content_block_start");
+        buf_printf(events, ",\"index\":%zu,\"content_block\":", anthropic->blocks - 1);
+        write_block(events, anthropic, answer, true);
+        end_event(events);
+    }
+}
+
+static void close_block(struct anthropic *anthropic, const struct openai_answer *answer, struct buf *events)
+{
+    if (!anthropic->open) {
+        return;
+    }
+    anthropic->open = false;
+    if (events == NULL) {
+        buf_append_text(&anthropic->content, anthropic->content.length > 0 ? "," : "");
+        write_block(&anthropic->content, anthropic, answer, false);
+        return;
+    }
+    if (anthropic->kind == PART_REASONING) {
+        begin_event(events, "content_block_delta");
+        buf_printf(events,
+                   ",\"index\":%zu,\"delta\":{\"type\":\"signature_delta\",\"signature\":", anthropic->blocks - 1);
+        write_signature(events, anthropic);
+        buf_append_u8(events, '}');
+        end_event(events);
+    }
+    begin_event(events, "content_block_stop");
+    buf_printf(events, ",\"index\":%zu", anthropic->blocks - 1);
+    end_event(events);
+}
+
+static void add_text(struct anthropic *anthropic, struct bytes text, struct buf *events)
+{
+    static const char *const deltas[][2] = {[PART_CONTENT] = {"text_delta", "text"},
+                                            [PART_REASONING] = {"thinking_delta", "thinking"},
+                                            [PART_CALL] = {"input_json_delta", "partial_json"}};
+    if (events == NULL || is_sealed(anthropic)) {
+        buf_append_bytes(&anthropic->text, text);
+    } else if (text.length > 0) {
+        write_delta(events, anthropic, deltas[anthropic->kind][0], deltas[anthropic->kind][1], text);
+    }
+}
+
+void anthropic_part(struct anthropic *anthropic, const struct openai_answer *answer, enum part_kind kind, size_t call,
+                    struct bytes text, struct buf *events)
+{
+    if (kind == PART_REASONING && anthropic->asked->thoughts == OPENAI_THOUGHTS_HIDDEN) {
+        return;
+    }
+    if (kind == PART_CALL) {
+        close_block(anthropic, answer, events);
+        open_block(anthropic, answer, kind, call, text, events);
+        return;
+    }
+    const enum part_kind block = kind == PART_ARGUMENTS ? PART_CALL : kind;
+    if (!anthropic->open || anthropic->kind != block) {
+        CHECK(block != PART_CALL); /* its name comes first */
+        close_block(anthropic, answer, events);
+        open_block(anthropic, answer, block, 0, (struct bytes){0}, events);
+    }
+    add_text(anthropic, text, events);
+}
+
+static const char *reason_of(const struct anthropic *anthropic, const struct openai_choice *choice)
+{
+    if (strcmp(choice->finish, "length") == 0) {
+        return choice->is_full ? "model_context_window_exceeded" : "max_tokens";
+    }
+    return anthropic->called ? "tool_use" : choice->stop.length > 0 ? "stop_sequence" : "end_turn";
+}
+
+void anthropic_finish(struct anthropic *anthropic, const struct openai_answer *answer,
+                      const struct openai_choice *choice, struct buf *events)
+{
+    if (anthropic->blocks == 0) { /* an answer without a word is an empty text */
+        open_block(anthropic, answer, PART_CONTENT, 0, (struct bytes){0}, events);
+    }
+    close_block(anthropic, answer, events);
+    anthropic->reason = reason_of(anthropic, choice);
+    anthropic->stop = strcmp(anthropic->reason, "stop_sequence") == 0 ? choice->stop : (struct bytes){0};
+}
+
+void anthropic_write_end(const struct anthropic *anthropic, const struct openai_usage *usage, struct buf *events)
+{
+    begin_event(events, "message_delta");
+    buf_append_text(events, ",\"delta\":{");
+    write_reason(events, anthropic);
+    buf_append_text(events, "},\"usage\":");
+    write_usage(events, usage);
+    buf_append_u8(events, '}');
+    end_event(events);
+    begin_event(events, "message_stop");
+    end_event(events);
+}

@@ -1,0 +1,16 @@
+/* router/anthropic/anthropic_messages: the conversation of a /v1/messages request, as a chat's messages.
+ *
+ * Texts stay texts, in the order of their blocks. A user's tool results become messages of their own and come first, as
+ * they answer what stands before; what an assistant thought and called belongs to its one message. Turns of one role in a
+ * row are one. What only the vendor could read back is left out and named; images are refused. Pure. */
+#ifndef SHOAL_ROUTER_ANTHROPIC_ANTHROPIC_MESSAGES_H
+#define SHOAL_ROUTER_ANTHROPIC_ANTHROPIC_MESSAGES_H
+
+#include "base/json.h"
+#include "router/openai/openai_error.h"
+#include "router/openai/openai_ignored.h"
+
+/* Of the body's `system` and `messages`. NULL: *error says why. */
+struct json *anthropic_messages(const struct json *body, struct openai_ignored *ignored, struct openai_error *error);
+
+#endif

@@ -1,0 +1,13 @@
+/* router/anthropic/anthropic_tools: the tools of a /v1/messages request, as a chat's functions.
+ *
+ * Its own tools have a schema each. Anthropic's that run at the client (a shell, an editor, a memory) come by type alone:
+ * what they take is written here. The others run at their vendor, or need more than text: they are left out and named.
+ * Pure. */
+#ifndef SHOAL_ROUTER_ANTHROPIC_ANTHROPIC_TOOLS_H
+#define SHOAL_ROUTER_ANTHROPIC_ANTHROPIC_TOOLS_H
+
+#include "router/openai/openai_translate.h"
+
+openai_field_write anthropic_write_tools, anthropic_write_tool_choice;
+
+#endif

@@ -1,0 +1,99 @@
+/* router/fleet/actions: what the router's core wants done, as data, in the order in which it must be done.
+ *
+ * The core appends, the shell performs each and then clears the list. Performing may step the core again: new actions
+ * go to the end of the same list. Payloads lie in one buffer, named by offset, since it moves as it grows. */
+#ifndef SHOAL_ROUTER_FLEET_ACTIONS_H
+#define SHOAL_ROUTER_FLEET_ACTIONS_H
+
+#include <stdatomic.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/buf.h"
+#include "base/crypto.h"
+#include "proto/proto.h"
+#include "router/openai/openai_error.h"
+#include "router/openai/openai_request.h"
+#include "router/openai/text_model.h"
+#include "router/request/next_turn.h"
+
+/* Requests up to this length cost the loop's thread little enough. */
+enum { ROUTER_SHORT_BODY_BYTES = 16 << 10 };
+
+enum router_action_kind {
+    ROUTER_DIAL,         /* link: dial payload (an endpoint), whose server has `key`; then LINK_UP, LINK_DOWN, FRAME, or
+                            DIAL_FAILED */
+    ROUTER_HANG_UP,      /* link: close it for good */
+    ROUTER_SEND,         /* link: payload is a frame */
+    ROUTER_LOAD_TEXT,    /* model: open the model at payload (a path); then TEXT_LOADED */
+    ROUTER_PARSE,        /* request: openai_request_read of its body, which the performer has; then PARSED */
+    ROUTER_ENCODE,       /* request: text_model_encode, then bound_make; then ENCODED */
+    ROUTER_NEXT_TURN,    /* its number: next_turn_encode, when no ENCODE waits; then NEXT_TURN_OVER */
+    ROUTER_DROP,         /* router_remains_free: of a long request that takes a while */
+    ROUTER_TAKE_BODY,    /* request: its head is fine: take its body; then REQUEST */
+    ROUTER_ADD_HEADER,   /* request: payload is a header line of the answer that will come */
+    ROUTER_ANSWER,       /* request: a whole answer; payload is its body; the request is over */
+    ROUTER_STREAM_BEGIN, /* request: 200 and the head of a stream of server-sent events */
+    ROUTER_STREAM_DATA,  /* request: payload is one or more events */
+    ROUTER_STREAM_END,   /* request: the stream is whole; the request is over */
+    ROUTER_ABORT,        /* request: close its connection; the request is over */
+    ROUTER_SPANS,        /* payload is `spans` of them, of a request that is over: spans_write */
+    ROUTER_SAVE_VIEW,    /* payload is the newest view's frame: keep it on disk */
+    ROUTER_ASK_LEADER    /* payload is a frame for the leading coordinator; dropped where none is known. Then SAID */
+};
+
+/* What a request that is over leaves to be freed. */
+struct router_remains {
+    struct openai_request request;
+    struct ids ids;
+};
+
+struct router_action {
+    enum router_action_kind kind;
+    uint64_t target; /* the link's, model's or request's number */
+    size_t payload_begin;
+    size_t payload_length;
+    unsigned http_status;                 /* ANSWER */
+    unsigned retry_after_s;               /* ANSWER; 0: no header */
+    const char *content_type;             /* ANSWER */
+    const char *allow;                    /* ANSWER: Allow header of a 405, or NULL */
+    uint8_t key[CURVE_KEY_BYTES];         /* DIAL */
+    struct openai_request *parsed;        /* PARSE: to be filled; lives until PARSED */
+    struct router_remains *remains;       /* DROP: the performer's */
+    const struct text_model *text;        /* ENCODE: these two live until ENCODED */
+    const struct openai_request *request; /* ENCODE */
+    int64_t wall_s;                       /* ENCODE */
+    /* PARSE, ENCODE: what the order of work depends on. */
+    size_t body_bytes;
+    uint64_t came_us;
+    uint64_t tenant;             /* tells them apart */
+    const atomic_bool *gone;     /* the client went: nobody needs the result, but PARSED or ENCODED is awaited */
+    size_t spans;                /* SPANS */
+    struct next_turn *next_turn; /* NEXT_TURN: the performer's until NEXT_TURN_OVER */
+};
+
+void router_remains_free(struct router_remains *remains);
+
+struct router_actions {
+    struct router_action *items;
+    size_t count;
+    size_t capacity;
+    struct buf payload;
+};
+
+void router_actions_init(struct router_actions *actions);
+void router_actions_free(struct router_actions *actions);
+void router_actions_clear(struct router_actions *actions);
+struct bytes router_action_payload(const struct router_actions *actions, const struct router_action *action);
+
+/* A new action without payload; what the core appends to actions->payload until actions_close becomes its payload. The
+ * pointer is good until the next call. */
+struct router_action *actions_open(struct router_actions *actions, enum router_action_kind kind, uint64_t target);
+void actions_close(struct router_actions *actions);
+/* SEND of one message. */
+void actions_send(struct router_actions *actions, uint64_t link, enum proto_opcode opcode, const void *message);
+/* anthropic_id: the request's id, if it came by Anthropic's API, and wants its error in that shape; else NULL. */
+void actions_answer_error(struct router_actions *actions, uint64_t request, const struct openai_error *error,
+                          const char *anthropic_id);
+
+#endif

@@ -1,0 +1,587 @@
+/* fleet: see fleet.h. The view's side first, then the channel's; fleet_pick.c chooses. */
+#include "router/fleet/fleet.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "sched/fair.h"
+
+enum {
+    REPLICAS_MAX = 16384,
+    ATTACH_AGAIN_US = 500000, /* no hello that fits */
+    SNAPSHOT_AGAIN_US = 1000000,
+    GIVEN_UP_SHARE = 3,   /* one of so many replicas at a time */
+    GIVEN_UP_FACTOR = 20, /* silence after which streams don't wait for the engine any more, in silence_us: 10 s */
+    ASLEEP_US = 200000,   /* ticks come every 50 ms; a gap like this is our own */
+    DIAL_AGAIN_US = 1000000,
+};
+
+static const char *state_name(enum replica_state state)
+{
+    static const char *const names[] = {"idle", "dialling", "attaching", "serving", "silent"};
+    return names[state];
+}
+
+static void move(struct replica *replica, enum replica_state to)
+{
+    static const unsigned allowed[] = {
+        [REPLICA_IDLE] = 1U << REPLICA_DIALLING,
+        [REPLICA_DIALLING] = 1U << REPLICA_ATTACHING | 1U << REPLICA_IDLE,
+        [REPLICA_ATTACHING] = 1U << REPLICA_SERVING | 1U << REPLICA_DIALLING | 1U << REPLICA_IDLE,
+        [REPLICA_SERVING] =
+            1U << REPLICA_SILENT | 1U << REPLICA_ATTACHING | 1U << REPLICA_DIALLING | 1U << REPLICA_IDLE,
+        [REPLICA_SILENT] =
+            1U << REPLICA_SERVING | 1U << REPLICA_ATTACHING | 1U << REPLICA_DIALLING | 1U << REPLICA_IDLE,
+    };
+    if (replica->state != to) {
+        CHECK((allowed[replica->state] & 1U << to) != 0);
+        LOG_I("router", "replica", "name=%s from=%s to=%s epoch=%llu", replica->name, state_name(replica->state),
+              state_name(to), (unsigned long long)replica->epoch);
+        replica->state = to;
+    }
+}
+
+/* It is no channel any more, or none to the same engine: nothing comes for its streams. */
+static void lose(struct replica *replica, enum replica_state to, const char *why, const struct fleet_lost *lost)
+{
+    move(replica, to);
+    replica->alone = NULL;
+    replica->others_first = 0;
+    if (replica->streams_count > 0) {
+        LOG_W("router", "replica_lost", "name=%s why=%s streams=%zu", replica->name, why, replica->streams_count);
+        lost->lost(lost->context, replica, why);
+    }
+    CHECK(replica->streams_count == 0);
+}
+
+void fleet_init(struct fleet *fleet, const struct fleet_config *config)
+{
+    *fleet = (struct fleet){.config = *config};
+    list_init(&fleet->replicas);
+    map_init(&fleet->by_name, REPLICAS_MAX);
+    map_init(&fleet->by_link, REPLICAS_MAX);
+}
+
+static void forget(struct fleet *fleet, struct replica *replica)
+{
+    CHECK(replica->streams_count == 0);
+    (void)map_remove(&fleet->by_name, bytes_of_text(replica->name));
+    (void)map_remove_u64(&fleet->by_link, replica->link);
+    list_remove(&replica->node);
+    route_prefix_free(&replica->held);
+    mem_free(replica);
+}
+
+void fleet_free(struct fleet *fleet)
+{
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        forget(fleet, LIST_ENTRY(node, struct replica, node));
+    }
+    map_free(&fleet->by_link);
+    map_free(&fleet->by_name);
+}
+
+static void hang_up(struct fleet *fleet, struct replica *replica, const char *why, const struct fleet_lost *lost,
+                    struct router_actions *actions)
+{
+    if (replica->state == REPLICA_IDLE) {
+        return;
+    }
+    lose(replica, REPLICA_IDLE, why, lost);
+    actions_open(actions, ROUTER_HANG_UP, replica->link);
+    (void)map_remove_u64(&fleet->by_link, replica->link);
+    replica->link = 0;
+}
+
+static void dial(struct fleet *fleet, struct replica *replica, struct router_actions *actions)
+{
+    uint8_t key[CURVE_KEY_BYTES];
+    if (replica->endpoint[0] == 0 || crypto_z85_decode(key, replica->key) != STATUS_OK) {
+        return; /* another view may have better ones */
+    }
+    replica->link = ++fleet->link_last;
+    CHECK(map_put_u64(&fleet->by_link, replica->link, replica) == STATUS_OK); /* as many as by_name holds */
+    replica->dials_again = false;
+    move(replica, REPLICA_DIALLING);
+    struct router_action *action = actions_open(actions, ROUTER_DIAL, replica->link);
+    memcpy(action->key, key, sizeof(key));
+    buf_append_text(&actions->payload, replica->endpoint);
+    buf_append_u8(&actions->payload, 0);
+    actions_close(actions);
+}
+
+static void attach(struct fleet *fleet, struct replica *replica, uint64_t now_us, struct router_actions *actions)
+{
+    const struct proto_attach message = {.router = bytes_of_text(fleet->config.router),
+                                         .incarnation = fleet->config.incarnation};
+    replica->asked_us = now_us;
+    replica->submits = 0;
+    actions_send(actions, replica->link, PROTO_ATTACH, &message);
+}
+
+static void copy_text(char *out, size_t out_size, struct bytes text)
+{
+    const size_t length = MIN_OF(text.length, out_size - 1); /* thousands of them with each view */
+    if (length > 0) {
+        memcpy(out, text.data, length);
+    }
+    out[length] = 0;
+}
+
+static struct replica *replica_of(struct fleet *fleet, struct bytes name)
+{
+    struct replica *replica = map_get(&fleet->by_name, name);
+    if (replica != NULL) {
+        return replica;
+    }
+    replica = mem_new(struct replica);
+    copy_text(replica->name, sizeof(replica->name), name);
+    if (map_put(&fleet->by_name, name, replica) != STATUS_OK) {
+        mem_free(replica);
+        return NULL;
+    }
+    list_init(&replica->streams);
+    list_push_back(&fleet->replicas, &replica->node);
+    route_prefix_init(&replica->held, fleet->config.blocks_max);
+    return replica;
+}
+
+/* One replica of the view: what changed decides whether the channel stays. */
+static void take_replica(struct fleet *fleet, const struct proto_view_replica *seen, uint64_t now_us,
+                         const struct fleet_lost *lost, struct router_actions *actions)
+{
+    struct replica *replica = replica_of(fleet, seen->name);
+    if (replica == NULL) {
+        return;
+    }
+    replica->in_view = true;
+    bool reachable =
+        seen->endpoint.length > 0 && (seen->state == PROTO_REPLICA_READY || seen->state == PROTO_REPLICA_DRAINING ||
+                                      seen->state == PROTO_REPLICA_LOST);
+    bool same_place = bytes_equal(seen->endpoint, bytes_of_text(replica->endpoint)) &&
+                      bytes_equal(seen->key, bytes_of_text(replica->key));
+    bool new_epoch = seen->epoch != replica->epoch;
+    replica->dials_again = replica->dials_again && reachable;
+    if (!reachable || !same_place) {
+        hang_up(fleet, replica, reachable ? "moved" : "unplaced", lost, actions);
+    } else if (new_epoch && replica->state > REPLICA_ATTACHING) {
+        lose(replica, REPLICA_ATTACHING, "new_epoch", lost);
+        attach(fleet, replica, now_us, actions);
+    }
+    copy_text(replica->model, sizeof(replica->model), seen->model);
+    copy_text(replica->endpoint, sizeof(replica->endpoint), seen->endpoint);
+    copy_text(replica->key, sizeof(replica->key), seen->key);
+    replica->epoch = seen->epoch;
+    replica->view_state = seen->state;
+    replica->role = seen->role;
+    if (replica->state <= REPLICA_ATTACHING) {
+        replica->class_id = seen->class_id;
+        replica->capacity_tokens = MIN_OF(seen->context_tokens, seen->pool_tokens);
+    }
+    if (replica->state == REPLICA_IDLE && reachable) {
+        dial(fleet, replica, actions);
+    }
+}
+
+void fleet_take_view(struct fleet *fleet, const struct proto_view *view, uint64_t now_us, const struct fleet_lost *lost,
+                     struct router_actions *actions)
+{
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        LIST_ENTRY(node, struct replica, node)->in_view = false;
+    }
+    for (size_t i = 0; i < view->replicas_count; i++) {
+        take_replica(fleet, &view->replicas[i], now_us, lost, actions);
+    }
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (!replica->in_view) {
+            hang_up(fleet, replica, "removed", lost, actions);
+            forget(fleet, replica);
+        }
+    }
+    fleet_take_prices(fleet, view);
+}
+
+struct replica *fleet_of_link(const struct fleet *fleet, uint64_t link)
+{
+    return map_get_u64(&fleet->by_link, link);
+}
+
+void fleet_link_up(struct fleet *fleet, struct replica *replica, uint64_t now_us, struct router_actions *actions)
+{
+    if (replica->state == REPLICA_DIALLING) {
+        move(replica, REPLICA_ATTACHING);
+    }
+    attach(fleet, replica, now_us, actions);
+}
+
+void fleet_link_down(struct fleet *fleet, struct replica *replica, const struct fleet_lost *lost)
+{
+    (void)fleet;
+    lose(replica, REPLICA_DIALLING, "disconnected", lost); /* the bus dials again by itself */
+}
+
+void fleet_dial_failed(struct fleet *fleet, struct replica *replica, uint64_t now_us)
+{
+    (void)map_remove_u64(&fleet->by_link, replica->link);
+    replica->link = 0;
+    replica->asked_us = now_us;
+    replica->dials_again = true;
+    move(replica, REPLICA_IDLE);
+}
+
+static void ask_snapshot(struct replica *replica, uint64_t now_us, struct router_actions *actions)
+{
+    const struct proto_kv_snapshot_ask message = {.epoch = replica->epoch};
+    replica->asked_us = now_us;
+    actions_send(actions, replica->link, PROTO_KV_SNAPSHOT_ASK, &message);
+}
+
+void fleet_hello(struct fleet *fleet, struct replica *replica, const struct proto_hello *hello, uint64_t now_us,
+                 const struct fleet_lost *lost, struct router_actions *actions)
+{
+    (void)fleet;
+    if (replica->state < REPLICA_ATTACHING) {
+        return;
+    }
+    bool fits = bytes_equal(hello->replica, bytes_of_text(replica->name)) && hello->epoch == replica->epoch &&
+                hello->cache_salt.length == sizeof(replica->cache_salt) && hello->block_tokens == PREFIX_BLOCK_TOKENS;
+    if (replica->state > REPLICA_ATTACHING && fits && hello->incarnation == replica->incarnation) {
+        return; /* an answer to an attach that was asked twice */
+    }
+    if (replica->state > REPLICA_ATTACHING) {
+        lose(replica, REPLICA_ATTACHING, "new_incarnation", lost);
+    }
+    if (!fits) {
+        return; /* the view and the engine will agree sooner or later; fleet_tick asks again */
+    }
+    replica->class_id = hello->class_id;
+    replica->features = hello->features;
+    replica->capacity_tokens = MIN_OF(hello->context_tokens, hello->pool_tokens);
+    replica->incarnation = hello->incarnation;
+    memcpy(replica->cache_salt, hello->cache_salt.data, sizeof(replica->cache_salt));
+    replica->draining = false;
+    replica->stalled = false;
+    replica->submits_end = hello->submits_end;
+    replica->load = (struct route_load){0}; /* nobody of ours is on it */
+    replica->running = 0;
+    replica->heard_us = now_us;
+    replica->step_us = now_us;
+    replica->hello_us = now_us;
+    replica->warm_us = 0;
+    route_prefix_forget(&replica->held);
+    move(replica, REPLICA_SERVING);
+    ask_snapshot(replica, now_us, actions);
+}
+
+/* Where what it says of its speed can't be, the rest still counts: it lives, and knows what it has to do. */
+static void take_report(struct replica *replica, const struct proto_load *load)
+{
+    struct route_report report = {
+        .queued_tokens = load->queued_tokens,
+        .queued_kv_tokens = load->queued_kv_tokens,
+        .streams = load->running + load->waiting,
+        .decode_streams = load->running,
+        .decode_kv_tokens = load->decode_kv_tokens,
+        .step_tokens = load->step_tokens,
+        .submits_end = load->submits_uncounted,
+        .cost = {.base_s = load->step_base_s, .token_s = load->step_token_s, .kv_token_s = load->step_kv_token_s},
+        .pull_token_s = load->pull_token_s,
+    };
+    for (size_t i = 0; i < MIN_OF(load->queued_by_size_count, COUNT_OF(report.queued_by_size)); i++) {
+        report.queued_by_size[i] = load->queued_by_size[i];
+    }
+    const bool is_doubtful = !cost_model_is_sane(&report.cost);
+    if (is_doubtful && !replica->is_doubtful) {
+        LOG_W("router", "load_refused", "replica=%s base_s=%g token_s=%g kv_token_s=%g", replica->name,
+              report.cost.base_s, report.cost.token_s, report.cost.kv_token_s);
+    }
+    replica->load_refused += is_doubtful;
+    replica->is_doubtful = is_doubtful;
+    route_load_reported(&replica->load, &report);
+    if (is_doubtful) {
+        replica->load.report.cost = (struct cost_model){0};
+        return;
+    }
+    replica->base_us = (uint64_t)(1e6 * report.cost.base_s);
+    replica->token_ns = (uint64_t)(1e9 * report.cost.token_s);
+    replica->kv_token_ps = (uint64_t)(1e12 * report.cost.kv_token_s);
+}
+
+void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto_load *load, uint64_t now_us,
+                struct router_actions *actions)
+{
+    if (replica->state < REPLICA_SERVING || load->epoch != replica->epoch ||
+        load->incarnation != replica->incarnation) {
+        return;
+    }
+    replica->heard_us = now_us;
+    replica->load_us = now_us;
+    replica->running = load->running + load->waiting;
+    take_report(replica, load);
+    replica->queued_tokens = load->queued_tokens;
+    replica->blocks_total = load->blocks_total;
+    replica->blocks_used = load->blocks_used;
+    replica->blocks_cached = load->blocks_cached;
+    replica->blocks_pulled = load->pulled_blocks;
+    replica->blocks_lent = load->lent_blocks;
+    replica->draining = load->draining;
+    replica->submits_end = load->submits_end;
+    if (load->step != replica->step || replica->running == 0) {
+        replica->step = load->step;
+        replica->step_us = now_us;
+    }
+    if (replica->state == REPLICA_SILENT && now_us - replica->step_us < fleet->config.stall_us) {
+        replica->stalled = false;
+        move(replica, REPLICA_SERVING);
+    }
+    if (route_prefix_check(&replica->held, load->kv_sequence)) {
+        route_prefix_forget(&replica->held);
+        ask_snapshot(replica, now_us, actions);
+    }
+}
+
+void fleet_kv_events(struct fleet *fleet, struct replica *replica, const struct proto_kv_events *events,
+                     uint64_t now_us, struct router_actions *actions)
+{
+    (void)fleet;
+    if (replica->state >= REPLICA_SERVING && events->epoch == replica->epoch &&
+        route_prefix_events(&replica->held, events->generation, events->sequence, events->stored, events->removed)) {
+        ask_snapshot(replica, now_us, actions);
+    }
+}
+
+void fleet_kv_snapshot(struct fleet *fleet, struct replica *replica, const struct proto_kv_snapshot *snapshot,
+                       uint64_t now_us, struct router_actions *actions)
+{
+    (void)fleet;
+    if (replica->state >= REPLICA_SERVING && snapshot->epoch == replica->epoch &&
+        route_prefix_snapshot(&replica->held, snapshot->generation, snapshot->sequence, snapshot->part, snapshot->parts,
+                              snapshot->hashes)) {
+        ask_snapshot(replica, now_us, actions);
+    }
+}
+
+/* It may be back in a moment, as on a machine whose cores are taken: its streams leave only if others take them. */
+static void fall_silent(struct replica *replica, const char *why)
+{
+    LOG_W("router", "replica_silent", "name=%s why=%s streams=%zu", replica->name, why, replica->streams_count);
+    move(replica, REPLICA_SILENT);
+    replica->given_up_us = 0;
+}
+
+static bool is_given_up(const struct fleet *fleet, const struct replica *replica, uint64_t now_us)
+{
+    const uint64_t since_us = replica->stalled ? replica->step_us + fleet->config.stall_us : replica->heard_us;
+    return now_us >= since_us + GIVEN_UP_FACTOR * fleet->config.silence_us;
+}
+
+/* Whether one more may be: streams that have left can't come back, and if so much is silent that is rather the network,
+ * or this router, than the engines. Who was given up counts for as long as its silence took, so each has its turn. */
+static bool may_give_up(const struct fleet *fleet, const char *model, uint64_t now_us)
+{
+    size_t all = 0, given_up = 0;
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (strcmp(replica->model, model) == 0) {
+            all++;
+            given_up += replica->state == REPLICA_SILENT && replica->given_up_us != 0 &&
+                        now_us - replica->given_up_us < GIVEN_UP_FACTOR * fleet->config.silence_us;
+        }
+    }
+    return given_up == 0 || (given_up + 1) * GIVEN_UP_SHARE <= all;
+}
+
+static void tick_replica(struct fleet *fleet, struct replica *replica, uint64_t now_us, const struct fleet_lost *lost,
+                         struct router_actions *actions)
+{
+    switch (replica->state) {
+    case REPLICA_IDLE:
+        if (replica->dials_again && now_us - replica->asked_us >= DIAL_AGAIN_US) {
+            dial(fleet, replica, actions);
+        }
+        return;
+    case REPLICA_DIALLING:
+        return;
+    case REPLICA_SILENT:
+        if (replica->streams_count > 0 && is_given_up(fleet, replica, now_us) &&
+            (replica->stalled || may_give_up(fleet, replica->model, now_us))) {
+            replica->given_up_us = now_us;
+            lose(replica, REPLICA_SILENT, replica->stalled ? "stalled" : "silent", lost);
+        }
+        return;
+    case REPLICA_ATTACHING:
+        if (now_us - replica->asked_us >= ATTACH_AGAIN_US) {
+            attach(fleet, replica, now_us, actions);
+        }
+        return;
+    case REPLICA_SERVING:
+        if (now_us - replica->heard_us >= fleet->config.silence_us) {
+            fall_silent(replica, "silent");
+        } else if (now_us - replica->step_us >= fleet->config.stall_us) {
+            replica->stalled = true;
+            fall_silent(replica, "stalled");
+        } else if (!replica->held.fresh && now_us - replica->asked_us >= SNAPSHOT_AGAIN_US) {
+            ask_snapshot(replica, now_us, actions);
+        }
+        return;
+    }
+}
+
+void fleet_tick(struct fleet *fleet, uint64_t now_us, const struct fleet_lost *lost, struct router_actions *actions)
+{
+    bool was_asleep = fleet->tick_us != 0 && now_us - fleet->tick_us >= ASLEEP_US;
+    fleet->tick_us = now_us;
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (was_asleep && replica->state >= REPLICA_SERVING) {
+            replica->heard_us = now_us; /* what they sent meanwhile still waits in our sockets */
+            replica->step_us = now_us;
+        }
+        tick_replica(fleet, replica, now_us, lost, actions);
+    }
+}
+
+bool replica_open(const struct replica *replica)
+{
+    return replica->state == REPLICA_SERVING && !replica->draining && replica->view_state == PROTO_REPLICA_READY;
+}
+
+bool replica_has_place(const struct replica *replica, uint64_t leaves)
+{
+    const uint64_t served = replica->load.report.decode_streams, streams = route_load_streams(&replica->load);
+    const uint64_t places = replica->submits_end - MIN_OF(replica->submits + 1, replica->submits_end);
+    return replica_open(replica) &&
+           (replica->submits_end == 0 || fair_takes_place(places, streams - MIN_OF(served, streams), served, leaves));
+}
+
+uint64_t replica_blocks(const struct replica *replica, struct route_chain *chain, const uint32_t *ids, size_t ids_count,
+                        const uint8_t cache_key[32])
+{
+    const struct route_prefix *held = &replica->held;
+    uint64_t tokens;
+    route_prefix_match(&held, 1, chain, ids, ids_count, cache_key, replica->cache_salt, &tokens);
+    return tokens / PREFIX_BLOCK_TOKENS;
+}
+
+bool fleet_has_role(const struct fleet *fleet, const char *model, enum proto_replica_role role)
+{
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (replica->role == role && replica_open(replica) && strcmp(replica->model, model) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool fleet_takes(const struct fleet *fleet, const char *model, uint64_t leaves)
+{
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (replica_has_place(replica, leaves) && replica->alone == NULL && strcmp(replica->model, model) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+uint64_t fleet_capacity(const struct fleet *fleet, const char *model)
+{
+    uint64_t largest = 0;
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (strcmp(replica->model, model) == 0) {
+            largest = MAX_OF(largest, replica->capacity_tokens);
+        }
+    }
+    return largest;
+}
+
+size_t fleet_serving(const struct fleet *fleet, const char *model)
+{
+    size_t count = 0;
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        count += replica_open(replica) && (model == NULL || strcmp(replica->model, model) == 0);
+    }
+    return count;
+}
+
+size_t fleet_streams(const struct fleet *fleet, const char *model)
+{
+    size_t count = 0;
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        count += strcmp(replica->model, model) == 0 ? replica->streams_count : 0;
+    }
+    return count;
+}
+
+/* What an engine last reported. */
+struct fact {
+    const char *name, *help;
+    size_t offset;   /* in struct replica, of a uint64_t */
+    double per_unit; /* 0: it is told as it is */
+};
+
+static void print_fact(const struct fleet *fleet, const struct fact *fact, const char *kind, struct buf *out)
+{
+    buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n", fact->name, fact->help, fact->name, kind);
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        uint64_t value;
+        memcpy(&value, (const uint8_t *)replica + fact->offset, sizeof(value));
+        if (replica->state >= REPLICA_SERVING) {
+            buf_printf(out, "%s{replica=\"%s\"} ", fact->name, replica->name);
+            if (fact->per_unit > 0) {
+                buf_printf(out, "%.9g\n", (double)value / fact->per_unit);
+            } else {
+                buf_printf(out, "%" PRIu64 "\n", value);
+            }
+        }
+    }
+}
+
+void fleet_print(const struct fleet *fleet, struct buf *out)
+{
+    static const struct fact gauges[] = {
+        {"shoal_replica_streams", "streams in the batch or waiting, of all routers", offsetof(struct replica, running),
+         0},
+        {"shoal_replica_own_streams", "streams of this router there, as of now",
+         offsetof(struct replica, streams_count), 0},
+        {"shoal_replica_own_begun", "… that have a token already", offsetof(struct replica, streams_begun), 0},
+        {"shoal_replica_queued_tokens", "prompt tokens still to compute", offsetof(struct replica, queued_tokens), 0},
+        {"shoal_replica_blocks", "KV blocks of the pool", offsetof(struct replica, blocks_total), 0},
+        {"shoal_replica_blocks_used", "KV blocks that streams hold", offsetof(struct replica, blocks_used), 0},
+        {"shoal_replica_blocks_cached", "KV blocks that only hold a prefix", offsetof(struct replica, blocks_cached),
+         0},
+        {"shoal_replica_blocks_pulled", "an older name of shoal_replica_pulled_blocks_total",
+         offsetof(struct replica, blocks_pulled), 0},
+        {"shoal_replica_blocks_lent", "an older name of shoal_replica_lent_blocks_total",
+         offsetof(struct replica, blocks_lent), 0},
+        {"shoal_replica_step_seconds", "what a step takes, whatever it computes", offsetof(struct replica, base_us),
+         1e6},
+        {"shoal_replica_token_seconds", "… and for each token that it computes", offsetof(struct replica, token_ns),
+         1e9},
+        {"shoal_replica_kv_token_seconds", "… and for each token that it looks at",
+         offsetof(struct replica, kv_token_ps), 1e12},
+    };
+    static const struct fact counters[] = {
+        {"shoal_replica_pulled_blocks_total", "KV blocks it fetched from siblings",
+         offsetof(struct replica, blocks_pulled), 0},
+        {"shoal_replica_lent_blocks_total", "KV blocks it offered to siblings", offsetof(struct replica, blocks_lent),
+         0},
+        {"shoal_replica_load_refused_total", "reports of its speed that made no sense",
+         offsetof(struct replica, load_refused), 0},
+    };
+    for (size_t i = 0; i < COUNT_OF(gauges); i++) {
+        print_fact(fleet, &gauges[i], "gauge", out);
+    }
+    for (size_t i = 0; i < COUNT_OF(counters); i++) {
+        print_fact(fleet, &counters[i], "counter", out);
+    }
+}

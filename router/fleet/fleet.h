@@ -1,0 +1,189 @@
+/* router/fleet/fleet: the replicas that a router knows, and its channel to each.
+ *
+ *   REPLICA_IDLE ──dial──▶ DIALLING ──up: attach──▶ ATTACHING ──hello fits the view──▶ SERVING ◀────▶ SILENT
+ *
+ * SILENT: 500 ms without load, or no step though streams run; until both come again. From every state: the channel is
+ * down ─▶ DIALLING; a new epoch or incarnation ─▶ ATTACHING; gone from the view, or no channel to be had ─▶ IDLE.
+ *
+ * The view says what should be there; the channel says what is. Where the channel or the engine is another, streams go
+ * elsewhere at once, whatever the coordinators think; a SILENT replica gets no new ones, and its own leave as far as
+ * others have places for them (router_moves.c), or after 10 s: of a third of the model's replicas at a time, since what
+ * silences more of them is rather on this router's side. This router judges by its own clock, and after it has
+ * itself been asleep everybody gets a new chance. Replicas are embedded list nodes' owners; streams hang in
+ * replica->streams. Pure: events in, actions out. */
+#ifndef SHOAL_ROUTER_FLEET_FLEET_H
+#define SHOAL_ROUTER_FLEET_FLEET_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/list.h"
+#include "base/map.h"
+#include "proto/proto.h"
+#include "router/fleet/actions.h"
+#include "sched/route.h"
+#include "sched/route_prefix.h"
+
+enum replica_state { REPLICA_IDLE, REPLICA_DIALLING, REPLICA_ATTACHING, REPLICA_SERVING, REPLICA_SILENT };
+
+struct replica {
+    struct list node;    /* in fleet.replicas */
+    struct list streams; /* of this router, running there */
+    size_t streams_count;
+    size_t streams_unproven; /* of them, those that have not yet made progress here */
+    uint64_t streams_begun;  /* of them, those with a token; counted when metrics are printed */
+    enum replica_state state;
+    uint64_t link; /* 0: none */
+    char name[129];
+    char model[97];
+    char endpoint[129];
+    char key[41];
+    uint64_t epoch;
+    uint64_t view_state; /* enum proto_replica_state */
+    uint64_t role;       /* enum proto_replica_role */
+    double price;        /* of its time, over the mean one of its model; 0: not known */
+    bool in_view;        /* mark while a view is taken */
+    /* From hello, until then from the view. */
+    uint64_t class_id;
+    uint64_t capacity_tokens; /* min(context, pool); 0: not known */
+    uint64_t incarnation;
+    uint8_t cache_salt[32];
+    uint64_t features; /* bits of enum proto_feature */
+    bool draining;
+    /* From load. */
+    struct route_load load;
+    uint64_t load_refused;                   /* messages that made no sense */
+    uint64_t frames_refused;                 /* … of them, those that could not be decoded */
+    bool is_doubtful;                        /* the last one's coefficients: its siblings' mean is taken */
+    uint64_t base_us, token_ns, kv_token_ps; /* of a step, for the metrics */
+    uint64_t running;                        /* streams of everybody, in the batch or waiting */
+    uint64_t queued_tokens, blocks_total, blocks_used, blocks_cached, blocks_pulled, blocks_lent;
+    /* Submits since the attach, and the number of the first one that must wait (sched/credits); 0: none need wait. */
+    uint64_t submits, submits_end;
+    uint64_t heard_us;    /* the last load, or when it was given a new chance */
+    uint64_t load_us;     /* the last load */
+    uint64_t given_up_us; /* SILENT: when its streams left for that; 0: they did not */
+    uint64_t step;
+    bool stalled;      /* SILENT: because it makes no steps */
+    uint64_t step_us;  /* when step last changed, or nothing was running */
+    uint64_t asked_us; /* the last attach or snapshot_ask; IDLE: the last dial that failed */
+    bool dials_again;  /* IDLE: a second after that */
+    struct route_prefix held;
+    /* A suspect stream for which this replica takes no others; NULL: none. Since when; and how many others come before
+     * the next suspect. */
+    const void *alone;
+    uint64_t alone_us;
+    size_t others_first;
+    uint64_t hello_us; /* when it said what it is */
+    uint64_t warm_us;  /* when it was last asked to copy what is hot */
+    uint64_t coming;   /* streams of this router that will go on here, and still run elsewhere */
+};
+
+struct fleet_config {
+    const char *router; /* name */
+    uint64_t incarnation;
+    uint64_t silence_us;
+    uint64_t stall_us;
+    size_t blocks_max; /* known per replica */
+    uint64_t tie_seed; /* what chooses among equal replicas, with the stream; 0: their names */
+};
+
+struct fleet {
+    struct fleet_config config;
+    struct list replicas;
+    struct map by_name;
+    struct map by_link;
+    uint64_t link_last;
+    uint64_t tick_us;
+};
+
+void fleet_init(struct fleet *fleet, const struct fleet_config *config);
+void fleet_free(struct fleet *fleet); /* no stream may hang in any replica */
+
+/* Replicas whose streams must leave are handed to `lost` (which must take them off), after their state changed. */
+struct fleet_lost {
+    void *context;
+    void (*lost)(void *context, struct replica *replica, const char *why);
+};
+
+void fleet_take_view(struct fleet *fleet, const struct proto_view *view, uint64_t now_us, const struct fleet_lost *lost,
+                     struct router_actions *actions);
+/* Part of that: a replica costs what its stages' nodes do, or the share of their devices that it has. */
+void fleet_take_prices(struct fleet *fleet, const struct proto_view *view);
+struct replica *fleet_of_link(const struct fleet *fleet, uint64_t link); /* NULL: hung up meanwhile */
+/* No channel could be opened, as without file descriptors: it is dialled again after a second. */
+void fleet_dial_failed(struct fleet *fleet, struct replica *replica, uint64_t now_us);
+void fleet_link_up(struct fleet *fleet, struct replica *replica, uint64_t now_us, struct router_actions *actions);
+void fleet_link_down(struct fleet *fleet, struct replica *replica, const struct fleet_lost *lost);
+void fleet_hello(struct fleet *fleet, struct replica *replica, const struct proto_hello *hello, uint64_t now_us,
+                 const struct fleet_lost *lost, struct router_actions *actions);
+void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto_load *load, uint64_t now_us,
+                struct router_actions *actions);
+void fleet_kv_events(struct fleet *fleet, struct replica *replica, const struct proto_kv_events *events,
+                     uint64_t now_us, struct router_actions *actions);
+void fleet_kv_snapshot(struct fleet *fleet, struct replica *replica, const struct proto_kv_snapshot *snapshot,
+                       uint64_t now_us, struct router_actions *actions);
+void fleet_tick(struct fleet *fleet, uint64_t now_us, const struct fleet_lost *lost, struct router_actions *actions);
+
+/* Takes new streams. */
+bool replica_open(const struct replica *replica);
+/* … and has a place for one more, which leaves the last ones to others: so many. */
+bool replica_has_place(const struct replica *replica, uint64_t leaves);
+/* Leading blocks of the ids that it holds, as its events said. */
+uint64_t replica_blocks(const struct replica *replica, struct route_chain *chain, const uint32_t *ids, size_t ids_count,
+                        const uint8_t cache_key[32]);
+
+/* What a stream needs. */
+struct fleet_need {
+    const char *model;
+    uint64_t link;   /* only this one will do; 0: any */
+    unsigned roles;  /* 1 << enum proto_replica_role of each that will do; 0: any */
+    uint64_t stream; /* its number */
+    const uint32_t *ids;
+    size_t ids_count;
+    struct route_chain *chain; /* the ids', kept by the caller; NULL: there is none */
+    uint64_t capacity_tokens;
+    uint64_t class_id;
+    double first_s;            /* the first token is wanted within so long; 0: any time */
+    uint64_t features;         /* that the replica must have */
+    const uint8_t *cache_key;  /* 32 bytes */
+    const uint64_t *not_links; /* that refused it */
+    size_t not_links_count;
+    const void *alone; /* not NULL: this suspect wants to be the only one that may be harmful */
+    bool others_wait;  /* who are no suspects, for a place: after each suspect comes their turn */
+    uint64_t leaves;   /* so many of the last places, to others (sched/fair) */
+};
+/* Besides the replica: what it has to compute, and who else holds more of the ids in blocks that it could fetch (the
+ * most first). */
+enum { FLEET_HOLDERS_MAX = 4 };
+struct fleet_choice {
+    uint64_t uncached_tokens;
+    double first_s;                                 /* until its first token, as sched/route predicts, */
+    bool is_guess;                                  /* without knowing how long the replica's steps take */
+    struct cost_model usual;                        /* … or else those of its model, on the mean */
+    struct proto_holder holders[FLEET_HOLDERS_MAX]; /* names are the fleet's */
+    size_t holders_count;
+};
+/* By sched/route, among those that have a place. NULL: none has, or none the capacity. */
+struct replica *fleet_pick(struct fleet *fleet, const struct fleet_need *need, struct fleet_choice *choice);
+/* One more holder, known for certain; before the others. */
+void fleet_choice_add_holder(struct fleet_choice *choice, const char *replica, uint64_t blocks);
+/* Is there an open replica of the model in that role? */
+bool fleet_has_role(const struct fleet *fleet, const char *model, enum proto_replica_role role);
+
+/* Ends what `alone` reserved; then it is the others' turn. */
+void fleet_release(struct fleet *fleet, const void *alone);
+/* The suspect for whom one of the model's replicas is reserved; NULL: none. */
+const void *fleet_suspect(const struct fleet *fleet, const char *model);
+
+/* The largest capacity among the model's replicas; 0: not known. */
+uint64_t fleet_capacity(const struct fleet *fleet, const char *model);
+/* Has a replica of the model a place that is not kept for a suspect, or among the last ones that it leaves to others? */
+bool fleet_takes(const struct fleet *fleet, const char *model, uint64_t leaves);
+size_t fleet_serving(const struct fleet *fleet, const char *model); /* NULL: of any model */
+size_t fleet_streams(const struct fleet *fleet, const char *model); /* of this router, at its replicas */
+/* What the replicas last reported, in Prometheus' text format: their number changes, so they are no fixed series. */
+void fleet_print(const struct fleet *fleet, struct buf *out);
+
+#endif

@@ -1,0 +1,274 @@
+/* fleet_pick: which replica a stream goes to; see fleet.h. Whoever was present when engines died has its turn alone. */
+#include <string.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "router/fleet/fleet.h"
+
+enum {
+    STEPS_FITTED = 50,   /* an engine that has taken so many knows how long they take */
+    SETTLE_US = 1000000, /* how long a suspect waits for others there to show that they are harmless */
+    OTHERS_BETWEEN = 16, /* streams that may begin between two suspects: soon they have shown it */
+};
+
+static bool excluded(const struct fleet_need *need, const struct replica *replica)
+{
+    for (size_t i = 0; i < need->not_links_count; i++) {
+        if (need->not_links[i] == replica->link) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool eligible(const struct fleet_need *need, const struct replica *replica)
+{
+    return replica_has_place(replica, need->leaves) && (replica->alone == NULL || replica->alone == need->alone) &&
+           strcmp(replica->model, need->model) == 0 && !excluded(need, replica) &&
+           (need->link == 0 || need->link == replica->link) && (need->features & ~replica->features) == 0 &&
+           (need->roles == 0 || (need->roles >> replica->role & 1) != 0);
+}
+
+/* Every stream there has shown that it does no harm, or had time to. */
+static bool is_settled(const struct fleet *fleet, const struct replica *replica)
+{
+    return replica->streams_unproven == 0 || fleet->tick_us - MIN_OF(replica->alone_us, fleet->tick_us) >= SETTLE_US;
+}
+
+/* A suspect's turn: its reserved replica, once nobody else there may be harmful. One suspect per model at a time; the
+ * replica with the fewest streams is reserved for it. NULL while it must wait. */
+static struct replica *find_alone(struct fleet *fleet, const struct fleet_need *need)
+{
+    struct replica *best = NULL;
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (replica->alone != NULL && strcmp(replica->model, need->model) == 0) {
+            return replica->alone == need->alone && eligible(need, replica) && is_settled(fleet, replica) ? replica
+                                                                                                          : NULL;
+        }
+        if (eligible(need, replica) && replica->capacity_tokens >= need->capacity_tokens &&
+            (replica->others_first == 0 || !need->others_wait) &&
+            (best == NULL || replica->streams_count < best->streams_count)) {
+            best = replica;
+        }
+    }
+    if (best == NULL) {
+        return NULL;
+    }
+    best->alone = need->alone;
+    best->alone_us = fleet->tick_us;
+    return is_settled(fleet, best) ? best : NULL;
+}
+
+void fleet_release(struct fleet *fleet, const void *alone)
+{
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (replica->alone == alone) {
+            replica->alone = NULL;
+            replica->others_first = OTHERS_BETWEEN;
+        }
+    }
+}
+
+const void *fleet_suspect(const struct fleet *fleet, const char *model)
+{
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (replica->alone != NULL && strcmp(replica->model, model) == 0) {
+            return replica->alone;
+        }
+    }
+    return NULL;
+}
+
+/* One replica that a choice looks at. */
+struct option {
+    struct replica *replica;
+    bool matched;
+};
+
+/* Cached tokens of each, for groups of equal salt. */
+static void match_prefixes(const struct fleet_need *need, struct option *options, size_t count,
+                           struct route_candidate *candidates)
+{
+    struct route_chain own = {0}, *chain = need->chain != NULL ? need->chain : &own;
+    const struct route_prefix **held = mem_new_array(const struct route_prefix *, count);
+    size_t *which = mem_alloc_array(count, sizeof(*which));
+    uint64_t *cached = mem_alloc_array(count, sizeof(*cached));
+    for (size_t i = 0; i < count; i++) {
+        const uint8_t *salt = options[i].replica->cache_salt;
+        size_t group = 0;
+        for (size_t j = i; j < count && !options[i].matched; j++) {
+            if (memcmp(salt, options[j].replica->cache_salt, sizeof(options[j].replica->cache_salt)) == 0) {
+                held[group] = &options[j].replica->held;
+                which[group++] = j;
+            }
+        }
+        if (group > 0) {
+            route_prefix_match(held, group, chain, need->ids, need->ids_count, need->cache_key, salt, cached);
+        }
+        uint64_t most = 0;
+        for (size_t j = 0; j < group; j++) {
+            most = MAX_OF(most, cached[j]);
+        }
+        for (size_t j = 0; j < group; j++) {
+            candidates[which[j]].cached_tokens = cached[j];
+            candidates[which[j]].others_tokens = most;
+            options[which[j]].matched = true;
+        }
+    }
+    route_chain_free(&own);
+    mem_free(cached);
+    mem_free(which);
+    mem_free(held);
+}
+
+/* It has computed enough to know how long its steps take, and what it says of them can be. */
+static bool knows_cost(const struct replica *replica)
+{
+    return replica->step >= STEPS_FITTED && !replica->is_doubtful;
+}
+
+/* What a step costs on the mean of the model's replicas that know it. Others count as these do: a new engine has only a
+ * guess of its own, and would draw everything, or nothing. False: none knows. */
+static bool usual_cost(const struct fleet *fleet, const char *model, struct cost_model *out)
+{
+    struct cost_model sum = {0};
+    double count = 0;
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (replica_open(replica) && knows_cost(replica) && strcmp(replica->model, model) == 0) {
+            const struct cost_model *cost = &replica->load.report.cost;
+            sum.base_s += cost->base_s;
+            sum.token_s += cost->token_s;
+            sum.kv_token_s += cost->kv_token_s;
+            count++;
+        }
+    }
+    if (count > 0) {
+        *out = (struct cost_model){
+            .base_s = sum.base_s / count, .token_s = sum.token_s / count, .kv_token_s = sum.kv_token_s / count};
+    }
+    return count > 0;
+}
+
+/* Others of the same salt that hold more than the chosen one: it may fetch from them what it lacks. */
+static void find_holders(const struct option *options, const struct route_candidate *candidates, size_t count,
+                         size_t best, struct fleet_choice *choice)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (i == best || candidates[i].cached_tokens <= candidates[best].cached_tokens ||
+            memcmp(options[i].replica->cache_salt, options[best].replica->cache_salt,
+                   sizeof(options[i].replica->cache_salt)) != 0) {
+            continue;
+        }
+        const uint64_t blocks = candidates[i].cached_tokens / PREFIX_BLOCK_TOKENS;
+        size_t at = choice->holders_count < FLEET_HOLDERS_MAX ? choice->holders_count++ : FLEET_HOLDERS_MAX - 1;
+        if (at == FLEET_HOLDERS_MAX - 1 && choice->holders[at].replica.length > 0 &&
+            choice->holders[at].blocks >= blocks) {
+            continue;
+        }
+        for (; at > 0 && choice->holders[at - 1].blocks < blocks; at--) {
+            choice->holders[at] = choice->holders[at - 1];
+        }
+        choice->holders[at] =
+            (struct proto_holder){.replica = bytes_of_text(options[i].replica->name), .blocks = blocks};
+    }
+}
+
+/* All that will do, or for a suspect the one whose turn it is. */
+static size_t find_options(struct fleet *fleet, const struct fleet_need *need, struct option *options)
+{
+    size_t count = 0;
+    if (need->alone != NULL) {
+        options[0].replica = find_alone(fleet, need);
+        return options[0].replica != NULL ? 1 : 0;
+    }
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (eligible(need, replica)) {
+            options[count++].replica = replica;
+        }
+    }
+    return count;
+}
+
+/* usual: NULL, nobody knows. */
+static void rate(const struct fleet *fleet, const struct fleet_need *need, const struct cost_model *usual,
+                 struct option *options, size_t count, struct route_candidate *candidates)
+{
+    for (size_t i = 0; i < count; i++) {
+        const struct replica *replica = options[i].replica;
+        candidates[i] = (struct route_candidate){
+            .name = replica->name,
+            .class_id = replica->class_id,
+            .capacity_tokens = replica->capacity_tokens,
+            .queued_tokens = route_load_queued(&replica->load),
+            .streams = MAX_OF(route_load_streams(&replica->load), replica->streams_count) + replica->coming,
+            .own_streams = replica->streams_count,
+            .last = replica->load.report,
+            .price = replica->price,
+            .stale = fleet->tick_us >= replica->heard_us + ROUTE_STALE_US,
+        };
+        if (usual != NULL && !knows_cost(replica)) {
+            candidates[i].last.cost = *usual;
+        }
+    }
+    match_prefixes(need, options, count, candidates);
+    for (size_t i = 0; i < count; i++) {
+        route_look_ahead(&candidates[i], &options[i].replica->load, need->ids_count);
+    }
+    route_allow_for_others(candidates, count);
+}
+
+static uint64_t seed_of(const struct fleet *fleet, const struct fleet_need *need)
+{
+    return fleet->config.tie_seed != 0 ? hash_xx64(&need->stream, sizeof(need->stream), fleet->config.tie_seed) : 0;
+}
+
+struct replica *fleet_pick(struct fleet *fleet, const struct fleet_need *need, struct fleet_choice *choice)
+{
+    struct option *options = mem_new_array(struct option, fleet->by_name.count + 1);
+    const size_t count = find_options(fleet, need, options);
+    struct route_candidate *candidates = mem_alloc_array(count + 1, sizeof(*candidates));
+    const struct route_need wanted = {.tokens = need->ids_count,
+                                      .capacity_tokens = need->capacity_tokens,
+                                      .class_id = need->class_id,
+                                      .seed = seed_of(fleet, need),
+                                      .first_s = need->first_s};
+    struct replica *picked = NULL;
+    struct cost_model usual = {0};
+    const bool has_usual = count > 0 && usual_cost(fleet, need->model, &usual);
+    if (count > 0) {
+        rate(fleet, need, has_usual ? &usual : NULL, options, count, candidates);
+    }
+    const size_t best = route_pick(candidates, count, &wanted);
+    if (best != ROUTE_NONE) {
+        picked = options[best].replica;
+        *choice = (struct fleet_choice){.uncached_tokens =
+                                            need->ids_count - MIN_OF(candidates[best].cached_tokens, need->ids_count),
+                                        .first_s = route_predict(&candidates[best], &wanted),
+                                        .is_guess = !has_usual,
+                                        .usual = usual};
+        find_holders(options, candidates, count, best, choice);
+    }
+    mem_free(candidates);
+    mem_free(options);
+    return picked;
+}
+
+void fleet_choice_add_holder(struct fleet_choice *choice, const char *replica, uint64_t blocks)
+{
+    const struct bytes name = bytes_of_text(replica);
+    size_t at = 0; /* where it stands already, or the last place */
+    while (at < choice->holders_count && !bytes_equal(choice->holders[at].replica, name)) {
+        at++;
+    }
+    choice->holders_count = MIN_OF(MAX_OF(choice->holders_count, at + 1), (size_t)FLEET_HOLDERS_MAX);
+    for (at = MIN_OF(at, choice->holders_count - 1); at > 0; at--) {
+        choice->holders[at] = choice->holders[at - 1];
+    }
+    choice->holders[0] = (struct proto_holder){.replica = name, .blocks = blocks};
+}

@@ -1,0 +1,159 @@
+/* view: see view.h. */
+#include "router/fleet/view.h"
+
+#include "base/check.h"
+#include "base/crypto.h"
+
+/* Half a hash tells keys apart, and fits into the map's own slots; the whole is compared when it is found. */
+enum { VIEW_ARENA_BYTES_MAX = 256 << 20, VIEW_ENTRIES_MAX = 65536, HASH_PART_BYTES = 16 };
+
+void view_init(struct view *view)
+{
+    *view = (struct view){0};
+    buf_init(&view->frame, PROTO_FRAME_BYTES_MAX);
+    arena_init(&view->arena, VIEW_ARENA_BYTES_MAX);
+    map_init(&view->keys, VIEW_ENTRIES_MAX);
+    map_init(&view->tenants, VIEW_ENTRIES_MAX);
+    map_init(&view->models, VIEW_ENTRIES_MAX);
+}
+
+void view_free(struct view *view)
+{
+    map_free(&view->models);
+    map_free(&view->tenants);
+    map_free(&view->keys);
+    arena_free(&view->arena);
+    buf_free(&view->frame);
+}
+
+static bool newer(const struct proto_view *a, const struct proto_view *b)
+{
+    return a->incarnation != b->incarnation ? a->incarnation > b->incarnation : a->index > b->index;
+}
+
+/* False: more entries than a map takes (the decoder's own limits are below it). */
+static bool index_entries(struct view *view)
+{
+    struct proto_view *now = &view->now;
+    enum status status = STATUS_OK;
+    for (size_t i = 0; i < now->keys_count && status == STATUS_OK; i++) {
+        if (now->keys[i].hash.length == CRYPTO_HASH_BYTES) {
+            status = map_put(&view->keys, bytes_of(now->keys[i].hash.data, HASH_PART_BYTES), &now->keys[i]);
+        }
+    }
+    for (size_t i = 0; i < now->tenants_count && status == STATUS_OK; i++) {
+        status = map_put(&view->tenants, now->tenants[i].name, &now->tenants[i]);
+    }
+    for (size_t i = 0; i < now->models_count && status == STATUS_OK; i++) {
+        status = map_put(&view->models, now->models[i].name, &now->models[i]);
+        for (size_t j = 0; j < now->models[i].aliases_count && status == STATUS_OK; j++) {
+            const struct bytes alias = now->models[i].aliases[j].name;
+            if (map_get(&view->models, alias) != NULL) {
+                view->has_shared = true;
+            } else {
+                status = map_put(&view->models, alias, &now->models[i]);
+            }
+        }
+    }
+    return status == STATUS_OK;
+}
+
+/* Decodes `frame` into a view of its own. */
+static enum status decode(struct view *fresh, struct bytes frame, struct error *error)
+{
+    buf_append_bytes(&fresh->frame, frame);
+    if (fresh->frame.overflow) {
+        return error_set(error, STATUS_LIMIT, "a view of %zu bytes is too large", frame.length);
+    }
+    struct proto_message message;
+    enum status status = proto_decode(buf_bytes(&fresh->frame), &fresh->arena, &message, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (message.opcode != PROTO_VIEW) {
+        return error_set(error, STATUS_INVALID, "expected a view, got %s", proto_opcode_name(message.opcode));
+    }
+    fresh->now = message.any.view;
+    return STATUS_OK;
+}
+
+enum status view_offer(struct view *view, struct bytes frame, struct error *error)
+{
+    struct view fresh;
+    view_init(&fresh);
+    enum status status = decode(&fresh, frame, error);
+    if (status == STATUS_OK && !newer(&fresh.now, &view->now)) {
+        status = STATUS_AGAIN;
+    }
+    if (status == STATUS_OK && !index_entries(&fresh)) {
+        status = error_set(error, STATUS_LIMIT, "a view with too many entries");
+    }
+    if (status != STATUS_OK) {
+        view_free(&fresh);
+        return status;
+    }
+    view_free(view);
+    *view = fresh;
+    return STATUS_OK;
+}
+
+bool view_caller_by_hash(const struct view *view, const uint8_t hash[CRYPTO_HASH_BYTES], uint64_t wall_s,
+                         struct view_caller *out)
+{
+    const struct proto_view_key *key = map_get(&view->keys, bytes_of(hash, HASH_PART_BYTES));
+    if (key == NULL || !crypto_equal(key->hash.data, hash, CRYPTO_HASH_BYTES) ||
+        (key->expires_s != 0 && wall_s >= key->expires_s)) {
+        return false;
+    }
+    const struct proto_view_tenant *tenant = map_get(&view->tenants, key->tenant);
+    if (tenant == NULL || tenant->secret.length != CRYPTO_KEY_BYTES) {
+        return false;
+    }
+    *out = (struct view_caller){.key = key, .tenant = tenant};
+    return true;
+}
+
+bool view_caller(const struct view *view, struct bytes api_key, uint64_t wall_s, struct view_caller *out)
+{
+    uint8_t hash[CRYPTO_HASH_BYTES];
+    crypto_blake2b(hash, bytes_of(NULL, 0), &api_key, 1);
+    return view_caller_by_hash(view, hash, wall_s, out);
+}
+
+bool view_key_may_use(const struct proto_view_key *key, struct bytes model)
+{
+    bool may = key->models_count == 0;
+    for (size_t i = 0; i < key->models_count && !may; i++) {
+        may = bytes_equal(key->models[i].name, model);
+    }
+    return may;
+}
+
+const struct proto_view_model *view_model_for(const struct view *view, const struct proto_view_key *key,
+                                              struct bytes name)
+{
+    const struct proto_view_model *first = view_model(view, name);
+    if (first == NULL || view_answers_to(key, first, name)) {
+        return first;
+    }
+    for (size_t i = 0; view->has_shared && i < view->now.models_count; i++) {
+        if (view_answers_to(key, &view->now.models[i], name)) {
+            return &view->now.models[i];
+        }
+    }
+    return NULL;
+}
+
+bool view_answers_to(const struct proto_view_key *key, const struct proto_view_model *model, struct bytes name)
+{
+    bool is_called = bytes_equal(model->name, name);
+    for (size_t i = 0; i < model->aliases_count && !is_called; i++) {
+        is_called = bytes_equal(model->aliases[i].name, name);
+    }
+    return is_called && (view_key_may_use(key, name) || view_key_may_use(key, model->name));
+}
+
+const struct proto_view_model *view_model(const struct view *view, struct bytes name)
+{
+    return map_get(&view->models, name);
+}

@@ -1,0 +1,59 @@
+/* router/fleet/view: the cluster as the router knows it: the newest VIEW, kept as the frame it came in.
+ *
+ * view_offer takes a frame when its (incarnation, index) is higher than what is there; the same frame is what the
+ * router keeps on disk (0600), so that one that starts during a total outage serves on it. Answers who a key belongs
+ * to and which models it may use. Owns frame and decoded arrays; what it returns lives until the next view is taken. */
+#ifndef SHOAL_ROUTER_FLEET_VIEW_H
+#define SHOAL_ROUTER_FLEET_VIEW_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/arena.h"
+#include "base/crypto.h"
+#include "base/map.h"
+#include "proto/proto.h"
+
+struct view {
+    struct buf frame;
+    struct arena arena;
+    struct proto_view now; /* index 0: none yet */
+    struct map keys;       /* half a hash → struct proto_view_key */
+    struct map tenants;    /* name → struct proto_view_tenant */
+    struct map models;     /* name → struct proto_view_model; of an alias that several have, the first */
+    bool has_shared;       /* there is such an alias */
+};
+
+void view_init(struct view *view);
+void view_free(struct view *view);
+
+/* STATUS_OK: taken. STATUS_AGAIN: not newer than what is there. Otherwise it is no view: *error says why. */
+MUST_CHECK enum status view_offer(struct view *view, struct bytes frame, struct error *error);
+
+/* Who asks, as the view has them. */
+struct view_caller {
+    const struct proto_view_key *key;
+    const struct proto_view_tenant *tenant;
+};
+
+/* Whose an API key is. False: nobody's, or it has expired. The key is hashed and found by its hash: how long that takes
+ * depends on the hash alone, which whoever guesses keys can't steer; the match itself is in constant time.
+ *
+ * An expired key goes by two ways. The promise is the coordinators': they remove it from the log when a majority of
+ * their clocks is past its time. wall_s is this router's own clock, which may be wrong; it ends the key on time where
+ * no coordinator can be reached. */
+bool view_caller(const struct view *view, struct bytes api_key, uint64_t wall_s, struct view_caller *out);
+/* The same from the key's hash, for a request that was let in under an earlier view. */
+bool view_caller_by_hash(const struct view *view, const uint8_t hash[CRYPTO_HASH_BYTES], uint64_t wall_s,
+                         struct view_caller *out);
+/* A model, by its name or an alias, that the key may use under that name or its own; of several, the first. NULL: there is
+ * none of that name, or it is not for this key, which must not learn the difference. */
+const struct proto_view_model *view_model_for(const struct view *view, const struct proto_view_key *key,
+                                              struct bytes name);
+bool view_key_may_use(const struct proto_view_key *key, struct bytes model);
+const struct proto_view_model *view_model(const struct view *view, struct bytes name);
+/* Whether clients may call the model so with this key. */
+bool view_answers_to(const struct proto_view_key *key, const struct proto_view_model *model, struct bytes name);
+
+#endif

@@ -1,0 +1,207 @@
+/* router/openai/bound.c: see bound.h. */
+#include "router/openai/bound.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "grammar/builder.h"
+
+static bool is_strict(const struct openai_tools *tools)
+{
+    for (size_t i = 0; i < tools->count; i++) {
+        if (tools->tools[i].strict) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool binds_tools(const struct openai_request *request)
+{
+    const struct openai_tools *tools = &request->tools;
+    return request->kind == OPENAI_CHAT && tools->count > 0 &&
+           (tools->choice >= OPENAI_CHOOSE_REQUIRED || (tools->choice == OPENAI_CHOOSE_AUTO && is_strict(tools)));
+}
+
+bool bound_is_wanted(const struct openai_request *request)
+{
+    return request->format.kind != PROTO_GRAMMAR_NONE || binds_tools(request);
+}
+
+void bound_free(struct bound *bound)
+{
+    buf_free(&bound->source);
+    openai_ignored_free(&bound->loose);
+    *bound = (struct bound){0};
+}
+
+/* ,"open": 17 where the text is a control token of the vocabulary. */
+static void write_mark(struct buf *out, const char *key, const struct text_model *text, const char *mark)
+{
+    const int32_t id = tokenizer_find(text->tokenizer, mark);
+    if (id >= 0 && tokenizer_is_control(text->tokenizer, (uint32_t)id)) {
+        buf_printf(out, ", \"%s\": %d", key, (int)id);
+    }
+}
+
+static void write_tool(struct buf *out, const struct openai_tool *tool, bool with_schema)
+{
+    buf_append_text(out, "{\"name\": ");
+    json_write_string(out, tool->name);
+    if (with_schema) {
+        buf_append_text(out, ", \"schema\": ");
+        if (json_count(tool->parameters) == 0) { /* a function without parameters */
+            buf_append_text(out, "{\"type\": \"object\", \"additionalProperties\": false}");
+        } else {
+            json_write_value(out, tool->parameters);
+        }
+        buf_append_text(out, tool->strict ? ", \"strict\": true" : "");
+    }
+    buf_append_u8(out, '}');
+}
+
+/* The source of GRAMMAR_TOOLS (grammar/schema_tools.h). all: also tools that are not strict have their schemas. behind:
+ * the grammar begins behind the form's opening. */
+static void write_tools(struct buf *out, const struct text_model *text, const struct openai_tools *tools,
+                        enum toolcall_format form, bool all, bool behind)
+{
+    const bool named = tools->choice == OPENAI_CHOOSE_NAMED;
+    buf_printf(out, "{\"form\": \"%s\", \"tools\": [", toolcall_format_name(form));
+    for (size_t i = named ? tools->named : 0; i < (named ? tools->named + 1 : tools->count); i++) {
+        buf_append_text(out, i > 0 && !named ? ", " : "");
+        write_tool(out, &tools->tools[i], all || tools->tools[i].strict);
+    }
+    buf_printf(out, "], \"many\": %s, \"behind\": %s", tools->parallel && !named ? "true" : "false",
+               behind ? "true" : "false");
+    if (form == TOOLCALL_HERMES) {
+        write_mark(out, "open", text, "<tool_call>");
+        write_mark(out, "close", text, "</tool_call>");
+    } else if (form == TOOLCALL_MISTRAL) {
+        write_mark(out, "open", text, "[TOOL_CALLS]");
+    }
+    buf_append_u8(out, '}');
+}
+
+/* "#/properties/n/multipleOf" becomes "response_format.properties.n.multipleOf". */
+static void note_loose(const char *param, const char *pointers, struct openai_ignored *out)
+{
+    char place[BUILDER_LOOSE_BYTES_MAX];
+    for (const char *end; (end = strchr(pointers, '\n')) != NULL; pointers = end + 1) {
+        size_t length = 0;
+        for (const char *at = pointers + 2; at < end; at++) {
+            place[length++] = (char)(*at == '/' ? '.' : *at);
+        }
+        openai_ignore(out, param, bytes_of(place, length));
+    }
+}
+
+/* Strictly where the client asks for it; an engine need not know, as what passes means the same to it. `loose` may be
+ * NULL. */
+static bool compiles(const struct text_model *text, const struct openai_format *format, enum proto_grammar kind,
+                     const struct buf *source, struct openai_ignored *loose, struct error *why)
+{
+    const struct grammar_options options = {.space = (enum grammar_space)format->space, .strict = format->strict};
+    struct grammar *grammar;
+    if (grammar_maker_get(text->grammars, (enum grammar_kind)(kind - 1), buf_bytes(source), &options, &grammar, why) !=
+        STATUS_OK) {
+        return false;
+    }
+    if (loose != NULL) {
+        note_loose(kind == PROTO_GRAMMAR_TOOLS ? "tools" : format->param, grammar_loose(grammar), loose);
+    }
+    grammar_unref(grammar);
+    return true;
+}
+
+/* Calls, or what the format says. */
+static void write_either(struct buf *out, const struct text_model *text, const struct openai_request *request,
+                         enum toolcall_format form, bool all)
+{
+    buf_clear(out);
+    buf_append_text(out, "{\"calls\": ");
+    write_tools(out, text, &request->tools, form, all, false);
+    buf_printf(out, ", \"or\": {\"kind\": \"%s\", \"source\": ",
+               grammar_kind_name((enum grammar_kind)(request->format.kind - 1)));
+    openai_format_write_value(&request->format, out);
+    buf_append_text(out, "}}");
+}
+
+/* Writes the source, and the trigger of a call that the model may make. */
+static bool choose(const struct text_model *text, const struct openai_request *request, struct bound *out,
+                   struct openai_error *error)
+{
+    const struct openai_tools *tools = &request->tools;
+    const enum toolcall_format form = text_model_calls(text, request);
+    const bool model_decides = tools->choice == OPENAI_CHOOSE_AUTO,
+               has_format = request->format.kind != PROTO_GRAMMAR_NONE;
+    out->kind = PROTO_GRAMMAR_TOOLS;
+    if (has_format && (tools->choice == OPENAI_CHOOSE_NONE || (model_decides && form == TOOLCALL_NONE))) {
+        out->kind = request->format.kind;
+        openai_format_write(&request->format, &out->source);
+    } else if (form == TOOLCALL_NONE && model_decides) {
+        out->kind = PROTO_GRAMMAR_NONE; /* the model's calls are not read, hence not bound either */
+    } else if (form == TOOLCALL_NONE) {
+        return openai_fail(error, 400, "invalid_value", "tool_choice",
+                           "Invalid 'tool_choice': a call can't be forced with 'tool_call_format' \"none\".");
+    } else if (has_format && model_decides) {
+        /* Nobody asked for the schemas of tools that are not strict: they bind as far as they can. */
+        struct error ignored;
+        write_either(&out->source, text, request, form, true);
+        if (!compiles(text, &request->format, out->kind, &out->source, NULL, &ignored)) {
+            write_either(&out->source, text, request, form, false);
+        }
+    } else {
+        write_tools(&out->source, text, tools, form, !model_decides, model_decides);
+        out->trigger = model_decides ? toolcall_trigger(form) : (struct bytes){0};
+        out->leads = model_decides && form == TOOLCALL_LLAMA3; /* a mere brace */
+    }
+    return true;
+}
+
+static bool compile(const struct text_model *text, const struct openai_request *request, struct bound *bound,
+                    struct openai_error *error)
+{
+    const struct openai_format *format = &request->format;
+    const char *param = format->param;
+    struct error why = {0};
+    if (compiles(text, format, bound->kind, &bound->source, &bound->loose, &why)) {
+        return true;
+    }
+    if (bound->kind == PROTO_GRAMMAR_TOOLS) { /* it's the format's fault if that doesn't compile alone */
+        struct buf alone;
+        struct error ignored;
+        buf_init(&alone, JSON_LENGTH_MAX);
+        openai_format_write(format, &alone);
+        if (format->kind == PROTO_GRAMMAR_NONE || compiles(text, format, format->kind, &alone, NULL, &ignored)) {
+            param = "tools";
+        }
+        buf_free(&alone);
+    }
+    return openai_fail(error, 400, "invalid_value", param, "Invalid '%s': %.400s", param, why.text);
+}
+
+bool bound_make(const struct text_model *text, const struct openai_request *request, const struct ids *prompt,
+                struct bound *out, struct openai_error *error)
+{
+    *out = (struct bound){.space = request->format.space};
+    if (!bound_is_wanted(request)) {
+        return true;
+    }
+    buf_init(&out->source, JSON_LENGTH_MAX);
+    const bool is_bound = choose(text, request, out, error);
+    if (!is_bound || out->kind == PROTO_GRAMMAR_NONE) {
+        bound_free(out);
+        return is_bound;
+    }
+    const enum reasoning_format thinking =
+        request->reasoning_format < 0 ? text->reasoning : (enum reasoning_format)request->reasoning_format;
+    if (out->trigger.length == 0 && request->kind == OPENAI_CHAT && text_model_thinks(text, thinking, prompt)) {
+        out->trigger = reasoning_close_tag(thinking);
+    }
+    if (!compile(text, request, out, error)) {
+        bound_free(out);
+        return false;
+    }
+    return true;
+}

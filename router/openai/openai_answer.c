@@ -1,0 +1,340 @@
+/* openai_answer: see openai_answer.h. */
+#include "router/openai/openai_answer.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/json.h"
+#include "router/anthropic/anthropic_answer.h"
+#include "router/responses/openai_responses_answer.h"
+
+static void write_head(struct buf *out, const struct openai_answer *answer, const char *object)
+{
+    buf_append_text(out, "{\"id\":");
+    json_write_text(out, answer->id);
+    buf_printf(out, ",\"object\":\"%s\",\"created\":%" PRIu64 ",\"model\":", object, answer->created_s);
+    json_write_string(out, answer->model);
+    if (answer->class_id == 0) {
+        buf_append_text(out, ",\"system_fingerprint\":null");
+    } else {
+        buf_printf(out, ",\"system_fingerprint\":\"fp_%010" PRIx64 "\"", answer->class_id & 0xffffffffff);
+    }
+    if (answer->tier != NULL) {
+        buf_printf(out, ",\"service_tier\":\"%s\"", answer->tier);
+    }
+}
+
+/* Of the tokens since the last part. */
+static void write_logprobs(struct buf *out, const struct openai_choice *choice)
+{
+    buf_append_text(out, ",\"logprobs\":");
+    if (choice->logprobs != NULL) {
+        logprobs_write(choice->logprobs, out);
+    } else {
+        buf_append_text(out, "null");
+    }
+}
+
+static void write_usage(struct buf *out, const struct openai_usage *usage)
+{
+    buf_printf(out,
+               "{\"prompt_tokens\":%" PRIu64 ",\"completion_tokens\":%" PRIu64 ",\"total_tokens\":%" PRIu64
+               ",\"prompt_tokens_details\":{\"cached_tokens\":%" PRIu64 ",\"audio_tokens\":0}"
+               ",\"completion_tokens_details\":{\"reasoning_tokens\":%" PRIu64 ",\"audio_tokens\":0,"
+               "\"accepted_prediction_tokens\":0,\"rejected_prediction_tokens\":0}}",
+               usage->prompt_tokens, usage->completion_tokens, usage->prompt_tokens + usage->completion_tokens,
+               usage->cached_tokens, usage->reasoning_tokens);
+}
+
+void openai_write_call_id(struct buf *out, const struct openai_answer *answer, size_t index, size_t call)
+{
+    const char *random = strpbrk(answer->id, "_-");
+    random = random != NULL ? random + 1 : answer->id;
+    if (index == 0) {
+        buf_printf(out, answer->short_ids ? "\"%.7s%02zx\"" : "\"call_%.22s%02zx\"", random, call & 0xff);
+    } else {
+        buf_printf(out, answer->short_ids ? "\"%.4s%03zx%02zx\"" : "\"call_%.19s%03zx%02zx\"", random, index & 0xfff,
+                   call & 0xff);
+    }
+}
+
+static bool has_part(const struct parts *parts, enum part_kind kind)
+{
+    for (size_t i = 0; i < parts->count; i++)
+        if (parts->list[i].kind == kind)
+            return true;
+    return false;
+}
+
+/* All parts of one kind (and call) as one string. */
+static void write_joined(struct buf *out, const struct parts *parts, enum part_kind kind, size_t call)
+{
+    struct buf text;
+    buf_init(&text, JSON_LENGTH_MAX);
+    for (size_t i = 0; i < parts->count; i++)
+        if (parts->list[i].kind == kind && parts->list[i].call == call)
+            buf_append_bytes(&text, parts_bytes(parts, &parts->list[i]));
+    json_write_string(out, buf_bytes(&text));
+    buf_free(&text);
+}
+
+static void write_calls(struct buf *out, const struct openai_answer *answer, size_t index, const struct parts *parts)
+{
+    const char *before = ",\"tool_calls\":[{\"id\":";
+    for (size_t i = 0; i < parts->count; i++) {
+        const struct part *part = &parts->list[i];
+        if (part->kind != PART_CALL)
+            continue;
+        buf_append_text(out, before);
+        openai_write_call_id(out, answer, index, part->call);
+        buf_append_text(out, ",\"type\":\"function\",\"function\":{\"name\":");
+        json_write_string(out, parts_bytes(parts, part));
+        buf_append_text(out, ",\"arguments\":");
+        write_joined(out, parts, PART_ARGUMENTS, part->call);
+        buf_append_text(out, "}}");
+        before = ",{\"id\":";
+    }
+    if (has_part(parts, PART_CALL))
+        buf_append_u8(out, ']');
+}
+
+static void write_message(struct buf *out, const struct openai_answer *answer, size_t index, const struct parts *parts)
+{
+    buf_append_text(out, "{\"role\":\"assistant\",\"content\":");
+    if (has_part(parts, PART_CALL) && !has_part(parts, PART_CONTENT))
+        buf_append_text(out, "null");
+    else
+        write_joined(out, parts, PART_CONTENT, 0);
+    if (has_part(parts, PART_REASONING)) {
+        buf_append_text(out, ",\"reasoning_content\":");
+        write_joined(out, parts, PART_REASONING, 0);
+    }
+    buf_append_text(out, ",\"refusal\":null,\"annotations\":[]");
+    write_calls(out, answer, index, parts);
+    buf_append_u8(out, '}');
+}
+
+static void write_choice(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choice)
+{
+    const bool chat = answer->kind == OPENAI_CHAT;
+    buf_printf(out, chat ? "{\"index\":%zu,\"message\":" : "{\"index\":%zu,\"text\":", choice->index);
+    if (chat) {
+        write_message(out, answer, choice->index, choice->parts);
+    } else {
+        write_joined(out, choice->parts, PART_CONTENT, 0);
+    }
+    write_logprobs(out, choice);
+    buf_printf(out, ",\"finish_reason\":\"%s\"}", choice->finish);
+}
+
+void openai_write_completion(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choices,
+                             size_t count, const struct openai_usage *usage)
+{
+    if (answer->responses != NULL) {
+        const struct parts *parts = choices[0].parts;
+        for (size_t i = 0; i < parts->count; i++) {
+            const struct part *part = &parts->list[i];
+            responses_part(answer->responses, answer, part->kind, part->call, parts_bytes(parts, part),
+                           choices[0].logprobs, NULL);
+        }
+        responses_finish(answer->responses, answer, choices[0].finish, NULL);
+        responses_write_whole(answer->responses, answer, usage, out);
+        return;
+    }
+    if (answer->anthropic != NULL) {
+        const struct parts *parts = choices[0].parts;
+        for (size_t i = 0; i < parts->count; i++) {
+            const struct part *part = &parts->list[i];
+            anthropic_part(answer->anthropic, answer, part->kind, part->call, parts_bytes(parts, part), NULL);
+        }
+        anthropic_finish(answer->anthropic, answer, &choices[0], NULL);
+        anthropic_write_whole(answer->anthropic, answer, usage, out);
+        return;
+    }
+    write_head(out, answer, answer->kind == OPENAI_CHAT ? "chat.completion" : "text_completion");
+    buf_append_text(out, ",\"choices\":[");
+    for (size_t i = 0; i < count; i++) {
+        buf_append_text(out, i > 0 ? "," : "");
+        write_choice(out, answer, &choices[i]);
+    }
+    buf_append_text(out, "],\"usage\":");
+    write_usage(out, usage);
+    buf_append_u8(out, '}');
+}
+
+void openai_write_next_turn(struct buf *out, const struct openai_answer *answer, const struct parts *parts)
+{
+    buf_append_u8(out, '[');
+    write_message(out, answer, 0, parts);
+    for (size_t i = 0; i < parts->count; i++) {
+        if (parts->list[i].kind != PART_CALL)
+            continue;
+        buf_append_text(out, ",{\"role\":\"tool\",\"tool_call_id\":");
+        openai_write_call_id(out, answer, 0, parts->list[i].call);
+        buf_append_text(out, ",\"content\":\"\"}");
+    }
+    buf_append_text(out, has_part(parts, PART_CALL) ? "]" : ",{\"role\":\"user\",\"content\":\"\"}]");
+}
+
+/* From "data: " to where the choices stand. */
+static void chunk_begin(struct buf *out, const struct openai_answer *answer)
+{
+    buf_append_text(out, "data: ");
+    write_head(out, answer, answer->kind == OPENAI_CHAT ? "chat.completion.chunk" : "text_completion");
+    buf_append_text(out, ",\"choices\":[");
+}
+
+static void chunk_end(struct buf *out, const struct openai_answer *answer)
+{
+    buf_append_text(out, answer->include_usage ? "],\"usage\":null}\n\n" : "]}\n\n");
+}
+
+void openai_write_begin(struct buf *out, const struct openai_answer *answer, size_t index)
+{
+    if (answer->responses != NULL) {
+        responses_begin(answer->responses, answer, out);
+        return;
+    }
+    if (answer->anthropic != NULL) {
+        anthropic_begin(answer->anthropic, answer, out);
+        return;
+    }
+    chunk_begin(out, answer);
+    buf_printf(out,
+               "{\"index\":%zu,\"delta\":{\"role\":\"assistant\",\"content\":%s,\"refusal\":null},"
+               "\"logprobs\":null,\"finish_reason\":null}",
+               index, answer->may_call ? "null" : "\"\"");
+    chunk_end(out, answer);
+}
+
+static void write_call_delta(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choice,
+                             const struct part *part)
+{
+    const struct parts *parts = choice->parts;
+    const size_t index = choice->index;
+    buf_printf(out, "\"tool_calls\":[{\"index\":%zu,", part->call);
+    if (part->kind == PART_CALL) {
+        buf_append_text(out, "\"id\":");
+        openai_write_call_id(out, answer, index, part->call);
+        buf_append_text(out, ",\"type\":\"function\",\"function\":{\"name\":");
+        json_write_string(out, parts_bytes(parts, part));
+        buf_append_text(out, ",\"arguments\":\"\"}}]");
+    } else {
+        buf_append_text(out, "\"function\":{\"arguments\":");
+        json_write_string(out, parts_bytes(parts, part));
+        buf_append_text(out, "}}]");
+    }
+}
+
+void openai_write_part(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choice,
+                       const struct part *part)
+{
+    if (answer->responses != NULL) {
+        responses_part(answer->responses, answer, part->kind, part->call, parts_bytes(choice->parts, part),
+                       choice->logprobs, out);
+        return;
+    }
+    if (answer->anthropic != NULL) {
+        anthropic_part(answer->anthropic, answer, part->kind, part->call, parts_bytes(choice->parts, part), out);
+        return;
+    }
+    chunk_begin(out, answer);
+    buf_printf(out, "{\"index\":%zu,", choice->index);
+    if (answer->kind == OPENAI_COMPLETION) {
+        buf_append_text(out, "\"text\":");
+        json_write_string(out, parts_bytes(choice->parts, part));
+    } else {
+        buf_append_text(out, "\"delta\":{");
+        if (part->kind == PART_CONTENT || part->kind == PART_REASONING) {
+            buf_append_text(out, part->kind == PART_CONTENT ? "\"content\":" : "\"reasoning_content\":");
+            json_write_string(out, parts_bytes(choice->parts, part));
+        } else {
+            write_call_delta(out, answer, choice, part);
+        }
+        buf_append_u8(out, '}');
+    }
+    write_logprobs(out, choice);
+    buf_append_text(out, ",\"finish_reason\":null}");
+    chunk_end(out, answer);
+}
+
+void openai_write_finish(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choice)
+{
+    if (answer->responses != NULL) {
+        responses_finish(answer->responses, answer, choice->finish, out);
+        return;
+    }
+    if (answer->anthropic != NULL) {
+        anthropic_finish(answer->anthropic, answer, choice, out);
+        return;
+    }
+    chunk_begin(out, answer);
+    buf_printf(out, "{\"index\":%zu,%s", choice->index, answer->kind == OPENAI_CHAT ? "\"delta\":{}" : "\"text\":\"\"");
+    write_logprobs(out, choice);
+    buf_printf(out, ",\"finish_reason\":\"%s\"}", choice->finish);
+    chunk_end(out, answer);
+}
+
+void openai_write_usage(struct buf *out, const struct openai_answer *answer, const struct openai_usage *usage)
+{
+    if (answer->responses != NULL) {
+        responses_write_end(answer->responses, answer, usage, out);
+        return;
+    }
+    if (answer->anthropic != NULL) {
+        anthropic_write_end(answer->anthropic, usage, out);
+        return;
+    }
+    if (!answer->include_usage) {
+        return;
+    }
+    chunk_begin(out, answer);
+    buf_append_text(out, "],\"usage\":");
+    write_usage(out, usage);
+    buf_append_text(out, "}\n\n");
+}
+
+void openai_write_failed(struct buf *out, const struct openai_answer *answer, const struct openai_error *error)
+{
+    if (answer->responses != NULL) {
+        responses_write_failed(answer->responses, answer, error, out);
+        return;
+    }
+    if (answer->anthropic != NULL) {
+        anthropic_write_failed(answer->anthropic, error, out);
+        return;
+    }
+    buf_append_text(out, "data: ");
+    openai_write_error(out, error);
+    buf_append_text(out, "\n\n");
+}
+
+void openai_write_done(struct buf *out, const struct openai_answer *answer)
+{
+    if (answer->translation == NULL) { /* the others end with the event that says how */
+        buf_append_text(out, "data: [DONE]\n\n");
+    }
+}
+
+void openai_write_models_begin(struct buf *out)
+{
+    buf_append_text(out, "{\"object\":\"list\",\"data\":[");
+}
+
+void openai_write_model(struct buf *out, bool first, struct bytes name, struct bytes root, uint64_t created_s,
+                        uint64_t context)
+{
+    buf_append_text(out, first ? "{\"id\":" : ",{\"id\":");
+    json_write_string(out, name);
+    buf_printf(out, ",\"object\":\"model\",\"created\":%" PRIu64 ",\"owned_by\":\"shoal\",\"root\":", created_s);
+    json_write_string(out, root);
+    if (context > 0) {
+        buf_printf(out, ",\"max_model_len\":%" PRIu64, context);
+    }
+    buf_append_u8(out, '}');
+}
+
+void openai_write_models_end(struct buf *out)
+{
+    buf_append_text(out, "]}");
+}

@@ -1,0 +1,78 @@
+/* openai_prompts: see openai_prompts.h. */
+#include "router/openai/openai_prompts.h"
+
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "router/openai/openai_values.h"
+
+static bool is_text(const struct json *value)
+{
+    return json_kind(value) == JSON_STRING;
+}
+
+/* One prompt: a text, or an array of ids. */
+static bool read_one_prompt(struct openai_prompt *prompt, const char *name, const struct json *value,
+                            struct openai_error *error)
+{
+    if (is_text(value)) {
+        prompt->text = json_string(value);
+        return true;
+    }
+    if (json_kind(value) != JSON_ARRAY) {
+        return openai_wrong_type(error, name, "a string or an array of token ids", openai_kind_name(value));
+    }
+    for (size_t i = 0; i < json_count(value); i++) {
+        char param[OPENAI_PARAM_MAX];
+        (void)snprintf(param, sizeof(param), "%.64s[%zu]", name, i);
+        int64_t id;
+        if (!openai_read_integer(&id, 0, UINT32_MAX, param, json_at(value, i), error)) {
+            return false;
+        }
+    }
+    prompt->ids = value;
+    return true;
+}
+
+/* One prompt, or an array of them. */
+bool openai_read_prompts(struct openai_request *request, const char *name, const struct json *value,
+                         struct openai_error *error)
+{
+    const struct json *first = json_at(value, 0);
+    const bool many = json_kind(value) == JSON_ARRAY && (is_text(first) || json_kind(first) == JSON_ARRAY);
+    const size_t count = many ? json_count(value) : 1;
+    if (json_kind(value) == JSON_ARRAY && json_count(value) == 0) {
+        return openai_wrong_type(error, name, "a string or an array of token ids", "an empty array");
+    }
+    if (count > OPENAI_CHOICES_MAX) {
+        return openai_fail(error, 400, "array_above_max_length", name, "Invalid '%s': %zu prompts are more than %d.",
+                           name, count, OPENAI_CHOICES_MAX);
+    }
+    request->prompts = mem_new_array(struct openai_prompt, count);
+    request->prompts_count = count;
+    for (size_t i = 0; i < count; i++) {
+        char param[OPENAI_PARAM_MAX];
+        (void)snprintf(param, sizeof(param), "%s[%zu]", name, i);
+        if (!read_one_prompt(&request->prompts[i], many ? param : name, many ? json_at(value, i) : value, error)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool openai_read_dimensions(struct openai_request *request, const char *name, const struct json *value,
+                            struct openai_error *error)
+{
+    int64_t number = 0;
+    const bool read = openai_read_integer(&number, 1, UINT16_MAX, name, value, error);
+    request->dimensions = (uint32_t)number;
+    return read;
+}
+
+bool openai_read_encoding(struct openai_request *request, const char *name, const struct json *value,
+                          struct openai_error *error)
+{
+    request->base64 = json_is_string(value, "base64");
+    return request->base64 || json_is_string(value, "float") ||
+           openai_fail(error, 400, "invalid_value", name, "Invalid '%s': it is \"float\" or \"base64\".", name);
+}

@@ -1,0 +1,123 @@
+/* router/openai/openai_request: the JSON body of /v1/chat/completions, /v1/completions or /v1/embeddings as a
+ * checked struct; and of those that are read as one of these: /v1/responses, /v1/messages, /tokenize,
+ * /detokenize.
+ *
+ * One table names every field of the endpoints. A field that shoal doesn't do, and that would change the result, is a
+ * 400 that names it; its neutral value (n: 1, presence_penalty: 0, logit_bias: {}, ...) is accepted, null means absent
+ * everywhere, and fields that change nothing (user, metadata, ...) are ignored. So are those that nobody knows, by
+ * name. docs/API.md lists them. Pure: no I/O; bounded by the body's length. */
+#ifndef SHOAL_ROUTER_OPENAI_OPENAI_REQUEST_H
+#define SHOAL_ROUTER_OPENAI_OPENAI_REQUEST_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "base/json.h"
+#include "router/openai/openai_error.h"
+#include "router/openai/openai_format.h"
+#include "router/openai/openai_ignored.h"
+#include "router/openai/openai_sampling.h"
+#include "router/openai/openai_tools.h"
+#include "sched/fair.h"
+
+/* What is asked; the later ones are read as one of the first two. */
+enum openai_kind {
+    OPENAI_CHAT,
+    OPENAI_COMPLETION,
+    OPENAI_EMBEDDING,
+    OPENAI_TOKENIZE,
+    OPENAI_DETOKENIZE,
+    OPENAI_RESPONSES,
+    OPENAI_MESSAGES,      /* Anthropic's */
+    OPENAI_MESSAGES_COUNT /* … of which only the prompt's length is wanted */
+};
+/* What becomes of a model's thoughts in an answer of /v1/messages. */
+enum openai_thoughts { OPENAI_THOUGHTS_SHOWN, OPENAI_THOUGHTS_SEALED, OPENAI_THOUGHTS_HIDDEN };
+/* What is to come of the prompt: what a model makes of it, its ids, or its text (router/openai/openai_tokens). */
+enum openai_wish { OPENAI_WISH_ANSWER, OPENAI_WISH_IDS, OPENAI_WISH_TEXT };
+
+enum {
+    OPENAI_SCORES_MAX = 21,
+    OPENAI_N_MAX = 128,
+    OPENAI_FIRST_TOKEN_MS_MAX = 600000,
+    OPENAI_BEST_OF_MAX = 20,
+    OPENAI_CHOICES_MAX = 2048, /* of all prompts */
+    OPENAI_STOPS_MAX = 16,
+    OPENAI_STOP_BYTES_MAX = 256,
+    OPENAI_OTHER_MODELS_MAX = 16,
+    OPENAI_COMPLETION_TOKENS_DEFAULT = 16
+};
+
+struct openai_prompt {
+    struct bytes text;
+    const struct json *ids; /* an array of token ids instead, each within uint32; NULL: text */
+};
+
+struct openai_request {
+    enum openai_kind kind;
+    enum openai_wish wish;
+    struct json *root;             /* the body; every view below points into it */
+    struct json *original;         /* that of another API, from which the body was made; NULL: it is the client's own */
+    bool wants_thoughts;           /* /v1/responses: in a form that it can bring back, too */
+    enum openai_thoughts thoughts; /* /v1/messages */
+    bool only_count;               /* of the ids */
+    struct json *context;      /* chat: what the template sees: {"messages": [...], "tools", chat_template_kwargs...} */
+    struct openai_tools tools; /* chat */
+    struct openai_format format;
+    struct openai_ignored ignored; /* members that nobody knows */
+    bool add_generation_prompt;    /* chat: the template opens the answer; true by default */
+    bool continue_final_message;   /* chat: the answer goes on with the last message */
+    int tool_format;               /* chat: enum toolcall_format; -1: as the model's template has it */
+    int reasoning_format;          /* chat: enum reasoning_format; -1: likewise */
+    bool client_specials;          /* chat: the model's entry says so: special tokens in messages are those tokens */
+    struct bytes model;
+    const struct json *other_models; /* names: who may answer instead, the first one first; NULL: nobody */
+    struct openai_prompt *prompts;   /* [prompts_count]; a chat has none, and one prompt all the same */
+    size_t prompts_count;
+    uint32_t n;       /* answers to each prompt */
+    uint32_t best_of; /* made, of which the n best are answered */
+    bool echo;        /* completion: the answer begins with the prompt */
+    bool only_scores; /* max_tokens 0, or an embedding: what is drawn is no answer */
+    bool stream;
+    bool include_usage;      /* stream_options.include_usage */
+    uint32_t max_tokens;     /* 0: not given */
+    uint32_t first_token_ms; /* the first token is wanted within so long; 0: not given */
+    enum fair_class tier;    /* service_tier: the highest that it wants */
+    bool tells_tier;         /* the answer says which it had */
+    uint8_t below_tier;      /* priority: so many lower than its key's */
+    struct openai_sampling sampling;
+    uint32_t scores; /* 0: no log-probabilities; else 1, for each token, + how many of the likeliest */
+    struct bytes stop[OPENAI_STOPS_MAX];
+    size_t stop_count;
+    uint32_t dimensions; /* of embeddings; 0: the model's */
+    bool base64;         /* so they are written */
+    bool bare;           /* tokenize: without the tokens that the model wants around a text */
+    bool token_strings;  /* tokenize: each token's text, too */
+};
+
+/* The field that has what is asked. */
+const char *openai_request_param(const struct openai_request *request);
+
+/* False: *error says which answer to give, and there is nothing to free. On success openai_request_free ends it. */
+bool openai_request_read(struct openai_request *request, enum openai_kind kind, struct bytes body,
+                         struct openai_error *error);
+/* What the model's entry says goes where the request says nothing; an empty or unknown name changes nothing. */
+void openai_request_settle(struct openai_request *request, bool client_specials, struct bytes tool_format,
+                           struct bytes reasoning_format);
+void openai_request_free(struct openai_request *request);
+size_t openai_request_prompts(const struct openai_request *request); /* at least 1 */
+
+/* The messages array as the template shall see it, with the body's texts in it: checked roles, developer as system (open
+ * models were trained with that name), the arguments of earlier tool calls as objects. Content parts stay a list of text
+ * parts: the template's renderer joins them where the template doesn't loop over them. NULL: *error says why. */
+struct json *openai_messages_build(const struct json *messages, struct openai_ignored *ignored,
+                                   struct openai_error *error);
+/* For the table of fields. */
+bool openai_read_documents(struct openai_request *request, const char *name, const struct json *value,
+                           struct openai_error *error);
+/* request->context from the body: the messages, and what else the template may see. Tools are read already. */
+bool openai_context_build(struct openai_request *request, struct openai_error *error);
+
+#endif

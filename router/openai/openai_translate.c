@@ -1,0 +1,92 @@
+/* openai_translate: see openai_translate.h. */
+#include "router/openai/openai_translate.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+
+void openai_put(struct json *object, const char *name, struct json *value)
+{
+    json_put(object, bytes_of_text(name), value);
+}
+
+bool openai_pass_over(struct openai_request *request, const char *name, const struct json *value, struct json *chat,
+                      struct openai_error *error)
+{
+    (void)request;
+    (void)name;
+    (void)value;
+    (void)chat;
+    (void)error;
+    return true;
+}
+
+static const struct openai_translated *find_field(const struct openai_translation *translation, struct bytes name)
+{
+    for (size_t i = 0; i < translation->fields_count; i++) {
+        if (bytes_equal(name, bytes_of_text(translation->fields[i].name))) {
+            return &translation->fields[i];
+        }
+    }
+    return NULL;
+}
+
+static bool is_chats_only(const struct openai_translation *translation, struct bytes name)
+{
+    for (size_t i = 0; i < translation->chats_only_count; i++) {
+        if (bytes_equal(name, bytes_of_text(translation->chats_only[i]))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool openai_translate(const struct openai_translation *translation, struct openai_request *request, struct json *chat,
+                      struct openai_error *error)
+{
+    void *at = NULL;
+    struct bytes name;
+    const struct json *value;
+    while (json_next(request->original, &at, &name, &value)) {
+        if (json_kind(value) == JSON_NULL) {
+            continue;
+        }
+        const struct openai_translated *field = find_field(translation, name);
+        if (field != NULL && !field->write(request, field->name, value, chat, error)) {
+            return false;
+        }
+        if (field == NULL && is_chats_only(translation, name)) {
+            char param[OPENAI_PARAM_MAX];
+            (void)snprintf(param, sizeof(param), "%.*s", (int)name.length, name.data);
+            return openai_fail(error, 400, "unknown_parameter", param,
+                               "Unknown parameter: '%s'. It belongs to /v1/chat/completions.", param);
+        }
+        if (field == NULL) {
+            json_put(chat, name, json_share(value));
+        }
+    }
+    return true;
+}
+
+void openai_translate_back(const struct openai_translation *translation, char *text, size_t text_size)
+{
+    for (size_t i = 0; i < translation->names_count; i++) {
+        const char *const *pair = translation->names[i];
+        const size_t old = strlen(pair[0]), new = strlen(pair[1]);
+        CHECK(new <= old); /* it can only get shorter */
+        for (char *at = text; (at = strstr(at, pair[0])) != NULL; at += new) {
+            memcpy(at, pair[1], new);
+            memmove(at + new, at + old, strnlen(at + old, text_size) + 1);
+        }
+    }
+}
+
+void openai_translate_error(const struct openai_translation *translation, struct openai_error *error)
+{
+    if (error->code != NULL && strcmp(error->code, "unknown_parameter") == 0) {
+        return; /* it names what the client wrote */
+    }
+    openai_translate_back(translation, error->param, sizeof(error->param));
+    openai_translate_back(translation, error->message, sizeof(error->message));
+}

@@ -1,0 +1,43 @@
+/* router/openai/openai_translate: the body of an API that asks for a chat in other words, as that of a chat.
+ *
+ * Such an API is a table of its own fields, each with a function that writes what it means into the chat's body. What
+ * has the same name for both goes on as it is, and so does what nobody knows: the chat's reader names it. Its errors and
+ * ignored members are put back into the client's words. Values are shared with the client's body. Pure. */
+#ifndef SHOAL_ROUTER_OPENAI_OPENAI_TRANSLATE_H
+#define SHOAL_ROUTER_OPENAI_OPENAI_TRANSLATE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#include "base/json.h"
+#include "router/openai/openai_error.h"
+#include "router/openai/openai_request.h"
+
+/* Reads one field that is present and not null, and writes what it means into the chat's body. */
+typedef bool openai_field_write(struct openai_request *request, const char *name, const struct json *value,
+                                struct json *chat, struct openai_error *error);
+
+struct openai_translation {
+    const struct openai_translated {
+        const char *name;
+        openai_field_write *write;
+    } * fields; /* [fields_count] */
+    size_t fields_count;
+    const char *const *chats_only; /* [chats_only_count]: a chat's names that this API doesn't have */
+    size_t chats_only_count;
+    const char *const (*names)[2]; /* [names_count]: what a chat calls a field, and this API; the longest first */
+    size_t names_count;
+};
+
+/* Writes the members of request->original into `chat`. */
+bool openai_translate(const struct openai_translation *translation, struct openai_request *request, struct json *chat,
+                      struct openai_error *error);
+/* Names of a chat's fields in a text for the client become those that it wrote. */
+void openai_translate_back(const struct openai_translation *translation, char *text, size_t text_size);
+void openai_translate_error(const struct openai_translation *translation, struct openai_error *error);
+
+/* For fields that are read elsewhere, or change nothing. */
+openai_field_write openai_pass_over;
+void openai_put(struct json *object, const char *name, struct json *value);
+
+#endif

@@ -1,0 +1,319 @@
+/* text_model: see text_model.h. */
+#include "router/openai/text_model.h"
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "text/chat/template.h"
+#include "text/chat/tools_text.h"
+#include "text/tokenizer/detok.h"
+
+static char *piece_text(const struct model_desc *desc, int64_t id)
+{
+    const struct vocab_token *token = id >= 0 ? vocab_token(desc->vocab, (uint32_t)id) : NULL;
+    return token != NULL ? mem_strndup((const char *)token->piece.data, token->piece.length) : NULL;
+}
+
+static struct template *open_template(struct text_model *text, struct bytes source)
+{
+    struct template *template;
+    struct error why = {0};
+    if (template_parse(source, &template, &why) == STATUS_OK) {
+        return template;
+    }
+    if (text->template_error == NULL) {
+        text->template_error = mem_strdup(why.text);
+    }
+    return NULL;
+}
+
+/* A chat with tools takes the template that is named tool_use, if the model has it, and others the default one: as in
+ * the reference. */
+static void open_templates(struct text_model *text)
+{
+    const struct model_desc *desc = text->desc;
+    struct bytes usual = bytes_of(desc->chat_template, desc->chat_template_length);
+    struct bytes tools = bytes_of(desc->tool_template, desc->tool_template_length);
+    if (desc->chat_template != NULL) {
+        text->toolcall = toolcall_format_of(usual);
+        text->reasoning = reasoning_format_of(usual);
+        text->template = open_template(text, usual);
+        if (text->template != NULL && !template_names(text->template, "tools")) {
+            text->toolcall = TOOLCALL_HERMES; /* the form that tools_text.h teaches */
+        }
+    }
+    if (desc->tool_template != NULL) {
+        text->toolcall = toolcall_format_of(tools);
+        text->tool_template = open_template(text, tools);
+    }
+}
+
+static const struct template *template_for(const struct text_model *text, const struct openai_request *request)
+{
+    enum json_kind tools = json_kind(json_get(request->context, "tools"));
+    return text->desc->tool_template != NULL && tools == JSON_ARRAY ? text->tool_template : text->template;
+}
+
+static void find_marks(struct text_model *text)
+{
+    static const char *const marks[TEXT_MODEL_MARKS_MAX] = {
+        "<tool_call>", "</tool_call>", "[TOOL_CALLS]", "[ARGS]", "[CALL_ID]", "<|python_tag|>", "[THINK]", "[/THINK]"};
+    for (size_t i = 0; i < COUNT_OF(marks); i++) {
+        int32_t id = tokenizer_find(text->tokenizer, marks[i]);
+        if (id >= 0 && tokenizer_is_control(text->tokenizer, (uint32_t)id)) {
+            text->marks[text->marks_count++] = (uint32_t)id;
+        }
+    }
+}
+
+static void free_text(struct text_model *text)
+{
+    template_free(text->template);
+    template_free(text->tool_template);
+    grammar_maker_free(text->grammars);
+    text_reuse_free(text->reuse);
+    tokenizer_free(text->tokenizer);
+    if (text->desc != NULL) {
+        model_close(text->desc);
+    }
+    mem_free(text->template_error);
+    mem_free(text->bos_token);
+    mem_free(text->eos_token);
+    mem_free(text);
+}
+
+enum status text_model_open(const char *path, struct text_model **out, struct error *error)
+{
+    struct text_model *text = mem_new(struct text_model);
+    text->users = 1;
+    const struct model_options options = {.vocab_only = true};
+    enum status status = model_open(path, &options, &text->desc, error);
+    if (status == STATUS_OK) {
+        status = tokenizer_new(text->desc, &text->tokenizer, error);
+    }
+    if (status != STATUS_OK) {
+        free_text(text);
+        return status;
+    }
+    text->grammars = grammar_maker_new(text->desc, TEXT_MODEL_GRAMMARS_MAX);
+    text->reuse = text_reuse_new(text->tokenizer, TEXT_MODEL_REUSE_BYTES_MAX);
+    text->bos_token = piece_text(text->desc, text->desc->bos_id);
+    text->eos_token = text->desc->eos_count > 0 ? piece_text(text->desc, text->desc->eos_ids[0]) : NULL;
+    open_templates(text);
+    find_marks(text);
+    *out = text;
+    return STATUS_OK;
+}
+
+struct text_model *text_model_hold(struct text_model *text)
+{
+    CHECK(text->users > 0);
+    text->users++;
+    return text;
+}
+
+void text_model_drop(struct text_model *text)
+{
+    if (text != NULL) {
+        CHECK(text->users > 0);
+        if (--text->users == 0) {
+            free_text(text);
+        }
+    }
+}
+
+/* What the encoder refuses is the client's text, by its length or form. */
+static bool encode_failed(enum status status, const struct error *why, const char *param, struct openai_error *error)
+{
+    if (status == STATUS_LIMIT) {
+        return openai_fail(error, 400, "context_length_exceeded", param,
+                           "The prompt has more than %d tokens: far beyond the model's context.", TEXT_MODEL_IDS_MAX);
+    }
+    return openai_fail(error, 400, "invalid_value", param, "The prompt can't be tokenised: %.300s", why->text);
+}
+
+/* The client's spans are those in which no control token may match. */
+static enum status render(const struct text_model *text, const struct openai_request *request, int64_t wall_s,
+                          struct template_result *result, struct error *error)
+{
+    const struct template *template = template_for(text, request);
+    struct json *in_words = !template_names(template, "tools") && tools_text_is_wanted(request->context)
+                                ? tools_text_build(request->context)
+                                : NULL;
+    const struct template_context context = {
+        .root = in_words != NULL ? in_words : request->context,
+        .bos_token = text->bos_token,
+        .eos_token = text->eos_token,
+        .add_generation_prompt = request->add_generation_prompt,
+        .continue_final_message = request->continue_final_message,
+        .fit_content = true,
+        .now_s = wall_s,
+    };
+    enum status status = template_render(template, &context, result, error);
+    json_free(in_words);
+    if (request->client_specials) {
+        result->spans_count = 0;
+    }
+    return status;
+}
+
+static bool encode_chat(const struct text_model *text, const struct openai_request *request, int64_t wall_s,
+                        struct ids *out, struct openai_error *error)
+{
+    if (template_for(text, request) == NULL) {
+        return openai_fail(error, 400, "invalid_value", "messages",
+                           "The model can't chat: %.300s. Use /v1/completions.",
+                           text->template_error != NULL ? text->template_error : "it has no chat template");
+    }
+    struct template_result result = {0};
+    struct error why = {0};
+    enum status status = render(text, request, wall_s, &result, &why);
+    bool ok = status == STATUS_OK;
+    if (!ok) {
+        openai_fail(error, 400, "invalid_value", "messages", "The model's chat template refused the messages: %.300s",
+                    why.text);
+    } else {
+        status = text_prefix_reuse(text->reuse, buf_bytes(&result.text), result.spans, result.spans_count, out, &why);
+        ok = status == STATUS_OK || encode_failed(status, &why, "messages", error);
+    }
+    template_result_free(&result);
+    return ok;
+}
+
+/* Makes the messages uniform, as those that came with the request are. */
+static bool add_messages(struct openai_request *request, struct bytes added)
+{
+    struct json *raw = NULL, *messages = NULL;
+    struct openai_error refused;
+    struct error why;
+    bool ok = json_parse(added, &raw, &why) == STATUS_OK &&
+              (messages = openai_messages_build(raw, &request->ignored, &refused)) != NULL &&
+              json_extend(request->context, "messages", messages);
+    json_free(raw);
+    json_free(messages);
+    return ok;
+}
+
+void text_model_prepare(const struct text_model *text, struct openai_request *request, struct bytes added,
+                        int64_t wall_s)
+{
+    struct template_result result = {0};
+    struct error why;
+    request->add_generation_prompt = false;
+    if (add_messages(request, added) && render(text, request, wall_s, &result, &why) == STATUS_OK) {
+        text_reuse_prepare(text->reuse, buf_bytes(&result.text), result.spans, result.spans_count,
+                           TEXT_MODEL_FRESH_BYTES_MAX);
+    }
+    template_result_free(&result);
+}
+
+static bool encode_ids(const struct text_model *text, const struct json *ids, const char *param, struct ids *out,
+                       struct openai_error *error)
+{
+    size_t vocab_size = tokenizer_vocab_size(text->tokenizer);
+    for (size_t i = 0; i < json_count(ids); i++) {
+        int64_t id = json_integer(json_at(ids, i), -1);
+        if (id < 0 || (uint64_t)id >= vocab_size) {
+            return openai_fail(error, 400, "invalid_value", param,
+                               "Invalid '%s': token id %lld is not in the model's vocabulary of %zu.", param,
+                               (long long)id, vocab_size);
+        }
+        if (ids_push(out, (uint32_t)id) != STATUS_OK) {
+            return encode_failed(STATUS_LIMIT, NULL, param, error);
+        }
+    }
+    return true;
+}
+
+/* Ids that the request names itself. */
+static bool check_ids(const struct text_model *text, const struct openai_sampling *sampling, struct openai_error *error)
+{
+    const size_t vocab_size = tokenizer_vocab_size(text->tokenizer);
+    const char *param = NULL;
+    uint64_t wrong = 0;
+    for (size_t i = 0; i < sampling->biases_count && param == NULL; i++) {
+        wrong = sampling->biases[i].id;
+        param = wrong >= vocab_size ? "logit_bias" : NULL;
+    }
+    for (size_t i = 0; i < sampling->stop_ids_count && param == NULL; i++) {
+        wrong = sampling->stop_ids[i];
+        param = wrong >= vocab_size ? "stop_token_ids" : NULL;
+    }
+    return param == NULL || openai_fail(error, 400, "invalid_value", param,
+                                        "Invalid '%s': token id %llu is not in the model's vocabulary of %zu.", param,
+                                        (unsigned long long)wrong, vocab_size);
+}
+
+bool text_model_encode(const struct text_model *text, const struct openai_request *request, size_t prompt,
+                       int64_t wall_s, struct ids *out, struct openai_error *error)
+{
+    bool ok;
+    if (request->kind == OPENAI_CHAT) {
+        ok = encode_chat(text, request, wall_s, out, error);
+    } else if (request->prompts[prompt].ids != NULL) {
+        ok = encode_ids(text, request->prompts[prompt].ids, openai_request_param(request), out, error);
+    } else {
+        struct error why = {0};
+        const struct bytes given = request->prompts[prompt].text;
+        enum status status = request->bare
+                                 ? tokenizer_encode(text->tokenizer, given, TOKENIZER_SPECIALS_NONE, NULL, 0, out, &why)
+                                 : tokenizer_encode_prompt(text->tokenizer, given, out, &why);
+        ok = status == STATUS_OK || encode_failed(status, &why, openai_request_param(request), error);
+    }
+    ok = ok && check_ids(text, &request->sampling, error);
+    if (ok && out->count == 0 && request->wish == OPENAI_WISH_ANSWER) {
+        return openai_fail(error, 400, "invalid_value", openai_request_param(request),
+                           request->kind == OPENAI_EMBEDDING ? "The input is empty."
+                                                             : "The prompt is empty: there is nothing to continue.");
+    }
+    return ok;
+}
+
+enum toolcall_format text_model_calls(const struct text_model *text, const struct openai_request *request)
+{
+    if (request->tool_format >= 0) {
+        return (enum toolcall_format)request->tool_format;
+    }
+    const struct openai_tools *tools = &request->tools;
+    const bool bound = tools->choice >= OPENAI_CHOOSE_REQUIRED ||
+                       (tools->choice == OPENAI_CHOOSE_AUTO && request->format.kind != PROTO_GRAMMAR_NONE);
+    return text->toolcall == TOOLCALL_NONE && bound ? TOOLCALL_HERMES : text->toolcall;
+}
+
+bool text_model_is_mark(const struct text_model *text, uint32_t id)
+{
+    for (size_t i = 0; i < text->marks_count; i++) {
+        if (text->marks[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool text_model_thinks(const struct text_model *text, enum reasoning_format format, const struct ids *prompt)
+{
+    enum { LAST = 24 }; /* a tag has fewer characters, and some blanks may follow it */
+    struct detok detok;
+    struct buf end;
+    if (format == REASONING_NONE) {
+        return false;
+    }
+    buf_init(&end, JSON_LENGTH_MAX);
+    detok_init(&detok, text->tokenizer, true);
+    detok.show_control = true;
+    for (size_t i = prompt->count - MIN_OF(prompt->count, LAST); i < prompt->count; i++) {
+        detok_push(&detok, prompt->data[i], &end);
+    }
+    bool open = reasoning_is_open(format, buf_bytes(&end));
+    buf_free(&end);
+    return open;
+}
+
+bool text_model_is_end(const struct text_model *text, uint32_t id)
+{
+    for (size_t i = 0; i < text->desc->eos_count; i++) {
+        if (text->desc->eos_ids[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -1,0 +1,68 @@
+/* router/openai/text_model: a model's words: its tokenizer and chat template, without its weights.
+ *
+ * Made once per model from the model's files (slow: off the loop), then immutable and shared by threads; counted by its
+ * users on the loop's thread. text_model_encode is pure. */
+#ifndef SHOAL_ROUTER_OPENAI_TEXT_MODEL_H
+#define SHOAL_ROUTER_OPENAI_TEXT_MODEL_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/status.h"
+#include "grammar/maker.h"
+#include "router/openai/openai_error.h"
+#include "router/openai/openai_request.h"
+#include "text/chat/reasoning.h"
+#include "text/chat/reuse.h"
+#include "text/chat/toolcall.h"
+#include "text/tokenizer/tokenizer.h"
+
+enum {
+    TEXT_MODEL_IDS_MAX = 1 << 20,
+    TEXT_MODEL_MARKS_MAX = 8,
+    TEXT_MODEL_REUSE_BYTES_MAX = 32 << 20,
+    TEXT_MODEL_FRESH_BYTES_MAX = 256 << 10, /* that are encoded for a request that may come: some 10 ms */
+    TEXT_MODEL_GRAMMARS_MAX = 64
+};
+
+struct template;
+
+struct text_model {
+    struct model_desc *desc;
+    struct tokenizer *tokenizer;
+    struct grammar_maker *grammars; /* for the check of what answers are bound to */
+    struct text_reuse *reuse;       /* of chats' earlier turns; shared by threads like the rest */
+    struct template *template;      /* NULL: the model has none, or none that shoal reads */
+    struct template *tool_template; /* for chats that bring tools, if the model has one of its own for them */
+    char *template_error;           /* why not; NULL when there simply is none */
+    char *bos_token;                /* texts; NULL: none */
+    char *eos_token;
+    enum toolcall_format toolcall; /* as the template has them */
+    enum reasoning_format reasoning;
+    uint32_t marks[TEXT_MODEL_MARKS_MAX]; /* control tokens that such formats are written with */
+    size_t marks_count;
+    unsigned users;
+};
+
+MUST_CHECK enum status text_model_open(const char *path, struct text_model **out, struct error *error);
+struct text_model *text_model_hold(struct text_model *text); /* returns it */
+void text_model_drop(struct text_model *text);               /* frees it with its last user; NULL is fine */
+
+/* One of the request's prompts as ids, appended to `out`: a chat through the template, with control tokens only where the
+ * template itself wrote them; a text prompt without any; ids as they are. False: *error is the client's answer. */
+bool text_model_encode(const struct text_model *text, const struct openai_request *request, size_t prompt,
+                       int64_t wall_s, struct ids *out, struct openai_error *error);
+/* For the request that is to follow this one: `added`, a JSON array of messages, joins the request's, and the ids of
+ * all are kept where few of them are new. Changes the request; fails silently, since nobody waits for it. */
+void text_model_prepare(const struct text_model *text, struct openai_request *request, struct bytes added,
+                        int64_t wall_s);
+/* How the answer's tool calls are written. Calls that a grammar binds have a form in any case. */
+enum toolcall_format text_model_calls(const struct text_model *text, const struct openai_request *request);
+/* Is the id a control token that an answer's tool calls or thinking section are marked by? */
+bool text_model_is_mark(const struct text_model *text, uint32_t id);
+/* Do these ids end within a thinking section that the answer goes on with? */
+bool text_model_thinks(const struct text_model *text, enum reasoning_format format, const struct ids *prompt);
+/* Does this id end a text by itself? */
+bool text_model_is_end(const struct text_model *text, uint32_t id);
+
+#endif

@@ -1,0 +1,90 @@
+/* router/request/access: see access.h. */
+#include "router/request/access.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/format.h"
+#include "base/log.h"
+#include "router/api.h"
+#include "router/request/request.h"
+#include "router/request/stream.h"
+
+static void take_text(char *to, size_t to_size, struct bytes text)
+{
+    const size_t length = MIN_OF(text.length, to_size - 1);
+    if (length > 0) {
+        memcpy(to, text.data, length);
+    }
+    to[length] = '\0';
+}
+
+void access_begin(struct access *access, const struct api_http *http, struct bytes tenant)
+{
+    take_text(access->id, sizeof(access->id), http->request_id);
+    take_text(access->tenant, sizeof(access->tenant), tenant);
+    take_text(access->path, sizeof(access->path), http->target);
+    access->path[strcspn(access->path, "?")] = '\0';
+    if (http->trace != NULL) {
+        access->trace = *http->trace;
+    }
+}
+
+void access_placed(struct access *access, const char *replica, uint64_t now_us)
+{
+    (void)format_into(access->replica, sizeof(access->replica), "%s", replica);
+    access->placed_us = access->placed_us != 0 ? access->placed_us : now_us;
+    access->attempts++;
+}
+
+void access_first_token(struct access *access, uint64_t now_us)
+{
+    access->first_us = access->first_us != 0 ? access->first_us : now_us;
+}
+
+/* Since the request came, in ms; "" when it never happened. */
+static const char *since(const struct request *request, const char *name, uint64_t at_us, char *out, size_t out_size)
+{
+    out[0] = '\0';
+    if (at_us != 0) {
+        (void)format_into(out, out_size, " %s=%" PRIu64, name, (at_us - request->arrived_us) / 1000);
+    }
+    return out;
+}
+
+/* Of all its answers; of one that was cut short, what had come. */
+static uint64_t new_tokens(const struct request *request)
+{
+    uint64_t sum = 0;
+    for (size_t i = 0; i < request->streams_count; i++) {
+        const struct stream *stream = request->streams[i];
+        sum += stream->finish != NULL ? stream->completion_tokens : stream_new_tokens(stream);
+    }
+    return sum;
+}
+
+void access_tell_request(const struct request *request, unsigned http_status, uint64_t now_us)
+{
+    const struct access *access = &request->access;
+    const struct openai_usage usage = request_usage(request);
+    const struct bytes trace = trace_context_id(&access->trace);
+    char queue[40], first[40];
+    LOG_I("router", "request",
+          "req=%s trace=%.*s status=%u tenant=%s path=%s model=%s prompt=%" PRIu64 " cached=%" PRIu64
+          " completion=%" PRIu64 "%s%s total_ms=%" PRIu64 " replica=%s attempts=%u",
+          log_quoted(access->id), (int)trace.length, trace.data, http_status, log_quoted(access->tenant),
+          log_quoted(access->path), log_quoted(request->model), usage.prompt_tokens, usage.cached_tokens,
+          new_tokens(request), since(request, "queue_ms", access->placed_us, queue, sizeof(queue)),
+          since(request, "first_ms", access->first_us, first, sizeof(first)), (now_us - request->arrived_us) / 1000,
+          log_quoted(access->replica), access->attempts);
+}
+
+void access_tell_answer(const struct access *access, unsigned http_status)
+{
+    const bool is_probe = access->tenant[0] == '\0' && http_status == 200;
+    const struct bytes trace = trace_context_id(&access->trace);
+    log_event(is_probe ? LOG_DEBUG : LOG_INFO, "router", "request", "req=%s trace=%.*s status=%u tenant=%s path=%s",
+              log_quoted(access->id), (int)trace.length, trace.data, http_status, log_quoted(access->tenant),
+              log_quoted(access->path));
+}

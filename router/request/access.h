@@ -1,0 +1,43 @@
+/* router/request/access: the log's line about each request that is over: who asked for what, how it ended, and where its time
+ * went. Never the text.
+ *
+ *   event=request req=ID trace=ID status=200 tenant=T path=/v1/chat/completions model=M prompt=12 cached=0
+ *   completion=30 queue_ms=1 first_ms=35 total_ms=900 replica=M/1 attempts=1
+ *
+ * What needs no engine has only the first line's part; questions about the router itself that went well, which come
+ * every second, are told at the level debug. Pure. */
+#ifndef SHOAL_ROUTER_REQUEST_ACCESS_H
+#define SHOAL_ROUTER_REQUEST_ACCESS_H
+
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "router/request/trace_context.h"
+
+struct api_http;
+struct request;
+
+enum { ACCESS_ID_MAX = 128 };
+
+/* A request's part of it; zeroed at first. */
+struct access {
+    char id[ACCESS_ID_MAX + 1]; /* x-request-id: the same in all lines of the log */
+    struct trace_context trace;
+    char tenant[65];
+    char path[65];
+    char replica[129];  /* the last one that had it */
+    uint64_t placed_us; /* when the first one got it; 0: none did */
+    uint64_t first_us;  /* the first token; 0: none came */
+    unsigned attempts;
+};
+
+/* Of the request's target, what follows its '?' may be anything, and is left out. */
+void access_begin(struct access *access, const struct api_http *http, struct bytes tenant);
+void access_placed(struct access *access, const char *replica, uint64_t now_us);
+void access_first_token(struct access *access, uint64_t now_us);
+
+void access_tell_request(const struct request *request, unsigned http_status, uint64_t now_us);
+/* Of a request that was answered at once. */
+void access_tell_answer(const struct access *access, unsigned http_status);
+
+#endif

@@ -1,0 +1,203 @@
+/* record: see record.h. */
+#include "router/request/record.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "router/openai/openai_tier.h"
+#include "router/responses/openai_responses_answer.h"
+
+enum { RECORD_BYTES_MAX = (1 << 20) + (32 << 10), MEMORY_BYTES_MAX = 4 << 20 };
+
+bool record_is_wanted(const struct request *request)
+{
+    const struct openai_request *asked = &request->asked;
+    return asked->stream && asked->wish == OPENAI_WISH_ANSWER && asked->kind != OPENAI_EMBEDDING && !asked->echo &&
+           !asked->only_scores && openai_request_prompts(asked) == 1 && asked->best_of == asked->n &&
+           asked->n <= EVENT_IDS_CHOICES_MAX;
+}
+
+static enum openai_kind endpoint_of(const struct openai_answer *answer)
+{
+    return answer->responses != NULL ? OPENAI_RESPONSES : answer->anthropic != NULL ? OPENAI_MESSAGES : answer->kind;
+}
+
+/* 1 + what its client was told of the prompt's cached tokens; 0: nothing yet. */
+static uint64_t cached_told(const struct request *request)
+{
+    const struct stream *first = request->streams[0];
+    return !first->prompt_counted ? 0 : 1 + (first->prompt_known ? first->prompt_cached : first->cached_tokens);
+}
+
+bool record_write(const struct stream *stream, struct buf *out)
+{
+    const struct request *request = stream->request;
+    const struct openai_request *asked = &request->asked;
+    struct proto_record_text stops[OPENAI_STOPS_MAX],
+        *tools = mem_new_array(struct proto_record_text, asked->tools.count);
+    struct buf repeated;
+    struct error error;
+    buf_init(&repeated, RECORD_BYTES_MAX);
+    for (size_t i = 0; i < asked->stop_count; i++) {
+        stops[i].text = asked->stop[i];
+    }
+    for (size_t i = 0; i < asked->tools.count; i++) {
+        tools[i].text = asked->tools.tools[i].name;
+    }
+    if (request->answer.responses != NULL) {
+        responses_write_repeated(asked, &repeated);
+    }
+    const struct proto_stream_record record = {
+        .id = bytes_of_text(request->answer_id),
+        .kind = endpoint_of(&request->answer),
+        .created_s = request->answer.created_s,
+        .model = bytes_of_text(request->model),
+        .called = request->answer.model,
+        .n = asked->n,
+        .max_tokens = stream->max_tokens,
+        .asked_tokens = asked->max_tokens,
+        .include_usage = asked->include_usage,
+        .class = request->class,
+        .tells_tier = asked->tells_tier,
+        .scores = asked->scores,
+        .stops = stops,
+        .stops_count = asked->stop_count,
+        .tools = tools,
+        .tools_count = asked->tools.count,
+        .tool_choice = asked->tools.choice,
+        .tool_named = asked->tools.named,
+        .calls_once = !asked->tools.parallel,
+        .tool_format = (uint64_t)(asked->tool_format + 1),
+        .reasoning_format = (uint64_t)(asked->reasoning_format + 1),
+        .format = asked->format.kind,
+        .cached_told = cached_told(request),
+        .class_id = request->answer.class_id,
+        .thoughts = asked->thoughts,
+        .wants_thoughts = asked->wants_thoughts,
+        .repeated = buf_bytes(&repeated),
+    };
+    const bool fits = !repeated.overflow && proto_encode(out, PROTO_STREAM_RECORD, &record, &error) == STATUS_OK &&
+                      out->length <= RECORD_BYTES_MAX;
+    buf_free(&repeated);
+    mem_free(tools);
+    return fits;
+}
+
+/* ---- and back */
+
+static struct bytes keep_bytes(struct arena *memory, struct bytes bytes)
+{
+    return bytes.length > 0 ? bytes_of(arena_dup(memory, bytes.data, bytes.length), bytes.length) : (struct bytes){0};
+}
+
+static void read_sampling(struct openai_sampling *out, const struct proto_submit *submit)
+{
+    const struct proto_sampling *sampling = &submit->sampling;
+    openai_sampling_init(out);
+    out->temperature = sampling->temperature;
+    out->top_k = (uint32_t)sampling->top_k;
+    out->top_p = sampling->top_p != 0 ? sampling->top_p : 1;
+    out->min_p = sampling->min_p;
+    out->presence_penalty = sampling->presence_penalty;
+    out->frequency_penalty = sampling->frequency_penalty;
+    out->repetition_penalty = sampling->repetition_penalty != 0 ? sampling->repetition_penalty : 1;
+    out->min_tokens = (uint32_t)sampling->min_tokens;
+    out->seed = sampling->seed;
+    out->has_seed = true;
+    out->ignore_eos = submit->ignore_eos;
+    out->stop_ids = mem_dup(submit->stop_ids, submit->stop_ids_count * sizeof(*submit->stop_ids));
+    out->stop_ids_count = submit->stop_ids_count;
+    out->biases = mem_dup(submit->biases, submit->biases_count * sizeof(*submit->biases));
+    out->biases_count = submit->biases_count;
+}
+
+static void read_tools(struct openai_tools *out, const struct proto_stream_record *record)
+{
+    out->tools = mem_new_array(struct openai_tool, record->tools_count);
+    out->count = record->tools_count;
+    for (size_t i = 0; i < record->tools_count; i++) {
+        out->tools[i].name = record->tools[i].text;
+    }
+    out->choice = (enum openai_tool_choice)record->tool_choice;
+    out->named = record->tool_named;
+    out->parallel = !record->calls_once;
+}
+
+static void read_bound(struct request *request, const struct proto_submit *submit)
+{
+    struct bound *bound = &request->bound;
+    bound->kind = (enum proto_grammar)submit->grammar;
+    if (submit->grammar_source.length > 0) {
+        buf_init(&bound->source, submit->grammar_source.length);
+        buf_append_bytes(&bound->source, submit->grammar_source);
+    }
+    bound->trigger = keep_bytes(request->record, submit->grammar_trigger);
+    bound->leads = submit->grammar_trigger_leads;
+    bound->space = submit->grammar_space;
+}
+
+static void read_asked(struct openai_request *asked, const struct proto_stream_record *record)
+{
+    const bool completes = record->kind == OPENAI_COMPLETION;
+    struct error error;
+    asked->kind = completes ? OPENAI_COMPLETION : OPENAI_CHAT;
+    asked->stream = true;
+    asked->n = asked->best_of = (uint32_t)record->n;
+    asked->include_usage = record->include_usage;
+    asked->max_tokens = (uint32_t)record->asked_tokens;
+    asked->tells_tier = record->tells_tier;
+    asked->scores = (uint32_t)record->scores;
+    asked->tool_format = (int)record->tool_format - 1;
+    asked->reasoning_format = (int)record->reasoning_format - 1;
+    asked->format.kind = (enum proto_grammar)record->format;
+    asked->thoughts = (enum openai_thoughts)record->thoughts;
+    asked->wants_thoughts = record->wants_thoughts;
+    asked->stop_count = record->stops_count;
+    for (size_t i = 0; i < record->stops_count; i++) {
+        asked->stop[i] = record->stops[i].text;
+    }
+    if (record->repeated.length > 0 && json_parse(record->repeated, &asked->original, &error) != STATUS_OK) {
+        asked->original = NULL; /* then it repeats the defaults */
+    }
+}
+
+/* Numbers that stand for something, and are used as an index. */
+static bool is_sound(const struct proto_stream_record *record, const struct proto_submit *submit)
+{
+    const bool answers = record->kind == OPENAI_CHAT || record->kind == OPENAI_COMPLETION ||
+                         record->kind == OPENAI_RESPONSES || record->kind == OPENAI_MESSAGES;
+    return answers && record->id.length > 0 && record->n > 0 && submit->choice < record->n &&
+           record->class < FAIR_CLASSES && record->tool_format <= TOOLCALL_FORMAT_COUNT &&
+           record->reasoning_format <= REASONING_FORMAT_COUNT && submit->prompt_tokens > 0 &&
+           submit->prompt_tokens <= submit->ids_count && record->max_tokens > 0 &&
+           (record->tool_choice != OPENAI_CHOOSE_NAMED || record->tool_named < record->tools_count);
+}
+
+bool record_read(struct request *request, const struct proto_submit *submit, struct record_stream *out)
+{
+    struct proto_message message;
+    struct error error;
+    struct arena *memory = request->record = mem_new(struct arena);
+    arena_init(memory, MEMORY_BYTES_MAX);
+    const struct bytes frame = keep_bytes(memory, submit->record);
+    if (proto_decode(frame, memory, &message, &error) != STATUS_OK || message.opcode != PROTO_STREAM_RECORD ||
+        !is_sound(&message.any.stream_record, submit)) {
+        return false;
+    }
+    const struct proto_stream_record *record = &message.any.stream_record;
+    read_asked(&request->asked, record);
+    read_sampling(&request->asked.sampling, submit);
+    read_tools(&request->asked.tools, record);
+    read_bound(request, submit);
+    request->seed = submit->sampling.seed;
+    request->class = (enum fair_class)record->class;
+    request_begin_answer(request, (enum openai_kind)record->kind, record->created_s);
+    request->answer.model = record->called;
+    request->answer.class_id = record->class_id;
+    request->answer.include_usage = record->include_usage;
+    request->answer.tier = record->tells_tier ? openai_tier_name(request->class) : NULL;
+    *out = (struct record_stream){
+        .model = record->model, .max_tokens = (uint32_t)record->max_tokens, .cached_told = record->cached_told};
+    return true;
+}

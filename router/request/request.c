@@ -1,0 +1,134 @@
+/* request: see request.h. */
+#include "router/request/request.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/arena.h"
+#include "base/check.h"
+#include "base/mem.h"
+#include "router/anthropic/anthropic_answer.h"
+#include "router/anthropic/anthropic_request.h"
+#include "router/request/spans.h"
+#include "router/request/stream.h"
+#include "router/responses/openai_responses.h"
+#include "router/responses/openai_responses_answer.h"
+
+struct request *request_new(uint64_t number, uint64_t now_us)
+{
+    struct request *request = mem_new(struct request);
+    list_init(&request->node);
+    request->number = number;
+    request->arrived_us = now_us;
+    request->admitted = 1;
+    return request;
+}
+
+void request_free(struct request *request)
+{
+    CHECK(!request->working);
+    list_remove(&request->node);
+    for (size_t i = 0; i < request->streams_count; i++) {
+        stream_free(request->streams[i]);
+    }
+    mem_free(request->streams);
+    openai_request_free(&request->asked);
+    responses_free(request->answer.responses);
+    anthropic_free(request->answer.anthropic);
+    bound_free(&request->bound);
+    text_model_drop(request->words);
+    money_free(request->money);
+    limits_free(request->limited);
+    resume_free(request->resume);
+    spans_free(request->spans);
+    if (request->record != NULL) {
+        arena_free(request->record);
+        mem_free(request->record);
+    }
+    mem_free(request);
+}
+
+void request_begin_answer(struct request *request, enum openai_kind kind, uint64_t created_s)
+{
+    responses_free(request->answer.responses);
+    anthropic_free(request->answer.anthropic);
+    request->answer = (struct openai_answer){.kind = kind, .id = request->answer_id, .created_s = created_s};
+    if (kind == OPENAI_RESPONSES) {
+        request->answer.kind = OPENAI_CHAT;
+        request->answer.responses = responses_new(&request->asked);
+        request->answer.translation = &openai_responses;
+    } else if (kind == OPENAI_MESSAGES || kind == OPENAI_MESSAGES_COUNT) {
+        request->answer.kind = OPENAI_CHAT;
+        request->answer.anthropic = anthropic_new(&request->asked, request->access.id);
+        request->answer.translation = &anthropic_translation;
+    }
+}
+
+void request_settle_answer(struct request *request)
+{
+    const enum toolcall_format calls = request->asked.tools.choice != OPENAI_CHOOSE_NONE
+                                           ? text_model_calls(request->words, &request->asked)
+                                           : TOOLCALL_NONE;
+    request->answer.may_call = calls != TOOLCALL_NONE;
+    request->answer.short_ids = calls == TOOLCALL_MISTRAL;
+}
+
+void request_open(struct request *request, struct ids *prompts)
+{
+    const size_t prompts_count = openai_request_prompts(&request->asked), candidates = request->asked.best_of;
+    request->streams_count = request->streams_open = prompts_count * candidates;
+    request->streams = mem_new_array(struct stream *, request->streams_count);
+    for (size_t i = 0; i < request->streams_count; i++) {
+        struct ids *prompt = &prompts[i / candidates];
+        const bool last = i % candidates == candidates - 1;
+        request->streams[i] = stream_new(request, i, prompt, last);
+    }
+}
+
+bool request_takes_parts(const struct request *request)
+{
+    return request->asked.stream || (request->answer.responses != NULL && request->asked.scores > 0);
+}
+
+struct openai_usage request_usage(const struct request *request)
+{
+    struct openai_usage usage = {0};
+    const size_t candidates =
+        MAX_OF(request->asked.best_of, 1U); /* 0: a next turn has taken what was asked: one answer */
+    for (size_t i = 0; i < request->streams_count; i++) {
+        const struct stream *stream = request->streams[i];
+        if (i % candidates == 0) { /* a prompt counts once */
+            usage.prompt_tokens += stream->prompt_tokens;
+            usage.cached_tokens +=
+                stream->prompt_known ? stream->prompt_cached : MIN_OF(stream->cached_tokens, stream->prompt_tokens);
+        }
+        usage.completion_tokens += stream->completion_tokens;
+        usage.reasoning_tokens += stream->reasoning_tokens;
+    }
+    return usage;
+}
+
+static int compare_means(const void *a, const void *b)
+{
+    const struct stream *one = *(struct stream *const *)a, *other = *(struct stream *const *)b;
+    const double mean = stream_mean_logprob(one), other_mean = stream_mean_logprob(other);
+    return mean != other_mean ? (mean < other_mean) - (mean > other_mean)
+                              : (one->choice > other->choice) - (one->choice < other->choice);
+}
+
+size_t request_choose(const struct request *request, struct stream **out)
+{
+    const size_t candidates = request->asked.best_of, n = request->asked.n;
+    struct stream **sorted = mem_new_array(struct stream *, candidates);
+    size_t count = 0;
+    for (size_t first = 0; first < request->streams_count; first += candidates) {
+        memcpy(sorted, request->streams + first, candidates * sizeof(struct stream *));
+        if (candidates > n) {
+            qsort(sorted, candidates, sizeof(struct stream *), compare_means);
+        }
+        memcpy(out + count, sorted, n * sizeof(struct stream *));
+        count += n;
+    }
+    mem_free(sorted);
+    return count;
+}

@@ -1,0 +1,107 @@
+/* router/request/request: a client's request, from its body to the last word of its answer.
+ *
+ *   READING ──▶ ENCODING ──ids──▶ OPEN ──all choices are over──▶ OVER
+ *      │            │              ▲ │                              ▲
+ *      └────────────┴── 400, 404, ─┼─┴── failed; the client went ───┤
+ *                           503    │                                │
+ *   SEEKING ── an engine kept it ──┘        nobody has it: 404 ─────┘
+ *
+ * SEEKING: the client of a router that is gone wants the rest of its answer (router_resume.c).
+ *
+ * Each answer that is made is a choice, and a stream of its own (router/request/stream.h): n for each prompt, or more where the
+ * best are wanted. What they share is here. OVER, a request and its streams live until the end of the core's step, and
+ * longer while somebody works on it. Pure. */
+#ifndef SHOAL_ROUTER_REQUEST_REQUEST_H
+#define SHOAL_ROUTER_REQUEST_REQUEST_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/list.h"
+#include "router/accounting/meter.h"
+#include "router/openai/bound.h"
+#include "router/openai/openai_answer.h"
+#include "router/openai/openai_request.h"
+#include "router/openai/text_model.h"
+#include "router/request/access.h"
+#include "router/request/event_ids.h"
+
+struct stream;
+struct spans;
+struct money;
+struct limited;
+struct resume;
+
+enum request_state { REQUEST_READING, REQUEST_ENCODING, REQUEST_SEEKING, REQUEST_OPEN, REQUEST_OVER };
+
+struct request {
+    struct list node; /* in the router's list; OVER: in that of those who are */
+    uint64_t number;  /* the shell's */
+    enum request_state state;
+    bool working;     /* a PARSE or ENCODE is out: the request must live until PARSED or ENCODED */
+    atomic_bool gone; /* it is over meanwhile; whoever works on it sees it, too */
+    bool head_sent;   /* the stream of events has begun */
+    bool is_full;     /* its client does not read */
+    uint64_t said_us; /* when its client last heard something */
+    struct access access;
+    struct spans *spans;          /* NULL: nobody records them */
+    struct meter_account account; /* as of when it was read */
+    struct limited *limited;      /* what it takes of limits: router_limits.c; NULL: it has none */
+    struct event_ids events;      /* how its client says where it was */
+    struct resume *resume;        /* SEEKING: who was asked, and has what: router_resume.c */
+    struct arena *record;         /* of one that goes on: what its views point into; NULL: it began here */
+    struct money *money;          /* what it may cost: router_money.c; NULL: nobody limits that */
+    struct openai_request asked;
+    struct openai_answer answer;
+    char answer_id[48];
+    char model[97];
+    size_t body_bytes; /* as admitted, */
+    size_t admitted;   /* with so many streams */
+    int64_t wall_s;
+    bool hedges; /* its model's entry says that its streams may be sent twice */
+    /* router_shared.c: */
+    uint64_t keep_s;       /* how long its model's answers are kept; 0: they are not */
+    bool wants_no_copy;    /* its client said no-store: it neither gets a kept answer nor leaves one, */
+    bool wants_new;        /* or no-cache: it leaves one */
+    uint64_t words_number; /* of its words: the model's files are others when this is */
+    uint64_t seed;
+    uint8_t tenant_secret[32];
+    uint8_t key_hash[32]; /* whose models it may use */
+    enum fair_class class;
+    uint8_t cache_key[32];
+    struct text_model *words;
+    struct bound bound; /* what the answers are bound to */
+    uint64_t arrived_us;
+    uint64_t until_us; /* its client waits for the first token; 0: for as long as it takes */
+    /* From OPEN on: a prompt's candidates stand together. */
+    struct stream **streams; /* [streams_count] */
+    size_t streams_count;
+    size_t streams_open; /* whose text goes on */
+    bool is_started;     /* they were let go to engines */
+};
+
+void money_free(struct money *money);      /* NULL: nothing */
+void limits_free(struct limited *limited); /* likewise */
+void resume_free(struct resume *resume);   /* likewise */
+
+struct request *request_new(uint64_t number, uint64_t now_us);
+void request_free(struct request *request); /* nobody works on it, and its streams are on no replica */
+/* An answer of that endpoint, whose answer_id and access are there; in place of an earlier one. */
+void request_begin_answer(struct request *request, enum openai_kind kind, uint64_t created_s);
+/* How its answers are to be read: calls, thoughts. Its words are there. */
+void request_settle_answer(struct request *request);
+/* A stream for each answer, with their prompts' ids, which it takes: [openai_request_prompts]. */
+void request_open(struct request *request, struct ids *prompts);
+
+/* Its answer takes the parts as they come: a stream's, or one whose items have the log-probabilities of their own tokens. */
+bool request_takes_parts(const struct request *request);
+
+/* Tokens of all prompts and candidates. */
+struct openai_usage request_usage(const struct request *request);
+/* The choices to answer, in their order: of each prompt's candidates the n best, by the mean of their
+ * log-probabilities. `out` has room for all streams. */
+size_t request_choose(const struct request *request, struct stream **out);
+
+#endif

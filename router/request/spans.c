@@ -1,0 +1,369 @@
+/* spans: see spans.h. */
+#include "router/request/spans.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "base/json.h"
+#include "base/mem.h"
+#include "router/request/request.h"
+#include "router/request/stream.h"
+
+/* Of opentelemetry/proto/trace/v1: enum SpanKind and StatusCode. */
+enum { KIND_INTERNAL = 1, KIND_SERVER = 2, STATUS_CODE_ERROR = 2 };
+
+struct trace_span {
+    size_t choice;
+    enum span_part part;
+    char replica[129];         /* "": none */
+    uint64_t begin_us, end_us; /* 0: it runs */
+};
+
+struct move {
+    size_t choice;
+    const char *why; /* a literal */
+    char replica[129];
+    size_t ids_count;
+    uint64_t at_us;
+};
+
+struct spans {
+    uint64_t now_us, wall_us; /* the same moment, by two clocks: when the request came */
+    struct trace_span *list;
+    size_t count, capacity;
+    struct move *moves;
+    size_t moves_count, moves_capacity;
+    size_t left_out;
+    /* What was asked. */
+    bool stream;
+    uint32_t n, max_tokens;
+    double temperature, top_p;
+};
+
+struct spans *spans_new(uint64_t now_us, uint64_t wall_us)
+{
+    struct spans *spans = mem_new(struct spans);
+    spans->now_us = now_us;
+    spans->wall_us = wall_us;
+    spans_enter(spans, 0, SPAN_ACCEPT, NULL, now_us);
+    return spans;
+}
+
+void spans_free(struct spans *spans)
+{
+    if (spans != NULL) {
+        mem_free(spans->list);
+        mem_free(spans->moves);
+        mem_free(spans);
+    }
+}
+
+void spans_take(struct spans *spans, const struct openai_request *asked)
+{
+    if (spans != NULL) {
+        spans->stream = asked->stream;
+        spans->n = asked->n;
+        spans->max_tokens = asked->max_tokens;
+        spans->temperature = asked->sampling.temperature;
+        spans->top_p = asked->sampling.top_p;
+    }
+}
+
+/* Room for one more; NULL: there are enough. */
+static void *grow(struct spans *spans, void *list, size_t *capacity, size_t count, size_t size)
+{
+    if (count == SPANS_MAX) {
+        spans->left_out++;
+        return NULL;
+    }
+    if (count == *capacity) {
+        *capacity = *capacity == 0 ? 8 : 2 * *capacity;
+        list = mem_realloc_array(list, *capacity, size);
+    }
+    return list;
+}
+
+/* At this place of the list. */
+static void insert(struct spans *spans, size_t at, const struct trace_span *span)
+{
+    struct trace_span *list = grow(spans, spans->list, &spans->capacity, spans->count, sizeof(*list));
+    if (list != NULL) {
+        spans->list = list;
+        memmove(list + at + 1, list + at, (spans->count - at) * sizeof(*list));
+        list[at] = *span;
+        spans->count++;
+    }
+}
+
+/* The one that runs; NULL: none does. */
+static struct trace_span *find(const struct spans *spans, size_t choice)
+{
+    for (size_t i = spans->count; i-- > 0;) {
+        if (spans->list[i].choice == choice) {
+            return spans->list[i].end_us == 0 ? &spans->list[i] : NULL;
+        }
+    }
+    return NULL;
+}
+
+void spans_enter(struct spans *spans, size_t choice, enum span_part part, const char *replica, uint64_t now_us)
+{
+    if (spans == NULL) {
+        return;
+    }
+    struct trace_span *last = find(spans, choice);
+    if (last != NULL && last->part == part) {
+        return;
+    }
+    if (last != NULL) {
+        last->end_us = now_us;
+    }
+    if (part != SPAN_END) {
+        struct trace_span span = {.choice = choice, .part = part, .begin_us = now_us};
+        (void)snprintf(span.replica, sizeof(span.replica), "%s", replica != NULL ? replica : "");
+        insert(spans, spans->count, &span);
+    }
+}
+
+void spans_waited(struct spans *spans, size_t choice, uint64_t waited_us, uint64_t now_us)
+{
+    struct trace_span *prefill = spans != NULL ? find(spans, choice) : NULL;
+    if (prefill == NULL || prefill->part != SPAN_PREFILL) {
+        return;
+    }
+    struct trace_span queue = *prefill;
+    queue.part = SPAN_QUEUE;
+    queue.end_us = prefill->begin_us += MIN_OF(waited_us, now_us - prefill->begin_us);
+    insert(spans, (size_t)(prefill - spans->list), &queue);
+}
+
+void spans_move(struct spans *spans, size_t choice, const char *why, size_t ids_count, uint64_t now_us)
+{
+    const struct trace_span *last = spans != NULL ? find(spans, choice) : NULL;
+    if (spans == NULL) {
+        return;
+    }
+    struct move *moves = grow(spans, spans->moves, &spans->moves_capacity, spans->moves_count, sizeof(*moves));
+    if (moves != NULL) {
+        struct move *move = &moves[spans->moves_count++];
+        spans->moves = moves;
+        *move = (struct move){.choice = choice, .why = why, .ids_count = ids_count, .at_us = now_us};
+        (void)snprintf(move->replica, sizeof(move->replica), "%s", last != NULL ? last->replica : "");
+    }
+}
+
+/* ---- JSON: 64-bit numbers are strings there */
+
+static void write_key(struct buf *out, const char *key)
+{
+    const bool first = out->length > 0 && out->data[out->length - 1] == '[';
+    buf_printf(out, "%s{\"key\":\"%s\",\"value\":", first ? "" : ",", key);
+}
+
+static void write_text(struct buf *out, const char *key, const char *text)
+{
+    write_key(out, key);
+    buf_append_text(out, "{\"stringValue\":");
+    json_write_text(out, text);
+    buf_append_text(out, "}}");
+}
+
+static void write_integer(struct buf *out, const char *key, uint64_t value)
+{
+    write_key(out, key);
+    buf_printf(out, "{\"intValue\":\"%" PRIu64 "\"}}", value);
+}
+
+static void write_real(struct buf *out, const char *key, double value)
+{
+    write_key(out, key);
+    buf_append_text(out, "{\"doubleValue\":");
+    json_write_number(out, value);
+    buf_append_text(out, "}}");
+}
+
+static uint64_t nanoseconds(const struct spans *spans, uint64_t at_us)
+{
+    return (spans->wall_us + (at_us - spans->now_us)) * 1000;
+}
+
+/* Up to its attributes, which follow. */
+static void write_head(struct buf *out, const struct trace_context *trace,
+                       const char span[static TRACE_SPAN_DIGITS + 1], const char *parent, int kind)
+{
+    const struct bytes id = trace_context_id(trace);
+    buf_printf(out, "{\"traceId\":\"%.*s\",\"spanId\":\"%s\",\"kind\":%d", (int)id.length, (const char *)id.data, span,
+               kind);
+    if (parent[0] != '\0') {
+        buf_printf(out, ",\"parentSpanId\":\"%s\"", parent);
+    }
+}
+
+static void write_times(struct buf *out, const struct spans *spans, uint64_t begin_us, uint64_t end_us)
+{
+    buf_printf(out, ",\"startTimeUnixNano\":\"%" PRIu64 "\",\"endTimeUnixNano\":\"%" PRIu64 "\",\"attributes\":[",
+               nanoseconds(spans, begin_us), nanoseconds(spans, MAX_OF(end_us, begin_us)));
+}
+
+/* Where there are several answers, which it is of. */
+static void write_choice(struct buf *out, const struct request *request, size_t choice)
+{
+    if (request->streams_count > 1) {
+        write_integer(out, "shoal.choice", choice);
+    }
+}
+
+static void write_part(struct buf *out, const struct spans *spans, const struct request *request, size_t index,
+                       uint64_t now_us)
+{
+    static const char *const names[] = {"accept",  "admit",  "encode", "route", "queue",
+                                        "prefill", "decode", "park",   "follow"};
+    const struct trace_context *trace = &request->access.trace;
+    const struct trace_span *span = &spans->list[index];
+    const struct bytes parent_id = trace_context_span(trace);
+    char id[TRACE_SPAN_DIGITS + 1], parent[TRACE_SPAN_DIGITS + 1];
+    (void)snprintf(parent, sizeof(parent), "%.*s", (int)parent_id.length, (const char *)parent_id.data);
+    (void)snprintf(id, sizeof(id), "%016" PRIx64, hash_xx64(trace->own, sizeof(trace->own), index) | 1);
+    write_head(out, trace, id, parent, KIND_INTERNAL);
+    buf_printf(out, ",\"name\":\"%s\"", names[span->part]);
+    write_times(out, spans, span->begin_us, span->end_us != 0 ? span->end_us : now_us);
+    if (span->part >= SPAN_ROUTE) { /* those before are the request's */
+        write_choice(out, request, span->choice);
+    }
+    if (span->replica[0] != '\0') {
+        write_text(out, "shoal.replica", span->replica);
+    }
+    buf_append_text(out, "]}");
+}
+
+static void write_moves(struct buf *out, const struct spans *spans, const struct request *request)
+{
+    for (size_t i = 0; i < spans->moves_count; i++) {
+        const struct move *move = &spans->moves[i];
+        buf_printf(out, "%s{\"name\":\"move\",\"timeUnixNano\":\"%" PRIu64 "\",\"attributes\":[", i > 0 ? "," : "",
+                   nanoseconds(spans, move->at_us));
+        write_text(out, "shoal.why", move->why);
+        write_text(out, "shoal.replica", move->replica);
+        write_integer(out, "shoal.position", move->ids_count);
+        write_choice(out, request, move->choice);
+        buf_append_text(out, "]}");
+    }
+}
+
+static void write_finishes(struct buf *out, const struct request *request)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < request->streams_count; i++) {
+        const char *const finish = request->streams[i]->finish;
+        if (finish != NULL && count++ == 0) {
+            write_key(out, "gen_ai.response.finish_reasons");
+            buf_append_text(out, "{\"arrayValue\":{\"values\":[");
+        }
+        if (finish != NULL) {
+            buf_printf(out, "%s{\"stringValue\":\"%s\"}", count > 1 ? "," : "", finish);
+        }
+    }
+    buf_append_text(out, count > 0 ? "]}}}" : "");
+}
+
+static void write_asked(struct buf *out, const struct spans *spans)
+{
+    write_key(out, "gen_ai.request.stream");
+    buf_printf(out, "{\"boolValue\":%s}}", spans->stream ? "true" : "false");
+    if (spans->max_tokens > 0) {
+        write_integer(out, "gen_ai.request.max_tokens", spans->max_tokens);
+    }
+    if (spans->n > 1) {
+        write_integer(out, "gen_ai.request.choice.count", spans->n);
+    }
+    write_real(out, "gen_ai.request.temperature", spans->temperature);
+    write_real(out, "gen_ai.request.top_p", spans->top_p);
+}
+
+static void write_usage(struct buf *out, const struct request *request)
+{
+    const struct openai_usage usage = request_usage(request);
+    write_integer(out, "gen_ai.usage.input_tokens", usage.prompt_tokens);
+    write_integer(out, "gen_ai.usage.output_tokens", usage.completion_tokens);
+    if (usage.cached_tokens > 0) {
+        write_integer(out, "gen_ai.usage.cache_read.input_tokens", usage.cached_tokens);
+    }
+    if (usage.reasoning_tokens > 0) {
+        write_integer(out, "gen_ai.usage.reasoning.output_tokens", usage.reasoning_tokens);
+    }
+}
+
+static const char *operation_of(const struct request *request)
+{
+    static const char *const names[] = {[OPENAI_CHAT] = "chat",
+                                        [OPENAI_COMPLETION] = "text_completion",
+                                        [OPENAI_EMBEDDING] = "embeddings",
+                                        [OPENAI_TOKENIZE] = "tokenize",
+                                        [OPENAI_DETOKENIZE] = "detokenize"};
+    CHECK((size_t)request->answer.kind < COUNT_OF(names)); /* the others are answered as chats */
+    return names[request->answer.kind];
+}
+
+static void write_facts(struct buf *out, const struct spans *spans, const struct request *request, unsigned http_status)
+{
+    const struct access *access = &request->access;
+    write_text(out, "gen_ai.operation.name", operation_of(request));
+    write_text(out, "gen_ai.provider.name", "shoal");
+    write_text(out, "gen_ai.response.id", request->answer_id);
+    if (request->model[0] != '\0') { /* else the client named none that there is */
+        write_text(out, "gen_ai.request.model", request->model);
+    }
+    if (request->streams_count > 0) {
+        write_asked(out, spans);
+        write_usage(out, request);
+        write_finishes(out, request);
+    }
+    if (access->first_us != 0 && spans->stream) {
+        write_real(out, "gen_ai.response.time_to_first_chunk", (double)(access->first_us - spans->now_us) / 1e6);
+    }
+    write_integer(out, "http.response.status_code", http_status);
+    write_text(out, "url.path", access->path);
+    write_text(out, "shoal.request", access->id);
+    write_text(out, "shoal.tenant", access->tenant);
+    if (spans->left_out > 0) {
+        write_integer(out, "shoal.left_out", spans->left_out);
+    }
+    if (http_status >= 400) {
+        char type[16];
+        (void)snprintf(type, sizeof(type), "%u", http_status);
+        write_text(out, "error.type", type);
+    }
+}
+
+size_t spans_write(const struct spans *spans, const struct request *request, unsigned http_status, uint64_t now_us,
+                   struct buf *out)
+{
+    const struct trace_context *trace = &request->access.trace;
+    const struct bytes own = trace_context_span(trace);
+    char id[TRACE_SPAN_DIGITS + 1];
+    (void)snprintf(id, sizeof(id), "%.*s", (int)own.length, (const char *)own.data);
+    write_head(out, trace, id, trace->caller, KIND_SERVER);
+    buf_printf(out, ",\"name\":\"%s%s%s\"", operation_of(request), request->model[0] != '\0' ? " " : "",
+               request->model);
+    if (trace->state[0] != '\0') {
+        buf_append_text(out, ",\"traceState\":");
+        json_write_text(out, trace->state);
+    }
+    write_times(out, spans, spans->now_us, now_us);
+    write_facts(out, spans, request, http_status);
+    buf_append_text(out, "],\"events\":[");
+    write_moves(out, spans, request);
+    buf_append_u8(out, ']');
+    if (http_status >= 500) {
+        buf_printf(out, ",\"status\":{\"code\":%d}", STATUS_CODE_ERROR);
+    }
+    buf_append_u8(out, '}');
+    for (size_t i = 0; i < spans->count; i++) {
+        buf_append_u8(out, ',');
+        write_part(out, spans, request, i, now_us);
+    }
+    return 1 + spans->count;
+}

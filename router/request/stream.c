@@ -1,0 +1,427 @@
+/* stream: see stream.h. */
+#include "router/request/stream.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "router/request/next_turn.h"
+#include "router/request/spans.h"
+
+enum { STREAM_TEXT_BYTES_MAX = 64 << 20, PRIORITY_HIGHEST = 4 /* of new streams */ };
+
+static const char *const state_names[] = {"new",       "waiting", "following", "submitted",
+                                          "streaming", "parked",  "ending",    "finished"};
+
+const char *stream_state_name(enum stream_state state)
+{
+    return state_names[state];
+}
+
+void stream_move(struct stream *stream, enum stream_state to, uint64_t now_us)
+{
+    enum { END = 1U << STREAM_FINISHED };
+    static const unsigned allowed[] = {
+        [STREAM_NEW] = 1U << STREAM_WAITING | END,
+        [STREAM_WAITING] = 1U << STREAM_FOLLOWING | 1U << STREAM_SUBMITTED | 1U << STREAM_PARKED | END,
+        [STREAM_FOLLOWING] = 1U << STREAM_WAITING | 1U << STREAM_PARKED | END,
+        [STREAM_SUBMITTED] =
+            1U << STREAM_STREAMING | 1U << STREAM_WAITING | 1U << STREAM_PARKED | 1U << STREAM_ENDING | END,
+        [STREAM_STREAMING] = 1U << STREAM_WAITING | 1U << STREAM_PARKED | 1U << STREAM_ENDING | END,
+        [STREAM_PARKED] = 1U << STREAM_WAITING | END,
+        [STREAM_ENDING] = END,
+        [STREAM_FINISHED] = 0,
+    };
+    static const enum span_part parts[] = {
+        [STREAM_WAITING] = SPAN_ROUTE,    [STREAM_SUBMITTED] = SPAN_PREFILL, [STREAM_STREAMING] = SPAN_DECODE,
+        [STREAM_FOLLOWING] = SPAN_FOLLOW, [STREAM_PARKED] = SPAN_PARK,       [STREAM_ENDING] = SPAN_DECODE,
+        [STREAM_FINISHED] = SPAN_END,
+    };
+    CHECK((allowed[stream->state] & 1U << to) != 0);
+    stream->state = to;
+    spans_enter(stream->request->spans, stream->choice, parts[to],
+                stream->replica != NULL ? stream->replica->name : NULL, now_us);
+}
+
+struct stream *stream_new(struct request *request, size_t choice, struct ids *prompt, bool takes_ids)
+{
+    enum { CHOICE_SHIFT = 48 }; /* requests' numbers stay below */
+    struct stream *stream = mem_new(struct stream);
+    list_init(&stream->node);
+    list_init(&stream->in_queue);
+    list_init(&stream->on_replica);
+    list_init(&stream->shared.in_flight);
+    stream->request = request;
+    stream->choice = choice;
+    stream->number = request->number | (uint64_t)choice << CHOICE_SHIFT;
+    stream->ids = *prompt;
+    if (takes_ids) {
+        *prompt = (struct ids){0};
+    } else {
+        stream->ids.data = mem_dup(prompt->data, prompt->count * sizeof(*prompt->data));
+        stream->ids.capacity = prompt->count;
+    }
+    buf_init(&stream->text, STREAM_TEXT_BYTES_MAX);
+    return stream;
+}
+
+void stream_free(struct stream *stream)
+{
+    CHECK(stream->replica == NULL);
+    list_remove(&stream->node);
+    list_remove(&stream->in_queue);
+    list_remove(&stream->shared.in_flight);
+    ids_free(&stream->ids);
+    route_chain_free(&stream->chain);
+    stop_free(stream->stop);
+    buf_free(&stream->text);
+    parts_free(&stream->parts);
+    parts_free(&stream->said);
+    logprobs_free(&stream->logprobs);
+    mem_free(stream->tool_names);
+    mem_free(stream->vector);
+    mem_free(stream);
+}
+
+const char *stream_model(const struct stream *stream)
+{
+    return stream->request->model;
+}
+
+bool stream_on_replica(const struct stream *stream)
+{
+    return stream->state == STREAM_SUBMITTED || stream->state == STREAM_STREAMING || stream->state == STREAM_ENDING;
+}
+
+static void enter(struct stream *stream, struct replica *replica)
+{
+    CHECK(stream->replica == NULL);
+    stream->replica = replica;
+    list_push_back(&replica->streams, &stream->on_replica);
+    replica->streams_count++;
+    replica->streams_unproven++;
+    stream->harmless = false;
+}
+
+void stream_enter_replica(struct stream *stream, struct replica *replica, uint64_t load_tokens)
+{
+    enter(stream, replica);
+    stream->submit = replica->submits + 1;
+    stream->load_tokens = load_tokens;
+    route_load_sent(&replica->load, stream->submit, load_tokens);
+}
+
+void stream_change_replica(struct stream *stream, struct replica *replica)
+{
+    stream_leave_replica(stream);
+    enter(stream, replica);
+    stream->epoch = stream->hedge.epoch;
+    stream->attempt = stream->hedge.attempt;
+    stream->submit = stream->hedge.submit;
+    stream->load_tokens = stream->hedge.load_tokens;
+    stream->hedge.link = 0;
+}
+
+void stream_computed(struct stream *stream)
+{
+    route_load_done(&stream->replica->load, stream->submit, stream->load_tokens);
+    stream->load_tokens = 0;
+}
+
+void stream_leave_replica(struct stream *stream)
+{
+    if (stream->replica != NULL) {
+        stream_computed(stream);
+        list_remove(&stream->on_replica);
+        stream->replica->streams_count--;
+        stream->replica->streams_unproven -= !stream->harmless;
+        stream->replica = NULL;
+    }
+}
+
+void stream_clear(struct stream *stream)
+{
+    CHECK(stream->replica != NULL && !stream->harmless);
+    stream->harmless = true;
+    stream->deaths = 0;
+    stream->replica->streams_unproven--;
+}
+
+/* Tool calls and thinking are looked for in chats only; calls only where there are tools. */
+static void begin_parts(struct stream *stream)
+{
+    const struct openai_request *asked = &stream->request->asked;
+    const struct text_model *words = stream->request->words;
+    const struct openai_tools *tools = &asked->tools;
+    struct parts_options options = {0};
+    if (asked->kind == OPENAI_CHAT) {
+        options.reasoning =
+            asked->reasoning_format < 0 ? words->reasoning : (enum reasoning_format)asked->reasoning_format;
+        options.reasoning_open = text_model_thinks(words, options.reasoning, &stream->ids);
+    }
+    if (tools->choice != OPENAI_CHOOSE_NONE) {
+        stream->tool_names = mem_new_array(struct bytes, tools->count);
+        for (size_t i = 0; i < tools->count; i++) {
+            stream->tool_names[i] = tools->tools[i].name;
+        }
+        options.toolcall = (struct toolcall_options){
+            .format = text_model_calls(words, asked),
+            .calls_max = tools->parallel ? 0 : 1,
+            .names = stream->tool_names,
+            .names_count = tools->count,
+            .either = asked->format.kind != PROTO_GRAMMAR_NONE,
+            .forced = tools->choice >= OPENAI_CHOOSE_REQUIRED,
+        };
+    }
+    stream->shows_marks = options.reasoning != REASONING_NONE || options.toolcall.format != TOOLCALL_NONE;
+    parts_init(&stream->parts, &options);
+}
+
+/* The prompt stands before the answer; ids as the text that they are. */
+static void echo(struct stream *stream)
+{
+    const struct request *request = stream->request;
+    const struct openai_prompt *prompt = &request->asked.prompts[stream->choice / request->asked.best_of];
+    struct buf text;
+    buf_init(&text, STREAM_TEXT_BYTES_MAX);
+    if (prompt->ids == NULL) {
+        buf_append_bytes(&text, prompt->text);
+    } else {
+        struct detok detok;
+        detok_init(&detok, request->words->tokenizer, false);
+        for (size_t i = 0; i < stream->ids.count; i++) {
+            detok_push(&detok, stream->ids.data[i], &text);
+        }
+        detok_finish(&detok, &text);
+    }
+    parts_push(&stream->parts, buf_bytes(&text));
+    buf_free(&text);
+    if (request->asked.scores > 0) { /* nothing comes before the first token that could foretell it */
+        logprobs_add_first(&stream->logprobs, request->words->desc->vocab, stream->ids.data[0]);
+        stream->prompt_scored = 1;
+    }
+}
+
+bool stream_begin_text(struct stream *stream, struct openai_error *error)
+{
+    const struct openai_request *asked = &stream->request->asked;
+    struct error why = {0};
+    if (stop_new(asked->stop, asked->stop_count, &stream->stop, &why) != STATUS_OK) {
+        stream->stop = NULL;
+        return openai_fail(error, 400, "invalid_value", "stop", "Invalid 'stop': %.300s", why.text);
+    }
+    detok_init(&stream->detok, stream->request->words->tokenizer, asked->kind == OPENAI_COMPLETION);
+    begin_parts(stream);
+    parts_init(&stream->said, &(struct parts_options){0});
+    if (asked->scores > 0) {
+        logprobs_init(&stream->logprobs, asked->kind);
+    }
+    if (asked->echo) {
+        echo(stream);
+    }
+    stream->goes_on = stream->request->streams_count == 1 && next_turn_is_likely(asked, stream->request->body_bytes);
+    return true;
+}
+
+/* The best answers are known by their tokens' log-probabilities. */
+static uint32_t scores_of(const struct openai_request *asked)
+{
+    return asked->best_of > asked->n ? MAX_OF(asked->scores, 1U) : asked->scores;
+}
+
+struct fleet_need stream_need(struct stream *stream)
+{
+    return (struct fleet_need){
+        .model = stream->request->model,
+        .stream = stream->number,
+        .chain = &stream->chain,
+        .ids = stream->ids.data,
+        .ids_count = stream->ids.count,
+        .capacity_tokens = (uint64_t)stream->prompt_tokens +
+                           (stream->request->asked.kind == OPENAI_EMBEDDING ? 0 : stream->max_tokens),
+        .class_id = stream->class_id,
+        .first_s = stream_new_tokens(stream) == 0 ? stream->request->asked.first_token_ms / 1e3 : 0,
+        .features = (openai_sampling_has_rules(&stream->request->asked.sampling) ? PROTO_FEATURE_RULES : 0U) |
+                    (scores_of(&stream->request->asked) > 0 ? PROTO_FEATURE_SCORES : 0U),
+        .cache_key = stream->request->cache_key,
+        .not_links = stream->refused_links,
+        .not_links_count = stream->refused_count,
+        .alone = stream_is_suspect(stream) ? stream : NULL,
+    };
+}
+
+struct proto_submit stream_question(const struct stream *stream)
+{
+    const struct request *request = stream->request;
+    const struct openai_sampling *sampling = &request->asked.sampling;
+    const struct bound *bound = &request->bound;
+    return (struct proto_submit){
+        .ids = stream->ids.data,
+        .ids_count = stream->prompt_tokens,
+        .prompt_tokens = stream->prompt_tokens,
+        .sampling = {.temperature = sampling->temperature,
+                     .top_k = sampling->top_k,
+                     .top_p = sampling->top_p,
+                     .min_p = sampling->min_p,
+                     .seed = request->seed,
+                     .presence_penalty = sampling->presence_penalty,
+                     .frequency_penalty = sampling->frequency_penalty,
+                     .repetition_penalty = sampling->repetition_penalty,
+                     .min_tokens = sampling->min_tokens},
+        .stop_ids = sampling->stop_ids,
+        .stop_ids_count = sampling->stop_ids_count,
+        .biases = sampling->biases,
+        .biases_count = sampling->biases_count,
+        .choice = stream->choice % request->asked.best_of,
+        .cache_key = bytes_of(request->cache_key, sizeof(request->cache_key)),
+        .ignore_eos = sampling->ignore_eos,
+        .grammar = bound->kind,
+        .grammar_source = buf_bytes(&bound->source),
+        .grammar_from = bound->kind != PROTO_GRAMMAR_NONE ? stream->prompt_tokens : 0,
+        .grammar_trigger = bound->trigger,
+        .grammar_trigger_leads = bound->leads,
+        .grammar_space = bound->space,
+        .scores = scores_of(&request->asked),
+        .scores_prompt = request->asked.echo && request->asked.scores > 0,
+    };
+}
+
+struct proto_submit stream_submission(const struct stream *stream, const struct fleet_choice *choice)
+{
+    const struct request *request = stream->request;
+    const enum fair_class class = stream->is_lifted ? FAIR_PRIORITY : request->class;
+    struct proto_submit submit = stream_question(stream);
+    submit.stream = stream->number;
+    submit.attempt = stream->attempt;
+    submit.epoch = stream->epoch;
+    submit.ids_count = stream->ids.count;
+    submit.max_tokens = stream->prefills ? (uint32_t)stream_new_tokens(stream) + 1 : stream->max_tokens;
+    submit.class_id = stream->class_id == stream->replica->class_id ? stream->class_id : 0;
+    submit.priority =
+        PRIORITY_HIGHEST + class - (stream_new_tokens(stream) > 0); /* a text that has begun is in a hurry */
+    submit.holders = (struct proto_holder *)choice->holders;        /* the encoder only reads */
+    submit.holders_count = choice->holders_count;
+    submit.alone = stream_is_suspect(stream);
+    submit.traceparent = bytes_of_text(request->access.trace.own);
+    submit.tracestate = bytes_of_text(request->access.trace.state);
+    return submit;
+}
+
+bool stream_awaits(const struct stream *stream, const struct replica *replica, uint64_t epoch, uint64_t attempt)
+{
+    return stream_on_replica(stream) && stream->replica == replica && stream->epoch == epoch &&
+           stream->attempt == attempt;
+}
+
+static bool is_stop_id(const struct openai_sampling *sampling, uint32_t id)
+{
+    size_t i = 0;
+    while (i < sampling->stop_ids_count && sampling->stop_ids[i] != id) {
+        i++;
+    }
+    return i < sampling->stop_ids_count;
+}
+
+/* A stop id ends the stream, and is no part of the text. Stop strings count only where the answer may end. */
+static void take_id(struct stream *stream, uint32_t id, struct buf *scratch)
+{
+    if (is_stop_id(&stream->request->asked.sampling, id)) {
+        return;
+    }
+    buf_clear(scratch);
+    stream->detok.show_control = stream->shows_marks && text_model_is_mark(stream->request->words, id);
+    detok_push(&stream->detok, id, scratch);
+    buf_clear(&stream->text);
+    if (stream_new_tokens(stream) <= stream->request->asked.sampling.min_tokens) {
+        buf_append_bytes(&stream->text, buf_bytes(scratch));
+    } else {
+        stop_push(stream->stop, buf_bytes(scratch), &stream->text);
+    }
+    bool thought = parts_reasoning(&stream->parts);
+    parts_push(&stream->parts, buf_bytes(&stream->text));
+    stream->reasoning_tokens += thought || parts_reasoning(&stream->parts);
+    stream->text_from = parts_awaits_text(&stream->parts) ? stream->ids.count : stream->text_from;
+}
+
+enum stream_took stream_take(struct stream *stream, uint64_t position, const uint32_t *ids, size_t count)
+{
+    if (position > stream->ids.count) {
+        return STREAM_GAP;
+    }
+    struct buf scratch;
+    buf_init(&scratch, STREAM_TEXT_BYTES_MAX);
+    enum stream_took took = STREAM_TOOK;
+    /* Beyond max_tokens nothing is taken, whatever an engine sends. */
+    size_t end = (size_t)stream->prompt_tokens + stream->max_tokens;
+    for (size_t i = stream->ids.count - position; i < count && took == STREAM_TOOK && stream->ids.count < end; i++) {
+        if (ids_push(&stream->ids, ids[i]) != STATUS_OK) {
+            break;
+        }
+        if (stream->request->asked.only_scores) {
+            continue;
+        }
+        take_id(stream, ids[i], &scratch);
+        if (stop_hit(stream->stop) || parts_done(&stream->parts)) {
+            took = STREAM_STOPPED;
+        }
+    }
+    buf_free(&scratch);
+    return took;
+}
+
+void stream_flush(struct stream *stream, const char *reason)
+{
+    if (!stop_hit(stream->stop)) {
+        struct buf scratch;
+        buf_init(&scratch, STREAM_TEXT_BYTES_MAX);
+        buf_clear(&stream->text);
+        detok_finish(&stream->detok, &scratch);
+        stop_push(stream->stop, buf_bytes(&scratch), &stream->text);
+        stop_finish(stream->stop, &stream->text);
+        parts_push(&stream->parts, buf_bytes(&stream->text));
+        buf_free(&scratch);
+    }
+    parts_finish(&stream->parts, !stop_hit(stream->stop) && strcmp(reason, "length") == 0);
+}
+
+const char *stream_finish_reason(const struct stream *stream, const char *reason)
+{
+    if (stop_hit(stream->stop) || parts_done(&stream->parts)) {
+        reason = "stop";
+    }
+    /* A call that was asked for by name is what the client expects anyway: the public API says "stop" then. */
+    const bool calls = parts_calls(&stream->parts) > 0 && stream->request->asked.tools.choice != OPENAI_CHOOSE_NAMED;
+    return calls && strcmp(reason, "stop") == 0 ? "tool_calls" : reason;
+}
+
+double stream_mean_logprob(const struct stream *stream)
+{
+    return stream->logprobs_sum / (double)MAX_OF(stream_new_tokens(stream), (uint64_t)1);
+}
+
+uint64_t stream_new_tokens(const struct stream *stream)
+{
+    return stream->ids.count - stream->prompt_tokens;
+}
+
+bool stream_is_suspect(const struct stream *stream)
+{
+    return stream->deaths >= STREAM_SUSPECT_DEATHS;
+}
+
+bool stream_is_over(const struct stream *stream)
+{
+    return stream->state == STREAM_FINISHED || stream->request->state == REQUEST_OVER;
+}
+
+const char *stream_ended_by_ids(const struct stream *stream)
+{
+    uint64_t made = stream_new_tokens(stream);
+    const struct openai_sampling *sampling = &stream->request->asked.sampling;
+    const uint32_t last = made > 0 ? stream->ids.data[stream->ids.count - 1] : 0;
+    if (made > 0 &&
+        (is_stop_id(sampling, last) || (!sampling->ignore_eos && text_model_is_end(stream->request->words, last)))) {
+        return "stop";
+    }
+    return made >= stream->max_tokens ? "length" : NULL;
+}

@@ -1,0 +1,434 @@
+/* openai_responses_answer: see openai_responses_answer.h. */
+#include "router/responses/openai_responses_answer.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "router/openai/openai_answer.h"
+#include "router/responses/openai_responses_input.h"
+
+enum { TEXT_BYTES_MAX = 64 << 20 };
+
+struct responses *responses_new(const struct openai_request *asked)
+{
+    struct responses *responses = mem_new(struct responses);
+    responses->asked = asked;
+    buf_init(&responses->name, TEXT_BYTES_MAX);
+    buf_init(&responses->text, TEXT_BYTES_MAX);
+    buf_init(&responses->scores, JSON_LENGTH_MAX);
+    buf_init(&responses->output, JSON_LENGTH_MAX);
+    return responses;
+}
+
+void responses_free(struct responses *responses)
+{
+    if (responses != NULL) {
+        buf_free(&responses->name);
+        buf_free(&responses->text);
+        buf_free(&responses->scores);
+        buf_free(&responses->output);
+        mem_free(responses);
+    }
+}
+
+/* ---- the response object */
+
+/* Members of the client's own request, and what they mean when they are absent. */
+static const struct {
+    const char *name, *otherwise;
+} repeated[] = {
+    {"instructions", "null"},
+    {"max_output_tokens", "null"},
+    {"metadata", "{}"},
+    {"parallel_tool_calls", "true"},
+    {"reasoning", "{\"effort\":null,\"summary\":null}"},
+    {"text", "{\"format\":{\"type\":\"text\"}}"},
+    {"tool_choice", "\"auto\""},
+    {"tools", "[]"},
+};
+
+static void write_repeated(struct buf *out, const struct openai_request *asked)
+{
+    for (size_t i = 0; i < COUNT_OF(repeated); i++) {
+        const struct json *value = json_get(asked->original, repeated[i].name);
+        buf_printf(out, "%s\"%s\":", i > 0 ? "," : "", repeated[i].name);
+        if (json_kind(value) == JSON_NULL) {
+            buf_append_text(out, repeated[i].otherwise);
+        } else {
+            json_write_value(out, value);
+        }
+    }
+}
+
+void responses_write_repeated(const struct openai_request *asked, struct buf *out)
+{
+    buf_append_u8(out, '{');
+    write_repeated(out, asked);
+    buf_append_u8(out, '}');
+}
+
+static void write_usage(struct buf *out, const struct openai_usage *usage)
+{
+    buf_printf(out,
+               "{\"input_tokens\":%" PRIu64 ",\"input_tokens_details\":{\"cached_tokens\":%" PRIu64
+               ",\"cache_write_tokens\":0},\"output_tokens\":%" PRIu64
+               ",\"output_tokens_details\":{\"reasoning_tokens\":%" PRIu64 "},\"total_tokens\":%" PRIu64 "}",
+               usage->prompt_tokens, usage->cached_tokens, usage->completion_tokens, usage->reasoning_tokens,
+               usage->prompt_tokens + usage->completion_tokens);
+}
+
+static void write_error(struct buf *out, const struct openai_error *error)
+{
+    buf_append_text(out, "{\"code\":\"server_error\",\"message\":");
+    json_write_text(out, error->message);
+    buf_append_u8(out, '}');
+}
+
+/* usage, error: NULL where there is none. */
+static void write_response(struct buf *out, const struct responses *responses, const struct openai_answer *answer,
+                           const char *status, const struct openai_usage *usage, const struct openai_error *error)
+{
+    const struct openai_sampling *sampling = &responses->asked->sampling;
+    buf_append_text(out, "{\"id\":");
+    json_write_text(out, answer->id);
+    buf_printf(out,
+               ",\"object\":\"response\",\"created_at\":%" PRIu64 ",\"status\":\"%s\",\"model\":", answer->created_s,
+               status);
+    json_write_string(out, answer->model);
+    buf_append_text(out, ",\"output\":[");
+    buf_append_bytes(out, buf_bytes(&responses->output));
+    buf_append_text(out, "],\"usage\":");
+    if (usage != NULL) {
+        write_usage(out, usage);
+    } else {
+        buf_append_text(out, "null");
+    }
+    buf_append_text(out, ",\"error\":");
+    if (error != NULL) {
+        write_error(out, error);
+    } else {
+        buf_append_text(out, "null");
+    }
+    buf_printf(out, ",\"incomplete_details\":%s,\"temperature\":",
+               strcmp(status, "incomplete") == 0 ? "{\"reason\":\"max_output_tokens\"}" : "null");
+    json_write_number(out, sampling->temperature);
+    buf_append_text(out, ",\"top_p\":");
+    json_write_number(out, sampling->top_p);
+    buf_append_u8(out, ',');
+    write_repeated(out, responses->asked);
+    buf_printf(out,
+               ",\"background\":false,\"previous_response_id\":null,\"store\":false,\"top_logprobs\":%" PRIu32
+               ",\"truncation\":\"disabled\",\"service_tier\":",
+               responses->asked->scores > 0 ? responses->asked->scores - 1 : 0);
+    json_write_text(out, answer->tier != NULL ? answer->tier : "default");
+    buf_append_u8(out, '}');
+}
+
+/* ---- items */
+
+static const char *random_part(const struct openai_answer *answer)
+{
+    const char *begin = strpbrk(answer->id, "_-");
+    return begin != NULL ? begin + 1 : answer->id;
+}
+
+/* Of the answer's random part and the item's number, so that a resumed stream goes on with the same. */
+static void write_item_id(struct buf *out, const struct responses *responses, const struct openai_answer *answer)
+{
+    const char *kind = responses->kind == PART_CONTENT     ? "msg"
+                       : responses->kind == PART_REASONING ? "rs"
+                       : responses->tool != NULL           ? responses->tool->id
+                                                           : "fc";
+    buf_printf(out, "\"%s_%s%02zx\"", kind, random_part(answer), responses->items - 1);
+}
+
+static void write_scores(struct buf *out, struct bytes scores)
+{
+    buf_append_text(out, ",\"logprobs\":[");
+    buf_append_bytes(out, scores);
+    buf_append_u8(out, ']');
+}
+
+static void write_text_part(struct buf *out, const struct responses *responses)
+{
+    if (responses->kind == PART_CONTENT) {
+        buf_append_text(out, "{\"type\":\"output_text\",\"annotations\":[]");
+        write_scores(out, buf_bytes(&responses->scores));
+    } else {
+        buf_append_text(out, "{\"type\":\"reasoning_text\"");
+    }
+    buf_append_text(out, ",\"text\":");
+    json_write_string(out, buf_bytes(&responses->text));
+    buf_append_u8(out, '}');
+}
+
+/* As its client has the call: a text, or JSON that is an object there. */
+static void write_tool_call(struct buf *out, const struct responses *responses, const struct openai_answer *answer,
+                            bool is_new)
+{
+    const struct responses_tool *tool = responses->tool;
+    struct buf value;
+    buf_init(&value, JSON_LENGTH_MAX);
+    buf_printf(out, ",\"type\":\"%s\",\"call_id\":", tool->call);
+    openai_write_call_id(out, answer, 0, responses->call);
+    if (tool->name == NULL) {
+        buf_append_text(out, ",\"name\":");
+        json_write_string(out, buf_bytes(&responses->name));
+    }
+    buf_printf(out, ",\"%s\":", tool->member);
+    if (tool->name != NULL || !is_new) {
+        responses_tool_write(tool, buf_bytes(&responses->text), &value);
+    }
+    if (tool->name == NULL) {
+        json_write_string(out, buf_bytes(&value));
+    } else {
+        buf_append_bytes(out, buf_bytes(&value));
+    }
+    buf_append_u8(out, '}');
+    buf_free(&value);
+}
+
+/* The open item as it is. `is_new`: it has no content yet. */
+static void write_item(struct buf *out, const struct responses *responses, const struct openai_answer *answer,
+                       const char *status, bool is_new)
+{
+    buf_append_text(out, "{\"id\":");
+    write_item_id(out, responses, answer);
+    buf_printf(out, ",\"status\":\"%s\"", status);
+    if (responses->kind == PART_CALL && responses->tool != NULL) {
+        write_tool_call(out, responses, answer, is_new);
+        return;
+    }
+    if (responses->kind == PART_CALL) {
+        buf_append_text(out, ",\"type\":\"function_call\",\"call_id\":");
+        openai_write_call_id(out, answer, 0, responses->call);
+        buf_append_text(out, ",\"name\":");
+        json_write_string(out, buf_bytes(&responses->name));
+        buf_append_text(out, ",\"arguments\":");
+        json_write_string(out, buf_bytes(&responses->text));
+        buf_append_u8(out, '}');
+        return;
+    }
+    buf_append_text(out, responses->kind == PART_CONTENT ? ",\"type\":\"message\",\"role\":\"assistant\",\"content\":["
+                                                         : ",\"type\":\"reasoning\",\"summary\":[],\"content\":[");
+    if (!is_new) {
+        write_text_part(out, responses);
+    }
+    buf_append_u8(out, ']');
+    if (responses->kind == PART_REASONING) {
+        buf_append_text(out, ",\"encrypted_content\":");
+        if (!is_new && responses->asked->wants_thoughts) {
+            openai_responses_write_thought(out, buf_bytes(&responses->text));
+        } else {
+            buf_append_text(out, "null");
+        }
+    }
+    buf_append_u8(out, '}');
+}
+
+/* ---- events */
+
+static void begin_event(struct buf *events, struct responses *responses, const char *type)
+{
+    buf_printf(events, "event: response.%s\ndata: {\"type\":\"response.%s\",\"sequence_number\":%" PRIu64, type, type,
+               responses->sequence++);
+}
+
+static void end_event(struct buf *events)
+{
+    buf_append_text(events, "}\n\n");
+}
+
+static void write_response_event(struct buf *events, struct responses *responses, const struct openai_answer *answer,
+                                 const char *type, const char *status, const struct openai_usage *usage,
+                                 const struct openai_error *error)
+{
+    begin_event(events, responses, type);
+    buf_append_text(events, ",\"response\":");
+    write_response(events, responses, answer, status, usage, error);
+    end_event(events);
+}
+
+static void write_item_event(struct buf *events, struct responses *responses, const struct openai_answer *answer,
+                             const char *type, const char *status, bool is_new)
+{
+    begin_event(events, responses, type);
+    buf_printf(events, ",\"output_index\":%zu,\"item\":", responses->items - 1);
+    write_item(events, responses, answer, status, is_new);
+    end_event(events);
+}
+
+/* An event about the open item: where it stands, then its own members. */
+static void begin_inner_event(struct buf *events, struct responses *responses, const struct openai_answer *answer,
+                              const char *type)
+{
+    begin_event(events, responses, type);
+    buf_printf(events, ",\"output_index\":%zu,\"item_id\":", responses->items - 1);
+    write_item_id(events, responses, answer);
+    buf_append_text(events, responses->kind == PART_CALL ? "" : ",\"content_index\":0");
+}
+
+static void write_part_event(struct buf *events, struct responses *responses, const struct openai_answer *answer,
+                             const char *type)
+{
+    begin_inner_event(events, responses, answer, type);
+    buf_append_text(events, ",\"part\":");
+    write_text_part(events, responses);
+    end_event(events);
+}
+
+static const struct {
+    const char *delta, *done, *whole; /* the member that has the whole text in the end */
+} names[] = {
+    [PART_CONTENT] = {"output_text.delta", "output_text.done", "text"},
+    [PART_REASONING] = {"reasoning_text.delta", "reasoning_text.done", "text"},
+    [PART_CALL] = {"function_call_arguments.delta", "function_call_arguments.done", "arguments"},
+};
+
+static void write_text_event(struct buf *events, struct responses *responses, const struct openai_answer *answer,
+                             const char *type, const char *member, struct bytes text, struct bytes scores)
+{
+    begin_inner_event(events, responses, answer, type);
+    if (responses->kind == PART_CONTENT) {
+        write_scores(events, scores);
+    }
+    buf_printf(events, ",\"%s\":", member);
+    json_write_string(events, text);
+    end_event(events);
+}
+
+/* ---- the way through an answer */
+
+static void open_item(struct responses *responses, const struct openai_answer *answer, enum part_kind kind, size_t call,
+                      struct bytes name, struct buf *events)
+{
+    responses->open = true;
+    responses->items++;
+    responses->kind = kind;
+    responses->call = call;
+    buf_clear(&responses->text);
+    buf_clear(&responses->scores);
+    buf_clear(&responses->name);
+    buf_append_bytes(&responses->name, name);
+    responses->tool =
+        kind == PART_CALL ? responses_tool_named(json_get(responses->asked->original, "tools"), name) : NULL;
+    if (events != NULL && responses->tool == NULL) {
+        write_item_event(events, responses, answer, "output_item.added", "in_progress", true);
+        if (kind != PART_CALL) {
+            write_part_event(events, responses, answer, "content_part.added");
+        }
+    }
+}
+
+/* What the client gets is known when the call is whole. */
+static void write_tool_events(struct responses *responses, const struct openai_answer *answer, struct buf *events)
+{
+    write_item_event(events, responses, answer, "output_item.added", "in_progress", true);
+    if (responses->tool->name == NULL) {
+        struct buf text;
+        buf_init(&text, TEXT_BYTES_MAX);
+        responses_tool_write(responses->tool, buf_bytes(&responses->text), &text);
+        write_text_event(events, responses, answer, "custom_tool_call_input.delta", "delta", buf_bytes(&text),
+                         (struct bytes){0});
+        write_text_event(events, responses, answer, "custom_tool_call_input.done", "input", buf_bytes(&text),
+                         (struct bytes){0});
+        buf_free(&text);
+    }
+}
+
+static void close_item(struct responses *responses, const struct openai_answer *answer, struct buf *events)
+{
+    if (!responses->open) {
+        return;
+    }
+    const char *status = responses->cut ? "incomplete" : "completed";
+    if (events != NULL) {
+        const enum part_kind kind = responses->kind;
+        if (responses->tool != NULL) {
+            write_tool_events(responses, answer, events);
+        } else {
+            write_text_event(events, responses, answer, names[kind].done, names[kind].whole,
+                             buf_bytes(&responses->text), buf_bytes(&responses->scores));
+        }
+        if (kind != PART_CALL) {
+            write_part_event(events, responses, answer, "content_part.done");
+        }
+        write_item_event(events, responses, answer, "output_item.done", status, false);
+    }
+    buf_append_text(&responses->output, responses->output.length > 0 ? "," : "");
+    write_item(&responses->output, responses, answer, status, false);
+    responses->open = false;
+}
+
+void responses_begin(struct responses *responses, const struct openai_answer *answer, struct buf *events)
+{
+    if (events != NULL) {
+        write_response_event(events, responses, answer, "created", "in_progress", NULL, NULL);
+        write_response_event(events, responses, answer, "in_progress", "in_progress", NULL, NULL);
+    }
+}
+
+void responses_part(struct responses *responses, const struct openai_answer *answer, enum part_kind kind, size_t call,
+                    struct bytes text, struct logprobs *scores, struct buf *events)
+{
+    if (kind != PART_CONTENT && scores != NULL) {
+        logprobs_drop(scores);
+    }
+    if (kind == PART_CALL) {
+        close_item(responses, answer, events);
+        open_item(responses, answer, kind, call, text, events);
+        return;
+    }
+    const enum part_kind item = kind == PART_ARGUMENTS ? PART_CALL : kind;
+    if (!responses->open || responses->kind != item) {
+        CHECK(item != PART_CALL); /* its name comes first */
+        close_item(responses, answer, events);
+        open_item(responses, answer, item, 0, (struct bytes){0}, events);
+    }
+    if (text.length == 0) {
+        return;
+    }
+    const size_t scored = responses->scores.length;
+    if (kind == PART_CONTENT && scores != NULL && scores->count > 0) {
+        buf_append_text(&responses->scores, scored > 0 ? "," : "");
+        logprobs_write_entries(scores, &responses->scores);
+    }
+    buf_append_bytes(&responses->text, text);
+    if (events != NULL && responses->tool == NULL) {
+        const struct bytes all = buf_bytes(&responses->scores);
+        const size_t before = scored > 0 && all.length > scored ? scored + 1 : scored; /* behind the comma */
+        write_text_event(events, responses, answer, names[item].delta, "delta", text,
+                         all.length > before ? bytes_of(all.data + before, all.length - before) : (struct bytes){0});
+    }
+}
+
+void responses_finish(struct responses *responses, const struct openai_answer *answer, const char *finish,
+                      struct buf *events)
+{
+    if (responses->items == 0) { /* an answer without a word is an empty text */
+        open_item(responses, answer, PART_CONTENT, 0, (struct bytes){0}, events);
+    }
+    responses->cut = strcmp(finish, "length") == 0;
+    close_item(responses, answer, events);
+}
+
+void responses_write_end(struct responses *responses, const struct openai_answer *answer,
+                         const struct openai_usage *usage, struct buf *events)
+{
+    const char *how = responses->cut ? "incomplete" : "completed";
+    write_response_event(events, responses, answer, how, how, usage, NULL);
+}
+
+void responses_write_whole(struct responses *responses, const struct openai_answer *answer,
+                           const struct openai_usage *usage, struct buf *out)
+{
+    write_response(out, responses, answer, responses->cut ? "incomplete" : "completed", usage, NULL);
+}
+
+void responses_write_failed(struct responses *responses, const struct openai_answer *answer,
+                            const struct openai_error *error, struct buf *events)
+{
+    write_response_event(events, responses, answer, "failed", "failed", NULL, error);
+}

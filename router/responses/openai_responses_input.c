@@ -1,0 +1,370 @@
+/* openai_responses_input: see openai_responses_input.h. */
+#include "router/responses/openai_responses_input.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/mem.h"
+#include "router/openai/openai_values.h"
+#include "router/responses/openai_responses_tools.h"
+
+struct conversation {
+    struct json *messages;
+    struct json *turn;  /* the assistant's message that the next item may join; NULL: none */
+    struct json *calls; /* of it; NULL: none yet */
+    bool has_text;      /* it has */
+    struct openai_ignored *ignored;
+    struct openai_error *error;
+};
+
+static void put(struct json *object, const char *name, struct json *value)
+{
+    json_put(object, bytes_of_text(name), value);
+}
+
+static struct json *add_message(struct conversation *it, const char *role)
+{
+    struct json *message = json_new_object();
+    put(message, "role", json_new_text(bytes_of_text(role)));
+    json_push(it->messages, message);
+    it->turn = it->calls = NULL;
+    it->has_text = false;
+    return message;
+}
+
+static struct json *assistant(struct conversation *it)
+{
+    if (it->turn == NULL) {
+        it->turn = add_message(it, "assistant");
+    }
+    return it->turn;
+}
+
+/* The text of a content part; NULL: *error says why not. */
+static const struct json *text_of_part(struct conversation *it, const struct json *part, const char *at)
+{
+    static const char *const types[][2] = {{"input_text", "text"},
+                                           {"output_text", "text"},
+                                           {"text", "text"},
+                                           {"reasoning_text", "text"},
+                                           {"refusal", "refusal"}};
+    char param[OPENAI_PARAM_MAX];
+    const struct json *type = json_get(part, "type");
+    if (json_kind(part) != JSON_OBJECT) {
+        openai_wrong_type(it->error, at, "an object", openai_kind_name(part));
+        return NULL;
+    }
+    for (size_t i = 0; i < COUNT_OF(types); i++) {
+        if (!json_is_string(type, types[i][0])) {
+            continue;
+        }
+        const struct json *text = json_get(part, types[i][1]);
+        if (json_kind(text) == JSON_STRING) {
+            return text;
+        }
+        (void)snprintf(param, sizeof(param), "%s.%s", at, types[i][1]);
+        openai_wrong_type(it->error, param, "a string", openai_kind_name(text));
+        return NULL;
+    }
+    (void)snprintf(param, sizeof(param), "%s.type", at);
+    openai_fail(it->error, 400, "invalid_value", param,
+                "Invalid value: '%.64s'. Supported values are: 'input_text' and 'output_text'.",
+                json_text(type) != NULL ? json_text(type) : openai_kind_name(type));
+    return NULL;
+}
+
+/* A string, or an array of parts: one of them is as good as the string. */
+static bool put_content(struct conversation *it, struct json *message, const char *name, const struct json *content,
+                        const char *at)
+{
+    if (json_kind(content) == JSON_STRING) {
+        put(message, name, json_share(content));
+        return true;
+    }
+    if (json_kind(content) != JSON_ARRAY) {
+        return openai_wrong_type(it->error, at, "a string or an array of content parts", openai_kind_name(content));
+    }
+    struct json *parts = json_new_array();
+    for (size_t i = 0; i < json_count(content); i++) {
+        char param[OPENAI_PARAM_MAX - 16];
+        (void)snprintf(param, sizeof(param), "%s[%zu]", at, i);
+        const struct json *text = text_of_part(it, json_at(content, i), param);
+        if (text == NULL) {
+            json_free(parts);
+            return false;
+        }
+        if (json_count(content) == 1) {
+            put(message, name, json_share(text));
+            json_free(parts);
+            return true;
+        }
+        struct json *part = json_new_object();
+        put(part, "type", json_new_text(BYTES_LITERAL("text")));
+        put(part, "text", json_share(text));
+        json_push(parts, part);
+    }
+    put(message, name, parts);
+    return true;
+}
+
+/* ---- items */
+
+static bool add_text(struct conversation *it, const struct json *item, const char *at)
+{
+    static const char *const roles[] = {"user", "system", "developer", "assistant"};
+    static const char *const known[] = {"type", "role", "content", "id", "status", "phase"};
+    char param[OPENAI_PARAM_MAX - 32];
+    const struct json *role = json_get(item, "role");
+    size_t found = 0;
+    while (found < COUNT_OF(roles) && !json_is_string(role, roles[found])) {
+        found++;
+    }
+    if (found == COUNT_OF(roles)) {
+        (void)snprintf(param, sizeof(param), "%s.role", at);
+        return openai_fail(it->error, 400, "invalid_value", param,
+                           "Invalid value: '%.64s'. Supported values are: 'assistant', 'system', 'developer', and "
+                           "'user'.",
+                           json_text(role) != NULL ? json_text(role) : openai_kind_name(role));
+    }
+    openai_ignore_others(it->ignored, at, item, known, COUNT_OF(known));
+    (void)snprintf(param, sizeof(param), "%s.content", at);
+    const bool is_assistant = json_is_string(role, "assistant");
+    if (is_assistant && (it->has_text || it->calls != NULL)) {
+        it->turn = NULL; /* it has spoken already */
+    }
+    struct json *message = is_assistant ? assistant(it) : add_message(it, roles[found]);
+    it->has_text = is_assistant;
+    return put_content(it, message, "content", json_get(item, "content"), param);
+}
+
+static bool get_text(struct conversation *it, const struct json *item, const char *name, const char *at,
+                     const struct json **out)
+{
+    char param[OPENAI_PARAM_MAX];
+    (void)snprintf(param, sizeof(param), "%s.%s", at, name);
+    *out = json_get(item, name);
+    if (json_kind(*out) == JSON_NULL) {
+        return openai_missing(it->error, param);
+    }
+    return json_kind(*out) == JSON_STRING || openai_wrong_type(it->error, param, "a string", openai_kind_name(*out));
+}
+
+/* Takes the name and the arguments. */
+static void put_call(struct conversation *it, const struct json *id, struct json *name, struct json *arguments)
+{
+    struct json *message = assistant(it), *call = json_new_object(), *function = json_new_object();
+    if (it->calls == NULL) {
+        it->calls = json_new_array();
+        put(message, "tool_calls", it->calls);
+    }
+    json_push(it->calls, call);
+    put(call, "id", json_share(id));
+    put(call, "type", json_new_text(BYTES_LITERAL("function")));
+    put(call, "function", function);
+    put(function, "name", name);
+    put(function, "arguments", arguments);
+}
+
+static bool add_call(struct conversation *it, const struct json *item, const char *at)
+{
+    static const char *const known[] = {"type", "call_id", "name", "arguments", "id", "status"};
+    const struct json *id, *name, *arguments;
+    if (!get_text(it, item, "call_id", at, &id) || !get_text(it, item, "name", at, &name) ||
+        !get_text(it, item, "arguments", at, &arguments)) {
+        return false;
+    }
+    openai_ignore_others(it->ignored, at, item, known, COUNT_OF(known));
+    put_call(it, id, json_share(name), json_share(arguments));
+    return true;
+}
+
+/* Of a tool that is no function for the client. */
+static bool add_tool_call(struct conversation *it, const struct responses_tool *tool, const struct json *item,
+                          const char *at)
+{
+    const struct json *id, *name = NULL;
+    char param[OPENAI_PARAM_MAX];
+    const struct json *value = json_get(item, tool->member);
+    const enum json_kind wanted = tool->name == NULL ? JSON_STRING : JSON_OBJECT;
+    if (!get_text(it, item, "call_id", at, &id) || (tool->name == NULL && !get_text(it, item, "name", at, &name))) {
+        return false;
+    }
+    (void)snprintf(param, sizeof(param), "%s.%s", at, tool->member);
+    if (json_kind(value) != wanted) {
+        return openai_wrong_type(it->error, param, wanted == JSON_STRING ? "a string" : "an object",
+                                 openai_kind_name(value));
+    }
+    put_call(it, id, tool->name == NULL ? json_share(name) : json_new_text(bytes_of_text(tool->name)),
+             responses_tool_arguments(tool, item));
+    return true;
+}
+
+static bool add_result(struct conversation *it, const struct json *item, const char *at)
+{
+    static const char *const known[] = {"type", "call_id", "output", "id", "status"};
+    char param[OPENAI_PARAM_MAX - 32];
+    const struct json *id;
+    if (!get_text(it, item, "call_id", at, &id)) {
+        return false;
+    }
+    openai_ignore_others(it->ignored, at, item, known, COUNT_OF(known));
+    (void)snprintf(param, sizeof(param), "%s.output", at);
+    struct json *message = add_message(it, "tool");
+    put(message, "tool_call_id", json_share(id));
+    return put_content(it, message, "content", json_get(item, "output"), param);
+}
+
+/* One kind has the call's id as its own. */
+static bool add_tool_result(struct conversation *it, const struct json *item, const char *at)
+{
+    const struct json *id;
+    if (!get_text(it, item, json_kind(json_get(item, "call_id")) != JSON_NULL ? "call_id" : "id", at, &id)) {
+        return false;
+    }
+    struct json *message = add_message(it, "tool");
+    put(message, "tool_call_id", json_share(id));
+    put(message, "content", responses_tool_result(item));
+    return true;
+}
+
+void openai_responses_write_thought(struct buf *out, struct bytes text)
+{
+    char *hex = mem_new_array(char, 2 * text.length + 1);
+    crypto_hex(hex, text.data, text.length);
+    json_write_text(out, hex);
+    mem_free(hex);
+}
+
+struct json *openai_responses_read_thought(const struct json *secret)
+{
+    const struct bytes hex = json_string(secret);
+    if (hex.length == 0 || hex.length % 2 != 0) {
+        return NULL;
+    }
+    const size_t length = hex.length / 2;
+    uint8_t *text = mem_new_array(uint8_t, length);
+    struct json *made = NULL, *checked = NULL;
+    struct buf quoted;
+    struct error why;
+    buf_init(&quoted, JSON_LENGTH_MAX);
+    if (crypto_unhex(text, length, json_text(secret)) == STATUS_OK) {
+        json_write_string(&quoted, bytes_of(text, length)); /* whatever was sent is valid UTF-8 from here on */
+        made = json_parse(buf_bytes(&quoted), &checked, &why) == STATUS_OK ? checked : NULL;
+    }
+    buf_free(&quoted);
+    mem_free(text);
+    return made;
+}
+
+/* What the model thought, in clear or as it was given for keeping. */
+static bool add_thought(struct conversation *it, const struct json *item, const char *at)
+{
+    static const char *const known[] = {"type", "content", "encrypted_content", "summary", "id", "status"};
+    char param[OPENAI_PARAM_MAX - 32];
+    openai_ignore_others(it->ignored, at, item, known, COUNT_OF(known));
+    if (it->has_text || it->calls != NULL) {
+        it->turn = NULL;
+    }
+    const struct json *content = json_get(item, "content");
+    if (json_count(content) > 0) {
+        (void)snprintf(param, sizeof(param), "%s.content", at);
+        struct buf joined;
+        buf_init(&joined, JSON_LENGTH_MAX);
+        for (size_t i = 0; i < json_count(content); i++) {
+            const struct json *text = text_of_part(it, json_at(content, i), param);
+            if (text == NULL) {
+                buf_free(&joined);
+                return false;
+            }
+            buf_append_bytes(&joined, json_string(text));
+        }
+        put(assistant(it), "reasoning_content", json_new_text(buf_bytes(&joined)));
+        buf_free(&joined);
+        return true;
+    }
+    struct json *thought = openai_responses_read_thought(json_get(item, "encrypted_content"));
+    if (thought != NULL) {
+        put(assistant(it), "reasoning_content", thought);
+    } else if (json_kind(json_get(item, "encrypted_content")) == JSON_STRING) {
+        openai_ignore(it->ignored, at, BYTES_LITERAL("encrypted_content"));
+    }
+    return true;
+}
+
+static bool add_item(struct conversation *it, const struct json *item, size_t index)
+{
+    static const struct {
+        const char *type;
+        bool (*add)(struct conversation *it, const struct json *item, const char *at);
+    } kinds[] = {{"message", add_text},
+                 {"function_call", add_call},
+                 {"function_call_output", add_result},
+                 {"custom_tool_call_output", add_result},
+                 {"reasoning", add_thought}};
+    char at[32], param[OPENAI_PARAM_MAX];
+    (void)snprintf(at, sizeof(at), "input[%zu]", index);
+    if (json_kind(item) != JSON_OBJECT) {
+        return openai_wrong_type(it->error, at, "an object", openai_kind_name(item));
+    }
+    const struct json *type = json_get(item, "type");
+    if (json_kind(type) == JSON_NULL) {
+        return add_text(it, item, at);
+    }
+    for (size_t i = 0; i < COUNT_OF(kinds); i++) {
+        if (json_is_string(type, kinds[i].type)) {
+            return kinds[i].add(it, item, at);
+        }
+    }
+    const struct responses_tool *tool = responses_tool_of_call(type);
+    if (tool != NULL) {
+        return add_tool_call(it, tool, item, at);
+    }
+    if (responses_tool_of_output(type) != NULL) {
+        return add_tool_result(it, item, at);
+    }
+    (void)snprintf(param, sizeof(param), "%s.type", at);
+    return openai_fail(it->error, 400, "invalid_value", param,
+                       "Invalid value: '%.64s'. Supported values are: 'message', 'function_call', "
+                       "'function_call_output', 'reasoning', and the calls and outputs of 'custom', 'shell', "
+                       "'local_shell', and 'apply_patch' tools.",
+                       json_text(type) != NULL ? json_text(type) : openai_kind_name(type));
+}
+
+static bool add_all(struct conversation *it, const struct json *body)
+{
+    const struct json *instructions = json_get(body, "instructions"), *input = json_get(body, "input");
+    if (json_kind(instructions) != JSON_NULL) {
+        if (json_kind(instructions) != JSON_STRING) {
+            return openai_wrong_type(it->error, "instructions", "a string", openai_kind_name(instructions));
+        }
+        put(add_message(it, "system"), "content", json_share(instructions));
+    }
+    if (json_kind(input) == JSON_NULL) {
+        return openai_missing(it->error, "input");
+    }
+    if (json_kind(input) == JSON_STRING) {
+        put(add_message(it, "user"), "content", json_share(input));
+        return true;
+    }
+    if (json_kind(input) != JSON_ARRAY) {
+        return openai_wrong_type(it->error, "input", "a string or an array of items", openai_kind_name(input));
+    }
+    for (size_t i = 0; i < json_count(input); i++) {
+        if (!add_item(it, json_at(input, i), i)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+struct json *openai_responses_messages(const struct json *body, struct openai_ignored *ignored,
+                                       struct openai_error *error)
+{
+    struct conversation it = {.messages = json_new_array(), .ignored = ignored, .error = error};
+    if (!add_all(&it, body)) {
+        json_free(it.messages);
+        return NULL;
+    }
+    return it.messages;
+}

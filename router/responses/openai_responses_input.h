@@ -1,0 +1,21 @@
+/* router/responses/openai_responses_input: the items of a conversation, as /v1/responses has them, as a chat's messages.
+ *
+ * What a model said in one turn (thoughts, text, calls) are several items, and one message of the assistant's, as chat
+ * templates want it. Texts are shared with the client's body. Pure. */
+#ifndef SHOAL_ROUTER_RESPONSES_OPENAI_RESPONSES_INPUT_H
+#define SHOAL_ROUTER_RESPONSES_OPENAI_RESPONSES_INPUT_H
+
+#include "base/json.h"
+#include "router/openai/openai_error.h"
+#include "router/openai/openai_ignored.h"
+
+/* Of the body's `instructions` and `input`. NULL: *error says why not. */
+struct json *openai_responses_messages(const struct json *body, struct openai_ignored *ignored,
+                                       struct openai_error *error);
+/* A thought as `encrypted_content`: its own text, in hex. It is no secret to its client, who has it beside in clear;
+ * clients that keep nothing else bring it back. */
+void openai_responses_write_thought(struct buf *out, struct bytes text);
+/* The text again; NULL: it is another vendor's. */
+struct json *openai_responses_read_thought(const struct json *secret);
+
+#endif
