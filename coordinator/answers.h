@@ -6,10 +6,10 @@
 #define SHOAL_COORDINATOR_ANSWERS_H
 
 #include "base/buf.h"
-#include "coordinator/control.h"
-#include "coordinator/fsm.h"
-#include "coordinator/roster.h"
-#include "coordinator/voters.h"
+#include "coordinator/control/control.h"
+#include "coordinator/control/roster.h"
+#include "coordinator/control/voters.h"
+#include "coordinator/state/fsm.h"
 
 /* Everything that the node shall run, as of the applied state, and whom its engines let in; roster: NULL: that isn't
  * told. */

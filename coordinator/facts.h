@@ -4,7 +4,7 @@
 #define SHOAL_COORDINATOR_FACTS_H
 
 #include "base/metrics.h"
-#include "coordinator/fsm.h"
+#include "coordinator/state/fsm.h"
 
 /* Adds them to a registry that has none of them yet. */
 void facts_of_cluster(const struct fsm *fsm, struct metrics *out);

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "coordinator/fsm_table.h"
+#include "coordinator/state/fsm_table.h"
 
 enum {
     LIST_ID_BYTES = GIVERS_ID_BYTES,

@@ -13,7 +13,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "coordinator/fsm.h"
+#include "coordinator/state/fsm.h"
 #include "proto/proto.h"
 
 enum { GIVERS_OFFERS_MAX = 64, GIVERS_ID_BYTES = 16 };

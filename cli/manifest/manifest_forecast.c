@@ -13,7 +13,7 @@
 #include "sched/place.h"
 
 enum { ARENA_BYTES = 256 << 20, ACTIONS_MAX = 64, STEPS_MAX = 4096, RECORDS_MAX = 32768 };
-/* What the state has room for (coordinator/fsm.h). */
+/* What the state has room for (coordinator/state/fsm.h). */
 enum { MANIFEST_REPLICAS_MAX = 3072, MANIFEST_STAGES_MAX = 4096 };
 
 /* A replica as it is and as it will be. */
@@ -89,7 +89,7 @@ static const struct manifest_disk *disk_of(const struct manifest_disks *disks, c
     return i < disks->count ? &disks->list[i] : NULL;
 }
 
-/* As coordinator/control_place.c has it. */
+/* As coordinator/control/control_place.c has it. */
 static enum place_files files_on(const struct manifest_disk *disk, const char *id, uint64_t bytes, bool is_given)
 {
     return disk == NULL                                                     ? PLACE_FILES_COME
@@ -219,7 +219,7 @@ static void add_course(struct world *world, const struct course *course)
     CHECK(map_put(&world->by_name, bytes_of_text(added->now.name), added) == STATUS_OK);
 }
 
-/* What coordinator/fsm_models.c does with the replicas of a model that changes. */
+/* What coordinator/state/fsm_models.c does with the replicas of a model that changes. */
 static void disturb(struct course *course, const struct manifest_change *change)
 {
     const struct proto_view_model *before = &change->present->record.model, *after = &change->record.model;

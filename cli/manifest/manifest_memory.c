@@ -20,7 +20,7 @@ static enum decoder_kv_type kv_type_of(const struct proto_view_model *model)
     return type;
 }
 
-/* Replicas on one machine take its weights once, and each counts its part (coordinator/control_memory.c). */
+/* Replicas on one machine take its weights once, and each counts its part (coordinator/control/control_memory.c). */
 static uint64_t sharers_of(const struct proto_fleet *state, const struct proto_view_model *model)
 {
     uint64_t beside = 0;

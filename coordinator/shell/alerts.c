@@ -1,7 +1,7 @@
 /* coordinator/shell/alerts.c: tells the journal, and whoever operators named, how much of a budget is used up. A POST has a
  * thread of its own, one at a time, that knows nothing of the shell: an address that hangs delays other alerts and nothing
  * else. Where it goes may be a secret, so that logs have its host only. */
-#include "coordinator/alerts.h"
+#include "coordinator/accounting/alerts.h"
 
 #include <pthread.h>
 #include <stdatomic.h>

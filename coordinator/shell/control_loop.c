@@ -3,8 +3,8 @@
 #include <stdlib.h>
 
 #include "base/log.h"
+#include "coordinator/control/upkeep.h"
 #include "coordinator/shell/shell.h"
-#include "coordinator/upkeep.h"
 #include "proto/levels.h"
 
 enum { COMMAND_BYTES_MAX = 64 << 10, EXPIRED_KEYS_MAX = 64, SEEDS_MAX = 64 /* of one step */ };

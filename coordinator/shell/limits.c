@@ -1,5 +1,5 @@
 /* coordinator/shell/limits.c: what routers ask for their shares of limits, on its way to the core and back. */
-#include "coordinator/limits.h"
+#include "coordinator/accounting/limits.h"
 
 #include "base/garbage.h"
 #include "base/log.h"

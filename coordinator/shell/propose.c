@@ -7,9 +7,9 @@
 
 #include "base/check.h"
 #include "base/log.h"
-#include "coordinator/fsm_table.h"
+#include "coordinator/control/upkeep.h"
 #include "coordinator/shell/shell.h"
-#include "coordinator/upkeep.h"
+#include "coordinator/state/fsm_table.h"
 #include "proto/levels.h"
 
 enum { OUTCOME_BYTES_MAX = 64 << 10, ONCE_BYTES_MAX = 1 << 20, COMMAND_ARENA_BYTES = 1 << 20 };

@@ -1,6 +1,6 @@
 /* coordinator/shell/purses.c: what routers ask for their purses on its way to the core, the log and back; and what
  * operators ask of budgets. */
-#include "coordinator/purses.h"
+#include "coordinator/accounting/purses.h"
 
 #include "base/garbage.h"
 #include "base/log.h"

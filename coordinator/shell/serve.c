@@ -6,7 +6,7 @@
 #include "base/garbage.h"
 #include "base/log.h"
 #include "coordinator/answers.h"
-#include "coordinator/contact.h"
+#include "coordinator/control/contact.h"
 #include "coordinator/shell/shell.h"
 
 static bool send_frame(struct shell *shell, uint64_t channel, const struct buf *frame)

@@ -1,5 +1,5 @@
 /* coordinator/shell/usage.c: routers' batches of usage on their way into the log, and answers to who asks what was used. */
-#include "coordinator/usage.h"
+#include "coordinator/accounting/usage.h"
 #include "base/garbage.h"
 #include "base/log.h"
 #include "coordinator/shell/shell.h"

@@ -1,6 +1,6 @@
 /* coordinator/shell/usage_files.c: keeps the segments of usage whole: writes what the log closes, checks the files a little
  * at every tick, and fetches what is missing or damaged from the other coordinators, one part at a time. */
-#include "coordinator/segments.h"
+#include "coordinator/accounting/segments.h"
 
 #include "base/file.h"
 #include "base/log.h"

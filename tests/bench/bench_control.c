@@ -8,7 +8,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "coordinator/control.h"
+#include "coordinator/control/control.h"
 #include "proto/levels.h"
 
 static uint64_t cpu_us(void)

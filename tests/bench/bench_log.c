@@ -14,8 +14,8 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "coordinator/consensus/replog.h"
-#include "coordinator/fsm_rules.h"
 #include "coordinator/shell/hasher.h"
+#include "coordinator/state/fsm_rules.h"
 #include "proto/levels.h"
 
 enum {

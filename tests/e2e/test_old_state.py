@@ -1,6 +1,6 @@
 """The state folder of every release since the first opens: the same cluster goes on with today's programs.
 
-tests/releases/README.md says what is in them. tests/unit/coordinator/test_old_state.c looks at the log itself.
+tests/releases/README.md says what is in them. tests/unit/coordinator/state/test_old_state.c looks at the log itself.
 """
 
 import json

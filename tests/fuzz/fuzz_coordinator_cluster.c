@@ -1,4 +1,4 @@
-/* Fresh seeds for the coordinators' random history (tests/unit/coordinator/cluster_faults.h), with three voters and
+/* Fresh seeds for the coordinators' random history (tests/unit/coordinator/consensus/cluster_faults.h), with three voters and
  * with five. The input only says when: each call draws a seed of its own. SHOAL_SEED=n repeats one, here as in
  * test_coordinator_replog_cluster. */
 #include <stdio.h>
@@ -6,7 +6,7 @@
 #include "base/crypto.h"
 #include "base/log.h"
 #include "tests/support/seeds.h"
-#include "tests/unit/coordinator/cluster_faults.h"
+#include "tests/unit/coordinator/consensus/cluster_faults.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -12,7 +12,7 @@
 #include "base/mem.h"
 #include "coordinator/consensus/outbox.h"
 #include "coordinator/consensus/safe.h"
-#include "coordinator/fsm_rules.h"
+#include "coordinator/state/fsm_rules.h"
 #include "tests/sim/world.h"
 
 enum { SEGMENT_BYTES = 32 << 10 };

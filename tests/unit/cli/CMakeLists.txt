@@ -7,7 +7,7 @@ foreach(path ${cli_tests})
         shoal_unit_test(cli ${name} LIBS shoal_cli shoal_coordinator Threads::Threads)
     elseif(name STREQUAL "manifest_forecast") # with their control loop and the agents, too
         shoal_unit_test(cli ${name} LIBS shoal_cli shoal_coordinator shoal_agent Threads::Threads
-            SOURCES ../coordinator/little_cluster.c)
+            SOURCES ../coordinator/control/little_cluster.c)
     else()
         shoal_unit_test(cli ${name} LIBS shoal_cli Threads::Threads)
     endif()

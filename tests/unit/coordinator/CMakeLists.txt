@@ -1,11 +1,11 @@
 # What the consensus tests share: a disk that fails on request, a libraft instance with scripted surroundings, voters on
 # a virtual clock.
-add_library(shoal_consensus_test STATIC faulty_disk.c memory_disk.c temp_folder.c wal_fixture.c fake_raft.c cluster.c
-    cluster_faults.c replog_node.c)
+add_library(shoal_consensus_test STATIC temp_folder.c consensus/faulty_disk.c consensus/memory_disk.c
+    consensus/wal_fixture.c consensus/fake_raft.c consensus/cluster.c consensus/cluster_faults.c consensus/replog_node.c)
 shoal_pkg(CMOCKA cmocka)
 target_link_libraries(shoal_consensus_test PUBLIC shoal_flags shoal_consensus PkgConfig::CMOCKA)
 
-file(GLOB tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
+file(GLOB_RECURSE tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
 foreach(path ${tests})
     get_filename_component(name ${path} NAME_WE)
     string(REGEX REPLACE "^test_" "" name ${name})
@@ -21,10 +21,11 @@ foreach(path ${tests})
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_consensus_test shoal_net)
         target_compile_definitions(test_coordinator_${name} PRIVATE RELEASES="${CMAKE_CURRENT_BINARY_DIR}/releases")
     elseif(name MATCHES "^control") # with the real agents
-        shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_agent SOURCES little_cluster.c TIMEOUT 180)
+        shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_agent SOURCES control/little_cluster.c TIMEOUT 180)
     elseif(name STREQUAL "budgets") # with the routers' purses
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_router
-            SOURCES budget_world.c budget_world_left.c budget_sums.c budget_without.c)
+            SOURCES accounting/budget_world.c accounting/budget_world_left.c accounting/budget_sums.c
+            accounting/budget_without.c)
         foreach(function purse_apply purse_version_is_newer fsm_begin_restored purses_take purses_step wallet_take wallet_open)
             target_link_options(test_coordinator_${name} PRIVATE -Wl,--wrap=${function})
         endforeach()

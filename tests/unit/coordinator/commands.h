@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "coordinator/fsm.h"
+#include "coordinator/state/fsm.h"
 #include "proto/levels.h"
 
 static inline enum status apply_frame(struct fsm *fsm, struct bytes frame)

@@ -13,10 +13,10 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/log.h"
-#include "coordinator/fsm.h"
+#include "coordinator/state/fsm.h"
 #include "proto/levels.h"
 #include "tests/support/seeds.h"
-#include "tests/unit/coordinator/cluster.h"
+#include "tests/unit/coordinator/consensus/cluster.h"
 
 enum { ROUNDS = 50, NODES = 3, NAMES = 4, OUTCOMES = 1024, COPIES = 16, ASKS_MAX = 1 << 14, ANSWER_MS_MAX = 60000 };
 

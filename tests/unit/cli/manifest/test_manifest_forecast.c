@@ -9,7 +9,7 @@
 #include "proto/files.h"
 #include "tests/support/seeds.h"
 #include "tests/unit/coordinator/commands.h"
-#include "tests/unit/coordinator/little_cluster.h"
+#include "tests/unit/coordinator/control/little_cluster.h"
 
 enum { FLEETS = 100, SECOND = 1000000, ARENA_BYTES = 64 << 20 };
 

@@ -1,0 +1,186 @@
+/* coordinator/accounting/alerts.c: see alerts.h. */
+#include "coordinator/accounting/alerts.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/json.h"
+#include "base/money.h"
+#include "coordinator/state/fsm_table.h"
+
+enum {
+    SECOND_US = 1000000,
+    PAUSE_MAX_US = 600 * SECOND_US,
+    TOLD_AGAIN_US = 5 * SECOND_US,
+    HOUR_S = 3600,
+    DAY_S = 24 * HOUR_S
+};
+
+struct alerts_try {
+    char name[FSM_NAME_MAX + 1]; /* the window's, and the mark */
+    unsigned count;              /* how often it went out */
+    bool is_settled;             /* the log did not have it yet, at the last look */
+    uint64_t next_us;
+};
+
+void alerts_free(struct alerts *alerts)
+{
+    fsm_table_free(&alerts->tries);
+    *alerts = (struct alerts){0};
+}
+
+/* ---- which --------------------------------------------------------------------------------------------------------- */
+
+static void name_try(char name[FSM_NAME_MAX + 1], const char *owner, enum purse_kind kind, uint64_t window,
+                     unsigned mark)
+{
+    (void)snprintf(name, FSM_NAME_MAX + 1, "%s %d %llu %u", owner, (int)kind, (unsigned long long)window, mark);
+}
+
+static unsigned count_of(const struct alerts_try *one)
+{
+    return one != NULL ? one->count : 0;
+}
+
+/* The least tried one whose time has come; false: none. */
+static bool choose(const struct alerts *alerts, const struct fsm *fsm, uint64_t now_us,
+                   const struct fsm_window **window, unsigned *mark, struct alerts_try **before)
+{
+    bool found = false;
+    for (size_t i = 0; i < fsm->windows.count; i++) {
+        const struct fsm_window *one = FSM_AT(fsm->windows, fsm_window, i);
+        for (unsigned j = 0; j < PURSE_MARKS && one->untold != 0; j++) {
+            char name[FSM_NAME_MAX + 1];
+            name_try(name, one->owner, one->kind, one->window, j);
+            struct alerts_try *tried = fsm_table_find(&alerts->tries, name);
+            if ((one->untold >> j & 1) != 0 && (tried == NULL || now_us >= tried->next_us) &&
+                (!found || count_of(tried) < count_of(*before))) {
+                found = true;
+                *window = one;
+                *mark = j;
+                *before = tried;
+            }
+        }
+    }
+    return found;
+}
+
+bool alerts_next(struct alerts *alerts, const struct fsm *fsm, uint64_t now_us, struct alerts_event *out)
+{
+    const struct fsm_window *window = NULL;
+    struct alerts_try *tried = NULL;
+    unsigned mark = 0;
+    if (fsm->untold == 0) {
+        fsm_table_free(&alerts->tries);
+        return false;
+    }
+    if (now_us < alerts->look_us) {
+        return false;
+    }
+    if (!choose(alerts, fsm, now_us, &window, &mark, &tried)) {
+        alerts->look_us = now_us + ALERTS_LOOK_US;
+        return false;
+    }
+    const struct fsm_budget *budget = fsm_budget(fsm, bytes_of_text(window->owner), window->kind);
+    const char *url = fsm_alert_url(fsm, bytes_of_text(window->owner));
+    const bool is_settled = tried != NULL && tried->is_settled;
+    *out = (struct alerts_event){.kind = window->kind,
+                                 .window = window->window,
+                                 .spent = window->spent,
+                                 .limit = budget != NULL ? budget->limit : 0,
+                                 .mark = mark,
+                                 .is_first = tried == NULL};
+    FSM_SET(out->owner, bytes_of_text(window->owner));
+    FSM_SET(out->url, bytes_of_text(url != NULL && budget != NULL && !is_settled ? url : ""));
+    if (tried == NULL) {
+        char name[FSM_NAME_MAX + 1];
+        name_try(name, window->owner, window->kind, window->window, mark);
+        tried = fsm_table_put(&alerts->tries, name, sizeof(*tried));
+    }
+    tried->next_us = now_us + TOLD_AGAIN_US; /* until alerts_posted says more */
+    return true;
+}
+
+bool alerts_posted(struct alerts *alerts, const struct alerts_event *event, bool taken, uint64_t now_us)
+{
+    char name[FSM_NAME_MAX + 1];
+    name_try(name, event->owner, event->kind, event->window, event->mark);
+    struct alerts_try *tried = fsm_table_find(&alerts->tries, name);
+    if (tried == NULL) {
+        return taken; /* of another time as leader */
+    }
+    const uint64_t pause_us = (uint64_t)SECOND_US << tried->count;
+    tried->next_us = now_us + MIN_OF(pause_us, (uint64_t)PAUSE_MAX_US);
+    tried->count++;
+    tried->is_settled = taken || tried->count == ALERTS_TRIES;
+    return tried->is_settled;
+}
+
+/* ---- words --------------------------------------------------------------------------------------------------------- */
+
+void alerts_told(const struct alerts_event *event, struct buf *out)
+{
+    const struct proto_cmd_budget_told command = {.owner = bytes_of_text(event->owner),
+                                                  .kind = event->kind,
+                                                  .window = event->window,
+                                                  .percent = purse_mark_percent(event->mark),
+                                                  .limit = event->limit};
+    struct error error;
+    const enum status status = proto_encode(out, PROTO_CMD_BUDGET_TOLD, &command, &error);
+    CHECK(status == STATUS_OK);
+}
+
+static const char *write_amount(enum purse_kind kind, uint64_t amount, char out[MONEY_BYTES])
+{
+    if (!purse_is_of_tokens(kind)) {
+        return money_write(amount, 0, out);
+    }
+    (void)snprintf(out, MONEY_BYTES, "%llu", (unsigned long long)amount);
+    return out;
+}
+
+/* As `shoal budget show -o json` has them: money is text, since it is exact. */
+static void write_member(struct buf *out, const char *key, enum purse_kind kind, const char *amount)
+{
+    const char *quote = purse_is_of_tokens(kind) ? "" : "\"";
+    buf_printf(out, "\"%s\":%s%s%s,", key, quote, amount, quote);
+}
+
+/* When the budget begins anew, as JSON: a day's begin in UTC, or null. */
+static void write_end(struct buf *out, enum purse_kind kind, uint64_t window)
+{
+    const uint64_t end_s = purse_window_end_s(kind, window);
+    if (end_s == UINT64_MAX) {
+        buf_append_text(out, "null");
+        return;
+    }
+    const uint64_t month = purse_window(PURSE_MONTH, end_s / HOUR_S);
+    const uint64_t day = (end_s - purse_window_end_s(PURSE_MONTH, month - 1)) / DAY_S;
+    buf_printf(out, "\"%04u-%02u-%02uT00:00:00Z\"", (unsigned)(1970 + month / 12), (unsigned)(month % 12 + 1),
+               (unsigned)(day + 1));
+}
+
+void alerts_write(const struct alerts_event *event, struct buf *out)
+{
+    const bool is_tenants = strncmp(event->owner, "tenant/", 7) == 0;
+    const char *name = strchr(event->owner, '/');
+    const char *unit = purse_is_of_tokens(event->kind) ? " tokens" : "";
+    char spent[MONEY_BYTES], limit[MONEY_BYTES], text[512];
+    CHECK(name != NULL);
+    (void)write_amount(event->kind, event->spent, spent);
+    (void)write_amount(event->kind, event->limit, limit);
+    (void)snprintf(text, sizeof(text), "%s %s has used %u %% of its budget \"%s\": %s of %s%s",
+                   is_tenants ? "Tenant" : "Key", name + 1, purse_mark_percent(event->mark),
+                   purse_kind_name(event->kind), spent, limit, unit);
+    buf_printf(out, "{\"event\":\"budget\",\"%s\":", is_tenants ? "tenant" : "key");
+    json_write_text(out, name + 1);
+    buf_printf(out, ",\"budget\":\"%s\",\"mark\":%u,", purse_kind_name(event->kind), purse_mark_percent(event->mark));
+    write_member(out, "spent", event->kind, spent);
+    write_member(out, "limit", event->kind, limit);
+    buf_append_text(out, "\"renews\":");
+    write_end(out, event->kind, event->window);
+    buf_append_text(out, ",\"text\":");
+    json_write_text(out, text);
+    buf_append_text(out, "}");
+}

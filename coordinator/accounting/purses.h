@@ -1,0 +1,67 @@
+/* coordinator/accounting/purses: the leader's side of budgets: what routers ask for their purses, and what of it goes to the log.
+ *
+ *   purse_ask ──▶ purses_take ──▶ purses_step ──▶ cmd_purses, through the log ──▶ purses_done
+ *                                     └── where nothing changes ──▶ purses_answer ◀──┘
+ *
+ * At most one command is under way, and at most one is begun each PURSES_EVERY_US; an ask that finds neither is proposed
+ * at once. What a request waits for is given whole or not at all, to the one that has waited longest first. What would
+ * last for a while comes after that: half of what is free at most, dealt out evenly. Where somebody waits and nothing is
+ * free, the others are told to give back what they don't need.
+ *
+ * All this is soft state, and none of it has to be right: the log checks every sum (sched/purse.h). A new leader begins
+ * with nothing, and calls no budget exhausted before everybody had time to tell it what they can give back. Pure: no
+ * clock, no socket. */
+#ifndef SHOAL_COORDINATOR_ACCOUNTING_PURSES_H
+#define SHOAL_COORDINATOR_ACCOUNTING_PURSES_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/buf.h"
+#include "coordinator/state/fsm.h"
+
+enum {
+    PURSES_EVERY_US = 100000,
+    PURSES_SPENT_EVERY_US = 1000000, /* where nothing but what was spent has changed */
+    PURSES_SILENT_AFTER_US = 2000000,
+    PURSES_LEDGERS_MAX = 1024 /* heard of at a time; one more replaces the one that was silent longest */
+};
+
+struct purses {
+    bool leading;
+    bool under_way; /* a command */
+    uint64_t leading_since_us;
+    uint64_t next_us;                     /* no other command before */
+    uint64_t next_spent_us;               /* … that tells nothing but what was spent */
+    uint64_t due_us;                      /* when to look at the asks again; UINT64_MAX: when there is a new one */
+    struct fsm_table ledgers;             /* struct purses_ledger, in purses.c */
+    size_t first;                         /* budget of the next command, where not all went into the last one */
+    char without_room[FSM_OWNER_MAX + 1]; /* whose purse the log had no room for, at the last look; "": nobody's */
+};
+
+/* A new leader, or none any more: forgets everybody. A zeroed struct does not lead. */
+void purses_lead(struct purses *purses, bool leading, uint64_t now_us);
+void purses_free(struct purses *purses);
+/* The leader stood still for so long: what was sent to it meanwhile is still to be read, and nobody was silent. */
+void purses_slept(struct purses *purses, uint64_t slept_us, uint64_t now_us);
+
+/* `channel` is the caller's name for where the answer goes. A newer ask of the same ledger replaces an older one. */
+void purses_take(struct purses *purses, const struct proto_purse_ask *ask, uint64_t channel, uint64_t now_us);
+
+/* Call it after purses_take, after purses_done and every few milliseconds. True: `out` got a CMD_PURSES to propose;
+ * purses_done must follow, whatever became of it. */
+bool purses_step(struct purses *purses, const struct fsm *fsm, uint64_t now_us, struct buf *out);
+void purses_done(struct purses *purses);
+
+/* The next PURSE_ANSWER that is due, appended to `out`; false: none. */
+bool purses_answer(struct purses *purses, const struct fsm *fsm, uint64_t *channel, struct buf *out);
+
+/* How long the ledger (16 bytes) has been silent; UINT64_MAX: this leader has not heard of it. */
+uint64_t purses_silent_us(const struct purses *purses, struct bytes ledger, uint64_t now_us);
+
+/* BUDGETS, for operators: what there is, and who holds what of it. */
+MUST_CHECK enum status purses_report(const struct purses *purses, const struct fsm *fsm,
+                                     const struct proto_budgets_ask *ask, uint64_t now_us, struct buf *out,
+                                     struct error *error);
+
+#endif

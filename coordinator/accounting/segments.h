@@ -1,0 +1,87 @@
+/* coordinator/accounting/segments: the files of rows whose hours are closed: usage-0001 and so on in a folder of the coordinator's.
+ *
+ * The state machine says what they hold (fsm_hours.c): how long each is and what it hashes to. So they are equal bytes on
+ * every coordinator, and may be written again from the log, or fetched from another coordinator, at any time. Nothing is
+ * read from them but what was checked: segments_check goes through them a little at a time, and stops at what is missing
+ * or damaged until segments_put has brought it.
+ *
+ * What the disk does not take waits in memory, and no snapshot may be made meanwhile: the log still has it. One thread,
+ * the loop's: every call reads or writes at most a few hundred KiB. */
+#ifndef SHOAL_COORDINATOR_ACCOUNTING_SEGMENTS_H
+#define SHOAL_COORDINATOR_ACCOUNTING_SEGMENTS_H
+
+#include "base/buf.h"
+#include "base/status.h"
+#include "coordinator/state/fsm.h"
+#include "coordinator/state/usage_block.h"
+
+enum { SEGMENTS_PART_BYTES = 256 << 10, SEGMENTS_WAITING_MAX = 64 << 20 };
+
+/* How far a file is known to be right. */
+struct segments_one {
+    uint64_t checked;   /* bytes from its begin */
+    uint64_t fetched;   /* end of what was fetched to mend what follows; at least `checked` */
+    uint8_t hash[32];   /* over the checked blocks */
+    bool is_foreign;    /* whole, but not what the state says: only what is fetched counts */
+    bool is_complained; /* that it is damaged was logged */
+    bool is_unsynced;
+};
+
+/* What the disk has not taken yet, oldest first. */
+struct segments_piece {
+    uint64_t number, offset;
+    struct buf bytes;
+    struct segments_piece *next;
+};
+
+struct segments {
+    char *folder;
+    struct segments_one *list; /* FSM_SEGMENTS_MAX, by number - 1 */
+    size_t first_unchecked;    /* all before it are right */
+    struct segments_piece *waiting;
+    size_t waiting_bytes;
+};
+
+/* Where the next missing byte is. */
+struct segments_gap {
+    uint64_t number, offset;
+};
+
+MUST_CHECK enum status segments_open(struct segments *segments, const char *folder, struct error *error);
+void segments_close(struct segments *segments);
+
+/* The state was replaced by another: files that are longer than it says are cut, and all are checked again. */
+void segments_follow(struct segments *segments, const struct fsm *fsm);
+/* Takes over what the last command closed, and writes it. LIMIT: too much waits for the disk. Otherwise as
+ * segments_flush. */
+MUST_CHECK enum status segments_take(struct segments *segments, struct fsm *fsm, struct error *error);
+/* Writes what waits; an error says which file and why, and it goes on waiting. */
+MUST_CHECK enum status segments_flush(struct segments *segments, struct error *error);
+/* Before a snapshot: what the log is about to forget must be on the disk. Waits for it: briefly, where what was written
+ * had some seconds to get there. */
+MUST_CHECK enum status segments_sync(struct segments *segments, struct error *error);
+
+/* Goes on checking, `bytes_max` or a little more. NOT_FOUND: the bytes at `gap` are missing or damaged; the error says it
+ * the first time, and is empty later. */
+MUST_CHECK enum status segments_check(struct segments *segments, const struct fsm *fsm, size_t bytes_max,
+                                      struct segments_gap *gap, struct error *error);
+bool segments_are_checked(const struct segments *segments, const struct fsm *fsm);
+/* Bytes for another coordinator, at most SEGMENTS_PART_BYTES. NOT_FOUND: they are not here, or not checked. */
+MUST_CHECK enum status segments_part(const struct segments *segments, uint64_t number, uint64_t offset,
+                                     struct buf *out);
+/* Takes them from one. */
+MUST_CHECK enum status segments_put(struct segments *segments, const struct fsm *fsm, uint64_t number, uint64_t offset,
+                                    struct bytes data, struct error *error);
+
+/* Where nobody is left to fetch them from: the state's file ends where this one is still right. Only for a state that no
+ * log goes on with. Answers the bytes that are lost. */
+uint64_t segments_give_up(const struct segments *segments, struct fsm *fsm, uint64_t number);
+
+/* The block at that place, whole and checked; only its head where none of its hours is from `from_hour` to before
+ * `until_hour`. CORRUPT: it is damaged, and segments_check will find what the file lacks; NOT_FOUND: not checked yet, or
+ * missing. The error names the file. */
+MUST_CHECK enum status segments_block(struct segments *segments, uint64_t number, uint64_t offset, uint64_t from_hour,
+                                      uint64_t until_hour, struct buf *out, struct usage_block *block,
+                                      struct error *error);
+
+#endif

@@ -1,0 +1,254 @@
+/* coordinator/control/control: the leader's control loop: desired − observed → commands for the log. Pure: heartbeats and the
+ * applied state in, commands out; no clock, socket or thread.
+ *
+ * Soft state (who was heard when, what engines report, which routers asked) lives here and is never replicated; only
+ * transitions become commands. The shell calls control_step about every 50 ms while leading and while none of the last
+ * step's commands is outstanding, so the loop always reasons from applied state. A new leader adopts every placement
+ * and gives the nodes down_after to be heard.
+ *
+ * A replica of several stages is one thing: it is ready when all stages are, failed when one is, and then placed anew
+ * on the same nodes with a new epoch, after a back-off, so that all its stages start again together. The stages end by
+ * each other's end: the reason shown is that of the one that was lost by itself, whichever reports first.
+ *
+ * What a replica takes of the memory is what the agents found out (control_memory). Where an agent found no room for a
+ * stage, the replica goes to nodes that have it, or is pending with both numbers. What is ready stays, whatever the
+ * numbers say: it has proved that it fits.
+ *
+ * Likewise where a node can't have the model's files, and another one may.
+ *
+ * What a draining node has goes when its substitute has been ready for a while: routers have found it then, and given it
+ * prefixes that many prompts have in common (control_place).
+ *
+ * Which nodes flap and which lost replicas are loading elsewhere is soft state, too: a new leader begins both counts again. */
+#ifndef SHOAL_COORDINATOR_CONTROL_CONTROL_H
+#define SHOAL_COORDINATOR_CONTROL_CONTROL_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "coordinator/state/fsm.h"
+#include "proto/proto.h"
+#include "sched/health.h"
+#include "sched/place.h"
+
+enum { CONTROL_COMMANDS_MAX = 64, CONTROL_ENGINES_MAX = 256, CONTROL_ROUTERS_MAX = 256 };
+
+struct control_engine {
+    char replica[FSM_NAME_MAX + 1];
+    uint64_t stage, epoch, incarnation;
+    enum proto_engine_phase state;
+    char endpoint[129];
+    uint64_t class_id, context_tokens, pool_tokens;
+    uint64_t running, waiting, blocks_total, blocks_used;
+    double tokens_per_s;
+    char kernels[17];
+    char reason[481];
+    enum proto_engine_fault fault;
+    char link[129];
+    uint64_t needs_bytes, shared_bytes;
+    bool lacks_room;
+    enum proto_files_step files_step; /* and how far it is */
+    uint64_t files_done, files_bytes;
+    char files_from[129];
+    bool lacks_files;
+    uint64_t devices; /* of the node, that its ranks have: a bit for each */
+};
+
+/* Lists of models' files: 16 bytes for each. */
+struct control_lists {
+    uint8_t ids[1024];
+    size_t bytes;
+};
+
+/* A row of a node's preflight. */
+struct control_check {
+    uint64_t level;
+    char name[33], found[201], advice[201];
+};
+
+struct control_node {
+    char name[FSM_NAME_MAX + 1];
+    char host[129];
+    char key[41]; /* of its engines */
+    uint64_t incarnation, cores, memory_bytes, memory_free_bytes;
+    uint64_t level; /* format level that its agent knows */
+    char cpu[129], cpu_path[17], version[65];
+    enum proto_fitness fitness;
+    bool clock_known;
+    double clock_offset_s;
+    struct fsm_device devices[FSM_DEVICES_MAX]; /* that its engines compute on */
+    size_t devices_count;
+    bool seeks_devices;                          /* it does not know them yet: what was known holds */
+    uint64_t models_free_bytes;                  /* room for models' files */
+    struct control_lists models, models_missing; /* that it has whole; that it lately could not have */
+    bool gives_files;                            /* to other nodes */
+    struct control_check *checks;                /* the last that it told */
+    size_t checks_count;
+    uint64_t sequence; /* of the last heartbeat */
+    uint64_t heard_us;
+    uint64_t begun_us;   /* this incarnation was heard first */
+    uint64_t older_us;   /* an older one spoke long after that; 0: never */
+    uint64_t twin_us;    /* and then this one again: two machines have the node's key */
+    char twin_host[129]; /* of that one */
+    uint64_t assign_index;
+    enum health_state health;
+    bool was_down; /* at the last step, and no operator had taken it out */
+    struct health_flaps flaps;
+    struct control_engine *engines;
+    size_t engines_count;
+};
+
+struct control_router {
+    char name[FSM_NAME_MAX + 1];
+    char address[129];
+    uint64_t requests;
+    uint64_t level;      /* format level that it obeys */
+    uint64_t view_index; /* it has the view of; 0: none of this cluster's */
+    uint64_t heard_us;
+};
+
+/* The lives of a chain of stages, or of a replica that had no room where it was placed. */
+struct control_chain {
+    char name[FSM_NAME_MAX + 1];
+    uint64_t epoch;              /* of the life that the times below belong to */
+    uint64_t ready_us, retry_us; /* ready since; failed and not started again before; 0: neither */
+    unsigned failures;           /* in a row */
+};
+
+/* A substitute that is ready, since when this leader has seen it so. */
+struct control_warming {
+    char name[FSM_NAME_MAX + 1];
+    uint64_t epoch, since_us;
+};
+
+/* A lost replica that was given another place, until it is loaded. */
+struct control_recovery {
+    char name[FSM_NAME_MAX + 1];
+    uint64_t since_us;
+};
+
+/* A replica whose placement is put off. */
+struct control_wait {
+    char name[FSM_NAME_MAX + 1];
+    enum place_wait wait;
+};
+
+struct control {
+    struct health_config health;
+    uint64_t time_s; /* since 1970, as a majority of the coordinators' clocks has it; the shell sets it before a step */
+    bool leading;
+    uint64_t leading_since_us;
+    bool frozen; /* too many nodes silent at once: placement stands still */
+    size_t silent;
+    uint64_t idle_index;         /* the last step found nothing to do in the state of this index; 0: it did something */
+    uint64_t placed_index;       /* placement had nothing to do in the state of this index, */
+    uint64_t placed_time_s;      /* at this time, */
+    uint64_t place_again_us;     /* and has nothing to do before this one */
+    uint64_t needs_index;        /* the models' numbers agree with what agents report in the state of this index */
+    struct fsm_table nodes;      /* struct control_node */
+    struct fsm_table routers;    /* struct control_router */
+    struct fsm_table chains;     /* struct control_chain */
+    struct fsm_table warming;    /* struct control_warming */
+    struct fsm_table recoveries; /* struct control_recovery */
+    struct fsm_table waits;      /* struct control_wait */
+};
+
+struct control_command {
+    enum proto_opcode opcode;
+    union {
+        struct proto_cmd_node cmd_node;
+        struct proto_cmd_node_wish cmd_node_wish;
+        struct proto_cmd_place cmd_place;
+        struct proto_cmd_unplace cmd_unplace;
+        struct proto_cmd_replica_leave cmd_replica_leave;
+        struct proto_cmd_replica_state cmd_replica_state;
+        struct proto_cmd_model_memory cmd_model_memory;
+    } any;
+    struct proto_view_stage stages[FSM_REPLICA_STAGES_MAX]; /* cmd_place's and cmd_replica_state's */
+    struct proto_device devices[FSM_DEVICES_MAX];           /* cmd_node's */
+};
+
+/* Commands of one step. Their texts are zero-terminated views into the control's, the fsm's or this struct's memory:
+ * encode them before any of the three changes. */
+struct control_commands {
+    struct control_command list[CONTROL_COMMANDS_MAX];
+    size_t count;
+    void *scratch;
+};
+
+void control_init(struct control *control, const struct health_config *health);
+void control_free(struct control *control);
+/* Leadership came or went. What was heard as an earlier leader is forgotten. */
+void control_lead(struct control *control, bool leading, uint64_t now_us);
+/* The leader itself stood still for so long: what others sent meanwhile waits in its sockets, and nobody was silent. */
+void control_slept(struct control *control, uint64_t slept_us);
+/* A heartbeat of the node whose bus key (Z85) is `key`: that of its engines, too, unless it says another one. Older ones than what was heard lately (a repetition, or an
+ * agent that another one has replaced) are dropped. */
+void control_heartbeat(struct control *control, const struct proto_heartbeat *heartbeat, const char *key,
+                       uint64_t now_us);
+/* STATUS_LIMIT: more routers than CONTROL_ROUTERS_MAX; the report is dropped. */
+MUST_CHECK enum status control_router_report(struct control *control, const struct proto_router_report *report,
+                                             uint64_t view_index, uint64_t now_us);
+/* It is no member any more: what was heard of it is forgotten. */
+void control_forget_node(struct control *control, const char *node);
+void control_forget_router(struct control *control, const char *router);
+void control_step(struct control *control, const struct fsm *fsm, uint64_t now_us, struct control_commands *commands);
+void control_commands_free(struct control_commands *commands);
+
+/* Whether it has heard all nodes, and would change nothing: what is pending stays so until something happens. */
+bool control_is_settled(const struct control *control, const struct fsm *fsm);
+/* Whether other nodes have room for all that the node has. LIMIT: the error says for what they have none. */
+MUST_CHECK enum status control_check_drain(const struct control *control, const struct fsm *fsm, const char *node,
+                                           struct error *error);
+/* Whether there would be room for what any one node runs of the models that keep room; see place_bears_loss. */
+bool control_bears_loss(const struct control *control, const struct fsm *fsm, char why[PLACE_REASON_MAX + 1]);
+/* Whether others serve all models that the node does. LIMIT: the error names those that nobody else serves. */
+MUST_CHECK enum status control_check_rest(const struct fsm *fsm, const char *node, struct error *error);
+/* Whether the node may be forgotten: it has been silent. BUSY: it is there; UNREACHABLE: this leader can't know yet. */
+MUST_CHECK enum status control_check_remove(const struct control *control, const char *node, bool is_dead,
+                                            uint64_t now_us, struct error *error);
+/* Whether it has been examined and this leader was not told yet what was found. */
+bool control_wants_checks(const struct control *control, const char *node);
+
+const struct control_node *control_node(const struct control *control, const char *name);
+/* Another machine that reports under the node's name and with its key, as one does that was copied; NULL: there is none. */
+const char *control_twin(const struct control *control, const char *node, uint64_t now_us);
+/* For how much longer the node is held out; 0: it is not. */
+uint64_t control_held_us(const struct control *control, const char *node, uint64_t now_us);
+enum place_wait control_wait_of(const struct control *control, const char *replica);
+/* The report of that stage in the replica's epoch from the node that runs it; NULL when there is none. */
+const struct control_engine *control_engine(const struct control *control, const struct fsm_replica *replica,
+                                            size_t stage);
+
+/* Between the parts of the control loop. */
+struct control_command *control_add_command(struct control_commands *commands, enum proto_opcode opcode);
+bool control_nodes_are_there(const struct fsm *fsm, const struct fsm_replica *replica);
+/* Replicas that an agent has no room for. */
+struct control_restless {
+    bool *moves; /* [replicas of the state]: placement finds it other nodes in this step */
+    bool any_moves, any_waits;
+};
+/* control_chains.c */
+void control_step_chains(struct control *control, const struct fsm *fsm, uint64_t now_us,
+                         struct control_commands *commands, struct control_restless *restless);
+/* control_place.c */
+/* Whether a node that may have the files of a replica's model better than those of the replica runs no such replica yet. */
+bool control_files_are_elsewhere(const struct control *control, const struct fsm *fsm,
+                                 const struct fsm_replica *replica);
+void control_step_placement(struct control *control, const struct fsm *fsm, uint64_t now_us,
+                            struct control_restless *restless, struct control_commands *commands);
+/* control_pace.c: what placement puts off. Before it is asked: */
+void control_pace_ask(struct control *control, const struct fsm *fsm, uint64_t now_us, struct place_input *input);
+/* With its answer: keeps who waits, and when that may be over. */
+void control_pace_note(struct control *control, const struct fsm *fsm, uint64_t now_us, const enum place_wait *waits,
+                       const struct place_action *actions, size_t actions_count);
+/* control_devices.c */
+void control_take_devices(struct control_node *node, const struct proto_inventory *inventory);
+/* As the log shall have them of a node that was heard, in a list of the node's own. */
+void control_tell_devices(const struct fsm *fsm, const struct fsm_node *known, const struct control_node *heard,
+                          struct proto_device list[FSM_DEVICES_MAX], struct proto_view_node *to);
+bool control_devices_differ(const struct fsm *fsm, const struct fsm_node *known, const struct control_node *heard);
+/* control_memory.c. True: it proposed other numbers, by which placement will decide differently. */
+bool control_step_memory(struct control *control, const struct fsm *fsm, struct control_commands *commands);
+
+#endif

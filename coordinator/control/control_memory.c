@@ -1,0 +1,124 @@
+/* coordinator/control/control_memory.c: what a replica of each model takes of the memory, from what the agents report.
+ *
+ * A model's number is the largest that any of its stages was found to take, for all of them alike: placement deals it to
+ * the stages evenly. Weights that engines of one machine share count once, split between the replicas that its nodes may
+ * run; that follows from what is wanted, not from what runs at the moment, so the number stays when an engine restarts.
+ *
+ * It grows at once when it was more than 5 % too small, or too small at all where an agent found no room: agents and
+ * placement must agree on what fits, or a replica would go back and forth. It shrinks only while all replicas are ready:
+ * then nothing waits that a smaller number would place, only to be found larger again. */
+#include <string.h>
+
+#include "base/check.h"
+#include "base/map.h"
+#include "base/mem.h"
+#include "coordinator/control/control.h"
+#include "proto/levels.h"
+
+enum { TOLERANCE = 20 }; /* 1 / 20 of the number */
+
+/* What is known of a model's replicas. */
+struct finding {
+    const struct fsm_model *model;
+    uint64_t bytes; /* of the largest stage */
+    uint64_t ready;
+    bool lacks_room;
+};
+
+/* How many nodes each address has; the values are the numbers. */
+static void count_nodes(const struct fsm *fsm, struct map *hosts)
+{
+    map_init(hosts, MAX_OF(fsm->nodes.count, (size_t)1));
+    for (size_t i = 0; i < fsm->nodes.count; i++) {
+        const struct bytes host = bytes_of_text(FSM_AT(fsm->nodes, fsm_node, i)->host);
+        const uintptr_t known = (uintptr_t)map_get(hosts, host);
+        CHECK(map_put(hosts, host, (void *)(known + 1)) == STATUS_OK);
+    }
+}
+
+static uint64_t counted_bytes(const struct control *control, const struct map *hosts, const struct fsm_model *model,
+                              const struct fsm_replica *replica, size_t stage, const struct control_engine *engine)
+{
+    const struct control_node *node = control_node(control, replica->stages[stage].node);
+    const struct bytes host = bytes_of_text(node->host);
+    const uint64_t beside = host.length > 0 ? (uintptr_t)map_get(hosts, host) : 1;
+    const uint64_t sharers = MAX_OF(MIN_OF(model->replicas, beside), (uint64_t)1);
+    const uint64_t shared = MIN_OF(engine->shared_bytes, engine->needs_bytes);
+    return engine->needs_bytes - shared + shared / sharers + (shared % sharers != 0);
+}
+
+static void take_replica(const struct control *control, const struct map *hosts, const struct fsm_replica *replica,
+                         struct finding *finding)
+{
+    finding->ready += replica->state == PROTO_REPLICA_READY;
+    for (size_t stage = 0; stage < replica->stages_count; stage++) {
+        const struct control_engine *engine = control_engine(control, replica, stage);
+        if (engine != NULL && engine->needs_bytes > 0) {
+            const uint64_t bytes = counted_bytes(control, hosts, finding->model, replica, stage, engine);
+            finding->bytes = MAX_OF(finding->bytes, bytes);
+            finding->lacks_room |= engine->lacks_room;
+        }
+    }
+}
+
+/* One for each model, in the state's order. */
+static struct finding *find_needs(const struct control *control, const struct fsm *fsm)
+{
+    struct finding *findings = mem_new_array(struct finding, fsm->models.count);
+    struct map hosts, models;
+    count_nodes(fsm, &hosts);
+    map_init(&models, MAX_OF(fsm->models.count, (size_t)1));
+    for (size_t i = 0; i < fsm->models.count; i++) {
+        findings[i].model = FSM_AT(fsm->models, fsm_model, i);
+        CHECK(map_put(&models, bytes_of_text(findings[i].model->name), &findings[i]) == STATUS_OK);
+    }
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        struct finding *finding = map_get(&models, bytes_of_text(replica->model));
+        if (finding != NULL) {
+            take_replica(control, &hosts, replica, finding);
+        }
+    }
+    map_free(&models);
+    map_free(&hosts);
+    return findings;
+}
+
+/* What the model's number should be; what it is, while that is good enough. */
+static uint64_t better_number(const struct finding *finding, bool any_lacks_room)
+{
+    const uint64_t known = finding->model->memory_bytes, bytes = finding->bytes * finding->model->stages;
+    const uint64_t tolerated = any_lacks_room ? 0 : known / TOLERANCE;
+    const bool too_small = bytes > known + tolerated;
+    const bool too_large = bytes + known / TOLERANCE < known && finding->ready == finding->model->replicas;
+    return bytes > 0 && (too_small || too_large) ? bytes : known;
+}
+
+bool control_step_memory(struct control *control, const struct fsm *fsm, struct control_commands *commands)
+{
+    if (fsm->level < proto_level_of_field("cmd_model_memory", 0) ||
+        (control->needs_index == fsm->index && fsm->index != 0)) {
+        return false;
+    }
+    struct finding *findings = find_needs(control, fsm);
+    bool any_lacks_room = false, proposed = false, all_told = true;
+    for (size_t i = 0; i < fsm->models.count; i++) {
+        any_lacks_room = any_lacks_room || findings[i].lacks_room;
+    }
+    for (size_t i = 0; i < fsm->models.count; i++) {
+        const uint64_t number = better_number(&findings[i], any_lacks_room);
+        if (number == findings[i].model->memory_bytes) {
+            continue;
+        }
+        struct control_command *command = control_add_command(commands, PROTO_CMD_MODEL_MEMORY);
+        all_told = all_told && command != NULL;
+        if (command != NULL) {
+            command->any.cmd_model_memory =
+                (struct proto_cmd_model_memory){.name = bytes_of_text(findings[i].model->name), .memory_bytes = number};
+            proposed = true;
+        }
+    }
+    control->needs_index = all_told ? fsm->index : 0;
+    mem_free(findings);
+    return proposed;
+}

@@ -1,0 +1,469 @@
+/* coordinator/control/control_place.c: the state as sched/place wants to see it, and its actions as commands.
+ *
+ * Placement is asked again when the state has changed, and when something becomes true without that: a substitute is warm,
+ * an engine has ended that was told to, a drain's deadline has passed, a wait is over (control_pace.c). */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/mem.h"
+#include "coordinator/control/control.h"
+#include "coordinator/state/fsm_table.h"
+#include "proto/levels.h"
+#include "sched/place.h"
+
+enum { WARM_US = 2000000, JOIN_US = 30000000, NAMES_BYTES = 160, LIST_ID_BYTES = PROTO_FILES_ID_BYTES / 2 };
+
+/* What sched/place is asked, in arrays of its own. */
+struct question {
+    struct place_input input;
+    struct place_node *nodes;
+    struct place_model *models;
+    struct place_replica *replicas;
+    uint8_t *files;         /* [models][nodes] */
+    uint64_t *device_bytes; /* [nodes][FSM_DEVICES_MAX] */
+};
+
+static void add_place_commands(const struct place_action *actions, size_t count, struct control_commands *commands)
+{
+    static const enum proto_opcode opcodes[] = {[PLACE_PUT] = PROTO_CMD_PLACE,
+                                                [PLACE_PEND] = PROTO_CMD_PLACE,
+                                                [PLACE_LEAVE] = PROTO_CMD_REPLICA_LEAVE,
+                                                [PLACE_REMOVE] = PROTO_CMD_UNPLACE};
+    for (size_t i = 0; i < count; i++) {
+        const struct place_action *action = &actions[i];
+        struct control_command *command = control_add_command(commands, opcodes[action->kind]);
+        if (command == NULL) {
+            return;
+        }
+        if (action->kind == PLACE_REMOVE) {
+            command->any.cmd_unplace = (struct proto_cmd_unplace){.replica = bytes_of_text(action->replica),
+                                                                  .expected_epoch = action->expected_epoch};
+        } else if (action->kind == PLACE_LEAVE) {
+            command->any.cmd_replica_leave = (struct proto_cmd_replica_leave){.replica = bytes_of_text(action->replica),
+                                                                              .expected_epoch = action->expected_epoch};
+        } else {
+            command->any.cmd_place = (struct proto_cmd_place){
+                .replica = bytes_of_text(action->replica),
+                .model = bytes_of_text(action->model),
+                .node = bytes_of_text(action->nodes[0]),
+                .reason = bytes_of_text(action->reason),
+                .expected_epoch = action->expected_epoch,
+                .instead_of = bytes_of_text(action->instead_of),
+            };
+            if (action->nodes_count > 1 || action->devices[0] != 0) { /* else it is said as it always was */
+                command->any.cmd_place.stages = command->stages;
+                command->any.cmd_place.stages_count = action->nodes_count;
+                for (uint32_t stage = 0; stage < action->nodes_count; stage++) {
+                    command->stages[stage].node = bytes_of_text(action->nodes[stage]);
+                    command->stages[stage].devices = action->devices[stage];
+                }
+            }
+        }
+    }
+}
+
+/* No agent has the engine of that stage any more, and its node was told to run it no more. */
+static bool stage_has_ended(const struct control *control, const struct fsm *fsm, const struct fsm_replica *replica,
+                            size_t stage)
+{
+    const struct fsm_node *known = fsm_node(fsm, replica->stages[stage].node);
+    const struct control_node *heard = control_node(control, replica->stages[stage].node);
+    if (known == NULL || heard == NULL || heard->assign_index < known->assign_index) {
+        return false;
+    }
+    for (size_t i = 0; i < heard->engines_count; i++) {
+        if (heard->engines[i].stage == stage && strcmp(heard->engines[i].replica, replica->name) == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool has_ended(const struct control *control, const struct fsm *fsm, const struct fsm_replica *replica)
+{
+    size_t stage = 0;
+    while (replica->leaving && stage < replica->stages_count && stage_has_ended(control, fsm, replica, stage)) {
+        stage++;
+    }
+    return replica->leaving && stage == replica->stages_count;
+}
+
+/* When a substitute is warm; 0: it is not ready. */
+static uint64_t warm_us(struct control *control, const struct fsm_replica *replica, uint64_t now_us)
+{
+    if (replica->state != PROTO_REPLICA_READY) {
+        fsm_table_remove(&control->warming, replica->name);
+        return 0;
+    }
+    struct control_warming *warming = fsm_table_put(&control->warming, replica->name, sizeof(*warming));
+    if (warming->epoch != replica->epoch) {
+        warming->epoch = replica->epoch;
+        warming->since_us = now_us;
+    }
+    return warming->since_us + WARM_US;
+}
+
+static void fill_replica(const struct control *control, const struct fsm *fsm, const struct fsm_replica *replica,
+                         struct place_replica *to)
+{
+    *to = (struct place_replica){.name = replica->name,
+                                 .model = replica->model,
+                                 .nodes_count = (uint32_t)replica->stages_count,
+                                 .reason = replica->reason,
+                                 .instead_of = replica->instead_of,
+                                 .serves = replica->state == PROTO_REPLICA_READY &&
+                                           fsm->level >= proto_level_of_field("cmd_replica_leave", 0),
+                                 .is_lost = replica->state == PROTO_REPLICA_LOST,
+                                 .is_out = replica->state == PROTO_REPLICA_FAILED || fsm_replica_rests(fsm, replica),
+                                 .leaving = replica->leaving,
+                                 .ended = has_ended(control, fsm, replica),
+                                 .epoch = replica->epoch};
+    for (size_t stage = 0; stage < replica->stages_count; stage++) {
+        const struct control_engine *engine = control_engine(control, replica, stage);
+        to->nodes[stage] = replica->stages[stage].node;
+        to->devices[stage] = replica->stages[stage].devices != 0 ? replica->stages[stage].devices
+                             : engine != NULL                    ? engine->devices
+                                                                 : 0;
+    }
+}
+
+static bool has_list(const struct control_lists *lists, const uint8_t id[LIST_ID_BYTES])
+{
+    size_t at = 0;
+    while (at + LIST_ID_BYTES <= lists->bytes && memcmp(lists->ids + at, id, LIST_ID_BYTES) != 0) {
+        at += LIST_ID_BYTES;
+    }
+    return at + LIST_ID_BYTES <= lists->bytes;
+}
+
+/* How agents name the model's list of files; NULL: nobody has listed them. */
+static const uint8_t *list_of(const struct fsm_model *model, uint8_t id[LIST_ID_BYTES])
+{
+    return model->files != NULL && crypto_unhex(id, LIST_ID_BYTES, model->files_id) == STATUS_OK ? id : NULL;
+}
+
+/* Whether some node has them, and gives them to others: then what a node could not have lately it can have now. */
+static bool is_given(const struct control *control, const uint8_t *list)
+{
+    size_t i = 0;
+    while (i < control->nodes.count && (!FSM_AT(control->nodes, control_node, i)->gives_files ||
+                                        !has_list(&FSM_AT(control->nodes, control_node, i)->models, list))) {
+        i++;
+    }
+    return i < control->nodes.count;
+}
+
+/* As the agent tells; it may not have been heard. Asked for every model on every node. */
+static enum place_files files_on(const struct control_node *node, const struct fsm_model *model, const uint8_t *list,
+                                 bool given)
+{
+    if (node == NULL || list == NULL) {
+        return PLACE_FILES_COME;
+    }
+    return has_list(&node->models, list)                     ? PLACE_FILES_THERE
+           : !given && has_list(&node->models_missing, list) ? PLACE_FILES_MISSING
+           : node->models_free_bytes < model->files_bytes    ? PLACE_FILES_LACK_ROOM
+                                                             : PLACE_FILES_COME;
+}
+
+static bool is_usable(const struct fsm_node *node)
+{
+    return node->state == PROTO_NODE_UP && !node->unfit && node->wish == PROTO_WISH_OPEN;
+}
+
+static bool runs_model(const struct fsm *fsm, const char *node, const char *model)
+{
+    size_t i = 0;
+    while (i < fsm->replicas.count && (strcmp(FSM_AT(fsm->replicas, fsm_replica, i)->model, model) != 0 ||
+                                       !fsm_replica_is_on(FSM_AT(fsm->replicas, fsm_replica, i), node))) {
+        i++;
+    }
+    return i < fsm->replicas.count;
+}
+
+bool control_files_are_elsewhere(const struct control *control, const struct fsm *fsm,
+                                 const struct fsm_replica *replica)
+{
+    const struct fsm_model *model = fsm_model(fsm, replica->model);
+    uint8_t id[LIST_ID_BYTES];
+    const uint8_t *list = model != NULL ? list_of(model, id) : NULL;
+    const bool given = list != NULL && is_given(control, list);
+    bool any = false;
+    for (size_t i = 0; model != NULL && i < fsm->nodes.count && !any; i++) {
+        const struct fsm_node *node = FSM_AT(fsm->nodes, fsm_node, i);
+        any = is_usable(node) && labels_have(&node->labels, &model->on) &&
+              files_on(control_node(control, node->name), model, list, given) < PLACE_FILES_LACK_ROOM &&
+              !runs_model(fsm, node->name, model->name);
+    }
+    return any;
+}
+
+/* question_free gives it back; its texts are the state's. */
+static void question_make(struct question *question, const struct control *control, const struct fsm *fsm)
+{
+    question->nodes = mem_new_array(struct place_node, fsm->nodes.count);
+    question->models = mem_new_array(struct place_model, fsm->models.count);
+    question->replicas = mem_new_array(struct place_replica, fsm->replicas.count);
+    question->files = mem_new_array(uint8_t, fsm->models.count * fsm->nodes.count);
+    question->device_bytes = mem_new_array(uint64_t, fsm->nodes.count * FSM_DEVICES_MAX);
+    const struct control_node **heard = mem_new_array(const struct control_node *, fsm->nodes.count);
+    for (size_t i = 0; i < fsm->nodes.count; i++) {
+        const struct fsm_node *node = FSM_AT(fsm->nodes, fsm_node, i);
+        heard[i] = control_node(control, node->name);
+        question->nodes[i] =
+            (struct place_node){.name = node->name,
+                                .usable = is_usable(node),
+                                .down = node->state == PROTO_NODE_DOWN,
+                                .drains = node->wish == PROTO_WISH_DRAINING,
+                                .accepts_loss = node->accepts_loss,
+                                .is_over = node->drain_end_s != 0 && control->time_s >= node->drain_end_s,
+                                .memory_bytes = place_share(node->memory_bytes),
+                                .cores = (uint32_t)node->cores,
+                                .labels = &node->labels,
+                                .copies = (uint32_t)node->copies,
+                                .device_bytes = &question->device_bytes[i * FSM_DEVICES_MAX],
+                                .devices_count = (uint32_t)node->devices_count};
+        for (size_t device = 0; device < node->devices_count; device++) {
+            question->device_bytes[i * FSM_DEVICES_MAX + device] = place_share(node->devices[device].memory_bytes);
+        }
+    }
+    for (size_t i = 0; i < fsm->models.count; i++) {
+        const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
+        question->models[i] = (struct place_model){.name = model->name,
+                                                   .replicas = (uint32_t)model->replicas,
+                                                   .memory_bytes = model->memory_bytes,
+                                                   .ranks = (uint32_t)model->ranks,
+                                                   .stages = (uint32_t)model->stages,
+                                                   .on = &model->on,
+                                                   .spread = model->spread,
+                                                   .keeps_room = model->keeps_room};
+        uint8_t id[LIST_ID_BYTES];
+        const uint8_t *list = list_of(model, id);
+        if (list != NULL) {
+            uint8_t *files = question->files + i * fsm->nodes.count;
+            const bool given = is_given(control, list);
+            for (size_t node = 0; node < fsm->nodes.count; node++) {
+                files[node] = (uint8_t)files_on(heard[node], model, list, given);
+            }
+            question->models[i].files = files;
+        }
+    }
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        fill_replica(control, fsm, FSM_AT(fsm->replicas, fsm_replica, i), &question->replicas[i]);
+    }
+    question->input = (struct place_input){.nodes = question->nodes,
+                                           .nodes_count = fsm->nodes.count,
+                                           .models = question->models,
+                                           .models_count = fsm->models.count,
+                                           .replicas = question->replicas,
+                                           .replicas_count = fsm->replicas.count,
+                                           .replicas_max = FSM_REPLICAS_MAX,
+                                           .stages_max = FSM_STAGES_MAX};
+    mem_free(heard);
+}
+
+static void question_free(struct question *question)
+{
+    mem_free(question->nodes);
+    mem_free(question->models);
+    mem_free(question->replicas);
+    mem_free(question->files);
+    mem_free(question->device_bytes);
+    mem_free(question->input.waits);
+}
+
+/* Something that placement waits for has come without a change of the state. */
+static bool is_due(const struct control *control, const struct fsm *fsm, uint64_t now_us)
+{
+    bool due = now_us >= control->place_again_us;
+    for (size_t i = 0; i < fsm->nodes.count && !due; i++) {
+        const uint64_t end_s = FSM_AT(fsm->nodes, fsm_node, i)->drain_end_s;
+        due = end_s > control->placed_time_s && end_s <= control->time_s;
+    }
+    for (size_t i = 0; i < fsm->replicas.count && !due; i++) {
+        due = has_ended(control, fsm, FSM_AT(fsm->replicas, fsm_replica, i));
+    }
+    return due;
+}
+
+/* A cluster that starts: some nodes are there, others are being examined or their devices are still to be logged, and nothing has
+ * a place yet. What is placed stays where it is, so the first to come would get all of it. */
+static bool waits_for_others(const struct control *control, const struct fsm *fsm, uint64_t now_us)
+{
+    bool any_usable = false, any_joins = false;
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        if (FSM_AT(fsm->replicas, fsm_replica, i)->stages_count > 0) {
+            return false;
+        }
+    }
+    for (size_t i = 0; i < fsm->nodes.count; i++) {
+        const struct fsm_node *node = FSM_AT(fsm->nodes, fsm_node, i);
+        any_usable = any_usable || is_usable(node);
+    }
+    for (size_t i = 0; i < control->nodes.count && fsm->nodes.count < FSM_NODES_MAX; i++) {
+        const struct control_node *heard = FSM_AT(control->nodes, control_node, i);
+        const struct fsm_node *known = fsm_node(fsm, heard->name);
+        any_joins = any_joins || ((known == NULL || control_devices_differ(fsm, known, heard)) &&
+                                  now_us - MIN_OF(heard->heard_us, now_us) < control->health.suspect_after_us);
+    }
+    return any_usable && any_joins && now_us - control->leading_since_us < JOIN_US;
+}
+
+void control_step_placement(struct control *control, const struct fsm *fsm, uint64_t now_us,
+                            struct control_restless *restless, struct control_commands *commands)
+{
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        restless->any_waits = restless->any_waits || FSM_AT(fsm->replicas, fsm_replica, i)->leaving;
+    }
+    if (control->placed_index == fsm->index && fsm->index != 0 && !restless->any_moves &&
+        !is_due(control, fsm, now_us)) {
+        restless->any_waits = restless->any_waits || control->place_again_us != UINT64_MAX;
+        return;
+    }
+    if (waits_for_others(control, fsm, now_us)) {
+        restless->any_waits = true;
+        return;
+    }
+    struct question question;
+    question_make(&question, control, fsm);
+    control->place_again_us = UINT64_MAX;
+    control->placed_time_s = control->time_s;
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        question.replicas[i].moves = restless->moves[i];
+        if (replica->instead_of[0] != '\0') {
+            const uint64_t at_us = warm_us(control, replica, now_us);
+            question.replicas[i].serves = at_us != 0 && now_us >= at_us;
+            control->place_again_us = at_us > now_us ? MIN_OF(control->place_again_us, at_us) : control->place_again_us;
+        }
+    }
+    for (size_t i = 0; i < fsm->nodes.count; i++) {
+        question.nodes[i].held = control_held_us(control, question.nodes[i].name, now_us) > 0;
+    }
+    question.input.waits = mem_new_array(enum place_wait, fsm->replicas.count);
+    control_pace_ask(control, fsm, now_us, &question.input);
+    struct place_action *actions = mem_new_array(struct place_action, CONTROL_COMMANDS_MAX);
+    const size_t room = CONTROL_COMMANDS_MAX - commands->count, count = place_step(&question.input, actions, room);
+    control_pace_note(control, fsm, now_us, question.input.waits, actions, count);
+    control->placed_index = count == 0 && room > 0 ? fsm->index : 0;
+    restless->any_waits = restless->any_waits || control->place_again_us != UINT64_MAX;
+    add_place_commands(actions, count, commands);
+    commands->scratch = actions;
+    question_free(&question);
+}
+
+/* Whether somebody else serves, or is going to, when the replica leaves: by what is there, or by what placement would do.
+ * `reason`: why not. */
+static bool has_substitute(const struct question *question, const char *replica, const struct place_action *actions,
+                           size_t count, const char **reason)
+{
+    for (size_t i = 0; i < question->input.replicas_count; i++) {
+        const struct place_replica *other = &question->replicas[i];
+        if (strcmp(other->instead_of, replica) == 0 && !other->leaving) {
+            *reason = other->reason;
+            return other->nodes_count > 0;
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        const bool goes = actions[i].kind == PLACE_LEAVE || actions[i].kind == PLACE_REMOVE;
+        if (strcmp(goes ? actions[i].replica : actions[i].instead_of, replica) == 0) {
+            *reason = actions[i].reason;
+            return actions[i].kind != PLACE_PEND;
+        }
+    }
+    *reason = "the cluster has as many replicas as it can have";
+    return false;
+}
+
+enum status control_check_drain(const struct control *control, const struct fsm *fsm, const char *node,
+                                struct error *error)
+{
+    struct question question;
+    char names[NAMES_BYTES] = "";
+    const char *reason = "", *first_reason = "";
+    question_make(&question, control, fsm);
+    for (size_t i = 0; i < fsm->nodes.count; i++) {
+        if (strcmp(question.nodes[i].name, node) == 0) {
+            question.nodes[i].usable = false;
+            question.nodes[i].drains = true;
+        }
+    }
+    const size_t room = fsm->replicas.count + CONTROL_COMMANDS_MAX;
+    struct place_action *actions = mem_new_array(struct place_action, room);
+    const size_t count = place_step(&question.input, actions, room);
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        if (!replica->leaving && fsm_replica_is_on(replica, node) &&
+            !has_substitute(&question, replica->name, actions, count, &reason)) {
+            const size_t used = strlen(names);
+            snprintf(names + used, sizeof(names) - used, "%s%s", used > 0 ? ", " : "", replica->name);
+            first_reason = first_reason[0] != '\0' ? first_reason : reason;
+        }
+    }
+    const enum status status =
+        names[0] == '\0' ? STATUS_OK
+                         : error_set(error, STATUS_LIMIT, "no other node has room for %s: %s", names, first_reason);
+    mem_free(actions);
+    question_free(&question);
+    return status;
+}
+
+bool control_bears_loss(const struct control *control, const struct fsm *fsm, char why[PLACE_REASON_MAX + 1])
+{
+    struct question question;
+    size_t i = 0;
+    why[0] = '\0';
+    while (i < fsm->models.count && !FSM_AT(fsm->models, fsm_model, i)->keeps_room) {
+        i++;
+    }
+    if (i < fsm->models.count) {
+        question_make(&question, control, fsm);
+        (void)place_bears_loss(&question.input, why);
+        question_free(&question);
+    }
+    return why[0] == '\0';
+}
+
+/* Whether another one serves the model while the node rests. */
+static bool is_served_beside(const struct fsm *fsm, const struct fsm_replica *replica, const char *node)
+{
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        const struct fsm_replica *other = FSM_AT(fsm->replicas, fsm_replica, i);
+        if (strcmp(other->model, replica->model) == 0 && other->state == PROTO_REPLICA_READY && !other->leaving &&
+            !fsm_replica_is_on(other, node) && !fsm_replica_rests(fsm, other)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+enum status control_check_rest(const struct fsm *fsm, const char *node, struct error *error)
+{
+    char names[NAMES_BYTES] = "";
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        if (fsm_replica_is_on(replica, node) && !replica->leaving && !is_served_beside(fsm, replica, node)) {
+            const size_t used = strlen(names);
+            snprintf(names + used, sizeof(names) - used, "%s%s", used > 0 ? ", " : "", replica->model);
+        }
+    }
+    return names[0] == '\0' ? STATUS_OK
+                            : error_set(error, STATUS_LIMIT, "no other replica serves %s while %s rests", names, node);
+}
+
+enum status control_check_remove(const struct control *control, const char *name, bool is_dead, uint64_t now_us,
+                                 struct error *error)
+{
+    const struct control_node *heard = control_node(control, name);
+    const uint64_t silence_us = is_dead ? control->health.down_after_us : control->health.suspect_after_us;
+    if (now_us - control->leading_since_us < silence_us) {
+        return error_set(error, STATUS_UNREACHABLE, "the leader is new: ask again in a moment");
+    }
+    if (heard != NULL && now_us - MIN_OF(heard->heard_us, now_us) < silence_us) {
+        return error_set(error, STATUS_BUSY, "%s is there, and would come back at once: stop its shoal-worker first",
+                         name);
+    }
+    return STATUS_OK;
+}

@@ -1,0 +1,137 @@
+/* coordinator/control/roster.c: see roster.h. */
+#include "coordinator/control/roster.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+
+void roster_free(struct roster *roster)
+{
+    mem_free(roster->seeds);
+    mem_free(roster->list);
+    *roster = (struct roster){0};
+}
+
+static void fill(struct roster_member *to, enum proto_member_role role, const char *name,
+                 const uint8_t key[FSM_CURVE_KEY_BYTES])
+{
+    *to = (struct roster_member){.role = role};
+    snprintf(to->name, sizeof(to->name), "%s", name);
+    memcpy(to->key, key, sizeof(to->key));
+}
+
+void roster_add_seed(struct roster *roster, enum proto_member_role role, const char *name,
+                     const uint8_t key[FSM_CURVE_KEY_BYTES])
+{
+    if (roster->seeds_count == roster->seeds_capacity) {
+        roster->seeds_capacity = roster->seeds_capacity == 0 ? 16 : 2 * roster->seeds_capacity;
+        roster->seeds = mem_realloc_array(roster->seeds, roster->seeds_capacity, sizeof(*roster->seeds));
+    }
+    fill(&roster->seeds[roster->seeds_count++], role, name, key);
+}
+
+struct proto_member roster_told(const struct roster_member *member)
+{
+    return (struct proto_member){.role = member->role,
+                                 .name = bytes_of_text(member->name),
+                                 .key = bytes_of(member->key, sizeof(member->key)),
+                                 .former_key = member->is_rotated && !member->is_former
+                                                   ? bytes_of(member->former_key, sizeof(member->former_key))
+                                                   : (struct bytes){0}};
+}
+
+static int compare(const void *a, const void *b)
+{
+    const struct roster_member *left = a, *right = b;
+    return memcmp(left->key, right->key, sizeof(left->key));
+}
+
+static void add_logged(struct roster *roster, const struct fsm_member *from, bool is_former)
+{
+    struct roster_member *to = &roster->list[roster->count++];
+    fill(to, from->role, fsm_member_name(from), is_former ? from->former_key : from->key);
+    to->is_logged = true;
+    to->is_rotated = from->is_rotated;
+    to->is_former = is_former;
+    memcpy(to->former_key, from->former_key, sizeof(to->former_key));
+}
+
+static void remember_heard(struct roster *roster, const struct roster *before)
+{
+    for (size_t i = 0; i < roster->count; i++) {
+        const struct roster_member *known = roster_find(before, roster->list[i].key);
+        roster->list[i].heard_us = known != NULL ? known->heard_us : 0;
+    }
+}
+
+void roster_follow(struct roster *roster, const struct fsm *fsm)
+{
+    const struct roster before = {.list = roster->list, .count = roster->count};
+    roster->list = mem_new_array(struct roster_member, 2 * fsm->members.count + roster->seeds_count + 1);
+    roster->count = 0;
+    for (size_t i = 0; i < fsm->members.count; i++) {
+        const struct fsm_member *from = FSM_AT(fsm->members, fsm_member, i);
+        add_logged(roster, from, false);
+        if (from->is_rotated) {
+            add_logged(roster, from, true);
+        }
+    }
+    const size_t logged = roster->count;
+    qsort(roster->list, logged, sizeof(*roster->list), compare);
+    for (size_t i = 0; i < roster->seeds_count; i++) {
+        const struct roster_member *seed = &roster->seeds[i];
+        const bool is_known = bsearch(seed, roster->list, logged, sizeof(*seed), compare) != NULL; /* most of them */
+        struct proto_member asked = roster_told(seed);
+        asked.from_file = true;
+        if (!is_known && (fsm->level == 0 || fsm_wants_member(fsm, &asked))) {
+            roster->list[roster->count++] = *seed;
+        }
+    }
+    qsort(roster->list, roster->count, sizeof(*roster->list), compare);
+    remember_heard(roster, &before);
+    mem_free(before.list);
+}
+
+void roster_hear(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], uint64_t now_us)
+{
+    const struct roster_member *member = roster_find(roster, key);
+    if (member != NULL) {
+        roster->list[member - roster->list].heard_us = now_us;
+    }
+}
+
+void roster_slept(struct roster *roster, uint64_t slept_us)
+{
+    for (size_t i = 0; i < roster->count; i++) {
+        roster->list[i].heard_us += roster->list[i].heard_us > 0 ? slept_us : 0;
+    }
+}
+
+static bool is_silent(const struct roster_member *former, uint64_t since_us, uint64_t now_us)
+{
+    return now_us >= MAX_OF(former->heard_us, since_us) + ROSTER_SILENT_US;
+}
+
+const struct roster_member *roster_settled(const struct roster *roster, uint64_t since_us, uint64_t now_us)
+{
+    for (size_t i = 0; i < roster->count; i++) {
+        const struct roster_member *member = &roster->list[i];
+        if (member->is_rotated && !member->is_former && member->heard_us > 0) {
+            const struct roster_member *former = roster_find(roster, member->former_key);
+            if (former != NULL && is_silent(former, since_us, now_us)) {
+                return former;
+            }
+        }
+    }
+    return NULL;
+}
+
+const struct roster_member *roster_find(const struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES])
+{
+    struct roster_member sought;
+    memcpy(sought.key, key, sizeof(sought.key));
+    return roster->count > 0 ? bsearch(&sought, roster->list, roster->count, sizeof(sought), compare) : NULL;
+}

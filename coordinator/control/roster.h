@@ -1,0 +1,47 @@
+/* coordinator/control/roster: who may speak to the coordinators besides themselves, told by the key: the members that the log has, and
+ * those of our members.json that it would still take. Below format level 1 the log has none, and the file alone counts.
+ *
+ * A member that changes its key stands there with both, until its program has been heard with the new one and has said nothing
+ * with the other for a while: a router's former process may still have answers to end.
+ *
+ * Pure: the file's members and the applied state in, a list out. Owns both lists. */
+#ifndef SHOAL_COORDINATOR_CONTROL_ROSTER_H
+#define SHOAL_COORDINATOR_CONTROL_ROSTER_H
+
+#include "coordinator/state/fsm.h"
+
+enum { ROSTER_SILENT_US = 5000000 };
+
+struct roster_member {
+    enum proto_member_role role;
+    char name[65];
+    uint8_t key[FSM_CURVE_KEY_BYTES];
+    bool is_logged;             /* else only the file has it so far */
+    bool is_rotated, is_former; /* this member has two keys for now; this is the one that goes */
+    uint8_t former_key[FSM_CURVE_KEY_BYTES];
+    uint64_t heard_us; /* its program spoke with this key; 0: it did not */
+};
+
+struct roster {
+    struct roster_member *seeds; /* of the file */
+    size_t seeds_count, seeds_capacity;
+    struct roster_member *list; /* who may speak, by key */
+    size_t count;
+};
+
+void roster_free(struct roster *roster);
+/* At the start, for each member of the file that is no coordinator. The name has at most 64 bytes. */
+void roster_add_seed(struct roster *roster, enum proto_member_role role, const char *name,
+                     const uint8_t key[FSM_CURVE_KEY_BYTES]);
+/* Makes the list anew from the state; pointers into the old one end. */
+void roster_follow(struct roster *roster, const struct fsm *fsm);
+/* Its program spoke. */
+void roster_hear(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], uint64_t now_us);
+/* We stood still for so long, and nobody was silent. */
+void roster_slept(struct roster *roster, uint64_t slept_us);
+/* A former key that nobody needs any more; NULL: there is none. since_us: we can judge silence from then on. */
+const struct roster_member *roster_settled(const struct roster *roster, uint64_t since_us, uint64_t now_us);
+const struct roster_member *roster_find(const struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES]);
+struct proto_member roster_told(const struct roster_member *member); /* its texts are the member's own */
+
+#endif

@@ -1,0 +1,137 @@
+/* coordinator/control/upkeep.c: see upkeep.h. */
+#include "coordinator/control/upkeep.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "proto/levels.h"
+
+enum {
+    SETTLED_AFTER_US = 1000000,   /* a new leader has heard by then whoever is in contact */
+    PATIENCE_US = 3000000,        /* who is silent for so long at the beginning may stay so */
+    NODES_PATIENCE_US = 15000000, /* agents that were started with the coordinators have spoken by then */
+    IN_CONTACT_US = 3000000,
+    HOUR_S = 3600,
+    HOUR_LATE_S = 10,
+    INCARNATION_DRAWN_BITS = 20,
+    INCARNATION_BITS = 52 /* no number of restores leads further, and JSON keeps it whole */
+};
+
+static void set(struct upkeep_obstacle *obstacle, const char *role, const char *name, const char *what, bool may_pass)
+{
+    if (obstacle->text[0] == '\0') { /* the first one is enough to tell */
+        snprintf(obstacle->text, sizeof(obstacle->text), "%s %s %s", role, name, what);
+        obstacle->may_pass = may_pass;
+    }
+}
+
+static const char too_old[] = "is too old: start it from this version of shoal, too";
+static const char silent[] = "is silent, and may be too old: start it from this version of shoal, or take it out of "
+                             "the coordinators' members.json";
+
+static void look_at_coordinators(const struct peers *peers, uint64_t now_us, bool is_new, uint64_t *level,
+                                 struct upkeep_obstacle *obstacle)
+{
+    for (size_t i = 0; i < peers->count; i++) {
+        const struct peers_one *one = &peers->list[i];
+        if (one->heard_us == 0 || now_us - one->heard_us > PEERS_SILENT_AFTER_US) {
+            set(obstacle, "coordinator", one->name, "is silent, or too old: start it from this version of shoal",
+                is_new);
+        } else {
+            *level = MIN_OF(*level, one->level);
+            if (one->level < PROTO_LEVEL) {
+                set(obstacle, "coordinator", one->name, too_old, false);
+            }
+        }
+    }
+}
+
+/* One that was last heard as too old counts while it is silent, too: it may come back as it was. */
+static void look_at_others(const struct control *control, uint64_t now_us, uint64_t *level,
+                           struct upkeep_obstacle *obstacle)
+{
+    for (size_t i = 0; i < control->routers.count; i++) {
+        const struct control_router *router = FSM_AT(control->routers, control_router, i);
+        if (router->level < PROTO_LEVEL) {
+            *level = MIN_OF(*level, router->level);
+            set(obstacle, "router", router->name, now_us - router->heard_us < IN_CONTACT_US ? too_old : silent, false);
+        }
+    }
+    for (size_t i = 0; i < control->nodes.count; i++) {
+        const struct control_node *node = FSM_AT(control->nodes, control_node, i);
+        if (node->level < PROTO_LEVEL) {
+            *level = MIN_OF(*level, node->level);
+            set(obstacle, "node", node->name, now_us - node->heard_us < IN_CONTACT_US ? too_old : silent, false);
+        }
+    }
+}
+
+static bool is_member(const struct roster *roster, const char *node)
+{
+    for (size_t i = 0; i < roster->count; i++) {
+        if (roster->list[i].role == PROTO_MEMBER_NODE && strcmp(roster->list[i].name, node) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* What a former leader has heard is lost, so a node of the state counts as too old until it says otherwise. Only while it is
+ * a member: at level 0 no command removes a node, and the members file is the only way to give one up. */
+static void look_for_unheard(const struct fsm *fsm, const struct control *control, const struct roster *roster,
+                             bool is_new, struct upkeep_obstacle *obstacle)
+{
+    for (size_t i = 0; i < fsm->nodes.count; i++) {
+        const char *name = FSM_AT(fsm->nodes, fsm_node, i)->name;
+        if (control_node(control, name) == NULL && is_member(roster, name)) {
+            set(obstacle, "node", name, is_new ? "has not been heard yet" : silent, is_new);
+        }
+    }
+}
+
+unsigned upkeep_level(const struct fsm *fsm, const struct control *control, const struct peers *peers,
+                      const struct roster *roster, uint64_t now_us, struct upkeep_obstacle *obstacle)
+{
+    const uint64_t leading_us = now_us - control->leading_since_us;
+    uint64_t level = PROTO_LEVEL;
+    *obstacle = (struct upkeep_obstacle){0};
+    if (fsm->level >= PROTO_LEVEL) {
+        return fsm->level;
+    }
+    look_at_coordinators(peers, now_us, leading_us < PATIENCE_US, &level, obstacle);
+    look_at_others(control, now_us, &level, obstacle);
+    look_for_unheard(fsm, control, roster, leading_us < NODES_PATIENCE_US, obstacle);
+    if (leading_us < SETTLED_AFTER_US && (fsm->models.count > 0 || fsm->keys.count > 0)) {
+        set(obstacle, "the", "leader", "is new and has not heard everybody yet", true);
+    }
+    return obstacle->text[0] == '\0' ? (unsigned)level : fsm->level;
+}
+
+const struct fsm_key *upkeep_expired_key(const struct fsm *fsm, uint64_t time_s, size_t *position)
+{
+    for (; *position < fsm->keys.count; (*position)++) {
+        const struct fsm_key *key = FSM_AT(fsm->keys, fsm_key, *position);
+        if (key->expires_s != 0 && key->expires_s <= time_s) {
+            return key;
+        }
+    }
+    return NULL;
+}
+
+uint64_t upkeep_hour(const struct fsm *fsm, uint64_t time_s)
+{
+    const uint64_t hour = time_s > HOUR_LATE_S ? (time_s - HOUR_LATE_S) / HOUR_S : 0;
+    return fsm->level > 0 && hour > fsm->hour && hour <= UINT32_MAX ? hour : 0;
+}
+
+uint64_t upkeep_next_incarnation(uint64_t before, uint32_t drawn)
+{
+    return ((before >> INCARNATION_DRAWN_BITS) + 1) << INCARNATION_DRAWN_BITS | drawn >> (32 - INCARNATION_DRAWN_BITS);
+}
+
+bool upkeep_is_outranked(const struct fsm *fsm, uint64_t heard)
+{
+    const bool was_restored = fsm->incarnation >> INCARNATION_DRAWN_BITS != 0;
+    return was_restored && fsm->level > 0 && heard > fsm->incarnation && heard >> INCARNATION_BITS == 0;
+}

@@ -1,0 +1,35 @@
+/* coordinator/control/upkeep: what the leader proposes for the log's own sake: a higher format level once every program in the
+ * cluster knows it, the removal of keys that have expired, the hour, and an incarnation after a restore. Pure. */
+#ifndef SHOAL_COORDINATOR_CONTROL_UPKEEP_H
+#define SHOAL_COORDINATOR_CONTROL_UPKEEP_H
+
+#include "coordinator/control/control.h"
+#include "coordinator/control/peers.h"
+#include "coordinator/control/roster.h"
+#include "coordinator/state/fsm.h"
+
+/* What keeps the format level from going up. */
+struct upkeep_obstacle {
+    char text[ERROR_TEXT_MAX]; /* "router r1 is too old": who, and what about it; "": nothing does */
+    bool may_pass;             /* somebody has not been heard by this leader, who leads only since a moment ago */
+};
+
+/* The level that may be proposed now; the state's own when there is nothing to raise, or an obstacle. All coordinators
+ * have to be heard, and all nodes of the state that are members; no router or agent may have been too old when last heard. */
+unsigned upkeep_level(const struct fsm *fsm, const struct control *control, const struct peers *peers,
+                      const struct roster *roster, uint64_t now_us, struct upkeep_obstacle *obstacle);
+
+/* The first key that has expired at that time (peers_time_s), at or after `position`; NULL: none. */
+const struct fsm_key *upkeep_expired_key(const struct fsm *fsm, uint64_t time_s, size_t *position);
+
+/* The hour that the state should be told at that time (peers_time_s); 0: it knows. It comes a moment late, so that the
+ * routers' last batches of an hour still find it open. */
+uint64_t upkeep_hour(const struct fsm *fsm, uint64_t time_s);
+
+/* An incarnation above `before`. It has bits of `drawn`, so that none is given twice however often one backup is restored. */
+uint64_t upkeep_next_incarnation(uint64_t before, uint32_t drawn);
+/* Whether the cluster has to go above this incarnation, which a router or an agent obeys. A backup knows nothing of restores
+ * since it was made, so a second one may begin below the first. A cluster that was never restored stays below. */
+bool upkeep_is_outranked(const struct fsm *fsm, uint64_t heard);
+
+#endif

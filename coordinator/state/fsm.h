@@ -1,0 +1,436 @@
+/* coordinator/state/fsm: the replicated state machine: what the cluster is, as a pure function of the log.
+ *
+ * fsm_apply reads no clock, cannot fail half-way, and gives the same state and outcome on every coordinator. A command
+ * that breaks a rule (unknown tenant, stale epoch, unknown field) changes nothing but the index and says why in its
+ * outcome. An operator's command that the log has twice is applied once (fsm_once.c), and nothing is applied that is above
+ * the state's format level (proto/levels.h). A state that was taken from another coordinator may be ahead of the own log:
+ * what it has already is skipped. Tables are sorted by name; snapshots of equal states are equal bytes (fsm_hash
+ * compares them). Every table has a maximum, chosen so that the largest VIEW still fits one frame. Owns its tables. */
+#ifndef SHOAL_COORDINATOR_STATE_FSM_H
+#define SHOAL_COORDINATOR_STATE_FSM_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/buf.h"
+#include "base/status.h"
+#include "proto/files.h"
+#include "proto/proto.h"
+#include "sched/labels.h"
+#include "sched/purse.h"
+#include "sched/share.h"
+
+enum { FSM_NAME_MAX = 128, FSM_COORDINATORS_MAX = 16, FSM_KEY_ID_MAX = 12, FSM_DEVICES_MAX = 16 };
+
+/* A full table refuses with STATUS_LIMIT. The encoded maxima of all items (nodes 0.3, models 1.1, replicas 3.4, their
+ * stages 0.9, tenants 0.5, keys 2.0 MB) stay below PROTO_FRAME_BYTES_MAX: a VIEW can always be made. */
+enum {
+    FSM_NODES_MAX = 1024,
+    FSM_MODELS_MAX = 256,
+    FSM_REPLICAS_MAX = 3072,
+    FSM_STAGES_MAX = 4096, /* of all replicas together */
+    FSM_REPLICA_STAGES_MAX = 16,
+    FSM_TENANTS_MAX = 4096,
+    FSM_KEYS_MAX = 8192,                        /* one that is being rotated counts once for each hash */
+    FSM_OUTCOMES_MAX = 1024,                    /* as many commands as a leader has under way at most */
+    FSM_KEY_MODELS_MAX = 4096,                  /* that keys name, all together */
+    FSM_ALIASES_MAX = 16,                       /* of a model */
+    FSM_MODEL_TEXTS_MAX = FSM_MODELS_MAX * 4096 /* paths, sources and lists of files of all models together */
+};
+
+/* Usage is not in the VIEW. A row that is one too many joins a coarser one, so that no sum is ever lost (fsm_usage.c). */
+enum {
+    FSM_LEDGERS_MAX = 4096,
+    FSM_USAGE_MAX = 16384,   /* rows of a key's own; there may be half as many more, of tenants */
+    FSM_SEGMENTS_MAX = 4096, /* the last of so many grows without end */
+    FSM_SEGMENT_BYTES = 16 << 20
+};
+
+/* Nor are budgets and purses in the VIEW. A full table of purses takes 4 MB of a snapshot. */
+enum { FSM_BUDGETS_MAX = 8192, FSM_PURSES_MAX = 32768, FSM_ALERTS_MAX = 512, FSM_OWNER_MAX = 80 };
+
+/* By role: enum proto_member_role. Coordinators are none of these. */
+enum { FSM_ROUTERS_MAX = 256, FSM_OPERATORS_MAX = 64, FSM_REMOVED_KEYS_MAX = 4096, FSM_CURVE_KEY_BYTES = 32 };
+enum { FSM_TOKENS_MAX = 256, FSM_TOKEN_ID_BYTES = 6 }; /* those that are over go first */
+
+/* The last changes of what is wanted, with what was before: the oldest go when there are too many, or too many bytes. */
+enum { FSM_HISTORY_MAX = 256, FSM_HISTORY_BYTES_MAX = 2 << 20, FSM_PAST_BYTES_MAX = 256 << 10 };
+
+/* Every item begins with its name, by which its table is sorted. */
+struct fsm_table {
+    void **items;
+    size_t count;
+    size_t capacity;
+};
+
+struct fsm_coordinator {
+    char name[FSM_NAME_MAX + 1];
+    char endpoint[129];
+    char key[41];
+    uint64_t raft_id;
+    bool awaited;      /* it has joined, and has no log yet */
+    uint8_t claim[16]; /* drawn by the process that made its log; zeros: not told yet */
+};
+
+/* A GPU, as its node's agent tells of it. */
+struct fsm_device {
+    char kind[48];
+    uint64_t memory_bytes;
+};
+
+struct fsm_node {
+    char name[FSM_NAME_MAX + 1];
+    enum proto_node_state state;
+    bool drained; /* draining outlives being down */
+    bool unfit;   /* its preflight failed */
+    char host[129];
+    char key[41];
+    uint64_t cores;
+    uint64_t memory_bytes;
+    uint64_t incarnation;
+    uint64_t price_hour; /* in 10^-10 of the currency's unit, like all money; 0: none */
+    enum proto_node_wish wish;
+    uint64_t drain_end_s; /* of a draining one: what is left by then leaves at once; 0: nothing does */
+    bool accepts_loss;    /* of a draining one: what has no room elsewhere leaves, too */
+    struct labels labels;
+    struct fsm_device devices[FSM_DEVICES_MAX];
+    size_t devices_count;
+    uint64_t copies;       /* replicas of one model that it may run; 0: one, or as many as its devices have room for */
+    uint64_t assign_index; /* last command that changed what it shall run, or be told of it; not in snapshots */
+};
+
+struct fsm_model {
+    char name[FSM_NAME_MAX + 1];
+    char path[4097];
+    uint64_t replicas;
+    uint64_t pool_tokens;
+    uint64_t context_tokens;
+    char kv_type[9];
+    uint64_t memory_bytes;
+    uint64_t created_s;
+    uint64_t ranks, stages;                           /* of each replica: ranks of a stage, stages; 1 and up */
+    uint64_t prefill_replicas, decode_replicas;       /* the first ones, and those behind them */
+    uint64_t changed_index;                           /* of the last command that changed what is wanted */
+    uint64_t price_input, price_cached, price_output; /* of a token */
+    uint64_t keep_answers_s;                          /* for routers, as the next four; 0: they don't */
+    bool hedges;
+    bool client_specials;
+    char tool_format[17], reasoning_format[17]; /* "": as the chat template has it */
+    char aliases[FSM_ALIASES_MAX][97];          /* clients may call it so, too */
+    size_t aliases_count;
+    uint64_t weight;   /* among models that share an alias; 0: 1, and two without one share none */
+    char source[1025]; /* where nodes find its files; "": nowhere */
+    char *files;       /* as view_model has them; NULL: nobody has listed them */
+    char files_id[PROTO_FILES_ID_BYTES];
+    uint64_t files_bytes; /* of all of them */
+    struct labels on;     /* that its nodes have to have */
+    char spread[LABEL_KEY_BYTES];
+    bool keeps_room; /* on other nodes, for its replicas of any one */
+};
+
+struct fsm_stage {
+    char node[65];
+    char link[129]; /* host:port, where its peers and its siblings' dial; "": nowhere yet */
+    uint64_t incarnation;
+    uint64_t devices; /* of the node, that its ranks have: a bit for each; 0: the agent deals them */
+};
+
+struct fsm_replica {
+    char name[FSM_NAME_MAX + 1];
+    char model[97];
+    struct fsm_stage stages[FSM_REPLICA_STAGES_MAX]; /* the head's first */
+    size_t stages_count;                             /* 0: pending */
+    uint64_t epoch;                                  /* index of the command that placed it */
+    enum proto_replica_state state;
+    enum proto_replica_role role; /* at format level 0 it follows from the number: ask fsm_replica_role */
+    char instead_of[129];         /* the one that leaves when this one serves; "": none */
+    bool leaving;                 /* its engine ends: no node runs it any more, but for its last streams */
+    char endpoint[129];
+    uint64_t class_id;
+    uint64_t context_tokens;
+    uint64_t pool_tokens;
+    uint64_t incarnation;
+    char reason[481];
+    uint8_t secret[32]; /* drawn at the placement; the session token is derived from it and the epoch */
+};
+
+struct fsm_tenant {
+    char name[FSM_NAME_MAX + 1];
+    uint8_t secret[32];
+    uint64_t created_s;           /* 0: not known */
+    uint64_t budgets;             /* 1 << purse_kind of each that it has */
+    uint64_t limits[LIMIT_KINDS]; /* 0: none */
+};
+
+struct fsm_key_model {
+    char name[97];
+};
+
+/* One hash that opens the API. A key that was rotated has several for a while, which share its id. */
+struct fsm_key {
+    char name[FSM_NAME_MAX + 1]; /* the hash in hex */
+    uint8_t hash[32];
+    char id[FSM_KEY_ID_MAX + 1]; /* the first digits of the key's first hash */
+    char tenant[65];
+    char label[65];
+    struct fsm_key_model *models; /* the only ones that it may use and see; NULL: all */
+    size_t models_count;
+    uint64_t expires_s; /* 0: never */
+    uint64_t created_s; /* 0: not known */
+    bool replaced;      /* by a newer hash of the key */
+    uint64_t budgets;   /* as in fsm_tenant */
+    uint64_t limits[LIMIT_KINDS];
+    uint64_t tier; /* enum proto_tier */
+};
+
+/* What became of an operator's command. */
+struct fsm_recorded {
+    uint64_t client, sequence; /* whose command, and which */
+    uint64_t index;            /* where the log has it first */
+    enum status status;
+    char *detail; /* NULL: nothing more to say */
+};
+
+/* A router's ledger, whose numbered batches count once each. */
+struct fsm_ledger {
+    char name[FSM_NAME_MAX + 1]; /* its id in hex */
+    uint8_t id[16];
+    char router[65];
+    uint64_t number; /* of the last batch */
+    uint64_t missed; /* batches that the ledger had lost before they came */
+    uint64_t hour;   /* of the cluster, when the log heard of it last */
+    bool closed;     /* what its purses held was released: it gets none any more */
+    bool awaited;    /* it has not said yet what it holds since the state was restored */
+    size_t purses;   /* that it has */
+};
+
+struct fsm_budget {
+    char name[FSM_NAME_MAX + 1]; /* owner and kind */
+    char owner[FSM_OWNER_MAX + 1];
+    enum purse_kind kind;
+    uint64_t limit;
+};
+
+/* Who is told when so much of a budget is used up. */
+struct fsm_alert {
+    char name[FSM_NAME_MAX + 1]; /* the owner; FSM_EVERYBODY: all that have none of their own */
+    char url[1025];
+};
+#define FSM_EVERYBODY "*"
+
+struct fsm_purse {
+    uint8_t ledger[16];
+    struct purse purse;
+};
+
+/* What is spent and held of a budget in one of its windows, whether the budget is still there or not. */
+struct fsm_window {
+    char name[FSM_NAME_MAX + 1]; /* owner, kind and window */
+    char owner[FSM_OWNER_MAX + 1];
+    enum purse_kind kind;
+    uint64_t window;
+    uint64_t held;            /* the sum of all ceilings */
+    uint64_t spent;           /* by all purses */
+    uint8_t marks, untold;    /* as purse_marks: reached; and of those, which nobody was told of yet */
+    uint64_t leaves_hour;     /* of one without end whose budget has gone; 0: it is there */
+    struct fsm_purse *purses; /* by ledger; one at least */
+    size_t purses_count;
+};
+
+/* What one key used of one model in an hour, or what a node did for it. Rows are sorted by their first five fields. */
+struct fsm_usage {
+    uint64_t hour;
+    char tenant[65];
+    char key[FSM_KEY_ID_MAX + 1];
+    char model[97];
+    char node[65];   /* "": the row is a key's */
+    uint64_t serial; /* grows with each row that is made: askers page by it */
+    uint64_t requests, input_tokens, cached_tokens, output_tokens, amount;
+    uint64_t node_us;
+};
+
+/* A file of rows whose hours are closed: segments.h. They are numbered from 1, and every coordinator has the same. */
+struct fsm_segment {
+    uint64_t bytes;
+    uint64_t first_hour, last_hour; /* that its rows have */
+    uint8_t hash[32];
+};
+
+/* What the last command has added to the end of a segment. */
+struct fsm_closed {
+    uint64_t number, offset;
+    struct buf bytes; /* empty: nothing */
+};
+
+/* A command that changed what is wanted. */
+struct fsm_change {
+    uint64_t index, wall_s;
+    char who[65], command[33];
+    struct buf past; /* PAST, what it touched as it was before; empty: too much to keep */
+};
+
+/* A program that may speak to the others. */
+struct fsm_member {
+    char name[FSM_NAME_MAX + 1]; /* "node/n1" */
+    enum proto_member_role role;
+    uint8_t key[FSM_CURVE_KEY_BYTES];
+    bool from_file;  /* of a coordinator's members.json, which may give it another key */
+    bool is_rotated; /* its program may still speak with the former key */
+    uint8_t former_key[FSM_CURVE_KEY_BYTES];
+};
+
+/* Lets one program become a member. */
+struct fsm_token {
+    char name[FSM_NAME_MAX + 1]; /* its id */
+    uint8_t key[FSM_CURVE_KEY_BYTES];
+    enum proto_member_role role;
+    char member[65]; /* the only one that it is for; "": any */
+    uint64_t created_s, expires_s;
+    char used_by[65]; /* "": nobody */
+    uint8_t used_key[FSM_CURVE_KEY_BYTES];
+    uint64_t used_s;
+};
+
+struct fsm_removed_key {
+    uint8_t key[FSM_CURVE_KEY_BYTES];
+};
+
+struct fsm {
+    unsigned level;         /* format level of the log and of the state: proto/levels.h */
+    char level_version[65]; /* of shoal, that has this level */
+    uint64_t incarnation;
+    uint64_t index;           /* last applied */
+    uint64_t view_index;      /* last command that changed what the VIEW shows */
+    uint64_t placement_index; /* last command that changed what any node shall run */
+    uint64_t wanted_index;    /* last command that changed what operators want */
+    struct fsm_coordinator coordinators[FSM_COORDINATORS_MAX];
+    size_t coordinators_count;
+    uint64_t directory_index; /* of the last command that changed them */
+    uint64_t raft_ids;        /* the highest that any of them ever had */
+    struct fsm_table nodes, models, replicas, tenants, keys;
+    struct fsm_table key_ids;      /* fsm_keys.c */
+    size_t key_models;             /* that keys name, all together */
+    struct fsm_recorded *outcomes; /* a ring of FSM_OUTCOMES_MAX; NULL: none so far */
+    size_t outcomes_first, outcomes_count;
+    uint64_t forgotten_index; /* of the newest command whose outcome is forgotten */
+    uint64_t hour;            /* since 1970, as a majority of the clocks had it; 0: not said yet */
+    struct fsm_table ledgers;
+    struct fsm_usage **usage;
+    size_t usage_count, usage_capacity;
+    uint64_t usage_serial; /* of the newest row */
+    struct fsm_segment *segments;
+    size_t segments_count;
+    struct fsm_closed closed; /* for segments.c to write; no part of the state */
+    struct fsm_table budgets, windows, alerts;
+    size_t purses_count;        /* of all windows */
+    uint64_t restored_hour;     /* the state came from a backup then; 0: it never did */
+    size_t awaited_count;       /* ledgers */
+    size_t untold;              /* windows that have something to tell */
+    struct fsm_change *history; /* [FSM_HISTORY_MAX], oldest first; NULL: none so far */
+    size_t history_count, history_bytes;
+    uint64_t history_from; /* all changes behind this index are known */
+    struct fsm_table members, tokens;
+    struct fsm_removed_key *removed_keys; /* [FSM_REMOVED_KEYS_MAX], oldest first; NULL: none so far */
+    size_t removed_keys_count;
+    uint64_t members_index; /* of the last command that changed who may speak; not in snapshots */
+};
+
+struct fsm_outcome {
+    enum status status;
+    uint64_t index; /* where the command was applied: earlier than asked where it is a repetition */
+    bool must_end;  /* the log needs a newer program than this one, which must not go on; detail says which */
+    char detail[ERROR_TEXT_MAX];
+};
+
+void fsm_init(struct fsm *fsm);
+void fsm_free(struct fsm *fsm);
+void fsm_apply(struct fsm *fsm, uint64_t index, struct bytes command, struct fsm_outcome *outcome);
+
+/* The VIEW of the applied state, of index view_index. Only routers and coordinators may get it: it holds the tenants'
+ * secrets. */
+MUST_CHECK enum status fsm_view(const struct fsm *fsm, struct buf *out, struct error *error);
+/* The whole state, for fsm_restore. At level 0 that is a VIEW of the applied index, which
+ * release 44adf0e reads; above it a SNAPSHOT with its parts. */
+MUST_CHECK enum status fsm_snapshot(const struct fsm *fsm, struct buf *out, struct error *error);
+/* WANTED: what operators asked for, without secrets. */
+MUST_CHECK enum status fsm_wanted(const struct fsm *fsm, uint64_t request, struct buf *out, struct error *error);
+/* FLEET: what a file can say of it, and what runs where, or what changed last; without secrets. */
+MUST_CHECK enum status fsm_fleet(const struct fsm *fsm, const struct proto_fleet_ask *ask, struct buf *out,
+                                 struct error *error);
+/* Replaces the state by a snapshot of either kind. On failure the state is as before; UNSUPPORTED: it needs a newer
+ * program, which the error names. */
+MUST_CHECK enum status fsm_restore(struct fsm *fsm, struct bytes snapshot, struct error *error);
+void fsm_hash(const struct fsm *fsm, uint8_t out[32]);
+
+const struct fsm_node *fsm_node(const struct fsm *fsm, const char *name);
+const struct fsm_model *fsm_model(const struct fsm *fsm, const char *name);
+const struct fsm_replica *fsm_replica(const struct fsm *fsm, const char *name);
+/* What members of the replica in this epoch know, and nobody else. False: it was placed without a secret. */
+bool fsm_session_token(const struct fsm_replica *replica, uint8_t out[32]);
+/* What it is for: it keeps that while it moves, and whoever takes its place gets it. */
+enum proto_replica_role fsm_replica_role(const struct fsm *fsm, const struct fsm_replica *replica);
+/* The head's node, "" while pending. */
+static inline const char *fsm_replica_node(const struct fsm_replica *replica)
+{
+    return replica->stages[0].node;
+}
+/* Whether a node that was told of its assignments at that index (of this incarnation) needs no others. */
+bool fsm_assign_is_current(const struct fsm *fsm, const char *node, uint64_t incarnation, uint64_t index);
+bool fsm_replica_is_on(const struct fsm_replica *replica, const char *node);
+/* A node of it rests: nothing of it runs, and its places are kept. */
+bool fsm_replica_rests(const struct fsm *fsm, const struct fsm_replica *replica);
+const struct fsm_tenant *fsm_tenant(const struct fsm *fsm, const char *name);
+/* The last batch of the ledger (16 bytes) that was counted; 0: none. */
+uint64_t fsm_usage_number(const struct fsm *fsm, struct bytes ledger);
+const struct fsm_ledger *fsm_ledger(const struct fsm *fsm, struct bytes ledger);
+/* Makes a state that came out of a backup the begin of a new log, whose next index is behind `index`; that must be more than
+ * the old log ever had, since agents and routers compare. The new coordinators name themselves by a cmd_cluster with a new
+ * incarnation before anything else happens. Replicas are placed anew: nobody knows what became of them. */
+void fsm_revive(struct fsm *fsm, uint64_t index);
+/* After a restore: nobody gets more of that window before all routers have said what they hold of it. */
+bool fsm_awaits_purses(const struct fsm *fsm, enum purse_kind kind, uint64_t window);
+const struct fsm_budget *fsm_budget(const struct fsm *fsm, struct bytes owner, enum purse_kind kind);
+/* Of "tenant/NAME" or "key/ID"; 0: there is none. */
+uint64_t fsm_limit(const struct fsm *fsm, struct bytes owner, enum limit_kind kind);
+/* NULL: nobody has spent or held anything of it. */
+const struct fsm_window *fsm_window(const struct fsm *fsm, struct bytes owner, enum purse_kind kind, uint64_t window);
+const struct purse *fsm_purse(const struct fsm_window *window, struct bytes ledger); /* `window` may be NULL */
+/* Where to tell of the owner's budgets; NULL: nowhere. */
+const char *fsm_alert_url(const struct fsm *fsm, struct bytes owner);
+/* As messages have them, [fsm->alerts.count]; the texts are the state's own. */
+void fsm_alerts_told(const struct fsm *fsm, struct proto_budget_alert *out);
+/* Whether a row of cmd_purses for it can have an effect: it is there, or can be made. */
+bool fsm_takes_purse(const struct fsm *fsm, struct bytes ledger, const struct proto_purse *of);
+/* As messages have it; the owner's text is the window's own. */
+struct proto_purse fsm_purse_told(const struct fsm_window *window, const struct purse *purse);
+
+/* Who the coordinators are, with `list` for them, [FSM_COORDINATORS_MAX]; the texts are the state's own. */
+struct proto_directory fsm_directory(const struct fsm *fsm, struct proto_view_coordinator *list);
+const struct fsm_coordinator *fsm_coordinator_of_key(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES]);
+bool fsm_has_claim(const struct fsm_coordinator *coordinator);
+/* What a process is told that asks for cmd_coordinator_seat. True: it would change something. */
+bool fsm_wants_seat(const struct fsm *fsm, const struct proto_cmd_coordinator_seat *command,
+                    struct fsm_outcome *outcome);
+
+/* "node", as people call it. */
+const char *fsm_role_name(enum proto_member_role role);
+/* The member's own name, behind its role. */
+const char *fsm_member_name(const struct fsm_member *member);
+const struct fsm_member *fsm_member_of_key(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES]);
+const struct fsm_token *fsm_token_of_key(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES]);
+/* What would become of cmd_join. True: it would change something, so that the log has to have it. */
+bool fsm_wants_join(const struct fsm *fsm, const struct proto_cmd_join *command, struct fsm_outcome *outcome);
+/* Likewise a member that wants another key, or asks whether its former one is gone. */
+bool fsm_wants_rotation(const struct fsm *fsm, const struct proto_cmd_member_rotate *command,
+                        struct fsm_outcome *outcome);
+/* As messages have them, [fsm->tokens.count]; the texts are the state's own. */
+void fsm_tokens_told(const struct fsm *fsm, struct proto_token *out);
+/* Whether cmd_member_put would change who may speak. */
+bool fsm_wants_member(const struct fsm *fsm, const struct proto_member *member);
+
+/* Whether an operator says by it what is wanted: then it is one that cmd_apply takes. */
+bool fsm_is_wish(enum proto_opcode opcode);
+
+#define FSM_AT(table, type, position) ((struct type *)(table).items[position])
+
+#endif

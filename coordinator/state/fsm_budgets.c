@@ -1,0 +1,514 @@
+/* coordinator/state/fsm_budgets.c: budgets, and what the routers' ledgers have spent and hold of them.
+ *
+ * The rules of a single purse are in sched/purse.h. Here is what belongs to them: the purses of a window, with the sum of
+ * what they hold; when a window begins and leaves; whose ledger was released. A window stays until the one after it has
+ * ended, also without its budget: set again, that finds what was spent. Older ones are refused, or a late message would
+ * make them anew. A window without end leaves two months after its budget has gone. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "coordinator/state/fsm_rules.h"
+
+enum { LEDGER_BYTES = sizeof(((struct fsm_purse *)0)->ledger), ENDLESS_LEAVES_H = 62 * 24 };
+
+/* ---- owners ------------------------------------------------------------------------------------------------------ */
+
+struct fsm_owner fsm_owner_of_tenant(const char *name)
+{
+    struct fsm_owner owner;
+    snprintf(owner.text, sizeof(owner.text), "tenant/%.64s", name);
+    return owner;
+}
+
+struct fsm_owner fsm_owner_of_key(const char *id)
+{
+    struct fsm_owner owner;
+    snprintf(owner.text, sizeof(owner.text), "key/%s", id);
+    return owner;
+}
+
+/* Gives every record of the owner this set of budgets. False: there is no such owner. */
+static bool tell_owner(struct fsm *fsm, const char *owner, uint64_t budgets)
+{
+    bool found = false;
+    struct fsm_tenant *tenant = strncmp(owner, "tenant/", 7) == 0 ? fsm_table_find(&fsm->tenants, owner + 7) : NULL;
+    if (tenant != NULL) {
+        tenant->budgets = budgets;
+        return true;
+    }
+    struct fsm_key *key;
+    for (size_t i = 0; strncmp(owner, "key/", 4) == 0 && (key = fsm_key_at(fsm, owner + 4, i)) != NULL; i++) {
+        key->budgets = budgets;
+        found = true;
+    }
+    return found;
+}
+
+bool fsm_has_owner(struct fsm *fsm, struct fsm_owner owner)
+{
+    return tell_owner(fsm, owner.text, fsm_budgets_of(fsm, owner));
+}
+
+/* ---- budgets ----------------------------------------------------------------------------------------------------- */
+
+static bool is_endless(enum purse_kind kind)
+{
+    return kind == PURSE_TOTAL || kind == PURSE_TOTAL_TOKENS;
+}
+
+/* "OWNER KIND"; its length. Without printf: a leader looks thousands of purses up ten times a second. */
+static size_t name_budget(char name[FSM_NAME_MAX + 1], struct bytes owner, enum purse_kind kind)
+{
+    CHECK(owner.length <= FSM_OWNER_MAX);
+    if (owner.length > 0) {
+        memcpy(name, owner.data, owner.length);
+    }
+    name[owner.length] = ' ';
+    name[owner.length + 1] = (char)('0' + kind);
+    name[owner.length + 2] = '\0';
+    return owner.length + 2;
+}
+
+const struct fsm_budget *fsm_budget(const struct fsm *fsm, struct bytes owner, enum purse_kind kind)
+{
+    char name[FSM_NAME_MAX + 1];
+    (void)name_budget(name, owner, kind);
+    return fsm_table_find(&fsm->budgets, name);
+}
+
+uint64_t fsm_budgets_of(const struct fsm *fsm, struct fsm_owner owner)
+{
+    uint64_t budgets = 0;
+    for (enum purse_kind kind = PURSE_DAY; kind < PURSE_KINDS; kind++) {
+        budgets |= (uint64_t)(fsm_budget(fsm, bytes_of_text(owner.text), kind) != NULL) << kind;
+    }
+    return budgets;
+}
+
+static struct fsm_budget *put_budget(struct fsm *fsm, struct bytes owner, enum purse_kind kind, uint64_t limit,
+                                     struct fsm_outcome *outcome)
+{
+    char name[FSM_NAME_MAX + 1];
+    (void)name_budget(name, owner, kind);
+    struct fsm_budget *budget = fsm_put(&fsm->budgets, name, sizeof(*budget), FSM_BUDGETS_MAX, outcome);
+    if (budget != NULL) {
+        FSM_SET(budget->owner, owner);
+        budget->kind = kind;
+        budget->limit = limit;
+    }
+    return budget;
+}
+
+/* A window without end leaves at that hour; 0: it stays. */
+static void set_leaving(const struct fsm *fsm, struct bytes owner, enum purse_kind kind, uint64_t hour)
+{
+    struct fsm_window *window = is_endless(kind) ? fsm_window_find(fsm, owner, kind, 0) : NULL;
+    if (window != NULL) {
+        window->leaves_hour = hour;
+    }
+}
+
+static void remove_budget(struct fsm *fsm, const struct fsm_budget *budget)
+{
+    set_leaving(fsm, bytes_of_text(budget->owner), budget->kind, fsm->hour + ENDLESS_LEAVES_H);
+    fsm_table_remove(&fsm->budgets, budget->name);
+}
+
+void fsm_apply_budget_put(struct fsm *fsm, const struct proto_cmd_budget_put *command, struct fsm_outcome *outcome)
+{
+    struct fsm_owner owner;
+    FSM_SET(owner.text, command->owner);
+    const uint64_t budgets = fsm_budgets_of(fsm, owner);
+    if (!fsm_has_owner(fsm, owner)) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "there is no %s", owner.text[0] != '\0' ? owner.text : "owner");
+        return;
+    }
+    const struct fsm_budget *before = fsm_budget(fsm, command->owner, (enum purse_kind)command->kind);
+    const bool differs = before == NULL || before->limit != command->limit;
+    const struct fsm_budget *budget =
+        put_budget(fsm, command->owner, (enum purse_kind)command->kind, command->limit, outcome);
+    if (budget == NULL) {
+        return;
+    }
+    if (differs) {
+        fsm->wanted_index = fsm->index;
+    }
+    struct fsm_window *window =
+        fsm_window_find(fsm, command->owner, budget->kind, purse_window(budget->kind, fsm->hour));
+    if (window != NULL) {
+        fsm_mark(fsm, window, budget->limit, false);
+    }
+    if ((budgets >> command->kind & 1) == 0) {
+        set_leaving(fsm, command->owner, budget->kind, 0);
+        (void)tell_owner(fsm, owner.text, budgets | UINT64_C(1) << command->kind);
+        fsm_touch(fsm);
+    }
+}
+
+void fsm_apply_budget_remove(struct fsm *fsm, const struct proto_cmd_budget_remove *command,
+                             struct fsm_outcome *outcome)
+{
+    struct fsm_owner owner;
+    FSM_SET(owner.text, command->owner);
+    const struct fsm_budget *budget = fsm_budget(fsm, command->owner, (enum purse_kind)command->kind);
+    if (budget == NULL) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "%s has no such budget", owner.text);
+        return;
+    }
+    remove_budget(fsm, budget);
+    (void)tell_owner(fsm, owner.text, fsm_budgets_of(fsm, owner));
+    fsm_touch(fsm);
+}
+
+void fsm_budgets_remove(struct fsm *fsm, struct fsm_owner owner)
+{
+    for (enum purse_kind kind = PURSE_DAY; kind < PURSE_KINDS; kind++) {
+        const struct fsm_budget *budget = fsm_budget(fsm, bytes_of_text(owner.text), kind);
+        if (budget != NULL) {
+            remove_budget(fsm, budget);
+        }
+    }
+    (void)fsm_alert_remove(fsm, owner.text);
+}
+
+bool fsm_budget_take(struct fsm *fsm, const struct proto_kept_budget *from)
+{
+    struct fsm_owner owner;
+    struct fsm_outcome outcome;
+    const enum purse_kind kind = (enum purse_kind)from->kind;
+    FSM_SET(owner.text, from->owner);
+    return fsm_budget(fsm, from->owner, kind) == NULL && put_budget(fsm, from->owner, kind, from->limit, &outcome) &&
+           tell_owner(fsm, owner.text, fsm_budgets_of(fsm, owner));
+}
+
+/* ---- windows ----------------------------------------------------------------------------------------------------- */
+
+static void name_window(char name[FSM_NAME_MAX + 1], struct bytes owner, enum purse_kind kind, uint64_t window)
+{
+    size_t length = name_budget(name, owner, kind), first = FSM_NAME_MAX;
+    name[first] = '\0';
+    do {
+        name[--first] = (char)('0' + window % 10);
+    } while ((window /= 10) > 0);
+    name[length++] = ' ';
+    memmove(name + length, name + first, FSM_NAME_MAX + 1 - first);
+}
+
+struct fsm_window *fsm_window_find(const struct fsm *fsm, struct bytes owner, enum purse_kind kind, uint64_t window)
+{
+    char name[FSM_NAME_MAX + 1];
+    name_window(name, owner, kind, window);
+    return fsm_table_find(&fsm->windows, name);
+}
+
+const struct fsm_window *fsm_window(const struct fsm *fsm, struct bytes owner, enum purse_kind kind, uint64_t window)
+{
+    return fsm_window_find(fsm, owner, kind, window);
+}
+
+static size_t lower_bound(const struct fsm_window *window, struct bytes ledger)
+{
+    size_t low = 0, high = window->purses_count;
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        if (memcmp(window->purses[middle].ledger, ledger.data, LEDGER_BYTES) < 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+static struct purse *find_purse(const struct fsm_window *window, struct bytes ledger)
+{
+    if (window == NULL || ledger.length != LEDGER_BYTES) {
+        return NULL;
+    }
+    const size_t at = lower_bound(window, ledger);
+    const bool is_there =
+        at < window->purses_count && memcmp(window->purses[at].ledger, ledger.data, LEDGER_BYTES) == 0;
+    return is_there ? &window->purses[at].purse : NULL;
+}
+
+const struct purse *fsm_purse(const struct fsm_window *window, struct bytes ledger)
+{
+    return find_purse(window, ledger);
+}
+
+struct proto_purse fsm_purse_told(const struct fsm_window *window, const struct purse *purse)
+{
+    return (struct proto_purse){.owner = bytes_of_text(window->owner),
+                                .kind = window->kind,
+                                .window = window->window,
+                                .incarnation = purse->version.incarnation,
+                                .index = purse->version.index,
+                                .spent = purse->spent,
+                                .ceiling = purse->ceiling};
+}
+
+/* A purse that the window does not have yet, with what it holds. There is room. */
+static struct fsm_window *add_purse(struct fsm *fsm, const struct proto_purse *of, struct fsm_ledger *ledger,
+                                    struct purse purse)
+{
+    char name[FSM_NAME_MAX + 1];
+    name_window(name, of->owner, (enum purse_kind)of->kind, of->window);
+    struct fsm_window *window = fsm_table_put(&fsm->windows, name, sizeof(*window));
+    FSM_SET(window->owner, of->owner);
+    window->kind = (enum purse_kind)of->kind;
+    window->window = of->window;
+    window->purses = mem_realloc_array(window->purses, window->purses_count + 1, sizeof(*window->purses));
+    const size_t at = lower_bound(window, bytes_of(ledger->id, LEDGER_BYTES));
+    memmove(&window->purses[at + 1], &window->purses[at], (window->purses_count - at) * sizeof(*window->purses));
+    window->purses[at] = (struct fsm_purse){.purse = purse};
+    memcpy(window->purses[at].ledger, ledger->id, LEDGER_BYTES);
+    window->purses_count++;
+    window->held += purse.ceiling;
+    window->spent += purse.spent;
+    ledger->purses++;
+    fsm->purses_count++;
+    return window;
+}
+
+static void remove_window(struct fsm *fsm, struct fsm_window *window)
+{
+    for (size_t i = 0; i < window->purses_count; i++) {
+        struct fsm_ledger *ledger = fsm_ledger_find(fsm, bytes_of(window->purses[i].ledger, LEDGER_BYTES));
+        CHECK(ledger != NULL && ledger->purses > 0);
+        ledger->purses--;
+    }
+    fsm->purses_count -= window->purses_count;
+    fsm_set_untold(fsm, window, 0);
+    mem_free(window->purses);
+    fsm_table_remove(&fsm->windows, window->name);
+}
+
+void fsm_budgets_turn(struct fsm *fsm)
+{
+    for (size_t i = fsm->windows.count; i-- > 0;) {
+        struct fsm_window *window = FSM_AT(fsm->windows, fsm_window, i);
+        if (window->window + 1 < purse_window(window->kind, fsm->hour) ||
+            (window->leaves_hour != 0 && window->leaves_hour <= fsm->hour)) {
+            remove_window(fsm, window);
+        }
+    }
+}
+
+void fsm_budgets_free(struct fsm *fsm)
+{
+    for (size_t i = 0; i < fsm->windows.count; i++) {
+        mem_free(FSM_AT(fsm->windows, fsm_window, i)->purses);
+    }
+    fsm_table_free(&fsm->windows);
+    fsm_table_free(&fsm->budgets);
+    fsm_table_free(&fsm->alerts);
+    fsm->purses_count = fsm->untold = 0;
+}
+
+/* ---- purses ------------------------------------------------------------------------------------------------------ */
+
+static struct purse purse_of(const struct proto_purse *from)
+{
+    return (struct purse){.version = {.incarnation = from->incarnation, .index = from->index},
+                          .spent = from->spent,
+                          .ceiling = from->ceiling};
+}
+
+/* The window before the current one still takes what was spent in it. */
+static bool window_is_open(const struct fsm *fsm, const struct proto_purse *of)
+{
+    const uint64_t current = purse_window((enum purse_kind)of->kind, fsm->hour);
+    return of->window <= current && of->window + 1 >= current;
+}
+
+bool fsm_takes_purse(const struct fsm *fsm, struct bytes ledger, const struct proto_purse *of)
+{
+    const enum purse_kind kind = (enum purse_kind)of->kind;
+    if (ledger.length != LEDGER_BYTES || of->owner.length == 0 || !window_is_open(fsm, of)) {
+        return false;
+    }
+    if (find_purse(fsm_window_find(fsm, of->owner, kind, of->window), ledger) != NULL) {
+        return true;
+    }
+    const struct fsm_ledger *known = fsm_ledger(fsm, ledger);
+    const bool is_closed = known != NULL && known->closed;
+    return !is_closed &&
+           (!is_endless(kind) || fsm_budget(fsm, of->owner, kind) != NULL); /* or it would stay for good */
+}
+
+static uint64_t raise_of(const struct fsm *fsm, const struct proto_purse_row *row, bool is_closed)
+{
+    const bool is_denied = is_closed || fsm_awaits_purses(fsm, (enum purse_kind)row->purse.kind, row->purse.window);
+    return is_denied ? 0 : row->raise_to;
+}
+
+/* The router that has the ledger has no purses but those that it stated: what the backup had of others is free. */
+void fsm_purses_forgotten(struct fsm *fsm, struct bytes ledger)
+{
+    for (size_t i = 0; i < fsm->windows.count; i++) {
+        struct fsm_window *window = FSM_AT(fsm->windows, fsm_window, i);
+        struct purse *purse = find_purse(window, ledger);
+        if (purse != NULL && purse->version.incarnation != fsm->incarnation) {
+            window->held -= purse->ceiling - purse->spent;
+            purse->ceiling = purse->spent;
+            purse->version = (struct purse_version){fsm->incarnation, fsm->index};
+        }
+    }
+}
+
+/* What a router holds it has said for this log only when it has heard of it: an answer of the former one may be on its way. */
+static bool is_stated(const struct fsm *fsm, const struct proto_purse *said)
+{
+    return said->incarnation == fsm->incarnation || said->ceiling == 0;
+}
+
+/* The first word of a ledger's in a window. What it neither has nor gets makes no purse. */
+static void apply_first(struct fsm *fsm, const struct proto_purse_row *from, uint64_t limit, uint64_t held,
+                        struct fsm_outcome *outcome)
+{
+    struct purse_row row = {.said = purse_of(&from->purse), .raise_to = raise_of(fsm, from, false)};
+    struct purse purse = purse_first(&row, fsm->incarnation);
+    if (purse.ceiling > 0 &&
+        purse.version.index == 0) { /* restored: the router has to hear that this log knows of it */
+        purse.version.index = fsm->index;
+    }
+    row.said.version = purse.version; /* it has seen all that there is of it */
+    held += purse.ceiling;
+    (void)purse_apply(&purse, &row, (struct purse_version){fsm->incarnation, fsm->index}, limit, &held);
+    if (purse.ceiling == 0) {
+        return;
+    }
+    if (fsm->purses_count >= FSM_PURSES_MAX) {
+        fsm_refuse(outcome, STATUS_LIMIT, "no room for %.*s's purse of router %.*s: there are %zu already",
+                   (int)from->purse.owner.length, (const char *)from->purse.owner.data, (int)from->router.length,
+                   from->router.length > 0 ? (const char *)from->router.data : "", fsm->purses_count);
+        return;
+    }
+    struct fsm_ledger *ledger = fsm_ledger_put(fsm, from->ledger, from->router, outcome);
+    if (ledger != NULL) {
+        (void)add_purse(fsm, &from->purse, ledger, purse);
+    }
+}
+
+static void apply_row(struct fsm *fsm, const struct proto_purse_row *from, uint64_t limit, bool is_of_now,
+                      struct fsm_outcome *outcome)
+{
+    struct fsm_window *window =
+        fsm_window_find(fsm, from->purse.owner, (enum purse_kind)from->purse.kind, from->purse.window);
+    struct purse *purse = find_purse(window, from->ledger);
+    const uint64_t held = window != NULL ? window->held : 0;
+    if (!fsm_takes_purse(fsm, from->ledger, &from->purse) ||
+        MAX_OF(from->purse.spent, from->purse.ceiling) > UINT64_MAX - held) {
+        return;
+    }
+    if (purse == NULL) {
+        if (is_of_now && is_stated(fsm, &from->purse)) {
+            apply_first(fsm, from, limit, held, outcome);
+        }
+        return;
+    }
+    const struct fsm_ledger *ledger = fsm_ledger_put(fsm, from->ledger, from->router, outcome);
+    struct purse_row row = {.said = purse_of(&from->purse), .raise_to = raise_of(fsm, from, ledger->closed)};
+    if (!is_of_now || row.said.version.incarnation != fsm->incarnation) {
+        row.said.version = (struct purse_version){UINT64_MAX, UINT64_MAX}; /* that nobody has seen */
+    }
+    window->spent -= purse->spent;
+    (void)purse_apply(purse, &row, (struct purse_version){fsm->incarnation, fsm->index}, limit, &window->held);
+    window->spent += purse->spent;
+}
+
+void fsm_apply_purses(struct fsm *fsm, const struct proto_cmd_purses *command, struct fsm_outcome *outcome)
+{
+    if (fsm->hour == 0) {
+        fsm_refuse(outcome, STATUS_BUSY, "the cluster does not know the hour yet");
+        return;
+    }
+    for (size_t i = 0; i < command->rows_count; i++) {
+        const struct proto_purse_row *row = &command->rows[i];
+        const enum purse_kind kind = (enum purse_kind)row->purse.kind;
+        const struct fsm_budget *budget = fsm_budget(fsm, row->purse.owner, kind);
+        apply_row(fsm, row, budget != NULL ? budget->limit : 0, command->incarnation == fsm->incarnation, outcome);
+        struct fsm_window *window = budget != NULL && row->purse.window == purse_window(kind, fsm->hour)
+                                        ? fsm_window_find(fsm, row->purse.owner, kind, row->purse.window)
+                                        : NULL;
+        if (window != NULL) {
+            fsm_mark(fsm, window, budget->limit, row->is_used_up);
+        }
+    }
+    for (size_t i = 0; i < command->stated_count && command->incarnation == fsm->incarnation; i++) {
+        fsm_ledger_stated(fsm, command->stated[i].ledger);
+    }
+}
+
+bool fsm_purse_take(struct fsm *fsm, const struct proto_kept_purse *from)
+{
+    const struct purse purse = purse_of(&from->purse);
+    struct fsm_ledger *ledger = fsm_ledger_find(fsm, from->ledger);
+    struct fsm_window *window =
+        fsm_window_find(fsm, from->purse.owner, (enum purse_kind)from->purse.kind, from->purse.window);
+    if (ledger == NULL || fsm_purse(window, from->ledger) != NULL || fsm->purses_count >= FSM_PURSES_MAX ||
+        purse.spent > purse.ceiling || purse.ceiling > UINT64_MAX - (window != NULL ? window->held : 0)) {
+        return false;
+    }
+    window = add_purse(fsm, &from->purse, ledger, purse);
+    window->leaves_hour = from->leaves_hour;
+    window->marks = (uint8_t)from->marks;
+    fsm_set_untold(fsm, window, (unsigned)from->untold);
+    return true;
+}
+
+/* ---- lost ledgers ------------------------------------------------------------------------------------------------ */
+
+/* The money of current budgets that the ledger may still spend: all that can be given out twice. */
+static uint64_t money_held(const struct fsm *fsm, struct bytes ledger)
+{
+    uint64_t held = 0;
+    const struct fsm_ledger *known = fsm_ledger(fsm, ledger);
+    for (size_t i = 0; known != NULL && known->awaited && i < fsm->budgets.count; i++) { /* nobody knows: all of them */
+        const struct fsm_budget *budget = FSM_AT(fsm->budgets, fsm_budget, i);
+        held += purse_is_of_tokens(budget->kind) ? 0 : MIN_OF(budget->limit, UINT64_MAX - held);
+    }
+    for (size_t i = 0; held == 0 && i < fsm->windows.count; i++) {
+        const struct fsm_window *window = FSM_AT(fsm->windows, fsm_window, i);
+        const struct purse *purse = fsm_purse(window, ledger);
+        if (purse != NULL && !purse_is_of_tokens(window->kind) &&
+            window->window == purse_window(window->kind, fsm->hour) &&
+            fsm_budget(fsm, bytes_of_text(window->owner), window->kind) != NULL) {
+            held += MIN_OF(purse->ceiling - purse->spent, UINT64_MAX - held);
+        }
+    }
+    return held;
+}
+
+void fsm_apply_ledger_release(struct fsm *fsm, const struct proto_cmd_ledger_release *command,
+                              struct fsm_outcome *outcome)
+{
+    struct fsm_ledger *ledger = fsm_ledger_find(fsm, command->ledger);
+    const uint64_t held = money_held(fsm, command->ledger);
+    if (ledger == NULL) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "no such ledger");
+        return;
+    }
+    if (ledger->closed) {
+        fsm_refuse(outcome, STATUS_EXISTS, "ledger %s was released before", ledger->name);
+        return;
+    }
+    if (held > command->accepted) {
+        fsm_refuse(outcome, STATUS_CONFLICT, "ledger %s of router %s may still spend %llu.%010llu", ledger->name,
+                   ledger->router, (unsigned long long)(held / 10000000000), (unsigned long long)(held % 10000000000));
+        return;
+    }
+    for (size_t i = 0; i < fsm->windows.count; i++) {
+        struct fsm_window *window = FSM_AT(fsm->windows, fsm_window, i);
+        struct purse *purse = find_purse(window, command->ledger);
+        if (purse != NULL && purse->ceiling > purse->spent) {
+            window->held -= purse->ceiling - purse->spent;
+            purse->ceiling = purse->spent;
+            purse->version = (struct purse_version){fsm->incarnation, fsm->index};
+        }
+    }
+    ledger->closed = true;
+    fsm_await_no_more(fsm, ledger);
+}

@@ -1,0 +1,133 @@
+/* coordinator/state/fsm_changes.c: what operators want, as a whole: when it changed last, and changes of many things by one
+ * command.
+ *
+ * The commands of a cmd_apply are applied to a copy of the tables that they can change. The copy becomes the state if all
+ * of them could be applied, and is forgotten at the first that is refused. */
+#include <string.h>
+
+#include "base/crypto.h"
+#include "base/mem.h"
+#include "coordinator/state/fsm_rules.h"
+
+enum { CHANGE_ARENA_BYTES = 1 << 20 };
+
+bool fsm_is_wish(enum proto_opcode opcode)
+{
+    switch ((int)opcode) {
+    case PROTO_CMD_MODEL_PUT:
+    case PROTO_CMD_MODEL_REMOVE:
+    case PROTO_CMD_TENANT_PUT:
+    case PROTO_CMD_TENANT_REMOVE:
+    case PROTO_CMD_KEY_PUT:
+    case PROTO_CMD_KEY_REMOVE:
+    case PROTO_CMD_KEY_ROTATE:
+    case PROTO_CMD_KEY_REVOKE:
+    case PROTO_CMD_KEY_TIER:
+    case PROTO_CMD_NODE_PRICE:
+    case PROTO_CMD_NODE_LABELS:
+    case PROTO_CMD_NODE_COPIES:
+    case PROTO_CMD_BUDGET_PUT:
+    case PROTO_CMD_BUDGET_REMOVE:
+    case PROTO_CMD_LIMIT_PUT:
+    case PROTO_CMD_ALERT_PUT:
+        return true;
+    default:
+        return false;
+    }
+}
+
+bool fsm_ends_former_key(const struct fsm *fsm, const struct proto_message *command)
+{
+    char name[FSM_NAME_MAX + 1];
+    const struct bytes hash = command->any.cmd_key_remove.hash;
+    if (command->opcode != PROTO_CMD_KEY_REMOVE || hash.length != CRYPTO_HASH_BYTES) {
+        return false;
+    }
+    crypto_hex(name, hash.data, hash.length);
+    const struct fsm_key *key = fsm_table_find(&fsm->keys, name);
+    return key != NULL && key->replaced;
+}
+
+static struct fsm_table copy_table(const struct fsm_table *from, size_t size)
+{
+    struct fsm_table to = {.items = mem_new_array(void *, from->count + 1), .capacity = from->count + 1};
+    for (; to.count < from->count; to.count++) {
+        to.items[to.count] = mem_alloc(size);
+        memcpy(to.items[to.count], from->items[to.count], size);
+    }
+    return to;
+}
+
+/* What commands of operators can change; the rest of the copy is the state's own. */
+static void copy_tables(struct fsm *copy, const struct fsm *fsm)
+{
+    *copy = *fsm;
+    copy->nodes = copy_table(&fsm->nodes, sizeof(struct fsm_node));
+    copy->models = copy_table(&fsm->models, sizeof(struct fsm_model));
+    copy->replicas = copy_table(&fsm->replicas, sizeof(struct fsm_replica));
+    copy->tenants = copy_table(&fsm->tenants, sizeof(struct fsm_tenant));
+    copy->keys = copy_table(&fsm->keys, sizeof(struct fsm_key));
+    copy->budgets = copy_table(&fsm->budgets, sizeof(struct fsm_budget));
+    copy->windows = copy_table(&fsm->windows, sizeof(struct fsm_window)); /* their purses stay where they are */
+    copy->alerts = copy_table(&fsm->alerts, sizeof(struct fsm_alert));
+    for (size_t i = 0; i < copy->models.count; i++) {
+        struct fsm_model *model = FSM_AT(copy->models, fsm_model, i);
+        model->files = model->files != NULL ? mem_strdup(model->files) : NULL;
+    }
+    copy->key_ids = (struct fsm_table){0};
+    for (size_t i = 0; i < copy->keys.count; i++) {
+        struct fsm_key *key = FSM_AT(copy->keys, fsm_key, i);
+        fsm_key_enter(copy, key);
+        const struct fsm_key_model *models = key->models;
+        if (key->models_count > 0) {
+            key->models = mem_new_array(struct fsm_key_model, key->models_count);
+            memcpy(key->models, models, key->models_count * sizeof(*models));
+        }
+    }
+}
+
+static void free_tables(struct fsm *fsm)
+{
+    fsm_table_free(&fsm->nodes);
+    fsm_models_free(fsm);
+    fsm_table_free(&fsm->replicas);
+    fsm_table_free(&fsm->tenants);
+    fsm_keys_free(fsm);
+    fsm_table_free(&fsm->budgets);
+    fsm_table_free(&fsm->windows);
+    fsm_table_free(&fsm->alerts);
+}
+
+static void apply_one(struct fsm *fsm, struct bytes frame, uint64_t wall_s, struct fsm_outcome *outcome)
+{
+    const enum proto_opcode opcode = (enum proto_opcode)proto_peek_opcode(frame);
+    if (!fsm_is_wish(opcode)) {
+        fsm_refuse(outcome, STATUS_INVALID, "%s can't be one change of many", proto_opcode_name(opcode));
+        return;
+    }
+    struct arena arena;
+    arena_init(&arena, CHANGE_ARENA_BYTES);
+    fsm_apply_frame(fsm, frame, &(struct fsm_entry){.wall_s = wall_s, .arena = &arena, .is_inner = true}, outcome);
+    arena_free(&arena);
+}
+
+void fsm_apply_changes(struct fsm *fsm, const struct proto_cmd_apply *command, uint64_t wall_s,
+                       struct fsm_outcome *outcome)
+{
+    if (command->check_index != 0 && command->check_index < fsm->wanted_index) {
+        fsm_refuse(outcome, STATUS_CONFLICT, "what is wanted was changed since you looked, at index %llu",
+                   (unsigned long long)fsm->wanted_index);
+        return;
+    }
+    struct fsm copy;
+    copy_tables(&copy, fsm);
+    for (size_t i = 0; i < command->changes_count && outcome->status == STATUS_OK; i++) {
+        apply_one(&copy, command->changes[i].command, wall_s, outcome);
+    }
+    if (outcome->status == STATUS_OK) {
+        free_tables(fsm);
+        *fsm = copy;
+    } else {
+        free_tables(&copy);
+    }
+}

@@ -1,0 +1,72 @@
+/* coordinator/state/fsm_devices.c: what nodes compute on, and how many replicas of a model may share one. */
+#include <string.h>
+
+#include "coordinator/state/fsm_rules.h"
+#include "coordinator/state/fsm_view.h"
+
+struct proto_device *fsm_devices_told(const struct fsm_node *node, struct arena *arena)
+{
+    struct proto_device *devices = fsm_view_room(arena, node->devices_count, sizeof(*devices));
+    for (size_t i = 0; i < node->devices_count; i++) {
+        devices[i] = (struct proto_device){.kind = bytes_of_text(node->devices[i].kind),
+                                           .memory_bytes = node->devices[i].memory_bytes};
+    }
+    return devices;
+}
+
+bool fsm_take_devices(struct fsm_node *node, const struct proto_device *from, size_t count)
+{
+    bool differs = node->devices_count != count;
+    for (size_t i = 0; i < FSM_DEVICES_MAX; i++) {
+        struct fsm_device *to = &node->devices[i];
+        differs |= FSM_TAKE_TEXT(to->kind, i < count ? from[i].kind : (struct bytes){0});
+        differs |= fsm_take(&to->memory_bytes, i < count ? from[i].memory_bytes : 0);
+    }
+    node->devices_count = count;
+    return differs;
+}
+
+void fsm_apply_node_copies(struct fsm *fsm, const struct proto_cmd_node_copies *command, struct fsm_outcome *outcome)
+{
+    char name[FSM_NAME_MAX + 1];
+    struct fsm_node *node = fsm_name_of(command->name, name) ? fsm_table_find(&fsm->nodes, name) : NULL;
+    if (node == NULL) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "no such node");
+    } else if (fsm_take(&node->copies, command->copies)) {
+        fsm_touch(fsm);
+    }
+}
+
+/* Of the node's devices, those that the replica has. */
+static uint64_t devices_on(const struct fsm_replica *replica, const char *node)
+{
+    uint64_t devices = 0;
+    for (size_t i = 0; i < replica->stages_count; i++) {
+        devices |= strcmp(replica->stages[i].node, node) == 0 ? replica->stages[i].devices : 0;
+    }
+    return devices;
+}
+
+/* What leaves has its devices until it is gone: the agent waits for that. */
+bool fsm_node_has_place(const struct fsm *fsm, const struct fsm_node *node, const char *name, const char *model,
+                        uint64_t devices, struct fsm_outcome *outcome)
+{
+    const uint64_t most = node->copies > 0 ? node->copies : node->devices_count > 0 ? UINT64_MAX : 1;
+    uint64_t copies = 0;
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        const struct fsm_replica *other = FSM_AT(fsm->replicas, fsm_replica, i);
+        if (strcmp(other->name, name) == 0 || !fsm_replica_is_on(other, node->name)) {
+            continue;
+        }
+        if (strcmp(other->model, model) == 0 && ++copies >= most) {
+            fsm_refuse(outcome, STATUS_CONFLICT, "node %s runs %s already", node->name, other->name);
+            return false;
+        }
+        if (!other->leaving && (devices_on(other, node->name) & devices) != 0) {
+            fsm_refuse(outcome, STATUS_CONFLICT, "%s has a device of node %s that %s would take", other->name,
+                       node->name, name);
+            return false;
+        }
+    }
+    return true;
+}

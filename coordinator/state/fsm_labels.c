@@ -1,0 +1,90 @@
+/* coordinator/state/fsm_labels.c: labels of nodes, and what models ask of them, as the log and snapshots have them. */
+#include <string.h>
+
+#include "coordinator/state/fsm_rules.h"
+#include "coordinator/state/fsm_view.h"
+
+bool fsm_labels_read(const struct proto_name *names, size_t count, struct labels *out, struct fsm_outcome *outcome)
+{
+    *out = (struct labels){0};
+    for (size_t i = 0; i < count; i++) {
+        const char *fault = labels_fault(names[i].name);
+        if (fault != NULL || !labels_set(out, names[i].name) || out->count != i + 1) {
+            fsm_refuse(outcome, STATUS_INVALID, "%.*s %s", (int)names[i].name.length, (const char *)names[i].name.data,
+                       fault != NULL ? fault : "is there twice, or one too many");
+            return false;
+        }
+    }
+    return true;
+}
+
+struct proto_name *fsm_labels_told(const struct labels *labels, struct arena *arena)
+{
+    struct proto_name *names = fsm_view_room(arena, labels->count, sizeof(*names));
+    for (size_t i = 0; i < labels->count; i++) {
+        names[i].name = bytes_of_text(labels->list[i]);
+    }
+    return names;
+}
+
+bool fsm_take_labels(struct labels *to, const struct labels *from)
+{
+    const bool differs = memcmp(to, from, sizeof(*to)) != 0;
+    *to = *from;
+    return differs;
+}
+
+/* Whether all nodes of the replica have what is asked for, that one as if it had these labels. */
+static bool suits(const struct fsm *fsm, const struct fsm_replica *replica, const struct labels *on, const char *name,
+                  const struct labels *labels)
+{
+    for (size_t i = 0; i < replica->stages_count; i++) {
+        const struct fsm_node *node = fsm_node(fsm, replica->stages[i].node);
+        const bool is_that = name != NULL && strcmp(replica->stages[i].node, name) == 0;
+        if (node != NULL && !labels_have(is_that ? labels : &node->labels, on)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* What served in the place of one that could stay after all is no substitute any more, when that one has to go now. */
+static void forget_substitutes(struct fsm *fsm, const struct fsm_node *node, const struct labels *labels)
+{
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        const struct fsm_replica *before = fsm_replica(fsm, replica->instead_of);
+        const struct fsm_model *model = before != NULL ? fsm_model(fsm, before->model) : NULL;
+        if (model != NULL && suits(fsm, before, &model->on, NULL, NULL) &&
+            !suits(fsm, before, &model->on, node->name, labels)) {
+            memset(replica->instead_of, 0, sizeof(replica->instead_of));
+        }
+    }
+}
+
+void fsm_model_asks(struct fsm *fsm, const struct fsm_model *model, const struct labels *on)
+{
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        const struct fsm_replica *before = fsm_replica(fsm, replica->instead_of);
+        if (before != NULL && strcmp(before->model, model->name) == 0 && suits(fsm, before, &model->on, NULL, NULL) &&
+            !suits(fsm, before, on, NULL, NULL)) {
+            memset(replica->instead_of, 0, sizeof(replica->instead_of));
+        }
+    }
+}
+
+void fsm_apply_node_labels(struct fsm *fsm, const struct proto_cmd_node_labels *command, struct fsm_outcome *outcome)
+{
+    char name[FSM_NAME_MAX + 1];
+    struct labels labels;
+    struct fsm_node *node = fsm_name_of(command->name, name) ? fsm_table_find(&fsm->nodes, name) : NULL;
+    if (node == NULL) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "no such node");
+    } else if (fsm_labels_read(command->labels, command->labels_count, &labels, outcome)) {
+        forget_substitutes(fsm, node, &labels);
+        if (fsm_take_labels(&node->labels, &labels)) {
+            fsm_touch(fsm);
+        }
+    }
+}

@@ -1,0 +1,352 @@
+/* coordinator/state/fsm_members.c: the commands about members: which routers, nodes and operators there are, by their keys.
+ *
+ * Two of a role never share a name, and no two a key. Coordinators have files that name members, too: their leader puts what
+ * the log does not know yet, and a member that came so gets another key when a file says so. A key that was taken away is
+ * remembered: no file brings it back, but an operator can.
+ *
+ * A member changes its key by itself: it proves who it is with the one that it has. Both hold until its program has been heard
+ * with the new one and is silent with the other. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/mem.h"
+#include "coordinator/state/fsm_rules.h"
+#include "coordinator/state/fsm_view.h"
+
+static const struct {
+    const char *name;
+    size_t count_max;
+} roles[] = {[PROTO_MEMBER_COORDINATOR] = {"coordinator", 0},
+             [PROTO_MEMBER_ROUTER] = {"router", FSM_ROUTERS_MAX},
+             [PROTO_MEMBER_NODE] = {"node", FSM_NODES_MAX},
+             [PROTO_MEMBER_OPERATOR] = {"operator", FSM_OPERATORS_MAX}};
+
+const char *fsm_role_name(enum proto_member_role role)
+{
+    CHECK((size_t)role < COUNT_OF(roles));
+    return roles[role].name;
+}
+
+const char *fsm_member_name(const struct fsm_member *member)
+{
+    return member->name + strlen(roles[member->role].name) + 1;
+}
+
+/* "node/n1"; false: coordinators are none of ours, and the name must not be empty. */
+static bool name_of(uint64_t role, struct bytes name, char out[FSM_NAME_MAX + 1])
+{
+    if (role == PROTO_MEMBER_COORDINATOR || role >= COUNT_OF(roles) || name.length == 0) {
+        return false;
+    }
+    snprintf(out, FSM_NAME_MAX + 1, "%s/%.*s", roles[role].name, (int)name.length, (const char *)name.data);
+    return true;
+}
+
+static bool has_key(const uint8_t *key, const uint8_t other[FSM_CURVE_KEY_BYTES])
+{
+    return memcmp(key, other, FSM_CURVE_KEY_BYTES) == 0;
+}
+
+const struct fsm_member *fsm_member_of_key(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES])
+{
+    for (size_t i = 0; i < fsm->members.count; i++) {
+        const struct fsm_member *member = FSM_AT(fsm->members, fsm_member, i);
+        if (has_key(member->key, key) || (member->is_rotated && has_key(member->former_key, key))) {
+            return member;
+        }
+    }
+    return NULL;
+}
+
+static size_t count_role(const struct fsm *fsm, enum proto_member_role role)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < fsm->members.count; i++) {
+        count += FSM_AT(fsm->members, fsm_member, i)->role == role;
+    }
+    return count;
+}
+
+/* ---- keys that were taken away ----------------------------------------------------------------------------------- */
+
+/* Its place; removed_keys_count: it is not there. */
+static size_t find_removed(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES])
+{
+    size_t at = 0;
+    while (at < fsm->removed_keys_count && !has_key(fsm->removed_keys[at].key, key)) {
+        at++;
+    }
+    return at;
+}
+
+bool fsm_key_was_removed(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES])
+{
+    return find_removed(fsm, key) < fsm->removed_keys_count;
+}
+
+static void forget_removed(struct fsm *fsm, size_t at)
+{
+    if (at < fsm->removed_keys_count) {
+        memmove(&fsm->removed_keys[at], &fsm->removed_keys[at + 1],
+                (--fsm->removed_keys_count - at) * sizeof(*fsm->removed_keys));
+    }
+}
+
+void fsm_remember_removed(struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES])
+{
+    if (fsm->removed_keys == NULL) {
+        fsm->removed_keys = mem_new_array(struct fsm_removed_key, FSM_REMOVED_KEYS_MAX);
+    }
+    forget_removed(fsm, find_removed(fsm, key));
+    if (fsm->removed_keys_count == FSM_REMOVED_KEYS_MAX) {
+        forget_removed(fsm, 0);
+    }
+    memcpy(fsm->removed_keys[fsm->removed_keys_count++].key, key, FSM_CURVE_KEY_BYTES);
+}
+
+static void remember_keys(struct fsm *fsm, const struct fsm_member *member)
+{
+    fsm_remember_removed(fsm, member->key);
+    if (member->is_rotated) {
+        fsm_remember_removed(fsm, member->former_key);
+    }
+}
+
+/* ---- commands ---------------------------------------------------------------------------------------------------- */
+
+bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, struct fsm_outcome *outcome)
+{
+    char name[FSM_NAME_MAX + 1];
+    if (from->key.length != FSM_CURVE_KEY_BYTES || !name_of(from->role, from->name, name)) {
+        fsm_refuse(outcome, STATUS_INVALID, "a member needs a role, a name and a key; coordinators are none of these");
+        return false;
+    }
+    const struct fsm_member *known = fsm_table_find(&fsm->members, name);
+    const struct fsm_member *holder = fsm_member_of_key(fsm, from->key.data);
+    const struct fsm_coordinator *coordinator = fsm_coordinator_of_key(fsm, from->key.data);
+    const size_t count_max = roles[from->role].count_max;
+    if (coordinator != NULL || (holder != NULL && holder != known)) {
+        fsm_refuse(outcome, STATUS_EXISTS, "that key is %s%s's", coordinator != NULL ? "coordinator/" : "",
+                   coordinator != NULL ? coordinator->name : holder->name);
+    } else if (known != NULL && holder == NULL && !(known->from_file && from->from_file)) {
+        fsm_refuse(outcome, STATUS_EXISTS, "there is a %s already, with another key", name);
+    } else if (from->from_file && fsm_key_was_removed(fsm, from->key.data)) {
+        fsm_refuse(outcome, STATUS_CONFLICT, "the key of %s was removed", name);
+    } else if (known == NULL && count_role(fsm, (enum proto_member_role)from->role) >= count_max) {
+        fsm_refuse(outcome, STATUS_LIMIT, "no room for %s: %zu are the most", name, count_max);
+    } else {
+        return true;
+    }
+    return false;
+}
+
+bool fsm_wants_member(const struct fsm *fsm, const struct proto_member *from)
+{
+    struct fsm_outcome outcome;
+    return fsm_may_put_member(fsm, from, &outcome) && fsm_member_of_key(fsm, from->key.data) == NULL;
+}
+
+/* Engines let routers and operators in: all agents have to hear of those. */
+static void touch_members(struct fsm *fsm, enum proto_member_role role)
+{
+    fsm->members_index = fsm->index;
+    if (role != PROTO_MEMBER_NODE) {
+        fsm_reassign_all(fsm);
+    }
+}
+
+void fsm_put_member(struct fsm *fsm, const struct proto_member *from, struct fsm_outcome *outcome)
+{
+    char name[FSM_NAME_MAX + 1];
+    if (!fsm_may_put_member(fsm, from, outcome) || !name_of(from->role, from->name, name)) {
+        return;
+    }
+    const bool was_there = fsm_table_find(&fsm->members, name) != NULL;
+    struct fsm_member *member = fsm_table_put(&fsm->members, name, sizeof(*member));
+    member->role = (enum proto_member_role)from->role;
+    member->from_file = from->from_file && (!was_there || member->from_file);
+    if (was_there && fsm_member_of_key(fsm, from->key.data) == member) {
+        return;
+    }
+    if (was_there) {
+        remember_keys(fsm, member);
+        member->is_rotated = false;
+    }
+    forget_removed(fsm, find_removed(fsm, from->key.data));
+    memcpy(member->key, from->key.data, sizeof(member->key));
+    touch_members(fsm, member->role);
+}
+
+static bool may_remove(const struct fsm *fsm, const struct fsm_member *member, const char *who,
+                       struct fsm_outcome *outcome)
+{
+    const char *name = fsm_member_name(member);
+    for (size_t i = 0; member->role == PROTO_MEMBER_NODE && i < fsm->replicas.count; i++) {
+        const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        if (fsm_replica_is_on(replica, name)) {
+            fsm_refuse(outcome, STATUS_BUSY, "%s is placed on %s", replica->name, name);
+            return false;
+        }
+    }
+    if (member->role == PROTO_MEMBER_OPERATOR && count_role(fsm, PROTO_MEMBER_OPERATOR) == 1) {
+        fsm_refuse(outcome, STATUS_DENIED, "%s is the last operator: nobody could change anything any more", name);
+        return false;
+    }
+    if (member->role == PROTO_MEMBER_OPERATOR && who != NULL && strcmp(who, name) == 0) {
+        fsm_refuse(outcome, STATUS_DENIED, "%s can't remove itself: let another operator do it", name);
+        return false;
+    }
+    return true;
+}
+
+void fsm_apply_member_remove(struct fsm *fsm, const struct proto_cmd_member_remove *command, const char *who,
+                             struct fsm_outcome *outcome)
+{
+    char name[FSM_NAME_MAX + 1];
+    const struct fsm_member *member =
+        name_of(command->role, command->name, name) ? fsm_table_find(&fsm->members, name) : NULL;
+    if (member == NULL) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "no such member");
+        return;
+    }
+    if (!may_remove(fsm, member, who, outcome)) {
+        return;
+    }
+    const enum proto_member_role role = member->role;
+    if (role == PROTO_MEMBER_NODE && fsm_node(fsm, fsm_member_name(member)) != NULL) {
+        fsm_table_remove(&fsm->nodes, fsm_member_name(member));
+        fsm_touch(fsm);
+    }
+    remember_keys(fsm, member);
+    fsm_table_remove(&fsm->members, name);
+    touch_members(fsm, role);
+}
+
+/* ---- keys that change -------------------------------------------------------------------------------------------- */
+
+static bool is_free(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES])
+{
+    return fsm_member_of_key(fsm, key) == NULL && fsm_coordinator_of_key(fsm, key) == NULL &&
+           fsm_token_of_key(fsm, key) == NULL && !fsm_key_was_removed(fsm, key);
+}
+
+bool fsm_wants_rotation(const struct fsm *fsm, const struct proto_cmd_member_rotate *command,
+                        struct fsm_outcome *outcome)
+{
+    const struct fsm_member *member =
+        command->from.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(fsm, command->from.data) : NULL;
+    if (member == NULL || command->key.length != FSM_CURVE_KEY_BYTES) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "no member has that key");
+        return false;
+    }
+    const bool asks_with_new = has_key(member->key, command->from.data);
+    if (member->is_rotated && asks_with_new) {
+        fsm_refuse(outcome, STATUS_BUSY, "%s has a new key, and its program has not changed over to it yet",
+                   member->name);
+    } else if (has_key(member->key, command->key.data) || has_key(command->from.data, command->key.data)) {
+        *outcome = (struct fsm_outcome){.status = STATUS_OK, .index = fsm->index}; /* as it is */
+    } else if (!is_free(fsm, command->key.data)) {
+        fsm_refuse(outcome, STATUS_EXISTS, "the new key of %s is in use already, or was removed", member->name);
+    } else {
+        return true;
+    }
+    return false;
+}
+
+/* Whoever still has the former key only has lost the new one, or never got so far as to use it. */
+void fsm_apply_member_rotate(struct fsm *fsm, const struct proto_cmd_member_rotate *command,
+                             struct fsm_outcome *outcome)
+{
+    if (!fsm_wants_rotation(fsm, command, outcome)) {
+        return;
+    }
+    struct fsm_member *member = fsm_table_find(&fsm->members, fsm_member_of_key(fsm, command->from.data)->name);
+    if (member->is_rotated) {
+        fsm_remember_removed(fsm, member->key);
+    } else {
+        memcpy(member->former_key, member->key, sizeof(member->former_key));
+        member->is_rotated = true;
+    }
+    memcpy(member->key, command->key.data, sizeof(member->key));
+    touch_members(fsm, member->role);
+}
+
+void fsm_apply_member_settle(struct fsm *fsm, const struct proto_cmd_member_settle *command,
+                             struct fsm_outcome *outcome)
+{
+    const struct fsm_member *found =
+        command->key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(fsm, command->key.data) : NULL;
+    if (found == NULL || has_key(found->key, command->key.data)) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "that is no member's former key");
+        return;
+    }
+    struct fsm_member *member = fsm_table_find(&fsm->members, found->name);
+    member->is_rotated = false;
+    fsm_remember_removed(fsm, member->former_key);
+    touch_members(fsm, member->role);
+}
+
+/* ---- snapshots --------------------------------------------------------------------------------------------------- */
+
+bool fsm_member_take(struct fsm *fsm, const struct proto_member *from)
+{
+    char name[FSM_NAME_MAX + 1];
+    if (from->key.length != FSM_CURVE_KEY_BYTES || !name_of(from->role, from->name, name) ||
+        fsm_table_find(&fsm->members, name) != NULL ||
+        count_role(fsm, (enum proto_member_role)from->role) >= roles[from->role].count_max) {
+        return false;
+    }
+    struct fsm_member *member = fsm_table_put(&fsm->members, name, sizeof(*member));
+    member->role = (enum proto_member_role)from->role;
+    member->from_file = from->from_file;
+    memcpy(member->key, from->key.data, sizeof(member->key));
+    member->is_rotated = from->former_key.length == FSM_CURVE_KEY_BYTES;
+    if (member->is_rotated) {
+        memcpy(member->former_key, from->former_key.data, sizeof(member->former_key));
+    }
+    return true;
+}
+
+bool fsm_removed_key_take(struct fsm *fsm, const struct proto_removed_key *from)
+{
+    if (from->key.length != FSM_CURVE_KEY_BYTES || fsm->removed_keys_count == FSM_REMOVED_KEYS_MAX) {
+        return false;
+    }
+    fsm_remember_removed(fsm, from->key.data);
+    return true;
+}
+
+struct proto_member *fsm_members_told(const struct fsm *fsm, struct arena *arena)
+{
+    struct proto_member *list = fsm_view_room(arena, fsm->members.count, sizeof(*list));
+    for (size_t i = 0; i < fsm->members.count; i++) {
+        const struct fsm_member *from = FSM_AT(fsm->members, fsm_member, i);
+        list[i] = (struct proto_member){
+            .role = from->role,
+            .name = bytes_of_text(fsm_member_name(from)),
+            .key = bytes_of(from->key, sizeof(from->key)),
+            .from_file = from->from_file,
+            .former_key = from->is_rotated ? bytes_of(from->former_key, sizeof(from->former_key)) : (struct bytes){0}};
+    }
+    return list;
+}
+
+struct proto_removed_key *fsm_removed_keys_told(const struct fsm *fsm, struct arena *arena)
+{
+    struct proto_removed_key *list = fsm_view_room(arena, fsm->removed_keys_count, sizeof(*list));
+    for (size_t i = 0; i < fsm->removed_keys_count; i++) {
+        list[i].key = bytes_of(fsm->removed_keys[i].key, sizeof(fsm->removed_keys[i].key));
+    }
+    return list;
+}
+
+void fsm_members_free(struct fsm *fsm)
+{
+    fsm_table_free(&fsm->members);
+    fsm_table_free(&fsm->tokens);
+    mem_free(fsm->removed_keys);
+    fsm->removed_keys = NULL;
+    fsm->removed_keys_count = 0;
+}

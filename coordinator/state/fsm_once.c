@@ -1,0 +1,86 @@
+/* coordinator/state/fsm_once.c: operators' commands, which are applied once however often they stand in the log.
+ *
+ * An operator who hears nothing asks again, perhaps another leader, and both copies may be committed. The state keeps the
+ * outcomes of the last FSM_OUTCOMES_MAX commands: a copy of one of these gets its outcome and changes nothing. All copies
+ * stand in the log behind the index that the operator had seen before it asked first. So a command whose seen_index is
+ * not below what has been forgotten can't have a forgotten copy, and any other one is refused: nobody knows whether it
+ * was applied. */
+#include <string.h>
+
+#include "base/mem.h"
+#include "coordinator/state/fsm_rules.h"
+
+const struct fsm_recorded *fsm_recorded(const struct fsm *fsm, size_t position)
+{
+    return &fsm->outcomes[(fsm->outcomes_first + position) % FSM_OUTCOMES_MAX];
+}
+
+void fsm_record(struct fsm *fsm, const struct fsm_recorded *outcome, const char *detail)
+{
+    if (fsm->outcomes == NULL) {
+        fsm->outcomes = mem_new_array(struct fsm_recorded, FSM_OUTCOMES_MAX);
+    }
+    if (fsm->outcomes_count == FSM_OUTCOMES_MAX) {
+        fsm->forgotten_index = fsm->outcomes[fsm->outcomes_first].index;
+        mem_free(fsm->outcomes[fsm->outcomes_first].detail);
+        fsm->outcomes_first = (fsm->outcomes_first + 1) % FSM_OUTCOMES_MAX;
+        fsm->outcomes_count--;
+    }
+    struct fsm_recorded *to = &fsm->outcomes[(fsm->outcomes_first + fsm->outcomes_count++) % FSM_OUTCOMES_MAX];
+    *to = *outcome;
+    to->detail = detail[0] != '\0' ? mem_strdup(detail) : NULL;
+}
+
+void fsm_outcomes_free(struct fsm *fsm)
+{
+    for (size_t i = 0; i < fsm->outcomes_count; i++) {
+        mem_free(fsm_recorded(fsm, i)->detail);
+    }
+    mem_free(fsm->outcomes);
+    fsm->outcomes = NULL;
+    fsm->outcomes_count = fsm->outcomes_first = 0;
+}
+
+static const struct fsm_recorded *find(const struct fsm *fsm, uint64_t client, uint64_t sequence)
+{
+    for (size_t i = fsm->outcomes_count; i-- > 0;) { /* repetitions mostly come soon */
+        const struct fsm_recorded *recorded = fsm_recorded(fsm, i);
+        if (recorded->client == client && recorded->sequence == sequence) {
+            return recorded;
+        }
+    }
+    return NULL;
+}
+
+void fsm_apply_once(struct fsm *fsm, const struct proto_cmd_once *command, struct arena *arena,
+                    struct fsm_outcome *outcome)
+{
+    const struct fsm_recorded *before = find(fsm, command->client, command->sequence);
+    if (before != NULL) {
+        outcome->index = before->index;
+        outcome->status = before->status;
+        if (before->detail != NULL) {
+            fsm_refuse(outcome, before->status, "%s", before->detail);
+        }
+        return;
+    }
+    if (command->seen_index >= fsm->index) {
+        fsm_refuse(outcome, STATUS_INVALID, "a command that has seen index %llu can't stand at %llu",
+                   (unsigned long long)command->seen_index, (unsigned long long)fsm->index);
+        return;
+    }
+    if (command->seen_index < fsm->forgotten_index) {
+        fsm_refuse(outcome, STATUS_CONFLICT,
+                   "it is not known whether this was applied before: only the last %d commands are remembered; look at "
+                   "what there is, then give the command once more",
+                   FSM_OUTCOMES_MAX);
+        return;
+    }
+    char who[FSM_NAME_MAX + 1];
+    FSM_SET(who, command->who);
+    const struct fsm_entry entry = {.wall_s = command->wall_s, .arena = arena, .is_inner = true, .who = who};
+    fsm_apply_frame(fsm, command->command, &entry, outcome);
+    const struct fsm_recorded recorded = {
+        .client = command->client, .sequence = command->sequence, .index = fsm->index, .status = outcome->status};
+    fsm_record(fsm, &recorded, outcome->detail);
+}

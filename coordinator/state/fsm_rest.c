@@ -1,0 +1,142 @@
+/* coordinator/state/fsm_rest.c: the commands about nodes that rest and go: what operators want of a node, replicas that leave
+ * one, and nodes that are forgotten.
+ *
+ * A node that rests is about to start anew, with newer programs perhaps. It is told to run nothing, and so are the other nodes
+ * of chains that it has a stage of; all of it stays placed where it is. The rest ends with the next incarnation of its agent, or
+ * when the leader says that it has taken too long. */
+#include <string.h>
+
+#include "coordinator/state/fsm_rules.h"
+
+static struct fsm_node *find_node(struct fsm *fsm, struct bytes text, struct fsm_outcome *outcome)
+{
+    char name[FSM_NAME_MAX + 1];
+    struct fsm_node *node = fsm_name_of(text, name) ? fsm_table_find(&fsm->nodes, name) : NULL;
+    if (node == NULL) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "no such node");
+    }
+    return node;
+}
+
+static bool drains_already(const struct fsm *fsm, const struct fsm_replica *replica)
+{
+    for (size_t i = 0; i < replica->stages_count; i++) {
+        const struct fsm_node *node = fsm_node(fsm, replica->stages[i].node);
+        if (node != NULL && node->wish == PROTO_WISH_DRAINING) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A drain that was called off has left substitutes that serve beside those whose places they were to take. This one needs
+ * others. */
+static void forget_substitutes(struct fsm *fsm, const char *node)
+{
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        const struct fsm_replica *before = fsm_replica(fsm, replica->instead_of);
+        if (before != NULL && fsm_replica_is_on(before, node) && !drains_already(fsm, before)) {
+            memset(replica->instead_of, 0, sizeof(replica->instead_of));
+        }
+    }
+}
+
+bool fsm_replica_rests(const struct fsm *fsm, const struct fsm_replica *replica)
+{
+    for (size_t i = 0; i < replica->stages_count; i++) {
+        const struct fsm_node *node = fsm_node(fsm, replica->stages[i].node);
+        if (node != NULL && node->wish == PROTO_WISH_RESTING) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* All that have a part in what it runs are told anew. */
+static void reassign_node(struct fsm *fsm, const char *node)
+{
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        if (fsm_replica_is_on(replica, node)) {
+            fsm_reassign(fsm, fsm->index, replica->model);
+        }
+    }
+}
+
+void fsm_end_rest(struct fsm *fsm, struct fsm_node *node)
+{
+    node->wish = PROTO_WISH_OPEN;
+    node->drain_end_s = 0;
+    reassign_node(fsm, node->name);
+    fsm_touch(fsm);
+}
+
+void fsm_apply_node_wish(struct fsm *fsm, const struct proto_cmd_node_wish *command, uint64_t wall_s,
+                         struct fsm_outcome *outcome)
+{
+    struct fsm_node *node = find_node(fsm, command->name, outcome);
+    const bool drains = command->wish == PROTO_WISH_DRAINING, rests = command->wish == PROTO_WISH_RESTING;
+    const bool has_end = (drains || rests) && command->deadline_s != 0;
+    if (node == NULL) {
+        return;
+    }
+    if (rests && !has_end) {
+        fsm_refuse(outcome, STATUS_INVALID, "a rest needs a deadline");
+        return;
+    }
+    if (has_end && wall_s == 0) {
+        fsm_refuse(outcome, STATUS_BUSY, "the coordinators have not agreed on the time yet: try again in a moment");
+        return;
+    }
+    if (drains) {
+        forget_substitutes(fsm, node->name);
+    }
+    const bool rested = node->wish == PROTO_WISH_RESTING;
+    bool differs = node->wish != (enum proto_node_wish)command->wish;
+    node->wish = (enum proto_node_wish)command->wish;
+    differs |= fsm_take(&node->drain_end_s, has_end ? wall_s + command->deadline_s : 0);
+    differs |= fsm_take_flag(&node->accepts_loss, drains && command->accepts_loss);
+    if (rested != rests) {
+        reassign_node(fsm, node->name);
+    }
+    if (node->wish == PROTO_WISH_OPEN) { /* logs from before there were wishes may have it drained */
+        differs |= fsm_take_flag(&node->drained, false);
+        node->state = node->state == PROTO_NODE_DRAINING ? PROTO_NODE_UP : node->state;
+    }
+    if (differs) {
+        fsm_touch(fsm);
+    }
+}
+
+/* What it ran is lost for the log, and placed again in a new epoch: should the node come back, it ends what it has. */
+void fsm_apply_node_remove(struct fsm *fsm, const struct proto_cmd_node_remove *command, struct fsm_outcome *outcome)
+{
+    const struct fsm_node *node = find_node(fsm, command->name, outcome);
+    for (size_t i = 0; node != NULL && !command->is_dead && i < fsm->replicas.count; i++) {
+        const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        if (fsm_replica_is_on(replica, node->name)) {
+            fsm_refuse(outcome, STATUS_CONFLICT, "%s is placed on %s", replica->name, node->name);
+            return;
+        }
+    }
+    if (node != NULL) {
+        fsm_lose_replicas(fsm, node->name, "was removed");
+        fsm_table_remove(&fsm->nodes, node->name);
+        fsm_touch(fsm);
+    }
+}
+
+void fsm_apply_replica_leave(struct fsm *fsm, const struct proto_cmd_replica_leave *command,
+                             struct fsm_outcome *outcome)
+{
+    char name[FSM_NAME_MAX + 1];
+    struct fsm_replica *replica = fsm_name_of(command->replica, name) ? fsm_table_find(&fsm->replicas, name) : NULL;
+    if (replica == NULL) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "no such replica");
+    } else if (fsm_epoch_holds(fsm, name, command->expected_epoch, outcome) && fsm_take_flag(&replica->leaving, true)) {
+        fsm_reassign(fsm, fsm->index, replica->model); /* its nodes are told to run it no more */
+        fsm_deal_roles(fsm, replica->model, false);
+        fsm_touch(fsm);
+    }
+}

@@ -1,0 +1,257 @@
+/* coordinator/state/fsm_rules: what the files of the state machine share: one function per command, each checking all rules
+ * before it changes anything, and the helpers that they use. Private to fsm*.c.
+ *
+ * Whoever changes something that the VIEW shows says so by fsm_touch; nothing else may, since routers fetch and store a
+ * view for every touch. The setters fsm_take* answer whether the value was another one. */
+#ifndef SHOAL_COORDINATOR_STATE_FSM_RULES_H
+#define SHOAL_COORDINATOR_STATE_FSM_RULES_H
+
+#include "base/arena.h"
+#include "coordinator/state/fsm.h"
+#include "coordinator/state/fsm_table.h"
+
+void fsm_refuse(struct fsm_outcome *outcome, enum status status, const char *format, ...) PRINTF_LIKE(3, 4);
+/* A name as a zero-terminated string; the codec bounds its length. False when it is empty. */
+bool fsm_name_of(struct bytes text, char name[FSM_NAME_MAX + 1]);
+/* The item of that name, made if there is room; NULL (and refused) otherwise. */
+void *fsm_put(struct fsm_table *table, const char *name, size_t size, size_t count_max, struct fsm_outcome *outcome);
+
+/* True: they were others. There is room for them. */
+bool fsm_model_take_aliases(struct fsm_model *model, const struct proto_name *names, size_t count);
+
+/* True: they were others. */
+bool fsm_model_take_files(struct fsm_model *model, struct bytes files);
+void fsm_models_free(struct fsm *fsm);
+
+/* What routers know has changed with the command that is being applied. */
+static inline void fsm_touch(struct fsm *fsm)
+{
+    fsm->view_index = fsm->index;
+}
+
+static inline bool fsm_take(uint64_t *to, uint64_t from)
+{
+    const bool differs = *to != from;
+    *to = from;
+    return differs;
+}
+
+static inline bool fsm_take_flag(bool *to, bool from)
+{
+    const bool differs = *to != from;
+    *to = from;
+    return differs;
+}
+
+#define FSM_TAKE_TEXT(field, text) fsm_take_text((field), sizeof(field), (text))
+bool fsm_take_text(char *to, size_t to_size, struct bytes text);
+
+/* The nodes of the model's replicas have to be told: of their own, or of siblings and peers. Called on both sides of a
+ * change of who they are. */
+void fsm_reassign(struct fsm *fsm, uint64_t index, const char *model);
+
+/* All nodes have to be told. */
+void fsm_reassign_all(struct fsm *fsm);
+
+/* How a command came: what it may do and know besides its own fields. */
+struct fsm_entry {
+    uint64_t wall_s;     /* what a majority of clocks says; 0: not known */
+    struct arena *arena; /* for what is decoded */
+    bool is_inner;       /* it stood in a cmd_once */
+    const char *who;     /* gave it, for the history; "": the cluster itself; NULL: it is a part of another */
+};
+void fsm_apply_frame(struct fsm *fsm, struct bytes frame, const struct fsm_entry *entry, struct fsm_outcome *outcome);
+
+/* fsm_once.c */
+void fsm_apply_once(struct fsm *fsm, const struct proto_cmd_once *command, struct arena *arena,
+                    struct fsm_outcome *outcome);
+const struct fsm_recorded *fsm_recorded(const struct fsm *fsm, size_t position); /* oldest first */
+/* Remembers it with a copy of `detail`, and forgets the oldest one where there are too many. */
+void fsm_record(struct fsm *fsm, const struct fsm_recorded *outcome, const char *detail);
+void fsm_outcomes_free(struct fsm *fsm);
+
+/* fsm_place.c */
+void fsm_apply_node(struct fsm *fsm, const struct proto_cmd_node *command, struct fsm_outcome *outcome);
+void fsm_apply_place(struct fsm *fsm, uint64_t index, const struct proto_cmd_place *command,
+                     struct fsm_outcome *outcome);
+void fsm_apply_unplace(struct fsm *fsm, uint64_t index, const struct proto_cmd_unplace *command,
+                       struct fsm_outcome *outcome);
+void fsm_apply_replica_state(struct fsm *fsm, const struct proto_cmd_replica_state *command,
+                             struct fsm_outcome *outcome);
+
+/* fsm_labels.c. False: refused, with what is wrong. */
+bool fsm_labels_read(const struct proto_name *names, size_t count, struct labels *out, struct fsm_outcome *outcome);
+struct proto_name *fsm_labels_told(const struct labels *labels, struct arena *arena); /* labels->count of them */
+bool fsm_take_labels(struct labels *to, const struct labels *from);                   /* true: they differed */
+/* Before a model asks for other labels: what has to go because of it gets substitutes of its own. */
+void fsm_model_asks(struct fsm *fsm, const struct fsm_model *model, const struct labels *on);
+void fsm_apply_node_labels(struct fsm *fsm, const struct proto_cmd_node_labels *command, struct fsm_outcome *outcome);
+
+/* fsm_devices.c */
+struct proto_device *fsm_devices_told(const struct fsm_node *node, struct arena *arena);     /* devices_count of them */
+bool fsm_take_devices(struct fsm_node *node, const struct proto_device *from, size_t count); /* true: they differed */
+void fsm_apply_node_copies(struct fsm *fsm, const struct proto_cmd_node_copies *command, struct fsm_outcome *outcome);
+/* Whether the replica's stage may come to the node, with these devices of it. False, and refused: others are there. */
+bool fsm_node_has_place(const struct fsm *fsm, const struct fsm_node *node, const char *replica, const char *model,
+                        uint64_t devices, struct fsm_outcome *outcome);
+void fsm_apply_node_price(struct fsm *fsm, const struct proto_cmd_node_price *command, struct fsm_outcome *outcome);
+/* False, and refused: the replica has another epoch than the proposer saw. */
+bool fsm_epoch_holds(const struct fsm *fsm, const char *name, uint64_t expected, struct fsm_outcome *outcome);
+/* What has a stage on that node is lost, since the node "is down". */
+/* fsm_rest.c. Its agent has started anew. */
+void fsm_end_rest(struct fsm *fsm, struct fsm_node *node);
+void fsm_lose_replicas(struct fsm *fsm, const char *node, const char *why);
+/* Gives roles that nobody has to replicas that have none, the first ones first; `anew`: nobody has one any more. */
+void fsm_deal_roles(struct fsm *fsm, const char *name, bool anew);
+/* Takes the replica away; whoever was to take its place is now there instead of the one whose place it had. */
+void fsm_forget_replica(struct fsm *fsm, const char *name);
+
+/* fsm_rest.c. wall_s: what a majority of clocks says; 0: not known. */
+void fsm_apply_node_wish(struct fsm *fsm, const struct proto_cmd_node_wish *command, uint64_t wall_s,
+                         struct fsm_outcome *outcome);
+void fsm_apply_node_remove(struct fsm *fsm, const struct proto_cmd_node_remove *command, struct fsm_outcome *outcome);
+void fsm_apply_replica_leave(struct fsm *fsm, const struct proto_cmd_replica_leave *command,
+                             struct fsm_outcome *outcome);
+
+/* fsm_usage.c */
+void fsm_apply_usage(struct fsm *fsm, const struct proto_cmd_usage *command, struct fsm_outcome *outcome);
+/* From a snapshot; false: no state has such a row. */
+bool fsm_usage_take(struct fsm *fsm, const struct proto_kept_usage *from);
+struct proto_usage_row fsm_usage_row(const struct fsm_usage *usage); /* its texts are the row's own */
+void fsm_usage_free(struct fsm *fsm);
+struct fsm_ledger *fsm_ledger_find(const struct fsm *fsm, struct bytes id);
+/* The ledger of that id (16 bytes), made if there is room, or refused: the cluster has just heard of it. */
+struct fsm_ledger *fsm_ledger_put(struct fsm *fsm, struct bytes id, struct bytes router, struct fsm_outcome *outcome);
+
+/* fsm_budgets.c */
+void fsm_apply_budget_put(struct fsm *fsm, const struct proto_cmd_budget_put *command, struct fsm_outcome *outcome);
+void fsm_apply_budget_remove(struct fsm *fsm, const struct proto_cmd_budget_remove *command,
+                             struct fsm_outcome *outcome);
+void fsm_apply_purses(struct fsm *fsm, const struct proto_cmd_purses *command, struct fsm_outcome *outcome);
+void fsm_apply_ledger_release(struct fsm *fsm, const struct proto_cmd_ledger_release *command,
+                              struct fsm_outcome *outcome);
+struct fsm_window *fsm_window_find(const struct fsm *fsm, struct bytes owner, enum purse_kind kind, uint64_t window);
+/* "tenant/NAME" or "key/ID". */
+struct fsm_owner {
+    char text[FSM_OWNER_MAX + 1];
+};
+struct fsm_owner fsm_owner_of_tenant(const char *name);
+struct fsm_owner fsm_owner_of_key(const char *id);
+bool fsm_has_owner(struct fsm *fsm, struct fsm_owner owner);
+uint64_t fsm_budgets_of(const struct fsm *fsm, struct fsm_owner owner); /* as fsm_tenant has them */
+void fsm_budgets_remove(struct fsm *fsm, struct fsm_owner owner);       /* which has gone */
+void fsm_budgets_turn(struct fsm *fsm);                                 /* the hour is another one */
+void fsm_purses_forgotten(struct fsm *fsm, struct bytes ledger);        /* that its router did not state */
+/* From a snapshot, after tenants, keys and ledgers; false: no state has such a one. */
+bool fsm_budget_take(struct fsm *fsm, const struct proto_kept_budget *from);
+bool fsm_purse_take(struct fsm *fsm, const struct proto_kept_purse *from);
+void fsm_budgets_free(struct fsm *fsm);
+
+/* fsm_restated.c. hour: of the restore, by the clocks. */
+void fsm_begin_restored(struct fsm *fsm, uint64_t hour);
+void fsm_ledger_stated(struct fsm *fsm, struct bytes ledger); /* all its purses */
+void fsm_await_no_more(struct fsm *fsm, struct fsm_ledger *ledger);
+
+/* fsm_changes.c */
+/* Whether it takes an earlier hash of a rotated key away, whose time is over: that changes nothing that anybody wants. */
+bool fsm_ends_former_key(const struct fsm *fsm, const struct proto_message *command);
+void fsm_apply_changes(struct fsm *fsm, const struct proto_cmd_apply *command, uint64_t wall_s,
+                       struct fsm_outcome *outcome);
+
+/* fsm_alerts.c */
+void fsm_apply_alert_put(struct fsm *fsm, const struct proto_cmd_alert_put *command, struct fsm_outcome *outcome);
+void fsm_apply_budget_told(struct fsm *fsm, const struct proto_cmd_budget_told *command, struct fsm_outcome *outcome);
+/* What is spent of a current window, or its budget's limit, has changed. `is_used_up`: as in purse_marks. */
+void fsm_mark(struct fsm *fsm, struct fsm_window *window, uint64_t limit, bool is_used_up);
+void fsm_set_untold(struct fsm *fsm, struct fsm_window *window, unsigned marks);
+bool fsm_alert_remove(struct fsm *fsm, const char *owner);                   /* false: there was none */
+bool fsm_alert_take(struct fsm *fsm, const struct proto_budget_alert *from); /* from a snapshot, as above */
+
+/* fsm_history.c */
+/* What the command will touch, as it is now; false: it is none that the history has. To be freed where it is true. */
+bool fsm_past_take(const struct fsm *fsm, const struct proto_message *command, struct buf *past);
+/* Adds the command that was applied, if it changed what is wanted, and frees `past`. */
+void fsm_history_add(struct fsm *fsm, const struct fsm_entry *entry, const char *command, struct buf *past);
+struct proto_kept_change *fsm_history_told(const struct fsm *fsm, struct arena *arena);
+bool fsm_history_take(struct fsm *fsm,
+                      const struct proto_kept_change *from); /* from a snapshot; false: it has too many */
+void fsm_history_free(struct fsm *fsm);
+
+/* fsm_members.c. who: gives the command, as in fsm_entry. */
+void fsm_apply_member_remove(struct fsm *fsm, const struct proto_cmd_member_remove *command, const char *who,
+                             struct fsm_outcome *outcome);
+/* The rules of a put, refused with the reason; and what it does. */
+void fsm_apply_member_rotate(struct fsm *fsm, const struct proto_cmd_member_rotate *command,
+                             struct fsm_outcome *outcome);
+void fsm_apply_member_settle(struct fsm *fsm, const struct proto_cmd_member_settle *command,
+                             struct fsm_outcome *outcome);
+bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, struct fsm_outcome *outcome);
+void fsm_put_member(struct fsm *fsm, const struct proto_member *from, struct fsm_outcome *outcome);
+void fsm_remember_removed(struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES]);
+bool fsm_key_was_removed(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES]);
+/* From a snapshot; false: no state has such a one. */
+bool fsm_member_take(struct fsm *fsm, const struct proto_member *from);
+bool fsm_removed_key_take(struct fsm *fsm, const struct proto_removed_key *from);
+struct proto_member *fsm_members_told(const struct fsm *fsm, struct arena *arena);
+struct proto_removed_key *fsm_removed_keys_told(const struct fsm *fsm, struct arena *arena);
+void fsm_members_free(struct fsm *fsm);
+
+/* fsm_coordinators.c */
+void fsm_apply_cluster(struct fsm *fsm, const struct proto_cmd_cluster *command, struct fsm_outcome *outcome);
+void fsm_apply_incarnation(struct fsm *fsm, const struct proto_cmd_incarnation *command, struct fsm_outcome *outcome);
+bool fsm_may_put_coordinator(const struct fsm *fsm, const struct proto_cmd_coordinator_put *command,
+                             struct fsm_outcome *outcome);
+void fsm_apply_coordinator_put(struct fsm *fsm, const struct proto_cmd_coordinator_put *command,
+                               struct fsm_outcome *outcome);
+void fsm_apply_coordinator_remove(struct fsm *fsm, const struct proto_cmd_coordinator_remove *command,
+                                  struct fsm_outcome *outcome);
+void fsm_apply_coordinator_seat(struct fsm *fsm, const struct proto_cmd_coordinator_seat *command,
+                                struct fsm_outcome *outcome);
+bool fsm_take_coordinators(struct fsm *fsm, const struct proto_view_coordinator *list,
+                           size_t count); /* false: too many */
+
+/* fsm_tokens.c. wall_s: what a majority of clocks says; 0: not known. */
+void fsm_apply_token_put(struct fsm *fsm, const struct proto_cmd_token_put *command, uint64_t wall_s,
+                         struct fsm_outcome *outcome);
+void fsm_apply_token_remove(struct fsm *fsm, const struct proto_cmd_token_remove *command, struct fsm_outcome *outcome);
+void fsm_apply_join(struct fsm *fsm, const struct proto_cmd_join *command, struct fsm_outcome *outcome);
+bool fsm_token_take(struct fsm *fsm, const struct proto_token *from); /* from a snapshot, as above */
+
+/* fsm_limits.c */
+void fsm_apply_limit_put(struct fsm *fsm, const struct proto_cmd_limit_put *command, struct fsm_outcome *outcome);
+
+/* fsm_hours.c */
+void fsm_apply_hour(struct fsm *fsm, const struct proto_cmd_hour *command, struct fsm_outcome *outcome);
+struct fsm_segment *fsm_segment_add(struct fsm *fsm); /* the next one, empty; below FSM_SEGMENTS_MAX only */
+void fsm_hours_free(struct fsm *fsm);
+
+/* fsm_models.c */
+void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd_model_put *command,
+                         struct fsm_outcome *outcome);
+void fsm_apply_model_remove(struct fsm *fsm, uint64_t index, const struct proto_cmd_model_remove *command,
+                            struct fsm_outcome *outcome);
+void fsm_apply_model_memory(struct fsm *fsm, const struct proto_cmd_model_memory *command, struct fsm_outcome *outcome);
+
+/* fsm_access.c. wall_s: what a majority of clocks says; 0: not known. */
+void fsm_apply_tenant_put(struct fsm *fsm, const struct proto_cmd_tenant_put *command, uint64_t wall_s,
+                          struct fsm_outcome *outcome);
+void fsm_apply_tenant_remove(struct fsm *fsm, const struct proto_cmd_tenant_remove *command,
+                             struct fsm_outcome *outcome);
+void fsm_apply_key_put(struct fsm *fsm, const struct proto_cmd_key_put *command, uint64_t wall_s,
+                       struct fsm_outcome *outcome);
+void fsm_apply_key_remove(struct fsm *fsm, const struct proto_cmd_key_remove *command, struct fsm_outcome *outcome);
+void fsm_apply_key_rotate(struct fsm *fsm, const struct proto_cmd_key_rotate *command, uint64_t wall_s,
+                          struct fsm_outcome *outcome);
+void fsm_apply_key_revoke(struct fsm *fsm, const struct proto_cmd_key_revoke *command, struct fsm_outcome *outcome);
+void fsm_apply_key_tier(struct fsm *fsm, const struct proto_cmd_key_tier *command, struct fsm_outcome *outcome);
+
+/* fsm_keys.c */
+void fsm_key_enter(struct fsm *fsm, struct fsm_key *key);       /* once its id and hash are known */
+void fsm_key_leave(struct fsm *fsm, const struct fsm_key *key); /* and frees it */
+/* The hashes of the key with that id, one by one from position 0; NULL: it has no more. */
+struct fsm_key *fsm_key_at(const struct fsm *fsm, const char *id, size_t position);
+/* Replaces the list of what the key may use; true: it was another. */
+bool fsm_key_take_models(struct fsm *fsm, struct fsm_key *key, const struct proto_name *names, size_t count);
+void fsm_keys_free(struct fsm *fsm);
+
+#endif

@@ -1,0 +1,264 @@
+/* coordinator/state/fsm_snapshot.c: the state as bytes: a head that tells who can read it, and parts of at most 1 MiB, each with
+ * items of one kind. */
+#include "coordinator/state/fsm_snapshot.h"
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "coordinator/state/fsm_rules.h"
+#include "coordinator/state/fsm_view.h"
+
+enum { SNAPSHOT_BYTES_MAX = 64 << 20 };
+
+enum kind {
+    NODES,
+    MODELS,
+    REPLICAS,
+    TENANTS,
+    KEYS,
+    OUTCOMES,
+    LEDGERS,
+    USAGE,
+    SEGMENTS,
+    BUDGETS,
+    PURSES,
+    ALERTS,
+    HISTORY,
+    MEMBERS,
+    REMOVED_KEYS,
+    TOKENS,
+    KINDS
+};
+
+/* Items of one part: the longest possible ones fit into 1 MiB. */
+static const size_t part_items_max[KINDS] = {
+    [NODES] = 512,    [MODELS] = 15,    [REPLICAS] = 128,      [TENANTS] = 4096, [KEYS] = 2048,   [OUTCOMES] = 1024,
+    [LEDGERS] = 4096, [USAGE] = 2048,   [SEGMENTS] = 4096,     [BUDGETS] = 4096, [PURSES] = 4096, [ALERTS] = 512,
+    [HISTORY] = 3,    [MEMBERS] = 4096, [REMOVED_KEYS] = 4096, [TOKENS] = 256};
+
+static void fill_usage(const struct fsm *fsm, struct proto_usage_ledger *ledgers, struct proto_kept_usage *usage,
+                       struct proto_usage_segment *segments)
+{
+    for (size_t i = 0; i < fsm->ledgers.count; i++) {
+        const struct fsm_ledger *from = FSM_AT(fsm->ledgers, fsm_ledger, i);
+        ledgers[i] = (struct proto_usage_ledger){.ledger = bytes_of(from->id, sizeof(from->id)),
+                                                 .router = bytes_of_text(from->router),
+                                                 .number = from->number,
+                                                 .missed = from->missed,
+                                                 .hour = from->hour,
+                                                 .closed = from->closed,
+                                                 .awaited = from->awaited};
+    }
+    for (size_t i = 0; i < fsm->usage_count; i++) {
+        usage[i] = (struct proto_kept_usage){.row = fsm_usage_row(fsm->usage[i]), .serial = fsm->usage[i]->serial};
+    }
+    for (size_t i = 0; i < fsm->segments_count; i++) {
+        const struct fsm_segment *from = &fsm->segments[i];
+        segments[i] = (struct proto_usage_segment){.number = i + 1,
+                                                   .bytes = from->bytes,
+                                                   .first_hour = from->first_hour,
+                                                   .last_hour = from->last_hour,
+                                                   .hash = bytes_of(from->hash, sizeof(from->hash))};
+    }
+}
+
+static void fill_purses(const struct fsm *fsm, struct proto_kept_purse *purses)
+{
+    for (size_t i = 0; i < fsm->windows.count; i++) {
+        const struct fsm_window *window = FSM_AT(fsm->windows, fsm_window, i);
+        for (size_t j = 0; j < window->purses_count; j++) {
+            const struct fsm_purse *from = &window->purses[j];
+            *purses++ = (struct proto_kept_purse){.ledger = bytes_of(from->ledger, sizeof(from->ledger)),
+                                                  .purse = fsm_purse_told(window, &from->purse),
+                                                  .leaves_hour = window->leaves_hour,
+                                                  .marks = window->marks,
+                                                  .untold = window->untold};
+        }
+    }
+}
+
+/* The whole state as one part, whatever its size; what the VIEW does not have goes into arrays of the arena. */
+static void fill_all(const struct fsm *fsm, const struct proto_view *view, struct arena *arena,
+                     struct proto_snapshot_part *all)
+{
+    struct proto_recorded_outcome *outcomes = fsm_view_room(arena, fsm->outcomes_count, sizeof(*outcomes));
+    struct proto_usage_ledger *ledgers = fsm_view_room(arena, fsm->ledgers.count, sizeof(*ledgers));
+    struct proto_kept_usage *usage = fsm_view_room(arena, fsm->usage_count, sizeof(*usage));
+    struct proto_usage_segment *segments = fsm_view_room(arena, fsm->segments_count, sizeof(*segments));
+    struct proto_kept_budget *budgets = fsm_view_room(arena, fsm->budgets.count, sizeof(*budgets));
+    struct proto_kept_purse *purses = fsm_view_room(arena, fsm->purses_count, sizeof(*purses));
+    struct proto_budget_alert *alerts = fsm_view_room(arena, fsm->alerts.count, sizeof(*alerts));
+    struct proto_token *tokens = fsm_view_room(arena, fsm->tokens.count, sizeof(*tokens));
+    fill_usage(fsm, ledgers, usage, segments);
+    fsm_fill_budgets(fsm, budgets);
+    fill_purses(fsm, purses);
+    fsm_alerts_told(fsm, alerts);
+    fsm_tokens_told(fsm, tokens);
+    for (size_t i = 0; i < fsm->outcomes_count; i++) {
+        const struct fsm_recorded *from = fsm_recorded(fsm, i);
+        outcomes[i] =
+            (struct proto_recorded_outcome){.client = from->client,
+                                            .sequence = from->sequence,
+                                            .index = from->index,
+                                            .status = bytes_of_text(status_name(from->status)),
+                                            .detail = bytes_of_text(from->detail != NULL ? from->detail : "")};
+    }
+    *all = (struct proto_snapshot_part){.nodes = view->nodes,
+                                        .nodes_count = view->nodes_count,
+                                        .models = view->models,
+                                        .models_count = view->models_count,
+                                        .replicas = view->replicas,
+                                        .replicas_count = view->replicas_count,
+                                        .tenants = view->tenants,
+                                        .tenants_count = view->tenants_count,
+                                        .keys = view->keys,
+                                        .keys_count = view->keys_count,
+                                        .outcomes = outcomes,
+                                        .outcomes_count = fsm->outcomes_count,
+                                        .ledgers = ledgers,
+                                        .ledgers_count = fsm->ledgers.count,
+                                        .usage = usage,
+                                        .usage_count = fsm->usage_count,
+                                        .segments = segments,
+                                        .segments_count = fsm->segments_count,
+                                        .budgets = budgets,
+                                        .budgets_count = fsm->budgets.count,
+                                        .purses = purses,
+                                        .purses_count = fsm->purses_count,
+                                        .alerts = alerts,
+                                        .alerts_count = fsm->alerts.count,
+                                        .history = fsm_history_told(fsm, arena),
+                                        .history_count = fsm->history_count,
+                                        .members = fsm_members_told(fsm, arena),
+                                        .members_count = fsm->members.count,
+                                        .removed_keys = fsm_removed_keys_told(fsm, arena),
+                                        .removed_keys_count = fsm->removed_keys_count,
+                                        .tokens = tokens,
+                                        .tokens_count = fsm->tokens.count};
+}
+
+static size_t count_of(const struct proto_snapshot_part *all, enum kind kind)
+{
+    const size_t counts[KINDS] = {all->nodes_count,    all->models_count,   all->replicas_count,     all->tenants_count,
+                                  all->keys_count,     all->outcomes_count, all->ledgers_count,      all->usage_count,
+                                  all->segments_count, all->budgets_count,  all->purses_count,       all->alerts_count,
+                                  all->history_count,  all->members_count,  all->removed_keys_count, all->tokens_count};
+    return counts[kind];
+}
+
+/* `count` items of one kind, from position `at`. */
+static struct proto_snapshot_part cut(const struct proto_snapshot_part *all, enum kind kind, size_t at, size_t count)
+{
+    switch (kind) {
+    case NODES:
+        return (struct proto_snapshot_part){.nodes = all->nodes + at, .nodes_count = count};
+    case MODELS:
+        return (struct proto_snapshot_part){.models = all->models + at, .models_count = count};
+    case REPLICAS:
+        return (struct proto_snapshot_part){.replicas = all->replicas + at, .replicas_count = count};
+    case TENANTS:
+        return (struct proto_snapshot_part){.tenants = all->tenants + at, .tenants_count = count};
+    case KEYS:
+        return (struct proto_snapshot_part){.keys = all->keys + at, .keys_count = count};
+    case OUTCOMES:
+        return (struct proto_snapshot_part){.outcomes = all->outcomes + at, .outcomes_count = count};
+    case LEDGERS:
+        return (struct proto_snapshot_part){.ledgers = all->ledgers + at, .ledgers_count = count};
+    case USAGE:
+        return (struct proto_snapshot_part){.usage = all->usage + at, .usage_count = count};
+    case SEGMENTS:
+        return (struct proto_snapshot_part){.segments = all->segments + at, .segments_count = count};
+    case BUDGETS:
+        return (struct proto_snapshot_part){.budgets = all->budgets + at, .budgets_count = count};
+    case PURSES:
+        return (struct proto_snapshot_part){.purses = all->purses + at, .purses_count = count};
+    case ALERTS:
+        return (struct proto_snapshot_part){.alerts = all->alerts + at, .alerts_count = count};
+    case HISTORY:
+        return (struct proto_snapshot_part){.history = all->history + at, .history_count = count};
+    case MEMBERS:
+        return (struct proto_snapshot_part){.members = all->members + at, .members_count = count};
+    case REMOVED_KEYS:
+        return (struct proto_snapshot_part){.removed_keys = all->removed_keys + at, .removed_keys_count = count};
+    case TOKENS:
+        return (struct proto_snapshot_part){.tokens = all->tokens + at, .tokens_count = count};
+    case KINDS:
+        break;
+    }
+    UNREACHABLE();
+}
+
+static enum status append(struct buf *out, enum proto_opcode opcode, const void *message, struct error *error)
+{
+    static const uint8_t length[4];
+    const size_t start = out->length;
+    buf_append(out, length, sizeof(length));
+    const enum status status = proto_encode(out, opcode, message, error);
+    if (status == STATUS_OK) {
+        store_u32le(out->data + start, (uint32_t)(out->length - start - sizeof(length)));
+    }
+    return status;
+}
+
+static enum status append_all(const struct fsm *fsm, const struct proto_view *view,
+                              const struct proto_snapshot_part *all, struct buf *out, struct error *error)
+{
+    struct proto_snapshot head = {.level = fsm->level,
+                                  .version = bytes_of_text(fsm->level_version),
+                                  .incarnation = fsm->incarnation,
+                                  .index = fsm->index,
+                                  .view_index = fsm->view_index,
+                                  .placement_index = fsm->placement_index,
+                                  .wanted_index = fsm->wanted_index,
+                                  .history_from = fsm->history_from,
+                                  .forgotten_index = fsm->forgotten_index,
+                                  .coordinators = view->coordinators,
+                                  .coordinators_count = view->coordinators_count,
+                                  .hour = fsm->hour,
+                                  .usage_serial = fsm->usage_serial,
+                                  .restored_hour = fsm->restored_hour,
+                                  .directory_index = fsm->directory_index,
+                                  .raft_ids = fsm->raft_ids};
+    for (enum kind kind = NODES; kind < KINDS; kind++) {
+        head.parts += (count_of(all, kind) + part_items_max[kind] - 1) / part_items_max[kind];
+    }
+    buf_append_bytes(out, BYTES_LITERAL(FSM_SNAPSHOT_MAGIC));
+    enum status status = append(out, PROTO_SNAPSHOT, &head, error);
+    for (enum kind kind = NODES; kind < KINDS; kind++) {
+        const size_t count = count_of(all, kind);
+        for (size_t at = 0; at < count && status == STATUS_OK; at += part_items_max[kind]) {
+            const struct proto_snapshot_part part = cut(all, kind, at, MIN_OF(count - at, part_items_max[kind]));
+            status = append(out, PROTO_SNAPSHOT_PART, &part, error);
+        }
+    }
+    return status;
+}
+
+enum status fsm_snapshot(const struct fsm *fsm, struct buf *out, struct error *error)
+{
+    struct arena arena;
+    struct proto_view view;
+    enum status status;
+    fsm_fill_view(fsm, &arena, &view);
+    if (fsm->level == 0) {
+        view.index = fsm->index;
+        status = proto_encode(out, PROTO_VIEW, &view, error);
+    } else {
+        struct proto_snapshot_part all;
+        fill_all(fsm, &view, &arena, &all);
+        status = append_all(fsm, &view, &all, out, error);
+    }
+    arena_free(&arena);
+    return status;
+}
+
+void fsm_hash(const struct fsm *fsm, uint8_t out[32])
+{
+    struct buf buf;
+    struct error error;
+    buf_init(&buf, SNAPSHOT_BYTES_MAX);
+    enum status status = fsm_snapshot(fsm, &buf, &error);
+    CHECK(status == STATUS_OK);
+    struct bytes part = buf_bytes(&buf);
+    crypto_blake2b(out, (struct bytes){0}, &part, 1);
+    buf_free(&buf);
+}

@@ -1,0 +1,283 @@
+/* coordinator/state/fsm_usage.c: what tenants used: batches of the routers' ledgers, each counted once, as rows by hour, tenant,
+ * key and model.
+ *
+ * A ledger numbers its batches, and the state knows the last one of each: repetitions and what comes out of order change
+ * nothing. Where there is no room for another row, the numbers go to a coarser one: without the key, then without the
+ * model, in the end without the tenant. No sum is ever lost.
+ *
+ * Nodes tell in the same way what they did for which model, and how long they stood idle: rows with a node instead of a
+ * tenant. What that cost follows from the node's price. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/mem.h"
+#include "coordinator/state/fsm_rules.h"
+#include "coordinator/state/usage_block.h"
+
+enum {
+    LEDGER_BYTES = sizeof(((struct fsm_ledger *)0)->id),
+    LEDGER_IDLE_H = 31 * 24, /* who was silent for so long has delivered, and forgotten, all that it had */
+    USAGE_CAPACITY_FIRST = 64
+};
+static const uint64_t HOUR_US = 3600000000;
+
+/* ---- rows -------------------------------------------------------------------------------------------------------- */
+
+static int compare(const struct fsm_usage *a, const struct fsm_usage *b)
+{
+    if (a->hour != b->hour) {
+        return a->hour < b->hour ? -1 : 1;
+    }
+    int order = strcmp(a->tenant, b->tenant);
+    order = order != 0 ? order : strcmp(a->key, b->key);
+    order = order != 0 ? order : strcmp(a->model, b->model);
+    return order != 0 ? order : strcmp(a->node, b->node);
+}
+
+/* Position of the first row that is not below `sought`. */
+static size_t lower_bound(const struct fsm *fsm, const struct fsm_usage *sought)
+{
+    size_t low = 0, high = fsm->usage_count;
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        if (compare(fsm->usage[middle], sought) < 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+static struct fsm_usage *insert(struct fsm *fsm, size_t position, const struct fsm_usage *row)
+{
+    if (fsm->usage_count == fsm->usage_capacity) {
+        fsm->usage_capacity = MAX_OF(2 * fsm->usage_capacity, (size_t)USAGE_CAPACITY_FIRST);
+        fsm->usage = mem_realloc_array(fsm->usage, fsm->usage_capacity, sizeof(struct fsm_usage *));
+    }
+    memmove(&fsm->usage[position + 1], &fsm->usage[position],
+            (fsm->usage_count - position) * sizeof(struct fsm_usage *));
+    struct fsm_usage *made = mem_alloc(sizeof(*made));
+    *made = *row;
+    fsm->usage[position] = made;
+    fsm->usage_count++;
+    return made;
+}
+
+/* Of a node, what it did and how long it stood idle stay apart. */
+static void forget_model(struct fsm_usage *row)
+{
+    const bool has_worked = row->node[0] != '\0' && row->model[0] != '\0';
+    memset(row->model, 0, sizeof(row->model));
+    row->model[0] = has_worked ? '*' : '\0';
+}
+
+/* The row for these numbers: their own, or the finest one that there is room for. The coarsest has always room: there is
+ * one for each hour that the cluster was told, and two for each node, and they leave when the next hour is told. */
+static struct fsm_usage *row_for(struct fsm *fsm, struct fsm_usage *sought)
+{
+    static const size_t rows_max[] = {FSM_USAGE_MAX, FSM_USAGE_MAX / 4 * 5, FSM_USAGE_MAX / 2 * 3, SIZE_MAX};
+    for (size_t coarseness = 0;; coarseness++) {
+        const size_t position = lower_bound(fsm, sought);
+        if (position < fsm->usage_count && compare(fsm->usage[position], sought) == 0) {
+            return fsm->usage[position];
+        }
+        if (fsm->usage_count < rows_max[coarseness]) {
+            fsm->usage_serial += (fsm->usage_serial + 1) % USAGE_SERIALS != 0 ? 1 : 2; /* 0 is before all others */
+            sought->serial = fsm->usage_serial;
+            return insert(fsm, position, sought);
+        }
+        memset(sought->key, 0, sizeof(sought->key));
+        if (coarseness >= 1) {
+            forget_model(sought);
+        }
+        if (coarseness >= 2) {
+            memset(sought->tenant, 0, sizeof(sought->tenant));
+            sought->hour = fsm->hour;
+        }
+    }
+}
+
+static void add(uint64_t *sum, uint64_t more)
+{
+    *sum = more > UINT64_MAX - *sum ? UINT64_MAX : *sum + more;
+}
+
+static struct fsm_usage usage_of(const struct proto_usage_row *from)
+{
+    struct fsm_usage usage = {.hour = from->hour};
+    FSM_SET(usage.tenant, from->tenant);
+    FSM_SET(usage.key, from->key);
+    FSM_SET(usage.model, from->model);
+    FSM_SET(usage.node, from->node);
+    return usage;
+}
+
+/* What so much of an hour costs. */
+static uint64_t part_of(uint64_t price_hour, uint64_t us)
+{
+    const unsigned __int128 part = (unsigned __int128)price_hour * us / HOUR_US;
+    return part > UINT64_MAX ? UINT64_MAX : (uint64_t)part;
+}
+
+static uint64_t amount_of(const struct fsm *fsm, const struct proto_usage_row *row, const char *node_name)
+{
+    const struct fsm_node *node = node_name[0] != '\0' ? fsm_node(fsm, node_name) : NULL;
+    if (node_name[0] == '\0') {
+        return row->amount;
+    }
+    uint64_t until_us = row->node_from_us;
+    add(&until_us, row->node_us);
+    return node != NULL ? part_of(node->price_hour, until_us) - part_of(node->price_hour, row->node_from_us) : 0;
+}
+
+/* A clock of a router's that is ahead of the cluster's makes no rows that stay for years. */
+static void count(struct fsm *fsm, const struct proto_usage_row *from)
+{
+    struct fsm_usage sought = usage_of(from);
+    if (sought.hour == 0 || sought.hour > fsm->hour + 1) {
+        sought.hour = fsm->hour;
+    }
+    const uint64_t amount = amount_of(fsm, from, sought.node);
+    struct fsm_usage *row = row_for(fsm, &sought);
+    add(&row->requests, from->requests);
+    add(&row->input_tokens, from->input_tokens);
+    add(&row->cached_tokens, from->cached_tokens);
+    add(&row->output_tokens, from->output_tokens);
+    add(&row->amount, amount);
+    add(&row->node_us, from->node_us);
+}
+
+struct proto_usage_row fsm_usage_row(const struct fsm_usage *usage)
+{
+    return (struct proto_usage_row){.hour = usage->hour,
+                                    .tenant = bytes_of_text(usage->tenant),
+                                    .key = bytes_of_text(usage->key),
+                                    .model = bytes_of_text(usage->model),
+                                    .requests = usage->requests,
+                                    .input_tokens = usage->input_tokens,
+                                    .cached_tokens = usage->cached_tokens,
+                                    .output_tokens = usage->output_tokens,
+                                    .amount = usage->amount,
+                                    .node = bytes_of_text(usage->node),
+                                    .node_us = usage->node_us};
+}
+
+bool fsm_usage_take(struct fsm *fsm, const struct proto_kept_usage *from)
+{
+    struct fsm_usage usage = usage_of(&from->row);
+    const size_t position = lower_bound(fsm, &usage);
+    if (from->serial == 0 || from->serial > fsm->usage_serial || fsm->usage_count >= 2 * FSM_USAGE_MAX ||
+        (position < fsm->usage_count && compare(fsm->usage[position], &usage) == 0)) {
+        return false;
+    }
+    usage.serial = from->serial;
+    usage.requests = from->row.requests;
+    usage.input_tokens = from->row.input_tokens;
+    usage.cached_tokens = from->row.cached_tokens;
+    usage.output_tokens = from->row.output_tokens;
+    usage.amount = from->row.amount;
+    usage.node_us = from->row.node_us;
+    (void)insert(fsm, position, &usage);
+    return true;
+}
+
+void fsm_usage_free(struct fsm *fsm)
+{
+    fsm_table_free(&fsm->ledgers);
+    for (size_t i = 0; i < fsm->usage_count; i++) {
+        mem_free(fsm->usage[i]);
+    }
+    mem_free(fsm->usage);
+    fsm->usage = NULL;
+    fsm->usage_count = fsm->usage_capacity = 0;
+}
+
+/* ---- ledgers ----------------------------------------------------------------------------------------------------- */
+
+struct fsm_ledger *fsm_ledger_find(const struct fsm *fsm, struct bytes id)
+{
+    char name[2 * LEDGER_BYTES + 1];
+    if (id.length != LEDGER_BYTES) {
+        return NULL;
+    }
+    crypto_hex(name, id.data, id.length);
+    return fsm_table_find(&fsm->ledgers, name);
+}
+
+const struct fsm_ledger *fsm_ledger(const struct fsm *fsm, struct bytes ledger)
+{
+    return fsm_ledger_find(fsm, ledger);
+}
+
+uint64_t fsm_usage_number(const struct fsm *fsm, struct bytes ledger)
+{
+    const struct fsm_ledger *known = fsm_ledger(fsm, ledger);
+    return known != NULL ? known->number : 0;
+}
+
+/* Makes room by the ledger that was silent longest, if that was for long enough and it has no purse: nothing of it can
+ * come again. */
+static void forget_idle_ledger(struct fsm *fsm)
+{
+    const struct fsm_ledger *idlest = NULL;
+    for (size_t i = 0; i < fsm->ledgers.count; i++) {
+        const struct fsm_ledger *ledger = FSM_AT(fsm->ledgers, fsm_ledger, i);
+        if (ledger->purses == 0 && !ledger->awaited && (idlest == NULL || ledger->hour < idlest->hour)) {
+            idlest = ledger;
+        }
+    }
+    if (idlest != NULL && fsm->hour - idlest->hour >= LEDGER_IDLE_H) {
+        fsm_table_remove(&fsm->ledgers, idlest->name);
+    }
+}
+
+struct fsm_ledger *fsm_ledger_put(struct fsm *fsm, struct bytes id, struct bytes router, struct fsm_outcome *outcome)
+{
+    char name[2 * LEDGER_BYTES + 1];
+    CHECK(id.length == LEDGER_BYTES);
+    crypto_hex(name, id.data, id.length);
+    if (fsm->ledgers.count >= FSM_LEDGERS_MAX && fsm_table_find(&fsm->ledgers, name) == NULL) {
+        forget_idle_ledger(fsm);
+    }
+    struct fsm_ledger *ledger = fsm_put(&fsm->ledgers, name, sizeof(*ledger), FSM_LEDGERS_MAX, outcome);
+    if (ledger != NULL) {
+        memcpy(ledger->id, id.data, sizeof(ledger->id));
+        FSM_SET(ledger->router, router);
+        ledger->hour = fsm->hour;
+    }
+    return ledger;
+}
+
+void fsm_apply_usage(struct fsm *fsm, const struct proto_cmd_usage *command, struct fsm_outcome *outcome)
+{
+    const uint64_t last = fsm_usage_number(fsm, command->ledger);
+    if (command->ledger.length != LEDGER_BYTES || command->number == 0) {
+        fsm_refuse(outcome, STATUS_INVALID, "a batch of usage needs a ledger and a number");
+        return;
+    }
+    if (fsm->hour == 0) {
+        fsm_refuse(outcome, STATUS_BUSY, "the cluster does not know the hour yet");
+        return;
+    }
+    if (command->number <= last) {
+        fsm_refuse(outcome, STATUS_EXISTS, "batch %llu has been counted", (unsigned long long)command->number);
+        return;
+    }
+    if (command->number - last > 1 && command->oldest < command->number) {
+        fsm_refuse(outcome, STATUS_CONFLICT, "batch %llu comes before those after %llu",
+                   (unsigned long long)command->number, (unsigned long long)last);
+        return;
+    }
+    struct fsm_ledger *ledger = fsm_ledger_put(fsm, command->ledger, command->router, outcome);
+    if (ledger == NULL) {
+        return;
+    }
+    add(&ledger->missed, command->number - last - 1);
+    ledger->number = command->number;
+    for (size_t i = 0; i < command->rows_count; i++) {
+        count(fsm, &command->rows[i]);
+    }
+}

@@ -1,0 +1,311 @@
+/* coordinator/state/fsm_view.c: the state as messages: the VIEW for routers, WANTED and FLEET for operators. */
+#include "coordinator/state/fsm_view.h"
+
+#include "base/check.h"
+#include "coordinator/state/fsm_rules.h"
+
+enum { VIEW_ARENA_BYTES = 64 << 20 };
+
+void *fsm_view_room(struct arena *arena, size_t count, size_t size)
+{
+    void *items = arena_alloc_array(arena, MAX_OF(count, (size_t)1), size);
+    CHECK(items != NULL);
+    return items;
+}
+
+static void fill_coordinators(const struct fsm *fsm, struct arena *arena, struct proto_view *view)
+{
+    view->coordinators = fsm_view_room(arena, fsm->coordinators_count, sizeof(*view->coordinators));
+    view->coordinators_count = fsm_directory(fsm, view->coordinators).coordinators_count;
+}
+
+static void fill_nodes(const struct fsm *fsm, struct arena *arena, struct proto_view *view)
+{
+    view->nodes = fsm_view_room(arena, fsm->nodes.count, sizeof(*view->nodes));
+    view->nodes_count = fsm->nodes.count;
+    for (size_t i = 0; i < fsm->nodes.count; i++) {
+        const struct fsm_node *from = FSM_AT(fsm->nodes, fsm_node, i);
+        view->nodes[i] = (struct proto_view_node){
+            .name = bytes_of_text(from->name),
+            .state = from->state,
+            .host = bytes_of_text(from->host),
+            .key = bytes_of_text(from->key),
+            .cores = from->cores,
+            .memory_bytes = from->memory_bytes,
+            .incarnation = from->incarnation,
+            .drained = from->drained,
+            .unfit = from->unfit,
+            .price_hour = from->price_hour,
+            .wish = from->wish,
+            .drain_end_s = from->drain_end_s,
+            .accepts_loss = from->accepts_loss,
+            .labels = fsm_labels_told(&from->labels, arena),
+            .labels_count = from->labels.count,
+            .devices = fsm_devices_told(from, arena),
+            .devices_count = from->devices_count,
+            .copies = from->copies,
+        };
+    }
+}
+
+struct proto_view_model fsm_view_model(const struct fsm_model *from, struct arena *arena)
+{
+    struct proto_name *aliases = fsm_view_room(arena, from->aliases_count, sizeof(*aliases));
+    for (size_t i = 0; i < from->aliases_count; i++) {
+        aliases[i].name = bytes_of_text(from->aliases[i]);
+    }
+    return (struct proto_view_model){
+        .name = bytes_of_text(from->name),
+        .path = bytes_of_text(from->path),
+        .replicas = from->replicas,
+        .pool_tokens = from->pool_tokens,
+        .context_tokens = from->context_tokens,
+        .kv_type = bytes_of_text(from->kv_type),
+        .memory_bytes = from->memory_bytes,
+        .created_s = from->created_s,
+        .ranks = from->ranks,
+        .stages = from->stages,
+        .prefill_replicas = from->prefill_replicas,
+        .decode_replicas = from->decode_replicas,
+        .client_specials = from->client_specials,
+        .tool_format = bytes_of_text(from->tool_format),
+        .reasoning_format = bytes_of_text(from->reasoning_format),
+        .changed_index = from->changed_index,
+        .price_input = from->price_input,
+        .price_cached = from->price_cached,
+        .price_output = from->price_output,
+        .keep_answers_s = from->keep_answers_s,
+        .hedges = from->hedges,
+        .aliases = aliases,
+        .aliases_count = from->aliases_count,
+        .weight = from->weight,
+        .on = fsm_labels_told(&from->on, arena),
+        .on_count = from->on.count,
+        .spread = bytes_of_text(from->spread),
+        .keeps_room = from->keeps_room,
+        .source = bytes_of_text(from->source),
+        .files = bytes_of_text(from->files != NULL ? from->files : ""),
+    };
+}
+
+static void fill_models(const struct fsm *fsm, struct arena *arena, struct proto_view *view)
+{
+    view->models = fsm_view_room(arena, fsm->models.count, sizeof(*view->models));
+    view->models_count = fsm->models.count;
+    for (size_t i = 0; i < fsm->models.count; i++) {
+        view->models[i] = fsm_view_model(FSM_AT(fsm->models, fsm_model, i), arena);
+    }
+}
+
+static void fill_replicas(const struct fsm *fsm, struct arena *arena, struct proto_view *view)
+{
+    struct proto_view_stage *stages = fsm_view_room(arena, FSM_STAGES_MAX, sizeof(*stages));
+    view->replicas = fsm_view_room(arena, fsm->replicas.count, sizeof(*view->replicas));
+    view->replicas_count = fsm->replicas.count;
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        const struct fsm_replica *from = FSM_AT(fsm->replicas, fsm_replica, i);
+        const struct fsm_node *node = fsm_node(fsm, fsm_replica_node(from));
+        view->replicas[i] = (struct proto_view_replica){
+            .name = bytes_of_text(from->name),
+            .model = bytes_of_text(from->model),
+            .node = bytes_of_text(fsm_replica_node(from)),
+            .epoch = from->epoch,
+            .state = from->state,
+            .endpoint = bytes_of_text(from->endpoint),
+            .key = bytes_of_text(node != NULL ? node->key : ""),
+            .class_id = from->class_id,
+            .context_tokens = from->context_tokens,
+            .pool_tokens = from->pool_tokens,
+            .reason = bytes_of_text(from->reason),
+            .incarnation = from->incarnation,
+            .secret = bytes_of(from->secret, sizeof(from->secret)),
+            .instead_of = bytes_of_text(from->instead_of),
+            .leaving = from->leaving,
+        };
+        view->replicas[i].role = fsm_replica_role(fsm, from);
+        view->replicas[i].stages = stages;
+        view->replicas[i].stages_count = from->stages_count;
+        for (size_t stage = 0; stage < from->stages_count; stage++) {
+            *stages++ = (struct proto_view_stage){.node = bytes_of_text(from->stages[stage].node),
+                                                  .link = bytes_of_text(from->stages[stage].link),
+                                                  .incarnation = from->stages[stage].incarnation,
+                                                  .devices = from->stages[stage].devices};
+        }
+    }
+}
+
+struct proto_view_tenant fsm_view_tenant(const struct fsm_tenant *from)
+{
+    return (struct proto_view_tenant){.name = bytes_of_text(from->name),
+                                      .secret = bytes_of(from->secret, sizeof(from->secret)),
+                                      .created_s = from->created_s,
+                                      .budgets = from->budgets,
+                                      .limit_requests = from->limits[LIMIT_REQUESTS],
+                                      .limit_tokens = from->limits[LIMIT_TOKENS],
+                                      .limit_streams = from->limits[LIMIT_STREAMS]};
+}
+
+static void fill_tenants(const struct fsm *fsm, struct arena *arena, struct proto_view *view)
+{
+    view->tenants = fsm_view_room(arena, fsm->tenants.count, sizeof(*view->tenants));
+    view->tenants_count = fsm->tenants.count;
+    for (size_t i = 0; i < fsm->tenants.count; i++) {
+        view->tenants[i] = fsm_view_tenant(FSM_AT(fsm->tenants, fsm_tenant, i));
+    }
+}
+
+struct proto_view_key fsm_view_key(const struct fsm_key *from, struct arena *arena)
+{
+    struct proto_name *models = fsm_view_room(arena, from->models_count, sizeof(*models));
+    for (size_t i = 0; i < from->models_count; i++) {
+        models[i].name = bytes_of_text(from->models[i].name);
+    }
+    return (struct proto_view_key){
+        .hash = bytes_of(from->hash, sizeof(from->hash)),
+        .tenant = bytes_of_text(from->tenant),
+        .label = bytes_of_text(from->label),
+        .id = bytes_of_text(from->id),
+        .models = models,
+        .models_count = from->models_count,
+        .expires_s = from->expires_s,
+        .created_s = from->created_s,
+        .replaced = from->replaced,
+        .budgets = from->budgets,
+        .limit_requests = from->limits[LIMIT_REQUESTS],
+        .limit_tokens = from->limits[LIMIT_TOKENS],
+        .limit_streams = from->limits[LIMIT_STREAMS],
+        .tier = from->tier,
+    };
+}
+
+static void fill_keys(const struct fsm *fsm, struct arena *arena, struct proto_view *view)
+{
+    view->keys = fsm_view_room(arena, fsm->keys.count, sizeof(*view->keys));
+    view->keys_count = fsm->keys.count;
+    for (size_t i = 0; i < fsm->keys.count; i++) {
+        view->keys[i] = fsm_view_key(FSM_AT(fsm->keys, fsm_key, i), arena);
+    }
+}
+
+void fsm_fill_budgets(const struct fsm *fsm, struct proto_kept_budget *budgets)
+{
+    for (size_t i = 0; i < fsm->budgets.count; i++) {
+        const struct fsm_budget *from = FSM_AT(fsm->budgets, fsm_budget, i);
+        budgets[i] =
+            (struct proto_kept_budget){.owner = bytes_of_text(from->owner), .kind = from->kind, .limit = from->limit};
+    }
+}
+
+void fsm_fill_view(const struct fsm *fsm, struct arena *arena, struct proto_view *view)
+{
+    arena_init(arena, VIEW_ARENA_BYTES);
+    *view = (struct proto_view){
+        .incarnation = fsm->incarnation, .index = fsm->view_index, .placement_index = fsm->placement_index};
+    fill_coordinators(fsm, arena, view);
+    fill_nodes(fsm, arena, view);
+    fill_models(fsm, arena, view);
+    fill_replicas(fsm, arena, view);
+    fill_tenants(fsm, arena, view);
+    fill_keys(fsm, arena, view);
+}
+
+/* Routers go where replicas are, however they came there. Claims are a matter between coordinators. */
+static void leave_out(struct proto_view *view)
+{
+    for (size_t i = 0; i < view->coordinators_count; i++) {
+        view->coordinators[i].claim = (struct bytes){0};
+    }
+    for (size_t i = 0; i < view->nodes_count; i++) {
+        view->nodes[i].labels_count = view->nodes[i].devices_count = 0;
+        view->nodes[i].copies = 0;
+    }
+    for (size_t i = 0; i < view->replicas_count; i++) {
+        for (size_t stage = 0; stage < view->replicas[i].stages_count; stage++) {
+            view->replicas[i].stages[stage].devices = 0;
+        }
+    }
+    for (size_t i = 0; i < view->models_count; i++) {
+        view->models[i].on_count = 0;
+        view->models[i].keeps_room = false;
+        view->models[i].spread = (struct bytes){0};
+    }
+}
+
+enum status fsm_view(const struct fsm *fsm, struct buf *out, struct error *error)
+{
+    struct arena arena;
+    struct proto_view view;
+    fsm_fill_view(fsm, &arena, &view);
+    leave_out(&view);
+    enum status status = proto_encode(out, PROTO_VIEW, &view, error);
+    arena_free(&arena);
+    return status;
+}
+
+/* What operators may see of it. */
+static void take_secrets(struct proto_view *view)
+{
+    for (size_t i = 0; i < view->tenants_count; i++) {
+        view->tenants[i].secret = (struct bytes){0};
+    }
+    for (size_t i = 0; i < view->replicas_count; i++) {
+        view->replicas[i].secret = (struct bytes){0};
+    }
+}
+
+enum status fsm_wanted(const struct fsm *fsm, uint64_t request, struct buf *out, struct error *error)
+{
+    struct arena arena;
+    struct proto_view view;
+    fsm_fill_view(fsm, &arena, &view);
+    take_secrets(&view);
+    const struct proto_wanted wanted = {.request = request,
+                                        .incarnation = fsm->incarnation,
+                                        .index = fsm->index,
+                                        .level = fsm->level,
+                                        .models = view.models,
+                                        .models_count = view.models_count,
+                                        .tenants = view.tenants,
+                                        .tenants_count = view.tenants_count,
+                                        .keys = view.keys,
+                                        .keys_count = view.keys_count};
+    enum status status = proto_encode(out, PROTO_WANTED, &wanted, error);
+    arena_free(&arena);
+    return status;
+}
+
+enum status fsm_fleet(const struct fsm *fsm, const struct proto_fleet_ask *ask, struct buf *out, struct error *error)
+{
+    struct arena arena;
+    struct proto_view view;
+    fsm_fill_view(fsm, &arena, &view);
+    take_secrets(&view);
+    struct proto_kept_budget *budgets = fsm_view_room(&arena, fsm->budgets.count, sizeof(*budgets));
+    fsm_fill_budgets(fsm, budgets);
+    struct proto_budget_alert *alerts = fsm_view_room(&arena, fsm->alerts.count, sizeof(*alerts));
+    fsm_alerts_told(fsm, alerts);
+    const struct proto_fleet fleet = {.request = ask->request,
+                                      .incarnation = fsm->incarnation,
+                                      .index = fsm->index,
+                                      .wanted_index = fsm->wanted_index,
+                                      .nodes = view.nodes,
+                                      .nodes_count = view.nodes_count,
+                                      .models = view.models,
+                                      .models_count = view.models_count,
+                                      .replicas = view.replicas,
+                                      .replicas_count = ask->history ? 0 : view.replicas_count,
+                                      .tenants = view.tenants,
+                                      .tenants_count = view.tenants_count,
+                                      .keys = view.keys,
+                                      .keys_count = view.keys_count,
+                                      .budgets = budgets,
+                                      .budgets_count = fsm->budgets.count,
+                                      .alerts = alerts,
+                                      .alerts_count = fsm->alerts.count,
+                                      .history_from = fsm->history_from,
+                                      .history = fsm_history_told(fsm, &arena),
+                                      .history_count = ask->history ? fsm->history_count : 0};
+    enum status status = proto_encode(out, PROTO_FLEET, &fleet, error);
+    arena_free(&arena);
+    return status;
+}
