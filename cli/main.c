@@ -68,9 +68,6 @@ static const struct {
     const char *other, *name;
 } other_names[] = {{"ps", "status"}, {"ls", "models"}, {"rm", "remove"}};
 
-/* Where command_parse leaves the table instead of parsing, while somebody wants it. */
-static const struct opts **wanted_opts;
-
 const struct command *command_all(void)
 {
     return commands;
@@ -107,19 +104,6 @@ const struct command *command_find(const struct command *list, const char *name)
         otherwise = other != NULL && strcmp(other, name) == 0 ? command : otherwise;
     }
     return otherwise;
-}
-
-const struct opts *command_opts(const struct command *command)
-{
-    char name[32];
-    const struct opts *opts = NULL;
-    snprintf(name, sizeof(name), "%s", command->name);
-    char *argv[] = {name, NULL};
-    wanted_opts = &opts;
-    (void)command->run(1, argv);
-    wanted_opts = NULL;
-    CHECK(opts != NULL);
-    return opts;
 }
 
 /* What other programs have taught people to type, where it is like none of our words or like a wrong one. */
@@ -166,29 +150,6 @@ int command_unknown(const struct command *group, const char *name)
         fprintf(stderr, "%s: there is no command %s; `%s` lists them\n", within, shown, help);
     }
     return EXIT_USAGE;
-}
-
-bool command_parse(const struct opts *opts, int argc, char **argv, void *into, char ***positional,
-                   size_t *positional_count, int *exit_code)
-{
-    if (wanted_opts != NULL) {
-        *wanted_opts = opts;
-        *exit_code = EXIT_OK;
-        return false;
-    }
-    char program[64];
-    snprintf(program, sizeof(program), "shoal %s", argv[0]);
-    return opts_take(opts, program, argc, argv, into, positional, positional_count, exit_code);
-}
-
-int command_fail(const char *name, enum status status, const struct error *error)
-{
-    struct error shown = *error;
-    char who[64];
-    snprintf(who, sizeof(who), "shoal %s", name);
-    terminal_clean(shown.text);
-    terminal_say(who, shown.text[0] != '\0' ? shown.text : status_name(status));
-    return status == STATUS_UNREACHABLE ? EXIT_UNREACHABLE : EXIT_FAILED;
 }
 
 /* argv[0] is the group's name. */
