@@ -36,8 +36,10 @@ CODE_RULES = [
      "{}: wait for a state with a deadline instead"),
 ]
 
-# In sched/ and in the programs' cores: no clock, no socket, no thread.
-CORE_ROOMS = {"sched", "sim", "coordinator", "router", "worker/agent", "grammar", "text", "model", "proto"}
+# In sched/ and in the programs' cores: no clock, no socket, no thread. That holds for every folder below these rooms,
+# except the shells and the Raft log, which owns its files.
+CORE_ROOMS = ("sched/", "sim/", "coordinator/", "router/", "worker/agent/", "grammar/", "text/", "model/", "proto/")
+NOT_CORE = ("coordinator/shell/", "coordinator/consensus/", "router/shell/", "worker/agent/shell/")
 CORE_RULES = [
     ("core-clock", call("time", "clock", "clock_gettime", "gettimeofday", "timespec_get", "clock_mono_us",
                         "clock_mono_ns", "clock_wall_us", "sleep", "usleep", "nanosleep"),
@@ -77,15 +79,16 @@ def check_code(path, text):
     """Rules about calls, on C text whose comments and strings are gone."""
     code = tree.without_comments_and_strings(text)
     room = room_of(path)
+    is_core = path.startswith(CORE_ROOMS) and not path.startswith(NOT_CORE)
     rules = [(rule, pattern, sentence) for rule, pattern, places, sentence in CODE_RULES if places.match(path)]
-    if room in CORE_ROOMS:
+    if is_core:
         rules += CORE_RULES
     if room == "worker/engine" and not path.startswith(THREAD_STARTERS):
         rules.append(ENGINE_THREAD)
     for rule, pattern, sentence in rules:
         for match in pattern.finditer(code):
             yield line_at(code, match.start(1)), rule, sentence.format(match.group(1))
-    if room in CORE_ROOMS:
+    if is_core:
         for match in CORE_HEADERS.finditer(text):
             yield line_at(text, match.start(1)), "core-header", f"{match.group(1)} has no place in a core"
 

@@ -4,6 +4,7 @@
 Folders tell core from shell. Tests, chaos and fuzz targets may include anything. Run as `includes.py [root]`; one line
 per finding, exit status 1 when there are any.
 """
+import graphlib
 import os
 import re
 import sys
@@ -40,9 +41,14 @@ ROOMS = {
     "worker/engine": {"base", "model", "sched", "grammar"} | ENGINE,
     "worker/engine/links": {"base", "net", "sched"} | ENGINE,
     "worker/engine/shell": {"base", "proto", "net", "sched", "worker/engine/links"} | ENGINE,
-    "worker/shell": {"base", "proto", "net", "worker", "worker/agent"} | ENGINE,
     "sim": {"base", "proto", "sched", "coordinator", "coordinator/consensus", "router", "worker/agent"} | ENGINE,
     "cli": {"base", "model", "hub", "grammar", "proto", "net", "sched", "sim", "router"} | TEXT | ENGINE,
+}
+# Room -> its folders, lowest first. A folder may include what its room may, and the folders before it. The room's own files
+# come last, or where the list has a ".". A folder with a row in ROOMS is a room, not a layer.
+LAYERS = {
+    "cli": "common client local chat run tenants models cluster inspect preflight manifest up".split(),
+    "coordinator": "state control accounting".split(),
 }
 ANYTHING = ("tests/", "chaos/")
 
@@ -63,7 +69,6 @@ THIRD_PARTY = [
     (r"openssl/.*", r"net/tls[a-z_]*\.[ch]|base/crypto\.c"),
     (r"raft(\.h|/.*)", r"(coordinator/consensus|sim)/.*"),
     (r"hwloc(\.h|/.*)", r"worker/agent/inventory[a-z_]*\.[ch]"),
-    (r"mpi\.h", r"worker/engine/(shell/)?[a-z_]*mpi[a-z_]*\.[ch]"),
     (r"nccl\.h", r"worker/engine/compute/cuda/[a-z_]*nccl[a-z_]*\.(c|h|cu)"),
     (r"histedit\.h", r"cli/chat/input_line\.c"),
     (r"(cuda|cublas|nv).*\.h", r"worker/engine/compute/cuda/.*"),
@@ -92,12 +97,47 @@ def room_of(path):
     return None
 
 
+def layer_of(room, path):
+    """The folder directly below the room that holds `path`, or "." for the room's own files."""
+    folder, slash, _ = path[len(room) + 1:].partition("/")
+    return folder if slash else "."
+
+
+def check_layers(room, path, included):
+    """A sentence about an include within one room, or None."""
+    if room not in LAYERS:
+        return None
+    order = LAYERS[room] + ["."]
+    layer, target = layer_of(room, path), layer_of(room, included)
+    for folder in (layer, target):
+        if folder not in order:
+            return "include-layer", f"the layers of {room} have no entry for {room}/{folder}"
+    if order.index(target) > order.index(layer):
+        return "include-layer", f"{os.path.dirname(path)} may not include the higher layer {os.path.dirname(included)}"
+    return None
+
+
+def check_tables(rooms, layers):
+    """Sentences about tables that would allow includes in a circle."""
+    try:
+        graphlib.TopologicalSorter({room: others - {room} for room, others in rooms.items()}).prepare()
+    except graphlib.CycleError as error:
+        yield "rooms may include each other: " + " <- ".join(error.args[1])
+    for room, order in layers.items():
+        if len(set(order)) < len(order):
+            yield f"a layer of {room} is listed twice"
+
+
 def check_own(root, path, included):
     """A sentence about a quoted include, or None."""
     if not os.path.isfile(os.path.join(root, included)):
         return "include-path", f'"{included}" is no file from the root (write "room/file.h")'
     room, target = room_of(path), room_of(included)
-    if path.startswith(ANYTHING) or room == target or target in ROOMS.get(room, ()):
+    if path.startswith(ANYTHING):
+        return None
+    if room == target:
+        return check_layers(room, path, included)
+    if target in ROOMS.get(room, ()):
         return None
     if room is None:
         return "include-room", f"the include table has no row for {os.path.dirname(path) or 'the root'}"
@@ -117,7 +157,7 @@ def check_foreign(path, included):
 
 
 def findings(root):
-    found = []
+    found = [("tests/lint/includes.py", 1, "include-cycle", sentence) for sentence in check_tables(ROOMS, LAYERS)]
     for path in tree.listed(root):
         if not tree.is_c(path):
             continue

@@ -24,10 +24,16 @@ BAD = [
     ("include-room", "worker/engine/a.c", OPENING + '#include "worker/engine/shell/main.h"\n',
      ["worker/engine/shell/main.h"]),
     ("include-room", "unknown/a.c", OPENING + '#include "base/a.h"\n', ["base/a.h"]),
+    ("include-room", "coordinator/state/a.c", OPENING + '#include "net/loop.h"\n', ["net/loop.h"]),
+    ("include-layer", "cli/common/a.c", OPENING + '#include "cli/client/a.h"\n', ["cli/client/a.h"]),
+    ("include-layer", "cli/up/a.c", OPENING + '#include "cli/help.h"\n', ["cli/help.h"]),
+    ("include-layer", "cli/unknown/a.c", OPENING + '#include "cli/common/a.h"\n', ["cli/common/a.h"]),
+    ("include-layer", "coordinator/state/a.c", OPENING + '#include "coordinator/control/a.h"\n',
+     ["coordinator/control/a.h"]),
     ("include-third-party", "router/json.c", OPENING + "#include <jansson.h>\n", []),
     ("include-third-party", "base/hash.c", OPENING + "#include <jansson.h>\n", []),
     ("include-third-party", "coordinator/fsm.c", OPENING + "#include <raft.h>\n", []),
-    ("include-third-party", "worker/shell/main.c", OPENING + "#include <uv.h>\n", []),
+    ("include-third-party", "worker/agent/shell/main.c", OPENING + "#include <uv.h>\n", []),
     ("include-unknown", "base/a.c", OPENING + "#include <openldap.h>\n", []),
     ("banned-function", "base/a.c", OPENING + "void f(void)\n{\n    strcpy(a, b);\n}\n", []),
     ("banned-function", "tests/unit/base/test_a.c", OPENING + "int f(void)\n{\n    return atoi (a);\n}\n", []),
@@ -36,6 +42,9 @@ BAD = [
     ("sleep-in-test", "tests/unit/net/test_a.c", OPENING + "void f(void)\n{\n    usleep(10);\n}\n", []),
     ("core-clock", "sched/a.c", OPENING + "long f(void)\n{\n    return clock_mono_us();\n}\n", []),
     ("core-clock", "router/a.c", OPENING + "long f(void)\n{\n    return time(NULL);\n}\n", []),
+    *[("core-clock", folder + "/a.c", OPENING + "long f(void)\n{\n    return time(NULL);\n}\n", [])
+      for folder in ("coordinator/state", "coordinator/control", "coordinator/accounting", "router/openai",
+                     "router/any/depth", "text/chat")],
     ("core-socket", "coordinator/a.c", OPENING + "int f(void)\n{\n    return socket(1, 2, 3);\n}\n", []),
     ("core-thread", "worker/agent/a.c", OPENING + "void f(void)\n{\n    pthread_create(&a, 0, b, c);\n}\n", []),
     ("core-header", "sched/a.c", OPENING + "#include <pthread.h>\n", []),
@@ -61,6 +70,10 @@ GOOD = [
     ("coordinator/consensus/io.c", OPENING + "#include <raft.h>\n", []),
     ("router/shell/main.c", OPENING + '#include "router/core.h"\n#include "net/loop.h"\n#include "base/clock.h"\n',
      ["router/core.h", "net/loop.h", "base/clock.h"]),
+    ("cli/up/a.c", OPENING + '#include "cli/common/a.h"\n#include "cli/up/a.h"\n', ["cli/common/a.h", "cli/up/a.h"]),
+    ("cli/main.c", OPENING + '#include "cli/up/a.h"\n', ["cli/up/a.h"]),
+    ("coordinator/shell/a.c", OPENING + '#include "coordinator/state/a.h"\n#include <time.h>\n',
+     ["coordinator/state/a.h"]),
     ("net/tcp.c", OPENING + "#include <uv.h>\nint f(void)\n{\n    return socket(1, 2, 3);\n}\n", []),
     ("tests/unit/sched/test_a.c", OPENING + "#include <cmocka.h>\n#include <time.h>\n", []),
     ("worker/engine/threads/pool.c", OPENING + "#include <pthread.h>\nvoid f(void)\n{\n    pthread_create(&a, 0, b, c);\n}\n",
@@ -74,6 +87,9 @@ GOOD = [
      "int x;\n" * banned.FILE_LINES_MAX, []),
     ("base/d.c", OPENING + "void f(void)\n{\n" + LONG_BODY[len("    work();\n"):] + "}\n", []),
 ]
+
+# (rooms, layers) that the rule include-cycle must refuse
+BAD_TABLES = [({"a": {"b"}, "b": {"c"}, "c": {"a"}}, {}), ({"a": set()}, {"a": ["x", "y", "x"]})]
 
 
 def write(root, path, text):
@@ -117,7 +133,10 @@ def main():
         found = rules_found(path, text, others)
         if found:
             failures.append(f"good sample {path}: found {found}")
-    for rule in sorted(rules_in_sources() - {rule for rule, *_ in BAD}):
+    for rooms, layers in BAD_TABLES:
+        if not list(includes.check_tables(rooms, layers)):
+            failures.append(f"bad tables {rooms}, {layers}: found nothing")
+    for rule in sorted(rules_in_sources() - {rule for rule, *_ in BAD} - {"include-cycle"}):
         failures.append(f"rule {rule} has no bad sample")
     for failure in failures:
         print(failure)
