@@ -1,4 +1,4 @@
-/* grammar/formats: JSON schema's `format` as regular expressions; docs/API.md lists them. */
+/* grammar/formats: JSON schema's `format` as regular expressions; docs/reference/api.md lists them. */
 #ifndef SHOAL_GRAMMAR_FORMATS_H
 #define SHOAL_GRAMMAR_FORMATS_H
 

@@ -1,7 +1,7 @@
 /* model/family: the model families that shoal runs: a row for each says what it computes otherwise than Llama.
  *
  * The readers of both formats go by these rows; the engine sees only what they made of them (desc.h). A family more is
- * a row: docs/MODELS.md says how. */
+ * a row: docs/internals/models.md says how. */
 #ifndef SHOAL_MODEL_FAMILY_H
 #define SHOAL_MODEL_FAMILY_H
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes docs/FLEET_SETTINGS.md from the argument_specs of the collection's roles.
+"""Writes docs/reference/ansible.md from the argument_specs of the collection's roles.
 
 Run it after a change, in .venv; with --check it writes nothing, and fails where the page is not what it would write.
 """
@@ -15,11 +15,11 @@ from typing import Any
 import yaml
 
 ROOT = Path(__file__).resolve().parents[1]
-PAGE = ROOT / "docs/FLEET_SETTINGS.md"
+PAGE = ROOT / "docs/reference/ansible.md"
 ROLES = ("model", "host", "coordinator", "router", "worker", "gpu", "firewall", "monitoring", "backup")
 HEAD = """# Settings of a fleet
 
-Variables of the inventory that the [playbooks](FLEET.md) know. Only `shoal_model` has to be there. `packaging/fleet_settings.py` writes this page from
+Variables of the inventory that the [playbooks](../guides/ansible.md) know. Only `shoal_model` has to be there. `packaging/fleet_settings.py` writes this page from
 the `argument_specs` of the collection's roles, which Ansible checks values against.
 """
 
@@ -43,7 +43,7 @@ def main() -> int:
     if "--check" not in sys.argv:
         PAGE.write_text(page, encoding="utf-8")
     elif not PAGE.exists() or PAGE.read_text(encoding="utf-8") != page:
-        print("docs/FLEET_SETTINGS.md is not what the argument_specs say: run packaging/fleet_settings.py")
+        print("docs/reference/ansible.md is not what the argument_specs say: run packaging/fleet_settings.py")
         return 1
     return 0
 

@@ -1,4 +1,4 @@
-/* document: docs/PROTOCOL.md out of the tables of messages.def. */
+/* document: docs/reference/protocol.md out of the tables of messages.def. */
 #include "proto/proto.h"
 #include "proto/table.h"
 

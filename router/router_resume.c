@@ -5,7 +5,7 @@
  *                  of which the client gets those that it lacks ──▶ its streams are submitted like any others
  *
  * The last router has counted what it took from engines, before its client heard of it; so nothing is counted here that an
- * engine had sent. What was on its way to a router that died is counted by nobody. See docs/internals/STREAMS.md. */
+ * engine had sent. What was on its way to a router that died is counted by nobody. See docs/internals/streams.md. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

@@ -2,7 +2,7 @@
  *
  * hash(block i) = keyed BLAKE2b (cache_key; parent ‖ cache_salt ‖ 16 ids as u32le), cut to 16 bytes; the parent of the
  * first block is 16 zero bytes. cache_salt covers everything else that decides a block's content
- * (docs/internals/NUMBERS.md). Without the tenant's key nobody can name, probe or forge a block. Pure. */
+ * (docs/internals/numerics.md). Without the tenant's key nobody can name, probe or forge a block. Pure. */
 #ifndef SHOAL_SCHED_PREFIX_H
 #define SHOAL_SCHED_PREFIX_H
 

@@ -8,7 +8,8 @@
 #include "base/hash.h"
 
 /* How much later, shorter prompts lengthen a wait: at most by this share for a stream that waits its turn, and by this
- * multiple of their share for one that passes longer prompts itself. Both are fitted to traces (docs/decisions/0022). */
+ * multiple of their share for one that passes longer prompts itself. Both are fitted to traces
+ * (docs/internals/routing.md). */
 #define OVERTAKING_MAX     0.3
 #define OVERTAKING_SHORTER 6
 

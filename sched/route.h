@@ -6,7 +6,7 @@
  * fetched counts as the part of its time that this takes). Q is what is queued before it, b the replica's seconds per
  * token. The first term is what the stream waits. The second is what it costs the fleet: time that goes into tokens
  * which another replica has already is taken from those who come next. The lowest wins. A price moves the score by
- * ROUTE_PRICE_S at most, or long prompts would queue at cheap replicas for seconds (docs/decisions/0022).
+ * ROUTE_PRICE_S at most, or long prompts would queue at cheap replicas for seconds (docs/internals/routing.md).
  *
  * Between two reports several routers would all send to the same replica. So what this one has sent there since counts
  * once for each of them, as they will have done the same (Suresh et al., C3, NSDI 2015). Scores within ROUTE_TIE_S

@@ -1,7 +1,8 @@
 /* replog: the replicated log, as the rest of shoal sees it; no raft header beyond this room.
  *
  * One replog is one voter: libraft behind our own raft_io (`safe` around the write-ahead log and the peers, see
- * docs/decisions). It is driven from one thread: the shell calls replog_tick every 10 ms, replog_receive for every peer
+ * docs/internals/consensus.md). It is driven from one thread: the shell calls replog_tick every 10 ms, replog_receive
+ * for every peer
  * message, and replog_disk_ready when replog_disk_fd is readable; everything else comes back through callbacks:
  *
  *   fsm.apply, snapshot, restore   inside open, tick, receive and disk_ready; must not call back into the replog

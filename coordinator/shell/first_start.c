@@ -5,8 +5,8 @@
  * others before it takes part (founding.c).
  *
  * The mark beside the log says that it was made. A log that is gone is never made again under the same raft id: this
- * coordinator has promised things to its peers that nothing here remembers (docs/decisions/0004). The mark comes after
- * the log, before anything is sent: a crash between them leaves a log that speaks for itself. */
+ * coordinator has promised things to its peers that nothing here remembers (docs/internals/consensus.md). The mark
+ * comes after the log, before anything is sent: a crash between them leaves a log that speaks for itself. */
 #include "base/file.h"
 #include "base/mem.h"
 #include "coordinator/shell/shell.h"

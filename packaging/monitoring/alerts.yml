@@ -1,5 +1,5 @@
-# Alerts of a shoal cluster. severity: page (people feel it now) or ticket (it can wait for the morning). shoal's documentation,
-# under Monitoring, says for each what to look at and what to do.
+# Alerts of a shoal cluster. severity: page (people feel it now) or ticket (it can wait for the morning). docs/guides/alerts.md
+# says for each what to look at and what to do.
 groups:
   - name: shoal
     rules:

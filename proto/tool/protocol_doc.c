@@ -1,4 +1,4 @@
-/* protocol_doc: prints docs/PROTOCOL.md. Run by the target `protocol_doc`. */
+/* protocol_doc: prints docs/reference/protocol.md. Run by the target `protocol_doc`. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -1,8 +1,8 @@
 /* router/openai/openai_ignored: names of parameters that nobody here knows.
  *
  * Clients send what other servers understand: ids of messages, options of Ollama's. Such a member changes nothing, and the
- * answer's header names it (docs/API.md). The names are the client's text: whatever isn't a plain letter of theirs is
- * written as %XX, and beyond a bound they are only counted. */
+ * answer's header names it (docs/reference/api.md). The names are the client's text: whatever isn't a plain letter of
+ * theirs is written as %XX, and beyond a bound they are only counted. */
 #ifndef SHOAL_ROUTER_OPENAI_OPENAI_IGNORED_H
 #define SHOAL_ROUTER_OPENAI_OPENAI_IGNORED_H
 

@@ -5,7 +5,7 @@
  * One table names every field of the endpoints. A field that shoal doesn't do, and that would change the result, is a
  * 400 that names it; its neutral value (n: 1, presence_penalty: 0, logit_bias: {}, ...) is accepted, null means absent
  * everywhere, and fields that change nothing (user, metadata, ...) are ignored. So are those that nobody knows, by
- * name. docs/API.md lists them. Pure: no I/O; bounded by the body's length. */
+ * name. docs/reference/api.md lists them. Pure: no I/O; bounded by the body's length. */
 #ifndef SHOAL_ROUTER_OPENAI_OPENAI_REQUEST_H
 #define SHOAL_ROUTER_OPENAI_OPENAI_REQUEST_H
 

@@ -44,7 +44,7 @@ ELSEWHERE = {
     "shoal-coordinator --identity KEY": "test_backup has `shoal restore` run it",
     "systemctl stop shoal-coordinator": "test_backup takes these steps, without systemd",
 }
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+PAGES = [ROOT / "README.md", *sorted((ROOT / "docs/guides").glob("*.md")), ROOT / "docs/reference/api.md"]
 EXAMPLES = [example for page in PAGES if page.name != "BENCHMARKS.md" for example in examples(page)
             if not example.first.startswith(tuple(ELSEWHERE))]
 
@@ -105,7 +105,7 @@ def test_examples(home, page):
 
 
 def test_the_first_week_is_whole_and_all_of_it_is_run() -> None:
-    page = ROOT / "docs/OPERATING.md"
+    page = ROOT / "docs/guides/getting-started.md"
     lines = page.read_text().split("\n")
     begin, end = [number for number, line in enumerate(lines, 1) if line.startswith("## ")][:2]
     week = [example for example in examples(page) if begin < example.line < end]

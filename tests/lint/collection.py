@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """The Ansible collection hangs together: its YAML parses, every variable of a role is in the role's argument_specs, of
-which docs/FLEET_SETTINGS.md is made, and every playbook takes the example inventories. (ansible-lint, which takes longer, runs
+which docs/reference/ansible.md is made, and every playbook takes the example inventories. (ansible-lint, which takes longer, runs
 with tests/fleet.)
 
 Needs PyYAML and Jinja, so it goes on in .venv. Exit status 77 where that is not there.

@@ -1,5 +1,5 @@
 /* What keeps coordinators right is taken out, one thing after the other, and the simulation must show it: by the random
- * histories of test_coordinators, or by a schedule. docs/decisions/0025 says what neither shows, and why.
+ * histories of test_coordinators, or by a schedule. docs/internals/testing.md says what neither shows, and why.
  *
  * SHOAL_MEASURE=A3 looks at one, and tells why its schedule fails. SHOAL_SEEDS=n searches n random histories for each and says
  * how many it took. */

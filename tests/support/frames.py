@@ -1,4 +1,4 @@
-"""Frames of docs/PROTOCOL.md written from outside the program: a small msgpack encoder, and the view that a router keeps.
+"""Frames of docs/reference/protocol.md written from outside the program: a small msgpack encoder, and the view that a router keeps.
 
 Records are dicts from field tag to value; absent fields are zero. Independent of proto/ on purpose.
 """

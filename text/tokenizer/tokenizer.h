@@ -1,4 +1,4 @@
-/* text/tokenizer/tokenizer: text to token ids, equal to the reference implementations (docs/internals/TEXT.md says what
+/* text/tokenizer/tokenizer: text to token ids, equal to the reference implementations (docs/internals/text.md says what
  * that means).
  *
  * Built once per model from model/vocab, then immutable and shared by threads. Input is valid UTF-8 (broken bytes are

@@ -1,4 +1,4 @@
-/* Promise: docs/PROTOCOL.md is what the tables say. */
+/* Promise: docs/reference/protocol.md is what the tables say. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,12 +17,12 @@ static void page_is_current(void **state)
     buf_init(&committed, 1 << 20);
     proto_document(&page);
     assert_false(page.overflow);
-    if (file_read("docs/PROTOCOL.md", 1 << 20, &committed, &error) != STATUS_OK) {
+    if (file_read("docs/reference/protocol.md", 1 << 20, &committed, &error) != STATUS_OK) {
         fail_msg("%s Build the target protocol_doc and commit the page.", error.text);
     }
     if (!bytes_equal(buf_bytes(&page), buf_bytes(&committed))) {
-        fail_msg(
-            "docs/PROTOCOL.md differs from proto/messages.def: build the target protocol_doc and commit the page.");
+        fail_msg("docs/reference/protocol.md differs from proto/messages.def: build the target protocol_doc and commit "
+                 "the page.");
     }
     buf_free(&page);
     buf_free(&committed);

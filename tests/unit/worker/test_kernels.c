@@ -1,4 +1,4 @@
-/* The promise of docs/internals/NUMBERS.md: plain C, AVX2 and AVX-512 give equal bits, whatever the number of tokens
+/* The promise of docs/internals/numerics.md: plain C, AVX2 and AVX-512 give equal bits, whatever the number of tokens
  * and the range of outputs; and all are near a float64 oracle, within what the order of rounding explains. Every path
  * that this machine has runs. */
 #include <setjmp.h>

@@ -4,7 +4,7 @@
  * functions on ranges of them. `cpu/` fills the table once for each level of instructions, plain C first. (GPUs don't: a
  * device computes a step's layers whole, device.h.) Kernels allocate nothing, never fail and keep no state.
  *
- * Numbers (docs/internals/NUMBERS.md): for one input a kernel returns the same bits whatever the range, the number of
+ * Numbers (docs/internals/numerics.md): for one input a kernel returns the same bits whatever the range, the number of
  * tokens and the path. All outputs of a matrix product are vectorised over rows of weights, 16 to a pack, and summed
  * over k in ascending order by one chain of fused multiply-adds:
  *   float weights:      acc = fma(w, x, acc), per k

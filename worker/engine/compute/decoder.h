@@ -3,7 +3,7 @@
  * decoder_run is collective over the group: every rank calls it with an equal plan (rank 0 of stage 0 is given it by
  * the batch, the others by the group). It computes only; it allocates nothing, waits for nothing but its group.
  * Results are a function of (weights, ids, sampling, seed, position) within a numerics class:
- * docs/internals/NUMBERS.md. */
+ * docs/internals/numerics.md. */
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_DECODER_H
 #define SHOAL_WORKER_ENGINE_COMPUTE_DECODER_H
 

@@ -1,7 +1,7 @@
 /* probe: the numerics class of a kernel table: a hash of what fixed inputs give.
  *
  * Every kernel that can change a model's tokens runs on pseudo-random inputs of fixed shapes; equal class means equal
- * tokens (docs/internals/NUMBERS.md). Takes well below a millisecond on the vector paths. Pure. */
+ * tokens (docs/internals/numerics.md). Takes well below a millisecond on the vector paths. Pure. */
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_PROBE_H
 #define SHOAL_WORKER_ENGINE_COMPUTE_PROBE_H
 
