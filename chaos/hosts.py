@@ -300,7 +300,7 @@ def child_of(pid):
 
 def join_machine(init):
     """The veth pair between the machine and the lab: the first subnet that is free. Returns its number."""
-    for subnet in range(64, 255):
+    for subnet in range(int(os.environ.get("SHOAL_LAB_SUBNET", 64)), 255):
         name = f"shoal-lab{subnet}"
         if subprocess.run(["ip", "link", "add", name, "type", "veth", "peer", "name", "machine", "netns", str(init)],
                           capture_output=True, check=False).returncode == 0:

@@ -40,7 +40,7 @@ macro(shoal_pkg var name)
 endmacro()
 
 # shoal_unit_test(ROOM NAME LIBS libs… [TIMEOUT s] [LABELS long]): test_NAME.c, in or below tests/unit/ROOM, as the
-# CTest unit.ROOM.NAME. The label `long` keeps it out of tools/test --quick. Exit status 77 means skipped. The target
+# CTest unit.ROOM.NAME. The label `long` puts it into the slow part `simulations`. Exit status 77 means skipped. The target
 # unit_ROOM builds all of a room's.
 function(shoal_unit_test room name)
     cmake_parse_arguments(ARG "" "TIMEOUT" "LIBS;SOURCES;LABELS" ${ARGN})
@@ -79,12 +79,4 @@ function(shoal_fuzz room name)
     add_test(NAME fuzz.${room}.${name}
         COMMAND same_${room}_${name} ${ARG_INPUTS} ${CMAKE_CURRENT_BINARY_DIR}/died_of_${room}_${name} ${seeds})
     set_tests_properties(fuzz.${room}.${name} PROPERTIES LABELS fuzz ENVIRONMENT "ASAN_OPTIONS=hard_rss_limit_mb=2048")
-    shoal_background(fuzz.${room}.${name})
-endfunction()
-
-# shoal_background(TESTS…): they compute for long and never look at a clock, so tools/test runs them with what the others
-# leave of the processors. That may be nothing for a good while.
-function(shoal_background)
-    set_property(TEST ${ARGN} APPEND PROPERTY LABELS background)
-    set_tests_properties(${ARGN} PROPERTIES TIMEOUT 7200)
 endfunction()

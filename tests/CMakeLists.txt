@@ -1,12 +1,24 @@
 # Unit tests mirror the rooms: tests/unit/<room>/CMakeLists.txt belongs to the room's owner. Some link what support has.
+find_program(LLD ld.lld)
+if(LLD) # links these hundreds of programs several times as fast
+    add_link_options(-fuse-ld=lld)
+endif()
 add_subdirectory(support)
 foreach(room base model hub text grammar proto sched net coordinator router worker sim cli)
     if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/unit/${room}/CMakeLists.txt)
         add_subdirectory(unit/${room})
     endif()
 endforeach()
-foreach(part lint fuzz bench gpu e2e sim)
+foreach(part lint fuzz bench gpu sim)
     if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${part}/CMakeLists.txt)
         add_subdirectory(${part})
+    endif()
+endforeach()
+
+# What the end-to-end tests run; the modules and stand-ins exist only where CUDA's headers do.
+add_custom_target(e2e_programs)
+foreach(target shoal shoal-coordinator shoal-router shoal-worker shoal-engine schema_walk fake_nvml shoal-cuda shoal_cuda_test)
+    if(TARGET ${target})
+        add_dependencies(e2e_programs ${target})
     endif()
 endforeach()

@@ -1,383 +1,369 @@
-"""runner: builds shoal and runs its tests part by part, shows what it does, and adds the results up.
+"""runner: builds shoal and runs its tests, part by part. tools/test calls it once the machine is set up, and has its usage.
 
-tools/test calls it once the machine is set up. Each part builds one CMake preset and runs CTest or pytest; their JUnit files
-give the counts. The part debian13 does so in a root of that release (tests/debian). A part that can't be built counts as one
-failure and the others still run. A passed CTest that printed "SKIP name: reason" counts as passed and its inner skip as
-skipped. What a sanitizer finds in any process, daemons included, is a failure. Exit status 1 when anything failed.
-
-End-to-end tests mostly wait, so two lanes work beside the tests that write to the terminal:
-
-    terminal     release: build, unit, e2e ─── tsan ─── asan: unit, e2e
-    background                   sanitizers' builds, roots, fuzz, tests labelled `background`
-    hosts                                                           fleet, debian13
-
-The background gets only what the others leave of the processors, so nothing in it may look at a clock. The part fleet
-(tests/fleet: hosts that boot, programs of the last release) has its rarer tests only where --only names it without asan.
+A part is a row of PARTS: the jobs that it needs first, and how it runs. Parts run one after the other on the terminal.
+Jobs (builds, clang-tidy, root file systems) never look at a clock, so they run ahead on a second thread, at idle
+priority, while the tests wait for their clusters. No test runs there: every test has a time limit of minutes, and idle
+priority would make that limit meaningless. A failed job counts as one failure, and only the parts that need it are left out.
 """
 import argparse
-import functools
+import contextlib
 import os
 import re
-import resource
 import shlex
 import shutil
 import signal
 import subprocess
 import sys
-import threading
 import time
-import xml.etree.ElementTree as ElementTree
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO
 
-ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-SKIPS = os.path.join(ROOT, "tests", "skips.txt")
-PARTS = ["unit", "e2e", "tsan", "asan", "fleet", "debian13", "fuzz"]
-QUICK_PARTS = ["unit", "e2e"]
+from results import Results
+
+ROOT = Path(__file__).resolve().parents[1]
+CORES = len(os.sched_getaffinity(0))
+E2E_WORKERS = min(2 * CORES, 12)  # these tests wait about half of the time
 SKIPPED = 77  # the exit status of a script that can't run here
-CTEST_OUTPUT_BYTES = 1 << 20
-# The rooms that have threads, or whose order of events is the whole point, are run under ThreadSanitizer.
+CTEST_OUTPUT_BYTES = str(1 << 20)
+# ThreadSanitizer takes the rooms that have threads, without their slow tests that start none.
 TSAN_ROOMS = ["worker", "net", "coordinator"]
-# But not their slow tests that start no thread.
 ONE_THREAD = r"coordinator\.(control|fsm|givers|replog_cluster|replog_members)|worker\.(kernels|sampler)"
-# How much longer an end-to-end test may wait for a state in an instrumented build.
-ASAN_PATIENCE = "5"
-# The same for hosts that boot, several on one machine.
-FLEET_PATIENCE = "4"
-OLDER = "44adf0e"  # the last release
-SKIP_LINE = re.compile(r"^SKIP ([^\s:]+(?:::[^\s:]+)*): *(.*)$", re.M)
+# These start first, so that no worker is left alone with one at the end.
+LONGEST_FILES = {"test_alerts", "test_backup", "test_docs", "test_group_chain", "test_install", "test_reference", "test_run"}
+# The tests of folders that have no unit tests.
+TESTS_OF = {"ansible": "tests/lint", "packaging": "tests/lint", "docs": "tests/e2e/test_docs.py"}
 
 
-class Results:
-    """What happened: names of passed and failed tests, and names of skipped ones with their reasons."""
+@dataclass(frozen=True)
+class Shard:
+    """Every `count`th test or file, from the `number`th on."""
 
-    def __init__(self):
-        self.passed, self.failed, self.skipped = [], [], {}
+    number: int = 1
+    count: int = 1
 
-    def add(self, others):
-        self.passed += others.passed
-        self.failed += others.failed
-        self.skipped.update(others.skipped)
-
-    def fail(self, name, why):
-        self.failed.append(f"{name}: {why}" if why else name)
+    def of(self, items: Sequence[str]) -> Sequence[str]:
+        return items[self.number - 1::self.count]
 
 
-def say(text):
-    print(f"== {text}", flush=True)
-
-
-def run(command, log=None, **more):
-    print("$ " + shlex.join(command), file=log, flush=True)
-    return subprocess.run(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=log, stderr=log, check=False,
-                          **more).returncode
-
-
-def cpu_seconds():
-    """Of every process that ended and was waited for."""
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
-
-
-def giving_way(log):
-    return ["chrt", "--idle", "0"] if log and shutil.which("chrt") else []
-
-
-def build(preset, results, log=None):
-    """Configures and builds. With a log it writes there, and gives way to whatever else wants the processors."""
-    started, way = time.monotonic(), giving_way(log)
-    targets = ["--target", *(f"unit_{room}" for room in TSAN_ROOMS)] if preset == "tsan" else []
-    quiet = [] if sys.stdout.isatty() and not log else ["--", "--quiet"]  # a terminal gets ninja's one line of progress
-    # Tests on: tools/quickstart may have configured this folder without them.
-    if run([*way, "cmake", "--preset", preset, "--log-level=WARNING", "-DSHOAL_TESTS=ON"], log) != 0:
-        results.fail(preset, "the preset could not be configured")
-    elif run([*way, "cmake", "--build", f"build/{preset}", *targets, *quiet], log) != 0:
-        results.fail(preset, "the preset could not be built")
-    else:
-        print(f"== built {preset} in {time.monotonic() - started:.0f} s", file=log, flush=True)
-
-
-class Lane:
-    """Jobs that run one after the other on a thread of their own, from begin() on. A job is work(results, log)."""
-
-    def __init__(self):
-        self.jobs, self.results, self.ended, self.shown = {}, {}, {}, set()
-
-    def add(self, name, work):
-        self.jobs[name], self.results[name] = work, Results()
-
-    def begin(self):
-        """With those that have not run yet."""
-        names = [name for name in self.jobs if name not in self.ended and name not in self.shown]
-        self.ended.update({name: threading.Event() for name in names})
-        threading.Thread(target=self._work, args=(names,), daemon=True).start()
-
-    def _log(self, name):
-        return os.path.join(ROOT, "build", name.replace(" ", "-") + ".log")
-
-    def _work(self, names):
-        for name in names:
-            started = time.monotonic()
-            try:
-                with open(self._log(name), "w", encoding="utf-8") as log:
-                    self.jobs[name](self.results[name], log)
-                    print(f"== {name} took {time.monotonic() - started:.0f} s beside the others", file=log)
-            except Exception as problem:  # whoever waits for it must hear of it
-                self.results[name].fail(name, f"broke off: {problem!r}")
-            self.ended[name].set()
-
-    def finish(self, name, results):
-        """Waits for a job and shows what it said, or runs it now where the lane has not begun; both only once. Whether
-        it went well."""
-        if name not in self.shown:
-            self.shown.add(name)
-            say(name)
-            if name in self.ended:
-                self.ended[name].wait()
-                with open(self._log(name), encoding="utf-8", errors="replace") as log:
-                    print(log.read(), end="", flush=True)
-            else:
-                self.jobs[name](self.results[name], None)
-            results.add(self.results[name])
-        return not self.results[name].failed
-
-
-def first_line(text):
-    return (text or "").strip().split("\n")[0]
-
-
-def read_junit(path, prefix, results):
-    """Adds a JUnit file's tests. CTest and pytest both write <skipped> and <failure> (pytest also <error>)."""
+def run(command: Sequence[str], log: IO[str] | None = None, environment: dict[str, str] | None = None) -> int:
+    """With a log it writes there, and gives way to whatever else wants the processors."""
+    print("$ " + shlex.join(command)[:300], file=log, flush=True)
+    idle = ["chrt", "--idle", "0"] if log and shutil.which("chrt") else []
     try:
-        cases = list(ElementTree.parse(path).iter("testcase"))
-    except (OSError, ElementTree.ParseError) as error:
-        results.fail(prefix + "results", f"no readable {os.path.basename(path)} ({error})")
-        return
-    for case in cases:
-        name = case.get("name")
-        if case.get("classname") not in (None, name):  # pytest: tests.e2e.test_x and test_y
-            name = f"{case.get('classname')}::{name}"
-        name = prefix + name
-        bad = case.find("failure") if case.find("failure") is not None else case.find("error")
-        skipped = case.find("skipped")
-        output = case.findtext("system-out") or ""
-        inner = SKIP_LINE.findall(output)
-        if bad is not None or case.get("status") == "fail":
-            results.fail(name, first_line(bad.get("message") if bad is not None else ""))
-        elif skipped is not None or case.get("status") in ("notrun", "disabled"):
-            reason = inner[0][1] if inner else first_line(skipped.get("message") if skipped is not None else "not run")
-            results.skipped[name] = reason
+        return subprocess.run([*idle, *command], cwd=ROOT, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                              env={**os.environ, **(environment or {})}, check=False).returncode
+    except OSError as problem:
+        print(problem, file=log, flush=True)
+        return 127
+
+
+def output_of(*command: str) -> str:
+    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout
+
+
+# ---- jobs: each is a list of commands, which stops at the first that fails
+
+def configure(preset: str) -> list[str]:
+    """With tests: tools/quickstart may have configured this folder without them."""
+    return ["cmake", "--preset", preset, "--log-level=WARNING", "-DSHOAL_TESTS=ON"]
+
+
+def build(preset: str, *targets: str) -> list[list[str]]:
+    quiet = [] if preset == "release" and sys.stdout.isatty() else ["--quiet"]  # a terminal gets a line of progress
+    return [configure(preset), ["ninja", "-C", f"build/{preset}", "-j", str(CORES), *quiet, *targets]]
+
+
+def linter(*words: str) -> list[str]:
+    return [sys.executable, "tests/lint/new_code.py", *words]
+
+
+JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
+    "release build": lambda _: build("release"),
+    "asan build": lambda _: build("asan"),
+    "tsan build": lambda _: build("tsan", *(f"unit_{room}" for room in TSAN_ROOMS)),
+    "ruff": lambda _: [linter("ruff")],
+    "mypy": lambda _: [linter("mypy")],
+    "clang-tidy on changes": lambda _: [linter("clang-tidy", "--changed")],
+    "clang-tidy": lambda shard: [linter("clang-tidy", f"--shard={shard.number}/{shard.count}")],
+    # The tests that need these roots say what is wrong with them.
+    "root of hosts": lambda _: [["sh", "-c", "chaos/fleet prepare || true"]],
+    "root of Debian 13": lambda _: [["sh", "-c", "tests/debian 13 --prepare || true"]],
+}
+
+
+class Jobs:
+    """Runs jobs in the order in which they were started, on one thread."""
+
+    def __init__(self, results: Results) -> None:
+        self.results, self.thread = results, ThreadPoolExecutor(1)
+        self.started: dict[str, Future[int]] = {}
+        self.went_well: dict[str, bool] = {}
+
+    @staticmethod
+    def _log(name: str) -> Path:
+        return ROOT / "build" / (name.replace(" ", "-") + ".log")
+
+    def _work(self, name: str, shard: Shard, in_background: bool) -> int:
+        with self._log(name).open("w") if in_background else contextlib.nullcontext() as log:
+            return next(filter(None, (run(command, log) for command in JOBS[name](shard))), 0)
+
+    def start(self, name: str, shard: Shard) -> None:
+        if name not in self.started and name not in self.went_well:
+            self.started[name] = self.thread.submit(self._work, name, shard, True)
+
+    def finish(self, name: str, shard: Shard) -> bool:
+        """Waits for a job and shows its output, or runs it now if it was never started. Counts it only once."""
+        if name in self.went_well:
+            return self.went_well[name]
+        if name in self.started:
+            print(f"== {name} (its progress is in {self._log(name).relative_to(ROOT)})", flush=True)
+            status = self.started[name].result()
+            print(self._log(name).read_text(errors="replace"), end="", flush=True)
         else:
-            results.passed.append(name)
-            for inner_name, reason in inner:
-                results.skipped[f"{prefix}{inner_name}"] = reason
+            print(f"== {name}", flush=True)
+            status = self._work(name, shard, False)
+        if status != 0:
+            self.results.fail(name, f"exited with status {status}; see above")
+        self.went_well[name] = status == 0
+        return status == 0
 
 
-def ctest(folder, prefix, selection, results, log=None):
-    """In a folder below build/; two that run at once need one each. With a log it writes there, and gives way to
-    whatever else wants the processors."""
-    junit = os.path.join(ROOT, "build", folder, "ctest.xml")
-    if os.path.exists(junit):
-        os.remove(junit)
-    status = run([*giving_way(log), "ctest", "--test-dir", f"build/{folder}", "--output-on-failure", "--no-tests=error",
-                  "--test-output-size-passed", str(CTEST_OUTPUT_BYTES),
-                  "--test-output-size-failed", str(CTEST_OUTPUT_BYTES),
-                  "--timeout", "900", "-j", str(os.cpu_count() or 1), "--output-junit", junit, *selection], log)
-    failed_before = len(results.failed)
-    read_junit(junit, prefix, results)
-    if status != 0 and len(results.failed) == failed_before:
-        results.fail(prefix + "ctest", f"ended with {status}, although no test failed")
+# ---- parts
+
+def fresh(path: Path) -> Path:
+    path.unlink(missing_ok=True)
+    return path
 
 
-def end_to_end(preset, prefix, marks, results, environment=None, folder="tests/e2e", log=None):
-    """Runs pytest on the programs of a preset's build."""
-    junit = os.path.join(ROOT, "build", preset, f"{os.path.basename(folder)}.xml")
-    if os.path.exists(junit):
-        os.remove(junit)
-    if not log:
-        say(f"end-to-end tests, {preset}")
-    environment = {**os.environ, "SHOAL_BIN": os.path.join(ROOT, "build", preset, "bin"), **(environment or {})}
-    status = run([sys.executable, "-m", "pytest", folder, "--junit-xml", junit, "-o", "junit_family=xunit1",
-                  "--timeout=600", "--durations=10", "-p", "no:cacheprovider", "-ra", *(["-m", marks] if marks else [])],
-                 log, env=environment)
-    read_junit(junit, prefix, results)
-    if status not in (0, 1):  # 1: some failed, which the file says; 2: interrupted, 5: no test found, …
-        results.fail(prefix + "e2e", f"pytest ended with {status}")
+def prefix_of(preset: str) -> str:
+    return "" if preset == "release" else preset + ":"
 
 
-def read_reports(folder, prefix, results):
-    """Each file in which a sanitizer's runtime reported is a failure, shown whole."""
-    for name in sorted(os.listdir(folder)):
-        with open(os.path.join(folder, name), encoding="utf-8", errors="replace") as file:
-            report = file.read().strip()
-        print(report, flush=True)
-        summary = [line for line in report.split("\n") if "SUMMARY:" in line or "runtime error:" in line]
-        results.fail(f"{prefix}report.{name}", summary[-1].strip() if summary else first_line(report))
+def ctest(results: Results, shard: Shard, preset: str, *selection: str) -> None:
+    junit = fresh(ROOT / "build" / preset / "ctest.xml")
+    status = run(["ctest", "--test-dir", f"build/{preset}", "--output-on-failure", "--no-tests=error", "--progress",
+                  "--test-output-size-passed", CTEST_OUTPUT_BYTES, "--test-output-size-failed", CTEST_OUTPUT_BYTES,
+                  "--timeout", "300", "-j", str(CORES), "--output-junit", str(junit),
+                  "-I", f"{shard.number},,{shard.count}", *selection])
+    results.read_junit(junit, prefix_of(preset), status)
 
 
-def debian13(results, log=None):
-    status = run(["tests/debian", "13"], log)
-    folder = os.path.join(ROOT, "build", "debian13")
+def workers(count: int) -> list[str]:
+    """pytest's options for several files at once, each worker with its own network; none where that can't be had."""
+    isolated = str(ROOT / "tests/isolated")
+    if count > 1 and subprocess.run([isolated, "true"], check=False).returncode == 0:
+        return ["--dist", "loadfile", "--no-loadscope-reorder",
+                "--tx", f"{count}*popen//python={shlex.join([isolated, sys.executable])}"]
+    if count > 1:
+        print("tests/isolated does not work here, so the tests run one at a time and take longer", flush=True)
+    return []
+
+
+def pytest(results: Results, preset: str, words: Sequence[str], environment: dict[str, str] | None = None) -> None:
+    junit = fresh(ROOT / "build" / preset / "pytest.xml")
+    status = run([sys.executable, "-m", "pytest", "-q", "-ra", "-p", "no:cacheprovider", "--junit-xml", str(junit),
+                  "-o", "junit_family=xunit1", *words],
+                 environment={"SHOAL_BIN": str(ROOT / "build" / preset / "bin"), **(environment or {})})
+    results.read_junit(junit, prefix_of(preset), status)
+
+
+def files_of(folder: str) -> list[str]:
+    paths = sorted((ROOT / folder).glob("test_*.py"), key=lambda path: (path.stem not in LONGEST_FILES, path))
+    return [str(path.relative_to(ROOT)) for path in paths]
+
+
+def e2e(results: Results, shard: Shard, preset: str, *words: str, environment: dict[str, str] | None = None) -> None:
+    pytest(results, preset, [*words, *workers(E2E_WORKERS), *shard.of(files_of("tests/e2e"))], environment)
+
+
+def asan_e2e(results: Results, shard: Shard) -> None:
+    """Only on the tiny models: the real one takes minutes for a sentence. A report of any process is a failure."""
+    reports = ROOT / "build/asan/reports"
+    shutil.rmtree(reports, ignore_errors=True)
+    reports.mkdir(parents=True)
+    options = f"log_path={reports}/report"
+    e2e(results, shard, "asan", "--timeout=600", "-m", "not (long or demo or memory or outside)",
+        environment={"ASAN_OPTIONS": options, "UBSAN_OPTIONS": options + ":print_stacktrace=1", "SHOAL_TEST_PATIENCE": "5"})
+    results.read_sanitizer_reports(reports, "asan:")
+
+
+def fleet(results: Results, *paths: str) -> None:
+    """Not isolated: the hosts' packages come from the network. Several hosts share this machine, hence the patience."""
+    pytest(results, "release", ["--timeout=600", *paths], {"SHOAL_TEST_PATIENCE": "4"})
+
+
+def debian13(results: Results, *options: str) -> None:
+    status = run(["tests/debian", "13", *options])
+    folder = ROOT / "build/debian13"
     if status == SKIPPED:
-        with open(os.path.join(folder, "skipped"), encoding="utf-8") as file:
-            results.skipped["debian13"] = file.read().strip()
-        return
-    junit = os.path.join(folder, "ctest.xml")
-    if not os.path.exists(junit):
+        results.skipped["debian13"] = (folder / "skipped").read_text().strip()
+    elif (folder / "ctest.xml").exists():
+        results.passed.append("debian13:quickstart")
+        results.read_junit(folder / "ctest.xml", "debian13:", status)
+    elif status == 0 and options:
+        results.passed.append("debian13:quickstart")
+    else:
         results.fail("debian13:quickstart", "it failed, or the unit tests could not be built; see above")
-        return
-    results.passed.append("debian13:quickstart")
-    failed_before = len(results.failed)
-    read_junit(junit, "debian13:", results)
-    if status != 0 and len(results.failed) == failed_before:
-        results.fail("debian13:ctest", f"ended with {status}, although no test failed")
 
 
-class Run:
-    """The chosen parts, a method each, and the jobs that they leave to the lanes."""
-
-    def __init__(self, chosen, quick=False, named=False):
-        self.chosen, self.results = chosen, Results()
-        self.left_out = "long|bench" if quick else "bench"
-        self.quick, self.rare = quick, named and "asan" not in chosen
-        self.terminal, self.background, self.hosts = Lane(), Lane(), Lane()
-        jobs = [(self.terminal, "build release", PARTS, functools.partial(build, "release")),
-                (self.background, "build tsan", ["tsan"], functools.partial(build, "tsan")),
-                (self.background, "build asan", ["asan", "fuzz"], functools.partial(build, "asan")),
-                (self.background, "roots", ["fleet", "debian13"], self._roots),
-                (self.background, "fuzz", ["fuzz"], self._fuzz),
-                (self.background, "background tests", ["unit"], self._background_tests),
-                (self.hosts, "fleet", ["fleet"], self._fleet),
-                (self.hosts, "debian13", ["debian13"], debian13)]
-        for lane, name, parts, work in jobs:
-            if set(parts) & set(chosen):
-                lane.add(name, work)
-
-    def _roots(self, results, log):
-        """The tests that need them say what is wrong with them."""
-        if "fleet" in self.chosen:
-            run([*giving_way(log), "chaos/fleet", "prepare"], log)
-        if "fleet" in self.chosen and self.rare:
-            run([*giving_way(log), "tests/older", OLDER], log)
-        if "debian13" in self.chosen:
-            run([*giving_way(log), "tests/debian", "13", "--prepare"], log)
-
-    def _fuzz(self, results, log):
-        if not self.background.results["build asan"].failed:
-            ctest("asan/tests/fuzz", "", ["-L", "fuzz"], results, log)
-
-    def _background_tests(self, results, log):
-        ctest("release/tests", "", ["-L", "background", "-LE", self.left_out], results, log)
-
-    def _fleet(self, results, log):
-        end_to_end("release", "", None if self.rare else "not rare", results, {"SHOAL_TEST_PATIENCE": FLEET_PATIENCE},
-                   "tests/fleet", log)
-
-    def has_release(self):
-        return self.terminal.finish("build release", self.results)
-
-    def unit(self):
-        if self.has_release():
-            self.background.begin()
-            ctest("release", "", ["-LE", self.left_out + "|background"], self.results)
-
-    def e2e(self):
-        if self.has_release():
-            self.background.begin()
-            end_to_end("release", "", "not long" if self.quick else None, self.results)
-
-    def tsan(self):
-        if self.background.finish("build tsan", self.results):
-            rooms = f"^unit\\.({'|'.join(TSAN_ROOMS)})\\."
-            ctest("tsan", "tsan:", ["-R", rooms, "-E", ONE_THREAD, "-LE", "long|bench"], self.results)
-
-    def asan(self):
-        """Unit tests, then the quick end-to-end ones on the tiny models: the real one takes minutes for a sentence here."""
-        if not self.background.finish("build asan", self.results):
-            return
-        ctest("asan", "asan:", ["-L", "unit", "-LE", "long|bench"], self.results)
-        reports = os.path.join(ROOT, "build", "asan", "reports")
-        shutil.rmtree(reports, ignore_errors=True)
-        os.makedirs(reports)
-        options = f"log_path={reports}/report"
-        if self.hosts.jobs and self.has_release():
-            self.background.finish("roots", self.results)
-            self.hosts.begin()
-        end_to_end("asan", "asan:", "not (long or demo or memory or outside)", self.results,
-                   {"ASAN_OPTIONS": options, "UBSAN_OPTIONS": options + ":print_stacktrace=1",
-                    "SHOAL_TEST_PATIENCE": ASAN_PATIENCE})
-        read_reports(reports, "asan:", self.results)
-
-    def fleet(self):
-        if self.has_release():
-            self.background.finish("roots", self.results)
-            self.hosts.finish("fleet", self.results)
-
-    def debian13(self):
-        self.background.finish("roots", self.results)
-        self.hosts.finish("debian13", self.results)
-
-    def fuzz(self):
-        if self.background.finish("build asan", self.results):
-            self.background.finish("fuzz", self.results)
-
-    def rest(self):
-        """Of the part unit: what may take until the end."""
-        if "unit" in self.chosen and self.has_release():
-            self.background.finish("background tests", self.results)
+@dataclass(frozen=True)
+class Part:
+    jobs: list[str]
+    work: Callable[[Results, Shard], None]
 
 
-def read_skips():
-    """tests/skips.txt: a test's name, white space, the reason why it may be skipped in CI; # opens a comment."""
-    named = {}
-    if os.path.exists(SKIPS):
-        with open(SKIPS, encoding="utf-8") as file:
-            for line in file:
-                name, _, reason = line.strip().partition(" ")
-                if name and not name.startswith("#") and reason.strip():
-                    named[name] = reason.strip()
-    return named
+RELEASE, ASAN = "release build", "asan build"
+PARTS = {
+    "unit": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-LE", "long")),
+    "e2e": Part([RELEASE], lambda results, shard: e2e(results, shard, "release", "-m", "not long")),
+    "lint": Part([RELEASE, "ruff", "mypy", "clang-tidy on changes"], lambda results, _: results.passed.append("lint")),
+    "long-e2e": Part([RELEASE], lambda results, shard: e2e(results, shard, "release", "--timeout=600", "-m", "long")),
+    "fleet": Part([RELEASE, "root of hosts"], lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
+    "simulations": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-L", "long")),
+    "asan-unit": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "unit", "-LE", "long")),
+    "asan-e2e": Part([ASAN], asan_e2e),
+    "fuzz": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "fuzz")),
+    "tsan": Part(["tsan build"], lambda results, shard: ctest(
+        results, shard, "tsan", "-R", rf"^unit\.({'|'.join(TSAN_ROOMS)})\.", "-E", ONE_THREAD, "-LE", "long")),
+    "debian13": Part(["root of Debian 13"], lambda results, _: debian13(results)),
+    "tidy": Part([RELEASE, "clang-tidy"], lambda results, _: results.passed.append("tidy")),
+}
+# What CI has time for of a part whose tests can't be divided by count.
+EXCERPTS = {
+    "debian13-quickstart": Part(["root of Debian 13"], lambda results, _: debian13(results, "--quickstart")),
+}
+QUICK = "unit,e2e"
+# CI runs one of these for each commit, in turn. None may take more than 8 minutes on two cores, with what it must build.
+SLICES = ["long-e2e", "asan-e2e:1/2", "simulations", "tsan", "asan-e2e:2/2", "fuzz", "debian13-quickstart", "tidy"]
 
 
-def judge_skips(results):
-    """In CI a skip that nobody vouched for is a failure."""
-    named = read_skips()
-    for name, reason in sorted(results.skipped.items()):
-        allowed = name.split(":", 1)[1] if name.split(":", 1)[0] in PARTS else name
-        if allowed in named:
-            print(f"skipped {name}: {reason} (tests/skips.txt: {named[allowed]})")
-        elif os.environ.get("CI") == "true":
-            results.fail(name, f"skipped, and tests/skips.txt does not name it: {reason}")
-            del results.skipped[name]
-            if name in results.passed:
-                results.passed.remove(name)
+def parse_parts(text: str) -> list[tuple[str, Part, Shard]]:
+    """"unit,asan-e2e:1/3" as its parts, in the order of the table. ValueError says what is wrong with it."""
+    known, chosen = PARTS | EXCERPTS, {}
+    for word in text.split(","):
+        match = re.fullmatch(r"([\w-]+)(?::([1-9]\d*)/([1-9]\d*))?", word)
+        names = [] if not match else ["asan-unit", "asan-e2e"] if match[1] == "asan" else [match[1]]
+        if not match or names[0] not in known or int(match[2] or 1) > int(match[3] or 1):
+            raise ValueError(f"unknown part {word!r}; the parts are {', '.join(known)}, and PART:2/3 is the second third of one")
+        for name in names:
+            chosen[name] = (word if len(names) == 1 else name, known[name], Shard(int(match[2] or 1), int(match[3] or 1)))
+    return [chosen[name] for name in known if name in chosen]
+
+
+def parts_of_ci(commits: int) -> str:
+    return f"{QUICK},lint,asan-unit,{SLICES[commits % len(SLICES)]}"
+
+
+@contextlib.contextmanager
+def timed(seconds: dict[str, float], name: str) -> Iterator[None]:
+    started = time.monotonic()
+    yield
+    seconds[name] = seconds.get(name, 0) + time.monotonic() - started
+
+
+def run_parts(chosen: Sequence[tuple[str, Part, Shard]], results: Results, seconds: dict[str, float]) -> None:
+    jobs = Jobs(results)
+    first, shard = chosen[0][1].jobs[0], chosen[0][2]
+    with timed(seconds, first):  # on the terminal: there is nothing to do beside it
+        jobs.finish(first, shard)
+    for _, part, shard in chosen:
+        for job in part.jobs:
+            jobs.start(job, shard)
+    try:
+        for name, part, shard in chosen:
+            with timed(seconds, name):
+                if all([jobs.finish(job, shard) for job in part.jobs]):
+                    print(f"== {name}", flush=True)
+                    part.work(results, shard)
+    finally:
+        jobs.thread.shutdown(cancel_futures=True)  # after Ctrl-C
+
+
+# ---- tools/test PATH…
+
+def unit_tests_of(path: Path) -> list[str]:
+    """The names of the unit tests that mirror a file or folder; of the nearest folder above it, if none do."""
+    mirror = ROOT / (path if path.parts[0] == "tests" else "tests/unit" / path)
+    own = mirror if mirror.name.startswith("test_") else mirror.with_name(f"test_{mirror.stem}.c")
+    folder = next(place for place in (mirror, *mirror.parents) if place.is_dir())
+    if folder == ROOT / "tests/unit" and mirror != folder:
+        return []
+    sources = [own] if own.is_file() and not mirror.is_dir() else sorted(folder.rglob("test_*.c"))
+    rooms = [str(source.relative_to(ROOT / "tests")).removeprefix("unit/").split("/")[0] for source in sources]
+    return [f"unit.{room}.{source.stem.removeprefix('test_')}" for room, source in zip(rooms, sources)]
+
+
+def parse_paths(words: Sequence[str]) -> tuple[list[str], list[str]]:
+    """(Names of CTests, or "lint" for those of that label; arguments of pytest.) ValueError: a path has no tests."""
+    names, files = [], []
+    for word in words:
+        file, colons, test = word.partition("::")
+        place = Path(os.environ.get("SHOAL_CALLED_FROM", ROOT), file).resolve()
+        if not place.exists() or ROOT not in place.parents:
+            raise ValueError(f"{file} is not a file or folder in this checkout")
+        path = place.relative_to(ROOT)
+        path = Path(TESTS_OF.get(path.parts[0], path))
+        if path.parts[:2] in (("tests", "e2e"), ("tests", "fleet")):
+            files.append(f"{path}{colons}{test}")
+        elif found := ["lint"] if path.parts[:2] == ("tests", "lint") else unit_tests_of(path):
+            names += found
         else:
-            print(f"skipped {name}: {reason}")
+            raise ValueError(f"no tests mirror {file}; name a room such as router, or a file in tests/e2e")
+    return names, files
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="tools/test")
-    parser.add_argument("--quick", action="store_true", help="leave the long tests, fuzzing and sanitizers out")
-    parser.add_argument("--only", metavar="PARTS", help="some of " + ",".join(PARTS))
-    parser.add_argument("--debian", metavar="RELEASE", choices=["13"], help="quickstart and unit tests on that release")
+def run_paths(names: list[str], files: list[str], results: Results, seconds: dict[str, float]) -> None:
+    with timed(seconds, RELEASE):
+        configuring, building = build("release")
+        status = run(configuring)
+        listed = re.findall(r"#\d+: (\S+)", output_of("ctest", "--test-dir", "build/release", "-N", "-LE", "long"))
+        tests = [name for name in listed if name in names or name.split(".")[0] in names]
+        targets = [name.replace(".", "_").replace("unit", "test", 1) for name in tests if name.startswith("unit.")]
+        targets += ["e2e_programs"] if files else []
+        if status != 0 or (targets and run([*building, *targets]) != 0):
+            results.fail(RELEASE, "see above")
+            return
+    if tests:
+        with timed(seconds, "unit"):
+            ctest(results, Shard(), "release", "-R", f"^({'|'.join(map(re.escape, tests))})$")
+    if of_e2e := [file for file in files if file.startswith("tests/e2e")]:
+        with timed(seconds, "e2e"):
+            count = E2E_WORKERS if "tests/e2e" in of_e2e else min(E2E_WORKERS, len(of_e2e))
+            marks = [] if any("::" in file for file in of_e2e) else ["-m", "not long"]
+            pytest(results, "release", [*marks, *workers(count), *of_e2e])
+    if of_fleet := [file for file in files if file not in of_e2e]:
+        with timed(seconds, "fleet"):
+            fleet(results, *of_fleet)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="tools/test", add_help=False)
+    what = parser.add_mutually_exclusive_group()
+    what.add_argument("--only", metavar="PARTS")
+    what.add_argument("--all", dest="only", action="store_const", const=",".join(PARTS))
+    what.add_argument("--quick", dest="only", action="store_const", const=QUICK)
+    what.add_argument("--ci", action="store_true")
+    what.add_argument("--debian", choices=["13"])
+    what.add_argument("paths", nargs="*", default=[], metavar="PATH")
     options = parser.parse_args()
-    only = options.only or (f"debian{options.debian}" if options.debian else None)
-    chosen = only.split(",") if only else QUICK_PARTS if options.quick else PARTS
-    unknown = set(chosen) - set(PARTS)
-    if unknown:
-        parser.error(f"unknown part {', '.join(sorted(unknown))}; there are {', '.join(PARTS)}")
-    parts, times = Run(chosen, options.quick, named=bool(only)), []
-    results = parts.results
+    if options.ci:
+        options.only = parts_of_ci(int(output_of("git", "rev-list", "--count", "HEAD") or 0))
+    try:
+        chosen = parse_parts("debian13" if options.debian else QUICK if options.only is None else options.only)
+        names, files = parse_paths(options.paths)
+    except ValueError as problem:
+        parser.error(str(problem))
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's `&` has it ignored, and tests would inherit that
-    os.makedirs(os.path.join(ROOT, "build"), exist_ok=True)
-    for part in [*(part for part in PARTS if part in chosen), "rest"]:
-        started, used = time.monotonic(), cpu_seconds()
-        getattr(parts, part)()
-        times.append(f"{part} {time.monotonic() - started:.0f} s with {cpu_seconds() - used:.0f} s of CPU")
-    say("results (" + ", ".join(times) + ")")
-    judge_skips(results)
-    for failed in results.failed:
-        print(f"FAILED {failed}")
-    print(f"{len(results.passed)} passed, {len(results.failed)} failed, {len(results.skipped)} skipped", flush=True)
-    return 1 if results.failed or not results.passed else 0
+    (ROOT / "build").mkdir(exist_ok=True)
+    results, seconds = Results(), {}
+    if options.paths:
+        run_paths(names, files, results, seconds)
+    else:
+        run_parts(chosen, results, seconds)
+    return results.report(seconds)
 
 
 if __name__ == "__main__":

@@ -10,6 +10,7 @@ import pytest
 from tests.e2e.cluster import ROOT, Cluster
 
 os.environ["HF_ENDPOINT"] = "http://127.0.0.1:1"  # no test asks the real hub for a model that it misspells
+os.environ["OPENBLAS_NUM_THREADS"] = "1"  # numpy's threads spin while they wait, on cores that other tests need
 
 
 def pytest_collection_modifyitems(items):

@@ -2,16 +2,18 @@
 """Runs one of clang-tidy, ruff and mypy on the code that is new (new_files.py says which), after a proof that it finds the
 fault in a bad sample.
 
-Run as `new_code.py clang-tidy|ruff|mypy [BUILD]`, BUILD being the build folder with compile_commands.json. clang-tidy
-takes seconds for a file, so what passed leaves a mark in ~/.cache/shoal/tidy, named after all that the verdict depends on.
-Exit status 77 where the tool is not installed.
+Run as `new_code.py clang-tidy|ruff|mypy`. clang-tidy reads build/release/compile_commands.json. It takes seconds for a
+file, so what passed leaves a mark in ~/.cache/shoal/tidy, named after all that the verdict depends on, and --changed or
+--shard=K/N choose fewer files.
 """
+import argparse
 import concurrent.futures
 import functools
 import hashlib
 import json
 import os
 import re
+import resource
 import shlex
 import subprocess
 import sys
@@ -23,7 +25,9 @@ import tree
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 SETTINGS = os.path.join(ROOT, "tests", "lint")
 MARKS = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "shoal", "tidy")
-SKIPPED = 77
+BUILD = os.path.join(ROOT, "build", "release")
+CPU_SECONDS_MAX = 300  # for each process: ends one that hangs, even at idle priority
+RECENT_HOURS = 8
 
 BAD_C = """int half_of(int number)
 {
@@ -55,9 +59,10 @@ def clang_tidy(build, path):
 
 @functools.cache
 def settings():
-    """clang-tidy's version, and the files that say what it looks for and where."""
+    """clang-tidy's version, and the files that say what it looks for. The list of exempt files only ever shrinks by
+    files that are gone, so it changes no verdict."""
     version = [line for line in output_of(["clang-tidy", "--version"])[1].splitlines() if "version" in line]
-    texts = [tree.read(ROOT, path) for path in (".clang-tidy", new_files.EXEMPT, "tests/lint/new_code.py")]
+    texts = [tree.read(ROOT, path) for path in (".clang-tidy", "tests/lint/new_code.py")]
     return "".join(version + texts).encode()
 
 
@@ -81,14 +86,38 @@ def check_c(build, entry):
     if passed and digest:
         with open(os.path.join(MARKS, digest), "w", encoding="ascii"):
             pass
-    return "" if passed else said
+    return "" if passed else said or f"{entry['file']}: clang-tidy was killed\n"
 
 
-def check_all_c(build):
+def changed_files():
+    """What differs from origin's main branch; on that branch itself, as in CI, what its last hours of work changed."""
+    def git(*words):
+        passed, said = output_of(["git", *words])
+        return said.split() if passed else []
+
+    base = git("merge-base", "HEAD", "origin/main")
+    if base in ([], git("rev-parse", "HEAD")):
+        newest = int(git("log", "-1", "--format=%ct")[0])
+        base = git("rev-list", "-1", f"--before={newest - RECENT_HOURS * 3600}", "HEAD")
+    if not base:  # a shallow clone
+        return tree.listed(ROOT)
+    return git("diff", "--name-only", base[0], "--") + git("ls-files", "--others", "--exclude-standard")
+
+
+def chosen_c(options):
+    paths = new_files.new_c(ROOT)
+    if options.changed:  # a header is checked with the file of its name
+        stems = {os.path.splitext(path)[0] for path in changed_files()}
+        paths = [path for path in paths if os.path.splitext(path)[0] in stems]
+    number, count = map(int, options.shard.split("/"))
+    return paths[number - 1::count]
+
+
+def check_all_c(build, paths):
     """Files that this build does not compile (a module for devices, say) are left out."""
     with open(os.path.join(build, "compile_commands.json"), encoding="utf-8") as file:
         entries = {os.path.relpath(entry["file"], ROOT): entry for entry in json.load(file)}
-    chosen = [entries[path] for path in new_files.new_c(ROOT) if path in entries]
+    chosen = [entries[path] for path in paths if path in entries]
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
         said = list(pool.map(lambda entry: check_c(build, entry), chosen))
     return len(chosen), "".join(said)
@@ -123,17 +152,22 @@ def selftest(name):
 
 
 def main():
-    name = sys.argv[1]
+    parser = argparse.ArgumentParser()
+    parser.add_argument("tool", choices=["clang-tidy", "ruff", "mypy"])
+    parser.add_argument("--changed", action="store_true")
+    parser.add_argument("--shard", default="1/1")
+    options = parser.parse_args()
+    name = options.tool
+    resource.setrlimit(resource.RLIMIT_CPU, (CPU_SECONDS_MAX, CPU_SECONDS_MAX))
     try:
         wrong = selftest(name)
     except FileNotFoundError:
-        print(f"SKIP lint.{name}: {name} is not installed; tools/deps --all does that")
-        return SKIPPED
+        wrong = f"{name} is not installed; run tools/deps --all"
     if wrong:
         print(wrong)
         return 1
     if name == "clang-tidy":
-        count, said = check_all_c(sys.argv[2])
+        count, said = check_all_c(BUILD, chosen_c(options))
     else:
         paths = new_files.new_python(ROOT)
         if name == "mypy":

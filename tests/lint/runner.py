@@ -1,22 +1,23 @@
 #!/usr/bin/env python3
-"""Checks that tests/runner.py counts honestly: every way in which CTest and pytest report a test lands where it belongs,
-so does what ran in a lane, and in CI a skip fails unless tests/skips.txt names it.
+"""Checks that tests/runner.py counts honestly: every way in which CTest and pytest report a test lands where it belongs, a
+failed build is a failure, in CI a skip fails unless tests/skips.txt names it, and CI's slices leave nothing out by mistake.
 """
 import collections
 import contextlib
-import importlib.util
 import io
 import os
 import sys
 import tempfile
+import unittest
+from pathlib import Path
+from unittest import mock
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-spec = importlib.util.spec_from_file_location("tests_runner", os.path.join(os.path.dirname(HERE), "runner.py"))
-runner = importlib.util.module_from_spec(spec)
-spec.loader.exec_module(runner)
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+import runner  # noqa: E402
+from results import Results  # noqa: E402
 
 CTEST = """<testsuite>
-<testcase name="unit.a.ok" classname="unit.a.ok" status="run"><system-out>fine</system-out></testcase>
+<testcase name="unit.a.ok" classname="unit.a.ok" status="run" time="61.5"><system-out>fine</system-out></testcase>
 <testcase name="unit.a.bad" classname="unit.a.bad" status="fail"><failure message=""/></testcase>
 <testcase name="unit.a.none" classname="unit.a.none" status="notrun"><skipped message="SKIP_RETURN_CODE=77"/>
 <system-out>SKIP unit.a.none: no data here</system-out></testcase>
@@ -31,110 +32,147 @@ PYTEST = """<testsuites><testsuite>
 <testcase classname="tests.e2e.test_x" name="test_broken"><error message="failed on setup"/></testcase>
 <testcase classname="tests.e2e.test_x" name="test_off"><skipped message="no model"/></testcase>
 </testsuite></testsuites>"""
+ONE_PASSED = "<testsuite><testcase name='unit.a' status='run'/></testsuite>"
 
 
-def results_of(text, prefix=""):
-    results = runner.Results()
+def results_of(text, prefix="", status=0):
+    results = Results()
     with tempfile.NamedTemporaryFile("w", suffix=".xml") as file:
         file.write(text)
         file.flush()
-        runner.read_junit(file.name, prefix, results)
+        results.read_junit(Path(file.name), prefix, status)
     return results
+
+
+def counts(results):
+    return len(results.passed), len(results.failed), len(results.skipped)
 
 
 def judged(text, prefix, ci, skips):
     results = results_of(text, prefix)
-    with tempfile.NamedTemporaryFile("w") as file:
-        file.write(skips)
-        file.flush()
-        runner.SKIPS = file.name
-        os.environ["CI"] = "true" if ci else ""
-        with contextlib.redirect_stdout(io.StringIO()):
-            runner.judge_skips(results)
-    return len(results.passed), len(results.failed), len(results.skipped)
+    with mock.patch.dict(os.environ, CI="true" if ci else ""), contextlib.redirect_stdout(io.StringIO()):
+        results.judge_skips(skips)
+    return counts(results)
 
 
-def of_debian13(status, **files):
+@contextlib.contextmanager
+def pretending(run):
+    """An empty checkout, in which `run` stands for every command."""
+    with tempfile.TemporaryDirectory() as root, mock.patch.multiple(runner, ROOT=Path(root), run=run, workers=lambda _: []), \
+            contextlib.redirect_stdout(io.StringIO()):
+        for folder in ("debian13", "release", "asan", "tsan"):
+            Path(root, "build", folder).mkdir(parents=True)
+        yield Path(root)
+
+
+def of_debian13(status, *options, **files):
     """What its part makes of the exit status of tests/debian and the files that it left."""
-    results = runner.Results()
-    with tempfile.TemporaryDirectory() as root, contextlib.redirect_stdout(io.StringIO()):
-        folder = os.path.join(root, "build", "debian13")
-        os.makedirs(folder)
+    results = Results()
+    with pretending(lambda *_: status) as root:
         for name, text in files.items():
-            with open(os.path.join(folder, name.replace("_", ".")), "w", encoding="utf-8") as file:
-                file.write(text)
-        runner.ROOT, runner.run = root, lambda *command, **more: status
-        runner.debian13(results)
-    return len(results.passed), len(results.failed), results.skipped
+            (root / "build/debian13" / name.replace("_", ".")).write_text(text)
+        runner.debian13(results, *options)
+    return counts(results)
 
 
-def of_run(chosen, broken=None):
-    """A run in which each CTest and pytest has one test, named after where it ran and what was asked for, and a command
-    with the word `broken` fails: (the tests that passed, the failures, how often each preset was built)."""
-    built = collections.Counter()
+def of_run(parts, broken=None):
+    """A run in which each CTest and pytest has one test, named after its program, and a command with the word `broken`
+    fails: (the tests that passed, the names of the failures, how often each preset was built)."""
+    built, results = collections.Counter(), Results()
 
-    def run(command, log=None, **more):
+    def run(command, log=None, environment=None):
         for flag in {"--output-junit", "--junit-xml"} & set(command):
-            junit = command[command.index(flag) + 1]
-            os.makedirs(os.path.dirname(junit), exist_ok=True)
-            with open(junit, "w", encoding="utf-8") as file:
-                name = f"{os.path.relpath(junit, os.path.join(root, 'build'))} {command[-1]}"
-                file.write(f"<testsuite><testcase name='{name}'/></testsuite>")
-        if "--build" in command:
-            built[command[command.index("--build") + 1].removeprefix("build/")] += 1
-        if broken == "tests/debian" and command == [broken, "13"]:
-            raise OSError("no such program")
-        return 1 if broken in command[1:] else 0
+            junit = Path(command[command.index(flag) + 1])
+            junit.write_text(f"<testsuite><testcase name='{junit.stem}'/></testsuite>")
+        if command[0] == "ninja":
+            built[command[2].removeprefix("build/")] += 1
+        return 1 if broken in command else 0
 
-    with tempfile.TemporaryDirectory() as root, contextlib.redirect_stdout(io.StringIO()):
-        os.makedirs(os.path.join(root, "build"))
-        runner.ROOT, runner.run = root, run
-        parts = runner.Run(chosen, named=True)
-        for part in [*chosen, "rest"]:
-            getattr(parts, part)()
-    return sorted(parts.results.passed), parts.results.failed, dict(built)
+    with pretending(run):
+        runner.run_parts(runner.parse_parts(parts), results, {})
+    return results.passed, [failed.split(":")[0] for failed in results.failed], dict(built)
 
 
-def main():
-    ctest, pytest = results_of(CTEST, "asan:"), results_of(PYTEST)
-    broken, missing = results_of("<testsuite"), runner.Results()
-    runner.read_junit("/nonexistent/x.xml", "e2e", missing)
-    skips = "# comment\nunit.a.none needs data\nunit.a.part needs data\nunit.a.lost too\n"
-    expected = [
-        (ctest.passed, ["asan:unit.a.ok", "asan:unit.a.part"]),
-        (ctest.failed, ["asan:unit.a.bad"]),
-        (ctest.skipped, {"asan:unit.a.none": "no data here", "asan:unit.a.part": "half of it",
-                         "asan:unit.a.lost": "not run"}),
-        (pytest.passed, ["tests.e2e.test_x::test_ok"]),
-        (len(pytest.failed), 2),
-        (pytest.skipped, {"tests.e2e.test_x::test_off": "no model"}),
-        (len(broken.failed), 1),
-        (len(missing.failed), 1),
-        (of_debian13(77, skipped="no network\n"), (0, 0, {"debian13": "no network"})),
-        (of_debian13(1), (0, 1, {})),
-        (of_debian13(1, ctest_xml=CTEST)[:2], (3, 1)),
-        (of_debian13(8, ctest_xml="<testsuite><testcase name='unit.a' status='run'/></testsuite>")[:2], (2, 1)),
-        (of_run(["unit", "e2e", "asan", "fleet", "fuzz"]),
-         (["asan/tests/fuzz/ctest.xml fuzz", "asan:asan/ctest.xml long|bench",
-           "asan:asan/e2e.xml not (long or demo or memory or outside)", "release/ctest.xml bench|background",
-           "release/e2e.xml -ra", "release/fleet.xml not rare", "release/tests/ctest.xml bench"],
-          [], {"release": 1, "asan": 1})),
-        (of_run(["fleet"]), (["release/fleet.xml -ra"], [], {"release": 1})),
-        (of_run(["e2e", "asan", "fuzz"], "build/asan"),
-         (["release/e2e.xml -ra"], ["asan: the preset could not be built"], {"release": 1, "asan": 1})),
-        (of_run(["unit", "e2e"], "build/release")[:2], ([], ["release: the preset could not be built"])),
-        (of_run(["asan", "debian13"], "tests/debian")[1], ["debian13: broke off: OSError('no such program')"]),
-        (judged(CTEST, "", False, ""), (2, 1, 3)),
-        (judged(CTEST, "", True, ""), (1, 4, 0)),
-        (judged(CTEST, "asan:", True, skips), (2, 1, 3)),
-        (judged(CTEST, "", True, "unit.a.none\nunit.a.part needs data\n"), (2, 3, 1)),  # a name without a reason is none
-    ]
-    failures = [(got, wanted) for got, wanted in expected if got != wanted]
-    for got, wanted in failures:
-        print(f"got {got}, wanted {wanted}")
-    print(f"lint runner: {len(expected)} checks, {len(failures)} failures")
-    return 1 if failures else 0
+class Counting(unittest.TestCase):
+    def test_what_ctest_reports(self):
+        results = results_of(CTEST, "asan:", 8)
+        self.assertEqual(results.passed, ["asan:unit.a.ok", "asan:unit.a.part"])
+        self.assertEqual(results.failed, ["asan:unit.a.bad"])
+        self.assertEqual(results.skipped, {"asan:unit.a.none": "no data here", "asan:unit.a.part": "half of it",
+                                           "asan:unit.a.lost": "not run"})
+
+    def test_what_pytest_reports(self):
+        results = results_of(PYTEST)
+        self.assertEqual((results.passed, len(results.failed)), (["tests.e2e.test_x::test_ok"], 2))
+        self.assertEqual(results.skipped, {"tests.e2e.test_x::test_off": "no model"})
+
+    def test_a_program_that_breaks_off_is_a_failure(self):
+        missing = Results()
+        missing.read_junit(Path("/nonexistent/x.xml"), "", 0)
+        self.assertEqual([counts(missing), counts(results_of("<testsuite")), counts(results_of(ONE_PASSED, "", 2))],
+                         [(0, 1, 0), (0, 1, 0), (1, 1, 0)])
+
+    def test_debian13(self):
+        self.assertEqual(of_debian13(77, skipped="no network\n"), (0, 0, 1))
+        self.assertEqual(of_debian13(1), (0, 1, 0))
+        self.assertEqual(of_debian13(0), (0, 1, 0))
+        self.assertEqual(of_debian13(0, "--quickstart"), (1, 0, 0))
+        self.assertEqual(of_debian13(1, ctest_xml=CTEST), (3, 1, 3))
+        self.assertEqual(of_debian13(8, ctest_xml=ONE_PASSED), (2, 1, 0))
+
+    def test_skips_need_a_reason_in_ci(self):
+        self.assertEqual(judged(CTEST, "", False, ""), (2, 1, 3))
+        self.assertEqual(judged(CTEST, "", True, ""), (1, 4, 0))
+        self.assertEqual(judged(CTEST, "asan:", True, "# comment\nunit.a.none data\nunit.a.part data\nunit.a.lost too\n"), (2, 1, 3))
+        self.assertEqual(judged(CTEST, "", True, "unit.a.none\nunit.a.part needs data\n"), (2, 3, 1))
+        self.assertEqual(judged(PYTEST, "asan:", True, "tests.e2e.test_x::* no model\n"), (1, 2, 1))
+        self.assertEqual(judged(PYTEST, "", True, "tests.e2e.test_y::* no model\n"), (1, 3, 0))
+
+    def test_the_report_has_times_and_totals(self):
+        with mock.patch.dict(os.environ, CI=""), contextlib.redirect_stdout(io.StringIO()) as shown:
+            status = results_of(CTEST).report({"unit": 125, "e2e": 5})
+        self.assertEqual(status, 1)
+        self.assertIn("== slowest tests\n   1:01  unit.a.ok\n", shown.getvalue())
+        self.assertIn("   2:05  unit\n   0:05  e2e\n   2:10  total\n", shown.getvalue())
+        self.assertTrue(shown.getvalue().endswith("\n2 passed, 1 failed, 3 skipped\n"))
+
+
+class Choosing(unittest.TestCase):
+    def test_each_preset_is_built_once(self):
+        self.assertEqual(of_run("unit,e2e,asan,fleet,fuzz"), (
+            ["ctest", "pytest", "pytest", "asan:ctest", "asan:pytest", "asan:ctest"], [], {"release": 1, "asan": 1}))
+
+    def test_a_failed_job_stops_only_the_parts_that_need_it(self):
+        self.assertEqual(of_run("e2e,asan,fuzz", "build/asan"), (["pytest"], ["asan build"], {"release": 1, "asan": 1}))
+        self.assertEqual(of_run("unit,e2e", "build/release")[:2], ([], ["release build"]))
+        self.assertEqual(of_run("lint,unit", "mypy")[:2], (["ctest"], ["mypy"]))
+
+    def test_unknown_parts_are_refused(self):
+        for text in ("units", "", "e2e:3/2", "e2e:0/2", "e2e:1"):
+            self.assertRaises(ValueError, runner.parse_parts, text)
+
+    def test_ci_comes_to_every_shard_of_a_part(self):
+        shards = collections.defaultdict(set)
+        for commits in range(len(runner.SLICES)):
+            for name, _, shard in runner.parse_parts(runner.parts_of_ci(commits)):
+                shards[name.split(":")[0]].add(shard)
+        for name, taken in shards.items():
+            self.assertEqual(sorted(item for shard in taken for item in shard.of("abcdefghijkl")), list("abcdefghijkl"), name)
+        self.assertEqual(set(runner.PARTS) - set(shards), {"fleet", "debian13"})  # of these, CI has excerpts
+
+    def test_paths_choose_the_tests_that_mirror_them(self):
+        def chosen(*paths):
+            return runner.parse_paths([str(runner.ROOT / path) for path in paths])
+
+        self.assertEqual(chosen("base/json.c", "tests/e2e/test_keys.py"), (["unit.base.json"], ["tests/e2e/test_keys.py"]))
+        self.assertIn("unit.cli.table", chosen("cli/common")[0])
+        self.assertNotIn("unit.cli.ports", chosen("cli/common")[0])
+        self.assertIn("unit.cli.ports", chosen("cli")[0])
+        self.assertIn("unit.worker.sampler", chosen("worker/engine/compute")[0])
+        self.assertIn("unit.sim.coordinators", chosen("tests/sim")[0])
+        for path in ("nowhere", "cmake", "LICENSE"):
+            self.assertRaises(ValueError, chosen, path)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    unittest.main()

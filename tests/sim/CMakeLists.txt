@@ -24,5 +24,4 @@ endif()
 # The same program again, for more histories.
 add_test(NAME unit.sim.coordinators_2000 COMMAND test_sim_coordinators WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
 set_tests_properties(unit.sim.coordinators_2000 PROPERTIES
-    ENVIRONMENT "SHOAL_SEEDS=1000" LABELS "unit;long") # with three coordinators, and with five
-shoal_background(unit.sim.coordinators_2000)
+    ENVIRONMENT "SHOAL_SEEDS=1000" LABELS "unit;long" TIMEOUT 600) # with three coordinators, and with five

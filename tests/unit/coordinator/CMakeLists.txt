@@ -50,5 +50,4 @@ set_tests_properties(unit.coordinator.replog_kill_100 PROPERTIES
     ENVIRONMENT "SHOAL_ROUNDS=100;SHOAL_SEED=2" TIMEOUT 300 LABELS "unit;long")
 
 add_test(NAME unit.coordinator.budgets_10000 COMMAND test_coordinator_budgets WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
-set_tests_properties(unit.coordinator.budgets_10000 PROPERTIES ENVIRONMENT "SHOAL_SEEDS=10000" LABELS "unit;long")
-shoal_background(unit.coordinator.budgets_10000)
+set_tests_properties(unit.coordinator.budgets_10000 PROPERTIES ENVIRONMENT "SHOAL_SEEDS=10000" LABELS "unit;long" TIMEOUT 600)

@@ -58,7 +58,7 @@ foreach(path ${worker_tests})
         if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT SHOAL_SANITIZE) # which take minutes to compile it
             set(paths ${CMAKE_SOURCE_DIR}/worker/engine/compute/cpu)
             set(paths ${paths}/path_avx512bw.c ${paths}/path_avx512.c ${paths}/path_amx.c)
-            shoal_unit_test(worker ${name} LIBS shoal_engine SOURCES ${paths} TIMEOUT 900)
+            shoal_unit_test(worker ${name} LIBS shoal_engine SOURCES ${paths})
             set_source_files_properties(${paths} PROPERTIES COMPILE_OPTIONS "-O1;-mavx2;-mfma;-mf16c;-Wno-psabi;-DKERNEL_UNROLL="
                 INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}/tests/support/standins)
         endif()

@@ -1,0 +1,101 @@
+"""results: what a run of tests/runner.py found, read from the JUnit files of CTest and pytest, and its closing report.
+
+A passed CTest that printed "SKIP name: reason" counts as passed, and its inner skip as skipped. With CI=true a skip is a
+failure unless tests/skips.txt names it.
+"""
+import os
+import re
+from dataclasses import dataclass, field
+from pathlib import Path
+from xml.etree import ElementTree
+
+SKIPS = Path(__file__).with_name("skips.txt")
+SKIP_LINE = re.compile(r"^SKIP ([^\s:]+(?:::[^\s:]+)*): *(.*)$", re.M)
+BUILD_PREFIX = re.compile(r"^\w+:(?!:)")  # "asan:" and the like, in front of a test's name
+
+
+def first_line(text: str | None) -> str:
+    return (text or "").strip().split("\n")[0]
+
+
+@dataclass
+class Results:
+    passed: list[str] = field(default_factory=list)
+    failed: list[str] = field(default_factory=list)  # each with its reason
+    skipped: dict[str, str] = field(default_factory=dict)  # the reasons, by name
+    seconds: dict[str, float] = field(default_factory=dict)
+
+    def add(self, others: "Results") -> None:
+        self.passed += others.passed
+        self.failed += others.failed
+        self.skipped.update(others.skipped)
+        self.seconds.update(others.seconds)
+
+    def fail(self, name: str, why: str) -> None:
+        self.failed.append(f"{name}: {why}" if why else name)
+
+    def read_junit(self, path: Path, prefix: str, status: int) -> None:
+        """Adds the tests of a JUnit file, which a program wrote that exited with `status`."""
+        try:
+            cases = list(ElementTree.parse(path).iter("testcase"))
+        except (OSError, ElementTree.ParseError) as error:
+            self.fail(prefix + path.name, f"is not readable ({error})")
+            return
+        failed_before = len(self.failed)
+        for case in cases:
+            self._read_case(case, prefix)
+        if status != 0 and len(self.failed) == failed_before:
+            self.fail(prefix + path.name, f"its program exited with status {status}, although no test failed")
+
+    def _read_case(self, case: ElementTree.Element, prefix: str) -> None:
+        name = case.get("name", "")
+        if case.get("classname") not in (None, name):  # pytest: tests.e2e.test_x and test_y
+            name = f"{case.get('classname')}::{name}"
+        name = prefix + name
+        self.seconds[name] = float(case.get("time") or 0)
+        bad = [*case.findall("failure"), *case.findall("error")]
+        skipped = case.findall("skipped")
+        inner = SKIP_LINE.findall(case.findtext("system-out") or "")
+        if bad or case.get("status") == "fail":
+            self.fail(name, first_line(bad[0].get("message") if bad else ""))
+        elif skipped or case.get("status") in ("notrun", "disabled"):
+            self.skipped[name] = inner[0][1] if inner else first_line(skipped[0].get("message") if skipped else "not run")
+        else:
+            self.passed.append(name)
+            self.skipped.update({prefix + inner_name: reason for inner_name, reason in inner})
+
+    def read_sanitizer_reports(self, folder: Path, prefix: str) -> None:
+        """Each file in which a sanitizer reported is a failure, shown whole."""
+        for path in sorted(folder.iterdir()):
+            report = path.read_text(errors="replace").strip()
+            print(report, flush=True)
+            summary = [line for line in report.split("\n") if "SUMMARY:" in line or "runtime error:" in line]
+            self.fail(f"{prefix}report.{path.name}", summary[-1].strip() if summary else first_line(report))
+
+    def judge_skips(self, allowed: str) -> None:
+        """`allowed` is the text of tests/skips.txt."""
+        rows = [line.split(maxsplit=1) for line in allowed.splitlines() if not line.startswith("#")]
+        reasons = {row[0]: row[1] for row in rows if len(row) == 2}
+        for name, reason in sorted(self.skipped.items()):
+            bare = BUILD_PREFIX.sub("", name)
+            excuse = reasons.get(bare) or reasons.get(bare.split("::")[0] + "::*")
+            if excuse or os.environ.get("CI") != "true":
+                print(f"skipped {name}: {reason}" + (f" (tests/skips.txt: {excuse})" if excuse else ""))
+                continue
+            self.fail(name, f"skipped, and tests/skips.txt does not name it: {reason}")
+            del self.skipped[name]
+            if name in self.passed:
+                self.passed.remove(name)
+
+    def report(self, part_seconds: dict[str, float]) -> int:
+        """Prints the end of a run, and returns its exit status."""
+        self.judge_skips(SKIPS.read_text())
+        slowest = sorted(self.seconds.items(), key=lambda item: -item[1])[:10]
+        for title, rows in (("slowest tests", slowest), ("parts", [*part_seconds.items(), ("total", sum(part_seconds.values()))])):
+            print(f"== {title}")
+            for name, seconds in rows:
+                print(f"{int(seconds // 60):4}:{int(seconds % 60):02}  {name}")
+        for failed in self.failed:
+            print(f"FAILED {failed}")
+        print(f"{len(self.passed)} passed, {len(self.failed)} failed, {len(self.skipped)} skipped", flush=True)
+        return 1 if self.failed or not self.passed else 0
