@@ -58,7 +58,7 @@ static void add_siblings(const struct fsm *fsm, const struct fsm_replica *replic
         struct proto_sibling sibling = {.replica = bytes_of_text(other->name),
                                         .epoch = other->epoch,
                                         .session_token = token_of(other, arena),
-                                        .ranks = model->ranks,
+                                        .ranks = model->spec->ranks,
                                         .stages = stages_of(other, arena),
                                         .stages_count = other->stages_count};
         if (sibling.session_token.length > 0 && sibling.stages != NULL) {
@@ -84,17 +84,17 @@ static void add_assignments(const struct fsm *fsm, const struct fsm_replica *rep
             .replica = bytes_of_text(replica->name),
             .epoch = replica->epoch,
             .model = bytes_of_text(model->name),
-            .path = bytes_of_text(model->path),
-            .pool_tokens = model->pool_tokens,
-            .context_tokens = model->context_tokens,
-            .kv_type = bytes_of_text(model->kv_type),
-            .ranks = model->ranks,
+            .path = model->spec->path,
+            .pool_tokens = model->spec->pool_tokens,
+            .context_tokens = model->spec->context_tokens,
+            .kv_type = model->spec->kv_type,
+            .ranks = model->spec->ranks,
             .stage = stage,
-            .stages = model->stages,
+            .stages = model->spec->stages,
             .devices = replica->stages[stage].devices,
             .session_token = token_of(replica, arena),
-            .source = bytes_of_text(model->source),
-            .files = bytes_of_text(model->files != NULL ? model->files : ""),
+            .source = model->spec->source,
+            .files = model->spec->files,
             .peers = stages_of(replica, arena),
         };
         assignment->peers_count = assignment->peers != NULL ? replica->stages_count : 0;
@@ -302,8 +302,8 @@ static struct bytes describe(const struct fsm *fsm, const struct fsm_replica *re
         return (struct bytes){0};
     }
     text[0] = '\0';
-    if (model->ranks > 1 || model->stages > 1) {
-        snprintf(text, DETAIL_BYTES, "tp %u, pp %u", (unsigned)model->ranks, (unsigned)model->stages);
+    if (model->spec->ranks > 1 || model->spec->stages > 1) {
+        snprintf(text, DETAIL_BYTES, "tp %u, pp %u", (unsigned)model->spec->ranks, (unsigned)model->spec->stages);
     }
     size_t length = strlen(text);
     snprintf(text + length, DETAIL_BYTES - length, "%s%s", length > 0 && role[0] != '\0' ? ", " : "", role);

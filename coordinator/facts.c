@@ -81,7 +81,7 @@ void facts_of_cluster(const struct fsm *fsm, struct metrics *out)
         const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
         metric_set(
             metrics_gauge(out, "shoal_replicas_wanted", "replicas that operators asked for", "model", model->name),
-            (double)model->replicas);
+            (double)model->spec->replicas);
         (void)replicas(out, model->name, PROTO_REPLICA_READY); /* 0 is what one wants to know of */
     }
     for (size_t i = 0; i < fsm->replicas.count; i++) {

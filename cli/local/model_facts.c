@@ -1,5 +1,7 @@
 /* model_facts: see model_facts.h. */
 #include "cli/local/model_facts.h"
+#include "base/check.h"
+#include "proto/settings.h"
 
 static void add(struct model_facts *facts, const struct model_tensor *tensor)
 {
@@ -13,11 +15,8 @@ static void add(struct model_facts *facts, const struct model_tensor *tensor)
 
 void model_facts_read(const struct model_desc *desc, struct model_facts *out)
 {
-    static const struct {
-        const char *name;
-        enum decoder_kv_type type;
-    } kv_types[MODEL_FACTS_KV_TYPES] = {
-        {"f16", DECODER_KV_F16}, {"bf16", DECODER_KV_BF16}, {"int8", DECODER_KV_INT8}, {"f32", DECODER_KV_F32}};
+    static const enum decoder_kv_type kv_types[MODEL_FACTS_KV_TYPES] = {DECODER_KV_F16, DECODER_KV_BF16,
+                                                                        DECODER_KV_INT8, DECODER_KV_F32};
     *out = (struct model_facts){0};
     add(out, &desc->embedding);
     add(out, &desc->output_norm);
@@ -31,9 +30,11 @@ void model_facts_read(const struct model_desc *desc, struct model_facts *out)
         add(out, &desc->encoder_tensors[i]);
     out->kv_count = desc->encoder ? 1 : MODEL_FACTS_KV_TYPES;
     for (size_t i = 0; i < out->kv_count; i++) {
-        const struct engine_config config = {.desc = desc, .kv_type = kv_types[i].type, .streams_max = 1};
+        const struct engine_config config = {.desc = desc, .kv_type = kv_types[i], .streams_max = 1};
         struct error error = {0};
-        out->kv[i].type = desc->encoder ? "none" : kv_types[i].name;
+        const struct bytes name =
+            desc->encoder ? BYTES_LITERAL("none") : setting_word_at(SETTING_KV_TYPES, kv_types[i]);
+        memcpy(out->kv[i].type, name.data, MIN_OF(name.length, sizeof(out->kv[i].type) - 1));
         out->kv[i].fits = engine_estimate(&config, 0, &out->kv[i].needs, &error) == STATUS_OK;
         if (i == 0)
             out->misfit = error;
@@ -43,4 +44,10 @@ void model_facts_read(const struct model_desc *desc, struct model_facts *out)
 uint64_t model_facts_bytes(const struct model_facts_kv *kv, uint64_t tokens)
 {
     return kv->needs.fixed_bytes + tokens * kv->needs.token_bytes;
+}
+
+enum decoder_kv_type model_facts_kv_type(struct bytes name)
+{
+    const int position = setting_word_position(SETTING_KV_TYPES, name);
+    return position >= 0 ? (enum decoder_kv_type)position : DECODER_KV_F16;
 }

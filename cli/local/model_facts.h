@@ -17,7 +17,7 @@ struct model_facts_type {
 };
 
 struct model_facts_kv {
-    const char *type; /* as --kv-type has it */
+    char type[9]; /* as --kv-type has it */
     struct engine_needs needs;
     bool fits; /* with needs.context_tokens */
 };
@@ -34,5 +34,7 @@ struct model_facts {
 void model_facts_read(const struct model_desc *desc, struct model_facts *out);
 /* Memory for one conversation of so many tokens. */
 uint64_t model_facts_bytes(const struct model_facts_kv *kv, uint64_t tokens);
+/* By its name in a model's record; the default for any other text. */
+enum decoder_kv_type model_facts_kv_type(struct bytes name);
 
 #endif

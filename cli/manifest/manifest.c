@@ -34,7 +34,7 @@ static struct manifest_item *add(struct manifest *manifest, enum manifest_kind k
     *item = (struct manifest_item){.kind = kind, .name = name};
     const struct manifest_fields *fields = manifest_fields(kind);
     for (size_t i = 0; i < fields->count; i++) {
-        manifest_field_clear(&fields->list[i], &item->record);
+        setting_reset(&fields->list[i], &item->record);
     }
     return item;
 }
@@ -179,7 +179,7 @@ static enum status unknown_field(const struct yaml *key, enum manifest_kind kind
     const char *typed = (const char *)key->text.data;
     struct nearest nearest = nearest_begin(typed, key->text.length);
     for (size_t i = 0; i < fields->count; i++) {
-        const struct manifest_field *field = &fields->list[i];
+        const struct setting *field = &fields->list[i];
         if (group == NULL) {
             nearest_offer(&nearest, field->group != NULL ? field->group : field->name);
         } else if (field->group != NULL && strcmp(field->group, group) == 0) {
@@ -200,9 +200,9 @@ static enum status read_field(struct manifest *manifest, struct manifest_item *i
                               const char *group, struct error *error)
 {
     const struct manifest_fields *fields = manifest_fields(item->kind);
-    const struct manifest_field *opens = NULL;
+    const struct setting *opens = NULL;
     for (size_t i = 0; i < fields->count; i++) {
-        const struct manifest_field *field = &fields->list[i];
+        const struct setting *field = &fields->list[i];
         const bool is_in =
             group == NULL ? field->group == NULL : field->group != NULL && strcmp(field->group, group) == 0;
         if (is_in && is_called(value->key, field->name)) {
@@ -352,10 +352,10 @@ enum status manifest_read(struct manifest *manifest, struct bytes text, struct e
 /* ---- to a file --------------------------------------------------------------------------------------------------- */
 
 /* Prices are written together, since what isn't said of one follows from the others. */
-static bool is_written(const struct manifest_field *field, const struct manifest_record *record)
+static bool is_written(const struct setting *field, const struct manifest_record *record)
 {
     return field->is_always || !manifest_field_is_default(field, record) ||
-           (field->type == MANIFEST_PRICE &&
+           (field->type == SETTING_PRICE &&
             (record->model.price_input | record->model.price_cached | record->model.price_output) != 0);
 }
 
@@ -371,7 +371,7 @@ static void write_fields(const struct manifest_item *item, const char *indent, b
     const struct manifest_fields *fields = manifest_fields(item->kind);
     const char *open = NULL; /* the group whose map is */
     for (size_t i = 0; i < fields->count; i++) {
-        const struct manifest_field *field = &fields->list[i];
+        const struct setting *field = &fields->list[i];
         if (!is_written(field, &item->record)) {
             continue;
         }

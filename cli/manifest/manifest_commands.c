@@ -9,7 +9,6 @@
 #include "base/mem.h"
 #include "cli/client/key_secret.h"
 #include "cli/manifest/manifest_changes.h"
-#include "cli/models/served.h"
 
 /* An operator's command has 1,044,480 bytes at most, and each that stands in a cmd_apply takes a few besides its own. */
 enum { COMMANDS_MAX = 32768, COMMAND_BYTES_MAX = 65536, APPLY_BYTES_MAX = 1044480 - 64, BESIDES_BYTES = 8 };
@@ -85,7 +84,7 @@ static void remove_item(struct writing *writing, const struct manifest_change *c
 static void give_aliases_up(struct writing *writing, const struct manifest_change *change)
 {
     const struct proto_view_model *before = &change->present->record.model, *after = &change->record.model;
-    struct proto_name kept[SERVED_ALIASES_MAX];
+    struct proto_name kept[SETTING_ALIASES_MAX];
     struct proto_cmd_model_put command = {.model = *before};
     command.model.aliases = kept;
     command.model.aliases_count = command.model.changed_index = 0;

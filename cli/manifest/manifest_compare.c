@@ -7,7 +7,6 @@
 #include "base/nearest.h"
 #include "cli/client/manage.h"
 #include "cli/manifest/manifest_changes.h"
-#include "cli/models/served.h"
 
 static bool has_price(const struct manifest_record *record)
 {
@@ -35,10 +34,10 @@ static void price_cached_input(const struct manifest_item *wanted, bool had_pric
 }
 
 /* What follows from the rest of the file is no news: it costs what other input does. */
-static bool is_implied(const struct manifest_field *field, const struct manifest_change *change)
+static bool is_implied(const struct setting *field, const struct manifest_change *change)
 {
     const struct proto_view_model *model = &change->record.model;
-    return field->type == MANIFEST_PRICE && field->offset == offsetof(struct manifest_record, model.price_cached) &&
+    return field->type == SETTING_PRICE && field->offset == offsetof(struct manifest_record, model.price_cached) &&
            change->wanted != NULL && is_said(change->wanted, &change->wanted->record.model.price_input) &&
            model->price_cached == model->price_input;
 }
@@ -54,21 +53,22 @@ static void settle(const struct manifest_item *present, const struct manifest_it
     *change = (struct manifest_change){.present = present, .wanted = wanted};
     change->record = (present != NULL ? present : wanted)->record;
     for (size_t i = 0; i < fields->count; i++) {
-        const struct manifest_field *field = &fields->list[i];
-        if (present != NULL && field->type == MANIFEST_HASH) {
+        const struct setting *field = &fields->list[i];
+        if (present != NULL && field->type == SETTING_HASH) {
             continue;
         }
         if ((said >> i & 1) != 0) {
-            if (!manifest_field_equal(field, &change->record, &wanted->record)) { /* or f16 would start f16 again */
-                manifest_field_copy(field, &change->record, &wanted->record);
+            if (!setting_equal(field, &change->record, &wanted->record)) { /* or f16 would start f16 again */
+                setting_copy(field, &change->record, &wanted->record);
             }
         } else if (prune) {
-            manifest_field_clear(field, &change->record);
+            setting_reset(field, &change->record);
         }
     }
     if (kind == MANIFEST_MODEL && wanted != NULL) {
         price_cached_input(wanted, present != NULL && !prune && has_price(&present->record), &change->record);
-        if (present == NULL || served_takes_other_memory(&present->record.model, &change->record.model)) {
+        if (present == NULL ||
+            (settings_effects(&present->record.model, &change->record.model) & SETTING_RESTARTS_ENGINES) != 0) {
             change->record.model.memory_bytes = 0;
         }
         if (!bytes_equal(change->record.model.path, (present != NULL ? present : wanted)->record.model.path)) {
@@ -76,11 +76,11 @@ static void settle(const struct manifest_item *present, const struct manifest_it
         }
     }
     for (size_t i = 0; i < fields->count; i++) {
-        const struct manifest_field *field = &fields->list[i];
+        const struct setting *field = &fields->list[i];
         const uint64_t bit = UINT64_C(1) << i;
         const bool differs = present == NULL ? !manifest_field_is_default(field, &change->record)
-                                             : !manifest_field_equal(field, &change->record, &present->record);
-        const bool is_kept = present != NULL && (said & bit) == 0 && field->type != MANIFEST_HASH &&
+                                             : !setting_equal(field, &change->record, &present->record);
+        const bool is_kept = present != NULL && (said & bit) == 0 && field->type != SETTING_HASH &&
                              !manifest_field_is_default(field, &present->record) && !is_implied(field, change);
         change->fields |= differs ? bit : 0;
         change->kept |= !differs && is_kept ? bit : 0;

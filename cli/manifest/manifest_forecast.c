@@ -222,12 +222,9 @@ static void add_course(struct world *world, const struct course *course)
 /* What coordinator/state/fsm_models.c does with the replicas of a model that changes. */
 static void disturb(struct course *course, const struct manifest_change *change)
 {
-    const struct proto_view_model *before = &change->present->record.model, *after = &change->record.model;
-    const bool other_layout = before->ranks != after->ranks || before->stages != after->stages;
-    course->is_anew = other_layout || !bytes_equal(before->path, after->path) ||
-                      !bytes_equal(before->kv_type, after->kv_type) || before->pool_tokens != after->pool_tokens ||
-                      before->context_tokens != after->context_tokens;
-    if (other_layout) {
+    const unsigned effects = settings_effects(&change->present->record.model, &change->record.model);
+    course->is_anew = (effects & SETTING_RESTARTS_ENGINES) != 0;
+    if ((effects & SETTING_RELAYOUT) != 0) {
         course->now.nodes_count = 0;
     }
 }

@@ -5,20 +5,11 @@
 
 #include "base/check.h"
 #include "base/file.h"
+#include "cli/local/model_facts.h"
 #include "model/desc.h"
 #include "worker/engine/engine.h"
 
 enum { PATH_BYTES = 4097, STREAMS = 64, STEP_TOKENS = 512 }; /* as engines have them that nobody told otherwise */
-
-static enum decoder_kv_type kv_type_of(const struct proto_view_model *model)
-{
-    static const char *const names[] = {"f32", "f16", "bf16", "int8"}; /* as in decoder_kv_type */
-    enum decoder_kv_type type = DECODER_KV_F16;
-    for (size_t i = 0; i < COUNT_OF(names); i++) {
-        type = bytes_equal(model->kv_type, bytes_of_text(names[i])) ? (enum decoder_kv_type)i : type;
-    }
-    return type;
-}
 
 /* Replicas on one machine take its weights once, and each counts its part (coordinator/control/control_memory.c). */
 static uint64_t sharers_of(const struct proto_fleet *state, const struct proto_view_model *model)
@@ -35,7 +26,7 @@ static uint64_t reckon(const struct proto_fleet *state, const struct proto_view_
 {
     char path[PATH_BYTES];
     static const struct model_options whole = {0};
-    struct engine_config config = {.kv_type = kv_type_of(model),
+    struct engine_config config = {.kv_type = model_facts_kv_type(model->kv_type),
                                    .pool_tokens = model->pool_tokens,
                                    .context_tokens = (uint32_t)model->context_tokens,
                                    .streams_max = STREAMS,

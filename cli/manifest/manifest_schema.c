@@ -10,35 +10,35 @@
 enum { SCHEMA_BYTES_MAX = 1 << 20 };
 
 /* What YAML readers make of a plain value: a number or a text. Nothing: the default. */
-static void write_type(const struct manifest_field *field, struct buf *out)
+static void write_type(const struct setting *field, struct buf *out)
 {
     switch (field->type) {
-    case MANIFEST_WORD:
-    case MANIFEST_FLAG:
-    case MANIFEST_CHOICE:
+    case SETTING_WORD:
+    case SETTING_SWITCH:
+    case SETTING_CHOICE:
         buf_append_text(out, "\"enum\": [null");
         for (const char *at = field->words; *at != '\0'; at += strcspn(at, "|"), at += *at == '|') {
             buf_printf(out, ", \"%.*s\"", (int)strcspn(at, "|"), at);
         }
         buf_append_u8(out, ']');
         break;
-    case MANIFEST_NUMBER:
+    case SETTING_NUMBER:
         buf_printf(out,
                    "\"type\": [\"integer\", \"string\", \"null\"], \"minimum\": %" PRIu64 ", \"maximum\": %" PRIu64
                    ", \"pattern\": \"^[0-9]+([.][0-9]+)?[kMB]?$\"",
                    field->least, field->most);
         break;
-    case MANIFEST_MONEY:
-    case MANIFEST_PRICE:
-    case MANIFEST_HOURLY:
+    case SETTING_MONEY:
+    case SETTING_PRICE:
+    case SETTING_HOURLY:
         buf_append_text(out, "\"type\": [\"number\", \"string\", \"null\"], \"minimum\": 0, "
                              "\"pattern\": \"^[0-9]+([.][0-9]+)?$\"");
         break;
-    case MANIFEST_NAMES:
+    case SETTING_LIST:
         buf_printf(out, "\"type\": [\"array\", \"null\"], \"items\": {\"type\": \"string\"}, \"maxItems\": %" PRIu64,
                    field->most);
         break;
-    case MANIFEST_HASH:
+    case SETTING_HASH:
         buf_append_text(out, "\"type\": \"string\", \"pattern\": \"^[0-9a-fA-F]{64}$\"");
         break;
     default:
@@ -53,7 +53,7 @@ static void write_kind(enum manifest_kind kind, struct buf *out)
     const char *open = NULL;
     buf_append_text(out, "{\"type\": [\"object\", \"null\"], \"additionalProperties\": false, \"properties\": {");
     for (size_t i = 0; i < fields->count; i++) {
-        const struct manifest_field *field = &fields->list[i];
+        const struct setting *field = &fields->list[i];
         const bool is_same = open != NULL && field->group != NULL && strcmp(open, field->group) == 0;
         buf_append_text(out, open != NULL && !is_same ? "}}" : "");
         buf_append_text(out, i > 0 ? ",\n  " : "\n  ");

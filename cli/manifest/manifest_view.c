@@ -60,7 +60,7 @@ static void add_fields(const struct manifest_change *change, uint64_t which, boo
     const char *between = ": ";
     for (size_t i = 0; i < fields->count; i++) {
         char name[32];
-        if ((which >> i & 1) == 0 || fields->list[i].type == MANIFEST_HASH) { /* the id has its first digits */
+        if ((which >> i & 1) == 0 || fields->list[i].type == SETTING_HASH) { /* the id has its first digits */
             continue;
         }
         buf_printf(line, "%s%s ", between, manifest_field_name(&fields->list[i], name));

@@ -16,73 +16,16 @@
 #include "cli/models/model_view.h"
 #include "cli/models/served.h"
 #include "model/desc.h"
-#include "sched/labels.h"
 
-enum { MODEL_NAME_MAX = 96, MODEL_ALIASES_MAX = 16 };
+enum { MODEL_NAME_MAX = 96 };
 
 struct model_command {
     struct manage_options manage; /* the first, as its rows want it */
     struct served_options served;
-    struct opts_list aliases, on;
-    const char *name, *from, *spread;
-    int64_t keep_answers_s, weight; /* -1: not said, as the next */
-    int hedges, keeps_room;
+    const char *name;
     bool detach;
 };
 
-/* Of a record; it must outlive its proposal. */
-struct model_lists {
-    struct proto_name aliases[OPTS_LIST_MAX], on[LABELS_MAX];
-    struct labels labels;
-};
-
-#define MODEL_REPLICAS(help)                                                                                           \
-    {                                                                                                                  \
-        "replicas", 0, OPTS_INT, offsetof(struct model_command, served.replicas), NULL, 1, SERVED_REPLICAS_MAX, NULL,  \
-            "N", help                                                                                                  \
-    }
-#define MODEL_ALIAS                                                                                                    \
-    {                                                                                                                  \
-        "alias", 0, OPTS_LIST, offsetof(struct model_command, aliases), NULL, 0, 0, NULL, "NAME",                      \
-            "another name that clients may ask for; repeat it for several"                                             \
-    }
-#define MODEL_WEIGHT                                                                                                   \
-    {                                                                                                                  \
-        "weight", 0, OPTS_INT, offsetof(struct model_command, weight), NULL, 0, 1000000, NULL, "N",                    \
-            "its part of the requests for an alias that other models have, too: with 1 beside 9, every tenth"          \
-    }
-#define MODEL_ON                                                                                                       \
-    {                                                                                                                  \
-        "on", 0, OPTS_LIST, offsetof(struct model_command, on), NULL, 0, 0, NULL, "KEY=VALUE",                         \
-            "only on nodes with this label; repeat it for several"                                                     \
-    }
-#define MODEL_SPREAD                                                                                                   \
-    {                                                                                                                  \
-        "spread", 0, OPTS_TEXT, offsetof(struct model_command, spread), NULL, 0, 0, NULL, "KEY",                       \
-            "on nodes that differ in this label, such as rack, as far as there are"                                    \
-    }
-#define MODEL_FROM                                                                                                     \
-    {                                                                                                                  \
-        "from", 0, OPTS_TEXT, offsetof(struct model_command, from), NULL, 0, 0, NULL, "SOURCE",                        \
-            "a folder or an http address that has the model's files: nodes and routers without them fetch them there"  \
-    }
-#define MODEL_KEEP_ANSWERS                                                                                             \
-    {                                                                                                                  \
-        "keep-answers-s", 0, OPTS_INT, offsetof(struct model_command, keep_answers_s), NULL, 0, 31536000, NULL,        \
-            "SECONDS",                                                                                                 \
-            "routers keep answers for so long, and give them to equal requests of the tenant; 0: they don't"           \
-    }
-#define MODEL_HEDGE                                                                                                    \
-    {                                                                                                                  \
-        "hedge", 0, OPTS_CHOICE, offsetof(struct model_command, hedges), NULL, 0, 0, "off|on", "HOW",                  \
-            "on: where a first token takes three times as long as predicted, ask a second replica, too"                \
-    }
-#define MODEL_KEEP_ROOM                                                                                                \
-    {                                                                                                                  \
-        "keep-room", 0, OPTS_CHOICE, offsetof(struct model_command, keeps_room), NULL, 0, 0, "off|on", "HOW",          \
-            "on: so much stays free on the nodes that any one may be lost, and its replicas of the model fit on the "  \
-            "others"                                                                                                   \
-    }
 #define MODEL_DETACH                                                                                                   \
     {                                                                                                                  \
         "detach", 'd', OPTS_FLAG, offsetof(struct model_command, detach), NULL, 0, 0, NULL, NULL,                      \
@@ -103,86 +46,6 @@ static const struct proto_view_model *find_model(const struct proto_wanted *want
 static enum status unknown_model(const struct proto_wanted *wanted, const char *name, struct error *error)
 {
     return manage_unknown("model", name, wanted->models, sizeof(wanted->models[0]), wanted->models_count, error);
-}
-
-/* Those that were said take the place of all that there were; a single '' takes them away. */
-static enum status apply_aliases(const struct opts_list *said, struct proto_name *names,
-                                 struct proto_view_model *record, struct error *error)
-{
-    if (said->count == 0) {
-        return STATUS_OK;
-    }
-    record->aliases = names;
-    record->aliases_count = 0;
-    if (said->count == 1 && said->items[0][0] == '\0') {
-        return STATUS_OK;
-    }
-    if (said->count > MODEL_ALIASES_MAX) {
-        return error_set(error, STATUS_INVALID, "a model has %d aliases at most, not %zu", MODEL_ALIASES_MAX,
-                         said->count);
-    }
-    enum status status = STATUS_OK;
-    for (size_t i = 0; i < said->count && status == STATUS_OK; i++) {
-        status = manage_check_name("alias", said->items[i], MODEL_NAME_MAX, error);
-        names[record->aliases_count++].name = bytes_of_text(said->items[i]);
-    }
-    return status;
-}
-
-/* What is on or off, or lasts. */
-static void apply_choices(const struct model_command *options, struct proto_view_model *record)
-{
-    if (options->keep_answers_s >= 0) {
-        record->keep_answers_s = (uint64_t)options->keep_answers_s;
-    }
-    if (options->weight >= 0) {
-        record->weight = (uint64_t)options->weight;
-    }
-    if (options->hedges >= 0) {
-        record->hedges = options->hedges == 1;
-    }
-    if (options->keeps_room >= 0) {
-        record->keeps_room = options->keeps_room == 1;
-    }
-}
-
-/* Likewise the labels that its nodes must have. */
-static enum status apply_where(const struct model_command *options, struct model_lists *lists,
-                               struct proto_view_model *record, struct error *error)
-{
-    const char *fault = NULL;
-    if (options->spread != NULL) {
-        record->spread = bytes_of_text(options->spread);
-        fault = record->spread.length > 0 ? labels_key_fault(record->spread) : NULL;
-    }
-    if (fault != NULL) {
-        return error_set(error, STATUS_INVALID, "--spread: '%s' %s", options->spread, fault);
-    }
-    if (options->on.count == 0) {
-        return STATUS_OK;
-    }
-    lists->labels = (struct labels){0};
-    for (size_t i = 0; i < options->on.count && (options->on.count > 1 || options->on.items[0][0] != '\0'); i++) {
-        const struct bytes label = bytes_of_text(options->on.items[i]);
-        fault = labels_fault(label);
-        if (fault != NULL || !labels_set(&lists->labels, label)) {
-            return error_set(error, STATUS_INVALID, "--on: '%s' %s", options->on.items[i],
-                             fault != NULL ? fault : "is one too many");
-        }
-    }
-    record->on = lists->on;
-    record->on_count = lists->labels.count;
-    for (size_t i = 0; i < record->on_count; i++) {
-        lists->on[i].name = bytes_of_text(lists->labels.list[i]);
-    }
-    return STATUS_OK;
-}
-
-static enum status apply_lists(const struct model_command *options, struct model_lists *lists,
-                               struct proto_view_model *record, struct error *error)
-{
-    const enum status status = apply_aliases(&options->aliases, lists->aliases, record, error);
-    return status == STATUS_OK ? apply_where(options, lists, record, error) : status;
 }
 
 /* Until the replicas that it shall have are ready: then the leader has nothing to change any more, either. TIMEOUT: what
@@ -272,27 +135,25 @@ static bool goes_on(struct manage *manage, const struct giving *giving, const st
 static enum status add(struct manage *manage, struct error *error)
 {
     const struct model_command *options = (const void *)manage->options;
-    struct proto_cmd_model_put command = {
-        .model = {.replicas = 1, .ranks = 1, .stages = 1, .created_s = clock_wall_us() / 1000000}, .is_new = true};
+    const char *from = options->served.values[served_row("from")].text;
+    struct proto_cmd_model_put command = {.model.created_s = clock_wall_us() / 1000000, .is_new = true};
     char name[MODEL_NAME_MAX + 1] = "", *path = NULL;
-    struct model_lists lists;
-    enum status status = served_apply(&options->served, &command.model, error);
-    apply_choices(options, &command.model);
-    if (status == STATUS_OK) {
-        status = apply_lists(options, &lists, &command.model, error);
+    struct served_lists lists;
+    for (size_t i = 0; i < settings_count; i++) {
+        setting_reset(&settings[i], &command.model);
     }
+    enum status status = served_apply(&options->served, &lists, &command.model, error);
     if (status == STATUS_OK && options->name != NULL) {
         status = manage_check_name("model", options->name, MODEL_NAME_MAX, error);
     }
     const uint64_t begin_us = clock_mono_us();
     struct model_files files = {0};
-    if (status != STATUS_OK ||
-        (status = look_at(manage, manage->words[0], options->from, &path, name, error)) != STATUS_OK) {
+    if (status != STATUS_OK || (status = look_at(manage, manage->words[0], from, &path, name, error)) != STATUS_OK) {
         mem_free(path);
         return status;
     }
     command.model.path = bytes_of_text(path);
-    command.model.source = bytes_of_text(options->from != NULL ? options->from : "");
+    command.model.source = bytes_of_text(from != NULL ? from : "");
     status = model_files_complete("model add", manage->dir, &command.model, &files, error);
     if (status != STATUS_OK) {
         model_files_free(&files);
@@ -330,16 +191,6 @@ static int model_add(int argc, char **argv)
     static const struct opts_entry entries[] = {
         {"name", 0, OPTS_TEXT, offsetof(struct model_command, name), NULL, 0, 0, NULL, "NAME",
          "what clients call it (default: after its file or folder)"},
-        MODEL_FROM,
-        MODEL_ALIAS,
-        MODEL_WEIGHT,
-        MODEL_REPLICAS("replicas of the model (default 1): one per node, or as many as its GPUs or --copies allow"),
-        MODEL_ON,
-        MODEL_SPREAD,
-        MODEL_KEEP_ROOM,
-        SERVED_ENTRIES(struct model_command, served),
-        MODEL_KEEP_ANSWERS,
-        MODEL_HEDGE,
         MODEL_DETACH,
         MANAGE_DIR,
         MODEL_SERVES_TIMEOUT,
@@ -355,8 +206,8 @@ static int model_add(int argc, char **argv)
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
         .positional_max = 1};
-    struct model_command options = {.keep_answers_s = -1, .weight = -1, .hedges = -1, .keeps_room = -1};
-    return manage_run(&opts, argc, argv, &options, add);
+    struct model_command options = {0};
+    return manage_run(served_opts(&opts, 1, false, &options, &options.served), argc, argv, &options, add);
 }
 
 /* Shows all models, or the one that was named. */
@@ -430,7 +281,7 @@ static enum status change_source(struct manage *manage, const char *from, struct
 static enum status change(struct manage *manage, struct error *error)
 {
     const struct model_command *options = (const void *)manage->options;
-    const char *name = manage->words[0];
+    const char *name = manage->words[0], *from = options->served.values[served_row("from")].text;
     uint64_t replicas;
     enum status status;
     do {
@@ -442,15 +293,11 @@ static enum status change(struct manage *manage, struct error *error)
         }
         struct proto_cmd_model_put command = {.model = *model, .expected_index = model->changed_index};
         command.model.changed_index = 0; /* the coordinators' to say */
-        struct model_lists lists;
+        struct served_lists lists;
         struct model_files files = {0};
-        status = served_apply(&options->served, &command.model, error);
-        apply_choices(options, &command.model);
-        if (status == STATUS_OK) {
-            status = apply_lists(options, &lists, &command.model, error);
-        }
-        if (status == STATUS_OK && options->from != NULL) {
-            status = change_source(manage, options->from, &files, &command.model, error);
+        status = served_apply(&options->served, &lists, &command.model, error);
+        if (status == STATUS_OK && from != NULL) {
+            status = change_source(manage, from, &files, &command.model, error);
         }
         replicas = command.model.replicas;
         if (status == STATUS_OK) {
@@ -463,21 +310,7 @@ static enum status change(struct manage *manage, struct error *error)
 
 static int model_set(int argc, char **argv)
 {
-    static const struct opts_entry entries[] = {
-        MODEL_FROM,
-        MODEL_ALIAS,
-        MODEL_REPLICAS("replicas of the model"),
-        MODEL_ON,
-        MODEL_SPREAD,
-        SERVED_ENTRIES(struct model_command, served),
-        MODEL_KEEP_ANSWERS,
-        MODEL_HEDGE,
-        MODEL_DETACH,
-        MODEL_KEEP_ROOM,
-        MODEL_WEIGHT,
-        MANAGE_DIR,
-        MODEL_SERVES_TIMEOUT,
-    };
+    static const struct opts_entry entries[] = {MODEL_DETACH, MANAGE_DIR, MODEL_SERVES_TIMEOUT};
     static const struct opts opts = {
         .usage = "shoal model set [options] NAME",
         .summary = "Changes a model that is served: what the options name, and nothing else.",
@@ -491,15 +324,14 @@ static int model_set(int argc, char **argv)
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
         .positional_max = 1};
-    struct model_command options = {.keep_answers_s = -1, .weight = -1, .hedges = -1, .keeps_room = -1};
+    struct model_command options = {0};
     struct manage manage;
     int exit_code;
-    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+    if (!manage_parse(&manage, served_opts(&opts, 0, false, &options, &options.served), argc, argv, &options,
+                      &exit_code)) {
         return exit_code;
     }
-    if (!served_is_said(&options.served) && options.aliases.count == 0 && options.on.count == 0 &&
-        options.spread == NULL && options.from == NULL && options.keep_answers_s < 0 && options.weight < 0 &&
-        options.hedges < 0 && options.keeps_room < 0) {
+    if (!served_is_said(&options.served)) {
         fprintf(stderr, "shoal model set: say what to change, such as --replicas 3; see --help\n");
         return EXIT_USAGE;
     }

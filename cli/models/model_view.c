@@ -15,6 +15,7 @@
 #include "cli/common/table.h"
 #include "cli/common/times.h"
 #include "hub/listing.h"
+#include "proto/settings.h"
 
 enum { PATH_BYTES = 4097, OUTPUT_MAX = 16 << 20, LAYOUT_BYTES = 48 };
 
@@ -75,44 +76,60 @@ static void write_files(struct buf *out, const struct proto_view_model *model)
     buf_append_u8(out, ']');
 }
 
-/* As the options of `shoal model set` have it, so that a program can give it back. */
+/* Prices have their own command. */
+static bool is_shown(const struct setting *setting)
+{
+    return setting->type != SETTING_PRICE;
+}
+
+/* The value alone; a list's items with commas between them. */
+static void write_value(struct buf *out, const struct setting *setting, const struct proto_view_model *model,
+                        bool as_json)
+{
+    if (setting->type == SETTING_NUMBER) {
+        buf_printf(out, "%" PRIu64, setting_number(setting, model));
+        return;
+    }
+    if (setting->type != SETTING_LIST) {
+        const struct bytes text = setting_text(setting, model);
+        if (as_json && text.length > 0) {
+            json_write_string(out, text);
+        } else {
+            buf_append_bytes(out, as_json ? BYTES_LITERAL("null") : text);
+        }
+        return;
+    }
+    size_t count;
+    const struct proto_name *items = setting_list(setting, model, &count);
+    buf_append_text(out, as_json ? "[" : "");
+    for (size_t i = 0; i < count; i++) {
+        buf_append_text(out, i > 0 ? ", " : "");
+        (as_json ? json_write_string : buf_append_bytes)(out, items[i].name);
+    }
+    buf_append_text(out, as_json ? "]" : "");
+}
+
+/* Settings have the names and values of the fleet file, so that a program can give them back. */
 static void write_json(struct buf *out, const struct proto_view_model *model, const struct model_ready *ready)
 {
-    const struct bytes automatic = BYTES_LITERAL("auto");
     buf_append_u8(out, '{');
     json_member_text(out, "name", model->name);
-    buf_append_text(out, ", ");
-    json_member_text(out, "path", model->path);
-    buf_append_text(out, ", ");
-    json_member_text(out, "from", model->source);
+    for (size_t i = 0; i < settings_count; i++) {
+        const struct setting *setting = &settings[i];
+        if (!is_shown(setting)) {
+            continue;
+        }
+        buf_append_text(out, ", ");
+        if (setting->group != NULL && !setting_continues_group(i)) {
+            buf_printf(out, "\"%s\": {", setting->group);
+        }
+        buf_printf(out, "\"%s\": ", setting->name);
+        write_value(out, setting, model, true);
+        buf_append_text(out, setting->group != NULL && !setting_continues_group(i + 1) ? "}" : "");
+    }
     write_files(out, model);
-    buf_printf(out,
-               ", \"replicas\": %" PRIu64 ", \"ready\": %" PRIu64 ", \"layout\": {\"tp\": %" PRIu64 ", \"pp\": %" PRIu64
-               "}, \"roles\": {\"prefill\": %" PRIu64 ", \"decode\": %" PRIu64 "}",
-               model->replicas, ready_of(ready, model->name), one_at_least(model->ranks), one_at_least(model->stages),
-               model->prefill_replicas, model->decode_replicas);
-    buf_printf(out, ", \"pool_tokens\": %" PRIu64 ", \"context\": %" PRIu64 ", ", model->pool_tokens,
-               model->context_tokens);
-    json_member_text(out, "kv_type", model->kv_type.length > 0 ? model->kv_type : BYTES_LITERAL("f16"));
-    buf_printf(out, ", \"client_specials\": \"%s\", ", model->client_specials ? "tokens" : "text");
-    json_member_text(out, "tool_calls", model->tool_format.length > 0 ? model->tool_format : automatic);
-    buf_append_text(out, ", ");
-    json_member_text(out, "reasoning", model->reasoning_format.length > 0 ? model->reasoning_format : automatic);
-    buf_append_text(out, ", \"aliases\": [");
-    for (size_t i = 0; i < model->aliases_count; i++) {
-        buf_append_text(out, i > 0 ? ", " : "");
-        json_write_string(out, model->aliases[i].name);
-    }
-    buf_printf(out, "], \"weight\": %" PRIu64 ", \"on\": [", model->weight);
-    for (size_t i = 0; i < model->on_count; i++) {
-        buf_append_text(out, i > 0 ? ", " : "");
-        json_write_string(out, model->on[i].name);
-    }
-    buf_append_text(out, "], ");
-    json_member_text(out, "spread", model->spread);
-    buf_printf(out, ", \"keep_room\": \"%s\"", model->keeps_room ? "on" : "off");
-    buf_printf(out, ", \"keep_answers_s\": %" PRIu64 ", \"hedge\": \"%s\", \"memory_bytes\": %" PRIu64 ", ",
-               model->keep_answers_s, model->hedges ? "on" : "off", model->memory_bytes);
+    buf_printf(out, ", \"ready\": %" PRIu64 ", \"memory_bytes\": %" PRIu64 ", ", ready_of(ready, model->name),
+               model->memory_bytes);
     json_member_time(out, "created", model->created_s);
     buf_append_u8(out, '}');
 }
@@ -178,30 +195,34 @@ static void add_line(struct table *table, const char *what, const char *value)
     table_add(table, cells);
 }
 
-static void add_text(struct table *table, const char *what, struct bytes value, const char *otherwise)
+/* A line for each setting, and one for each group: "tp=2,pp=1". */
+static void add_settings(struct table *table, const struct proto_view_model *model)
 {
-    char text[PATH_BYTES];
-    copy(text, sizeof(text), value);
-    add_line(table, what, value.length > 0 ? text : otherwise);
-}
-
-static void add_tokens(struct table *table, const char *what, uint64_t tokens, const char *otherwise)
-{
-    char text[32];
-    snprintf(text, sizeof(text), "%" PRIu64 " tokens", tokens);
-    add_line(table, what, tokens > 0 ? text : otherwise);
-}
-
-static void add_names(struct table *table, const char *what, const struct proto_name *list, size_t count)
-{
-    struct buf names;
-    buf_init(&names, OUTPUT_MAX);
-    for (size_t i = 0; i < count; i++) {
-        buf_append_text(&names, i > 0 ? ", " : "");
-        buf_append_bytes(&names, list[i].name);
+    struct buf line;
+    buf_init(&line, OUTPUT_MAX);
+    for (size_t i = 0; i < settings_count; i++) {
+        const struct setting *setting = &settings[i];
+        if (!is_shown(setting)) {
+            continue;
+        }
+        if (setting->group != NULL) {
+            buf_printf(&line, "%s%s=", line.length > 0 ? "," : "", setting->name);
+        }
+        if (setting->group != NULL || setting->type != SETTING_NUMBER || setting_number(setting, model) > 0) {
+            write_value(&line, setting, model, false);
+        }
+        if (line.length == 0) {
+            buf_append_text(&line, setting->unset != NULL ? setting->unset : "-");
+        } else if (setting->unit != NULL) {
+            buf_printf(&line, " %s", setting->unit);
+        }
+        if (!setting_continues_group(i + 1)) {
+            const char *label = setting->label != NULL ? setting->label : setting->name;
+            add_line(table, setting->group != NULL ? setting->group : label, buf_text(&line));
+            buf_clear(&line);
+        }
     }
-    add_line(table, what, count > 0 ? buf_text(&names) : "-");
-    buf_free(&names);
+    buf_free(&line);
 }
 
 /* "3, 4.1 GB" */
@@ -220,34 +241,15 @@ static void add_files(struct table *table, const struct proto_view_model *model)
 
 static void show_lines(const struct proto_view_model *model, const struct model_ready *ready)
 {
-    char text[160], layout[LAYOUT_BYTES], memory[32], created[TIMES_BYTES];
+    char text[160], memory[32], created[TIMES_BYTES];
     struct table *table = table_new(2);
-    add_text(table, "model", model->name, "");
-    add_text(table, "path", model->path, "");
+    copy(text, sizeof(text), model->name);
+    add_line(table, "model", text);
+    add_settings(table, model);
     add_files(table, model);
-    add_text(table, "from", model->source, "-");
-    add_names(table, "aliases", model->aliases, model->aliases_count);
-    snprintf(text, sizeof(text), "%" PRIu64, model->weight);
-    add_line(table, "weight", model->weight > 0 ? text : "-");
-    add_names(table, "on", model->on, model->on_count);
-    add_text(table, "spread", model->spread, "-");
-    snprintf(text, sizeof(text), "%" PRIu64 ", %" PRIu64 " ready", model->replicas, ready_of(ready, model->name));
-    add_line(table, "replicas", text);
-    add_line(table, "layout", describe_layout(model, layout));
-    snprintf(text, sizeof(text), "prefill=%" PRIu64 ",decode=%" PRIu64, model->prefill_replicas,
-             model->decode_replicas);
-    add_line(table, "roles", model->prefill_replicas + model->decode_replicas > 0 ? text : "all do both");
-    add_tokens(table, "KV pool", model->pool_tokens, "the engine's choice");
-    add_tokens(table, "context", model->context_tokens, "the model's own");
-    add_text(table, "KV type", model->kv_type, "f16");
+    snprintf(text, sizeof(text), "%" PRIu64 " of %" PRIu64, ready_of(ready, model->name), model->replicas);
+    add_line(table, "ready", text);
     add_line(table, "memory", describe_memory(model, memory));
-    add_line(table, "specials", model->client_specials ? "tokens" : "text");
-    add_text(table, "tool calls", model->tool_format, "auto");
-    add_text(table, "reasoning", model->reasoning_format, "auto");
-    snprintf(text, sizeof(text), "for %" PRIu64 " s", model->keep_answers_s);
-    add_line(table, "keeps answers", model->keep_answers_s > 0 ? text : "no");
-    add_line(table, "hedge", model->hedges ? "on" : "off");
-    add_line(table, "keep room", model->keeps_room ? "on" : "off");
     add_line(table, "created", model->created_s > 0 ? times_write(model->created_s, created) : "-");
     table_print(table, stdout);
     table_free(table);

@@ -7,19 +7,134 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "cli/client/manage.h"
 #include "cli/common/layout.h"
-#include "text/chat/reasoning.h"
-#include "text/chat/toolcall.h"
+#include "sched/labels.h"
+
+enum { COMMANDS_MAX = 3, OWN_ENTRIES_MAX = 32, HELP_BYTES = 512 };
+
+/* ---- the option table -------------------------------------------------------------------------------------------- */
+
+/* "a, b or c" */
+static void write_words(const char *words, struct buf *out)
+{
+    for (uint64_t i = 0; setting_word_at(words, i).length > 0; i++) {
+        buf_append_text(out, i == 0 ? "" : setting_word_at(words, i + 1).length > 0 ? ", " : " or ");
+        buf_append_bytes(out, setting_word_at(words, i));
+    }
+}
+
+static bool is_for_group(const struct setting *setting)
+{
+    return setting->group != NULL && strcmp(setting->group, setting->flag) == 0;
+}
+
+static enum opts_kind kind_of(const struct setting *setting)
+{
+    return setting->type == SETTING_LIST                                           ? OPTS_LIST
+           : setting->type == SETTING_NUMBER && !is_for_group(setting)             ? OPTS_INT
+           : setting->words != NULL && strcmp(setting->words, SETTING_OFF_ON) == 0 ? OPTS_CHOICE
+                                                                                   : OPTS_TEXT;
+}
+
+/* The row's help with its words and its default; for a group's flag, that of each of its rows. */
+static const char *help_of(size_t row)
+{
+    static char helps[SETTINGS_MAX][HELP_BYTES];
+    const bool is_group = is_for_group(&settings[row]);
+    struct buf help, otherwise;
+    buf_init(&help, HELP_BYTES - 1);
+    buf_init(&otherwise, HELP_BYTES);
+    for (size_t i = row; i == row || (is_group && setting_continues_group(i)); i++) {
+        const struct setting *setting = &settings[i];
+        if (is_group) {
+            buf_printf(&help, "%s%s: ", i > row ? ". " : "", setting->name);
+        }
+        buf_append_text(&help, setting->help);
+        buf_clear(&otherwise);
+        if (setting_write_default(setting, &otherwise)) {
+            buf_append_text(&help, " (");
+            if (setting->words != NULL && kind_of(setting) == OPTS_TEXT) {
+                write_words(setting->words, &help);
+                buf_append_text(&help, "; ");
+            }
+            buf_printf(&help, "default: %s)", buf_text(&otherwise));
+        }
+    }
+    CHECK(!help.overflow);
+    memcpy(helps[row], buf_text(&help), help.length + 1);
+    buf_free(&otherwise);
+    buf_free(&help);
+    return helps[row];
+}
+
+static struct opts_entry entry_of(size_t row, const void *into, const struct served_value *value)
+{
+    const struct setting *setting = &settings[row];
+    const void *const fields[] = {[OPTS_TEXT] = &value->text,
+                                  [OPTS_INT] = &value->number,
+                                  [OPTS_CHOICE] = &value->choice,
+                                  [OPTS_LIST] = &value->list};
+    const enum opts_kind kind = kind_of(setting);
+    return (struct opts_entry){.name = setting->flag,
+                               .kind = kind,
+                               .offset = (size_t)((const char *)fields[kind] - (const char *)into),
+                               .min = kind == OPTS_INT ? (double)(setting->flag_refuses_0 ? 1 : setting->least) : 0,
+                               .max = kind == OPTS_INT ? (double)setting->most : 0,
+                               .choices = kind == OPTS_CHOICE ? setting->words : NULL,
+                               .value = setting->value,
+                               .help = help_of(row)};
+}
+
+const struct opts *served_opts(const struct opts *own, size_t leading, bool is_up, const void *into,
+                               struct served_options *options)
+{
+    static struct table {
+        const struct opts *own;
+        struct opts opts;
+        struct opts_entry entries[OWN_ENTRIES_MAX + SETTINGS_MAX];
+    } tables[COMMANDS_MAX]; /* completion holds the tables of all commands at once */
+    struct table *table = tables;
+    while (table->own != NULL && table->own != own) {
+        table++;
+        CHECK(table < tables + COMMANDS_MAX);
+    }
+    CHECK(leading <= own->entries_count && own->entries_count <= OWN_ENTRIES_MAX);
+    table->own = own;
+    table->opts = *own;
+    table->opts.entries = table->entries;
+    size_t count = leading;
+    for (size_t i = 0; i < settings_count; i++) {
+        options->values[i] = (struct served_value){.number = -1, .choice = -1};
+        if (settings[i].flag != NULL && (!is_up || settings[i].is_in_up)) {
+            table->entries[count++] = entry_of(i, into, &options->values[i]);
+        }
+    }
+    for (size_t i = 0; i < own->entries_count; i++) {
+        table->entries[i < leading ? i : count++] = own->entries[i];
+    }
+    table->opts.entries_count = count;
+    return &table->opts;
+}
+
+size_t served_row(const char *flag)
+{
+    size_t i = 0;
+    while (settings[i].flag == NULL || strcmp(settings[i].flag, flag) != 0) {
+        i++;
+        CHECK(i < settings_count);
+    }
+    return i;
+}
+
+/* ---- into the record --------------------------------------------------------------------------------------------- */
 
 static enum status take_layout(const char *text, struct proto_view_model *record, struct error *error)
 {
     unsigned ranks, stages;
-    if (text == NULL) {
-        return STATUS_OK;
-    }
-    if (!layout_parse(text, &ranks, &stages) || stages > SERVED_STAGES_MAX) {
+    if (!layout_parse(text, &ranks, &stages) || stages > SETTING_STAGES_MAX) {
         return error_set(error, STATUS_INVALID, "--layout is tp=N, pp=N or tp=N,pp=N: tp up to %d, pp up to %d",
-                         LAYOUT_MEMBERS_MAX, SERVED_STAGES_MAX);
+                         LAYOUT_MEMBERS_MAX, SETTING_STAGES_MAX);
     }
     record->ranks = ranks;
     record->stages = stages;
@@ -43,9 +158,6 @@ static uint64_t take_number(const char **text, const char *key)
 static enum status take_roles(const char *text, struct proto_view_model *record, struct error *error)
 {
     const char *at = text;
-    if (text == NULL) {
-        return STATUS_OK;
-    }
     const uint64_t prefill = take_number(&at, "prefill=");
     const uint64_t decode = take_number(&at, at > text ? ",decode=" : "decode=");
     if (at == text || *at != '\0' || prefill > record->replicas || decode > record->replicas - prefill) {
@@ -57,87 +169,122 @@ static enum status take_roles(const char *text, struct proto_view_model *record,
     return STATUS_OK;
 }
 
-static bool take_kv_type(const char *text, struct proto_view_model *record)
+static enum status take_word(const struct setting *setting, const char *text, void *field, struct error *error)
 {
-    static const char *const names[] = {"f32", "f16", "bf16", "int8"};
-    for (size_t i = 0; text != NULL && i < COUNT_OF(names); i++) {
-        if (strcmp(text, names[i]) == 0) {
-            record->kv_type = bytes_of_text(names[i]);
-            return true;
-        }
+    const int position = setting_word_position(setting->words, bytes_of_text(text));
+    if (position < 0) {
+        struct buf words;
+        buf_init(&words, HELP_BYTES);
+        write_words(setting->words, &words);
+        (void)error_set(error, STATUS_INVALID, "--%s is %s", setting->flag, buf_text(&words));
+        buf_free(&words);
+        return STATUS_INVALID;
     }
-    return text == NULL;
-}
-
-/* "auto" (kept as nothing), or one of the names. */
-static bool take_format(const char *text, const char *const *names, size_t count, struct bytes *to)
-{
-    size_t i = 0;
-    if (text == NULL) {
-        return true;
-    }
-    while (i < count && strcmp(text, names[i]) != 0) {
-        i++;
-    }
-    *to = i < count ? bytes_of_text(text) : (struct bytes){0};
-    return i < count || strcmp(text, "auto") == 0;
-}
-
-static bool take_texts(const struct served_options *options, struct proto_view_model *record)
-{
-    const char *tool_names[TOOLCALL_FORMAT_COUNT], *reasoning_names[REASONING_FORMAT_COUNT];
-    for (int i = 0; i < TOOLCALL_FORMAT_COUNT; i++) {
-        tool_names[i] = toolcall_format_name((enum toolcall_format)i);
-    }
-    for (int i = 0; i < REASONING_FORMAT_COUNT; i++) {
-        reasoning_names[i] = reasoning_format_name((enum reasoning_format)i);
-    }
-    const char *specials = options->client_specials;
-    if (specials != NULL) {
-        record->client_specials = strcmp(specials, "tokens") == 0;
-    }
-    return (specials == NULL || record->client_specials || strcmp(specials, "text") == 0) &&
-           take_format(options->tool_format, tool_names, TOOLCALL_FORMAT_COUNT, &record->tool_format) &&
-           take_format(options->reasoning_format, reasoning_names, REASONING_FORMAT_COUNT, &record->reasoning_format);
-}
-
-bool served_takes_other_memory(const struct proto_view_model *a, const struct proto_view_model *b)
-{
-    return !bytes_equal(a->path, b->path) || a->pool_tokens != b->pool_tokens ||
-           a->context_tokens != b->context_tokens || a->ranks != b->ranks || a->stages != b->stages ||
-           !bytes_equal(a->kv_type, b->kv_type);
-}
-
-enum status served_apply(const struct served_options *options, struct proto_view_model *record, struct error *error)
-{
-    const struct proto_view_model before = *record;
-    record->replicas = options->replicas != 0 ? (uint64_t)options->replicas : record->replicas;
-    record->pool_tokens = options->pool_tokens != 0 ? (uint64_t)options->pool_tokens : record->pool_tokens;
-    record->context_tokens = options->context_tokens != 0 ? (uint64_t)options->context_tokens : record->context_tokens;
-    enum status status = take_layout(options->layout, record, error);
-    if (status == STATUS_OK) {
-        status = take_roles(options->roles, record, error);
-    }
-    if (status != STATUS_OK) {
-        return status;
-    }
-    if (!take_kv_type(options->kv_type, record)) {
-        return error_set(error, STATUS_INVALID, "--kv-type is f32, f16, bf16 or int8");
-    }
-    if (!take_texts(options, record)) {
-        return error_set(error, STATUS_INVALID,
-                         "--client-specials is text or tokens, --tool-calls auto, none, hermes, mistral or llama3, "
-                         "--reasoning auto, none, think or mistral");
-    }
-    if (served_takes_other_memory(&before, record)) {
-        record->memory_bytes = 0; /* the nodes reckon it: what was pending for want of memory may fit */
+    if (setting->type == SETTING_SWITCH) {
+        *(bool *)field = position > 0;
+    } else {
+        const bool is_empty = (uint64_t)position == setting->otherwise && !setting->flag_is_verbatim;
+        *(struct bytes *)field = is_empty ? (struct bytes){0} : bytes_of_text(text);
     }
     return STATUS_OK;
 }
 
+/* A text, or an item of a list. A source is checked when its files are looked for. */
+static enum status check_text(const struct setting *setting, const char *text, uint64_t bytes_max, struct error *error)
+{
+    if (setting->syntax == SETTING_NAME) {
+        return manage_check_name(setting->flag, text, bytes_max, error);
+    }
+    const char *fault = setting->syntax == SETTING_LABEL       ? labels_fault(bytes_of_text(text))
+                        : setting->syntax == SETTING_LABEL_KEY ? labels_key_fault(bytes_of_text(text))
+                                                               : NULL;
+    if (fault != NULL) {
+        return error_set(error, STATUS_INVALID, "--%s: '%s' %s", setting->flag, text, fault);
+    }
+    return strlen(text) <= bytes_max
+               ? STATUS_OK
+               : error_set(error, STATUS_INVALID, "--%s has at most %" PRIu64 " bytes", setting->flag, bytes_max);
+}
+
+/* What was given replaces the whole list; a single '' empties it. A label replaces an earlier one with its key. */
+static enum status take_list(const struct setting *setting, const struct opts_list *given, struct proto_name *items,
+                             struct proto_view_model *record, struct error *error)
+{
+    const size_t given_count = given->count == 1 && given->items[0][0] == '\0' ? 0 : given->count;
+    size_t count = 0;
+    for (size_t i = 0; i < given_count; i++) {
+        const char *text = given->items[i];
+        const enum status status = check_text(setting, text, setting->item_bytes_max, error);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        size_t at = setting->syntax == SETTING_LABEL ? 0 : count;
+        while (at < count && !bytes_starts_with(items[at].name, bytes_of(text, strcspn(text, "=") + 1))) {
+            at++;
+        }
+        if (at == setting->most) {
+            return error_set(error, STATUS_INVALID, "--%s: '%s' is one too many; a model has %" PRIu64 " at most",
+                             setting->flag, text, setting->most);
+        }
+        items[at].name = bytes_of_text(text);
+        count += at == count;
+    }
+    setting_set_list(setting, record, items, count);
+    return STATUS_OK;
+}
+
+static bool is_given(const struct served_value *value)
+{
+    return value->text != NULL || value->number >= 0 || value->choice >= 0 || value->list.count > 0;
+}
+
+static enum status take(const struct setting *setting, const struct served_value *value, struct proto_name *items,
+                        struct proto_view_model *record, struct error *error)
+{
+    void *field = setting_field(setting, record);
+    if (value->number >= 0) {
+        *(uint64_t *)field = (uint64_t)value->number;
+        return STATUS_OK;
+    }
+    if (value->choice >= 0) {
+        *(bool *)field = value->choice > 0;
+        return STATUS_OK;
+    }
+    if (value->text == NULL) {
+        return take_list(setting, &value->list, items, record, error);
+    }
+    if (is_for_group(setting)) {
+        CHECK(setting->effect == SETTING_RELAYOUT || setting->effect == SETTING_ROLES);
+        return (setting->effect == SETTING_ROLES ? take_roles : take_layout)(value->text, record, error);
+    }
+    if (setting->words != NULL) {
+        return take_word(setting, value->text, field, error);
+    }
+    *(struct bytes *)field = bytes_of_text(value->text);
+    return value->text[0] != '\0' ? check_text(setting, value->text, setting->most, error) : STATUS_OK;
+}
+
+enum status served_apply(const struct served_options *options, struct served_lists *lists,
+                         struct proto_view_model *record, struct error *error)
+{
+    const struct proto_view_model before = *record;
+    enum status status = STATUS_OK;
+    for (size_t i = 0; i < settings_count && status == STATUS_OK; i++) {
+        if (is_given(&options->values[i])) {
+            status = take(&settings[i], &options->values[i], lists->items[i], record, error);
+        }
+    }
+    if ((settings_effects(&before, record) & SETTING_RESTARTS_ENGINES) != 0) {
+        record->memory_bytes = 0; /* the nodes reckon it: what was pending for want of memory may fit */
+    }
+    return status;
+}
+
 bool served_is_said(const struct served_options *options)
 {
-    return options->layout != NULL || options->roles != NULL || options->kv_type != NULL ||
-           options->client_specials != NULL || options->tool_format != NULL || options->reasoning_format != NULL ||
-           options->replicas != 0 || options->pool_tokens != 0 || options->context_tokens != 0;
+    size_t i = 0;
+    while (i < settings_count && !is_given(&options->values[i])) {
+        i++;
+    }
+    return i < settings_count;
 }

@@ -14,6 +14,7 @@
 #include "cli/common/waiting.h"
 #include "cli/common/wrap.h"
 #include "cli/run/run.h"
+#include "proto/settings.h"
 
 static const struct opts_entry entries[] = {
     {"max-tokens", 'n', OPTS_INT, offsetof(struct run_options, max_tokens), NULL, 1, 1e9, NULL, "N",
@@ -47,8 +48,8 @@ static const struct opts_entry entries[] = {
      "with --jsonl: read the requests from here"},
     {"threads", 0, OPTS_INT, offsetof(struct run_options, threads), "0", 0, 1024, NULL, "N",
      "that compute; 0: one for each core"},
-    {"kv-type", 0, OPTS_CHOICE, offsetof(struct run_options, kv_type), "f16", 0, 0, "f32|f16|bf16|int8", "TYPE",
-     "of keys and values in memory"},
+    {"kv-type", 0, OPTS_CHOICE, offsetof(struct run_options, kv_type), SETTING_KV_TYPE_DEFAULT, 0, 0, SETTING_KV_TYPES,
+     "TYPE", "of keys and values in memory"},
     {"context", 0, OPTS_INT, offsetof(struct run_options, context), "0", 0, 4294967295.0, NULL, "N",
      "tokens of prompt and answer together; 0: the model's own"},
     {"pool-tokens", 0, OPTS_INT, offsetof(struct run_options, pool_tokens), "0", 0, 1e12, NULL, "N",

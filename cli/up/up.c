@@ -222,15 +222,16 @@ static enum status bring_up(struct up *up, struct error *error)
     return status == STATUS_OK ? show_result(up, error) : status;
 }
 
+enum { LEADING_ENTRIES = 4 }; /* the model's settings follow --replicas */
+
 static const struct opts_entry entries[] = {
     {"dir", 0, OPTS_TEXT, offsetof(struct up_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP},
     {"model", 'm', OPTS_TEXT, offsetof(struct up_options, model), NULL, 0, 0, NULL, "MODEL",
      "a .gguf file, a Hugging Face folder or a name, see shoal pull (default: the demo model)"},
     {"nodes", 0, OPTS_INT, offsetof(struct up_options, nodes), NULL, 1, HOME_NODES_MAX, NULL, "N",
      "worker nodes (default 2)"},
-    {"replicas", 0, OPTS_INT, offsetof(struct up_options, served.replicas), NULL, 1, HOME_NODES_MAX, NULL, "N",
+    {"replicas", 0, OPTS_INT, offsetof(struct up_options, replicas), NULL, 1, HOME_NODES_MAX, NULL, "N",
      "replicas of the model (default: one per node, or per as many nodes as it has stages)"},
-    SERVED_ENTRIES(struct up_options, served),
     {"coordinators", 0, OPTS_INT, offsetof(struct up_options, coordinators), NULL, 1, HOME_COORDINATORS_MAX, NULL, "N",
      "coordinators (default 3); fixed once the cluster exists"},
     {"routers", 0, OPTS_INT, offsetof(struct up_options, routers), NULL, 1, HOME_ROUTERS_MAX, NULL, "N",
@@ -267,13 +268,15 @@ int command_up(int argc, char **argv)
                                                 "Exit codes: 0 ok, 1 failed, 2 usage, 4 no coordinator answered.",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
-    struct up_options options = {.tier_mib = -1}; /* not said: as the last time */
+    struct up_options options = {.replicas = -1, .tier_mib = -1}; /* not said: as the last time */
     char **positional;
     size_t positional_count;
     int exit_code;
-    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code)) {
+    const struct opts *all = served_opts(&opts, LEADING_ENTRIES, true, &options, &options.served);
+    if (!command_parse(all, argc, argv, &options, &positional, &positional_count, &exit_code)) {
         return exit_code;
     }
+    options.served.values[served_row("replicas")].number = options.replicas;
     struct up up = {.options = &options, .dir = home_folder(options.dir)};
     struct error error = {0};
     up.deadline_us = clock_mono_us() + (uint64_t)(options.timeout_s * 1e6);

@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/host_memory.h"
 #include "base/mem.h"
+#include "cli/local/model_facts.h"
 #include "cli/up/hosts.h"
 #include "cli/up/up.h"
 #include "model/desc.h"
@@ -72,19 +73,6 @@ static enum status check_devices(struct home_up *asked, struct error *error)
     return status;
 }
 
-static enum status take_kv_type(const char *name, enum decoder_kv_type *out, struct error *error)
-{
-    static const char *const names[] = {"f32", "f16", "bf16", "int8"}; /* as in decoder_kv_type */
-    *out = DECODER_KV_F16;
-    for (size_t i = 0; i < COUNT_OF(names); i++) {
-        if (strcmp(name, names[i]) == 0) {
-            *out = (enum decoder_kv_type)i;
-            return STATUS_OK;
-        }
-    }
-    return name[0] == '\0' ? STATUS_OK : error_set(error, STATUS_INVALID, "--kv-type is f32, f16, bf16 or int8");
-}
-
 /* Replicas on one machine take the weights once. What is told of each is its part, so that all together are counted as
  * what they take. */
 static uint64_t shared_elsewhere(const struct up *up, const struct engine_needs *needs)
@@ -135,9 +123,9 @@ static enum status check_model(struct up *up, const struct model_desc *desc, str
         .desc = desc, .context_tokens = (uint32_t)asked->context_tokens, .pool_tokens = (uint64_t)asked->pool_tokens};
     snprintf(asked->model_name, sizeof(asked->model_name), "%s", desc->id);
     up->own_context = asked->context_tokens == 0 && asked->pool_tokens == 0 ? desc->context_tokens : 0;
-    enum status status = take_kv_type(asked->kv_type, &config.kv_type, error);
-    if (status != STATUS_OK) {
-        return status;
+    config.kv_type = model_facts_kv_type(bytes_of_text(asked->kv_type));
+    if (asked->kv_type[0] != '\0' && setting_word_position(SETTING_KV_TYPES, bytes_of_text(asked->kv_type)) < 0) {
+        return error_set(error, STATUS_INVALID, "kv_type in up.json is one of %s", SETTING_KV_TYPES);
     }
     const enum status estimated = engine_estimate(&config, 0, &needs, error);
     up->replica_bytes = needs.fixed_bytes + needs.pool_bytes - shared_elsewhere(up, &needs);

@@ -121,9 +121,11 @@ static enum status propose_model(struct up *up, const struct proto_cmd_model_put
 static enum status add_model(struct up *up, bool is_new, struct error *error)
 {
     struct proto_cmd_model_put command = {.model = up_record(&up->asked), .is_new = is_new};
+    struct served_lists lists;
+    const enum status status = served_apply(&up->options->served, &lists, &command.model, error); /* beyond up.json */
     command.model.memory_bytes = up->replica_bytes;
     command.model.created_s = clock_wall_us() / 1000000;
-    return propose_model(up, &command, error);
+    return status == STATUS_OK ? propose_model(up, &command, error) : status;
 }
 
 /* Puts what the command line says on top of what the model is. */
@@ -138,7 +140,8 @@ static enum status change_model(struct up *up, const struct proto_view_model *mo
         command.model.path = path;
         command.model.source = command.model.files = (struct bytes){0}; /* of what was there */
     }
-    enum status status = served_apply(said, &command.model, error);
+    struct served_lists lists;
+    enum status status = served_apply(said, &lists, &command.model, error);
     if (status != STATUS_OK) {
         return status;
     }

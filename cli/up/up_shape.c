@@ -79,13 +79,15 @@ static enum status take_served(struct up *up, struct error *error)
     struct home_up *asked = &up->asked;
     struct proto_view_model record = up_record(asked);
     struct served_options first = up->options->served;
-    first.roles = NULL; /* they are of all replicas, whose number may follow from the layout */
-    enum status status = served_apply(&first, &record, error);
+    struct served_lists lists;
+    first.values[served_row("roles")].text =
+        NULL; /* they are of all replicas, whose number may follow from the layout */
+    enum status status = served_apply(&first, &lists, &record, error);
     if (status == STATUS_OK && record.replicas == 0) { /* a stage each has a node of its own */
         record.replicas = MAX_OF((uint64_t)asked->nodes / record.stages, (uint64_t)1);
     }
     if (status == STATUS_OK) {
-        status = served_apply(&up->options->served, &record, error);
+        status = served_apply(&up->options->served, &lists, &record, error);
     }
     if (status == STATUS_OK) {
         up_keep(asked, &record);

@@ -42,7 +42,7 @@ static uint64_t counted_bytes(const struct control *control, const struct map *h
     const struct control_node *node = control_node(control, replica->stages[stage].node);
     const struct bytes host = bytes_of_text(node->host);
     const uint64_t beside = host.length > 0 ? (uintptr_t)map_get(hosts, host) : 1;
-    const uint64_t sharers = MAX_OF(MIN_OF(model->replicas, beside), (uint64_t)1);
+    const uint64_t sharers = MAX_OF(MIN_OF(model->spec->replicas, beside), (uint64_t)1);
     const uint64_t shared = MIN_OF(engine->shared_bytes, engine->needs_bytes);
     return engine->needs_bytes - shared + shared / sharers + (shared % sharers != 0);
 }
@@ -87,10 +87,10 @@ static struct finding *find_needs(const struct control *control, const struct fs
 /* What the model's number should be; what it is, while that is good enough. */
 static uint64_t better_number(const struct finding *finding, bool any_lacks_room)
 {
-    const uint64_t known = finding->model->memory_bytes, bytes = finding->bytes * finding->model->stages;
+    const uint64_t known = finding->model->spec->memory_bytes, bytes = finding->bytes * finding->model->spec->stages;
     const uint64_t tolerated = any_lacks_room ? 0 : known / TOLERANCE;
     const bool too_small = bytes > known + tolerated;
-    const bool too_large = bytes + known / TOLERANCE < known && finding->ready == finding->model->replicas;
+    const bool too_large = bytes + known / TOLERANCE < known && finding->ready == finding->model->spec->replicas;
     return bytes > 0 && (too_small || too_large) ? bytes : known;
 }
 
@@ -107,7 +107,7 @@ bool control_step_memory(struct control *control, const struct fsm *fsm, struct 
     }
     for (size_t i = 0; i < fsm->models.count; i++) {
         const uint64_t number = better_number(&findings[i], any_lacks_room);
-        if (number == findings[i].model->memory_bytes) {
+        if (number == findings[i].model->spec->memory_bytes) {
             continue;
         }
         struct control_command *command = control_add_command(commands, PROTO_CMD_MODEL_MEMORY);

@@ -141,7 +141,7 @@ static bool has_list(const struct control_lists *lists, const uint8_t id[LIST_ID
 /* How agents name the model's list of files; NULL: nobody has listed them. */
 static const uint8_t *list_of(const struct fsm_model *model, uint8_t id[LIST_ID_BYTES])
 {
-    return model->files != NULL && crypto_unhex(id, LIST_ID_BYTES, model->files_id) == STATUS_OK ? id : NULL;
+    return model->spec->files.length > 0 && crypto_unhex(id, LIST_ID_BYTES, model->files_id) == STATUS_OK ? id : NULL;
 }
 
 /* Whether some node has them, and gives them to others: then what a node could not have lately it can have now. */
@@ -232,13 +232,13 @@ static void question_make(struct question *question, const struct control *contr
     for (size_t i = 0; i < fsm->models.count; i++) {
         const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
         question->models[i] = (struct place_model){.name = model->name,
-                                                   .replicas = (uint32_t)model->replicas,
-                                                   .memory_bytes = model->memory_bytes,
-                                                   .ranks = (uint32_t)model->ranks,
-                                                   .stages = (uint32_t)model->stages,
+                                                   .replicas = (uint32_t)model->spec->replicas,
+                                                   .memory_bytes = model->spec->memory_bytes,
+                                                   .ranks = (uint32_t)model->spec->ranks,
+                                                   .stages = (uint32_t)model->spec->stages,
                                                    .on = &model->on,
-                                                   .spread = model->spread,
-                                                   .keeps_room = model->keeps_room};
+                                                   .spread = (const char *)model->spec->spread.data,
+                                                   .keeps_room = model->spec->keeps_room};
         uint8_t id[LIST_ID_BYTES];
         const uint8_t *list = list_of(model, id);
         if (list != NULL) {
@@ -415,7 +415,7 @@ bool control_bears_loss(const struct control *control, const struct fsm *fsm, ch
     struct question question;
     size_t i = 0;
     why[0] = '\0';
-    while (i < fsm->models.count && !FSM_AT(fsm->models, fsm_model, i)->keeps_room) {
+    while (i < fsm->models.count && !FSM_AT(fsm->models, fsm_model, i)->spec->keeps_room) {
         i++;
     }
     if (i < fsm->models.count) {

@@ -97,7 +97,7 @@ static void apply_level(struct fsm *fsm, const struct proto_cmd_level *command, 
         return;
     }
     for (size_t i = 0; fsm->level == 0 && i < fsm->models.count; i++) {
-        FSM_AT(fsm->models, fsm_model, i)->changed_index = fsm->index;
+        FSM_AT(fsm->models, fsm_model, i)->spec->changed_index = fsm->index;
     }
     fsm->wanted_index = fsm->index;
     for (size_t i = 0; fsm->level == 0 && i < fsm->replicas.count; i++) {

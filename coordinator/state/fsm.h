@@ -34,7 +34,7 @@ enum {
     FSM_KEYS_MAX = 8192,                        /* one that is being rotated counts once for each hash */
     FSM_OUTCOMES_MAX = 1024,                    /* as many commands as a leader has under way at most */
     FSM_KEY_MODELS_MAX = 4096,                  /* that keys name, all together */
-    FSM_ALIASES_MAX = 16,                       /* of a model */
+    FSM_ALIAS_BYTES_MAX = 96,                   /* as a model's name */
     FSM_MODEL_TEXTS_MAX = FSM_MODELS_MAX * 4096 /* paths, sources and lists of files of all models together */
 };
 
@@ -101,31 +101,12 @@ struct fsm_node {
 
 struct fsm_model {
     char name[FSM_NAME_MAX + 1];
-    char path[4097];
-    uint64_t replicas;
-    uint64_t pool_tokens;
-    uint64_t context_tokens;
-    char kv_type[9];
-    uint64_t memory_bytes;
-    uint64_t created_s;
-    uint64_t ranks, stages;                           /* of each replica: ranks of a stage, stages; 1 and up */
-    uint64_t prefill_replicas, decode_replicas;       /* the first ones, and those behind them */
-    uint64_t changed_index;                           /* of the last command that changed what is wanted */
-    uint64_t price_input, price_cached, price_output; /* of a token */
-    uint64_t keep_answers_s;                          /* for routers, as the next four; 0: they don't */
-    bool hedges;
-    bool client_specials;
-    char tool_format[17], reasoning_format[17]; /* "": as the chat template has it */
-    char aliases[FSM_ALIASES_MAX][97];          /* clients may call it so, too */
-    size_t aliases_count;
-    uint64_t weight;   /* among models that share an alias; 0: 1, and two without one share none */
-    char source[1025]; /* where nodes find its files; "": nowhere */
-    char *files;       /* as view_model has them; NULL: nobody has listed them */
+    /* The whole record, from settings_clone: its texts are zero-terminated. Ranks and stages are at least 1. */
+    struct proto_view_model *spec;
+    /* Derived from it: */
     char files_id[PROTO_FILES_ID_BYTES];
     uint64_t files_bytes; /* of all of them */
     struct labels on;     /* that its nodes have to have */
-    char spread[LABEL_KEY_BYTES];
-    bool keeps_room; /* on other nodes, for its replicas of any one */
 };
 
 struct fsm_stage {

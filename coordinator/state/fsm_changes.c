@@ -8,6 +8,7 @@
 #include "base/crypto.h"
 #include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
+#include "proto/settings.h"
 
 enum { CHANGE_ARENA_BYTES = 1 << 20 };
 
@@ -72,7 +73,7 @@ static void copy_tables(struct fsm *copy, const struct fsm *fsm)
     copy->alerts = copy_table(&fsm->alerts, sizeof(struct fsm_alert));
     for (size_t i = 0; i < copy->models.count; i++) {
         struct fsm_model *model = FSM_AT(copy->models, fsm_model, i);
-        model->files = model->files != NULL ? mem_strdup(model->files) : NULL;
+        model->spec = settings_clone(model->spec);
     }
     copy->key_ids = (struct fsm_table){0};
     for (size_t i = 0; i < copy->keys.count; i++) {

@@ -68,7 +68,7 @@ static void fill(struct looking *looking, const char *name, struct proto_past_th
     const struct fsm_node *node = thing->thing == PROTO_THING_NODE ? fsm_node(looking->fsm, name) : NULL;
     thing->existed = model != NULL || tenant != NULL || key != NULL || node != NULL;
     if (model != NULL) {
-        thing->model = fsm_view_model(model, &looking->arena);
+        thing->model = *model->spec;
     } else if (tenant != NULL) {
         thing->tenant = fsm_view_tenant(tenant);
         thing->tenant.secret = (struct bytes){0};

@@ -5,31 +5,20 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
+#include "proto/settings.h"
 
-static uint64_t one_at_least(uint64_t number)
+/* Logs and snapshots from before there were groups have 0 ranks and stages, and mean 1. */
+static struct proto_view_model normalised(const struct proto_view_model *from)
 {
-    return number == 0 ? 1 : number; /* logs from before there were groups say nothing, and mean one */
+    struct proto_view_model spec = *from;
+    spec.ranks = MAX_OF(spec.ranks, (uint64_t)1);
+    spec.stages = MAX_OF(spec.stages, (uint64_t)1);
+    return spec;
 }
 
-static struct bytes files_of(const struct fsm_model *model)
+static size_t texts_bytes(const struct proto_view_model *spec)
 {
-    return bytes_of_text(model->files != NULL ? model->files : "");
-}
-
-/* Whether engines that run `model` must be started anew to run `from`. A list for files that had none changes nothing of
- * them. */
-static bool runs_differently(const struct fsm_model *model, const struct proto_view_model *from)
-{
-    const bool other_files =
-        model->files != NULL && from->files.length > 0 && !bytes_equal(files_of(model), from->files);
-    return other_files || !bytes_equal(bytes_of_text(model->path), from->path) ||
-           !bytes_equal(bytes_of_text(model->kv_type), from->kv_type) || model->pool_tokens != from->pool_tokens ||
-           model->context_tokens != from->context_tokens;
-}
-
-static bool is_laid_out_differently(const struct fsm_model *model, const struct proto_view_model *from)
-{
-    return model->ranks != one_at_least(from->ranks) || model->stages != one_at_least(from->stages);
+    return spec->path.length + spec->source.length + spec->files.length;
 }
 
 /* Nothing is known of the stages' processes any more. */
@@ -86,7 +75,7 @@ static bool model_is_as_seen(const struct fsm_model *model, const char *name, co
         fsm_refuse(outcome, STATUS_EXISTS, "there is a model %s already", name);
         return false;
     }
-    if (command->expected_index != 0 && (model == NULL || model->changed_index != command->expected_index)) {
+    if (command->expected_index != 0 && (model == NULL || model->spec->changed_index != command->expected_index)) {
         fsm_refuse(outcome, STATUS_CONFLICT, "model %s was %s since you looked", name,
                    model == NULL ? "removed" : "changed");
         return false;
@@ -94,33 +83,22 @@ static bool model_is_as_seen(const struct fsm_model *model, const char *name, co
     return true;
 }
 
-bool fsm_model_take_aliases(struct fsm_model *model, const struct proto_name *names, size_t count)
+void fsm_model_set(struct fsm_model *model, const struct proto_view_model *from, const struct labels *on)
 {
-    bool differs = model->aliases_count != count;
-    CHECK(count <= FSM_ALIASES_MAX);
-    for (size_t i = 0; i < FSM_ALIASES_MAX; i++) {
-        differs |= FSM_TAKE_TEXT(model->aliases[i], i < count ? names[i].name : (struct bytes){0});
+    const struct proto_view_model spec = normalised(from);
+    if (!bytes_equal(model->spec != NULL ? model->spec->files : (struct bytes){0}, spec.files)) {
+        proto_files_id(spec.files, model->files_id);
+        model->files_bytes = proto_files_bytes(spec.files);
     }
-    model->aliases_count = count;
-    return differs;
-}
-
-bool fsm_model_take_files(struct fsm_model *model, struct bytes files)
-{
-    const bool differs = !bytes_equal(files_of(model), files);
-    if (differs) {
-        mem_free(model->files);
-        model->files = files.length > 0 ? mem_strndup((const char *)files.data, files.length) : NULL;
-        proto_files_id(files, model->files_id);
-        model->files_bytes = proto_files_bytes(files);
-    }
-    return differs;
+    mem_free(model->spec);
+    model->spec = settings_clone(&spec);
+    model->on = *on;
 }
 
 void fsm_models_free(struct fsm *fsm)
 {
     for (size_t i = 0; i < fsm->models.count; i++) {
-        mem_free(FSM_AT(fsm->models, fsm_model, i)->files);
+        mem_free(FSM_AT(fsm->models, fsm_model, i)->spec);
     }
     fsm_table_free(&fsm->models);
 }
@@ -129,11 +107,11 @@ void fsm_models_free(struct fsm *fsm)
 static bool texts_fit(const struct fsm *fsm, const char *name, const struct proto_view_model *from,
                       struct fsm_outcome *outcome)
 {
-    size_t sum = from->path.length + from->source.length + from->files.length;
+    size_t sum = texts_bytes(from);
     for (size_t i = 0; i < fsm->models.count; i++) {
         const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
         if (strcmp(model->name, name) != 0) {
-            sum += strlen(model->path) + strlen(model->source) + files_of(model).length;
+            sum += texts_bytes(model->spec);
         }
     }
     if (sum > FSM_MODEL_TEXTS_MAX) {
@@ -146,10 +124,10 @@ static bool texts_fit(const struct fsm *fsm, const char *name, const struct prot
 static bool has_alias(const struct fsm_model *model, const char *name)
 {
     size_t i = 0;
-    while (i < model->aliases_count && strcmp(model->aliases[i], name) != 0) {
+    while (i < model->spec->aliases_count && !bytes_equal(model->spec->aliases[i].name, bytes_of_text(name))) {
         i++;
     }
-    return i < model->aliases_count;
+    return i < model->spec->aliases_count;
 }
 
 /* The model other than `self` that won't share the name; NULL: none. Models share an alias where at most one of them has no
@@ -159,7 +137,7 @@ static const struct fsm_model *who_is_called(const struct fsm *fsm, const char *
 {
     for (size_t i = 0; i < fsm->models.count; i++) {
         const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
-        const bool shares = sharer != NULL && (sharer->weight > 0 || model->weight > 0);
+        const bool shares = sharer != NULL && (sharer->weight > 0 || model->spec->weight > 0);
         if (strcmp(model->name, self) != 0 && (strcmp(model->name, name) == 0 || (!shares && has_alias(model, name)))) {
             return model;
         }
@@ -179,9 +157,8 @@ static bool names_are_free(const struct fsm *fsm, const char *name, const struct
     for (size_t i = 0; i < from->aliases_count; i++) {
         char alias[FSM_NAME_MAX + 1];
         const struct bytes text = from->aliases[i].name;
-        if (text.length >= sizeof(((struct fsm_model *)0)->aliases[0]) || !fsm_name_of(text, alias)) {
-            fsm_refuse(outcome, STATUS_INVALID, "an alias has 1 to %d bytes",
-                       (int)sizeof(((struct fsm_model *)0)->aliases[0]) - 1);
+        if (text.length > FSM_ALIAS_BYTES_MAX || !fsm_name_of(text, alias)) {
+            fsm_refuse(outcome, STATUS_INVALID, "an alias has 1 to %d bytes", FSM_ALIAS_BYTES_MAX);
             return false;
         }
         bool twice = strcmp(alias, name) == 0;
@@ -197,38 +174,6 @@ static bool names_are_free(const struct fsm *fsm, const char *name, const struct
         }
     }
     return true;
-}
-
-/* Sets what is wanted; true: something of it was different. */
-static bool take_wish(struct fsm_model *model, const struct proto_view_model *from, const struct labels *on)
-{
-    bool differs = FSM_TAKE_TEXT(model->path, from->path);
-    differs |= FSM_TAKE_TEXT(model->kv_type, from->kv_type);
-    differs |= fsm_take(&model->replicas, from->replicas);
-    differs |= fsm_take(&model->pool_tokens, from->pool_tokens);
-    differs |= fsm_take(&model->context_tokens, from->context_tokens);
-    differs |= fsm_take(&model->memory_bytes, from->memory_bytes);
-    differs |= fsm_take(&model->created_s, from->created_s);
-    differs |= fsm_take(&model->ranks, one_at_least(from->ranks));
-    differs |= fsm_take(&model->stages, one_at_least(from->stages));
-    differs |= fsm_take(&model->prefill_replicas, from->prefill_replicas);
-    differs |= fsm_take(&model->decode_replicas, from->decode_replicas);
-    differs |= fsm_take(&model->price_input, from->price_input);
-    differs |= fsm_take(&model->price_cached, from->price_cached);
-    differs |= fsm_take(&model->price_output, from->price_output);
-    differs |= fsm_take(&model->keep_answers_s, from->keep_answers_s);
-    differs |= fsm_take_flag(&model->hedges, from->hedges);
-    differs |= fsm_take_flag(&model->client_specials, from->client_specials);
-    differs |= FSM_TAKE_TEXT(model->tool_format, from->tool_format);
-    differs |= FSM_TAKE_TEXT(model->reasoning_format, from->reasoning_format);
-    differs |= fsm_model_take_aliases(model, from->aliases, from->aliases_count);
-    differs |= fsm_take(&model->weight, from->weight);
-    differs |= FSM_TAKE_TEXT(model->source, from->source);
-    differs |= fsm_model_take_files(model, from->files);
-    differs |= FSM_TAKE_TEXT(model->spread, from->spread);
-    differs |= fsm_take_labels(&model->on, on);
-    differs |= fsm_take_flag(&model->keeps_room, from->keeps_room);
-    return differs;
 }
 
 void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd_model_put *command,
@@ -261,23 +206,23 @@ void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd
     if (model == NULL) {
         return;
     }
-    const bool other_layout = is_laid_out_differently(model, from);
-    const bool found_differently =
-        !bytes_equal(bytes_of_text(model->source), from->source) || !bytes_equal(files_of(model), from->files);
-    const bool runs_anew = other_layout || runs_differently(model, from);
-    const bool other_roles =
-        model->prefill_replicas != from->prefill_replicas || model->decode_replicas != from->decode_replicas;
+    static const struct proto_view_model none;
+    const struct proto_view_model *before = model->spec != NULL ? model->spec : &none;
+    struct proto_view_model after = normalised(from);
+    after.changed_index = before->changed_index; /* ours to write */
+    const unsigned effects = settings_effects(before, &after);
     fsm_model_asks(fsm, model, &on);
-    if (take_wish(model, from, &on)) {
-        model->changed_index = index;
+    if (!settings_equal(before, &after)) {
+        after.changed_index = index;
+        fsm_model_set(model, &after, &on);
         fsm_touch(fsm);
     }
-    if (other_roles) {
+    if ((effects & SETTING_ROLES) != 0) {
         fsm_deal_roles(fsm, name, true);
     }
-    if (runs_anew) {
-        place_anew(fsm, index, name, other_layout);
-    } else if (found_differently && runs_somewhere(fsm, name)) {
+    if ((effects & SETTING_RESTARTS_ENGINES) != 0) {
+        place_anew(fsm, index, name, (effects & SETTING_RELAYOUT) != 0);
+    } else if ((effects & SETTING_FETCH) != 0 && runs_somewhere(fsm, name)) {
         fsm_reassign(fsm, index, name);
     }
 }
@@ -288,7 +233,7 @@ void fsm_apply_model_memory(struct fsm *fsm, const struct proto_cmd_model_memory
     struct fsm_model *model = fsm_name_of(command->name, name) ? fsm_table_find(&fsm->models, name) : NULL;
     if (model == NULL) {
         fsm_refuse(outcome, STATUS_NOT_FOUND, "no such model");
-    } else if (fsm_take(&model->memory_bytes, command->memory_bytes)) {
+    } else if (fsm_take(&model->spec->memory_bytes, command->memory_bytes)) {
         fsm_touch(fsm);
     }
 }
@@ -302,7 +247,7 @@ void fsm_apply_model_remove(struct fsm *fsm, uint64_t index, const struct proto_
         fsm_refuse(outcome, STATUS_NOT_FOUND, "no such model");
         return;
     }
-    (void)fsm_model_take_files(fsm_table_find(&fsm->models, name), (struct bytes){0});
+    mem_free(fsm_model(fsm, name)->spec);
     fsm_table_remove(&fsm->models, name);
     fsm_touch(fsm);
     if (runs_somewhere(fsm, name)) {

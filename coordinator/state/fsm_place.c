@@ -57,10 +57,10 @@ static enum proto_replica_role role_by_number(const struct fsm_model *model, con
     for (const char *at = slash != NULL ? slash + 1 : ""; *at >= '0' && *at <= '9' && number < 1000000; at++) {
         number = number * 10 + (uint64_t)(*at - '0');
     }
-    if (model == NULL || number == 0 || number > model->prefill_replicas + model->decode_replicas) {
+    if (model == NULL || number == 0 || number > model->spec->prefill_replicas + model->spec->decode_replicas) {
         return PROTO_ROLE_BOTH;
     }
-    return number <= model->prefill_replicas ? PROTO_ROLE_PREFILL : PROTO_ROLE_DECODE;
+    return number <= model->spec->prefill_replicas ? PROTO_ROLE_PREFILL : PROTO_ROLE_DECODE;
 }
 
 enum proto_replica_role fsm_replica_role(const struct fsm *fsm, const struct fsm_replica *replica)
@@ -95,10 +95,10 @@ void fsm_deal_roles(struct fsm *fsm, const char *name, bool anew)
         struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
         replica->role = strcmp(replica->model, name) == 0 ? PROTO_ROLE_BOTH : replica->role;
     }
-    if (model == NULL || model->prefill_replicas + model->decode_replicas == 0) {
+    if (model == NULL || model->spec->prefill_replicas + model->spec->decode_replicas == 0) {
         return;
     }
-    const uint64_t wanted[] = {0, model->prefill_replicas, model->decode_replicas};
+    const uint64_t wanted[] = {0, model->spec->prefill_replicas, model->spec->decode_replicas};
     for (enum proto_replica_role role = PROTO_ROLE_PREFILL; role <= PROTO_ROLE_DECODE; role++) {
         struct fsm_replica *first, *free_one;
         for (uint64_t count = count_role(fsm, name, role, &first); count < wanted[role]; count++) {
@@ -263,9 +263,9 @@ static bool stages_may_run(const struct fsm *fsm, const struct proto_cmd_place *
                            const struct fsm_model *model, struct fsm_outcome *outcome)
 {
     size_t count = placed_stages(command);
-    if (count > 0 && (count != model->stages || !bytes_equal(placed_node(command, 0), command->node))) {
+    if (count > 0 && (count != model->spec->stages || !bytes_equal(placed_node(command, 0), command->node))) {
         fsm_refuse(outcome, STATUS_CONFLICT, "%s needs %llu stages, the head's on its node; %zu are named", name,
-                   (unsigned long long)model->stages, count);
+                   (unsigned long long)model->spec->stages, count);
         return false;
     }
     if (count_stages(fsm, name) + count > FSM_STAGES_MAX) {

@@ -65,42 +65,14 @@ static bool take_models(struct fsm *fsm, const struct proto_view_model *list, si
 {
     for (size_t i = 0; i < count; i++) {
         const struct proto_view_model *from = &list[i];
-        struct fsm_model *model = new_item(&fsm->models, from->name, sizeof(*model));
+        struct labels on;
+        const bool is_sound = names_are_models(from->aliases, from->aliases_count) &&
+                              fsm_labels_read(from->on, from->on_count, &on, &(struct fsm_outcome){0});
+        struct fsm_model *model = is_sound ? new_item(&fsm->models, from->name, sizeof(*model)) : NULL;
         if (model == NULL) {
             return false;
         }
-        FSM_SET(model->path, from->path);
-        FSM_SET(model->kv_type, from->kv_type);
-        model->replicas = from->replicas;
-        model->pool_tokens = from->pool_tokens;
-        model->context_tokens = from->context_tokens;
-        model->memory_bytes = from->memory_bytes;
-        model->created_s = from->created_s;
-        model->ranks = MAX_OF(from->ranks, (uint64_t)1); /* snapshots from before there were groups say nothing */
-        model->stages = MAX_OF(from->stages, (uint64_t)1);
-        model->prefill_replicas = from->prefill_replicas;
-        model->decode_replicas = from->decode_replicas;
-        model->client_specials = from->client_specials;
-        FSM_SET(model->tool_format, from->tool_format);
-        FSM_SET(model->reasoning_format, from->reasoning_format);
-        model->changed_index = from->changed_index;
-        model->price_input = from->price_input;
-        model->price_cached = from->price_cached;
-        model->price_output = from->price_output;
-        model->keep_answers_s = from->keep_answers_s;
-        model->hedges = from->hedges;
-        if (!names_are_models(from->aliases, from->aliases_count)) {
-            return false;
-        }
-        (void)fsm_model_take_aliases(model, from->aliases, from->aliases_count);
-        model->weight = from->weight;
-        FSM_SET(model->source, from->source);
-        (void)fsm_model_take_files(model, from->files);
-        FSM_SET(model->spread, from->spread);
-        model->keeps_room = from->keeps_room;
-        if (!fsm_labels_read(from->on, from->on_count, &model->on, &(struct fsm_outcome){0})) {
-            return false;
-        }
+        fsm_model_set(model, from, &on);
     }
     return true;
 }

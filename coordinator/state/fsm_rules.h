@@ -16,11 +16,8 @@ bool fsm_name_of(struct bytes text, char name[FSM_NAME_MAX + 1]);
 /* The item of that name, made if there is room; NULL (and refused) otherwise. */
 void *fsm_put(struct fsm_table *table, const char *name, size_t size, size_t count_max, struct fsm_outcome *outcome);
 
-/* True: they were others. There is room for them. */
-bool fsm_model_take_aliases(struct fsm_model *model, const struct proto_name *names, size_t count);
-
-/* True: they were others. */
-bool fsm_model_take_files(struct fsm_model *model, struct bytes files);
+/* Replaces the model's record by a copy of `from`. `on`: its labels, as fsm_labels_read has checked them. */
+void fsm_model_set(struct fsm_model *model, const struct proto_view_model *from, const struct labels *on);
 void fsm_models_free(struct fsm *fsm);
 
 /* What routers know has changed with the command that is being applied. */

@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "coordinator/state/fsm_rules.h"
+#include "proto/settings.h"
 
 enum { VIEW_ARENA_BYTES = 64 << 20 };
 
@@ -48,52 +49,12 @@ static void fill_nodes(const struct fsm *fsm, struct arena *arena, struct proto_
     }
 }
 
-struct proto_view_model fsm_view_model(const struct fsm_model *from, struct arena *arena)
-{
-    struct proto_name *aliases = fsm_view_room(arena, from->aliases_count, sizeof(*aliases));
-    for (size_t i = 0; i < from->aliases_count; i++) {
-        aliases[i].name = bytes_of_text(from->aliases[i]);
-    }
-    return (struct proto_view_model){
-        .name = bytes_of_text(from->name),
-        .path = bytes_of_text(from->path),
-        .replicas = from->replicas,
-        .pool_tokens = from->pool_tokens,
-        .context_tokens = from->context_tokens,
-        .kv_type = bytes_of_text(from->kv_type),
-        .memory_bytes = from->memory_bytes,
-        .created_s = from->created_s,
-        .ranks = from->ranks,
-        .stages = from->stages,
-        .prefill_replicas = from->prefill_replicas,
-        .decode_replicas = from->decode_replicas,
-        .client_specials = from->client_specials,
-        .tool_format = bytes_of_text(from->tool_format),
-        .reasoning_format = bytes_of_text(from->reasoning_format),
-        .changed_index = from->changed_index,
-        .price_input = from->price_input,
-        .price_cached = from->price_cached,
-        .price_output = from->price_output,
-        .keep_answers_s = from->keep_answers_s,
-        .hedges = from->hedges,
-        .aliases = aliases,
-        .aliases_count = from->aliases_count,
-        .weight = from->weight,
-        .on = fsm_labels_told(&from->on, arena),
-        .on_count = from->on.count,
-        .spread = bytes_of_text(from->spread),
-        .keeps_room = from->keeps_room,
-        .source = bytes_of_text(from->source),
-        .files = bytes_of_text(from->files != NULL ? from->files : ""),
-    };
-}
-
 static void fill_models(const struct fsm *fsm, struct arena *arena, struct proto_view *view)
 {
     view->models = fsm_view_room(arena, fsm->models.count, sizeof(*view->models));
     view->models_count = fsm->models.count;
     for (size_t i = 0; i < fsm->models.count; i++) {
-        view->models[i] = fsm_view_model(FSM_AT(fsm->models, fsm_model, i), arena);
+        view->models[i] = *FSM_AT(fsm->models, fsm_model, i)->spec;
     }
 }
 
@@ -225,9 +186,11 @@ static void leave_out(struct proto_view *view)
         }
     }
     for (size_t i = 0; i < view->models_count; i++) {
-        view->models[i].on_count = 0;
-        view->models[i].keeps_room = false;
-        view->models[i].spread = (struct bytes){0};
+        for (const struct setting *setting = settings; setting < settings + settings_count; setting++) {
+            if (setting->effect == SETTING_PLACEMENT) {
+                setting_reset(setting, &view->models[i]);
+            }
+        }
     }
 }
 

@@ -150,7 +150,7 @@ static void assert_state(const struct fsm *fsm, const struct plain *plain, uint6
 {
     for (int i = 0; i < NAMES; i++) {
         const struct fsm_model *model = fsm_model(fsm, names[i]);
-        const int replicas = model != NULL ? (int)model->replicas : 0;
+        const int replicas = model != NULL ? (int)model->spec->replicas : 0;
         int key = 0;
         for (size_t j = 0; j < fsm->keys.count; j++) {
             const struct fsm_key *found = FSM_AT(fsm->keys, fsm_key, j);
@@ -230,8 +230,8 @@ static void encode_wish(const struct command *command, const struct fsm *fsm, st
     const struct fsm_model *known = fsm_model(fsm, names[command->name]);
     if (command->wish == GROW_MODEL) {
         model.is_new = false;
-        model.expected_index = known != NULL ? known->changed_index : 1;
-        model.model.replicas = known != NULL ? known->replicas + 1 : 1;
+        model.expected_index = known != NULL ? known->spec->changed_index : 1;
+        model.model.replicas = known != NULL ? known->spec->replicas + 1 : 1;
     }
     const struct {
         enum proto_opcode opcode;

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "proto/settings.h"
 
 static const char *number_text(char *to, size_t to_size, uint64_t value)
 {
@@ -87,7 +88,7 @@ void engine_command_build(struct shell *shell, const struct agent_job *running, 
     add_number(command, "--nice", (uint64_t)shell->options.engine_nice);
     add_number(command, "--pool-tokens", running->pool_tokens);
     add_number(command, "--context", running->context_tokens);
-    add_text(command, "--kv-type", running->kv_type[0] != '\0' ? running->kv_type : "f16");
+    add_text(command, "--kv-type", running->kv_type[0] != '\0' ? running->kv_type : SETTING_KV_TYPE_DEFAULT);
     if (shell->options.device != SHELL_DEVICE_CPU) {
         name_devices(shell, running, command);
         add_text(command, "--device", command->device);

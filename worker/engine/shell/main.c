@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/opts.h"
 #include "base/terminal.h"
+#include "proto/settings.h"
 #include "worker/engine/links/crew_link.h"
 #include "worker/engine/shell/devices.h"
 #include "worker/engine/shell/follower.h"
@@ -43,8 +44,8 @@ static const struct opts_entry entries[] = {
      "of this process that compute; 0: one for each core, or our share of them"},
     {"nice", 0, OPTS_INT, offsetof(struct shell_options, nice), "0", 0, 19, NULL, "N",
      "niceness of the threads that compute; the one that moves messages keeps ours"},
-    {"kv-type", 0, OPTS_CHOICE, offsetof(struct shell_options, kv_type), "f16", 0, 0, "f32|f16|bf16|int8", "TYPE",
-     "of keys and values in memory"},
+    {"kv-type", 0, OPTS_CHOICE, offsetof(struct shell_options, kv_type), SETTING_KV_TYPE_DEFAULT, 0, 0,
+     SETTING_KV_TYPES, "TYPE", "of keys and values in memory"},
     {"pool-tokens", 0, OPTS_INT, offsetof(struct shell_options, pool_tokens), "0", 0, 1e12, NULL, "N",
      "tokens that keys and values are kept of, over all streams; 0: a sensible number"},
     {"pool-file", 0, OPTS_TEXT, offsetof(struct shell_options, pool_file), NULL, 0, 0, NULL, "PATH",

@@ -1,12 +1,15 @@
 /* Promises of a fleet's file, over random states of the coordinators' own state machine: what was exported changes nothing
  * when it is read back, and applied to any other state it makes that state the same, by one command of the log. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/rng.h"
 #include "cli/manifest/manifest_changes.h"
+#include "proto/backup.h"
 #include "tests/support/seeds.h"
 #include "tests/unit/coordinator/commands.h"
 
@@ -282,11 +285,129 @@ static void test_any_state_becomes_as_the_file_says(void **state)
     }
 }
 
+/* ---- every setting ---- */
+
+/* Gives the row a value that is not its default, and no other row's. */
+static void change_setting(size_t row, struct proto_view_model *model)
+{
+    static char texts[SETTINGS_MAX][32];
+    static struct proto_name items[SETTINGS_MAX];
+    const struct setting *setting = &settings[row];
+    void *field = setting_field(setting, model);
+    snprintf(texts[row], sizeof(texts[row]), setting->syntax == SETTING_LABEL ? "key=%zu" : "/text%zu", row);
+    items[row].name = bytes_of_text(texts[row]);
+    if (setting->type == SETTING_LIST) {
+        setting_set_list(setting, model, &items[row], 1);
+    } else if (setting->type == SETTING_TEXT) {
+        *(struct bytes *)field = items[row].name;
+    } else if (setting->type == SETTING_WORD) {
+        *(struct bytes *)field = setting_word_at(setting->words, setting->otherwise == 0);
+    } else if (setting->type == SETTING_SWITCH) {
+        *(bool *)field = true;
+    } else { /* enough replicas for the roles */
+        const uint64_t number = setting->effect == SETTING_SCALE ? 1000 + row : setting->otherwise + 1 + row;
+        *(uint64_t *)field = setting->most != 0 ? MIN_OF(number, setting->most) : number;
+    }
+}
+
+static void assert_every_setting(const char *after, const struct proto_view_model *found,
+                                 const struct proto_view_model *wanted)
+{
+    for (size_t i = 0; i < settings_count; i++) {
+        if (!setting_equal(&settings[i], found, wanted)) {
+            fail_msg("the setting %s is lost after %s", settings[i].name, after);
+        }
+    }
+}
+
+/* Writes the snapshot to a backup file and restores from that, as the coordinators' shell does. */
+static void through_a_backup(struct bytes snapshot, struct fsm *out)
+{
+    uint8_t public_key[CURVE_KEY_BYTES], secret_key[CURVE_KEY_BYTES];
+    char path[] = "/tmp/shoal-test-backup-XXXXXX";
+    struct backup_file *file;
+    struct buf frame;
+    struct error error = {0};
+    bool is_last;
+    close(mkstemp(path));
+    crypto_curve_keypair(public_key, secret_key);
+    assert_int_equal(backup_create(path, public_key, &file, &error), STATUS_OK);
+    assert_int_equal(backup_add(file, snapshot, true, &error), STATUS_OK);
+    backup_close(file);
+    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    assert_int_equal(backup_open(path, public_key, secret_key, &file, &error), STATUS_OK);
+    assert_int_equal(backup_next(file, &frame, &is_last, &error), STATUS_OK);
+    backup_close(file);
+    unlink(path);
+    assert_int_equal(fsm_restore(out, buf_bytes(&frame), &error), STATUS_OK);
+    fsm_revive(out, out->index + 100);
+    buf_free(&frame);
+}
+
+static void test_every_setting_survives_a_snapshot_a_backup_and_an_export(void **state)
+{
+    (void)state;
+    struct proto_cmd_model_put put = {.model.name = BYTES_LITERAL("m")};
+    struct fsm fsm, copy;
+    struct buf snapshot;
+    struct seen seen;
+    struct manifest file;
+    struct error error = {0};
+    for (size_t i = 0; i < settings_count; i++) {
+        setting_reset(&settings[i], &put.model);
+        const struct proto_view_model before = put.model;
+        change_setting(i, &put.model);
+        assert_false(setting_equal(&settings[i], &before, &put.model));
+        assert_int_equal(settings_effects(&before, &put.model), settings[i].effect);
+    }
+    start(&fsm);
+    assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
+    buf_init(&snapshot, PROTO_FRAME_BYTES_MAX);
+    assert_int_equal(fsm_snapshot(&fsm, &snapshot, &error), STATUS_OK);
+    fsm_free(&fsm);
+    fsm_init(&copy);
+    assert_int_equal(fsm_restore(&copy, buf_bytes(&snapshot), &error), STATUS_OK);
+    assert_every_setting("a snapshot", fsm_model(&copy, "m")->spec, &put.model);
+    fsm_free(&copy);
+    fsm_init(&copy);
+    through_a_backup(buf_bytes(&snapshot), &copy);
+    assert_every_setting("a backup", fsm_model(&copy, "m")->spec, &put.model);
+    see(&copy, &seen);
+    read_back(&seen, &file);
+    assert_every_setting("an export", &manifest_find(&file, MANIFEST_MODEL, put.model.name)->record.model, &put.model);
+    manifest_free(&file);
+    forget(&seen);
+    fsm_free(&copy);
+    buf_free(&snapshot);
+}
+
+static void test_engines_restart_where_the_table_says_so(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < settings_count; i++) {
+        struct proto_cmd_model_put put = {
+            .model = {.name = BYTES_LITERAL("m"), .path = BYTES_LITERAL("/m"), .replicas = 100}};
+        struct fsm fsm;
+        start(&fsm);
+        assert_int_equal(put_node(&fsm, "n1", PROTO_NODE_UP), STATUS_OK);
+        assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
+        assert_int_equal(place(&fsm, "m/1", "m", "n1", 0), STATUS_OK);
+        change_setting(i, &put.model);
+        assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
+        assert_int_equal(fsm_model(&fsm, "m")->spec->changed_index, fsm.index);
+        assert_int_equal(fsm_replica(&fsm, "m/1")->epoch == fsm.index,
+                         (settings[i].effect & SETTING_RESTARTS_ENGINES) != 0);
+        fsm_free(&fsm);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_an_export_changes_nothing),
         cmocka_unit_test(test_any_state_becomes_as_the_file_says),
+        cmocka_unit_test(test_every_setting_survives_a_snapshot_a_backup_and_an_export),
+        cmocka_unit_test(test_engines_restart_where_the_table_says_so),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }

@@ -265,7 +265,7 @@ static void test_it_is_bounded(void **state)
     fsm_hash(&other, two);
     assert_memory_equal(one, two, sizeof(one));
     assert_int_equal(revert(&other, begin + 5, &lost), STATUS_OK);
-    assert_int_equal(fsm_model(&other, "a")->replicas, 1);
+    assert_int_equal(fsm_model(&other, "a")->spec->replicas, 1);
     buf_free(&snapshot);
     fsm_free(&other);
     fsm_free(&fsm);

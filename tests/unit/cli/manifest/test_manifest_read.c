@@ -36,7 +36,7 @@ static void test_what_is_wrong_is_named(void **state)
         {"models: {a: {replicas: two}}", "line 1, column 24: replicas is a number from 1 to 4096, not two"},
         {"models: {a: {replicas: 0}}", "line 1, column 24: replicas is a number from 1 to 4096, not 0"},
         {"models: {a: {replicas: [2]}}", "line 1, column 24: replicas is one value, not a list"},
-        {"models: {a: {kv_type: f61}}", "line 1, column 23: kv_type is one of f16|f32|bf16|int8, not f61"},
+        {"models: {a: {kv_type: f61}}", "line 1, column 23: kv_type is one of f32|f16|bf16|int8, not f61"},
         {"models: {a: {price: {input: 0.12345}}}",
          "line 1, column 29: input is a price such as 0.15: at most four decimals, not 0.12345"},
         {"models: {a: {}, a: {}}", "line 1, column 17: a stands in line 1 already"},

@@ -44,7 +44,7 @@ static const struct fsm_replica *replica(const char *name)
 
 static uint64_t number_of(const char *model)
 {
-    return fsm_model(&cluster.fsm, model)->memory_bytes;
+    return fsm_model(&cluster.fsm, model)->spec->memory_bytes;
 }
 
 static void check_rest(void)

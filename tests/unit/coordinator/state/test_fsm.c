@@ -386,7 +386,7 @@ static void test_lists_of_files_belong_to_models(void **state)
     assert_int_equal(fsm_snapshot(&fsm, &snapshot, &error), STATUS_OK);
     check_parts(buf_bytes(&snapshot));
     assert_int_equal(fsm_restore(&copy, buf_bytes(&snapshot), &error), STATUS_OK);
-    assert_string_equal(fsm_model(&copy, "a")->files, "two");
+    assert_string_equal((const char *)fsm_model(&copy, "a")->spec->files.data, "two");
     assert_string_equal(fsm_model(&copy, "a")->files_id, fsm_model(&fsm, "a")->files_id);
     fsm_hash(&fsm, hashes[0]);
     fsm_hash(&copy, hashes[1]);

@@ -89,20 +89,20 @@ static void test_a_change_knows_what_it_changes(void **state)
     assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_CONFLICT); /* it is not there */
     put.expected_index = 0;
     assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
-    const uint64_t seen = fsm_model(&fsm, "m")->changed_index;
+    const uint64_t seen = fsm_model(&fsm, "m")->spec->changed_index;
     assert_int_equal(seen, fsm.index);
     const struct proto_cmd_model_memory memory = {.name = BYTES_LITERAL("m"), .memory_bytes = 5};
     assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_MEMORY, &memory), STATUS_OK);
-    assert_int_equal(fsm_model(&fsm, "m")->memory_bytes, 5);
+    assert_int_equal(fsm_model(&fsm, "m")->spec->memory_bytes, 5);
     put.model.memory_bytes = 5;
     assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK); /* the same once more */
-    assert_int_equal(fsm_model(&fsm, "m")->changed_index, seen);         /* neither changed what is wanted */
+    assert_int_equal(fsm_model(&fsm, "m")->spec->changed_index, seen);   /* neither changed what is wanted */
     put.expected_index = seen;
     put.model.replicas = 2;
     assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
     put.model.replicas = 3;
     assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_CONFLICT);
-    assert_int_equal(fsm_model(&fsm, "m")->replicas, 2);
+    assert_int_equal(fsm_model(&fsm, "m")->spec->replicas, 2);
     const struct proto_cmd_model_memory unknown = {.name = BYTES_LITERAL("x"), .memory_bytes = 5};
     assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_MEMORY, &unknown), STATUS_NOT_FOUND);
     fsm_free(&fsm);
@@ -144,7 +144,7 @@ static void test_models_share_an_alias_by_weight(void **state)
     assert_int_equal(fsm_snapshot(&fsm, &snapshot, &error), STATUS_OK);
     fsm_init(&copy);
     assert_int_equal(fsm_restore(&copy, buf_bytes(&snapshot), &error), STATUS_OK);
-    assert_int_equal(fsm_model(&copy, "n")->weight, 2);
+    assert_int_equal(fsm_model(&copy, "n")->spec->weight, 2);
     buf_free(&snapshot);
     fsm_free(&copy);
     fsm_free(&fsm);
@@ -170,8 +170,8 @@ static void test_whoever_asks_for_a_name_gets_one_model(void **state)
     assert_int_equal(fsm_snapshot(&fsm, &snapshot, &error), STATUS_OK);
     fsm_init(&copy);
     assert_int_equal(fsm_restore(&copy, buf_bytes(&snapshot), &error), STATUS_OK);
-    assert_int_equal(fsm_model(&copy, "m")->aliases_count, 2);
-    assert_string_equal(fsm_model(&copy, "m")->aliases[1], "b");
+    assert_int_equal(fsm_model(&copy, "m")->spec->aliases_count, 2);
+    assert_string_equal((const char *)fsm_model(&copy, "m")->spec->aliases[1].name.data, "b");
     assert_int_equal(put_aliases(&fsm, "m", "", ""), STATUS_OK);
     assert_int_equal(put_aliases(&fsm, "o", "b", ""), STATUS_OK); /* it is free again */
     buf_free(&snapshot);

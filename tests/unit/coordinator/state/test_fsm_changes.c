@@ -96,7 +96,7 @@ static void test_all_changes_or_none(void **state)
     add(&changes, PROTO_CMD_TENANT_REMOVE, &tenant);
     add(&changes, PROTO_CMD_MODEL_REMOVE, &model);
     assert_int_equal(apply_all(&fsm, &changes, 0), STATUS_OK);
-    assert_int_equal(fsm_model(&fsm, "b")->changed_index, fsm.index);
+    assert_int_equal(fsm_model(&fsm, "b")->spec->changed_index, fsm.index);
     assert_null(fsm_model(&fsm, "a"));
     assert_null(fsm_replica(&fsm, "a/1"));
     assert_null(fsm_tenant(&fsm, "t"));
@@ -149,10 +149,10 @@ static void test_one_of_two_that_saw_the_same(void **state)
     assert_int_equal(apply_all(&fsm, &changes, seen), STATUS_OK);
     add_model(&changes, "b", 2);
     assert_int_equal(apply_all(&fsm, &changes, seen), STATUS_CONFLICT);
-    assert_int_equal(fsm_model(&fsm, "b")->replicas, 1);
+    assert_int_equal(fsm_model(&fsm, "b")->spec->replicas, 1);
     add_model(&changes, "b", 2);
     assert_int_equal(apply_all(&fsm, &changes, fsm.wanted_index), STATUS_OK);
-    assert_int_equal(fsm_model(&fsm, "b")->replicas, 2);
+    assert_int_equal(fsm_model(&fsm, "b")->spec->replicas, 2);
     fsm_free(&fsm);
 }
 

@@ -207,7 +207,7 @@ static void check_rules(const struct fsm *fsm)
         const struct fsm_replica *one = FSM_AT(fsm->replicas, fsm_replica, i);
         assert_non_null(fsm_model(fsm, one->model));
         assert_true((one->stages_count == 0) == (one->state == PROTO_REPLICA_PENDING));
-        assert_true(one->stages_count == 0 || one->stages_count == fsm_model(fsm, one->model)->stages);
+        assert_true(one->stages_count == 0 || one->stages_count == fsm_model(fsm, one->model)->spec->stages);
         assert_true(!is_down(fsm, one) || one->state == PROTO_REPLICA_LOST);
         assert_true(one->epoch <= fsm->placement_index && fsm->placement_index <= fsm->index);
         for (size_t j = 0; j < i; j++) {

@@ -224,7 +224,7 @@ static void test_labels_are_kept(void **state)
     assert_int_equal(label(&fsm, "gpu=h100", "gpu=h200"), STATUS_INVALID); /* each key once */
     assert_int_equal(label(&fsm, "gpu", ""), STATUS_INVALID);
     assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
-    assert_string_equal(fsm_model(&fsm, "k")->spread, "rack");
+    assert_string_equal((const char *)fsm_model(&fsm, "k")->spec->spread.data, "rack");
     assert_int_equal(fsm_model(&fsm, "k")->on.count, 1);
     put.model.spread = BYTES_LITERAL("a rack");
     assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_INVALID);

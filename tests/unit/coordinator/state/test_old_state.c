@@ -132,7 +132,7 @@ static void check_state(const struct fsm *fsm)
     assert_non_null(fsm_node(fsm, "n1"));
     assert_int_equal(fsm->models.count, 2);
     assert_non_null(fsm_model(fsm, "second"));
-    assert_string_equal(fsm_model(fsm, "second")->path, "/models/second.gguf");
+    assert_string_equal((const char *)fsm_model(fsm, "second")->spec->path.data, "/models/second.gguf");
     assert_non_null(fsm_tenant(fsm, "second-team"));
     assert_int_equal(fsm->keys.count, 2);
     size_t found = 0;

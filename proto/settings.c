@@ -1,0 +1,240 @@
+/* proto/settings.c: see settings.h. Whole records are compared and copied by the codec's table of view_model, so that no
+ * field can be forgotten. */
+#include "proto/settings.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "proto/table.h"
+
+/* A list as structs.h lays it out. */
+struct items {
+    struct proto_name *list;
+    size_t count;
+};
+
+static struct bytes text_at(const void *record, size_t offset)
+{
+    return *(const struct bytes *)((const char *)record + offset);
+}
+
+static struct items items_at(const void *record, size_t offset)
+{
+    struct items items;
+    memcpy(&items, (const char *)record + offset, sizeof(items));
+    return items;
+}
+
+static bool items_equal(struct items a, struct items b)
+{
+    bool is_equal = a.count == b.count;
+    for (size_t i = 0; is_equal && i < a.count; i++) {
+        is_equal = bytes_equal(a.list[i].name, b.list[i].name);
+    }
+    return is_equal;
+}
+
+/* ---- one setting ------------------------------------------------------------------------------------------------- */
+
+void *setting_field(const struct setting *setting, void *record)
+{
+    return (char *)record + setting->offset;
+}
+
+bool setting_is_text(const struct setting *setting)
+{
+    return setting->type == SETTING_TEXT || setting->type == SETTING_WORD || setting->type == SETTING_URL ||
+           setting->type == SETTING_HASH;
+}
+
+static size_t field_bytes(const struct setting *setting)
+{
+    return setting_is_text(setting)          ? sizeof(struct bytes)
+           : setting->type == SETTING_LIST   ? sizeof(struct items)
+           : setting->type == SETTING_SWITCH ? sizeof(bool)
+                                             : sizeof(uint64_t);
+}
+
+uint64_t setting_number(const struct setting *setting, const void *record)
+{
+    const void *field = (const char *)record + setting->offset;
+    return setting->type == SETTING_SWITCH ? *(const bool *)field : *(const uint64_t *)field;
+}
+
+struct bytes setting_text(const struct setting *setting, const void *record)
+{
+    if (setting->type == SETTING_SWITCH) {
+        return setting_word_at(setting->words, setting_number(setting, record));
+    }
+    const struct bytes text = text_at(record, setting->offset);
+    return text.length == 0 && setting->words != NULL ? setting_word_at(setting->words, setting->otherwise) : text;
+}
+
+const struct proto_name *setting_list(const struct setting *setting, const void *record, size_t *count)
+{
+    const struct items items = items_at(record, setting->offset);
+    *count = items.count;
+    return items.list;
+}
+
+void setting_set_list(const struct setting *setting, void *record, struct proto_name *items, size_t count)
+{
+    memcpy(setting_field(setting, record), &(struct items){items, count}, sizeof(struct items));
+}
+
+void setting_reset(const struct setting *setting, void *record)
+{
+    memset(setting_field(setting, record), 0, field_bytes(setting));
+    if (setting->type == SETTING_NUMBER) {
+        *(uint64_t *)setting_field(setting, record) = setting->otherwise;
+    }
+}
+
+bool setting_equal(const struct setting *setting, const void *a, const void *b)
+{
+    if (setting->type == SETTING_LIST) {
+        return items_equal(items_at(a, setting->offset), items_at(b, setting->offset));
+    }
+    return setting_is_text(setting) ? bytes_equal(setting_text(setting, a), setting_text(setting, b))
+                                    : setting_number(setting, a) == setting_number(setting, b);
+}
+
+void setting_copy(const struct setting *setting, void *to, const void *from)
+{
+    memmove(setting_field(setting, to), (const char *)from + setting->offset, field_bytes(setting));
+}
+
+bool setting_write_default(const struct setting *setting, struct buf *out)
+{
+    if (setting->words != NULL) {
+        buf_append_bytes(out, setting_word_at(setting->words, setting->otherwise));
+    } else if (setting->unset != NULL) {
+        buf_append_text(out, setting->unset);
+    } else if (setting->otherwise != 0) {
+        buf_printf(out, "%" PRIu64, setting->otherwise);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+bool setting_continues_group(size_t position)
+{
+    return position > 0 && position < settings_count && settings[position].group != NULL &&
+           settings[position - 1].group != NULL && strcmp(settings[position].group, settings[position - 1].group) == 0;
+}
+
+struct bytes setting_word_at(const char *words, uint64_t position)
+{
+    for (; position > 0 && *words != '\0'; position--) {
+        words += strcspn(words, "|");
+        words += *words == '|';
+    }
+    return bytes_of(words, strcspn(words, "|"));
+}
+
+int setting_word_position(const char *words, struct bytes word)
+{
+    for (uint64_t i = 0; setting_word_at(words, i).length > 0; i++) {
+        if (bytes_equal(setting_word_at(words, i), word)) {
+            return (int)i;
+        }
+    }
+    return -1;
+}
+
+/* ---- whole records ----------------------------------------------------------------------------------------------- */
+
+static const struct proto_table *model_table(void)
+{
+    return proto_table_of_opcode(PROTO_CMD_MODEL_PUT)->fields[0].record();
+}
+
+static bool field_is_equal(const struct proto_field *field, const void *a, const void *b)
+{
+    if (field->kind == PROTO_KIND_TEXT) {
+        return bytes_equal(text_at(a, field->offset), text_at(b, field->offset));
+    }
+    if (field->kind == PROTO_KIND_LIST) {
+        return items_equal(items_at(a, field->offset), items_at(b, field->offset));
+    }
+    CHECK(field->kind == PROTO_KIND_U64 || field->kind == PROTO_KIND_BOOL);
+    return memcmp((const char *)a + field->offset, (const char *)b + field->offset,
+                  field->kind == PROTO_KIND_BOOL ? sizeof(bool) : sizeof(uint64_t)) == 0;
+}
+
+unsigned settings_effects(const struct proto_view_model *before, const struct proto_view_model *after)
+{
+    const struct proto_table *table = model_table();
+    unsigned effects = 0;
+    for (const struct proto_field *field = table->fields; field < table->fields + table->fields_count; field++) {
+        for (size_t i = 0; i < settings_count; i++) {
+            if (settings[i].offset == field->offset && !field_is_equal(field, before, after)) {
+                effects |= settings[i].effect;
+            }
+        }
+    }
+    if (!bytes_equal(before->files, after->files)) { /* listing files that had no list doesn't change them */
+        effects |= before->files.length > 0 && after->files.length > 0 ? SETTING_RESTART : SETTING_FETCH;
+    }
+    return effects;
+}
+
+bool settings_equal(const struct proto_view_model *a, const struct proto_view_model *b)
+{
+    const struct proto_table *table = model_table();
+    size_t i = 0;
+    while (i < table->fields_count && field_is_equal(&table->fields[i], a, b)) {
+        i++;
+    }
+    return i == table->fields_count;
+}
+
+/* Copies `size` bytes to block + *used, with zeros after them up to the next aligned place. No block: only counts. */
+static void *append(char *block, size_t *used, const void *data, size_t size)
+{
+    char *to = block != NULL ? block + *used : NULL;
+    if (to != NULL && size > 0) {
+        memcpy(to, data, size);
+    }
+    *used += (size / sizeof(uint64_t) + 1) * sizeof(uint64_t);
+    return to;
+}
+
+/* Returns the bytes that the copy takes. */
+static size_t copy_into(char *block, const struct proto_view_model *model)
+{
+    const struct proto_table *table = model_table();
+    struct proto_view_model copy = *model;
+    size_t used = sizeof(copy);
+    for (const struct proto_field *field = table->fields; field < table->fields + table->fields_count; field++) {
+        void *at = (char *)&copy + field->offset;
+        if (field->kind == PROTO_KIND_TEXT) {
+            struct bytes *text = at;
+            text->data = append(block, &used, text->data, text->length);
+        } else if (field->kind == PROTO_KIND_LIST) {
+            const struct items from = items_at(model, field->offset);
+            const struct items to = {append(block, &used, from.list, from.count * sizeof(*from.list)), from.count};
+            for (size_t i = 0; i < from.count; i++) {
+                const void *text = append(block, &used, from.list[i].name.data, from.list[i].name.length);
+                if (to.list != NULL) {
+                    to.list[i].name.data = text;
+                }
+            }
+            memcpy(at, &to, sizeof(to));
+        }
+    }
+    if (block != NULL) {
+        memcpy(block, &copy, sizeof(copy));
+    }
+    return used;
+}
+
+struct proto_view_model *settings_clone(const struct proto_view_model *model)
+{
+    void *block = mem_alloc(copy_into(NULL, model));
+    (void)copy_into(block, model);
+    return block;
+}

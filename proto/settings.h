@@ -1,0 +1,120 @@
+/* proto/settings: one table of a model's settings. Flags, the fleet file and its schema, `shoal model show`, the
+ * reference page and "does this change restart engines?" all follow from it.
+ *
+ * A setting is a field of struct proto_view_model. The state machine stores that record whole, so snapshots, backups and
+ * history need no code per setting. To add one:
+ *
+ *   1. proto/messages.def      a field of view_model, with a new tag
+ *   2. proto/levels.c          that tag, under the next format level
+ *   3. proto/settings_table.c  its row
+ *
+ * Models stored earlier have zero in the new field, so zero (or empty) must be its default. Pure. */
+#ifndef SHOAL_PROTO_SETTINGS_H
+#define SHOAL_PROTO_SETTINGS_H
+
+#include "proto/proto.h"
+
+/* In the order of enum decoder_kv_type. */
+#define SETTING_KV_TYPES        "f32|f16|bf16|int8"
+#define SETTING_KV_TYPE_DEFAULT "f16"
+#define SETTING_OFF_ON          "off|on"
+
+enum { SETTINGS_MAX = 64, SETTING_STAGES_MAX = 16, SETTING_ALIASES_MAX = 16 };
+
+enum setting_type {
+    SETTING_NUMBER, /* uint64_t */
+    SETTING_PRICE,  /* uint64_t: written per million tokens, stored per token */
+    SETTING_SWITCH, /* bool: the first of two words is false */
+    SETTING_WORD,   /* struct bytes: one of the words; empty means the default */
+    SETTING_TEXT,   /* struct bytes */
+    SETTING_LIST,   /* a pointer to records of one text, like struct proto_name, then their count; a repeatable flag */
+    /* Only in the fleet file's tables of tenants, keys and nodes (cli/manifest/manifest_fields.c): */
+    SETTING_URL,    /* struct bytes */
+    SETTING_HASH,   /* struct bytes */
+    SETTING_CHOICE, /* uint64_t: the position of one of the words */
+    SETTING_MONEY,  /* uint64_t: an amount in 10^-10 */
+    SETTING_HOURLY, /* uint64_t: a price per hour */
+    SETTING_TIME    /* uint64_t: seconds since 1970; 0: never */
+};
+
+/* What a text, or each item of a list, must look like. */
+enum setting_syntax { SETTING_ANY, SETTING_NAME, SETTING_LABEL, SETTING_LABEL_KEY, SETTING_SOURCE };
+
+/* What a change does to a running model. */
+enum setting_effect {
+    SETTING_ROUTING = 1 << 0,   /* routers apply it to the next request */
+    SETTING_SCALE = 1 << 1,     /* replicas start or stop */
+    SETTING_ROLES = 1 << 2,     /* replicas get other roles */
+    SETTING_PLACEMENT = 1 << 3, /* only the scheduler reads it; routers are not told */
+    SETTING_FETCH = 1 << 4,     /* nodes are told where the files are */
+    SETTING_RESTART = 1 << 5,   /* engines restart where they are */
+    SETTING_RELAYOUT = 1 << 6,  /* replicas are placed again */
+    SETTING_RESTARTS_ENGINES = SETTING_RESTART | SETTING_RELAYOUT
+};
+
+struct setting {
+    const char *group; /* the map that holds it in YAML and JSON; NULL: none. A group's rows are adjacent. */
+    const char *name;
+    size_t offset; /* in its record */
+    enum setting_type type;
+    enum setting_effect effect;
+    const char *help;
+
+    uint64_t least, most;    /* of a number, a text's bytes, or a list's items */
+    uint64_t item_bytes_max; /* of a list */
+    const char *words;       /* "a|b|c" */
+    uint64_t otherwise;      /* the default: a number, or the position of a word */
+    enum setting_syntax syntax;
+    bool is_plus_one; /* stored as the number + 1, so that 0 can mean none */
+    bool is_always;   /* exported even where it is the default */
+
+    const char *flag;  /* of `shoal model add` and `set`; NULL: none. The group's name: one flag for the whole group */
+    const char *value; /* what --help calls its value */
+    bool is_in_up;     /* `shoal up` has the flag, too */
+    bool flag_refuses_0;   /* only a fleet file can reset it */
+    bool flag_is_verbatim; /* the flag stores the default word as it is, not as empty */
+
+    const char *label; /* in `shoal model show`; NULL: the name */
+    const char *unit;
+    const char *unset; /* what zero or empty means, if not "none" */
+};
+
+extern const struct setting settings[];
+extern const size_t settings_count;
+
+/* ---- one setting, in the record that its table describes ---- */
+
+/* The field, of the C type that enum setting_type names. */
+void *setting_field(const struct setting *setting, void *record);
+bool setting_is_text(const struct setting *setting); /* its field is a struct bytes */
+/* Of a uint64_t or a switch. */
+uint64_t setting_number(const struct setting *setting, const void *record);
+/* Of a text; of a word or a switch, the word that applies. */
+struct bytes setting_text(const struct setting *setting, const void *record);
+const struct proto_name *setting_list(const struct setting *setting, const void *record, size_t *count);
+void setting_set_list(const struct setting *setting, void *record, struct proto_name *items, size_t count);
+/* Sets it to its default. */
+void setting_reset(const struct setting *setting, void *record);
+/* Whether both mean the same: an empty word equals the default one. */
+bool setting_equal(const struct setting *setting, const void *a, const void *b);
+/* Texts and lists are shared, not duplicated. */
+void setting_copy(const struct setting *setting, void *to, const void *from);
+/* Appends the default, as people read it. False: it is "none", and nothing was appended. */
+bool setting_write_default(const struct setting *setting, struct buf *out);
+/* Whether the row at `position` is in the same group as the one before it. */
+bool setting_continues_group(size_t position);
+
+/* In "a|b|c". Empty, or -1: there is no such word. */
+struct bytes setting_word_at(const char *words, uint64_t position);
+int setting_word_position(const char *words, struct bytes word);
+
+/* ---- whole records ---- */
+
+/* The enum setting_effect bits of all that differs, the list of files included. */
+unsigned settings_effects(const struct proto_view_model *before, const struct proto_view_model *after);
+/* In every field, whether it is a setting or not. */
+bool settings_equal(const struct proto_view_model *a, const struct proto_view_model *b);
+/* A deep copy in one allocation, for mem_free. Its texts are zero-terminated. */
+struct proto_view_model *settings_clone(const struct proto_view_model *model);
+
+#endif
