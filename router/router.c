@@ -9,8 +9,8 @@
 #include "base/format.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "router/anthropic/anthropic_error.h"
 #include "router/router_internal.h"
+#include "router/router_replies.h"
 
 enum {
     FRAME_ARENA_BYTES_MAX = 64 << 20,
@@ -222,13 +222,6 @@ void router_count(struct router *router, unsigned http_status)
     metric_add(series, 1);
 }
 
-void router_answer_error(struct router *router, uint64_t number, const struct openai_error *error)
-{
-    const char *anthropic_id = router->anthropic_id[0] != 0 ? router->anthropic_id : NULL;
-    router_count(router, anthropic_id != NULL ? anthropic_status(error) : error->http_status);
-    actions_answer_error(router->actions, number, error, anthropic_id);
-}
-
 /* ---- the view and its models */
 
 static void load_words(struct router *router, struct model_words *model)
@@ -438,14 +431,12 @@ static bool authenticate(struct router *router, const struct router_event *event
     return true;
 }
 
-/* Anthropic's clients look for a request's id in a header of their own. */
-static void name_request(struct router *router, const struct router_event *event)
+/* Some clients look for a request's id in a header of their own. */
+static void name_request(struct router *router, const struct router_event *event, const char *header)
 {
     const struct bytes id = event->http->request_id;
-    (void)format_into(router->anthropic_id, sizeof(router->anthropic_id), "%.*s", (int)id.length,
-                      (const char *)id.data);
     actions_open(router->actions, ROUTER_ADD_HEADER, event->target);
-    buf_printf(&router->actions->payload, "request-id: %s\r\n", router->anthropic_id);
+    buf_printf(&router->actions->payload, "%s: %.*s\r\n", header, (int)id.length, (const char *)id.data);
     actions_close(router->actions);
 }
 
@@ -455,11 +446,11 @@ static bool judge(struct router *router, const struct router_event *event, struc
     struct openai_error error;
     const bool is_fine = api_resolve(event->http, call, &error) &&
                          (!call->needs_key || authenticate(router, event, &call->caller, &error));
-    if (call->is_anthropic && (!is_fine || event->kind == ROUTER_REQUEST)) {
-        name_request(router, event);
+    if (call->dialect->request_id_header != NULL && (!is_fine || event->kind == ROUTER_REQUEST)) {
+        name_request(router, event, call->dialect->request_id_header);
     }
     if (!is_fine) {
-        router_answer_error(router, event->target, &error);
+        replies_refuse(router, event, call, &error);
         router->actions->items[router->actions->count - 1].allow = call->allow;
     }
     return is_fine;
@@ -580,7 +571,6 @@ void router_step(struct router *router, const struct router_event *event, struct
 {
     router->now_us = event->now_us;
     router->actions = actions;
-    router->anthropic_id[0] = 0;
     switch (event->kind) {
     case ROUTER_TICK:
         on_tick(router);

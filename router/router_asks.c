@@ -9,12 +9,14 @@
 #include "base/json.h"
 #include "base/mem.h"
 #include "router/router_internal.h"
+#include "router/router_replies.h"
 
 enum { ASKS_MAX = 64, ASK_AGAIN_US = 500000, ASK_LIMIT_US = 3000000, HOUR_S = 3600, DEFAULT_HOURS = 30 * 24 };
 
 struct ask {
     struct list node;
     uint64_t number; /* of the HTTP request, and on the wire */
+    const struct dialect *dialect;
     struct access access;
     char key[METER_KEY_ID_BYTES];
     struct proto_usage_ask question; /* but its key */
@@ -96,17 +98,18 @@ void asks_usage(struct router *router, const struct router_event *event, const s
     struct openai_error error;
     struct proto_usage_ask question;
     if (!read_question(event, call, &question, &error)) {
-        router_answer_error(router, event->target, &error);
+        replies_refuse(router, event, call, &error);
         return;
     }
     if (router->asks_count == ASKS_MAX) {
         openai_unavailable(&error, 1, "Too many questions about usage are open.");
         error.code = "overloaded";
-        router_answer_error(router, event->target, &error);
+        replies_refuse(router, event, call, &error);
         return;
     }
     struct ask *ask = mem_new(struct ask);
     ask->number = event->target;
+    ask->dialect = call->dialect;
     ask->question = question;
     ask->since_us = router->now_us;
     meter_key_id(call->caller.key, ask->key);
@@ -180,9 +183,11 @@ void asks_tick(struct router *router)
             struct openai_error error;
             openai_unavailable(&error, 2, "No leading coordinator answers, and only they know what was used.");
             error.code = "usage_unavailable";
-            router_answer_error(router, ask->number, &error);
-            counts_call(router, "", error.http_status);
-            access_tell_answer(&ask->access, error.http_status);
+            const unsigned status = ask->dialect->status(&error);
+            router_count(router, status);
+            replies_write_error(router, ask->number, ask->dialect, ask->access.id, &error);
+            counts_call(router, "", status);
+            access_tell_answer(&ask->access, status);
             forget(router, ask);
         } else if (router->now_us - ask->asked_us >= ASK_AGAIN_US) {
             send_question(router, ask);

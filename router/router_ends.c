@@ -4,12 +4,11 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "router/anthropic/anthropic_answer.h"
-#include "router/anthropic/anthropic_error.h"
 #include "router/openai/openai_embeddings.h"
 #include "router/openai/openai_translate.h"
 #include "router/request/spans.h"
 #include "router/router_internal.h"
+#include "router/router_replies.h"
 
 enum {
     ENDING_US = 1000000, /* an engine confirms a cancel within a step; don't wait longer for a number */
@@ -141,20 +140,19 @@ void ends_refuse(struct router *router, struct request *request, const struct op
     struct router_actions *actions = router->actions;
     struct openai_error renamed = *why;
     const struct openai_error *error = &renamed;
-    const struct anthropic *anthropic = request->answer.anthropic;
-    if (request->answer.translation != NULL) {
-        openai_translate_error(request->answer.translation, &renamed);
+    const struct dialect *dialect = request->answer.dialect;
+    if (dialect->translation != NULL) {
+        openai_translate_error(dialect->translation, &renamed);
     }
     if (request->head_sent) {
         actions_open(actions, ROUTER_STREAM_DATA, request->number);
-        openai_write_failed(&actions->payload, &request->answer, error);
-        openai_write_done(&actions->payload, &request->answer);
+        dialect->failed(&actions->payload, &request->answer, error);
         actions_close(actions);
         actions_open(actions, ROUTER_STREAM_END, request->number);
     } else {
-        actions_answer_error(actions, request->number, error, anthropic != NULL ? request->access.id : NULL);
+        replies_write_error(router, request->number, dialect, request->access.id, error);
     }
-    const unsigned status = anthropic != NULL ? anthropic_status(error) : error->http_status;
+    const unsigned status = dialect->status(error);
     LOG_I("router", "request_failed", "status=%u req=%s", status, log_quoted(request->access.id));
     end(router, request, status);
 }
@@ -224,12 +222,12 @@ static void begin(struct router *router, struct stream *stream)
 {
     struct request *request = stream->request;
     ends_begin(router, request);
-    if (!stream->begun && request->answer.anthropic != NULL) {
+    if (!stream->begun && stream->choice == 0) {
         request->answer.begun = request_usage(request);
     }
     if (!stream->begun && request->answer.kind == OPENAI_CHAT) {
         actions_open(router->actions, ROUTER_STREAM_DATA, request->number);
-        openai_write_begin(&router->actions->payload, &request->answer, stream->choice);
+        request->answer.dialect->begin(&router->actions->payload, &request->answer, stream->choice);
         say(router, request, stream);
     }
     stream->begun = true;
@@ -239,7 +237,7 @@ static void write_parts(struct stream *stream, struct buf *events)
 {
     const struct openai_choice choice = choice_of(stream, stream->choice);
     for (size_t i = 0; i < stream->parts.count; i++) {
-        openai_write_part(events, &stream->request->answer, &choice, &stream->parts.list[i]);
+        stream->request->answer.dialect->part(events, &stream->request->answer, &choice, &stream->parts.list[i]);
     }
 }
 
@@ -284,7 +282,7 @@ static void answer_whole(struct router *router, const struct request *request, c
     struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, request->number);
     action->http_status = 200;
     action->content_type = "application/json";
-    openai_write_completion(&router->actions->payload, &request->answer, choices, count, usage);
+    request->answer.dialect->whole(&router->actions->payload, &request->answer, choices, count, usage);
     actions_close(router->actions);
     mem_free(choices);
     mem_free(chosen);
@@ -315,8 +313,7 @@ static void complete(struct router *router, struct request *request)
     const struct openai_usage usage = request_usage(request);
     if (request->asked.stream) {
         actions_open(router->actions, ROUTER_STREAM_DATA, request->number);
-        openai_write_usage(&router->actions->payload, &request->answer, &usage);
-        openai_write_done(&router->actions->payload, &request->answer);
+        request->answer.dialect->end(&router->actions->payload, &request->answer, &usage);
         say(router, request, request->streams[0]); /* the last words are the first choice's */
         actions_open(router->actions, ROUTER_STREAM_END, request->number);
     } else if (request->asked.kind == OPENAI_EMBEDDING) {
@@ -345,7 +342,7 @@ void ends_finish(struct router *router, struct stream *stream, const char *reaso
     if (request->asked.stream) {
         const struct openai_choice choice = choice_of(stream, stream->choice);
         actions_open(router->actions, ROUTER_STREAM_DATA, request->number);
-        openai_write_finish(&router->actions->payload, &request->answer, &choice);
+        request->answer.dialect->finish(&router->actions->payload, &request->answer, &choice);
         say(router, request, stream);
     }
     leave(router, stream);
@@ -360,12 +357,12 @@ static void ping(struct router *router, struct request *request, const struct st
 {
     const uint64_t since_us = router->now_us - MAX_OF(request->said_us, request->arrived_us);
     const bool is_on_its_way = request->head_sent || shared_source(stream)->state == STREAM_SUBMITTED;
-    if (request->answer.anthropic == NULL || !request->asked.stream || !is_on_its_way || since_us < PING_US) {
+    if (request->answer.dialect->ping == NULL || !request->asked.stream || !is_on_its_way || since_us < PING_US) {
         return;
     }
     ends_begin(router, request);
     actions_open(router->actions, ROUTER_STREAM_DATA, request->number);
-    anthropic_write_ping(&router->actions->payload);
+    request->answer.dialect->ping(&router->actions->payload);
     say(router, request, NULL);
 }
 

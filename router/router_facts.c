@@ -4,32 +4,21 @@
 #include <stdio.h>
 
 #include "router/router_internal.h"
-
-void facts_answer(struct router *router, const struct router_event *event, const char *content_type, struct buf *body)
-{
-    router_count(router, 200);
-    struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, event->target);
-    action->http_status = 200;
-    action->content_type = content_type;
-    buf_append_bytes(&router->actions->payload, buf_bytes(body));
-    actions_close(router->actions);
-    buf_free(body);
-}
+#include "router/router_replies.h"
 
 void facts_health(struct router *router, const struct router_event *event, const struct api_call *call)
 {
-    (void)call;
     if (router_view_index(router) == 0) {
         struct openai_error error;
         openai_unavailable(&error, 1, "The router has no view of the cluster yet.");
-        router_answer_error(router, event->target, &error);
+        replies_refuse(router, event, call, &error);
         return;
     }
     struct buf body;
     buf_init(&body, PROTO_FRAME_BYTES_MAX);
     buf_printf(&body, "{\"status\":\"ok\",\"view_index\":%" PRIu64 ",\"replicas_serving\":%zu,\"open_requests\":%zu}",
                router_view_index(router), fleet_serving(&router->fleet, NULL), router->admit.open);
-    facts_answer(router, event, "application/json", &body);
+    replies_ok(router, event, "application/json", &body);
 }
 
 /* Why a balancer should send requests elsewhere; NULL: nothing speaks against this router. */
@@ -78,19 +67,19 @@ void facts_ready(struct router *router, const struct router_event *event, const 
     struct openai_error error;
     if (!api_parameter(call->query, "model", model, sizeof(model))) {
         openai_fail(&error, 400, "invalid_value", "model", "Invalid 'model': it is no name of a model.");
-        router_answer_error(router, event->target, &error);
+        replies_refuse(router, event, call, &error);
         return;
     }
     const char *why = why_not_ready(router, model);
     if (why != NULL) {
         openai_unavailable(&error, 1, "%s", why);
-        router_answer_error(router, event->target, &error);
+        replies_refuse(router, event, call, &error);
         return;
     }
     struct buf body;
     buf_init(&body, PROTO_FRAME_BYTES_MAX);
     buf_append_text(&body, "{\"status\":\"ready\"}");
-    facts_answer(router, event, "application/json", &body);
+    replies_ok(router, event, "application/json", &body);
 }
 
 void facts_version(struct router *router, const struct router_event *event, const struct api_call *call)
@@ -101,7 +90,7 @@ void facts_version(struct router *router, const struct router_event *event, cons
     buf_append_text(&body, "{\"version\":");
     json_write_text(&body, router->config.version);
     buf_append_u8(&body, '}');
-    facts_answer(router, event, "application/json", &body);
+    replies_ok(router, event, "application/json", &body);
 }
 
 /* Sets streams_begun of every replica; returns how many wait for one. */
@@ -139,15 +128,14 @@ void router_print_metrics(struct router *router, uint64_t now_us, struct buf *ou
 
 void facts_metrics(struct router *router, const struct router_event *event, const struct api_call *call)
 {
-    (void)call;
     if (router->config.metrics_apart) {
         struct openai_error error;
         openai_fail(&error, 404, "unknown_url", NULL, "This router has its metrics on an address of their own.");
-        router_answer_error(router, event->target, &error);
+        replies_refuse(router, event, call, &error);
         return;
     }
     struct buf body;
     buf_init(&body, PROTO_FRAME_BYTES_MAX);
     router_print_metrics(router, router->now_us, &body);
-    facts_answer(router, event, "text/plain; version=0.0.4", &body);
+    replies_ok(router, event, "text/plain; version=0.0.4", &body);
 }

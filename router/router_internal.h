@@ -92,7 +92,6 @@ struct router {
     /* Of the step that runs; fleet_lost reaches them here. */
     uint64_t now_us;
     struct router_actions *actions;
-    char anthropic_id[ACCESS_ID_MAX + 1]; /* the request's that came, if it did by Anthropic's API; else "" */
 };
 
 /* Counts a request's end by its HTTP status; 499: the client went first. */
@@ -109,16 +108,12 @@ void counts_submission(const struct router *router, const struct stream *stream)
 void counts_first_token(const struct router *router, const struct stream *stream);
 /* No contact with the coordinators for too long: no key can be trusted. */
 bool router_keys_are_stale(const struct router *router);
-void router_answer_error(struct router *router, uint64_t number, const struct openai_error *error);
 
 /* NULL: there is none, or it is over. */
 struct stream *router_stream(const struct router *router, uint64_t number);
 
 /* router_facts.c: what clients ask that needs no engine. */
 api_handler facts_health, facts_metrics, facts_ready, facts_version;
-
-/* With 200; takes the body. */
-void facts_answer(struct router *router, const struct router_event *event, const char *content_type, struct buf *body);
 
 /* router_models.c: which models there are. */
 api_handler models_list, models_tell;

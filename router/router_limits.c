@@ -90,29 +90,6 @@ void limits_view_changed(struct router *router)
 
 /* ---- what clients are told */
 
-/* "59s" or "1m1s", upwards. */
-static void write_duration(struct buf *out, uint64_t us)
-{
-    const uint64_t s = (us + 999999) / 1000000;
-    if (s >= 60) {
-        buf_printf(out, "%" PRIu64 "m", s / 60);
-    }
-    buf_printf(out, "%" PRIu64 "s", s % 60);
-}
-
-/* RFC 3339, in UTC. Howard Hinnant's civil_from_days: years begin in March, in eras of 400. */
-static void write_time(struct buf *out, uint64_t wall_s)
-{
-    const uint64_t days = wall_s / 86400 + 719468, day_of_era = days % 146097;
-    const uint64_t year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36524 - day_of_era / 146096) / 365;
-    const uint64_t day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    const uint64_t month_from_march = (5 * day_of_year + 2) / 153;
-    const uint64_t month = month_from_march < 10 ? month_from_march + 3 : month_from_march - 9;
-    buf_printf(out, "%04" PRIu64 "-%02" PRIu64 "-%02" PRIu64 "T%02" PRIu64 ":%02" PRIu64 ":%02" PRIu64 "Z",
-               days / 146097 * 400 + year_of_era + (month <= 2), month,
-               day_of_year - (153 * month_from_march + 2) / 5 + 1, wall_s / 3600 % 24, wall_s / 60 % 60, wall_s % 60);
-}
-
 /* Of the tenant and the key, the one that has less left. */
 static const struct shares_owner *tighter(const struct shares_hold *hold, enum limit_kind kind)
 {
@@ -129,30 +106,22 @@ static const struct shares_owner *tighter(const struct shares_hold *hold, enum l
 static void add_headers(struct router *router, const struct request *request)
 {
     static const char *const names[] = {[LIMIT_REQUESTS] = "requests", [LIMIT_TOKENS] = "tokens"};
-    struct buf *payload = &router->actions->payload;
     for (enum limit_kind kind = LIMIT_REQUESTS; kind <= LIMIT_TOKENS; kind++) {
         const struct shares_owner *owner = tighter(&request->limited->hold, kind);
         if (owner == NULL) {
             continue;
         }
-        const uint64_t limit = owner->parts[kind].limit, left = shares_left(owner, kind),
-                       reset_us = shares_reset_us(owner, kind, router->now_us);
+        const uint64_t reset_us = shares_reset_us(owner, kind, router->now_us);
+        const uint64_t end_us = router->now_us - request->arrived_us + reset_us;
+        const struct dialect_rate_limit limit = {
+            .unit = names[kind],
+            .limit = owner->parts[kind].limit,
+            .remaining = shares_left(owner, kind),
+            .reset_us = reset_us,
+            .reset_wall_s = (uint64_t)request->wall_s + (end_us + 999999) / 1000000,
+        };
         actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
-        if (request->answer.anthropic != NULL) {
-            const uint64_t end_us = router->now_us - request->arrived_us + reset_us;
-            buf_printf(payload,
-                       "anthropic-ratelimit-%s-limit: %" PRIu64 "\r\nanthropic-ratelimit-%s-remaining: %" PRIu64
-                       "\r\nanthropic-ratelimit-%s-reset: ",
-                       names[kind], limit, names[kind], left, names[kind]);
-            write_time(payload, (uint64_t)request->wall_s + (end_us + 999999) / 1000000);
-        } else {
-            buf_printf(payload,
-                       "x-ratelimit-limit-%s: %" PRIu64 "\r\nx-ratelimit-remaining-%s: %" PRIu64
-                       "\r\nx-ratelimit-reset-%s: ",
-                       names[kind], limit, names[kind], left, names[kind]);
-            write_duration(payload, reset_us);
-        }
-        buf_append_text(payload, "\r\n");
+        request->answer.dialect->rate_limit(&router->actions->payload, &limit);
         actions_close(router->actions);
     }
 }

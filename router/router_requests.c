@@ -11,6 +11,7 @@
 #include "router/openai/openai_translate.h"
 #include "router/request/spans.h"
 #include "router/router_internal.h"
+#include "router/router_replies.h"
 
 static struct model_words *words_of(struct router *router, const struct request *request)
 {
@@ -122,8 +123,9 @@ static void name_ignored(struct router *router, const struct request *request, c
     buf_append_text(payload, "x-shoal-ignored: ");
     const size_t begin = payload->length;
     openai_ignored_write(ignored, payload);
-    if (request->answer.translation != NULL) {
-        openai_translate_back(request->answer.translation, (char *)payload->data + begin, payload->length - begin);
+    if (request->answer.dialect->translation != NULL) {
+        openai_translate_back(request->answer.dialect->translation, (char *)payload->data + begin,
+                              payload->length - begin);
         payload->length = begin + strlen((const char *)payload->data + begin);
     }
     buf_append_text(payload, "\r\n");
@@ -278,15 +280,12 @@ static bool admit_choices(struct router *router, struct request *request, struct
     return true;
 }
 
-static void begin_answer(struct request *request, const struct router_event *event, enum openai_kind kind)
+static void begin_answer(struct request *request, const struct router_event *event,
+                         const struct dialect_endpoint *endpoint)
 {
-    static const char *const kinds[] = {
-        [OPENAI_CHAT] = "chatcmpl-", [OPENAI_COMPLETION] = "cmpl-",   [OPENAI_EMBEDDING] = "embd-",
-        [OPENAI_TOKENIZE] = "cmpl-", [OPENAI_DETOKENIZE] = "cmpl-",   [OPENAI_RESPONSES] = "resp_",
-        [OPENAI_MESSAGES] = "msg_",  [OPENAI_MESSAGES_COUNT] = "msg_"};
-    (void)format_into(request->answer_id, sizeof(request->answer_id), "%s%016" PRIx64 "%016" PRIx64, kinds[kind],
-                      event->random[0], event->random[1]);
-    request_begin_answer(request, kind, event->wall_s);
+    (void)format_into(request->answer_id, sizeof(request->answer_id), "%s%016" PRIx64 "%016" PRIx64,
+                      endpoint->id_prefix, event->random[0], event->random[1]);
+    request_begin_answer(request, endpoint, event->wall_s);
 }
 
 void requests_receive(struct router *router, const struct router_event *event, const struct api_call *call)
@@ -296,14 +295,14 @@ void requests_receive(struct router *router, const struct router_event *event, c
     struct openai_error error;
     uint64_t timeout_ms;
     if (!api_timeout(event->http, &timeout_ms, &error)) {
-        router_answer_error(router, event->target, &error);
+        replies_refuse(router, event, call, &error);
         return;
     }
     if (!admit_enter(&router->admit, body_bytes) &&
         !(overload_gives_way(router, class) && admit_enter(&router->admit, body_bytes))) {
         openai_unavailable(&error, overload_again_s(router), "The router has all the requests open that it can hold.");
         error.code = "overloaded";
-        router_answer_error(router, event->target, &error);
+        replies_refuse(router, event, call, &error);
         return;
     }
     struct request *request = request_new(event->target, event->now_us);
@@ -319,13 +318,14 @@ void requests_receive(struct router *router, const struct router_event *event, c
         request->spans = spans_new(event->http->head_us, event->http->head_wall_us);
         spans_enter(request->spans, 0, SPAN_ADMIT, NULL, router->now_us);
     }
-    begin_answer(request, event, call->kind);
+    begin_answer(request, event, call->endpoint);
     request->wall_s = (int64_t)event->wall_s;
     request->seed = event->random[2];
     memcpy(request->tenant_secret, call->caller.tenant->secret.data, sizeof(request->tenant_secret));
     memcpy(request->key_hash, call->caller.key->hash.data, sizeof(request->key_hash));
-    request->asked.kind = call->kind;
-    open_work(router, request, ROUTER_PARSE)->parsed = &request->asked;
+    struct router_action *action = open_work(router, request, ROUTER_PARSE);
+    action->endpoint = call->endpoint;
+    action->parsed = &request->asked;
 }
 
 /* The request that was worked on; NULL: it was over before, and ends_sweep sees to it. */
@@ -364,30 +364,15 @@ bool requests_fit(struct router *router, struct stream *stream, struct openai_er
     }
     const bool embeds = request->asked.kind == OPENAI_EMBEDDING; /* nothing follows the prompt */
     const uint64_t wanted = embeds ? 0 : request->asked.max_tokens;
-    const bool may_be_cut = request->answer.anthropic != NULL; /* by the context: its clients always ask for a lot */
-    const char *param = openai_request_param(&request->asked);
-    if (prompt + (embeds ? 0 : MAX_OF(may_be_cut ? 0 : wanted, 1U)) <= capacity) {
+    const struct dialect *dialect = request->answer.dialect;
+    if (prompt + (embeds ? 0 : MAX_OF(dialect->clamps_max_tokens ? 0 : wanted, 1U)) <= capacity) {
         stream->prompt_tokens = (uint32_t)prompt;
         stream->max_tokens =
             embeds ? 1 : (uint32_t)(wanted != 0 ? MIN_OF(wanted, capacity - prompt) : capacity - prompt);
         return true;
     }
-    if (may_be_cut) { /* agents look for these words, and then shorten their history */
-        return openai_fail(error, 400, "context_length_exceeded", param,
-                           "prompt is too long: %" PRIu64 " tokens > %" PRIu64 " maximum", prompt, capacity - 1);
-    }
-    if (wanted == 0) {
-        return openai_fail(error, 400, "context_length_exceeded", param,
-                           "This model's maximum context length is %" PRIu64
-                           " tokens. However, your prompt has %" PRIu64 " tokens. Please reduce its length.",
-                           capacity, prompt);
-    }
-    return openai_fail(error, 400, "context_length_exceeded", param,
-                       "This model's maximum context length is %" PRIu64 " tokens. However, you requested %" PRIu64
-                       " tokens (%" PRIu64 " in the prompt, %" PRIu64
-                       " in the completion). Please reduce the length of "
-                       "the prompt or of the completion.",
-                       capacity, prompt + wanted, prompt, wanted);
+    dialect->too_long(error, openai_request_param(&request->asked), prompt, wanted, capacity);
+    return false;
 }
 
 /* All or none: each stream is checked before the first one is sent anywhere. */

@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "router/request/record.h"
 #include "router/router_internal.h"
+#include "router/router_replies.h"
 
 enum {
     NAME_BYTES = 16,
@@ -217,14 +218,14 @@ static bool take(struct router *router, struct stream *stream, uint32_t id)
 }
 
 /* Where log-probabilities are told, a token's come with it from an engine only. All events up to the client's last one
- * are written without them, since it has those; but for /v1/responses, which repeat all with the text's end. */
+ * are written without them, since it has those; except in dialects that repeat all with the text's end. */
 static uint64_t replayed_tokens(const struct stream *stream, uint64_t told)
 {
     const struct request *request = stream->request;
     const uint64_t had = request->events.had[stream->choice].tokens;
-    return request->asked.scores == 0          ? told
-           : request->answer.responses != NULL ? 0
-                                               : MIN_OF(told, had > 0 ? had - 1 : 0);
+    return request->asked.scores == 0                 ? told
+           : request->answer.dialect->scores_per_text ? 0
+                                                      : MIN_OF(told, had > 0 ? had - 1 : 0);
 }
 
 static void skip_scores(struct stream *stream, uint32_t id)
@@ -487,13 +488,13 @@ void resume_receive(struct router *router, const struct router_event *event, con
         } else {
             say_unknown(call->rest, &error);
         }
-        router_answer_error(router, event->target, &error);
+        replies_refuse(router, event, call, &error);
         return;
     }
     if (!admit_enter(&router->admit, 0)) {
         openai_unavailable(&error, overload_again_s(router), "The router has all the requests open that it can hold.");
         error.code = "overloaded";
-        router_answer_error(router, event->target, &error);
+        replies_refuse(router, event, call, &error);
         return;
     }
     struct request *request = request_new(event->target, event->now_us);
@@ -507,7 +508,7 @@ void resume_receive(struct router *router, const struct router_event *event, con
     memcpy(request->tenant_secret, call->caller.tenant->secret.data, sizeof(request->tenant_secret));
     memcpy(request->key_hash, call->caller.key->hash.data, sizeof(request->key_hash));
     (void)snprintf(request->answer_id, sizeof(request->answer_id), "%s", id);
-    request_begin_answer(request, call->is_anthropic ? OPENAI_MESSAGES : OPENAI_CHAT, event->wall_s); /* for errors */
+    request_begin_answer(request, &call->dialect->endpoints[0], event->wall_s); /* for errors */
     event_ids_begin(&request->events, request->answer_id, request->tenant_secret, 0);
     resume->is_wrong =
         event->http->last_event_id.length > 0 && !event_ids_read(&request->events, event->http->last_event_id);

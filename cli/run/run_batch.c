@@ -115,7 +115,7 @@ static enum status find_endpoint(const struct json *root, struct run_batch_line 
                          "shoal run has no answer to \"%.200s\", only to /v1/chat/completions and /v1/completions",
                          json_text(url));
     }
-    *kind = call.kind;
+    *kind = call.endpoint->kind;
     return STATUS_OK;
 }
 

@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "router/anthropic/anthropic_error.h"
-#include "router/responses/openai_responses_input.h"
+#include "router/openai/openai_translate.h"
 
 enum { TEXT_BYTES_MAX = 64 << 20 };
 
@@ -130,7 +130,7 @@ static bool is_sealed(const struct anthropic *anthropic)
 static void write_signature(struct buf *out, const struct anthropic *anthropic)
 {
     if (is_sealed(anthropic)) {
-        openai_responses_write_thought(out, buf_bytes(&anthropic->text));
+        openai_write_thought(out, buf_bytes(&anthropic->text));
     } else {
         buf_append_text(out, "\"shoal\"");
     }

@@ -7,7 +7,6 @@
 #include "base/check.h"
 #include "router/openai/openai_translate.h"
 #include "router/openai/openai_values.h"
-#include "router/responses/openai_responses_input.h"
 
 struct turns {
     struct json *messages;
@@ -197,7 +196,7 @@ static bool read_thought(struct turns *it, const struct json *block, const char 
         return false;
     }
     const struct json *signature = json_get(block, "signature");
-    struct json *kept = json_string(text).length == 0 ? openai_responses_read_thought(signature) : NULL;
+    struct json *kept = json_string(text).length == 0 ? openai_read_thought(signature) : NULL;
     buf_append_bytes(&it->thoughts, json_string(kept != NULL ? kept : text));
     if (kept == NULL && json_string(text).length == 0 && json_string(signature).length > 0) {
         openai_ignore(it->ignored, at, BYTES_LITERAL("signature")); /* another vendor's */

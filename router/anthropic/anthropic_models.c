@@ -6,41 +6,118 @@
 #include "base/check.h"
 #include "base/json.h"
 
-enum { DAY_S = 86400 };
+enum { LIMIT_MAX = 1000 };
 
-static uint64_t days_of_year(uint64_t year)
+/* Howard Hinnant's civil_from_days: years begin in March, in eras of 400. */
+void anthropic_write_time(struct buf *out, uint64_t time_s)
 {
-    return year % 4 == 0 && (year % 100 != 0 || year % 400 == 0) ? 366 : 365;
+    const uint64_t wall_s = MIN_OF(time_s, (uint64_t)253402300799); /* the year 9999 ends */
+    const uint64_t days = wall_s / 86400 + 719468, day_of_era = days % 146097;
+    const uint64_t year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36524 - day_of_era / 146096) / 365;
+    const uint64_t day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    const uint64_t month_from_march = (5 * day_of_year + 2) / 153;
+    const uint64_t month = month_from_march < 10 ? month_from_march + 3 : month_from_march - 9;
+    buf_printf(out, "%04" PRIu64 "-%02" PRIu64 "-%02" PRIu64 "T%02" PRIu64 ":%02" PRIu64 ":%02" PRIu64 "Z",
+               days / 146097 * 400 + year_of_era + (month <= 2), month,
+               day_of_year - (153 * month_from_march + 2) / 5 + 1, wall_s / 3600 % 24, wall_s / 60 % 60, wall_s % 60);
 }
 
-/* In UTC, as RFC 3339 has it. */
-static void write_time(struct buf *out, uint64_t time_s)
-{
-    static const uint64_t month_days[] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
-    const uint64_t known_s = MIN_OF(time_s, (uint64_t)253402300799); /* the year 9999 ends */
-    uint64_t days = known_s / DAY_S, year = 1970, month = 0;
-    for (; days >= days_of_year(year); year++) {
-        days -= days_of_year(year);
-    }
-    for (uint64_t length; days >= (length = month_days[month] + (month == 1 && days_of_year(year) == 366)); month++) {
-        days -= length;
-    }
-    const uint64_t second = known_s % DAY_S;
-    buf_printf(out, "\"%04" PRIu64 "-%02" PRIu64 "-%02" PRIu64 "T%02" PRIu64 ":%02" PRIu64 ":%02" PRIu64 "Z\"", year,
-               month + 1, days + 1, second / 3600, second / 60 % 60, second % 60);
-}
-
-void anthropic_write_model(struct buf *out, struct bytes name, uint64_t created_s, uint64_t context)
+void anthropic_write_model(struct buf *out, const struct dialect_model *model)
 {
     buf_append_text(out, "{\"type\":\"model\",\"id\":");
-    json_write_string(out, name);
+    json_write_string(out, model->name);
     buf_append_text(out, ",\"display_name\":");
-    json_write_string(out, name);
-    buf_append_text(out, ",\"created_at\":");
-    write_time(out, created_s);
-    buf_append_text(out, ",\"lifecycle\":\"active\"");
-    if (context > 0) {
-        buf_printf(out, ",\"max_input_tokens\":%" PRIu64 ",\"max_tokens\":%" PRIu64, context, context);
+    json_write_string(out, model->name);
+    buf_append_text(out, ",\"created_at\":\"");
+    anthropic_write_time(out, model->created_s);
+    buf_append_text(out, "\",\"lifecycle\":\"active\"");
+    if (model->context_tokens > 0) {
+        buf_printf(out, ",\"max_input_tokens\":%" PRIu64 ",\"max_tokens\":%" PRIu64, model->context_tokens,
+                   model->context_tokens);
     }
     buf_append_u8(out, '}');
+}
+
+/* ---- pages: up to `limit`, after after_id or before before_id */
+
+struct page {
+    size_t begin, end;
+    bool has_more; /* in the direction that was asked for */
+};
+
+/* 0: it is none. */
+static size_t read_limit(const char *text)
+{
+    size_t limit = 0;
+    for (; *text >= '0' && *text <= '9' && limit <= LIMIT_MAX; text++) {
+        limit = 10 * limit + (size_t)(*text - '0');
+    }
+    return *text == 0 && limit <= LIMIT_MAX ? limit : 0;
+}
+
+static bool find(const struct dialect_model *models, size_t count, const char *name, size_t *out)
+{
+    for (*out = 0; *out < count; ++*out) {
+        if (bytes_equal(models[*out].name, bytes_of_text(name))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool read_page(const struct dialect_model *models, size_t count, struct bytes query, struct page *page,
+                      struct openai_error *error)
+{
+    char after[97], before[97], limit_text[8];
+    if (!api_parameter(query, "after_id", after, sizeof(after)) ||
+        !api_parameter(query, "before_id", before, sizeof(before)) ||
+        !api_parameter(query, "limit", limit_text, sizeof(limit_text)) ||
+        (limit_text[0] != 0 && read_limit(limit_text) == 0)) {
+        return openai_fail(error, 400, "invalid_value", "limit",
+                           "Invalid query: 'limit' is 1 to %d, 'after_id' and 'before_id' are names of models.",
+                           LIMIT_MAX);
+    }
+    const size_t limit = limit_text[0] != 0 ? read_limit(limit_text) : LIMIT_MAX;
+    size_t at = 0;
+    if ((after[0] != 0 && !find(models, count, after, &at)) || (before[0] != 0 && !find(models, count, before, &at))) {
+        return openai_fail(error, 400, "invalid_value", after[0] != 0 ? "after_id" : "before_id",
+                           "Invalid query: there is no model '%s'.", after[0] != 0 ? after : before);
+    }
+    if (before[0] != 0) {
+        *page = (struct page){at - MIN_OF(at, limit), at, at > limit};
+        return true;
+    }
+    const size_t begin = after[0] != 0 ? at + 1 : 0, end = MIN_OF(begin + limit, count);
+    *page = (struct page){begin, end, end < count};
+    return true;
+}
+
+static void write_id(struct buf *out, const char *name, const struct dialect_model *models, const struct page *page,
+                     size_t at)
+{
+    buf_printf(out, ",\"%s\":", name);
+    if (page->begin < page->end) {
+        json_write_string(out, models[at].name);
+    } else {
+        buf_append_text(out, "null");
+    }
+}
+
+bool anthropic_write_models(struct buf *out, const struct dialect_model *models, size_t count, struct bytes query,
+                            struct openai_error *error)
+{
+    struct page page = {0};
+    if (!read_page(models, count, query, &page, error)) {
+        return false;
+    }
+    buf_append_text(out, "{\"data\":[");
+    for (size_t i = page.begin; i < page.end; i++) {
+        buf_append_text(out, i > page.begin ? "," : "");
+        anthropic_write_model(out, &models[i]);
+    }
+    buf_append_u8(out, ']');
+    write_id(out, "first_id", models, &page, page.begin);
+    write_id(out, "last_id", models, &page, page.end - 1);
+    buf_append_text(out, page.has_more ? ",\"has_more\":true}" : ",\"has_more\":false}");
+    return true;
 }

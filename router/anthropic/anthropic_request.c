@@ -85,14 +85,9 @@ static bool is_begun(const struct json *messages)
 bool anthropic_request_begin(struct openai_request *request, struct openai_error *error)
 {
     struct json *chat = json_new_object(), *messages = NULL;
-    if (request->kind == OPENAI_MESSAGES_COUNT) {
-        request->wish = OPENAI_WISH_IDS;
-        request->only_count = true;
-    }
     request->thoughts = OPENAI_THOUGHTS_HIDDEN;
     request->original = request->root;
     request->root = chat;
-    request->kind = OPENAI_CHAT;
     if (!openai_translate(&anthropic_translation, request, chat, error) ||
         (messages = anthropic_messages(request->original, &request->ignored, error)) == NULL) {
         return false;
@@ -103,6 +98,13 @@ bool anthropic_request_begin(struct openai_request *request, struct openai_error
     }
     tell_template(request, chat);
     return true;
+}
+
+bool anthropic_request_begin_count(struct openai_request *request, struct openai_error *error)
+{
+    request->wish = OPENAI_WISH_IDS;
+    request->only_count = true;
+    return anthropic_request_begin(request, error);
 }
 
 /* ---- fields */

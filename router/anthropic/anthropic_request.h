@@ -14,6 +14,7 @@
 
 /* The request, whose root was parsed, becomes a chat; its root moves to `original`. False: *error says why not. */
 bool anthropic_request_begin(struct openai_request *request, struct openai_error *error);
+bool anthropic_request_begin_count(struct openai_request *request, struct openai_error *error);
 
 extern const struct openai_translation anthropic_translation;
 

@@ -4,7 +4,6 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "router/anthropic/anthropic_error.h"
 
 enum { PAYLOAD_BYTES_MAX = 1 << 30 };
 
@@ -70,21 +69,6 @@ void actions_send(struct router_actions *actions, uint64_t link, enum proto_opco
         LOG_E("router", "encode_failed", "message=%s error=%s", proto_opcode_name(opcode), log_quoted(why.text));
         actions->count--;
         return;
-    }
-    actions_close(actions);
-}
-
-void actions_answer_error(struct router_actions *actions, uint64_t request, const struct openai_error *error,
-                          const char *anthropic_id)
-{
-    struct router_action *action = actions_open(actions, ROUTER_ANSWER, request);
-    action->http_status = anthropic_id != NULL ? anthropic_status(error) : error->http_status;
-    action->retry_after_s = error->retry_after_s;
-    action->content_type = "application/json";
-    if (anthropic_id != NULL) {
-        anthropic_write_error(&actions->payload, error, anthropic_id);
-    } else {
-        openai_write_error(&actions->payload, error);
     }
     actions_close(actions);
 }

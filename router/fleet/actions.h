@@ -15,7 +15,9 @@
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_request.h"
 #include "router/openai/text_model.h"
-#include "router/request/next_turn.h"
+
+struct dialect_endpoint;
+struct next_turn;
 
 /* Requests up to this length cost the loop's thread little enough. */
 enum { ROUTER_SHORT_BODY_BYTES = 16 << 10 };
@@ -26,7 +28,7 @@ enum router_action_kind {
     ROUTER_HANG_UP,      /* link: close it for good */
     ROUTER_SEND,         /* link: payload is a frame */
     ROUTER_LOAD_TEXT,    /* model: open the model at payload (a path); then TEXT_LOADED */
-    ROUTER_PARSE,        /* request: openai_request_read of its body, which the performer has; then PARSED */
+    ROUTER_PARSE,        /* request: dialect_read of its body, which the performer has; then PARSED */
     ROUTER_ENCODE,       /* request: text_model_encode, then bound_make; then ENCODED */
     ROUTER_NEXT_TURN,    /* its number: next_turn_encode, when no ENCODE waits; then NEXT_TURN_OVER */
     ROUTER_DROP,         /* router_remains_free: of a long request that takes a while */
@@ -53,16 +55,17 @@ struct router_action {
     uint64_t target; /* the link's, model's or request's number */
     size_t payload_begin;
     size_t payload_length;
-    unsigned http_status;                 /* ANSWER */
-    unsigned retry_after_s;               /* ANSWER; 0: no header */
-    const char *content_type;             /* ANSWER */
-    const char *allow;                    /* ANSWER: Allow header of a 405, or NULL */
-    uint8_t key[CURVE_KEY_BYTES];         /* DIAL */
-    struct openai_request *parsed;        /* PARSE: to be filled; lives until PARSED */
-    struct router_remains *remains;       /* DROP: the performer's */
-    const struct text_model *text;        /* ENCODE: these two live until ENCODED */
-    const struct openai_request *request; /* ENCODE */
-    int64_t wall_s;                       /* ENCODE */
+    unsigned http_status;                    /* ANSWER */
+    unsigned retry_after_s;                  /* ANSWER; 0: no header */
+    const char *content_type;                /* ANSWER */
+    const char *allow;                       /* ANSWER: Allow header of a 405, or NULL */
+    uint8_t key[CURVE_KEY_BYTES];            /* DIAL */
+    const struct dialect_endpoint *endpoint; /* PARSE */
+    struct openai_request *parsed;           /* PARSE: to be filled; lives until PARSED */
+    struct router_remains *remains;          /* DROP: the performer's */
+    const struct text_model *text;           /* ENCODE: these two live until ENCODED */
+    const struct openai_request *request;    /* ENCODE */
+    int64_t wall_s;                          /* ENCODE */
     /* PARSE, ENCODE: what the order of work depends on. */
     size_t body_bytes;
     uint64_t came_us;
@@ -92,8 +95,5 @@ struct router_action *actions_open(struct router_actions *actions, enum router_a
 void actions_close(struct router_actions *actions);
 /* SEND of one message. */
 void actions_send(struct router_actions *actions, uint64_t link, enum proto_opcode opcode, const void *message);
-/* anthropic_id: the request's id, if it came by Anthropic's API, and wants its error in that shape; else NULL. */
-void actions_answer_error(struct router_actions *actions, uint64_t request, const struct openai_error *error,
-                          const char *anthropic_id);
 
 #endif

@@ -5,8 +5,6 @@
 #include <string.h>
 
 #include "base/json.h"
-#include "router/anthropic/anthropic_answer.h"
-#include "router/responses/openai_responses_answer.h"
 
 static void write_head(struct buf *out, const struct openai_answer *answer, const char *object)
 {
@@ -130,27 +128,6 @@ static void write_choice(struct buf *out, const struct openai_answer *answer, co
 void openai_write_completion(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choices,
                              size_t count, const struct openai_usage *usage)
 {
-    if (answer->responses != NULL) {
-        const struct parts *parts = choices[0].parts;
-        for (size_t i = 0; i < parts->count; i++) {
-            const struct part *part = &parts->list[i];
-            responses_part(answer->responses, answer, part->kind, part->call, parts_bytes(parts, part),
-                           choices[0].logprobs, NULL);
-        }
-        responses_finish(answer->responses, answer, choices[0].finish, NULL);
-        responses_write_whole(answer->responses, answer, usage, out);
-        return;
-    }
-    if (answer->anthropic != NULL) {
-        const struct parts *parts = choices[0].parts;
-        for (size_t i = 0; i < parts->count; i++) {
-            const struct part *part = &parts->list[i];
-            anthropic_part(answer->anthropic, answer, part->kind, part->call, parts_bytes(parts, part), NULL);
-        }
-        anthropic_finish(answer->anthropic, answer, &choices[0], NULL);
-        anthropic_write_whole(answer->anthropic, answer, usage, out);
-        return;
-    }
     write_head(out, answer, answer->kind == OPENAI_CHAT ? "chat.completion" : "text_completion");
     buf_append_text(out, ",\"choices\":[");
     for (size_t i = 0; i < count; i++) {
@@ -191,14 +168,6 @@ static void chunk_end(struct buf *out, const struct openai_answer *answer)
 
 void openai_write_begin(struct buf *out, const struct openai_answer *answer, size_t index)
 {
-    if (answer->responses != NULL) {
-        responses_begin(answer->responses, answer, out);
-        return;
-    }
-    if (answer->anthropic != NULL) {
-        anthropic_begin(answer->anthropic, answer, out);
-        return;
-    }
     chunk_begin(out, answer);
     buf_printf(out,
                "{\"index\":%zu,\"delta\":{\"role\":\"assistant\",\"content\":%s,\"refusal\":null},"
@@ -229,15 +198,6 @@ static void write_call_delta(struct buf *out, const struct openai_answer *answer
 void openai_write_part(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choice,
                        const struct part *part)
 {
-    if (answer->responses != NULL) {
-        responses_part(answer->responses, answer, part->kind, part->call, parts_bytes(choice->parts, part),
-                       choice->logprobs, out);
-        return;
-    }
-    if (answer->anthropic != NULL) {
-        anthropic_part(answer->anthropic, answer, part->kind, part->call, parts_bytes(choice->parts, part), out);
-        return;
-    }
     chunk_begin(out, answer);
     buf_printf(out, "{\"index\":%zu,", choice->index);
     if (answer->kind == OPENAI_COMPLETION) {
@@ -260,14 +220,6 @@ void openai_write_part(struct buf *out, const struct openai_answer *answer, cons
 
 void openai_write_finish(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choice)
 {
-    if (answer->responses != NULL) {
-        responses_finish(answer->responses, answer, choice->finish, out);
-        return;
-    }
-    if (answer->anthropic != NULL) {
-        anthropic_finish(answer->anthropic, answer, choice, out);
-        return;
-    }
     chunk_begin(out, answer);
     buf_printf(out, "{\"index\":%zu,%s", choice->index, answer->kind == OPENAI_CHAT ? "\"delta\":{}" : "\"text\":\"\"");
     write_logprobs(out, choice);
@@ -277,14 +229,6 @@ void openai_write_finish(struct buf *out, const struct openai_answer *answer, co
 
 void openai_write_usage(struct buf *out, const struct openai_answer *answer, const struct openai_usage *usage)
 {
-    if (answer->responses != NULL) {
-        responses_write_end(answer->responses, answer, usage, out);
-        return;
-    }
-    if (answer->anthropic != NULL) {
-        anthropic_write_end(answer->anthropic, usage, out);
-        return;
-    }
     if (!answer->include_usage) {
         return;
     }
@@ -294,26 +238,16 @@ void openai_write_usage(struct buf *out, const struct openai_answer *answer, con
     buf_append_text(out, "}\n\n");
 }
 
-void openai_write_failed(struct buf *out, const struct openai_answer *answer, const struct openai_error *error)
+void openai_write_failed(struct buf *out, const struct openai_error *error)
 {
-    if (answer->responses != NULL) {
-        responses_write_failed(answer->responses, answer, error, out);
-        return;
-    }
-    if (answer->anthropic != NULL) {
-        anthropic_write_failed(answer->anthropic, error, out);
-        return;
-    }
     buf_append_text(out, "data: ");
     openai_write_error(out, error);
     buf_append_text(out, "\n\n");
 }
 
-void openai_write_done(struct buf *out, const struct openai_answer *answer)
+void openai_write_done(struct buf *out)
 {
-    if (answer->translation == NULL) { /* the others end with the event that says how */
-        buf_append_text(out, "data: [DONE]\n\n");
-    }
+    buf_append_text(out, "data: [DONE]\n\n");
 }
 
 void openai_write_models_begin(struct buf *out)

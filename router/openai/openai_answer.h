@@ -24,24 +24,22 @@ struct openai_usage {
     uint64_t reasoning_tokens;
 };
 
-struct anthropic;
-struct openai_translation;
+struct dialect;
 
 /* What every part of one answer repeats. */
 struct openai_answer {
+    const struct dialect *dialect; /* that writes it, */
+    void *state;                   /* and what that keeps meanwhile; NULL: nothing */
     enum openai_kind kind;
     const char *id;     /* "chatcmpl-..." or "cmpl-..." */
     struct bytes model; /* as it is called */
     uint64_t created_s;
-    uint64_t class_id;           /* numerics class of who makes it, as system_fingerprint; 0: not known */
-    const char *tier;            /* that it is served in; NULL: nobody wants to know */
-    bool include_usage;          /* streams: every chunk has "usage": null, and one more has the usage */
-    bool may_call;               /* tools are there: the content may turn out to be null */
-    struct responses *responses; /* it is one of /v1/responses, which say all this in other words; NULL: it is not */
-    struct anthropic *anthropic; /* likewise, of /v1/messages; and */
-    struct openai_usage begun;   /* what was known when its first word came */
-    const struct openai_translation *translation; /* of either: how it calls what a chat has; NULL: it is a chat */
-    bool short_ids; /* calls' ids have nine letters and digits, as Mistral's templates demand */
+    uint64_t class_id;         /* numerics class of who makes it, as system_fingerprint; 0: not known */
+    const char *tier;          /* that it is served in; NULL: nobody wants to know */
+    bool include_usage;        /* streams: every chunk has "usage": null, and one more has the usage */
+    bool may_call;             /* tools are there: the content may turn out to be null */
+    struct openai_usage begun; /* streams: what was known when the first choice began */
+    bool short_ids;            /* calls' ids have nine letters and digits, as Mistral's templates demand */
 };
 
 struct openai_choice {
@@ -62,15 +60,14 @@ void openai_write_next_turn(struct buf *out, const struct openai_answer *answer,
 
 /* Of one choice: */
 void openai_write_begin(struct buf *out, const struct openai_answer *answer, size_t index); /* chat only */
-/* `out` NULL: a whole answer of /v1/responses, whose items grow meanwhile. */
 void openai_write_part(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choice,
                        const struct part *part);
 void openai_write_finish(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choice);
 /* Behind all choices, if it was asked for. */
 void openai_write_usage(struct buf *out, const struct openai_answer *answer, const struct openai_usage *usage);
 /* A failure after the head was sent: an event with the error's body; done follows. */
-void openai_write_failed(struct buf *out, const struct openai_answer *answer, const struct openai_error *error);
-void openai_write_done(struct buf *out, const struct openai_answer *answer);
+void openai_write_failed(struct buf *out, const struct openai_error *error);
+void openai_write_done(struct buf *out);
 /* A call's id: of the answer's random part and the numbers of choice and call, so that a resumed stream goes on with the
  * same. */
 void openai_write_call_id(struct buf *out, const struct openai_answer *answer, size_t index, size_t call);

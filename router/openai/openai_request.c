@@ -7,13 +7,11 @@
 #include "base/check.h"
 #include "base/input.h"
 #include "base/mem.h"
-#include "router/anthropic/anthropic_request.h"
 #include "router/openai/openai_models.h"
 #include "router/openai/openai_prompts.h"
 #include "router/openai/openai_tier.h"
 #include "router/openai/openai_tokens.h"
 #include "router/openai/openai_values.h"
-#include "router/responses/openai_responses.h"
 #include "text/chat/reasoning.h"
 #include "text/chat/toolcall.h"
 
@@ -272,22 +270,14 @@ static bool check_whole(struct openai_request *request, struct openai_error *err
     return true;
 }
 
-/* Other APIs ask for the same in other words. */
-static bool begin_as_chat(struct openai_request *request, struct openai_error *error)
-{
-    switch (request->kind) {
-    case OPENAI_RESPONSES:
-        return openai_responses_begin(request, error);
-    case OPENAI_MESSAGES:
-    case OPENAI_MESSAGES_COUNT:
-        return anthropic_request_begin(request, error);
-    default:
-        return true;
-    }
-}
-
 bool openai_request_read(struct openai_request *request, enum openai_kind kind, struct bytes body,
                          struct openai_error *error)
+{
+    return openai_request_translate(request, kind, NULL, body, error);
+}
+
+bool openai_request_translate(struct openai_request *request, enum openai_kind kind, openai_translator *translate,
+                              struct bytes body, struct openai_error *error)
 {
     *request = (struct openai_request){
         .kind = kind,
@@ -308,7 +298,8 @@ bool openai_request_read(struct openai_request *request, enum openai_kind kind, 
                     openai_kind_name(request->root));
     } else {
         openai_tokens_begin(request);
-        if (begin_as_chat(request, error) && read_fields(request, error) && check_whole(request, error)) {
+        if ((translate == NULL || translate(request, error)) && read_fields(request, error) &&
+            check_whole(request, error)) {
             return true;
         }
     }

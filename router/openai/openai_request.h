@@ -1,5 +1,5 @@
 /* router/openai/openai_request: the JSON body of /v1/chat/completions, /v1/completions or /v1/embeddings as a
- * checked struct; and of those that are read as one of these: /v1/responses, /v1/messages, /tokenize,
+ * checked struct; and of those that are read as one of these: other dialects' bodies, /tokenize,
  * /detokenize.
  *
  * One table names every field of the endpoints. A field that shoal doesn't do, and that would change the result, is a
@@ -23,17 +23,8 @@
 #include "sched/fair.h"
 
 /* What is asked; the later ones are read as one of the first two. */
-enum openai_kind {
-    OPENAI_CHAT,
-    OPENAI_COMPLETION,
-    OPENAI_EMBEDDING,
-    OPENAI_TOKENIZE,
-    OPENAI_DETOKENIZE,
-    OPENAI_RESPONSES,
-    OPENAI_MESSAGES,      /* Anthropic's */
-    OPENAI_MESSAGES_COUNT /* … of which only the prompt's length is wanted */
-};
-/* What becomes of a model's thoughts in an answer of /v1/messages. */
+enum openai_kind { OPENAI_CHAT, OPENAI_COMPLETION, OPENAI_EMBEDDING, OPENAI_TOKENIZE, OPENAI_DETOKENIZE };
+/* What becomes of a model's thoughts, in dialects whose clients can choose. */
 enum openai_thoughts { OPENAI_THOUGHTS_SHOWN, OPENAI_THOUGHTS_SEALED, OPENAI_THOUGHTS_HIDDEN };
 /* What is to come of the prompt: what a model makes of it, its ids, or its text (router/openai/openai_tokens). */
 enum openai_wish { OPENAI_WISH_ANSWER, OPENAI_WISH_IDS, OPENAI_WISH_TEXT };
@@ -58,11 +49,11 @@ struct openai_prompt {
 struct openai_request {
     enum openai_kind kind;
     enum openai_wish wish;
-    struct json *root;             /* the body; every view below points into it */
-    struct json *original;         /* that of another API, from which the body was made; NULL: it is the client's own */
-    bool wants_thoughts;           /* /v1/responses: in a form that it can bring back, too */
-    enum openai_thoughts thoughts; /* /v1/messages */
-    bool only_count;               /* of the ids */
+    struct json *root;     /* the body; every view below points into it */
+    struct json *original; /* that of another API, from which the body was made; NULL: it is the client's own */
+    bool wants_thoughts;   /* also in a sealed form, which the client can send back */
+    enum openai_thoughts thoughts;
+    bool only_count;           /* of the ids */
     struct json *context;      /* chat: what the template sees: {"messages": [...], "tools", chat_template_kwargs...} */
     struct openai_tools tools; /* chat */
     struct openai_format format;
@@ -103,6 +94,11 @@ const char *openai_request_param(const struct openai_request *request);
 /* False: *error says which answer to give, and there is nothing to free. On success openai_request_free ends it. */
 bool openai_request_read(struct openai_request *request, enum openai_kind kind, struct bytes body,
                          struct openai_error *error);
+/* Rewrites request->root, another dialect's body, as a chat's, and moves the client's own to `original`. */
+typedef bool openai_translator(struct openai_request *request, struct openai_error *error);
+/* As openai_request_read, with `translate` (if not NULL) between parsing and reading. */
+bool openai_request_translate(struct openai_request *request, enum openai_kind kind, openai_translator *translate,
+                              struct bytes body, struct openai_error *error);
 /* What the model's entry says goes where the request says nothing; an empty or unknown name changes nothing. */
 void openai_request_settle(struct openai_request *request, bool client_specials, struct bytes tool_format,
                            struct bytes reasoning_format);

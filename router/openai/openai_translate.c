@@ -5,6 +5,8 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/crypto.h"
+#include "base/mem.h"
 
 void openai_put(struct json *object, const char *name, struct json *value)
 {
@@ -89,4 +91,33 @@ void openai_translate_error(const struct openai_translation *translation, struct
     }
     openai_translate_back(translation, error->param, sizeof(error->param));
     openai_translate_back(translation, error->message, sizeof(error->message));
+}
+
+void openai_write_thought(struct buf *out, struct bytes text)
+{
+    char *hex = mem_new_array(char, 2 * text.length + 1);
+    crypto_hex(hex, text.data, text.length);
+    json_write_text(out, hex);
+    mem_free(hex);
+}
+
+struct json *openai_read_thought(const struct json *secret)
+{
+    const struct bytes hex = json_string(secret);
+    if (hex.length == 0 || hex.length % 2 != 0) {
+        return NULL;
+    }
+    const size_t length = hex.length / 2;
+    uint8_t *text = mem_new_array(uint8_t, length);
+    struct json *made = NULL, *checked = NULL;
+    struct buf quoted;
+    struct error why;
+    buf_init(&quoted, JSON_LENGTH_MAX);
+    if (crypto_unhex(text, length, json_text(secret)) == STATUS_OK) {
+        json_write_string(&quoted, bytes_of(text, length)); /* whatever was sent is valid UTF-8 from here on */
+        made = json_parse(buf_bytes(&quoted), &checked, &why) == STATUS_OK ? checked : NULL;
+    }
+    buf_free(&quoted);
+    mem_free(text);
+    return made;
 }

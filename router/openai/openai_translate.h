@@ -40,4 +40,10 @@ void openai_translate_error(const struct openai_translation *translation, struct
 openai_field_write openai_pass_over;
 void openai_put(struct json *object, const char *name, struct json *value);
 
+/* A sealed thought: its own text, in hex. It is no secret to its client, who has it beside in clear;
+ * clients that keep nothing else bring it back. */
+void openai_write_thought(struct buf *out, struct bytes text);
+/* The text again; NULL: it is another vendor's. */
+struct json *openai_read_thought(const struct json *secret);
+
 #endif

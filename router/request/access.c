@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/format.h"
 #include "base/log.h"
-#include "router/api.h"
+#include "router/openai/api_http.h"
 #include "router/request/request.h"
 #include "router/request/stream.h"
 

@@ -5,22 +5,16 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "router/dialects/dialects.h"
 #include "router/openai/openai_tier.h"
-#include "router/responses/openai_responses_answer.h"
 
 enum { RECORD_BYTES_MAX = (1 << 20) + (32 << 10), MEMORY_BYTES_MAX = 4 << 20 };
 
 bool record_is_wanted(const struct request *request)
 {
     const struct openai_request *asked = &request->asked;
-    return asked->stream && asked->wish == OPENAI_WISH_ANSWER && asked->kind != OPENAI_EMBEDDING && !asked->echo &&
-           !asked->only_scores && openai_request_prompts(asked) == 1 && asked->best_of == asked->n &&
-           asked->n <= EVENT_IDS_CHOICES_MAX;
-}
-
-static enum openai_kind endpoint_of(const struct openai_answer *answer)
-{
-    return answer->responses != NULL ? OPENAI_RESPONSES : answer->anthropic != NULL ? OPENAI_MESSAGES : answer->kind;
+    return asked->stream && request->endpoint->is_resumable && !asked->echo && !asked->only_scores &&
+           openai_request_prompts(asked) == 1 && asked->best_of == asked->n && asked->n <= EVENT_IDS_CHOICES_MAX;
 }
 
 /* 1 + what its client was told of the prompt's cached tokens; 0: nothing yet. */
@@ -45,12 +39,12 @@ bool record_write(const struct stream *stream, struct buf *out)
     for (size_t i = 0; i < asked->tools.count; i++) {
         tools[i].text = asked->tools.tools[i].name;
     }
-    if (request->answer.responses != NULL) {
-        responses_write_repeated(asked, &repeated);
+    if (request->answer.dialect->repeated != NULL) {
+        request->answer.dialect->repeated(asked, &repeated);
     }
     const struct proto_stream_record record = {
         .id = bytes_of_text(request->answer_id),
-        .kind = endpoint_of(&request->answer),
+        .kind = request->endpoint->record_kind,
         .created_s = request->answer.created_s,
         .model = bytes_of_text(request->model),
         .called = request->answer.model,
@@ -139,9 +133,7 @@ static void read_bound(struct request *request, const struct proto_submit *submi
 
 static void read_asked(struct openai_request *asked, const struct proto_stream_record *record)
 {
-    const bool completes = record->kind == OPENAI_COMPLETION;
     struct error error;
-    asked->kind = completes ? OPENAI_COMPLETION : OPENAI_CHAT;
     asked->stream = true;
     asked->n = asked->best_of = (uint32_t)record->n;
     asked->include_usage = record->include_usage;
@@ -165,10 +157,8 @@ static void read_asked(struct openai_request *asked, const struct proto_stream_r
 /* Numbers that stand for something, and are used as an index. */
 static bool is_sound(const struct proto_stream_record *record, const struct proto_submit *submit)
 {
-    const bool answers = record->kind == OPENAI_CHAT || record->kind == OPENAI_COMPLETION ||
-                         record->kind == OPENAI_RESPONSES || record->kind == OPENAI_MESSAGES;
-    return answers && record->id.length > 0 && record->n > 0 && submit->choice < record->n &&
-           record->class < FAIR_CLASSES && record->tool_format <= TOOLCALL_FORMAT_COUNT &&
+    return dialects_find_record(record->kind) != NULL && record->id.length > 0 && record->n > 0 &&
+           submit->choice < record->n && record->class < FAIR_CLASSES && record->tool_format <= TOOLCALL_FORMAT_COUNT &&
            record->reasoning_format <= REASONING_FORMAT_COUNT && submit->prompt_tokens > 0 &&
            submit->prompt_tokens <= submit->ids_count && record->max_tokens > 0 &&
            (record->tool_choice != OPENAI_CHOOSE_NAMED || record->tool_named < record->tools_count);
@@ -186,13 +176,15 @@ bool record_read(struct request *request, const struct proto_submit *submit, str
         return false;
     }
     const struct proto_stream_record *record = &message.any.stream_record;
+    const struct dialect_endpoint *endpoint = dialects_find_record(record->kind);
+    request->asked.kind = endpoint->kind;
     read_asked(&request->asked, record);
     read_sampling(&request->asked.sampling, submit);
     read_tools(&request->asked.tools, record);
     read_bound(request, submit);
     request->seed = submit->sampling.seed;
     request->class = (enum fair_class)record->class;
-    request_begin_answer(request, (enum openai_kind)record->kind, record->created_s);
+    request_begin_answer(request, endpoint, record->created_s);
     request->answer.model = record->called;
     request->answer.class_id = record->class_id;
     request->answer.include_usage = record->include_usage;

@@ -7,12 +7,8 @@
 #include "base/arena.h"
 #include "base/check.h"
 #include "base/mem.h"
-#include "router/anthropic/anthropic_answer.h"
-#include "router/anthropic/anthropic_request.h"
 #include "router/request/spans.h"
 #include "router/request/stream.h"
-#include "router/responses/openai_responses.h"
-#include "router/responses/openai_responses_answer.h"
 
 struct request *request_new(uint64_t number, uint64_t now_us)
 {
@@ -24,6 +20,13 @@ struct request *request_new(uint64_t number, uint64_t now_us)
     return request;
 }
 
+static void close_answer(struct openai_answer *answer)
+{
+    if (answer->state != NULL) {
+        answer->dialect->close(answer->state);
+    }
+}
+
 void request_free(struct request *request)
 {
     CHECK(!request->working);
@@ -33,8 +36,7 @@ void request_free(struct request *request)
     }
     mem_free(request->streams);
     openai_request_free(&request->asked);
-    responses_free(request->answer.responses);
-    anthropic_free(request->answer.anthropic);
+    close_answer(&request->answer);
     bound_free(&request->bound);
     text_model_drop(request->words);
     money_free(request->money);
@@ -48,20 +50,18 @@ void request_free(struct request *request)
     mem_free(request);
 }
 
-void request_begin_answer(struct request *request, enum openai_kind kind, uint64_t created_s)
+void request_begin_answer(struct request *request, const struct dialect_endpoint *endpoint, uint64_t created_s)
 {
-    responses_free(request->answer.responses);
-    anthropic_free(request->answer.anthropic);
-    request->answer = (struct openai_answer){.kind = kind, .id = request->answer_id, .created_s = created_s};
-    if (kind == OPENAI_RESPONSES) {
-        request->answer.kind = OPENAI_CHAT;
-        request->answer.responses = responses_new(&request->asked);
-        request->answer.translation = &openai_responses;
-    } else if (kind == OPENAI_MESSAGES || kind == OPENAI_MESSAGES_COUNT) {
-        request->answer.kind = OPENAI_CHAT;
-        request->answer.anthropic = anthropic_new(&request->asked, request->access.id);
-        request->answer.translation = &anthropic_translation;
-    }
+    const struct dialect *dialect = endpoint->dialect;
+    close_answer(&request->answer);
+    request->endpoint = endpoint;
+    request->answer = (struct openai_answer){
+        .dialect = dialect,
+        .state = dialect->open != NULL ? dialect->open(&request->asked, request->access.id) : NULL,
+        .kind = endpoint->kind,
+        .id = request->answer_id,
+        .created_s = created_s,
+    };
 }
 
 void request_settle_answer(struct request *request)
@@ -83,11 +83,6 @@ void request_open(struct request *request, struct ids *prompts)
         const bool last = i % candidates == candidates - 1;
         request->streams[i] = stream_new(request, i, prompt, last);
     }
-}
-
-bool request_takes_parts(const struct request *request)
-{
-    return request->asked.stream || (request->answer.responses != NULL && request->asked.scores > 0);
 }
 
 struct openai_usage request_usage(const struct request *request)

@@ -22,6 +22,7 @@
 #include "base/list.h"
 #include "router/accounting/meter.h"
 #include "router/openai/bound.h"
+#include "router/openai/dialect.h"
 #include "router/openai/openai_answer.h"
 #include "router/openai/openai_request.h"
 #include "router/openai/text_model.h"
@@ -53,6 +54,7 @@ struct request {
     struct resume *resume;        /* SEEKING: who was asked, and has what: router_resume.c */
     struct arena *record;         /* of one that goes on: what its views point into; NULL: it began here */
     struct money *money;          /* what it may cost: router_money.c; NULL: nobody limits that */
+    const struct dialect_endpoint *endpoint;
     struct openai_request asked;
     struct openai_answer answer;
     char answer_id[48];
@@ -89,14 +91,17 @@ void resume_free(struct resume *resume);   /* likewise */
 struct request *request_new(uint64_t number, uint64_t now_us);
 void request_free(struct request *request); /* nobody works on it, and its streams are on no replica */
 /* An answer of that endpoint, whose answer_id and access are there; in place of an earlier one. */
-void request_begin_answer(struct request *request, enum openai_kind kind, uint64_t created_s);
+void request_begin_answer(struct request *request, const struct dialect_endpoint *endpoint, uint64_t created_s);
 /* How its answers are to be read: calls, thoughts. Its words are there. */
 void request_settle_answer(struct request *request);
 /* A stream for each answer, with their prompts' ids, which it takes: [openai_request_prompts]. */
 void request_open(struct request *request, struct ids *prompts);
 
 /* Its answer takes the parts as they come: a stream's, or one whose items have the log-probabilities of their own tokens. */
-bool request_takes_parts(const struct request *request);
+static inline bool request_takes_parts(const struct request *request)
+{
+    return request->asked.stream || (request->asked.scores > 0 && request->answer.dialect->scores_per_text);
+}
 
 /* Tokens of all prompts and candidates. */
 struct openai_usage request_usage(const struct request *request);

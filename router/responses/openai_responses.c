@@ -68,7 +68,6 @@ bool openai_responses_begin(struct openai_request *request, struct openai_error 
     struct json *chat = json_new_object();
     request->original = request->root;
     request->root = chat;
-    request->kind = OPENAI_CHAT;
     struct json *messages = NULL;
     if (!openai_translate(&openai_responses, request, chat, error) ||
         (messages = openai_responses_messages(request->original, &request->ignored, error)) == NULL) {

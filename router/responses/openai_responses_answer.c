@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "router/openai/openai_answer.h"
-#include "router/responses/openai_responses_input.h"
+#include "router/openai/openai_translate.h"
 
 enum { TEXT_BYTES_MAX = 64 << 20 };
 
@@ -220,7 +220,7 @@ static void write_item(struct buf *out, const struct responses *responses, const
     if (responses->kind == PART_REASONING) {
         buf_append_text(out, ",\"encrypted_content\":");
         if (!is_new && responses->asked->wants_thoughts) {
-            openai_responses_write_thought(out, buf_bytes(&responses->text));
+            openai_write_thought(out, buf_bytes(&responses->text));
         } else {
             buf_append_text(out, "null");
         }

@@ -4,8 +4,8 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "base/crypto.h"
 #include "base/mem.h"
+#include "router/openai/openai_translate.h"
 #include "router/openai/openai_values.h"
 #include "router/responses/openai_responses_tools.h"
 
@@ -228,35 +228,6 @@ static bool add_tool_result(struct conversation *it, const struct json *item, co
     return true;
 }
 
-void openai_responses_write_thought(struct buf *out, struct bytes text)
-{
-    char *hex = mem_new_array(char, 2 * text.length + 1);
-    crypto_hex(hex, text.data, text.length);
-    json_write_text(out, hex);
-    mem_free(hex);
-}
-
-struct json *openai_responses_read_thought(const struct json *secret)
-{
-    const struct bytes hex = json_string(secret);
-    if (hex.length == 0 || hex.length % 2 != 0) {
-        return NULL;
-    }
-    const size_t length = hex.length / 2;
-    uint8_t *text = mem_new_array(uint8_t, length);
-    struct json *made = NULL, *checked = NULL;
-    struct buf quoted;
-    struct error why;
-    buf_init(&quoted, JSON_LENGTH_MAX);
-    if (crypto_unhex(text, length, json_text(secret)) == STATUS_OK) {
-        json_write_string(&quoted, bytes_of(text, length)); /* whatever was sent is valid UTF-8 from here on */
-        made = json_parse(buf_bytes(&quoted), &checked, &why) == STATUS_OK ? checked : NULL;
-    }
-    buf_free(&quoted);
-    mem_free(text);
-    return made;
-}
-
 /* What the model thought, in clear or as it was given for keeping. */
 static bool add_thought(struct conversation *it, const struct json *item, const char *at)
 {
@@ -283,7 +254,7 @@ static bool add_thought(struct conversation *it, const struct json *item, const 
         buf_free(&joined);
         return true;
     }
-    struct json *thought = openai_responses_read_thought(json_get(item, "encrypted_content"));
+    struct json *thought = openai_read_thought(json_get(item, "encrypted_content"));
     if (thought != NULL) {
         put(assistant(it), "reasoning_content", thought);
     } else if (json_kind(json_get(item, "encrypted_content")) == JSON_STRING) {

@@ -12,10 +12,5 @@
 /* Of the body's `instructions` and `input`. NULL: *error says why not. */
 struct json *openai_responses_messages(const struct json *body, struct openai_ignored *ignored,
                                        struct openai_error *error);
-/* A thought as `encrypted_content`: its own text, in hex. It is no secret to its client, who has it beside in clear;
- * clients that keep nothing else bring it back. */
-void openai_responses_write_thought(struct buf *out, struct bytes text);
-/* The text again; NULL: it is another vendor's. */
-struct json *openai_responses_read_thought(const struct json *secret);
 
 #endif

@@ -86,6 +86,11 @@ void exchange_tell(struct exchange *exchange, enum router_event_kind kind)
     shell_step(exchange->http->shell, &event);
 }
 
+static struct bytes find_header(const void *request, const char *name)
+{
+    return http_request_header(request, name);
+}
+
 static struct api_http api_of(const struct exchange *exchange, const struct http_request *request)
 {
     return (struct api_http){
@@ -94,11 +99,12 @@ static struct api_http api_of(const struct exchange *exchange, const struct http
         .content_type = http_request_header(request, "Content-Type"),
         .authorization = http_request_header(request, "Authorization"),
         .api_key = http_request_header(request, "x-api-key"),
-        .anthropic_version = http_request_header(request, "anthropic-version"),
         .timeout_ms = http_request_header(request, "x-request-timeout-ms"),
         .last_event_id = http_request_header(request, "Last-Event-ID"),
         .cache_control = http_request_header(request, "Cache-Control"),
         .wants_event_ids = http_request_header(request, "x-shoal-event-ids").length > 0,
+        .find_header = find_header,
+        .headers = request,
         .body = request->body,
         .request_id = bytes_of_text(exchange->id),
         .trace = &exchange->trace,

@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "proto/files.h"
 #include "router/openai/openai_tokens.h"
+#include "router/request/next_turn.h"
 #include "router/request/text_jobs.h"
 #include "router/shell/shell.h"
 #include "router/shell/word_files.h"
@@ -86,7 +87,7 @@ static void parse(struct job *job)
     job->event.kind = ROUTER_PARSED;
     job->event.parsed = out;
     out->ok = !text_job_is_gone(&job->order) &&
-              openai_request_read(request, request->kind, buf_bytes(&job->body), &out->error);
+              dialect_read(job->action.endpoint, request, buf_bytes(&job->body), &out->error);
     buf_free(&job->body);
 }
 

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "router/dialects/dialects.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_request.h"
 
@@ -48,10 +49,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t length)
     }
     struct openai_request request;
     struct openai_error error = {0};
-    static const enum openai_kind kinds[] = {OPENAI_CHAT,      OPENAI_COMPLETION, OPENAI_TOKENIZE, OPENAI_DETOKENIZE,
-                                             OPENAI_RESPONSES, OPENAI_EMBEDDING,  OPENAI_MESSAGES}; /* '1' and up */
-    const enum openai_kind kind = kinds[data[0] % COUNT_OF(kinds)];
-    if (openai_request_read(&request, kind, bytes_of(data + 1, length - 1), &error)) {
+    static const char *const paths[] = {"/v1/chat/completions", "/v1/completions", "/tokenize",   "/detokenize",
+                                        "/v1/responses",        "/v1/embeddings",  "/v1/messages"}; /* '1' and up */
+    const struct dialect_endpoint *endpoint = dialects_find_endpoint(bytes_of_text(paths[data[0] % COUNT_OF(paths)]));
+    if (dialect_read(endpoint, &request, bytes_of(data + 1, length - 1), &error)) {
         check_request(&request);
         openai_request_free(&request);
     } else {

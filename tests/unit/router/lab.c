@@ -47,7 +47,7 @@ void lab_parse(struct lab *lab)
     struct router_parsed parsed = {0};
     struct openai_request *request = lab->held_parse.parsed;
     lab->hold_parse = false;
-    parsed.ok = openai_request_read(request, request->kind, buf_bytes(&lab->body), &parsed.error);
+    parsed.ok = dialect_read(lab->held_parse.endpoint, request, buf_bytes(&lab->body), &parsed.error);
     struct router_event event = {.kind = ROUTER_PARSED, .target = lab->held_parse.target, .parsed = &parsed};
     lab_step(lab, &event);
 }
@@ -532,6 +532,12 @@ void lab_free(struct lab *lab)
 
 /* ---- clients */
 
+static struct bytes find_header(const void *headers, const char *name)
+{
+    const struct lab *lab = headers;
+    return bytes_of_text(lab->is_anthropic && strcmp(name, "anthropic-version") == 0 ? "2023-06-01" : "");
+}
+
 static uint64_t request(struct lab *lab, enum router_event_kind kind, const char *method, const char *target,
                         const char *key, const char *body)
 {
@@ -542,7 +548,8 @@ static uint64_t request(struct lab *lab, enum router_event_kind kind, const char
         .target = bytes_of_text(target),
         .content_type = BYTES_LITERAL("application/json"),
         .authorization = key != NULL ? bytes_of_text(authorization) : bytes_of(NULL, 0),
-        .anthropic_version = lab->is_anthropic ? BYTES_LITERAL("2023-06-01") : bytes_of(NULL, 0),
+        .find_header = find_header,
+        .headers = lab,
         .timeout_ms = bytes_of_text(lab->timeout_ms != NULL ? lab->timeout_ms : ""),
         .last_event_id = bytes_of_text(lab->last_event_id != NULL ? lab->last_event_id : ""),
         .wants_event_ids = lab->wants_event_ids,

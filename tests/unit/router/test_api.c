@@ -19,11 +19,11 @@ static void endpoints_are_found(void **state)
     (void)state;
     assert_true(resolve("POST", "/v1/chat/completions", "application/json"));
     assert_ptr_equal(call.answer, requests_receive);
-    assert_true(call.makes_text && call.kind == OPENAI_CHAT);
+    assert_true(call.makes_text && call.endpoint->kind == OPENAI_CHAT);
     assert_true(call.needs_key);
     assert_true(resolve("POST", "/v1/completions?x=1", "Application/JSON; charset=utf-8"));
     assert_ptr_equal(call.answer, requests_receive);
-    assert_true(call.makes_text && call.kind == OPENAI_COMPLETION);
+    assert_true(call.makes_text && call.endpoint->kind == OPENAI_COMPLETION);
     assert_true(resolve("GET", "/v1/models", ""));
     assert_ptr_equal(call.answer, models_list);
     assert_false(call.makes_text);

@@ -1,5 +1,6 @@
 /* /v1/messages: its body as a chat's, its errors in their own shape, its events in order. */
 #include "router/anthropic/anthropic_answer.h"
+#include "router/anthropic/anthropic_dialect.h"
 #include "router/anthropic/anthropic_models.h"
 #include "router/anthropic/anthropic_request.h"
 #include "tests/unit/router/lab.h"
@@ -10,7 +11,7 @@ static struct openai_error error;
 static bool read(const char *body)
 {
     error = (struct openai_error){0};
-    return openai_request_read(&request, OPENAI_MESSAGES, bytes_of_text(body), &error);
+    return dialect_read(&anthropic_dialect.endpoints[0], &request, bytes_of_text(body), &error);
 }
 
 static void assert_json(const struct json *value, const char *expected)
@@ -378,7 +379,7 @@ static void models_are_told_in_pages(void **state)
     for (size_t i = 0; i < COUNT_OF(times); i++) {
         struct buf out;
         buf_init(&out, 1024);
-        anthropic_write_model(&out, BYTES_LITERAL("m"), times[i].time_s, 0);
+        anthropic_write_model(&out, &(struct dialect_model){.name = BYTES_LITERAL("m"), .created_s = times[i].time_s});
         assert_non_null(strstr(buf_text(&out), times[i].text));
         buf_free(&out);
     }

@@ -60,7 +60,7 @@ static void a_chat_stream(void **state)
     openai_write_begin(&out, &answer, 0);
     write_part(&out, &answer, PART_CONTENT, BYTES_LITERAL("a\"\n\xc3\xa4"));
     write_finish(&out, &answer, "stop", &usage);
-    openai_write_done(&out, &answer);
+    openai_write_done(&out);
     assert_string_equal(
         buf_text(&out),
         "data: " HEAD_CHAT "{\"index\":0,\"delta\":{\"role\":\"assistant\",\"content\":\"\",\"refusal\":null},"
@@ -272,7 +272,7 @@ static void compare_recording(const char *name, const char *recorded)
     if (strcmp(name, "chat-streaming-detailed-usage") == 0) {
         openai_write_begin(&out, &chat, 0);
         write_finish(&out, &chat, "length", &usage);
-        openai_write_done(&out, &chat);
+        openai_write_done(&out);
         compare_streams(name, recorded, buf_text(&out), 3);
     } else if (strcmp(name, "completion-streaming") == 0) {
         write_part(&out, &completion, PART_CONTENT, BYTES_LITERAL(" +"));

@@ -2,6 +2,7 @@
 #include "router/openai/openai_answer.h"
 #include "router/responses/openai_responses.h"
 #include "router/responses/openai_responses_answer.h"
+#include "router/responses/responses_dialect.h"
 #include "tests/unit/router/lab.h"
 
 static struct openai_request request;
@@ -10,7 +11,7 @@ static struct openai_error error;
 static bool read(const char *body)
 {
     error = (struct openai_error){0};
-    return openai_request_read(&request, OPENAI_RESPONSES, bytes_of_text(body), &error);
+    return dialect_read(&responses_dialect.endpoints[0], &request, bytes_of_text(body), &error);
 }
 
 static void assert_json(const struct json *value, const char *expected)
