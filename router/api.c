@@ -6,7 +6,11 @@
 
 #include "base/check.h"
 #include "router/dialects/dialects.h"
-#include "router/router_internal.h"
+#include "router/router_asks.h"
+#include "router/router_facts.h"
+#include "router/router_models.h"
+#include "router/router_requests.h"
+#include "router/router_resume.h"
 
 static const struct endpoint {
     const char *path; /* ending in '/': a prefix with a name behind it */

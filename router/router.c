@@ -1,4 +1,4 @@
-/* router: see router.h. Here: events to where they belong (router_internal.h says whose is what), the view and its
+/* router: see router.h. Here: events to where they belong, the view and its
  * models, whose request it is. */
 #include "router/router.h"
 
@@ -9,8 +9,25 @@
 #include "base/format.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "router/router_answers.h"
+#include "router/router_asks.h"
+#include "router/router_copies.h"
+#include "router/router_counts.h"
+#include "router/router_ends.h"
+#include "router/router_facts.h"
+#include "router/router_gates.h"
+#include "router/router_hedges.h"
 #include "router/router_internal.h"
+#include "router/router_limits.h"
+#include "router/router_money.h"
+#include "router/router_moves.h"
+#include "router/router_parking.h"
+#include "router/router_queue.h"
 #include "router/router_replies.h"
+#include "router/router_requests.h"
+#include "router/router_resume.h"
+#include "router/router_shared.h"
+#include "router/router_usage.h"
 
 enum {
     FRAME_ARENA_BYTES_MAX = 64 << 20,
@@ -110,8 +127,8 @@ struct router *router_new(const struct router_config *config)
     list_init(&router->requests);
     list_init(&router->over);
     list_init(&router->streams);
-    list_init(&router->queue);
-    list_init(&router->asks);
+    list_init(&router->queue.streams);
+    asks_open(router);
     next_turns_init(&router->next_turns);
     map_init(&router->models_by_name, MODELS_MAX);
     map_init(&router->requests_by_number, router->config.requests_max);
@@ -122,17 +139,6 @@ struct router *router_new(const struct router_config *config)
     hedges_open(router);
     open_meter(router);
     return router;
-}
-
-void router_count_chats(struct router *router, struct model_words *model)
-{
-    if (model->words == NULL) {
-        return;
-    }
-    const struct text_reuse_stats now = text_reuse_stats(model->words->reuse);
-    metric_add(router->metrics.chat_bytes, (double)(now.bytes - model->counted.bytes));
-    metric_add(router->metrics.chat_bytes_reused, (double)(now.bytes_reused - model->counted.bytes_reused));
-    model->counted = now;
 }
 
 static void drop_words(struct router *router, struct model_words *model)
@@ -150,7 +156,7 @@ void router_free(struct router *router)
 {
     ends_all(router);
     shared_close(router);
-    asks_forget_all(router);
+    asks_close(router);
     meter_close(&router->meter);
     wallet_close(&router->wallet);
     shares_close(&router->shares);
@@ -165,23 +171,6 @@ void router_free(struct router *router)
     fleet_free(&router->fleet);
     view_free(&router->view);
     mem_free(router);
-}
-
-struct stream *router_stream(const struct router *router, uint64_t number)
-{
-    struct stream *stream = map_get_u64(&router->streams_by_number, number);
-    return stream != NULL && !stream_is_over(stream) ? stream : NULL;
-}
-
-void router_encoded_free(struct router_encoded *encoded)
-{
-    for (size_t i = 0; i < encoded->prompts_count; i++) {
-        ids_free(&encoded->prompts[i]);
-    }
-    mem_free(encoded->prompts);
-    bound_free(&encoded->bound);
-    buf_free(&encoded->tokens);
-    *encoded = (struct router_encoded){0};
 }
 
 uint64_t router_view_incarnation(const struct router *router)
@@ -209,17 +198,34 @@ const struct proto_view *router_view(const struct router *router)
     return &router->view.now;
 }
 
-void router_count(struct router *router, unsigned http_status)
+const char *router_lacks(const struct router *router)
 {
-    struct metric *series = http_status == 200 ? router->metrics.served : NULL;
-    if (series == NULL) {
-        char code[8];
-        (void)format_into(code, sizeof(code), "%u", http_status);
-        series =
-            metrics_counter(router->config.metrics, "shoal_requests_total", "requests by HTTP status", "code", code);
-        router->metrics.served = http_status == 200 ? series : router->metrics.served;
+    const struct proto_view *view = router_view(router);
+    if (view->index == 0) {
+        return "it got no view of the cluster";
     }
-    metric_add(series, 1);
+    if (router->fresh_us == 0) {
+        return "no coordinator answers that knows what the others do";
+    }
+    LIST_FOR_EACH (node, &router->models) {
+        if (LIST_ENTRY(node, struct model_words, node)->state == WORDS_LOADING) {
+            return "a model's tokenizer is still being read";
+        }
+    }
+    for (size_t i = 0; i < view->replicas_count; i++) {
+        const struct proto_view_replica *replica = &view->replicas[i];
+        char model[97];
+        (void)format_into(model, sizeof(model), "%.*s", (int)replica->model.length, (const char *)replica->model.data);
+        if (replica->state == PROTO_REPLICA_READY && fleet_serving(&router->fleet, model) == 0) {
+            return "a model's replicas don't answer";
+        }
+    }
+    return NULL;
+}
+
+void router_print_metrics(struct router *router, uint64_t now_us, struct buf *out)
+{
+    facts_print_metrics(router, now_us, out);
 }
 
 /* ---- the view and its models */
@@ -305,7 +311,7 @@ static void on_view(struct router *router, const struct router_event *event)
     wallet_hear(&router->wallet, view->incarnation);
     money_view_changed(router);
     limits_view_changed(router);
-    router->queue_is_due = true;
+    router->queue.is_due = true;
 }
 
 static void on_text_loaded(struct router *router, const struct router_event *event)
@@ -324,7 +330,7 @@ static void on_text_loaded(struct router *router, const struct router_event *eve
         if (model->why != NULL) {
             LOG_E("router", "text_failed", "model=%s error=%s", model->name, log_quoted(model->why));
         }
-        requests_words_changed(router, model);
+        gates_retry_tokenizer(router, model->name);
         return;
     }
     text_model_drop(event->words); /* the view has moved on */
@@ -355,11 +361,11 @@ static void on_frame(struct router *router, const struct router_event *event)
     switch (message.opcode) {
     case PROTO_HELLO:
         fleet_hello(fleet, replica, &message.any.hello, event->now_us, &lost, router->actions);
-        router->queue_is_due = true;
+        router->queue.is_due = true;
         break;
     case PROTO_LOAD:
         fleet_load(fleet, replica, &message.any.load, event->now_us, router->actions);
-        router->queue_is_due = true;
+        router->queue.is_due = true;
         break;
     case PROTO_TOKENS:
         answers_tokens(router, replica, &message.any.tokens);
@@ -387,14 +393,6 @@ static void on_frame(struct router *router, const struct router_event *event)
 }
 
 /* ---- requests */
-
-/* A router that starts on a kept view has no contact before the first answer: else a restart would bring back what was
- * revoked. */
-bool router_keys_are_stale(const struct router *router)
-{
-    const uint64_t limit_us = router->config.keys_stale_us;
-    return limit_us != 0 && (router->fresh_us == 0 || router->now_us - router->fresh_us >= limit_us);
-}
 
 static void watch_contact(struct router *router)
 {
@@ -498,10 +496,10 @@ static void on_said(struct router *router, const struct proto_message *said)
         usage_taken(router, &said->any.usage_taken);
     } else if (said->opcode == PROTO_USAGE) {
         asks_answered(router, &said->any.usage);
-    } else if (said->opcode == PROTO_PURSE_ANSWER) {
-        money_answered(router, &said->any.purse_answer);
-    } else if (said->opcode == PROTO_LIMIT_ANSWER) {
-        limits_answered(router, &said->any.limit_answer);
+    } else if (said->opcode == PROTO_PURSE_ANSWER && money_answered(router, &said->any.purse_answer)) {
+        parking_retry_budgets(router);
+    } else if (said->opcode == PROTO_LIMIT_ANSWER && limits_answered(router, &said->any.limit_answer)) {
+        gates_retry_limits(router);
     }
 }
 
@@ -524,7 +522,10 @@ static void on_tick(struct router *router)
     resume_tick(router);
     queue_tick(router);
     money_tick(router);
-    limits_tick(router);
+    parking_retry_budgets(router);
+    if (limits_tick(router)) {
+        gates_retry_limits(router);
+    }
     shared_tick(router);
     ends_tick(router);
     usage_tick(router);
@@ -623,7 +624,7 @@ void router_step(struct router *router, const struct router_event *event, struct
         break;
     }
     ends_sweep(router);
-    if (router->queue_is_due) {
+    if (router->queue.is_due) {
         queue_run(router);
         ends_sweep(router);
     }

@@ -1,4 +1,6 @@
-/* router_answers: what engines say of streams: tokens, an end, or that they don't take one. */
+/* router_answers: see router_answers.h. */
+#include "router/router_answers.h"
+
 #include <inttypes.h>
 #include <math.h>
 #include <string.h>
@@ -7,34 +9,23 @@
 #include "base/log.h"
 #include "router/openai/openai_embeddings.h"
 #include "router/request/spans.h"
-#include "router/router_internal.h"
-
-void answers_observe(struct router *router, struct stream *stream, uint64_t count)
-{
-    if (count == 0) {
-        return;
-    }
-    access_first_token(&stream->request->access, router->now_us);
-    if (stream->last_id_us == 0) {
-        metric_observe(router->metrics.ttft, (double)(router->now_us - stream->request->arrived_us) / 1e6);
-        counts_first_token(router, stream);
-    } else {
-        metric_observe_many(router->metrics.itl, (double)(router->now_us - stream->last_id_us) / 1e6 / (double)count,
-                            count);
-    }
-    stream->last_id_us = router->now_us;
-    stream->heard_us = router->now_us;
-    stream->refused_count = 0;
-    stream->waited_us = 0;
-}
+#include "router/router_counts.h"
+#include "router/router_ends.h"
+#include "router/router_followers.h"
+#include "router/router_hedges.h"
+#include "router/router_money.h"
+#include "router/router_moves.h"
+#include "router/router_overload.h"
+#include "router/router_queue.h"
+#include "router/router_usage.h"
 
 /* Enough of them without harm: if it was a suspect, the others' time has come. */
 static void note_progress(struct router *router, struct stream *stream)
 {
-    if (!stream->harmless && stream->ids.count - stream->ids_at_submit >= STREAM_PROGRESS_TOKENS) {
+    if (!stream->failover.harmless && stream->ids.count - stream->ids_at_submit >= STREAM_PROGRESS_TOKENS) {
         stream_clear(stream);
         fleet_release(&router->fleet, stream);
-        router->queue_is_due = true;
+        router->queue.is_due = true;
     }
 }
 
@@ -111,13 +102,13 @@ static void take_tokens(struct router *router, struct stream *stream, const stru
     }
     usage_ids(router, stream);
     metric_add(router->metrics.tokens, (double)(stream->ids.count - had));
-    answers_observe(router, stream, stream->ids.count - had);
+    counts_ids(router, stream, stream->ids.count - had);
     note_progress(router, stream);
-    shared_spread(router, stream);
+    followers_spread(router, stream);
     if (took == STREAM_GAP) {
         LOG_W("router", "gap", "position=%" PRIu64 " awaited=%zu req=%s", tokens->position, stream->ids.count,
               log_quoted(stream->request->access.id));
-        ends_cancel(router, stream);
+        stream_cancel(stream, router->actions);
         moves_submit_again(router, stream, "gap");
         return;
     }
@@ -125,11 +116,11 @@ static void take_tokens(struct router *router, struct stream *stream, const stru
         ends_write(router, stream);
     }
     if (took == STREAM_STOPPED) {
-        ends_cancel(router, stream);
+        stream_cancel(stream, router->actions);
         stream_move(stream, STREAM_ENDING, router->now_us);
         stream->since_us = router->now_us;
     } else if (!money_goes_on(router, stream)) {
-        ends_cancel(router, stream);
+        stream_cancel(stream, router->actions);
         stream_leave_replica(stream);
         fleet_release(&router->fleet, stream);
         money_park(router, stream);
@@ -154,22 +145,23 @@ void answers_tokens(struct router *router, struct replica *replica, const struct
 /* The replica won't go on with it: somebody else. may_recur: the next one may well do the same. */
 static void turn_away(struct router *router, struct stream *stream, const char *why, bool may_recur)
 {
-    stream->is_retry = may_recur && stream_new_tokens(stream) == 0;
-    if (stream->refused_count < STREAM_REFUSED_MAX) {
-        stream->refused_links[stream->refused_count++] = stream->replica->link;
+    stream->failover.is_retry = may_recur && stream_new_tokens(stream) == 0;
+    if (stream->failover.refused_count < STREAM_REFUSED_MAX) {
+        stream->failover.refused_links[stream->failover.refused_count++] = stream->replica->link;
     }
     moves_submit_again(router, stream, why);
 }
 
 static void finished_by_fault(struct router *router, struct stream *stream, struct bytes detail)
 {
-    if (++stream->faults < STREAM_FAULTS_MAX) {
+    if (++stream->failover.faults < STREAM_FAULTS_MAX) {
         turn_away(router, stream, "fault", true);
         return;
     }
     struct openai_error error;
-    openai_fail(&error, 500, "engine_fault", NULL, "%u engines could not go on with the request: %.*s", stream->faults,
-                (int)MIN_OF(detail.length, 200U), detail.data != NULL ? (const char *)detail.data : "");
+    openai_fail(&error, 500, "engine_fault", NULL, "%u engines could not go on with the request: %.*s",
+                stream->failover.faults, (int)MIN_OF(detail.length, 200U),
+                detail.data != NULL ? (const char *)detail.data : "");
     ends_fail(router, stream, &error);
 }
 
@@ -195,7 +187,7 @@ void answers_finished(struct router *router, struct replica *replica, const stru
     if (stream == NULL || !stream_awaits(stream, replica, message->epoch, message->attempt)) {
         return;
     }
-    if (!stream->cached_known && !stream->prefilled) { /* else it pulled what another one computed for it */
+    if (!stream->cached_known && !stream->copies.prefilled) { /* else it pulled what another one computed for it */
         stream->cached_tokens = MIN_OF(message->cached_tokens, stream->prompt_tokens);
     }
     uint64_t made = stream_new_tokens(stream);
@@ -212,8 +204,8 @@ void answers_finished(struct router *router, struct replica *replica, const stru
         ends_finish(router, stream, "stop", MAX_OF(made, message->completion_tokens));
         break;
     case PROTO_FINISH_LENGTH:
-        if (stream->prefills && made > 0 && made < stream->max_tokens) {
-            stream->prefilled = true;
+        if (stream->copies.prefills && made > 0 && made < stream->max_tokens) {
+            stream->copies.prefilled = true;
             moves_remember_holder(stream);
             spans_move(stream->request->spans, stream->choice, "prefilled", stream->ids.count, router->now_us);
             queue_enter(router, stream);
@@ -251,7 +243,7 @@ void answers_refused(struct router *router, struct replica *replica, const struc
         return;
     }
     if (message->elsewhere) {
-        stream->waited_us += router->now_us - stream->heard_us; /* there, in vain */
+        stream->queue.waited_us += router->now_us - stream->heard_us; /* there, in vain */
         turn_away(router, stream, "refused", bytes_equal(message->status, BYTES_LITERAL("full")));
         return;
     }

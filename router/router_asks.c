@@ -1,14 +1,13 @@
-/* router_asks: what clients ask that only the leading coordinator can answer: what their key has used.
- *
- * The question goes out, and again every half second, since leaders change; after ASK_LIMIT_US without an answer the client
- * gets a 503. ASKS_MAX may be open at once; above that, 503 at once. */
+/* router_asks: see router_asks.h. */
+#include "router/router_asks.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/check.h"
 #include "base/json.h"
 #include "base/mem.h"
-#include "router/router_internal.h"
+#include "router/router_counts.h"
 #include "router/router_replies.h"
 
 enum { ASKS_MAX = 64, ASK_AGAIN_US = 500000, ASK_LIMIT_US = 3000000, HOUR_S = 3600, DEFAULT_HOURS = 30 * 24 };
@@ -23,16 +22,27 @@ struct ask {
     uint64_t since_us, asked_us;
 };
 
+struct asks {
+    struct list list; /* struct ask */
+    size_t count;
+};
+
+void asks_open(struct router *router)
+{
+    router->asks = mem_new(struct asks);
+    list_init(&router->asks->list);
+}
+
 static void forget(struct router *router, struct ask *ask)
 {
     list_remove(&ask->node);
-    router->asks_count--;
+    router->asks->count--;
     mem_free(ask);
 }
 
 static struct ask *find(const struct router *router, uint64_t number)
 {
-    LIST_FOR_EACH (node, &router->asks) {
+    LIST_FOR_EACH (node, &router->asks->list) {
         struct ask *ask = LIST_ENTRY(node, struct ask, node);
         if (ask->number == number) {
             return ask;
@@ -101,7 +111,7 @@ void asks_usage(struct router *router, const struct router_event *event, const s
         replies_refuse(router, event, call, &error);
         return;
     }
-    if (router->asks_count == ASKS_MAX) {
+    if (router->asks->count == ASKS_MAX) {
         openai_unavailable(&error, 1, "Too many questions about usage are open.");
         error.code = "overloaded";
         replies_refuse(router, event, call, &error);
@@ -114,8 +124,8 @@ void asks_usage(struct router *router, const struct router_event *event, const s
     ask->since_us = router->now_us;
     meter_key_id(call->caller.key, ask->key);
     access_begin(&ask->access, event->http, call->caller.tenant->name);
-    list_push_back(&router->asks, &ask->node);
-    router->asks_count++;
+    list_push_back(&router->asks->list, &ask->node);
+    router->asks->count++;
     send_question(router, ask);
 }
 
@@ -177,7 +187,7 @@ void asks_answered(struct router *router, const struct proto_usage *usage)
 
 void asks_tick(struct router *router)
 {
-    LIST_FOR_EACH (node, &router->asks) {
+    LIST_FOR_EACH (node, &router->asks->list) {
         struct ask *ask = LIST_ENTRY(node, struct ask, node);
         if (router->now_us - ask->since_us >= ASK_LIMIT_US) {
             struct openai_error error;
@@ -203,9 +213,10 @@ void asks_client_gone(struct router *router, uint64_t number)
     }
 }
 
-void asks_forget_all(struct router *router)
+void asks_close(struct router *router)
 {
-    LIST_FOR_EACH (node, &router->asks) {
+    LIST_FOR_EACH (node, &router->asks->list) {
         forget(router, LIST_ENTRY(node, struct ask, node));
     }
+    mem_free(router->asks);
 }

@@ -1,14 +1,10 @@
-/* router_copies: KV blocks that are copied to a replica before the streams that will want them.
- *
- * A stream whose replica ends, or only prefills, will go on elsewhere. Until it does, the replica that will have it is
- * asked (kv_fetch) to copy the blocks that are there already, again and again as there are more; what its own events
- * say has come is all that counts here. So the stream goes on where it is while its blocks travel, and stops for a step
- * or two only when it moves. Nothing depends on it: what was not copied is fetched or computed then. */
+/* router_copies: see router_copies.h. */
+#include "router/router_copies.h"
+
 #include <string.h>
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "router/router_internal.h"
 
 enum {
     AGAIN_US = 100000,  /* the copying of what was asked for takes no longer, as a rule */
@@ -29,7 +25,7 @@ void copies_count_coming(struct router *router)
     }
     LIST_FOR_EACH (node, &router->streams) {
         const struct stream *stream = LIST_ENTRY(node, struct stream, node);
-        struct replica *to = fleet_of_link(&router->fleet, stream->ahead.link);
+        struct replica *to = fleet_of_link(&router->fleet, stream->copies.ahead.link);
         if (to != NULL) {
             to->coming++;
         }
@@ -39,7 +35,7 @@ void copies_count_coming(struct router *router)
 /* Where the stream will go on; NULL: nowhere yet. */
 static struct replica *destination(struct router *router, struct stream *stream)
 {
-    struct replica *to = fleet_of_link(&router->fleet, stream->ahead.link);
+    struct replica *to = fleet_of_link(&router->fleet, stream->copies.ahead.link);
     if (to != NULL && replica_open(to)) {
         return to;
     }
@@ -47,7 +43,7 @@ static struct replica *destination(struct router *router, struct stream *stream)
     struct fleet_choice choice;
     need.roles = 1U << PROTO_ROLE_BOTH | 1U << PROTO_ROLE_DECODE;
     to = fleet_pick(&router->fleet, &need, &choice);
-    stream->ahead = (struct stream_ahead){.link = to != NULL ? to->link : 0};
+    stream->copies.ahead = (struct stream_ahead){.link = to != NULL ? to->link : 0};
     if (to != NULL) {
         to->coming++;
     }
@@ -66,7 +62,7 @@ static void ask_to_copy(struct router *router, const struct replica *to, const s
  * leaves when a block has just been filled, if that comes soon. */
 static bool may_leave(const struct router *router, struct stream *stream, size_t there, size_t here)
 {
-    struct stream_ahead *ahead = &stream->ahead;
+    struct stream_ahead *ahead = &stream->copies.ahead;
     const size_t rest = stream->ids.count - 1 - here * PREFIX_BLOCK_TOKENS;
     if (ahead->ready_us == 0 && here + 1 >= there) {
         ahead->ready_us = router->now_us;
@@ -79,7 +75,7 @@ static bool may_leave(const struct router *router, struct stream *stream, size_t
 bool copies_ahead(struct router *router, struct stream *stream)
 {
     const struct replica *from = stream->replica, *to = destination(router, stream);
-    struct stream_ahead *ahead = &stream->ahead;
+    struct stream_ahead *ahead = &stream->copies.ahead;
     const size_t count = MIN_OF((stream->ids.count - 1) / PREFIX_BLOCK_TOKENS, (size_t)BLOCKS_MAX);
     if (to == NULL || count == 0 || memcmp(from->cache_salt, to->cache_salt, sizeof(to->cache_salt)) != 0) {
         return true;
@@ -109,7 +105,7 @@ void copies_follow(struct router *router, struct replica *replica)
 {
     LIST_FOR_EACH (node, &replica->streams) {
         struct stream *stream = LIST_ENTRY(node, struct stream, on_replica);
-        if (stream->prefills && !stream_is_over(stream)) {
+        if (stream->copies.prefills && !stream_is_over(stream)) {
             (void)copies_ahead(router, stream);
         }
     }

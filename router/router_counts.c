@@ -1,10 +1,7 @@
-/* router_counts: what /metrics tells of requests by model, and of streams that moved by reason.
- *
- * A label is never a client's text: a model is one that the view has, or "other". A series begins at 0 with what it is
- * about, so that the first event shows as an increase; those of a model end when the view has lost it. */
+/* router_counts: see router_counts.h. */
+#include "router/router_counts.h"
 
 #include "base/format.h"
-#include "router/router_internal.h"
 
 static const char *const move_reasons[] = {"disconnected", "new_incarnation", "new_epoch", "moved",     "unplaced",
                                            "removed",      "stalled",         "silent",    "forgotten", "draining",
@@ -38,12 +35,6 @@ static struct metric *first_token(const struct router *router, const char *model
                              model);
 }
 
-/* NULL: it counts as "other". */
-static const struct model_words *known(const struct router *router, const char *model)
-{
-    return map_get(&router->models_by_name, bytes_of_text(model));
-}
-
 void counts_begin(const struct router *router)
 {
     for (size_t i = 0; i < COUNT_OF(move_reasons); i++) {
@@ -65,7 +56,7 @@ void counts_model_gone(const struct router *router, const char *model)
 
 void counts_call(const struct router *router, const char *model, unsigned http_status)
 {
-    const struct model_words *its = known(router, model);
+    const struct model_words *its = router_model(router, model);
     metric_add(its != NULL && http_status == 200 ? its->served
                                                  : requests(router, its != NULL ? model : "other", http_status),
                1);
@@ -74,18 +65,61 @@ void counts_call(const struct router *router, const char *model, unsigned http_s
 void counts_submission(const struct router *router, const struct stream *stream)
 {
     if (stream->attempt == 1) {
-        const struct model_words *model = known(router, stream_model(stream));
+        const struct model_words *model = router_model(router, stream_model(stream));
         metric_observe(model != NULL ? model->queued : queued(router, "other"),
-                       (double)(router->now_us - stream->queued_us) / 1e6);
+                       (double)(router->now_us - stream->queue.queued_us) / 1e6);
     }
-    if (stream->resuming) {
-        metric_add(moves(router, stream->left_why), 1);
+    if (stream->failover.resuming) {
+        metric_add(moves(router, stream->failover.left_why), 1);
     }
 }
 
-void counts_first_token(const struct router *router, const struct stream *stream)
+void router_count(struct router *router, unsigned http_status)
 {
-    const struct model_words *model = known(router, stream_model(stream));
+    struct metric *series = http_status == 200 ? router->metrics.served : NULL;
+    if (series == NULL) {
+        char code[8];
+        (void)format_into(code, sizeof(code), "%u", http_status);
+        series =
+            metrics_counter(router->config.metrics, "shoal_requests_total", "requests by HTTP status", "code", code);
+        router->metrics.served = http_status == 200 ? series : router->metrics.served;
+    }
+    metric_add(series, 1);
+}
+
+void router_count_chats(struct router *router, struct model_words *model)
+{
+    if (model->words == NULL) {
+        return;
+    }
+    const struct text_reuse_stats now = text_reuse_stats(model->words->reuse);
+    metric_add(router->metrics.chat_bytes, (double)(now.bytes - model->counted.bytes));
+    metric_add(router->metrics.chat_bytes_reused, (double)(now.bytes_reused - model->counted.bytes_reused));
+    model->counted = now;
+}
+
+static void count_first_token(const struct router *router, const struct stream *stream)
+{
+    const struct model_words *model = router_model(router, stream_model(stream));
     metric_observe(model != NULL ? model->first_token : first_token(router, "other"),
                    (double)(router->now_us - stream->request->arrived_us) / 1e6);
+}
+
+void counts_ids(struct router *router, struct stream *stream, uint64_t count)
+{
+    if (count == 0) {
+        return;
+    }
+    access_first_token(&stream->request->access, router->now_us);
+    if (stream->last_id_us == 0) {
+        metric_observe(router->metrics.ttft, (double)(router->now_us - stream->request->arrived_us) / 1e6);
+        count_first_token(router, stream);
+    } else {
+        metric_observe_many(router->metrics.itl, (double)(router->now_us - stream->last_id_us) / 1e6 / (double)count,
+                            count);
+    }
+    stream->last_id_us = router->now_us;
+    stream->heard_us = router->now_us;
+    stream->failover.refused_count = 0;
+    stream->queue.waited_us = 0;
 }

@@ -1,4 +1,6 @@
-/* router_ends: what clients are told: parts as they come, an answer's end, a request's end. */
+/* router_ends: see router_ends.h. */
+#include "router/router_ends.h"
+
 #include <inttypes.h>
 
 #include "base/check.h"
@@ -7,28 +9,27 @@
 #include "router/openai/openai_embeddings.h"
 #include "router/openai/openai_translate.h"
 #include "router/request/spans.h"
-#include "router/router_internal.h"
+#include "router/router_counts.h"
+#include "router/router_hedges.h"
+#include "router/router_limits.h"
+#include "router/router_money.h"
+#include "router/router_overload.h"
 #include "router/router_replies.h"
+#include "router/router_shared.h"
+#include "router/router_turns.h"
+#include "router/router_usage.h"
 
 enum {
     ENDING_US = 1000000, /* an engine confirms a cancel within a step; don't wait longer for a number */
     PING_US = 10000000
 };
 
-void ends_cancel(struct router *router, const struct stream *stream)
-{
-    if (stream->replica != NULL && stream->replica->state >= REPLICA_ATTACHING) {
-        const struct proto_cancel message = {.stream = stream->number, .attempt = stream->attempt};
-        actions_send(router->actions, stream->replica->link, PROTO_CANCEL, &message);
-    }
-}
-
 /* ---- memory */
 
 static void forget(struct router *router, struct request *request)
 {
-    money_leave(router, request);
-    limits_leave(request);
+    money_free(router, request);
+    limits_free(request);
     for (size_t i = 0; i < request->streams_count; i++) {
         (void)map_remove_u64(&router->streams_by_number, request->streams[i]->number);
     }
@@ -60,7 +61,7 @@ static void leave(struct router *router, struct stream *stream)
     shared_leave(router, stream);
     hedges_drop(router, stream);
     stream_leave_replica(stream);
-    list_remove(&stream->in_queue);
+    list_remove(&stream->queue.node);
     stream_move(stream, STREAM_FINISHED, router->now_us);
     fleet_release(&router->fleet, stream);
 }
@@ -74,9 +75,9 @@ void ends_sweep(struct router *router)
         }
         for (size_t i = 0; i < request->streams_count; i++) {
             struct stream *stream = request->streams[i];
-            queue_charge(router, stream);
+            turns_charge(router, stream);
             if (stream->state != STREAM_FINISHED) {
-                ends_cancel(router, stream);
+                stream_cancel(stream, router->actions);
                 leave(router, stream);
             }
         }
@@ -105,8 +106,10 @@ void ends_all(struct router *router)
 static void tell_spans(struct router *router, const struct request *request, unsigned http_status)
 {
     if (request->spans != NULL) {
+        const struct openai_usage usage = request_usage(request);
         struct router_action *action = actions_open(router->actions, ROUTER_SPANS, request->number);
-        action->spans = spans_write(request->spans, request, http_status, router->now_us, &router->actions->payload);
+        action->spans =
+            spans_write(request->spans, request, &usage, http_status, router->now_us, &router->actions->payload);
         actions_close(router->actions);
     }
 }
@@ -183,8 +186,8 @@ static struct openai_choice choice_of(struct stream *stream, size_t index)
                                   .logprobs = has_scores ? &stream->logprobs : NULL,
                                   .finish = stream->finish,
                                   .stop = stop_matched(stream->stop),
-                                  .is_full =
-                                      stream->max_tokens != stream->request->asked.max_tokens && !stream->lacks_money};
+                                  .is_full = stream->max_tokens != stream->request->asked.max_tokens &&
+                                             !stream->money.is_lacking};
 }
 
 void ends_begin(struct router *router, struct request *request)
@@ -379,8 +382,8 @@ void ends_tick(struct router *router)
             ends_finish(router, stream, "stop", stream_new_tokens(stream));
         } else if (stream->state == STREAM_FOLLOWING && overload_is_over(router, stream, &error)) {
             ends_fail(router, stream, &error);
-        } else if (stream->lacks_money) {
-            continue; /* money_tick ends that */
+        } else if (stream->money.is_lacking) {
+            continue; /* parking_retry_budgets ends that */
         } else if (stream->state == STREAM_PARKED && since_us >= router->config.parked_us) {
             actions_open(router->actions, ROUTER_ABORT, stream->request->number);
             ends_abort(router, stream->request);

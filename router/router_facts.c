@@ -1,14 +1,15 @@
-/* router_facts: what clients ask that needs no engine: how the router is. */
+/* router_facts: see router_facts.h. */
+#include "router/router_facts.h"
+
 #include <inttypes.h>
 #include <math.h>
-#include <stdio.h>
 
-#include "router/router_internal.h"
+#include "router/router_counts.h"
 #include "router/router_replies.h"
 
 void facts_health(struct router *router, const struct router_event *event, const struct api_call *call)
 {
-    if (router_view_index(router) == 0) {
+    if (router->view.now.index == 0) {
         struct openai_error error;
         openai_unavailable(&error, 1, "The router has no view of the cluster yet.");
         replies_refuse(router, event, call, &error);
@@ -17,14 +18,14 @@ void facts_health(struct router *router, const struct router_event *event, const
     struct buf body;
     buf_init(&body, PROTO_FRAME_BYTES_MAX);
     buf_printf(&body, "{\"status\":\"ok\",\"view_index\":%" PRIu64 ",\"replicas_serving\":%zu,\"open_requests\":%zu}",
-               router_view_index(router), fleet_serving(&router->fleet, NULL), router->admit.open);
+               router->view.now.index, fleet_serving(&router->fleet, NULL), router->admit.open);
     replies_ok(router, event, "application/json", &body);
 }
 
 /* Why a balancer should send requests elsewhere; NULL: nothing speaks against this router. */
 static const char *why_not_ready(const struct router *router, const char *model)
 {
-    if (router_view_index(router) == 0) {
+    if (router->view.now.index == 0) {
         return "The router has no view of the cluster yet.";
     }
     if (router->ending && !router->succeeded) {
@@ -34,31 +35,6 @@ static const char *why_not_ready(const struct router *router, const char *model)
         return "The router is out of contact with the cluster's coordinators.";
     }
     return model[0] != 0 && fleet_serving(&router->fleet, model) == 0 ? "No replica of the model is ready." : NULL;
-}
-
-const char *router_lacks(const struct router *router)
-{
-    const struct proto_view *view = router_view(router);
-    if (view->index == 0) {
-        return "it got no view of the cluster";
-    }
-    if (router->fresh_us == 0) {
-        return "no coordinator answers that knows what the others do";
-    }
-    LIST_FOR_EACH (node, &router->models) {
-        if (LIST_ENTRY(node, struct model_words, node)->state == WORDS_LOADING) {
-            return "a model's tokenizer is still being read";
-        }
-    }
-    for (size_t i = 0; i < view->replicas_count; i++) {
-        const struct proto_view_replica *replica = &view->replicas[i];
-        char model[97];
-        (void)snprintf(model, sizeof(model), "%.*s", (int)replica->model.length, (const char *)replica->model.data);
-        if (replica->state == PROTO_REPLICA_READY && fleet_serving(&router->fleet, model) == 0) {
-            return "a model's replicas don't answer";
-        }
-    }
-    return NULL;
 }
 
 void facts_ready(struct router *router, const struct router_event *event, const struct api_call *call)
@@ -110,11 +86,11 @@ static size_t count_streams(struct router *router)
     return waiting;
 }
 
-void router_print_metrics(struct router *router, uint64_t now_us, struct buf *out)
+void facts_print_metrics(struct router *router, uint64_t now_us, struct buf *out)
 {
     metric_set(router->metrics.open, (double)router->admit.open);
     metric_set(router->metrics.serving, (double)fleet_serving(&router->fleet, NULL));
-    metric_set(router->metrics.view_index, (double)router_view_index(router));
+    metric_set(router->metrics.view_index, (double)router->view.now.index);
     metric_set(router->metrics.contact_age,
                router->fresh_us != 0 ? (double)(now_us - router->fresh_us) / 1e6 : INFINITY);
     LIST_FOR_EACH (node, &router->models) {
@@ -136,6 +112,6 @@ void facts_metrics(struct router *router, const struct router_event *event, cons
     }
     struct buf body;
     buf_init(&body, PROTO_FRAME_BYTES_MAX);
-    router_print_metrics(router, router->now_us, &body);
+    facts_print_metrics(router, router->now_us, &body);
     replies_ok(router, event, "text/plain; version=0.0.4", &body);
 }

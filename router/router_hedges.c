@@ -1,13 +1,13 @@
-/* router_hedges: a stream whose replica says nothing for too long is sent to a second one; sched/hedge has the rules.
- *
- * The stream stays where it is, and keeps a note of the other submit. Whoever speaks first has it from then on, and the other
- * one is cancelled; when the first replica is lost, or won't go on, the second has it at once. Nothing is counted before
- * ids are taken, so what the loser computed is on nobody's bill. */
+/* router_hedges: see router_hedges.h. */
+#include "router/router_hedges.h"
+
 #include <string.h>
 
 #include "base/log.h"
+#include "router/request/record.h"
 #include "router/request/spans.h"
-#include "router/router_internal.h"
+#include "router/router_overload.h"
+#include "router/router_shared.h"
 
 static struct metric *count_of(const struct router *router, const char *won)
 {
@@ -50,7 +50,7 @@ static bool is_due(const struct router *router, const struct stream *stream)
 {
     return stream->request->hedges && stream->state == STREAM_SUBMITTED && !stream_is_over(stream) &&
            stream->predicted_s > 0 && stream->hedge.attempt == 0 && stream_new_tokens(stream) == 0 &&
-           !stream->prefills && !stream_is_suspect(stream) &&
+           !stream->copies.prefills && !stream_is_suspect(stream) &&
            hedge_is_due((double)(router->now_us - stream->heard_us) / 1e6, stream->predicted_s);
 }
 
@@ -59,10 +59,10 @@ static struct replica *pick(struct router *router, struct stream *stream, struct
 {
     uint64_t links[STREAM_REFUSED_MAX + 1];
     struct fleet_need need = stream_need(stream);
-    memcpy(links, stream->refused_links, stream->refused_count * sizeof(*links));
-    links[stream->refused_count] = stream->replica->link;
+    memcpy(links, stream->failover.refused_links, stream->failover.refused_count * sizeof(*links));
+    links[stream->failover.refused_count] = stream->replica->link;
     need.not_links = links;
-    need.not_links_count = stream->refused_count + 1;
+    need.not_links_count = stream->failover.refused_count + 1;
     need.roles = 1U << PROTO_ROLE_BOTH | 1U << PROTO_ROLE_DECODE;
     return fleet_pick(&router->fleet, &need, choice);
 }
@@ -70,7 +70,7 @@ static struct replica *pick(struct router *router, struct stream *stream, struct
 static void submit(struct router *router, struct stream *stream, struct replica *replica,
                    const struct fleet_choice *choice)
 {
-    struct resume_note note;
+    struct record_note note;
     struct proto_submit message = stream_submission(stream, choice);
     stream->hedge = (struct stream_hedge){.link = replica->link,
                                           .epoch = replica->epoch,
@@ -83,21 +83,16 @@ static void submit(struct router *router, struct stream *stream, struct replica 
     message.epoch = replica->epoch;
     message.class_id = 0; /* nothing was said yet */
     message.deadline_ms = overload_left_ms(router, stream);
-    resume_describe(stream, &message, &note);
+    record_attach(stream, &message, &note);
     actions_send(router->actions, replica->link, PROTO_SUBMIT, &message);
     buf_free(&note.record);
     LOG_I("router", "hedge", "replica=%s second=%s waited_ms=%llu req=%s", stream->replica->name, replica->name,
           (unsigned long long)((router->now_us - stream->heard_us) / 1000), log_quoted(stream->request->access.id));
 }
 
-static struct model_words *model_of(const struct router *router, const struct stream *stream)
-{
-    return map_get(&router->models_by_name, bytes_of_text(stream_model(stream)));
-}
-
 void hedges_count(const struct router *router, const struct stream *stream)
 {
-    struct model_words *model = stream->request->hedges ? model_of(router, stream) : NULL;
+    struct model_words *model = stream->request->hedges ? router_model(router, stream_model(stream)) : NULL;
     if (model != NULL) {
         hedge_count(&model->hedge);
     }
@@ -108,7 +103,7 @@ void hedges_tick(struct router *router)
 {
     LIST_FOR_EACH (node, &router->streams) {
         struct stream *stream = LIST_ENTRY(node, struct stream, node);
-        struct model_words *model = is_due(router, stream) ? model_of(router, stream) : NULL;
+        struct model_words *model = is_due(router, stream) ? router_model(router, stream_model(stream)) : NULL;
         struct fleet_choice choice;
         if (model == NULL || !retry_may(&model->retry, router->now_us) ||
             !hedge_may(&model->hedge, busy_share(router, model->name))) {
@@ -141,7 +136,7 @@ void hedges_drop(struct router *router, struct stream *stream)
 
 static void change_over(struct router *router, struct stream *stream, struct replica *second)
 {
-    ends_cancel(router, stream);
+    stream_cancel(stream, router->actions);
     spans_move(stream->request->spans, stream->choice, "hedged", stream->ids.count, router->now_us);
     stream_change_replica(stream, second);
     stream->heard_us = router->now_us;
@@ -161,7 +156,7 @@ bool hedges_take_over(struct router *router, struct stream *stream)
         return false;
     }
     change_over(router, stream, second);
-    stream->resuming = stream->is_retry = false;
+    stream->failover.resuming = stream->failover.is_retry = false;
     return true;
 }
 

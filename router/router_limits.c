@@ -1,28 +1,23 @@
-/* router_limits: what tenants and keys may use in a minute, and how many answers they may have at once.
- *
- * A request is let through when its prompts are known, before it costs anything: as one request, with the tokens of its
- * prompts and with all of its answers. What the answers add in tokens counts as it comes, and holds up later requests; no
- * answer that has begun is ever held up. What has surely no room is refused before its text is read.
- *
- * Where this router's share (router/accounting/shares.h) is too small, the request waits for the leading coordinator. Without limits a
- * request has no struct limited, and all of this is one look at that. */
+/* router_limits: see router_limits.h. */
+#include "router/router_limits.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "router/router_internal.h"
 
 struct limited {
     struct shares_hold hold;
     struct request *request;
 };
 
-void limits_free(struct limited *limited)
+void limits_free(struct request *request)
 {
-    CHECK(limited == NULL || (!limited->hold.taken && !limited->hold.waits));
-    mem_free(limited);
+    limits_leave(request);
+    mem_free(request->limited);
+    request->limited = NULL;
 }
 
 void limits_leave(struct request *request)
@@ -151,15 +146,14 @@ static bool tell_reached(const struct shares_fault *fault, struct openai_error *
 
 /* ---- requests */
 
-/* False: whoever asks has no limits. */
-static bool enter(struct router *router, struct request *request, const struct view_caller *caller)
+void limits_admit(struct router *router, struct request *request, const struct view_caller *caller)
 {
     uint64_t of_tenant[LIMIT_KINDS], of_key[LIMIT_KINDS];
     char name[OWNER_NAME_BYTES];
     limits_of_tenant(caller->tenant, of_tenant);
     limits_of_key(caller->key, of_key);
     if ((!has_any(of_tenant) && !has_any(of_key)) || request->asked.wish != OPENAI_WISH_ANSWER) {
-        return false;
+        return;
     }
     struct limited *limited = request->limited = mem_new(struct limited);
     limited->request = request;
@@ -171,61 +165,60 @@ static bool enter(struct router *router, struct request *request, const struct v
         (void)snprintf(name, sizeof(name), "key/%s", request->account.whose.key);
         (void)shares_enter(&router->shares, &limited->hold, name, of_key);
     }
-    return true;
 }
 
-void limits_follow(struct router *router, struct request *request, const struct view_caller *caller)
+static enum gate_verdict refuse(struct router *router, const struct request *request, const struct shares_fault *fault,
+                                struct openai_error *error)
 {
-    (void)enter(router, request, caller);
+    add_headers(router, request);
+    tell_reached(fault, error);
+    return GATE_REFUSE;
 }
 
-bool limits_admit(struct router *router, struct request *request, const struct view_caller *caller,
-                  struct openai_error *error)
+enum gate_verdict limits_gate_early(struct router *router, struct request *request, struct openai_error *error)
 {
     struct shares_fault fault;
-    if (!enter(router, request, caller)) {
-        return true;
+    if (request->limited == NULL) {
+        return GATE_PASS;
     }
     request->limited->hold.needs[LIMIT_REQUESTS] = 1;
-    if (!shares_refuses(&router->shares, &request->limited->hold, router->now_us, &fault)) {
-        return true;
-    }
-    add_headers(router, request);
-    return tell_reached(&fault, error);
+    return shares_refuses(&router->shares, &request->limited->hold, router->now_us, &fault)
+               ? refuse(router, request, &fault, error)
+               : GATE_PASS;
 }
 
-/* False: it waits, or was refused. */
-static bool try_to_take(struct router *router, struct request *request)
+static void count_needs(const struct request *request, uint64_t needs[LIMIT_KINDS])
 {
-    struct shares_fault fault;
-    struct openai_error error;
-    switch (shares_take(&router->shares, &request->limited->hold, router->now_us, &fault)) {
-    case SHARES_TAKEN:
-        add_headers(router, request);
-        return true;
-    case SHARES_REFUSED:
-        add_headers(router, request);
-        tell_reached(&fault, &error);
-        ends_refuse(router, request, &error);
-        return false;
-    case SHARES_WAITS:
-        break;
-    }
-    return false;
-}
-
-bool limits_begin(struct router *router, struct request *request)
-{
-    if (request->limited == NULL) {
-        return true;
-    }
-    uint64_t *needs = request->limited->hold.needs;
-    const bool embeds = request->asked.kind == OPENAI_EMBEDDING;
-    needs[LIMIT_STREAMS] = embeds ? 1 : request->streams_count;
+    needs[LIMIT_STREAMS] = request->asked.kind == OPENAI_EMBEDDING ? 1 : request->streams_count;
     for (size_t i = 0; i < request->streams_count; i += request->asked.best_of) { /* a prompt counts once */
         needs[LIMIT_TOKENS] += request->streams[i]->prompt_tokens;
     }
-    return try_to_take(router, request);
+}
+
+enum gate_verdict limits_gate(struct router *router, struct request *request, struct openai_error *error)
+{
+    struct shares_fault fault;
+    if (request->limited == NULL) {
+        return GATE_PASS;
+    }
+    if (!request->admission.waits) {
+        count_needs(request, request->limited->hold.needs);
+    }
+    switch (shares_take(&router->shares, &request->limited->hold, router->now_us, &fault)) {
+    case SHARES_TAKEN:
+        add_headers(router, request);
+        return GATE_PASS;
+    case SHARES_REFUSED:
+        return refuse(router, request, &fault, error);
+    case SHARES_WAITS:
+        break;
+    }
+    return GATE_WAIT;
+}
+
+struct request *limits_waiter(struct list *node)
+{
+    return CONTAINER_OF(LIST_ENTRY(node, struct shares_hold, node), struct limited, hold)->request;
 }
 
 void limits_count(struct router *router, struct request *request, uint64_t tokens)
@@ -235,33 +228,19 @@ void limits_count(struct router *router, struct request *request, uint64_t token
     }
 }
 
-static void try_all(struct router *router)
+bool limits_tick(struct router *router)
 {
-    LIST_FOR_EACH (node, &router->shares.waiting) {
-        struct shares_hold *hold = LIST_ENTRY(node, struct shares_hold, node);
-        struct request *request = CONTAINER_OF(hold, struct limited, hold)->request;
-        if (request->state == REQUEST_OPEN && try_to_take(router, request)) {
-            requests_let_in(router, request);
-        }
+    if (!router->prepares) {
+        shares_pass(&router->shares, router->now_us);
     }
-}
-
-void limits_tick(struct router *router)
-{
-    if (router->prepares) {
-        return;
-    }
-    shares_pass(&router->shares, router->now_us);
-    try_all(router);
+    return !router->prepares;
 }
 
 /* ---- the leading coordinator */
 
-void limits_answered(struct router *router, const struct proto_limit_answer *answer)
+bool limits_answered(struct router *router, const struct proto_limit_answer *answer)
 {
-    if (shares_answered(&router->shares, answer, router->now_us)) {
-        try_all(router);
-    }
+    return shares_answered(&router->shares, answer, router->now_us);
 }
 
 void limits_ask(struct router *router)

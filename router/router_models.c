@@ -1,9 +1,10 @@
-/* router_models: which models there are for a key, in the caller's dialect. */
+/* router_models: see router_models.h. */
+#include "router/router_models.h"
+
 #include <stdio.h>
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "router/router_internal.h"
 #include "router/router_replies.h"
 
 /* The longest prompt and answer together that a replica takes; 0: none has said it yet. */

@@ -1,12 +1,6 @@
-/* router_money: nothing goes to an engine, and no id is taken from one, that a budget does not cover.
- *
- * A request whose tenant or key has budgets reserves before it is dispatched: its prompts at full price and the first ids of
- * each answer; then more ids whenever half of those are left. An id is paid for when it is taken, before its client gets it.
- * Where the router's purses (router/accounting/wallet.h) have too little, the request waits at most WAIT_US for the leading
- * coordinator: before its first dispatch for all that it needs, then it is refused; in the middle as a stream without an
- * engine, like one whose client does not read, then the answer ends as if it had reached its max_tokens.
- *
- * Without budgets a request has no struct money, and all of this is one look at that. */
+/* router_money: see router_money.h. */
+#include "router/router_money.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -14,7 +8,7 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "router/router_internal.h"
+#include "router/router_shared.h"
 
 enum {
     STEP_TOKENS = 256,
@@ -91,10 +85,11 @@ void money_leave(struct router *router, struct request *request)
     }
 }
 
-void money_free(struct money *money)
+void money_free(struct router *router, struct request *request)
 {
-    CHECK(money == NULL || !money->hold.waits);
-    mem_free(money);
+    money_leave(router, request);
+    mem_free(request->money);
+    request->money = NULL;
 }
 
 /* ---- reserving */
@@ -128,28 +123,19 @@ static bool reserve_first(struct router *router, struct money *money)
     }
     const bool has_money = wallet_reserve(&router->wallet, &money->hold, sum, router->now_us);
     for (size_t i = 0; has_money && i < request->streams_count; i++) {
-        request->streams[i]->covered = first_step(request->streams[i]);
+        request->streams[i]->money.covered = first_step(request->streams[i]);
     }
     return has_money;
-}
-
-bool money_begin(struct router *router, struct request *request)
-{
-    if (request->money == NULL || reserve_first(router, request->money)) {
-        return true;
-    }
-    begin_to_wait(router, request->money);
-    return false;
 }
 
 static uint32_t next_step(const struct stream *stream)
 {
     const bool works = stream_on_replica(stream) || stream->state == STREAM_WAITING ||
-                       stream->state == STREAM_FOLLOWING || stream->lacks_money;
-    return !works || stream->covered >= stream->max_tokens ||
-                   stream->covered - stream_new_tokens(stream) > STEP_TOKENS / 2
+                       stream->state == STREAM_FOLLOWING || stream->money.is_lacking;
+    return !works || stream->money.covered >= stream->max_tokens ||
+                   stream->money.covered - stream_new_tokens(stream) > STEP_TOKENS / 2
                ? 0
-               : MIN_OF(stream->max_tokens - stream->covered, (uint32_t)STEP_TOKENS);
+               : MIN_OF(stream->max_tokens - stream->money.covered, (uint32_t)STEP_TOKENS);
 }
 
 /* For all answers of the request that have half a step or less. */
@@ -164,7 +150,7 @@ static bool reserve_next(struct router *router, struct money *money)
         return false;
     }
     for (size_t i = 0; i < request->streams_count; i++) {
-        request->streams[i]->covered += next_step(request->streams[i]);
+        request->streams[i]->money.covered += next_step(request->streams[i]);
     }
     return true;
 }
@@ -175,8 +161,8 @@ uint64_t money_room(const struct stream *stream)
         return UINT64_MAX;
     }
     /* The last one is for a stop token, which only the end tells of. */
-    const uint64_t used = stream_new_tokens(stream) + (stream->covered < stream->max_tokens);
-    return stream->covered > used ? stream->covered - used : 0;
+    const uint64_t used = stream_new_tokens(stream) + (stream->money.covered < stream->max_tokens);
+    return stream->money.covered > used ? stream->money.covered - used : 0;
 }
 
 bool money_goes_on(struct router *router, struct stream *stream)
@@ -195,7 +181,7 @@ void money_park(struct router *router, struct stream *stream)
 {
     shared_leave(router, stream);
     stream_move(stream, STREAM_PARKED, router->now_us);
-    stream->lacks_money = true;
+    stream->money.is_lacking = true;
     stream->since_us = router->now_us;
     money_rest(router, stream);
     begin_to_wait(router, stream->request->money);
@@ -209,9 +195,9 @@ void money_park(struct router *router, struct stream *stream)
 static void cover_so_far(struct stream *stream)
 {
     const uint64_t more = !stream_is_over(stream) && !embeds(stream->request);
-    stream->covered = stream->request->asked.only_scores
-                          ? stream->max_tokens
-                          : (uint32_t)MIN_OF(stream->output_counted + more, (uint64_t)stream->max_tokens);
+    stream->money.covered = stream->request->asked.only_scores
+                                ? stream->max_tokens
+                                : (uint32_t)MIN_OF(stream->usage.output_counted + more, (uint64_t)stream->max_tokens);
 }
 
 /* What the engines have been given, and was not counted yet. */
@@ -220,10 +206,10 @@ static struct wallet_sum under_way(const struct request *request)
     struct wallet_sum sum = {0};
     for (size_t i = 0; request->is_started && i < request->streams_count; i++) {
         const struct stream *stream = request->streams[i];
-        if (i % request->asked.best_of == 0 && !stream->prompt_counted) {
+        if (i % request->asked.best_of == 0 && !stream->usage.prompt_counted) {
             add_sum(&sum, prompt_sum(request, stream->prompt_tokens));
         }
-        add_sum(&sum, output_sum(request, stream->covered - stream->output_counted));
+        add_sum(&sum, output_sum(request, stream->money.covered - stream->usage.output_counted));
     }
     return sum;
 }
@@ -290,7 +276,8 @@ void money_spend_output(struct router *router, struct request *request, uint64_t
 
 uint64_t money_bound(const struct stream *stream, uint64_t completion_tokens)
 {
-    return stream->request->money != NULL ? MIN_OF(completion_tokens, (uint64_t)stream->covered) : completion_tokens;
+    return stream->request->money != NULL ? MIN_OF(completion_tokens, (uint64_t)stream->money.covered)
+                                          : completion_tokens;
 }
 
 void money_rest(struct router *router, struct stream *stream)
@@ -298,8 +285,8 @@ void money_rest(struct router *router, struct stream *stream)
     struct request *request = stream->request;
     if (request->money != NULL) {
         wallet_return(&router->wallet, &request->money->hold,
-                      output_sum(request, stream->covered - stream->output_counted));
-        stream->covered = (uint32_t)stream->output_counted;
+                      output_sum(request, stream->money.covered - stream->usage.output_counted));
+        stream->money.covered = (uint32_t)stream->usage.output_counted;
     }
 }
 
@@ -352,114 +339,90 @@ static void say_used_up(const struct router *router, const struct request *reque
     error->retry_after_s = end_s > now_s ? (unsigned)MIN_OF(end_s - now_s, (uint64_t)UINT32_MAX) : 1;
 }
 
-static void refuse(struct router *router, struct request *request, enum wallet_lack lack,
-                   const struct wallet_fault *fault)
+static void say_why(const struct router *router, const struct request *request, enum wallet_lack lack,
+                    const struct wallet_fault *fault, struct openai_error *error)
 {
-    struct openai_error error;
     char name[160];
     name_budget(name, sizeof(name), fault);
     switch (lack) {
     case WALLET_LACKS_ALL:
-        say_used_up(router, request, fault, name, &error);
+        say_used_up(router, request, fault, name, error);
         break;
     case WALLET_LACKS_SOME:
         openai_fail(
-            &error, 429, "insufficient_quota", NULL,
+            error, 429, "insufficient_quota", NULL,
             "What is left of the %s is reserved by requests under way, or held by routers that can't be reached.",
             name);
-        error.retry_after_s = ROUTER_RETRY_AFTER_S;
+        error->retry_after_s = ROUTER_RETRY_AFTER_S;
         break;
     case WALLET_LACKS_ANSWER:
-        openai_unavailable(&error, ROUTER_RETRY_AFTER_S,
+        openai_unavailable(error, ROUTER_RETRY_AFTER_S,
                            "The router has used up its share of the budget, and no leading coordinator answers.");
-        error.code = "budget_unavailable";
+        error->code = "budget_unavailable";
         break;
     case WALLET_LACKS_ROOM:
-        openai_unavailable(&error, ROUTER_RETRY_AFTER_S, "The router has no room for the %s beside %d others.", name,
+        openai_unavailable(error, ROUTER_RETRY_AFTER_S, "The router has no room for the %s beside %d others.", name,
                            WALLET_PURSES_MAX);
-        error.code = "budget_unavailable";
+        error->code = "budget_unavailable";
         break;
     }
-    if (error.http_status == 429) {
-        error.type = "insufficient_quota"; /* as the public API has it */
-    }
-    ends_refuse(router, request, &error);
-}
-
-/* Its answers that stand still go on, or end. */
-static void go_on(struct router *router, struct request *request, bool has_money)
-{
-    for (size_t i = 0; i < request->streams_count && request->state == REQUEST_OPEN; i++) {
-        struct stream *stream = request->streams[i];
-        if (!stream->lacks_money || stream->state != STREAM_PARKED) {
-            continue;
-        }
-        if (!has_money) {
-            metric_add(router->metrics.unpaid, 1);
-            LOG_I("router", "budget_ended", "position=%zu req=%s", stream->ids.count, log_quoted(request->access.id));
-            ends_finish(router, stream, "length", stream_new_tokens(stream));
-            continue;
-        }
-        stream->lacks_money = false;
-        if (request->is_full) { /* it waits for its client from here on */
-            stream->since_us = router->now_us;
-            money_rest(router, stream);
-        } else {
-            queue_enter(router, stream);
-        }
+    if (error->http_status == 429) {
+        error->type = "insufficient_quota"; /* as the public API has it */
     }
 }
 
-static void try_again(struct router *router, struct money *money)
+/* The money is still not there. */
+static enum gate_verdict wait_or_refuse(const struct router *router, const struct money *money,
+                                        struct openai_error *error)
 {
-    struct request *request = money->request;
-    if (!request->is_started && reserve_first(router, money)) {
-        requests_start(router, request);
-        return;
-    }
-    if (request->is_started && reserve_next(router, money)) {
-        go_on(router, request, true);
-        return;
-    }
     struct wallet_fault fault;
     const enum wallet_lack lack = wallet_why(&router->wallet, &money->hold, &fault);
-    const bool has_waited = money->waited_us >= WAIT_US || lack == WALLET_LACKS_ALL || lack == WALLET_LACKS_ROOM;
-    if (has_waited && request->is_started) {
-        go_on(router, request, false);
-    } else if (has_waited) {
-        refuse(router, request, lack, &fault);
+    if (money->waited_us < WAIT_US && lack != WALLET_LACKS_ALL && lack != WALLET_LACKS_ROOM) {
+        return GATE_WAIT;
     }
+    say_why(router, money->request, lack, &fault, error);
+    return GATE_REFUSE;
 }
 
-static void try_all(struct router *router)
+enum gate_verdict money_gate(struct router *router, struct request *request, struct openai_error *error)
 {
-    LIST_FOR_EACH (node, &router->wallet.waiting) {
-        struct wallet_hold *hold = LIST_ENTRY(node, struct wallet_hold, node);
-        struct money *money = CONTAINER_OF(hold, struct money, hold);
-        if (money->request->state == REQUEST_OPEN) {
-            try_again(router, money);
-        }
+    if (request->money == NULL || reserve_first(router, request->money)) {
+        return GATE_PASS;
     }
+    if (request->admission.waits) {
+        return wait_or_refuse(router, request->money, error);
+    }
+    begin_to_wait(router, request->money);
+    return GATE_WAIT;
+}
+
+enum gate_verdict money_retry(struct router *router, struct request *request)
+{
+    struct openai_error unused; /* an answer that has begun ends without an error */
+    return reserve_next(router, request->money) ? GATE_PASS : wait_or_refuse(router, request->money, &unused);
+}
+
+struct request *money_waiter(struct list *node)
+{
+    return CONTAINER_OF(LIST_ENTRY(node, struct wallet_hold, node), struct money, hold)->request;
 }
 
 void money_tick(struct router *router)
 {
     LIST_FOR_EACH (node, &router->wallet.waiting) {
-        struct wallet_hold *hold = LIST_ENTRY(node, struct wallet_hold, node);
-        struct money *money = CONTAINER_OF(hold, struct money, hold);
+        struct money *money = money_waiter(node)->money;
         money->waited_us += MIN_OF(router->now_us - money->looked_us, (uint64_t)TICK_US_MAX);
         money->looked_us = router->now_us;
     }
-    try_all(router);
 }
 
 /* ---- the leading coordinator */
 
-void money_answered(struct router *router, const struct proto_purse_answer *answer)
+bool money_answered(struct router *router, const struct proto_purse_answer *answer)
 {
     const bool was_released = router->wallet.is_released;
     if (!bytes_equal(answer->ledger, wallet_ledger(&router->wallet))) {
-        return; /* one that was released */
+        return false; /* one that was released */
     }
     wallet_take(&router->wallet, answer);
     if (router->wallet.is_released && !was_released) {
@@ -471,7 +434,7 @@ void money_answered(struct router *router, const struct proto_purse_answer *answ
             }
         }
     }
-    try_all(router);
+    return true;
 }
 
 void money_ask(struct router *router)

@@ -1,4 +1,6 @@
-/* router_moves: streams that leave their replica: because it is lost, ends, forgot them, or won't go on with them. */
+/* router_moves: see router_moves.h. */
+#include "router/router_moves.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -6,7 +8,10 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "router/request/spans.h"
-#include "router/router_internal.h"
+#include "router/router_copies.h"
+#include "router/router_ends.h"
+#include "router/router_hedges.h"
+#include "router/router_queue.h"
 
 enum { FORGOTTEN_US = 2000000, UNCOUNTED_US = 10000000 };
 
@@ -15,11 +20,12 @@ enum { FORGOTTEN_US = 2000000, UNCOUNTED_US = 10000000 };
 void moves_remember_holder(struct stream *stream)
 {
     const struct replica *replica = stream->replica;
-    stream->holder_blocks =
+    stream->copies.holder_blocks =
         stream->ids.count > stream->ids_at_submit
             ? (stream->ids.count - 1) / PREFIX_BLOCK_TOKENS
             : replica_blocks(replica, &stream->chain, stream->ids.data, stream->ids.count, stream->request->cache_key);
-    snprintf(stream->holder, sizeof(stream->holder), "%s", stream->holder_blocks > 0 ? replica->name : "");
+    snprintf(stream->copies.holder, sizeof(stream->copies.holder), "%s",
+             stream->copies.holder_blocks > 0 ? replica->name : "");
 }
 
 static void log_move(const struct stream *stream, const char *why)
@@ -31,8 +37,8 @@ static void log_move(const struct stream *stream, const char *why)
 static void leave_for(const struct router *router, struct stream *stream, const char *why)
 {
     spans_move(stream->request->spans, stream->choice, why, stream->ids.count, router->now_us);
-    stream->resuming = true;
-    stream->left_why = why;
+    stream->failover.resuming = true;
+    stream->failover.left_why = why;
 }
 
 void moves_submit_again(struct router *router, struct stream *stream, const char *why)
@@ -54,11 +60,11 @@ static bool move_on(struct router *router, struct stream *stream, const char *wh
         return false;
     }
     log_move(stream, why);
-    ends_cancel(router, stream);
+    stream_cancel(stream, router->actions);
     leave_for(router, stream, why);
     stream_leave_replica(stream);
     stream_move(stream, STREAM_WAITING, router->now_us);
-    stream->counted_us = router->now_us;
+    stream->queue.counted_us = router->now_us;
     queue_submit(router, stream, to, &choice);
     return true;
 }
@@ -79,12 +85,12 @@ void moves_replica_lost(void *context, struct replica *replica, const char *why)
         if (stream_is_over(stream)) {
             continue;
         }
-        ends_cancel(router, stream); /* it may only be slow: what it still makes would be dropped */
+        stream_cancel(stream, router->actions); /* it may only be slow: what it still makes would be dropped */
         if (stream->state == STREAM_ENDING) {
             ends_finish(router, stream, "stop", stream_new_tokens(stream));
             continue;
         }
-        stream->deaths += death;
+        stream->failover.deaths += death;
         leave_for(router, stream, why);
         fleet_release(&router->fleet, stream);
         queue_enter(router, stream);
@@ -97,7 +103,7 @@ static void leave_silent(struct router *router, struct stream *stream)
     const bool stalled = stream->replica->stalled; /* which the stream may have caused */
     if (!stream_is_suspect(stream) && fleet_takes(&router->fleet, stream_model(stream), false) &&
         move_on(router, stream, stalled ? "stalled" : "silent")) {
-        stream->deaths += stalled;
+        stream->failover.deaths += stalled;
     }
 }
 
@@ -125,7 +131,7 @@ static void tick_stream(struct router *router, struct stream *stream)
             moves_remember_holder(stream); /* it lends until its streams have moved */
             (void)move_on(router, stream, "draining");
         }
-    } else if (stream->prefills) {
+    } else if (stream->copies.prefills) {
         (void)copies_ahead(router, stream);
     }
 }

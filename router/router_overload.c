@@ -1,20 +1,12 @@
-/* router_overload: who is sent away because too many wait already, and when to come again.
- *
- * A request that would wait for a place for longer than it may is refused when its model and its tenant are known, before
- * its text is encoded. Its wait follows from those who go before it, which are its tenant's own above all (sched/fair),
- * and from how quickly places become free (sched/pace). As long as nobody waits, nobody is refused. */
+/* router_overload: see router_overload.h. */
+#include "router/router_overload.h"
+
 #include <string.h>
 
 #include "base/check.h"
-#include "router/router_internal.h"
 
 /* Of the time that a request may wait: a prediction errs, and it would be worse to wait in vain. */
 #define WAIT_SHARE 0.75
-
-static struct model_words *model_of(const struct router *router, const struct request *request)
-{
-    return map_get(&router->models_by_name, bytes_of_text(request->model));
-}
 
 static void note(const struct router *router, struct model_words *model, size_t waiting)
 {
@@ -24,7 +16,7 @@ static void note(const struct router *router, struct model_words *model, size_t 
 
 void overload_enter(struct router *router, const struct stream *stream)
 {
-    struct model_words *model = model_of(router, stream->request);
+    struct model_words *model = router_model(router, stream_model(stream));
     if (model != NULL) {
         note(router, model, model->waiting + 1);
     }
@@ -32,7 +24,7 @@ void overload_enter(struct router *router, const struct stream *stream)
 
 void overload_placed(struct router *router, const struct stream *stream)
 {
-    struct model_words *model = model_of(router, stream->request);
+    struct model_words *model = router_model(router, stream_model(stream));
     if (model != NULL && model->waiting > 0) {
         note(router, model, model->waiting - 1);
     }
@@ -40,7 +32,7 @@ void overload_placed(struct router *router, const struct stream *stream)
 
 void overload_left(struct router *router, const struct stream *stream)
 {
-    struct model_words *model = model_of(router, stream->request);
+    struct model_words *model = router_model(router, stream_model(stream));
     if (model != NULL && stream->replica != NULL) {
         pace_freed(&model->pace, router->now_us);
     }
@@ -51,8 +43,8 @@ void overload_tick(struct router *router)
     LIST_FOR_EACH (node, &router->models) {
         LIST_ENTRY(node, struct model_words, node)->waiting = 0;
     }
-    LIST_FOR_EACH (node, &router->queue) {
-        struct model_words *model = model_of(router, LIST_ENTRY(node, struct stream, in_queue)->request);
+    LIST_FOR_EACH (node, &router->queue.streams) {
+        struct model_words *model = router_model(router, stream_model(LIST_ENTRY(node, struct stream, queue.node)));
         if (model != NULL) {
             model->waiting++;
         }
@@ -71,11 +63,11 @@ static uint64_t count_before(const struct router *router, const struct model_wor
 {
     const double turn = fair_next(&model->turns[request->class], load_u64le(request->cache_key));
     uint64_t behind = 0;
-    for (const struct list *node = router->queue.prev; node != &router->queue; node = node->prev) {
-        const struct stream *stream = LIST_ENTRY(node, struct stream, in_queue);
+    for (const struct list *node = router->queue.streams.prev; node != &router->queue.streams; node = node->prev) {
+        const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
         const enum fair_class class = stream->request->class;
-        if (stream_new_tokens(stream) > 0 || stream->is_lifted || class < request->class ||
-            (class == request->class && stream->turn <= turn)) {
+        if (stream_new_tokens(stream) > 0 || stream->queue.is_lifted || class < request->class ||
+            (class == request->class && stream->queue.turn <= turn)) {
             break;
         }
         behind += strcmp(stream_model(stream), model->name) == 0;
@@ -89,25 +81,25 @@ static double wait_s(const struct model_words *model, uint64_t before)
     return model->waiting > 0 ? pace_wait_s(&model->pace, before) : 0;
 }
 
-bool overload_refuses(struct router *router, const struct request *request, struct openai_error *error)
+enum gate_verdict overload_gate(struct router *router, struct request *request, struct openai_error *error)
 {
     const uint64_t left_us =
         request->until_us != 0 ? request->until_us - MIN_OF(router->now_us, request->until_us) : router->config.wait_us;
     const double limit_s = MIN_OF(WAIT_SHARE * (double)router->config.wait_us, (double)left_us) / 1e6;
-    struct model_words *model = model_of(router, request);
+    struct model_words *model = router_model(router, request->model);
     if (model == NULL || request->asked.wish != OPENAI_WISH_ANSWER || wait_s(model, model->waiting) <= limit_s) {
-        return false;
+        return GATE_PASS;
     }
     const double its_s = wait_s(model, count_before(router, model, request));
     if (its_s <= limit_s) {
-        return false;
+        return GATE_PASS;
     }
     openai_unavailable(error, pace_again_s(&model->pace, its_s - limit_s, router->now_us),
                        "The model `%s` has too much to do: the request would wait for %.0f s. Try again after the time "
                        "that Retry-After says.",
                        request->model, its_s);
     error->code = "overloaded";
-    return true;
+    return GATE_REFUSE;
 }
 
 unsigned overload_again_s(struct router *router)
@@ -137,24 +129,18 @@ static bool only_waits(const struct request *request)
     return true;
 }
 
-bool overload_gives_way(struct router *router, enum fair_class class)
+struct request *overload_victim(const struct router *router, enum fair_class class)
 {
-    for (const struct list *node = router->queue.prev; node != &router->queue; node = node->prev) {
-        const struct stream *stream = LIST_ENTRY(node, struct stream, in_queue);
-        if (stream_new_tokens(stream) > 0 || stream->is_lifted || stream->request->class <= class) {
-            return false; /* and so are all before it */
+    for (const struct list *node = router->queue.streams.prev; node != &router->queue.streams; node = node->prev) {
+        const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
+        if (stream_new_tokens(stream) > 0 || stream->queue.is_lifted || stream->request->class <= class) {
+            return NULL; /* and so are all before it */
         }
         if (only_waits(stream->request)) {
-            struct openai_error error;
-            openai_unavailable(&error, overload_again_s(router),
-                               "The router is full, and gave the request's place to one of a higher tier.");
-            error.code = "overloaded";
-            ends_refuse(router, stream->request, &error);
-            ends_sweep(router);
-            return true;
+            return stream->request;
         }
     }
-    return false;
+    return NULL;
 }
 
 /* ---- clients that wait no longer than they say */
@@ -188,7 +174,7 @@ bool overload_is_too_late(struct router *router, const struct stream *stream, co
                           struct openai_error *error)
 {
     const uint64_t left_ms = overload_left_ms(router, stream);
-    struct model_words *model = model_of(router, stream->request);
+    struct model_words *model = router_model(router, stream_model(stream));
     if (left_ms == 0 || model == NULL || choice->is_guess || choice->first_s * 1e3 <= (double)left_ms) {
         return false;
     }

@@ -2,6 +2,7 @@
 #include "router/router_replies.h"
 
 #include "base/format.h"
+#include "router/router_counts.h"
 
 void replies_ok(struct router *router, const struct router_event *event, const char *content_type, struct buf *body)
 {

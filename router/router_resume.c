@@ -1,11 +1,6 @@
-/* router_resume: a client is back whose router is gone, or whose connection broke: its answer goes on here.
- *
- *   GET /v1/streams/ID ──▶ every engine is asked for its streams (stream_ask; the engine's side is sched/keep)
- *     └─ found ──▶ a request of what the last router knew (router/request/record) ──▶ the ids so far make the same events again,
- *                  of which the client gets those that it lacks ──▶ its streams are submitted like any others
- *
- * The last router has counted what it took from engines, before its client heard of it; so nothing is counted here that an
- * engine had sent. What was on its way to a router that died is counted by nobody. See docs/internals/streams.md. */
+/* router_resume: see router_resume.h. */
+#include "router/router_resume.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -14,82 +9,22 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "router/request/record.h"
-#include "router/router_internal.h"
+#include "router/request/resume_state.h"
+#include "router/router_ends.h"
+#include "router/router_gates.h"
+#include "router/router_limits.h"
+#include "router/router_money.h"
+#include "router/router_overload.h"
+#include "router/router_queue.h"
 #include "router/router_replies.h"
+#include "router/router_usage.h"
 
 enum {
-    NAME_BYTES = 16,
     SUBMIT_BYTES_MAX = 64 << 20,
     ANSWER_US = 500000, /* an engine that has not answered by then does not count */
     COME_US = 3000000,  /* those that this router has yet to reach */
     WORDS_US = 10000000 /* the model's texts */
 };
-
-/* One of the answers, as an engine kept it. */
-struct found {
-    bool is_there;
-    struct arena memory;
-    struct proto_submit submit; /* in it, like */
-    uint32_t *made;             /* [made_count], what came behind its ids */
-    size_t made_count;
-    uint64_t cached_told;
-    uint64_t attempt, class_id;
-    char replica[129];
-};
-
-struct resume_ask {
-    uint64_t link;
-    bool is_answered;
-};
-
-struct resume {
-    uint8_t names[EVENT_IDS_CHOICES_MAX][NAME_BYTES];
-    bool is_wrong; /* what the client says that it has was never sent */
-    struct resume_ask *asks;
-    size_t asks_count, asks_capacity;
-    struct found found[EVENT_IDS_CHOICES_MAX];
-    uint64_t told[EVENT_IDS_CHOICES_MAX]; /* new tokens that are counted */
-    struct record_stream record;          /* once request->record is there */
-};
-
-void resume_free(struct resume *resume)
-{
-    for (size_t i = 0; resume != NULL && i < EVENT_IDS_CHOICES_MAX; i++) {
-        arena_free(&resume->found[i].memory);
-    }
-    if (resume != NULL) {
-        mem_free(resume->asks);
-    }
-    mem_free(resume);
-}
-
-/* ---- what engines keep */
-
-/* Only who has the tenant's secret and the answer's id can ask for the stream. */
-static void name_stream(const struct request *request, uint64_t choice, uint8_t out[NAME_BYTES])
-{
-    uint8_t hash[CRYPTO_HASH_BYTES], number = (uint8_t)choice;
-    const struct bytes parts[] = {BYTES_LITERAL("kept stream"), bytes_of_text(request->answer_id),
-                                  bytes_of(&number, 1)};
-    crypto_blake2b(hash, bytes_of(request->tenant_secret, sizeof(request->tenant_secret)), parts, COUNT_OF(parts));
-    memcpy(out, hash, NAME_BYTES);
-}
-
-void resume_describe(struct stream *stream, struct proto_submit *submit, struct resume_note *note)
-{
-    struct request *request = stream->request;
-    buf_init(&note->record, PROTO_FRAME_BYTES_MAX);
-    if ((stream->replica->features & PROTO_FEATURE_KEEPS) == 0 || !record_is_wanted(request) ||
-        (!request->events.is_on && request->head_sent) || !record_write(stream, &note->record)) {
-        return;
-    }
-    if (!request->events.is_on) {
-        event_ids_begin(&request->events, request->answer_id, request->tenant_secret, request->streams_count);
-    }
-    name_stream(request, stream->choice, note->name);
-    submit->keep = bytes_of(note->name, sizeof(note->name));
-    submit->record = buf_bytes(&note->record);
-}
 
 /* ---- who has it? */
 
@@ -160,7 +95,7 @@ static bool awaits_engines(const struct router *router)
     return false;
 }
 
-static struct found *first_found(struct resume *resume)
+static struct resume_found *first_found(struct resume *resume)
 {
     size_t i = 0;
     while (i < EVENT_IDS_CHOICES_MAX && !resume->found[i].is_there) {
@@ -183,12 +118,12 @@ static bool settle(struct router *router, struct request *request, const struct 
     request->model[entry->name.length] = '\0';
     meter_admit(&request->account, caller, entry);
     money_admit(request, caller);
-    limits_follow(router, request, caller);
+    limits_admit(router, request, caller);
     prefix_cache_key(request->cache_key, request->tenant_secret, request->model);
     return true;
 }
 
-static void open_streams(struct router *router, struct request *request, const struct found *first,
+static void open_streams(struct router *router, struct request *request, const struct resume_found *first,
                          const struct record_stream *record)
 {
     struct ids prompt;
@@ -246,13 +181,13 @@ static void take_ahead(struct router *router, struct stream *stream, const uint3
         if (ended != NULL) {
             ends_finish(router, stream, ended, stream_new_tokens(stream));
         } else if (!money_goes_on(router, stream)) {
-            list_remove(&stream->in_queue);
+            list_remove(&stream->queue.node);
             money_park(router, stream);
         }
     }
 }
 
-static void go_on(struct router *router, struct stream *stream, const struct found *found, uint64_t told)
+static void go_on(struct router *router, struct stream *stream, const struct resume_found *found, uint64_t told)
 {
     const struct proto_submit *submit = &found->submit;
     const size_t known = found->is_there ? submit->ids_count - submit->prompt_tokens : 0;
@@ -263,11 +198,11 @@ static void go_on(struct router *router, struct stream *stream, const struct fou
         memcpy(ids + known, found->made, found->made_count * sizeof(*ids));
         stream->attempt = (uint32_t)found->attempt;
         stream->class_id = found->class_id;
-        (void)snprintf(stream->holder, sizeof(stream->holder), "%s", found->replica);
-        stream->holder_blocks = (submit->prompt_tokens + count - 1) / PREFIX_BLOCK_TOKENS;
+        (void)snprintf(stream->copies.holder, sizeof(stream->copies.holder), "%s", found->replica);
+        stream->copies.holder_blocks = (submit->prompt_tokens + count - 1) / PREFIX_BLOCK_TOKENS;
     }
-    stream->output_counted = told;
-    stream->covered = (uint32_t)told;
+    stream->usage.output_counted = told;
+    stream->money.covered = (uint32_t)told;
     const size_t replayed = MIN_OF(count, replayed_tokens(stream, told));
     bool goes_on = true;
     for (size_t i = 0; i < replayed && goes_on; i++) {
@@ -294,13 +229,13 @@ static bool take_counted(struct request *request, const struct record_stream *re
     for (size_t i = 0; i < request->streams_count; i++) {
         const uint64_t had = request->events.had[i].tokens;
         resume->told[i] = MIN_OF(MAX_OF(resume->told[i], had), (uint64_t)request->streams[i]->max_tokens);
-        first->prompt_counted = first->prompt_counted || resume->told[i] > 0;
+        first->usage.prompt_counted = first->usage.prompt_counted || resume->told[i] > 0;
         cached_told = cached_told != 0 ? cached_told : resume->found[i].cached_told;
     }
-    first->prompt_known = cached_told > 0;
-    first->prompt_cached = cached_told > 0 ? MIN_OF(cached_told - 1, (uint64_t)first->prompt_tokens) : 0;
-    request->account.is_known = first->prompt_counted;
-    return first->prompt_counted;
+    first->usage.prompt_known = cached_told > 0;
+    first->usage.prompt_cached = cached_told > 0 ? MIN_OF(cached_told - 1, (uint64_t)first->prompt_tokens) : 0;
+    request->account.is_known = first->usage.prompt_counted;
+    return first->usage.prompt_counted;
 }
 
 static void start(struct router *router, struct request *request, const struct record_stream *record)
@@ -311,8 +246,8 @@ static void start(struct router *router, struct request *request, const struct r
           log_quoted(request->access.id));
     metric_add(router->metrics.taken_over, 1);
     request->state = REQUEST_OPEN;
-    if (!take_counted(request, record)) { /* nobody has heard a word of it */
-        requests_let_in(router, request);
+    if (!take_counted(request, record)) {              /* nobody has heard a word of it */
+        gates_enter(router, request, GATE_LIMITS + 1); /* the last router has taken it that far */
         return;
     }
     request->is_started = true;
@@ -325,7 +260,7 @@ static void start(struct router *router, struct request *request, const struct r
 /* The request as the last router had it. False: it is over. */
 static bool restore(struct router *router, struct request *request, const struct view_caller *caller)
 {
-    const struct found *first = first_found(request->resume);
+    const struct resume_found *first = first_found(request->resume);
     struct record_stream *record = &request->resume->record;
     if (request->record != NULL) {
         return true;
@@ -346,7 +281,7 @@ static bool restore(struct router *router, struct request *request, const struct
 static void begin(struct router *router, struct request *request)
 {
     const struct record_stream *record = &request->resume->record;
-    const struct model_words *model = map_get(&router->models_by_name, bytes_of_text(request->model));
+    const struct model_words *model = router_model(router, request->model);
     struct openai_error error;
     if (model != NULL && model->state == WORDS_LOADING && router->now_us - request->arrived_us < WORDS_US) {
         return; /* this router has only just begun */
@@ -420,7 +355,8 @@ void resume_tick(struct router *router)
 static void take_found(struct resume *resume, size_t choice, const struct replica *replica,
                        const struct proto_stream_kept *message)
 {
-    struct found *found = &resume->found[choice], other = {.is_there = true, .cached_told = message->cached_told};
+    struct resume_found *found = &resume->found[choice],
+                        other = {.is_there = true, .cached_told = message->cached_told};
     struct proto_message submit;
     struct error error;
     arena_init(&other.memory, SUBMIT_BYTES_MAX);
@@ -457,7 +393,7 @@ void resume_kept(struct router *router, const struct replica *replica, const str
         return;
     }
     for (size_t i = 0; i < EVENT_IDS_CHOICES_MAX; i++) {
-        if (bytes_equal(message->name, bytes_of(request->resume->names[i], NAME_BYTES))) {
+        if (bytes_equal(message->name, bytes_of(request->resume->names[i], RECORD_NAME_BYTES))) {
             take_found(request->resume, i, replica, message);
         }
     }
@@ -513,7 +449,7 @@ void resume_receive(struct router *router, const struct router_event *event, con
     resume->is_wrong =
         event->http->last_event_id.length > 0 && !event_ids_read(&request->events, event->http->last_event_id);
     for (size_t i = 0; i < EVENT_IDS_CHOICES_MAX; i++) {
-        name_stream(request, i, resume->names[i]);
+        record_name(request, i, resume->names[i]);
     }
     ask_engines(router, request, call->caller.key); /* whoever answers makes it go on, or the next tick */
 }

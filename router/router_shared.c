@@ -1,38 +1,14 @@
-/* router_shared: what was answered is not computed again, and what is being computed is not computed twice.
- *
- *   a stream is ready for an engine
- *     ├─ its answer is kept ────────────▶ it gets the ids at once                                   hit
- *     ├─ an equal stream is under way ──▶ FOLLOWING: it gets the ids that are there, then each      shared
- *     │                                   one as it comes
- *     └─ neither ───────────────────────▶ it goes to an engine, and leads those who come meanwhile  miss
- *
- * This is for models whose entry says so, and for streams that have only one answer: temperature 0, a seed, or an
- * embedding. The key is a hash, under the tenant's secret, of all that an engine is asked (stream_question), so a new field
- * of the submit is part of it from the start.
- *
- * Followers depend on nobody. When the leader goes before it has finished, for whatever reason, the first follower takes its
- * place: it goes to an engine with the ids that it has, like a stream whose engine died. A follower does the same when the
- * ids end too early for it, because the other one had a lower max_tokens or another stop string. */
+/* router_shared: see router_shared.h. */
+#include "router/router_shared.h"
+
 #include <string.h>
 
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "router/router_internal.h"
 
 enum { PASS_US = 1000000 };
-
-/* Equal streams that are under way. */
-struct flight {
-    struct list node; /* nobody leads: in router->flights_left */
-    uint8_t key[STREAM_SHARED_KEY_BYTES];
-    struct stream *leader; /* NULL: it left */
-    struct list followers; /* struct stream, by shared.in_flight */
-    /* What the last leader went through: a follower would only repeat it. */
-    unsigned deaths, faults;
-    uint64_t waited_us;
-};
 
 static struct metric *count_of(const struct router *router, const char *from)
 {
@@ -42,9 +18,9 @@ static struct metric *count_of(const struct router *router, const char *from)
 
 void shared_open(struct router *router)
 {
-    kept_init(&router->kept, router->config.kept_bytes_max);
-    map_init(&router->flights, router->config.requests_max + OPENAI_CHOICES_MAX);
-    list_init(&router->flights_left);
+    kept_init(&router->shared.kept, router->config.kept_bytes_max);
+    map_init(&router->shared.flights, router->config.requests_max + OPENAI_CHOICES_MAX);
+    list_init(&router->shared.flights_left);
     (void)count_of(router, "hit");
     (void)count_of(router, "shared");
     (void)count_of(router, "miss");
@@ -52,7 +28,7 @@ void shared_open(struct router *router)
 
 static void free_flight(struct router *router, struct flight *flight)
 {
-    (void)map_remove(&router->flights, bytes_of(flight->key, sizeof(flight->key)));
+    (void)map_remove(&router->shared.flights, bytes_of(flight->key, sizeof(flight->key)));
     list_remove(&flight->node);
     mem_free(flight);
 }
@@ -61,11 +37,11 @@ void shared_close(struct router *router)
 {
     struct bytes key;
     void *flight;
-    for (size_t at = 0; map_next(&router->flights, &at, &key, &flight);) {
+    for (size_t at = 0; map_next(&router->shared.flights, &at, &key, &flight);) {
         mem_free(flight);
     }
-    map_free(&router->flights);
-    kept_free(&router->kept);
+    map_free(&router->shared.flights);
+    kept_free(&router->shared.kept);
 }
 
 /* ---- what may be shared */
@@ -91,7 +67,7 @@ static bool write_key(const struct stream *stream, uint8_t out[STREAM_SHARED_KEY
     }
     buf_init(&text, PROTO_FRAME_BYTES_MAX);
     const bool fits = proto_encode(&text, PROTO_SUBMIT, &question, &error) == STATUS_OK;
-    store_u64le(words, request->words_number);
+    store_u64le(words, request->shared.words_number);
     const struct bytes parts[] = {BYTES_LITERAL("kept answer"), bytes_of(words, sizeof(words)), buf_bytes(&text)};
     crypto_blake2b(out, bytes_of(request->tenant_secret, sizeof(request->tenant_secret)), parts, COUNT_OF(parts));
     out[KEPT_KEY_BYTES] = (uint8_t)request->class; /* nobody waits behind a lower class */
@@ -122,41 +98,40 @@ static bool is_current(const struct router *router, const struct stream *stream,
     return false;
 }
 
-/* The kept answer, if it is long enough for the stream; else NULL. */
-static const struct kept_answer *find_answer(const struct router *router, const struct stream *stream)
+const struct kept_answer *shared_find_answer(const struct router *router, const struct stream *stream)
 {
-    const struct kept_answer *answer = kept_find(&router->kept, stream->shared.key, router->now_us);
+    const struct kept_answer *answer = kept_find(&router->shared.kept, stream->shared.key, router->now_us);
     const bool is_enough =
         answer != NULL && (answer->is_whole || answer->vector_length > 0 || answer->ids_count >= stream->max_tokens ||
                            answer->stops == mark_stops(&stream->request->asked));
     return is_enough && is_current(router, stream, answer) ? answer : NULL;
 }
 
-static struct flight *flight_of(const struct router *router, const struct stream *stream)
+struct flight *shared_flight_of(const struct router *router, const struct stream *stream)
 {
-    return map_get(&router->flights, bytes_of(stream->shared.key, sizeof(stream->shared.key)));
+    return map_get(&router->shared.flights, bytes_of(stream->shared.key, sizeof(stream->shared.key)));
 }
 
 /* Only a stream of its own can be taken up again by its events' ids, and only that has a new answer. */
-static bool takes_others(const struct request *request)
+bool shared_takes_others(const struct request *request)
 {
-    return !request->wants_new && !request->events.is_told;
+    return !request->shared.wants_new && !request->events.is_told;
 }
 
 void shared_begin(struct router *router, struct request *request)
 {
     bool computes = false, waits = false;
-    if (request->keep_s == 0 || router->kept.bytes_max == 0) {
+    if (request->shared.keep_s == 0 || router->shared.kept.bytes_max == 0) {
         return;
     }
     for (size_t i = 0; i < request->streams_count; i++) {
         struct stream *stream = request->streams[i];
         stream->shared.is_on =
-            !request->wants_no_copy && has_one_answer(stream) && write_key(stream, stream->shared.key);
-        const bool takes = stream->shared.is_on && takes_others(request);
-        const bool is_kept = takes && find_answer(router, stream) != NULL;
+            !request->shared.wants_no_copy && has_one_answer(stream) && write_key(stream, stream->shared.key);
+        const bool takes = stream->shared.is_on && shared_takes_others(request);
+        const bool is_kept = takes && shared_find_answer(router, stream) != NULL;
         waits = waits || !is_kept;
-        computes = computes || (!is_kept && (!takes || flight_of(router, stream) == NULL));
+        computes = computes || (!is_kept && (!takes || shared_flight_of(router, stream) == NULL));
     }
     const char *from = computes ? "miss" : waits ? "shared" : "hit";
     metric_add(count_of(router, from), 1);
@@ -165,112 +140,16 @@ void shared_begin(struct router *router, struct request *request)
     actions_close(router->actions);
 }
 
-/* ---- ids that were not computed for the stream */
+/* ---- leaders */
 
-static void write_parts(struct router *router, struct stream *stream)
-{
-    if (stream->request->asked.stream && (stream->parts.count > 0 || !stream->begun)) {
-        ends_write(router, stream);
-    }
-}
-
-static void note_class(struct stream *stream, uint64_t class_id)
-{
-    struct openai_answer *answer = &stream->request->answer;
-    stream->class_id = stream->class_id != 0 ? stream->class_id : class_id;
-    answer->class_id = answer->class_id != 0 ? answer->class_id : class_id;
-}
-
-/* It costs what it would with its whole prompt in the prefix cache. */
-static void note_cached(struct stream *stream)
-{
-    if (!stream->cached_known) {
-        stream->cached_tokens = stream->prompt_tokens;
-        stream->cached_known = true;
-    }
-}
-
-/* All new ids of the answer so far; the stream takes those that it lacks. False: it is over, or parked. */
-static bool give(struct router *router, struct stream *stream, const uint32_t *ids, size_t count)
-{
-    enum stream_took took = STREAM_TOOK;
-    bool goes_on = true;
-    while (goes_on && stream_new_tokens(stream) < count) {
-        const size_t had = stream_new_tokens(stream);
-        const size_t room = (size_t)MIN_OF(count - had, money_room(stream));
-        note_cached(stream);
-        took = stream_take(stream, stream->ids.count, ids + had, room);
-        usage_ids(router, stream);
-        answers_observe(router, stream, stream_new_tokens(stream) - had);
-        goes_on = took == STREAM_TOOK && stream_new_tokens(stream) > had && stream_ended_by_ids(stream) == NULL &&
-                  money_goes_on(router, stream);
-    }
-    const char *ended = took == STREAM_STOPPED ? "stop" : stream_ended_by_ids(stream);
-    if (ended != NULL) {
-        ends_finish(router, stream, ended, stream_new_tokens(stream));
-        return false;
-    }
-    write_parts(router, stream);
-    if (!money_goes_on(router, stream)) {
-        money_park(router, stream);
-        return false;
-    }
-    return true;
-}
-
-/* False: it needs an engine all the same. */
-static bool serve(struct router *router, struct stream *stream, const struct kept_answer *answer)
-{
-    note_class(stream, answer->class_id);
-    memcpy(stream->shared.salt, answer->salt, sizeof(answer->salt));
-    if (answer->vector_length > 0) {
-        note_cached(stream);
-        stream->vector = mem_dup(answer->vector, answer->vector_length * sizeof(*answer->vector));
-        stream->vector_length = answer->vector_length;
-        ends_finish(router, stream, "stop", 0);
-        return true;
-    }
-    const bool is_whole = answer->is_whole;
-    const uint64_t completion_tokens = answer->completion_tokens;
-    if (!give(router, stream, answer->ids, answer->ids_count)) {
-        return true;
-    }
-    if (is_whole) {
-        ends_finish(router, stream, "stop", MAX_OF(stream_new_tokens(stream), completion_tokens));
-    }
-    return is_whole;
-}
-
-/* ---- streams that follow */
-
-static void catch_up(struct router *router, struct stream *stream, const struct stream *leader)
-{
-    if (stream_is_over(stream) || stream_new_tokens(leader) == 0) {
-        return;
-    }
-    note_class(stream, leader->class_id);
-    memcpy(stream->shared.salt, leader->shared.salt, sizeof(leader->shared.salt));
-    stream->shared.is_mixed = stream->shared.is_mixed || leader->shared.is_mixed;
-    (void)give(router, stream, leader->ids.data + leader->prompt_tokens, stream_new_tokens(leader));
-}
-
-static void follow(struct router *router, struct stream *stream, struct flight *flight)
-{
-    stream_move(stream, STREAM_FOLLOWING, router->now_us);
-    stream->since_us = router->now_us;
-    stream->shared.flight = flight;
-    list_push_back(&flight->followers, &stream->shared.in_flight);
-    catch_up(router, stream, flight->leader);
-}
-
-static void lead(struct router *router, struct stream *stream, struct flight *flight)
+void shared_lead(struct router *router, struct stream *stream, struct flight *flight)
 {
     if (flight == NULL) {
         flight = mem_new(struct flight);
         list_init(&flight->node);
         list_init(&flight->followers);
         memcpy(flight->key, stream->shared.key, sizeof(flight->key));
-        CHECK(map_put(&router->flights, bytes_of(flight->key, sizeof(flight->key)), flight) == STATUS_OK);
+        CHECK(map_put(&router->shared.flights, bytes_of(flight->key, sizeof(flight->key)), flight) == STATUS_OK);
     }
     flight->leader = stream;
     stream->shared.flight = flight;
@@ -282,28 +161,6 @@ const struct stream *shared_source(const struct stream *stream)
     return flight != NULL && flight->leader != NULL ? flight->leader : stream;
 }
 
-bool shared_serves(struct router *router, struct stream *stream)
-{
-    if (!stream->shared.is_on || stream->shared.flight != NULL) { /* it leads, and has lost its engine */
-        return false;
-    }
-    struct flight *flight = flight_of(router, stream);
-    if (takes_others(stream->request)) {
-        const struct kept_answer *answer = find_answer(router, stream);
-        if (answer != NULL && serve(router, stream, answer)) {
-            return true;
-        }
-        if (flight != NULL && flight->leader != NULL) {
-            follow(router, stream, flight);
-            return true;
-        }
-    }
-    if (flight == NULL || flight->leader == NULL) {
-        lead(router, stream, flight);
-    }
-    return false;
-}
-
 void shared_placed(struct stream *stream)
 {
     struct stream_shared *shared = &stream->shared;
@@ -312,17 +169,6 @@ void shared_placed(struct stream *stream)
         memcpy(shared->salt, salt, sizeof(shared->salt));
     } else if (memcmp(shared->salt, salt, sizeof(shared->salt)) != 0) {
         shared->is_mixed = true;
-    }
-}
-
-void shared_spread(struct router *router, const struct stream *leader)
-{
-    const struct flight *flight = leader->shared.flight;
-    if (flight == NULL) {
-        return;
-    }
-    LIST_FOR_EACH (node, &flight->followers) {
-        catch_up(router, LIST_ENTRY(node, struct stream, shared.in_flight), leader);
     }
 }
 
@@ -346,8 +192,8 @@ void shared_keep(struct router *router, const struct stream *stream, const char 
         answer.ids_count = 0;
     }
     memcpy(answer.salt, stream->shared.salt, sizeof(answer.salt));
-    kept_put(&router->kept, stream->shared.key, request->cache_key, &answer,
-             router->now_us + request->keep_s * 1000000);
+    kept_put(&router->shared.kept, stream->shared.key, request->cache_key, &answer,
+             router->now_us + request->shared.keep_s * 1000000);
 }
 
 void shared_leave(struct router *router, struct stream *stream)
@@ -366,27 +212,27 @@ void shared_leave(struct router *router, struct stream *stream)
         return;
     }
     flight->leader = NULL;
-    flight->deaths = stream->deaths;
-    flight->faults = stream->faults;
-    flight->waited_us = stream->waited_us;
+    flight->deaths = stream->failover.deaths;
+    flight->faults = stream->failover.faults;
+    flight->waited_us = stream->queue.waited_us;
     list_remove(&flight->node);
-    list_push_back(&router->flights_left, &flight->node);
-    router->queue_is_due = true;
+    list_push_back(&router->shared.flights_left, &flight->node);
+    router->queue.is_due = true;
 }
 
 /* What would have happened to it, had it not followed. */
 static void inherit(const struct router *router, struct stream *stream, const struct flight *flight)
 {
-    stream->deaths = MAX_OF(stream->deaths, flight->deaths);
-    stream->faults = MAX_OF(stream->faults, flight->faults);
-    stream->waited_us = MAX_OF(stream->waited_us, MIN_OF(flight->waited_us, router->now_us - stream->since_us));
+    stream->failover.deaths = MAX_OF(stream->failover.deaths, flight->deaths);
+    stream->failover.faults = MAX_OF(stream->failover.faults, flight->faults);
+    stream->queue.waited_us =
+        MAX_OF(stream->queue.waited_us, MIN_OF(flight->waited_us, router->now_us - stream->since_us));
 }
 
-/* A loop, not a recursion: thousands may follow each other into the same fault. */
-void shared_run(struct router *router)
+struct stream *shared_next_leader(struct router *router)
 {
-    while (!list_empty(&router->flights_left)) {
-        struct flight *flight = LIST_ENTRY(list_first(&router->flights_left), struct flight, node);
+    while (!list_empty(&router->shared.flights_left)) {
+        struct flight *flight = LIST_ENTRY(list_first(&router->shared.flights_left), struct flight, node);
         if (flight->leader != NULL) {
             list_remove(&flight->node);
         } else if (list_empty(&flight->followers)) {
@@ -397,17 +243,18 @@ void shared_run(struct router *router)
             next->shared.flight = NULL;
             if (!stream_is_over(next)) {
                 inherit(router, next, flight);
-                queue_enter(router, next);
+                return next;
             }
         }
     }
+    return NULL;
 }
 
 void shared_tick(struct router *router)
 {
-    if (router->now_us - router->kept_us >= PASS_US) {
-        router->kept_us = router->now_us;
-        kept_pass(&router->kept, router->now_us);
-        metric_set(router->metrics.kept_bytes, (double)router->kept.bytes);
+    if (router->now_us - router->shared.kept_us >= PASS_US) {
+        router->shared.kept_us = router->now_us;
+        kept_pass(&router->shared.kept, router->now_us);
+        metric_set(router->metrics.kept_bytes, (double)router->shared.kept.bytes);
     }
 }

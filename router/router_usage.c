@@ -1,11 +1,10 @@
-/* router_usage: what requests used, on its way into the meter, and from there to the leading coordinator.
- *
- * Everything is counted as it is taken from an engine, before its client hears of it, and adds up to what the answer's
- * usage says: a prompt counts once, with the first id of any of its answers; ids as they come; the end adds what only the
- * engine knew of. What ends before its first id costs nothing. Budgets are charged first, then the bill is written. */
+/* router_usage: see router_usage.h. */
+#include "router/router_usage.h"
+
 #include "base/check.h"
 #include "base/log.h"
-#include "router/router_internal.h"
+#include "router/router_limits.h"
+#include "router/router_money.h"
 
 static uint64_t hour_of(const struct router *router, const struct request *request)
 {
@@ -18,27 +17,27 @@ static void count_prompt(struct router *router, struct stream *stream)
     struct request *request = stream->request;
     struct stream *first = /* asked for each token: the usual way reads no other memory */
         stream->choice == 0 ? stream : request->streams[stream->choice - stream->choice % request->asked.best_of];
-    if (first->prompt_counted) {
+    if (first->usage.prompt_counted) {
         return;
     }
-    first->prompt_counted = true;
-    first->prompt_known = stream->cached_known;
-    first->prompt_cached = MIN_OF(stream->cached_tokens, stream->prompt_tokens);
-    money_spend_prompt(router, request, stream->prompt_tokens, first->prompt_cached);
+    first->usage.prompt_counted = true;
+    first->usage.prompt_known = stream->cached_known;
+    first->usage.prompt_cached = MIN_OF(stream->cached_tokens, stream->prompt_tokens);
+    money_spend_prompt(router, request, stream->prompt_tokens, first->usage.prompt_cached);
     meter_input(&router->meter, &request->account, hour_of(router, request), stream->prompt_tokens,
-                first->prompt_cached);
+                first->usage.prompt_cached);
 }
 
 /* Of the answer, so many new ids have come altogether. What another router has counted of it is in output_counted. */
 static void count_output(struct router *router, struct stream *stream, uint64_t total)
 {
-    if (total <= stream->output_counted) {
+    if (total <= stream->usage.output_counted) {
         return;
     }
     count_prompt(router, stream);
     if (!stream->request->asked.only_scores) {
-        const uint64_t count = total - stream->output_counted;
-        stream->output_counted = total;
+        const uint64_t count = total - stream->usage.output_counted;
+        stream->usage.output_counted = total;
         money_spend_output(router, stream->request, count);
         limits_count(router, stream->request, count);
         meter_output(&router->meter, &stream->request->account, hour_of(router, stream->request), count);

@@ -1,20 +1,20 @@
 /* dialects: see dialects.h. */
 #include "router/dialects/dialects.h"
 
-#include "base/check.h"
 #include "router/anthropic/anthropic_dialect.h"
 #include "router/openai/openai_dialect.h"
 #include "router/responses/responses_dialect.h"
 
-static const struct dialect *const dialects[] = {
+const struct dialect *const dialects[] = {
     &openai_dialect,
     &responses_dialect,
     &anthropic_dialect,
+    NULL,
 };
 
 const struct dialect_endpoint *dialects_find_endpoint(struct bytes path)
 {
-    for (size_t i = 0; i < COUNT_OF(dialects); i++) {
+    for (size_t i = 0; dialects[i] != NULL; i++) {
         for (size_t j = 0; j < dialects[i]->endpoints_count; j++) {
             const struct dialect_endpoint *endpoint = &dialects[i]->endpoints[j];
             if (bytes_equal(path, bytes_of_text(endpoint->path))) {
@@ -27,7 +27,7 @@ const struct dialect_endpoint *dialects_find_endpoint(struct bytes path)
 
 const struct dialect_endpoint *dialects_find_record(uint64_t record_kind)
 {
-    for (size_t i = 0; i < COUNT_OF(dialects); i++) {
+    for (size_t i = 0; dialects[i] != NULL; i++) {
         for (size_t j = 0; j < dialects[i]->endpoints_count; j++) {
             const struct dialect_endpoint *endpoint = &dialects[i]->endpoints[j];
             if (endpoint->is_resumable && endpoint->record_kind == record_kind) {
@@ -40,7 +40,7 @@ const struct dialect_endpoint *dialects_find_record(uint64_t record_kind)
 
 const struct dialect *dialects_guess(const struct api_http *http, struct bytes path)
 {
-    for (size_t i = 0; i < COUNT_OF(dialects); i++) {
+    for (size_t i = 0; dialects[i] != NULL; i++) {
         if (dialects[i]->claims != NULL && dialects[i]->claims(http, path)) {
             return dialects[i];
         }

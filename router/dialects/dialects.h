@@ -7,6 +7,8 @@
 #include "base/bytes.h"
 #include "router/openai/dialect.h"
 
+extern const struct dialect *const dialects[]; /* NULL ends it */
+
 /* NULL: no dialect has it. */
 const struct dialect_endpoint *dialects_find_endpoint(struct bytes path);
 const struct dialect_endpoint *dialects_find_record(uint64_t record_kind);

@@ -4,13 +4,15 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/crypto.h"
 #include "base/mem.h"
 #include "router/dialects/dialects.h"
 #include "router/openai/openai_tier.h"
 
 enum { RECORD_BYTES_MAX = (1 << 20) + (32 << 10), MEMORY_BYTES_MAX = 4 << 20 };
 
-bool record_is_wanted(const struct request *request)
+/* Can another router go on with the request's answer? Streams only, of one prompt that isn't echoed. */
+static bool is_wanted(const struct request *request)
 {
     const struct openai_request *asked = &request->asked;
     return asked->stream && request->endpoint->is_resumable && !asked->echo && !asked->only_scores &&
@@ -21,10 +23,13 @@ bool record_is_wanted(const struct request *request)
 static uint64_t cached_told(const struct request *request)
 {
     const struct stream *first = request->streams[0];
-    return !first->prompt_counted ? 0 : 1 + (first->prompt_known ? first->prompt_cached : first->cached_tokens);
+    return !first->usage.prompt_counted
+               ? 0
+               : 1 + (first->usage.prompt_known ? first->usage.prompt_cached : first->cached_tokens);
 }
 
-bool record_write(const struct stream *stream, struct buf *out)
+/* False: it is too long, and nobody will. */
+static bool write_record(const struct stream *stream, struct buf *out)
 {
     const struct request *request = stream->request;
     const struct openai_request *asked = &request->asked;
@@ -76,6 +81,32 @@ bool record_write(const struct stream *stream, struct buf *out)
     buf_free(&repeated);
     mem_free(tools);
     return fits;
+}
+
+/* Only who has the tenant's secret and the answer's id can ask for the stream. */
+void record_name(const struct request *request, uint64_t choice, uint8_t out[RECORD_NAME_BYTES])
+{
+    uint8_t hash[CRYPTO_HASH_BYTES], number = (uint8_t)choice;
+    const struct bytes parts[] = {BYTES_LITERAL("kept stream"), bytes_of_text(request->answer_id),
+                                  bytes_of(&number, 1)};
+    crypto_blake2b(hash, bytes_of(request->tenant_secret, sizeof(request->tenant_secret)), parts, COUNT_OF(parts));
+    memcpy(out, hash, RECORD_NAME_BYTES);
+}
+
+void record_attach(struct stream *stream, struct proto_submit *submit, struct record_note *note)
+{
+    struct request *request = stream->request;
+    buf_init(&note->record, PROTO_FRAME_BYTES_MAX);
+    if ((stream->replica->features & PROTO_FEATURE_KEEPS) == 0 || !is_wanted(request) ||
+        (!request->events.is_on && request->head_sent) || !write_record(stream, &note->record)) {
+        return;
+    }
+    if (!request->events.is_on) {
+        event_ids_begin(&request->events, request->answer_id, request->tenant_secret, request->streams_count);
+    }
+    record_name(request, stream->choice, note->name);
+    submit->keep = bytes_of(note->name, sizeof(note->name));
+    submit->record = buf_bytes(&note->record);
 }
 
 /* ---- and back */

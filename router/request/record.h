@@ -12,10 +12,18 @@
 #include "proto/proto.h"
 #include "router/request/stream.h"
 
-/* Can another router go on with the request's answer? Streams only, of one prompt that isn't echoed. */
-bool record_is_wanted(const struct request *request);
-/* False: it is too long, and nobody will. */
-bool record_write(const struct stream *stream, struct buf *out);
+enum { RECORD_NAME_BYTES = 16 };
+
+struct record_note {
+    struct buf record;
+    uint8_t name[RECORD_NAME_BYTES];
+};
+
+/* The name under which engines keep one of the request's streams. */
+void record_name(const struct request *request, uint64_t choice, uint8_t out[RECORD_NAME_BYTES]);
+/* Adds the stream's record to the submit, where another router can go on with it and its replica's engine keeps it for
+ * one. The note must outlive the submit; the caller frees note->record. */
+void record_attach(struct stream *stream, struct proto_submit *submit, struct record_note *note);
 
 /* What belongs to a stream, and not to its request. */
 struct record_stream {

@@ -7,6 +7,7 @@
 #include "base/arena.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "router/request/resume_state.h"
 #include "router/request/spans.h"
 #include "router/request/stream.h"
 
@@ -29,7 +30,7 @@ static void close_answer(struct openai_answer *answer)
 
 void request_free(struct request *request)
 {
-    CHECK(!request->working);
+    CHECK(!request->working && request->money == NULL && request->limited == NULL);
     list_remove(&request->node);
     for (size_t i = 0; i < request->streams_count; i++) {
         stream_free(request->streams[i]);
@@ -39,8 +40,6 @@ void request_free(struct request *request)
     close_answer(&request->answer);
     bound_free(&request->bound);
     text_model_drop(request->words);
-    money_free(request->money);
-    limits_free(request->limited);
     resume_free(request->resume);
     spans_free(request->spans);
     if (request->record != NULL) {
@@ -94,8 +93,8 @@ struct openai_usage request_usage(const struct request *request)
         const struct stream *stream = request->streams[i];
         if (i % candidates == 0) { /* a prompt counts once */
             usage.prompt_tokens += stream->prompt_tokens;
-            usage.cached_tokens +=
-                stream->prompt_known ? stream->prompt_cached : MIN_OF(stream->cached_tokens, stream->prompt_tokens);
+            usage.cached_tokens += stream->usage.prompt_known ? stream->usage.prompt_cached
+                                                              : MIN_OF(stream->cached_tokens, stream->prompt_tokens);
         }
         usage.completion_tokens += stream->completion_tokens;
         usage.reasoning_tokens += stream->reasoning_tokens;

@@ -28,6 +28,8 @@
 #include "router/openai/text_model.h"
 #include "router/request/access.h"
 #include "router/request/event_ids.h"
+#include "router/request/gate.h"
+#include "router/request/shared_state.h"
 
 struct stream;
 struct spans;
@@ -63,11 +65,8 @@ struct request {
     size_t admitted;   /* with so many streams */
     int64_t wall_s;
     bool hedges; /* its model's entry says that its streams may be sent twice */
-    /* router_shared.c: */
-    uint64_t keep_s;       /* how long its model's answers are kept; 0: they are not */
-    bool wants_no_copy;    /* its client said no-store: it neither gets a kept answer nor leaves one, */
-    bool wants_new;        /* or no-cache: it leaves one */
-    uint64_t words_number; /* of its words: the model's files are others when this is */
+    struct admission admission;
+    struct request_shared shared;
     uint64_t seed;
     uint8_t tenant_secret[32];
     uint8_t key_hash[32]; /* whose models it may use */
@@ -84,12 +83,9 @@ struct request {
     bool is_started;     /* they were let go to engines */
 };
 
-void money_free(struct money *money);      /* NULL: nothing */
-void limits_free(struct limited *limited); /* likewise */
-void resume_free(struct resume *resume);   /* likewise */
-
 struct request *request_new(uint64_t number, uint64_t now_us);
-void request_free(struct request *request); /* nobody works on it, and its streams are on no replica */
+void request_free(
+    struct request *request); /* nobody works on it, it has no money or limits, and its streams are on no replica */
 /* An answer of that endpoint, whose answer_id and access are there; in place of an earlier one. */
 void request_begin_answer(struct request *request, const struct dialect_endpoint *endpoint, uint64_t created_s);
 /* How its answers are to be read: calls, thoughts. Its words are there. */

@@ -283,16 +283,15 @@ static void write_asked(struct buf *out, const struct spans *spans)
     write_real(out, "gen_ai.request.top_p", spans->top_p);
 }
 
-static void write_usage(struct buf *out, const struct request *request)
+static void write_usage(struct buf *out, const struct openai_usage *usage)
 {
-    const struct openai_usage usage = request_usage(request);
-    write_integer(out, "gen_ai.usage.input_tokens", usage.prompt_tokens);
-    write_integer(out, "gen_ai.usage.output_tokens", usage.completion_tokens);
-    if (usage.cached_tokens > 0) {
-        write_integer(out, "gen_ai.usage.cache_read.input_tokens", usage.cached_tokens);
+    write_integer(out, "gen_ai.usage.input_tokens", usage->prompt_tokens);
+    write_integer(out, "gen_ai.usage.output_tokens", usage->completion_tokens);
+    if (usage->cached_tokens > 0) {
+        write_integer(out, "gen_ai.usage.cache_read.input_tokens", usage->cached_tokens);
     }
-    if (usage.reasoning_tokens > 0) {
-        write_integer(out, "gen_ai.usage.reasoning.output_tokens", usage.reasoning_tokens);
+    if (usage->reasoning_tokens > 0) {
+        write_integer(out, "gen_ai.usage.reasoning.output_tokens", usage->reasoning_tokens);
     }
 }
 
@@ -303,11 +302,12 @@ static const char *operation_of(const struct request *request)
                                         [OPENAI_EMBEDDING] = "embeddings",
                                         [OPENAI_TOKENIZE] = "tokenize",
                                         [OPENAI_DETOKENIZE] = "detokenize"};
-    CHECK((size_t)request->answer.kind < COUNT_OF(names)); /* the others are answered as chats */
+    CHECK((size_t)request->answer.kind < COUNT_OF(names));
     return names[request->answer.kind];
 }
 
-static void write_facts(struct buf *out, const struct spans *spans, const struct request *request, unsigned http_status)
+static void write_facts(struct buf *out, const struct spans *spans, const struct request *request,
+                        const struct openai_usage *usage, unsigned http_status)
 {
     const struct access *access = &request->access;
     write_text(out, "gen_ai.operation.name", operation_of(request));
@@ -318,7 +318,7 @@ static void write_facts(struct buf *out, const struct spans *spans, const struct
     }
     if (request->streams_count > 0) {
         write_asked(out, spans);
-        write_usage(out, request);
+        write_usage(out, usage);
         write_finishes(out, request);
     }
     if (access->first_us != 0 && spans->stream) {
@@ -338,8 +338,8 @@ static void write_facts(struct buf *out, const struct spans *spans, const struct
     }
 }
 
-size_t spans_write(const struct spans *spans, const struct request *request, unsigned http_status, uint64_t now_us,
-                   struct buf *out)
+size_t spans_write(const struct spans *spans, const struct request *request, const struct openai_usage *usage,
+                   unsigned http_status, uint64_t now_us, struct buf *out)
 {
     const struct trace_context *trace = &request->access.trace;
     const struct bytes own = trace_context_span(trace);
@@ -353,7 +353,7 @@ size_t spans_write(const struct spans *spans, const struct request *request, uns
         json_write_text(out, trace->state);
     }
     write_times(out, spans, spans->now_us, now_us);
-    write_facts(out, spans, request, http_status);
+    write_facts(out, spans, request, usage, http_status);
     buf_append_text(out, "],\"events\":[");
     write_moves(out, spans, request);
     buf_append_u8(out, ']');

@@ -38,6 +38,7 @@ enum span_part {
 };
 
 struct openai_request;
+struct openai_usage;
 struct request;
 struct spans;
 
@@ -55,7 +56,7 @@ void spans_waited(struct spans *spans, size_t choice, uint64_t waited_us, uint64
 void spans_move(struct spans *spans, size_t choice, const char *why, size_t ids_count, uint64_t now_us);
 
 /* As OTLP has them in JSON: objects with commas between; returns how many. The request is over. */
-size_t spans_write(const struct spans *spans, const struct request *request, unsigned http_status, uint64_t now_us,
-                   struct buf *out);
+size_t spans_write(const struct spans *spans, const struct request *request, const struct openai_usage *usage,
+                   unsigned http_status, uint64_t now_us, struct buf *out);
 
 #endif

@@ -10,14 +10,6 @@
 
 enum { STREAM_TEXT_BYTES_MAX = 64 << 20, PRIORITY_HIGHEST = 4 /* of new streams */ };
 
-static const char *const state_names[] = {"new",       "waiting", "following", "submitted",
-                                          "streaming", "parked",  "ending",    "finished"};
-
-const char *stream_state_name(enum stream_state state)
-{
-    return state_names[state];
-}
-
 void stream_move(struct stream *stream, enum stream_state to, uint64_t now_us)
 {
     enum { END = 1U << STREAM_FINISHED };
@@ -48,7 +40,7 @@ struct stream *stream_new(struct request *request, size_t choice, struct ids *pr
     enum { CHOICE_SHIFT = 48 }; /* requests' numbers stay below */
     struct stream *stream = mem_new(struct stream);
     list_init(&stream->node);
-    list_init(&stream->in_queue);
+    list_init(&stream->queue.node);
     list_init(&stream->on_replica);
     list_init(&stream->shared.in_flight);
     stream->request = request;
@@ -69,7 +61,7 @@ void stream_free(struct stream *stream)
 {
     CHECK(stream->replica == NULL);
     list_remove(&stream->node);
-    list_remove(&stream->in_queue);
+    list_remove(&stream->queue.node);
     list_remove(&stream->shared.in_flight);
     ids_free(&stream->ids);
     route_chain_free(&stream->chain);
@@ -100,7 +92,7 @@ static void enter(struct stream *stream, struct replica *replica)
     list_push_back(&replica->streams, &stream->on_replica);
     replica->streams_count++;
     replica->streams_unproven++;
-    stream->harmless = false;
+    stream->failover.harmless = false;
 }
 
 void stream_enter_replica(struct stream *stream, struct replica *replica, uint64_t load_tokens)
@@ -134,17 +126,46 @@ void stream_leave_replica(struct stream *stream)
         stream_computed(stream);
         list_remove(&stream->on_replica);
         stream->replica->streams_count--;
-        stream->replica->streams_unproven -= !stream->harmless;
+        stream->replica->streams_unproven -= !stream->failover.harmless;
         stream->replica = NULL;
+    }
+}
+
+void stream_cancel(const struct stream *stream, struct router_actions *actions)
+{
+    if (stream->replica != NULL && stream->replica->state >= REPLICA_ATTACHING) {
+        const struct proto_cancel message = {.stream = stream->number, .attempt = stream->attempt};
+        actions_send(actions, stream->replica->link, PROTO_CANCEL, &message);
     }
 }
 
 void stream_clear(struct stream *stream)
 {
-    CHECK(stream->replica != NULL && !stream->harmless);
-    stream->harmless = true;
-    stream->deaths = 0;
+    CHECK(stream->replica != NULL && !stream->failover.harmless);
+    stream->failover.harmless = true;
+    stream->failover.deaths = 0;
     stream->replica->streams_unproven--;
+}
+
+bool stream_fit(struct stream *stream, const struct fleet *fleet, struct openai_error *error)
+{
+    const struct request *request = stream->request;
+    uint64_t prompt = stream->ids.count;
+    uint64_t capacity = fleet_capacity(fleet, request->model);
+    if (capacity == 0) {
+        capacity = request->words->desc->context_tokens;
+    }
+    const bool embeds = request->asked.kind == OPENAI_EMBEDDING; /* nothing follows the prompt */
+    const uint64_t wanted = embeds ? 0 : request->asked.max_tokens;
+    const struct dialect *dialect = request->answer.dialect;
+    if (prompt + (embeds ? 0 : MAX_OF(dialect->clamps_max_tokens ? 0 : wanted, 1U)) <= capacity) {
+        stream->prompt_tokens = (uint32_t)prompt;
+        stream->max_tokens =
+            embeds ? 1 : (uint32_t)(wanted != 0 ? MIN_OF(wanted, capacity - prompt) : capacity - prompt);
+        return true;
+    }
+    dialect->too_long(error, openai_request_param(&request->asked), prompt, wanted, capacity);
+    return false;
 }
 
 /* Tool calls and thinking are looked for in chats only; calls only where there are tools. */
@@ -244,8 +265,8 @@ struct fleet_need stream_need(struct stream *stream)
         .features = (openai_sampling_has_rules(&stream->request->asked.sampling) ? PROTO_FEATURE_RULES : 0U) |
                     (scores_of(&stream->request->asked) > 0 ? PROTO_FEATURE_SCORES : 0U),
         .cache_key = stream->request->cache_key,
-        .not_links = stream->refused_links,
-        .not_links_count = stream->refused_count,
+        .not_links = stream->failover.refused_links,
+        .not_links_count = stream->failover.refused_count,
         .alone = stream_is_suspect(stream) ? stream : NULL,
     };
 }
@@ -289,13 +310,13 @@ struct proto_submit stream_question(const struct stream *stream)
 struct proto_submit stream_submission(const struct stream *stream, const struct fleet_choice *choice)
 {
     const struct request *request = stream->request;
-    const enum fair_class class = stream->is_lifted ? FAIR_PRIORITY : request->class;
+    const enum fair_class class = stream->queue.is_lifted ? FAIR_PRIORITY : request->class;
     struct proto_submit submit = stream_question(stream);
     submit.stream = stream->number;
     submit.attempt = stream->attempt;
     submit.epoch = stream->epoch;
     submit.ids_count = stream->ids.count;
-    submit.max_tokens = stream->prefills ? (uint32_t)stream_new_tokens(stream) + 1 : stream->max_tokens;
+    submit.max_tokens = stream->copies.prefills ? (uint32_t)stream_new_tokens(stream) + 1 : stream->max_tokens;
     submit.class_id = stream->class_id == stream->replica->class_id ? stream->class_id : 0;
     submit.priority =
         PRIORITY_HIGHEST + class - (stream_new_tokens(stream) > 0); /* a text that has begun is in a hurry */
@@ -406,7 +427,7 @@ uint64_t stream_new_tokens(const struct stream *stream)
 
 bool stream_is_suspect(const struct stream *stream)
 {
-    return stream->deaths >= STREAM_SUSPECT_DEATHS;
+    return stream->failover.deaths >= STREAM_SUSPECT_DEATHS;
 }
 
 bool stream_is_over(const struct stream *stream)

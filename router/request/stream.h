@@ -26,7 +26,14 @@
 #include "router/fleet/fleet.h"
 #include "router/openai/openai_logprobs.h"
 #include "router/openai/openai_parts.h"
+#include "router/request/copies_state.h"
+#include "router/request/failover_state.h"
+#include "router/request/hedge_state.h"
+#include "router/request/money_state.h"
+#include "router/request/queue_state.h"
 #include "router/request/request.h"
+#include "router/request/shared_state.h"
+#include "router/request/usage_state.h"
 #include "text/chat/stop.h"
 #include "text/tokenizer/detok.h"
 
@@ -41,83 +48,33 @@ enum stream_state {
     STREAM_FINISHED
 };
 
-enum {
-    STREAM_REFUSED_MAX = 8,
-    STREAM_SUSPECT_DEATHS = 2,   /* engine deaths with little in between: the next try is alone */
-    STREAM_PROGRESS_TOKENS = 16, /* so many new ids on one engine clear a stream of the deaths before; and of the alone
-                                    in the submit */
-    STREAM_FAULTS_MAX = 3
-};
-
-/* Blocks that are copied before the stream moves: router_copies.c. */
-struct stream_ahead {
-    uint64_t link;     /* of the replica where it will go on; 0: not chosen */
-    uint64_t blocks;   /* that were there at the last look */
-    uint64_t asked;    /* for so many, */
-    uint64_t asked_us; /* then */
-    uint64_t since_us; /* the first look; 0: none yet */
-    uint64_t grown_us; /* when there were more of them the last time */
-    uint64_t ready_us; /* since when all but one are there; 0: they are not */
-};
-
-/* Whether its answer may be kept, or be another stream's: router_shared.c. */
-enum { STREAM_SHARED_KEY_BYTES = 33 };
-struct stream_shared {
-    bool is_on;
-    uint8_t key[STREAM_SHARED_KEY_BYTES];
-    struct flight *flight; /* of equal streams; NULL: it is in none */
-    struct list in_flight; /* FOLLOWING: there */
-    uint8_t salt[32];      /* cache salt of the replicas that made its ids, */
-    bool is_mixed;         /* unless they had different ones */
-};
-
-/* A second submit of it, while it waits for its first token: router_hedges.c. */
-struct stream_hedge {
-    uint64_t link; /* of its replica; 0: there is none, or no longer */
-    uint64_t epoch, incarnation;
-    uint32_t attempt; /* 0: there never was one */
-    uint64_t submit;  /* as in the stream, like the next */
-    uint64_t load_tokens;
-};
-
 struct stream {
-    struct list node;     /* in the router's list */
-    struct list in_queue; /* WAITING: in the router's queue */
-    double turn, turn_s;  /* there, and what it was taken to cost, once has_turn: sched/fair */
-    bool has_turn;
-    bool is_lifted;         /* it waited so long that it goes before the higher classes */
+    struct list node;       /* in the router's list */
     struct list on_replica; /* SUBMITTED, STREAMING, ENDING: in replica->streams */
     struct request *request;
     size_t choice;   /* among the request's streams */
     uint64_t number; /* on the wire: the first one's is the request's */
     enum stream_state state;
     bool begun;               /* the client knows of it */
-    bool resuming;            /* its next submission makes up for a lost or refusing replica */
-    const char *left_why;     /* resuming: it left the last one */
-    bool is_retry;            /* … which was full or failed before the first token: sched/retry may hold it up */
-    bool prefills;            /* its replica only computes the prompt and the first token; another one goes on */
     struct ids ids;           /* the prompt's, then every id that came, and */
     struct route_chain chain; /* the names of their blocks */
     uint32_t prompt_tokens;
     uint32_t max_tokens;
+    uint64_t since_us;   /* PARKED, ENDING, FOLLOWING: since when */
+    uint64_t heard_us;   /* last submit or id */
+    uint64_t last_id_us; /* 0: none yet */
 
-    bool prefilled;         /* that was done: what it pulls now was computed for it */
-    char holder[129];       /* a replica that surely holds its leading blocks; "": none is known */
-    uint64_t holder_blocks; /* so many */
-    struct stream_ahead ahead;
+    /* Its last submit. */
     struct replica *replica; /* while on one */
-    uint64_t epoch;          /* of the submit */
+    uint64_t epoch;
     uint32_t attempt;
     uint64_t class_id; /* of the first replica */
     size_t ids_at_submit;
     uint64_t submit;      /* the number of its submit there, and */
     uint64_t load_tokens; /* what it has to compute of its prompt; 0: nothing any more */
-    unsigned deaths;      /* in a row without progress */
-    bool harmless;        /* it has made progress on its replica */
-    unsigned faults;
-    uint64_t refused_links[STREAM_REFUSED_MAX]; /* since it last ran somewhere */
-    size_t refused_count;
+    double predicted_s;   /* from the submit to the first token; 0: nobody knows */
 
+    /* Its answer. */
     struct detok detok;
     struct stop *stop;
     struct buf text;          /* of one id, on its way to the parts */
@@ -130,31 +87,22 @@ struct stream {
     struct bytes *tool_names;
     bool shows_marks; /* control tokens of the formats come out as text */
     uint64_t reasoning_tokens;
-    size_t text_from;        /* of its ids: the first that has some of its text, and not of a thinking section alone */
-    uint64_t cached_tokens;  /* of the prompt, as the first attempt that brought ids found them */
-    bool cached_known;       /* it came with those ids; engines of release 44adf0e tell it at the end */
-    uint64_t output_counted; /* by the meter */
-    uint32_t covered;        /* so many of its new ids have their money; where its request has budgets */
-    bool lacks_money;        /* PARKED for that, not for its client */
-    /* Of a prompt's first answer: the meter has it, since an id of any of its answers came. */
-    bool prompt_counted;
-    bool prompt_known;      /* that answer's engine said what was cached, */
-    uint64_t prompt_cached; /* and it was so much */
+    size_t text_from;       /* of its ids: the first that has some of its text, and not of a thinking section alone */
+    uint64_t cached_tokens; /* of the prompt, as the first attempt that brought ids found them */
+    bool cached_known;      /* it came with those ids; engines of release 44adf0e tell it at the end */
     float *vector;          /* an embedding */
     size_t vector_length;
     const char *finish; /* FINISHED: why, as clients are told */
     uint64_t completion_tokens;
 
+    /* Each feature's own state: NAME_state.h. */
+    struct stream_usage usage;
+    struct stream_money money;
+    struct stream_failover failover;
+    struct stream_queue queue;
     struct stream_shared shared;
     struct stream_hedge hedge;
-    double predicted_s;  /* from the last submit to the first token; 0: nobody knows */
-    uint64_t since_us;   /* PARKED, ENDING, FOLLOWING: since when */
-    uint64_t queued_us;  /* when it was first ready for a replica */
-    uint64_t waited_us;  /* for a replica, since its last id; all its times in WAITING together, */
-    uint64_t counted_us; /* until then */
-    uint64_t retry_us;   /* WAITING: not before */
-    uint64_t heard_us;   /* last submit or id */
-    uint64_t last_id_us; /* 0: none yet */
+    struct stream_copies copies;
 };
 
 /* Answer number `choice` of the request, to a prompt whose ids it takes if nobody else needs them. */
@@ -162,7 +110,6 @@ struct stream *stream_new(struct request *request, size_t choice, struct ids *pr
 void stream_free(struct stream *stream); /* must be on no replica */
 /* Checks the diagram, and notes for the request's spans what begins. */
 void stream_move(struct stream *stream, enum stream_state to, uint64_t now_us);
-const char *stream_state_name(enum stream_state state);
 bool stream_on_replica(const struct stream *stream);
 const char *stream_model(const struct stream *stream); /* its name */
 /* On the replica's list, and in its load with so many tokens to compute; before its submit is counted. */
@@ -171,9 +118,13 @@ void stream_enter_replica(struct stream *stream, struct replica *replica, uint64
 void stream_change_replica(struct stream *stream, struct replica *replica);
 void stream_computed(struct stream *stream);      /* its prompt is, or nobody will */
 void stream_leave_replica(struct stream *stream); /* if it is on one */
+/* Tells its engine, if it has one. */
+void stream_cancel(const struct stream *stream, struct router_actions *actions);
 /* Once it has made progress there: no death before is its fault. */
 void stream_clear(struct stream *stream);
 
+/* Whether it fits into a replica, as far as that is known. Sets its max_tokens where the client left it open. */
+bool stream_fit(struct stream *stream, const struct fleet *fleet, struct openai_error *error);
 /* What the stream needs for its text. False: the stop strings are no good. */
 bool stream_begin_text(struct stream *stream, struct openai_error *error);
 

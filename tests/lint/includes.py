@@ -44,11 +44,21 @@ ROOMS = {
     "sim": {"base", "proto", "sched", "coordinator", "coordinator/consensus", "router", "worker/agent"} | ENGINE,
     "cli": {"base", "model", "hub", "grammar", "proto", "net", "sched", "sim", "router"} | TEXT | ENGINE,
 }
+# The router's API dialects besides OpenAI's. Only their table, router/dialects, may include them.
+DIALECTS = ["responses", "anthropic"]
 # Room -> its folders, lowest first. A folder may include what its room may, and the folders before it. The room's own files
 # come last, or where the list has a ".". A folder with a row in ROOMS is a room, not a layer.
 LAYERS = {
     "cli": "common client local chat run tenants models cluster inspect preflight manifest up".split(),
     "coordinator": "state control accounting".split(),
+    "router": ["openai", *DIALECTS, "dialects", "fleet", "accounting", "request"],
+}
+# Folder -> its modules (x.h and x.c), lowest first. A module may include only those before it.
+MODULES = {
+    "router": """router_events router_internal router_counts router_replies router_facts router_models router_asks
+        router_overload router_copies router_turns router_shared router_limits router_money router_usage router_hedges
+        router_ends router_followers router_queue router_moves router_answers router_prepare router_gates
+        router_parking router_requests router_resume api router""".split(),
 }
 ANYTHING = ("tests/", "chaos/")
 
@@ -117,6 +127,29 @@ def check_layers(room, path, included):
     return None
 
 
+def check_modules(path: str, included: str) -> tuple[str, str] | None:
+    """A sentence about an include within one folder of MODULES, or None."""
+    folder = os.path.dirname(path)
+    if folder not in MODULES or os.path.dirname(included) != folder:
+        return None
+    order = MODULES[folder]
+    module, target = (os.path.splitext(os.path.basename(name))[0] for name in (path, included))
+    for name in (module, target):
+        if name not in order:
+            return "include-module", f"the modules of {folder} have no entry for {name}"
+    if order.index(target) > order.index(module):
+        return "include-module", f"{module} may not include the higher module {target}"
+    return None
+
+
+def check_dialect(path: str, included: str) -> tuple[str, str] | None:
+    """A sentence about an include of a dialect from outside its folder, or None."""
+    for folder in (f"router/{dialect}/" for dialect in DIALECTS):
+        if included.startswith(folder) and not path.startswith((folder, "router/dialects/")):
+            return "include-dialect", f"only router/dialects may include {folder}; go through struct dialect"
+    return None
+
+
 def check_tables(rooms, layers):
     """Sentences about tables that would allow includes in a circle."""
     try:
@@ -136,9 +169,9 @@ def check_own(root, path, included):
     if path.startswith(ANYTHING):
         return None
     if room == target:
-        return check_layers(room, path, included)
+        return check_dialect(path, included) or check_layers(room, path, included) or check_modules(path, included)
     if target in ROOMS.get(room, ()):
-        return None
+        return check_dialect(path, included)
     if room is None:
         return "include-room", f"the include table has no row for {os.path.dirname(path) or 'the root'}"
     return "include-room", f"{room} may not include {target or os.path.dirname(included)} ({included})"

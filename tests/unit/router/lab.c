@@ -206,6 +206,10 @@ static void perform(struct lab *lab, const struct router_action *action)
         take_frame(lab, action->target, payload);
         break;
     case ROUTER_LOAD_TEXT: {
+        if (lab->hold_text) {
+            lab->held_text = action->target;
+            break;
+        }
         struct router_event event = {
             .kind = ROUTER_TEXT_LOADED, .target = action->target, .words = text_model_hold(lab->words)};
         lab->texts_loaded++;

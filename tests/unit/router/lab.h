@@ -91,6 +91,8 @@ struct lab {
     size_t dropped;   /* requests that were too long for the core to free */
     bool hold_encode; /* ENCODE waits for lab_encode */
     uint64_t held_encode;
+    bool hold_text; /* LOAD_TEXT is left to the test: */
+    uint64_t held_text;
     bool is_anthropic;                 /* clients send that API's version */
     const char *timeout_ms;            /* their x-request-timeout-ms; NULL: none */
     const struct trace_context *trace; /* that their requests belong to; NULL: none */

@@ -1,6 +1,8 @@
 /* Endpoints, methods, content types and keys. */
 #include "router/api.h"
-#include "router/router_internal.h"
+#include "router/router_facts.h"
+#include "router/router_models.h"
+#include "router/router_requests.h"
 #include "tests/unit/router/support.h"
 
 static struct api_call call;

@@ -1,5 +1,6 @@
 /* Promise: a long chat's next turn costs its question, and its ids are those from scratch: whatever the answer is, also
  * when the client changes it. What nobody waits for is bounded. */
+#include "router/request/next_turn.h"
 #include "tests/unit/router/lab.h"
 
 enum { LONG = NEXT_TURN_BODY_BYTES_MIN };

@@ -196,7 +196,7 @@ static void a_long_story_is_cut(void **state)
         spans_enter(request->spans, 0, i % 2 == 1 ? SPAN_ROUTE : SPAN_PREFILL, "m/0", i);
         spans_move(request->spans, 0, "refused", 3, i);
     }
-    const size_t count = spans_write(request->spans, request, 503, 1000, &out);
+    const size_t count = spans_write(request->spans, request, &(struct openai_usage){0}, 503, 1000, &out);
     assert_int_equal(count, 1 + SPANS_MAX);
     struct json *spans = read_spans(buf_bytes(&out), count);
     assert_int_equal(json_count(json_get(json_at(spans, 0), "events")), SPANS_MAX);

@@ -1,0 +1,26 @@
+/* router/request/gate: one check of admission, and how far a request has come. The list is in router_gates.c. */
+#ifndef SHOAL_ROUTER_REQUEST_GATE_H
+#define SHOAL_ROUTER_REQUEST_GATE_H
+
+#include <stdbool.h>
+
+#include "router/openai/openai_error.h"
+
+struct request;
+struct router;
+
+enum gate_verdict {
+    GATE_PASS,  /* on to the next gate */
+    GATE_WAIT,  /* until gates_retry asks this gate again, or the client leaves */
+    GATE_REFUSE /* the request ends with *error */
+};
+
+/* A gate never ends or starts the request itself. request->admission.waits tells a retry from the first call. */
+typedef enum gate_verdict gate_check(struct router *router, struct request *request, struct openai_error *error);
+
+struct admission {
+    unsigned gate; /* enum gate: the last one that it came to */
+    bool waits;    /* there */
+};
+
+#endif

@@ -1,0 +1,13 @@
+/* router/request/money_state: how much of a stream its request's budgets cover (router_money.h). */
+#ifndef SHOAL_ROUTER_REQUEST_MONEY_STATE_H
+#define SHOAL_ROUTER_REQUEST_MONEY_STATE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct stream_money {
+    uint32_t covered; /* so many of its new ids have their money; where its request has budgets */
+    bool is_lacking;  /* PARKED for that, not for its client */
+};
+
+#endif

@@ -1,0 +1,30 @@
+/* router/request/queue_state: the state of the queue of streams that wait for a replica (router_turns.h, router_queue.h). */
+#ifndef SHOAL_ROUTER_REQUEST_QUEUE_STATE_H
+#define SHOAL_ROUTER_REQUEST_QUEUE_STATE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/list.h"
+
+/* The router's. */
+struct queue {
+    struct list streams; /* those in WAITING, in the order in which they are served */
+    bool is_due;         /* it changed, or places did */
+    uint64_t last;       /* the youngest request that was in it */
+    bool turns_are_due;  /* a stream left it without having been served */
+};
+
+/* A stream's. */
+struct stream_queue {
+    struct list node;    /* WAITING: in queue.streams */
+    double turn, turn_s; /* its turn there, and its estimated cost, once has_turn: sched/fair */
+    bool has_turn;
+    bool is_lifted;      /* it waited so long that it goes before the higher classes */
+    uint64_t queued_us;  /* when it was first ready for a replica */
+    uint64_t waited_us;  /* for a replica, since its last id; all its times in WAITING together, */
+    uint64_t counted_us; /* until then */
+    uint64_t retry_us;   /* WAITING: not before */
+};
+
+#endif

@@ -1,0 +1,15 @@
+/* resume_state: see resume_state.h. */
+#include "router/request/resume_state.h"
+
+#include "base/mem.h"
+
+void resume_free(struct resume *resume)
+{
+    for (size_t i = 0; resume != NULL && i < EVENT_IDS_CHOICES_MAX; i++) {
+        arena_free(&resume->found[i].memory);
+    }
+    if (resume != NULL) {
+        mem_free(resume->asks);
+    }
+    mem_free(resume);
+}

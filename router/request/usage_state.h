@@ -1,0 +1,16 @@
+/* router/request/usage_state: how much of a stream has been counted (router_usage.h). */
+#ifndef SHOAL_ROUTER_REQUEST_USAGE_STATE_H
+#define SHOAL_ROUTER_REQUEST_USAGE_STATE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct stream_usage {
+    uint64_t output_counted; /* by the meter */
+    /* Of a prompt's first answer: the meter has it, since an id of any of its answers came. */
+    bool prompt_counted;
+    bool prompt_known;      /* that answer's engine said what was cached, */
+    uint64_t prompt_cached; /* and it was so much */
+};
+
+#endif

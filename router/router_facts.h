@@ -1,0 +1,10 @@
+/* router/router_facts: what clients ask that needs no engine: how the router is. */
+#ifndef SHOAL_ROUTER_ROUTER_FACTS_H
+#define SHOAL_ROUTER_ROUTER_FACTS_H
+
+#include "router/router_internal.h"
+
+api_handler facts_health, facts_metrics, facts_ready, facts_version;
+void facts_print_metrics(struct router *router, uint64_t now_us, struct buf *out);
+
+#endif

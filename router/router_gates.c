@@ -1,0 +1,75 @@
+/* router_gates: see router_gates.h. */
+#include "router/router_gates.h"
+
+#include <string.h>
+
+#include "router/router_ends.h"
+#include "router/router_limits.h"
+#include "router/router_money.h"
+#include "router/router_overload.h"
+#include "router/router_prepare.h"
+#include "router/router_queue.h"
+#include "router/router_shared.h"
+
+static gate_check *const gates[GATE_COUNT] = {
+    [GATE_FIELDS] = prepare_gate_fields,
+    [GATE_MODEL] = prepare_gate_model,
+    [GATE_SETTINGS] = prepare_gate_settings,
+    [GATE_LIMITS_EARLY] = limits_gate_early,
+    [GATE_CHOICES] = prepare_gate_choices,
+    [GATE_OVERLOAD] = overload_gate,
+    [GATE_TOKENIZER] = prepare_gate_tokenizer,
+    [GATE_ENCODE] = prepare_gate_encode,
+    [GATE_LIMITS] = limits_gate,
+    [GATE_BUDGETS] = money_gate,
+};
+
+static void start(struct router *router, struct request *request)
+{
+    request->is_started = true;
+    shared_begin(router, request);
+    for (size_t i = 0; i < request->streams_count && request->state == REQUEST_OPEN; i++) {
+        queue_enter(router, request->streams[i]);
+    }
+}
+
+void gates_enter(struct router *router, struct request *request, enum gate first)
+{
+    struct openai_error error;
+    for (unsigned gate = first; gate < GATE_COUNT; gate++) {
+        request->admission.gate = gate;
+        const enum gate_verdict verdict = gates[gate](router, request, &error);
+        request->admission.waits = verdict == GATE_WAIT;
+        if (verdict == GATE_REFUSE) {
+            ends_refuse(router, request, &error);
+        }
+        if (verdict != GATE_PASS) {
+            return;
+        }
+    }
+    start(router, request);
+}
+
+void gates_retry(struct router *router, struct request *request, enum gate gate)
+{
+    if (request->state != REQUEST_OVER && request->admission.waits && request->admission.gate == gate) {
+        gates_enter(router, request, gate);
+    }
+}
+
+void gates_retry_tokenizer(struct router *router, const char *model)
+{
+    LIST_FOR_EACH (node, &router->requests) {
+        struct request *request = LIST_ENTRY(node, struct request, node);
+        if (strcmp(request->model, model) == 0) {
+            gates_retry(router, request, GATE_TOKENIZER);
+        }
+    }
+}
+
+void gates_retry_limits(struct router *router)
+{
+    LIST_FOR_EACH (node, &router->shares.waiting) {
+        gates_retry(router, limits_waiter(node), GATE_LIMITS);
+    }
+}

@@ -1,0 +1,9 @@
+/* router/router_models: which models there are for a key, in the caller's dialect. */
+#ifndef SHOAL_ROUTER_ROUTER_MODELS_H
+#define SHOAL_ROUTER_ROUTER_MODELS_H
+
+#include "router/router_internal.h"
+
+api_handler models_list, models_tell;
+
+#endif

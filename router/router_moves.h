@@ -1,0 +1,13 @@
+/* router/router_moves: streams that leave their replica: because it is lost, ends, forgot them, or won't go on with them. */
+#ifndef SHOAL_ROUTER_ROUTER_MOVES_H
+#define SHOAL_ROUTER_ROUTER_MOVES_H
+
+#include "router/router_internal.h"
+
+void moves_submit_again(struct router *router, struct stream *stream, const char *why);
+/* The stream's replica has its blocks, for whoever goes on with it. */
+void moves_remember_holder(struct stream *stream);
+void moves_replica_lost(void *context, struct replica *replica, const char *why);
+void moves_tick(struct router *router);
+
+#endif

@@ -1,0 +1,282 @@
+/* router_prepare: see router_prepare.h. */
+#include "router/router_prepare.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/format.h"
+#include "base/rng.h"
+#include "router/openai/openai_tier.h"
+#include "router/request/spans.h"
+#include "router/router_limits.h"
+#include "router/router_money.h"
+#include "router/router_overload.h"
+
+struct router_action *prepare_open_work(struct router *router, struct request *request, enum router_action_kind kind)
+{
+    struct router_action *action = actions_open(router->actions, kind, request->number);
+    request->working = true;
+    action->body_bytes = request->body_bytes;
+    action->came_us = request->arrived_us;
+    action->gone = &request->gone;
+    memcpy(&action->tenant, request->tenant_secret, sizeof(action->tenant));
+    return action;
+}
+
+/* Whose request it is, as of now: the view may be another than the one it came under. False: its key was revoked. */
+static bool find_caller(const struct router *router, const struct request *request, struct view_caller *caller)
+{
+    return view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, caller);
+}
+
+void prepare_name_ignored(struct router *router, const struct request *request, const struct openai_ignored *ignored)
+{
+    struct buf *payload = &router->actions->payload;
+    if (ignored->count == 0) {
+        return;
+    }
+    metric_add(router->metrics.ignored, (double)ignored->count);
+    actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
+    buf_append_text(payload, "x-shoal-ignored: ");
+    const size_t begin = payload->length;
+    openai_ignored_write(ignored, payload);
+    if (request->answer.dialect->translation != NULL) {
+        openai_translate_back(request->answer.dialect->translation, (char *)payload->data + begin,
+                              payload->length - begin);
+        payload->length = begin + strlen((const char *)payload->data + begin);
+    }
+    buf_append_text(payload, "\r\n");
+    actions_close(router->actions);
+}
+
+enum gate_verdict prepare_gate_fields(struct router *router, struct request *request, struct openai_error *error)
+{
+    const struct openai_ignored *ignored = &request->asked.ignored;
+    if (ignored->count > 0 && router->config.strict_fields) {
+        metric_add(router->metrics.ignored, (double)ignored->count);
+        openai_ignored_refuse(ignored, error);
+        return GATE_REFUSE;
+    }
+    prepare_name_ignored(router, request, ignored);
+    return GATE_PASS;
+}
+
+/* The only one that the key may use, for a request that names none; empty: there are several, or none. */
+static struct bytes only_model(const struct router *router, const struct proto_view_key *key)
+{
+    const struct proto_view *view = &router->view.now;
+    struct bytes only = {0};
+    for (size_t i = 0; i < view->models_count; i++) {
+        if (view_key_may_use(key, view->models[i].name)) {
+            if (only.length > 0) {
+                return (struct bytes){0};
+            }
+            only = view->models[i].name;
+        }
+    }
+    return only;
+}
+
+static uint64_t serving(const struct router *router, const struct proto_view_model *model)
+{
+    char name[97];
+    (void)format_into(name, sizeof(name), "%.*s", (int)model->name.length, (const char *)model->name.data);
+    return fleet_serving(&router->fleet, name);
+}
+
+/* The model's part of the requests for an alias that others have, too; 0: it has not that name, or serves nobody. */
+static uint64_t part_of(const struct router *router, const struct proto_view_key *key,
+                        const struct proto_view_model *model, struct bytes alias, bool is_served)
+{
+    const bool counts = view_answers_to(key, model, alias) && (!is_served || serving(router, model) > 0);
+    return counts ? MAX_OF(model->weight, (uint64_t)1) : 0;
+}
+
+/* Each gets its part while it is served. Requests with the same prompt_cache_key stay together. */
+static const struct proto_view_model *draw_model(const struct router *router, const struct proto_view_key *key,
+                                                 const struct request *request, struct bytes alias)
+{
+    const struct proto_view *view = &router->view.now;
+    const struct bytes together = json_string(json_get(request->asked.root, "prompt_cache_key"));
+    uint64_t sum = 0;
+    bool is_served = true;
+    for (int turn = 0; turn < 2 && sum == 0; turn++) {
+        is_served = turn == 0;
+        for (size_t i = 0; i < view->models_count; i++) {
+            sum += part_of(router, key, &view->models[i], alias, is_served);
+        }
+    }
+    if (sum == 0) {
+        return NULL;
+    }
+    struct rng rng;
+    rng_init(&rng, together.length > 0 ? crypto_mark(request->tenant_secret, together) : request->seed);
+    uint64_t drawn = rng_below(&rng, sum);
+    size_t i = 0;
+    for (uint64_t part; drawn >= (part = part_of(router, key, &view->models[i], alias, is_served)); i++) {
+        drawn -= part;
+    }
+    return &view->models[i];
+}
+
+/* Of those that the request names: the first that has room, or else the first that is served at all, or the first there
+ * is. *called: as the client has it. NULL: the key may use none of them. */
+static const struct proto_view_model *choose_model(const struct router *router, const struct proto_view_key *key,
+                                                   const struct request *request, struct bytes *called)
+{
+    const struct openai_request *asked = &request->asked;
+    const struct proto_view_model *chosen = NULL;
+    int best = -1;
+    for (size_t i = 0; i <= json_count(asked->other_models); i++) {
+        char name[97];
+        const struct bytes text = i == 0 ? *called : json_string(json_at(asked->other_models, i - 1));
+        const struct proto_view_model *model =
+            router->view.has_shared ? draw_model(router, key, request, text) : view_model_for(&router->view, key, text);
+        if (model == NULL || model->name.length >= sizeof(name)) {
+            continue;
+        }
+        (void)format_into(name, sizeof(name), "%.*s", (int)model->name.length, (const char *)model->name.data);
+        const int fitness = fleet_takes(&router->fleet, name, false) ? 2 : fleet_serving(&router->fleet, name) > 0;
+        if (fitness > best) {
+            chosen = model;
+            best = fitness;
+            *called = text;
+        }
+    }
+    return chosen;
+}
+
+static enum gate_verdict refuse_model(struct bytes model, struct openai_error *error)
+{
+    openai_fail(error, 404, "model_not_found", NULL, "The model `%.*s` does not exist or you do not have access to it.",
+                (int)MIN_OF(model.length, 96U), model.data);
+    return GATE_REFUSE;
+}
+
+enum gate_verdict prepare_gate_model(struct router *router, struct request *request, struct openai_error *error)
+{
+    const struct openai_request *asked = &request->asked;
+    struct view_caller caller;
+    if (!find_caller(router, request, &caller)) {
+        api_wrong_key(error);
+        return GATE_REFUSE;
+    }
+    struct bytes model = asked->model.length > 0 ? asked->model : only_model(router, caller.key);
+    if (model.length == 0) {
+        openai_missing(error, "model");
+        return GATE_REFUSE;
+    }
+    const struct proto_view_model *entry = choose_model(router, caller.key, request, &model);
+    if (entry == NULL) {
+        return refuse_model(model, error);
+    }
+    memcpy(request->model, entry->name.data, entry->name.length);
+    request->answer.model = asked->model.length > 0 ? model : bytes_of_text(request->model);
+    return GATE_PASS;
+}
+
+enum gate_verdict prepare_gate_settings(struct router *router, struct request *request, struct openai_error *error)
+{
+    struct openai_request *asked = &request->asked;
+    struct view_caller caller;
+    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(request->model));
+    if (entry == NULL || !find_caller(router, request, &caller)) { /* only after a gate before this one has waited */
+        return refuse_model(request->answer.model, error);
+    }
+    openai_request_settle(asked, entry->client_specials, entry->tool_format, entry->reasoning_format);
+    meter_admit(&request->account, &caller, entry);
+    money_admit(request, &caller);
+    limits_admit(router, request, &caller);
+    request->class = openai_class(asked, caller.key->tier);
+    request->answer.tier = asked->tells_tier ? openai_tier_name(request->class) : NULL;
+    request->answer.include_usage = asked->include_usage;
+    request->shared.keep_s = entry->keep_answers_s;
+    request->hedges = entry->hedges;
+    request->seed = asked->sampling.has_seed ? asked->sampling.seed : request->seed;
+    prefix_cache_key(request->cache_key, request->tenant_secret, request->model);
+    return GATE_PASS;
+}
+
+/* More answers than one count as so many requests, but a request that is alone may have them. */
+enum gate_verdict prepare_gate_choices(struct router *router, struct request *request, struct openai_error *error)
+{
+    const size_t more = openai_request_prompts(&request->asked) * request->asked.best_of - 1;
+    if (!admit_grow(&router->admit, more)) {
+        openai_unavailable(error, overload_again_s(router), "The router has no room for %zu answers at once.",
+                           more + 1);
+        error->code = "overloaded";
+        return GATE_REFUSE;
+    }
+    request->admitted += more;
+    return GATE_PASS;
+}
+
+/* Embedding models write no text, and others make no embeddings. Those that do, and that its key may use, are named. */
+static bool check_model(const struct router *router, const struct request *request, const struct text_model *words,
+                        struct openai_error *error)
+{
+    const bool embeds = words->desc->pooling != MODEL_POOLING_NONE;
+    if (embeds == (request->asked.kind == OPENAI_EMBEDDING) || request->asked.wish != OPENAI_WISH_ANSWER) {
+        return true;
+    }
+    if (embeds) {
+        return openai_fail(error, 400, "invalid_value", "model",
+                           "The model `%s` makes embeddings, and no text: it is asked at /v1/embeddings.",
+                           request->model);
+    }
+    struct view_caller caller;
+    const bool is_known = find_caller(router, request, &caller);
+    struct buf names;
+    buf_init(&names, 256);
+    LIST_FOR_EACH (node, &router->models) {
+        const struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        if (model->state == WORDS_READY && model->words->desc->pooling != MODEL_POOLING_NONE && is_known &&
+            view_key_may_use(caller.key, bytes_of_text(model->name))) {
+            buf_printf(&names, "%s`%s`", names.length > 0 ? ", " : "", model->name);
+        }
+    }
+    const struct bytes list = buf_bytes(&names);
+    openai_fail(error, 400, "invalid_value", "model", "The model `%s` makes no embeddings. %s%.*s%s", request->model,
+                list.length > 0 ? "These do: " : "No model here does", (int)list.length,
+                list.length > 0 ? (const char *)list.data : "", ".");
+    buf_free(&names);
+    return false;
+}
+
+enum gate_verdict prepare_gate_tokenizer(struct router *router, struct request *request, struct openai_error *error)
+{
+    const struct model_words *model = router_model(router, request->model);
+    if (!request->admission.waits) {
+        request->state = REQUEST_ENCODING;
+        spans_enter(request->spans, 0, SPAN_ENCODE, NULL, router->now_us);
+    }
+    if (model == NULL || model->state == WORDS_FAILED) {
+        openai_unavailable(error, ROUTER_RETRY_AFTER_S, "The router can't read the model's tokenizer: %.300s",
+                           model != NULL ? model->why : "the model is gone");
+        return GATE_REFUSE;
+    }
+    if (model->state == WORDS_LOADING) {
+        return GATE_WAIT;
+    }
+    if (!check_model(router, request, model->words, error)) {
+        return GATE_REFUSE;
+    }
+    request->words = text_model_hold(model->words);
+    request->shared.words_number = model->number;
+    request_settle_answer(request);
+    openai_sampling_settle(&request->asked.sampling, &request->words->desc->sampling);
+    return GATE_PASS;
+}
+
+enum gate_verdict prepare_gate_encode(struct router *router, struct request *request, struct openai_error *error)
+{
+    (void)error;
+    if (request->state == REQUEST_OPEN) { /* requests_encoded has made its streams */
+        return GATE_PASS;
+    }
+    struct router_action *action = prepare_open_work(router, request, ROUTER_ENCODE);
+    action->text = request->words;
+    action->request = &request->asked;
+    action->wall_s = request->wall_s;
+    return GATE_WAIT;
+}
