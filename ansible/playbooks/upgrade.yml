@@ -99,5 +99,21 @@
         name: shoal.fleet.worker
         tasks_from: upgrade
 
+- name: Take over the new version's unit of the packet filter
+  hosts: coordinators:routers:workers
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Look for the unit
+      ansible.builtin.stat:
+        path: /etc/systemd/system/shoal-firewall.service
+      register: upgrade_filter
+
+    - name: Renew the unit, and leave the rules as they are
+      ansible.builtin.include_role:
+        name: shoal.fleet.firewall
+        tasks_from: unit
+      when: upgrade_filter.stat.exists
+
 - name: Take over the new version's alerts and dashboards
   ansible.builtin.import_playbook: monitoring.yml

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The Ansible collection hangs together: its YAML parses, every variable of a role is in the role's argument_specs, of
-which docs/reference/ansible.md is made, and every playbook takes the example inventories. (ansible-lint, which takes longer, runs
-with tests/fleet.)
+which docs/reference/ansible.md is made, every boolean setting is read through `| bool`, and every playbook takes the example
+inventories. (ansible-lint, which takes longer, runs with tests/fleet.)
 
 Needs PyYAML and Jinja, so it goes on in .venv. Exit status 77 where that is not there.
 """
@@ -82,6 +82,18 @@ def check_role(role: Path, shared: set[str]) -> list[str]:
     return wrong
 
 
+def check_booleans(booleans: set[str]) -> list[str]:
+    """`-e name=false` and INI inventories give text, which argument_specs accept without converting it; and "false" is true."""
+    wrong = []
+    for path in sorted([*COLLECTION.rglob("*.yml"), *COLLECTION.rglob("*.j2")]):
+        for text in [path.read_text(encoding="utf-8")] if path.suffix == ".j2" else texts(load(path)):
+            tree = Environment().parse(text)
+            converted = {id(one.node) for one in tree.find_all(nodes.Filter) if one.name == "bool"}
+            wrong += [f"{path.relative_to(COLLECTION)}: {name.name} may be text: write {name.name} | bool"
+                      for name in tree.find_all(nodes.Name) if name.name in booleans and id(name) not in converted]
+    return wrong
+
+
 def check_examples(settings: set[str]) -> list[str]:
     """Inventories that set only what there is; where there is Ansible, every playbook takes them."""
     wrong, examples = [], sorted((COLLECTION / "examples").glob("*.yml"))
@@ -109,10 +121,12 @@ def main() -> int:
     roles = sorted((COLLECTION / "roles").iterdir())
     tasks = [task for role in roles for path in role.glob("tasks/*.yml") for task in load(path) or []]
     shared = {name for task in tasks for name in task.get("ansible.builtin.set_fact", {})}  # facts outlive their play
-    for role in roles:  # what the inventory may say to one role, others may ask for
-        shared |= {name for spec in load(role / "meta/argument_specs.yml")["argument_specs"].values() for name in spec["options"]}
+    options = {name: option for role in roles for spec in load(role / "meta/argument_specs.yml")["argument_specs"].values()
+               for name, option in spec["options"].items()}
+    shared |= set(options)  # what the inventory may say to one role, others may ask for
     shared |= set(load(COLLECTION / "roles/host/vars/main.yml"))  # the role that all others run with
     wrong = [line for role in roles for line in check_role(role, shared | {"host_keys"})]
+    wrong += check_booleans({name for name, option in options.items() if option["type"] == "bool"})
     wrong += check_examples(shared)
     print("\n".join(wrong) or f"{len(roles)} roles are in order")
     return 1 if wrong else subprocess.run([sys.executable, ROOT / "packaging/fleet_settings.py", "--check"], check=False).returncode

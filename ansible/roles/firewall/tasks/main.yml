@@ -34,16 +34,11 @@
       register: firewall_rules
 
     - name: Write the unit
-      ansible.builtin.template:
-        src: shoal-firewall.service.j2
-        dest: /etc/systemd/system/shoal-firewall.service
-        mode: "0644"
-      register: firewall_unit
+      ansible.builtin.import_tasks: unit.yml
 
     - name: Switch the filter on
       ansible.builtin.systemd:
         name: shoal-firewall
         state: "{{ 'reloaded' if firewall_rules is changed else 'started' }}"
         enabled: true
-        daemon_reload: "{{ firewall_unit is changed }}"
       when: not (ansible_check_mode and firewall_unit is changed)
