@@ -17,6 +17,20 @@ groups:
         annotations:
           summary: "no replica of {{ $labels.model }} is ready"
 
+      - alert: ShoalNoRouter
+        expr: sum(up{job="shoal", role="router"}) == 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "no router answers: no request is served"
+
+      - alert: ShoalReplicasUnreachable
+        expr: max(shoal_replicas_serving) == 0 and max(shoal_replicas{state="ready"}) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "replicas are ready, but no router reaches any of them"
+
       - alert: ShoalRequestsFail
         expr: >-
           sum by (model) (rate(shoal_model_requests_total{code=~"5.."}[5m]))

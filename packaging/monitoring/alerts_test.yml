@@ -7,6 +7,8 @@ tests:
     input_series:
       - {series: 'up{job="shoal", role="coordinator", instance="c1"}', values: '1x60'}
       - {series: 'up{job="shoal", role="node", instance="n1"}', values: '1x60'}
+      - {series: 'up{job="shoal", role="router", instance="r1"}', values: '1x60'}
+      - {series: 'shoal_replicas_serving{instance="r1"}', values: '2x60'}
       - {series: 'shoal_replicas_wanted{instance="c1", model="m"}', values: '2x60'}
       - {series: 'shoal_replicas{instance="c1", model="m", state="ready"}', values: '2x60'}
       - {series: 'shoal_model_requests_total{instance="r1", model="m", code="200"}', values: '0+60x60'}
@@ -56,6 +58,35 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, model: m}
             exp_annotations: {summary: "no replica of m is ready"}
+
+  - name: ShoalNoRouter, once the last one has gone
+    interval: 1m
+    input_series:
+      - {series: 'up{job="shoal", role="router", instance="r1"}', values: '1x2 0x28'}
+      - {series: 'up{job="shoal", role="router", instance="r2"}', values: '1x10 0x20'}
+      - {series: 'up{job="shoal", role="coordinator", instance="c1"}', values: '1x30'}
+    alert_rule_test:
+      - {alertname: ShoalNoRouter, eval_time: 10m}
+      - alertname: ShoalNoRouter
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations: {summary: "no router answers: no request is served"}
+
+  - name: ShoalReplicasUnreachable, once the last router has lost them, and not where ShoalNothingServed pages
+    interval: 1m
+    input_series:
+      - {series: 'shoal_replicas_serving{instance="r1"}', values: '2x2 0x28'}
+      - {series: 'shoal_replicas_serving{instance="r2"}', values: '2x10 0x20'}
+      - {series: 'shoal_replicas{instance="c1", model="m", state="ready"}', values: '2x20 0x10'}
+    alert_rule_test:
+      - {alertname: ShoalReplicasUnreachable, eval_time: 10m}
+      - {alertname: ShoalReplicasUnreachable, eval_time: 30m}
+      - alertname: ShoalReplicasUnreachable
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations: {summary: "replicas are ready, but no router reaches any of them"}
 
   - name: ShoalRequestsFail
     interval: 1m
