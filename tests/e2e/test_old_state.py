@@ -1,17 +1,23 @@
-"""The state folder of every release since the first opens: the same cluster goes on with today's programs.
+"""What every release since the first has stored opens whole: the same cluster goes on with today's programs.
 
-tests/releases/README.md says what is in them. tests/unit/coordinator/state/test_old_state.c looks at the log itself.
+tests/releases/README.md says what is there. tests/unit/coordinator/state/test_old_state.c looks at the log itself.
 """
 
+import contextlib
 import json
+import shutil
 import subprocess
+from datetime import date, timedelta
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.e2e.cluster import ROOT, Cluster, wait_for
+from tests.releases import COMMITS
 
-RELEASES = sorted(path.name.removesuffix(".tar.xz") for path in (ROOT / "tests/releases").glob("*.tar.xz"))
+KEPT = ROOT / "tests/releases"
+WITH_BACKUPS = [release for release in COMMITS if release != "0.1.0"]  # which had no backups, fleet files or usage
 SECOND_KEY = "sk-shoal-second-team"
 
 
@@ -19,21 +25,116 @@ def logged(cluster, words):
     return any(words in path.read_text() for path in Path(cluster.folder, "logs").glob("c*.log"))
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_an_older_releases_folder_opens(tmp_path, tiny_model, release):
-    subprocess.run(["tar", "-C", tmp_path, "-xJf", ROOT / f"tests/releases/{release}.tar.xz"], check=True)
-    key = json.loads((tmp_path / release / "client.json").read_text())["api_key"]
-    cluster = Cluster(tmp_path / release, tiny_model, "--nodes", 1, "--coordinators", 1)
+@contextlib.contextmanager
+def unpacked(release, folder, model):
+    """The release's cluster, not yet started."""
+    cluster = Cluster(folder / "state", model, "--nodes", 1, "--coordinators", 1)
+    cluster.folder.mkdir(mode=0o700)
+    subprocess.run(["tar", "-C", cluster.folder, "--strip-components=1", "-xJf", KEPT / release / "state.tar.xz"], check=True)
     try:
+        yield cluster
+    finally:
+        cluster.shoal("down", check=False)
+
+
+@pytest.fixture
+def another_model(tmp_path, tiny_model):
+    """For `shoal up`, which would change the release's model `tiny` if it got one of that name."""
+    return shutil.copy(tiny_model, tmp_path / "another.gguf")
+
+
+def known(release):
+    return json.loads((KEPT / release / "known.json").read_text())
+
+
+def ask(cluster, question):
+    command, *options = question.split(" --")
+    return json.loads(cluster.shoal(command, *(word for option in options for word in f"--{option}".split()), "-o", "json").stdout)
+
+
+def has(now, then):
+    """Today's answers may have more fields and more rows."""
+    if isinstance(then, dict):
+        return isinstance(now, dict) and all(key in now and has(now[key], value) for key, value in then.items())
+    if isinstance(then, list) and then and isinstance(then[0], dict):
+        return isinstance(now, list) and all(any(has(row, former) for row in now) for former in then)
+    return now == then
+
+
+def status_with(cluster, key):
+    cluster.api_key = key
+    return cluster.get("/v1/models")[0]
+
+
+def check_all_is_there(cluster, release):
+    for question, then in known(release)["answers"].items():
+        now = ask(cluster, question)
+        missing = [row for row in then if not has(now, [row])] if isinstance(then, list) else not has(now, then)
+        assert not missing, f"shoal {question}: {now}"
+    keys = known(release)["keys"]
+    assert {key: status_with(cluster, key) for key in keys} == keys
+    check_fleet_file(cluster, KEPT / release / "fleet.yaml")
+
+
+def check_fleet_file(cluster, file):
+    cluster.shoal("plan", file)  # ends with 3 if there are changes
+    assert has(yaml.safe_load(cluster.shoal("export").stdout), yaml.safe_load(file.read_text()))
+
+
+@pytest.mark.parametrize("release", COMMITS)
+def test_an_older_releases_folder_serves(tmp_path, tiny_model, release):
+    with unpacked(release, tmp_path, tiny_model) as cluster:
+        key = json.loads((cluster.folder / "client.json").read_text())["api_key"]
+        keys = {key: 200, "sk-shoal-nobodys": 401, **(known(release)["keys"] if release in WITH_BACKUPS else {SECOND_KEY: 200})}
         for _ in range(2):  # the second time from what today's programs wrote
             cluster.up()
             assert cluster.api_key == key
-            assert cluster.get("/v1/models")[0] == 200
-            cluster.api_key = SECOND_KEY
-            assert cluster.get("/v1/models")[0] == 200
-            cluster.api_key = "sk-shoal-nobodys"
-            assert cluster.get("/v1/models")[0] == 401
-            wait_for("the present format level", lambda: logged(cluster, "event=level_rises"))
+            assert {one: status_with(cluster, one) for one in keys} == keys
+            if release == "0.1.0":
+                wait_for("the present format level", lambda: logged(cluster, "event=level_rises"))
             cluster.down()
+
+
+@pytest.mark.parametrize("release", WITH_BACKUPS)
+def test_an_older_releases_folder_has_all_that_it_had(tmp_path, another_model, release):
+    def delivered():
+        """Late usage counts in the hour in which it arrives."""
+        written = date.fromisoformat(known(release)["answers"]["tenant ls"][0]["created"][:10])
+        until = max(written, date.today()) + timedelta(2)
+        rows = ask(cluster, f"cost --by tenant --since {written} --until {until}")["rows"]
+        return has(rows, [known(release)["ledger"]])
+
+    with unpacked(release, tmp_path, another_model) as cluster:
+        for _ in range(2):
+            cluster.up()
+            wait_for("the usage that only the router's ledger had, once", delivered)
+            check_all_is_there(cluster, release)
+            cluster.down()
+
+
+@pytest.mark.parametrize("release", WITH_BACKUPS)
+def test_an_older_releases_backup_brings_all_back(tmp_path, another_model, release):
+    key = tmp_path / "backup.key"
+    key.write_bytes((KEPT / release / "backup.key").read_bytes())
+    key.chmod(0o600)  # git keeps no such mode
+    with unpacked(release, tmp_path, another_model) as cluster:
+        shutil.rmtree(cluster.folder / "c1")
+        (cluster.folder / "r1/view").unlink()
+        cluster.shoal("restore", KEPT / release / "state.backup", "--key", key, "--yes")
+        cluster.up()
+        check_all_is_there(cluster, release)
+
+
+@pytest.mark.parametrize("release", WITH_BACKUPS)
+def test_an_older_releases_fleet_file_furnishes_a_new_cluster(tmp_path, another_model, release):
+    (tmp_path / "source").mkdir()
+    for folder in (tmp_path, tmp_path / "source"):  # `apply` looks at a new model's files
+        shutil.copy(another_model, folder / "tiny.gguf")
+    file = tmp_path / "fleet.yaml"
+    file.write_text((KEPT / release / "fleet.yaml").read_text().replace("/tmp/shoal-fixture", str(tmp_path)))
+    cluster = Cluster(tmp_path / "state", another_model, "--nodes", 1, "--coordinators", 1).up()
+    try:
+        cluster.shoal("apply", file, "--yes")
+        check_fleet_file(cluster, file)
     finally:
-        cluster.shoal("down", check=False)
+        cluster.down()

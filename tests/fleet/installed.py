@@ -11,6 +11,9 @@ import sys
 import threading
 import types
 import urllib.parse
+from pathlib import Path
+
+import pytest
 
 from tests.e2e.cluster import BIN, ROOT, wait_for
 from tests.e2e.streams import Run, requests_of
@@ -29,6 +32,15 @@ def make_package(folder, *options):
     subprocess.run(["cpack", "--config", BIN.parent / "CPackConfig.cmake", "-G", "DEB", "-B", folder, "-D", "CPACK_COMPONENTS_ALL=shoal",
                     *options], check=True, stdout=subprocess.DEVNULL)
     return next(folder.glob("shoal_*.deb"))
+
+
+def built_release(release):
+    """The folder that tests/older has for it. Skips the test in a clone without its commit."""
+    done = subprocess.run([ROOT / "tests/older", release], capture_output=True, text=True, check=False)
+    if done.returncode == 77:
+        pytest.skip(done.stderr.strip())
+    assert done.returncode == 0, done.stderr
+    return Path(done.stdout.strip())
 
 
 def make_keys(folder, model):

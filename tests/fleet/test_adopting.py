@@ -1,19 +1,17 @@
-"""A cluster of the last release, run by hand on several machines, is taken over by the playbooks while clients are served."""
+"""A cluster of release 0.1.0, run by hand on several machines, is taken over by the playbooks while clients are served."""
 
 import json
 import re
 import shutil
 import subprocess
 import urllib.request
-from pathlib import Path
 
 import pytest
 
 from tests.e2e.cluster import Cluster, wait_for
 from tests.e2e.conftest import slow_model  # noqa: F401
-from tests.fleet.installed import Load, make_package
+from tests.fleet.installed import Load, built_release, make_package
 from tests.fleet.machines import Machines
-from tests.fleet.test_older_programs import older  # noqa: F401
 
 pytestmark = [pytest.mark.long, pytest.mark.rare, pytest.mark.timeout(1800)]
 PLACES = {"h1": {"coordinator": "c1", "router": "r1"}, "h2": {"coordinator": "c2", "router": "r2", "worker": "n1"},
@@ -31,7 +29,7 @@ WantedBy=multi-user.target
 """
 
 
-def make_state(folder, older, model, addresses):  # noqa: F811
+def make_state(folder, older, model, addresses):
     """What `shoal up` of that release has stored, with the machines' addresses; the model is where they will have it."""
     (folder / "srv").mkdir()
     shutil.copy(model, folder / "srv/tiny.gguf")
@@ -39,7 +37,7 @@ def make_state(folder, older, model, addresses):  # noqa: F811
     cluster.folder.mkdir(mode=0o700)
     (cluster.folder / "hosts.json").write_text(json.dumps({
         name: {"address": addresses[host], "enter": ["env"]} for host, names in PLACES.items() for name in names.values()}))
-    cluster.bin = Path(older)
+    cluster.bin = older
     words = ["mount --bind", f"{folder}/srv", "/srv && ip link set lo up && ip link add ours type bridge && ip link set ours up"]
     words += [f"&& ip address add {address}/32 dev ours" for address in addresses.values()]
     cluster.within = ["unshare", "--mount", "--net", "sh", "-c", " ".join([*words, '&& exec "$@"']), "sh"]
@@ -51,8 +49,8 @@ def make_state(folder, older, model, addresses):  # noqa: F811
 class ByHand(Machines):
     """Programs of another release under units of somebody's own."""
 
-    def lay(self, older, cluster):  # noqa: F811
-        needed = subprocess.run(["ldd", *Path(older).glob("shoal-*")], check=True, capture_output=True, text=True).stdout
+    def lay(self, older, cluster):
+        needed = subprocess.run(["ldd", *older.glob("shoal-*")], check=True, capture_output=True, text=True).stdout
         for host, names in PLACES.items():
             shutil.copytree(older, self.file_of(host, "/opt/serving/bin"))
             self.file_of(host, "/opt/serving/lib").mkdir()
@@ -94,7 +92,8 @@ class ByHand(Machines):
 
 
 @pytest.fixture
-def machines(tmp_path, older, slow_model):  # noqa: F811
+def machines(tmp_path, slow_model):  # noqa: F811
+    older = built_release("0.1.0") / "bin"
     with ByHand.booted(tmp_path, list(PLACES)) as machines:
         machines.take_package(make_package(tmp_path))
         machines.lay(older, make_state(tmp_path, older, slow_model, machines.hosts))

@@ -1,4 +1,4 @@
-"""Programs of the last release beside today's: a cluster that the former `shoal up` has made, in which one program after the
+"""Programs of each release beside today's: a cluster that the former `shoal up` has made, in which one program after the
 other is replaced, in either order, while clients are served.
 
 Its supervisor is the former one all the time, and starts again whatever ends from the folder where it lies itself.
@@ -7,28 +7,17 @@ Its supervisor is the former one all the time, and starts again whatever ends fr
 import os
 import shutil
 import signal
-import subprocess
 
 import pytest
 
-from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
+from tests.e2e.cluster import BIN, Cluster, wait_for
 from tests.e2e.conftest import slow_model  # noqa: F401
-from tests.fleet.installed import Load
+from tests.fleet.installed import Load, built_release
+from tests.releases import COMMITS
 
 pytestmark = [pytest.mark.long, pytest.mark.rare, pytest.mark.timeout(1800)]
-RELEASE = "44adf0e"
 KINDS = ["coordinator", "router", "worker", "engine"]
 COORDINATORS, ROUTERS, NODES = ["c1", "c2", "c3"], ["r1", "r2"], ["n1", "n2"]
-
-
-@pytest.fixture(scope="module")
-def older():
-    """The folder with the former programs."""
-    done = subprocess.run([ROOT / "tests/older", RELEASE], capture_output=True, text=True, check=False)
-    if done.returncode == 77:
-        pytest.skip(done.stderr.strip())
-    assert done.returncode == 0, done.stderr
-    return done.stdout.strip()
 
 
 class Mixed(Cluster):
@@ -98,8 +87,9 @@ class Mixed(Cluster):
 
 
 @pytest.mark.parametrize("order", [KINDS, KINDS[::-1]], ids=["coordinators-first", "engines-first"])
-def test_programs_of_both_releases_serve_side_by_side(tmp_path, older, slow_model, order):  # noqa: F811
-    cluster = Mixed(tmp_path, older, slow_model)
+@pytest.mark.parametrize("release", COMMITS)
+def test_programs_of_both_releases_serve_side_by_side(tmp_path, release, slow_model, order):  # noqa: F811
+    cluster = Mixed(tmp_path, built_release(release) / "bin", slow_model)
     try:
         cluster.up()
         cluster.ready(len(NODES))

@@ -1,11 +1,13 @@
 /* The log and the snapshot of every release open: tests/releases/README.md says what is in them and how they were made. */
-#include <dirent.h>
 #include <setjmp.h>
+#include <spawn.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -20,8 +22,6 @@
 #include "net/identity.h"
 #include "tests/unit/coordinator/commands.h"
 #include "tests/unit/coordinator/temp_folder.h"
-
-static const char *const releases[] = {"44adf0e"};
 
 struct voter {
     struct fsm fsm;
@@ -75,21 +75,14 @@ static __attribute__((noreturn)) void on_fatal(void *context, enum status status
     check_failed("no fatal", __FILE__, __LINE__, __func__);
 }
 
-/* The log writes where it reads. */
-static void copy_log(const char *from, const char *to)
+static void unpack(char *archive, char *folder)
 {
-    struct buf bytes;
-    DIR *dir = opendir(from);
-    assert_non_null(dir);
-    buf_init(&bytes, 64 << 20);
-    for (const struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
-        if (entry->d_name[0] != '.') {
-            temp_folder_read(from, entry->d_name, &bytes);
-            temp_folder_write(to, entry->d_name, bytes.data, bytes.length);
-        }
-    }
-    closedir(dir);
-    buf_free(&bytes);
+    char *const words[] = {"tar", "-C", folder, "--strip-components=1", "-xJf", archive, NULL};
+    pid_t pid = 0;
+    int status = 0;
+    assert_int_equal(posix_spawnp(&pid, words[0], NULL, NULL, words, environ), 0);
+    assert_int_equal(waitpid(pid, &status, 0), pid);
+    assert_int_equal(status, 0);
 }
 
 static struct replog *open_log(struct voter *voter, const char *release, const char *folder)
@@ -123,7 +116,7 @@ static struct replog *open_log(struct voter *voter, const char *release, const c
     return replog;
 }
 
-static void check_state(const struct fsm *fsm)
+static void check_state_of_0_1_0(const struct fsm *fsm)
 {
     assert_int_equal(fsm->level, 0);
     assert_int_equal(fsm->coordinators_count, 1);
@@ -179,38 +172,87 @@ static void check_members(struct fsm *fsm, const char *release)
     mem_free(path);
 }
 
-static void test_the_log_of_each_release_opens(void **state)
+static void check_0_1_0(struct fsm *fsm, const char *folder)
+{
+    check_state_of_0_1_0(fsm);
+    check_members(fsm, folder);
+}
+
+/* What is called early is in the snapshot, and what is called late in the commands after it. Each setting is
+ * compared by tests/e2e/test_old_state.py. */
+static void check_0_2_0(struct fsm *fsm, const char *folder)
+{
+    (void)folder;
+    assert_int_equal(fsm->level, 1);
+    assert_int_equal(fsm->models.count, 3);
+    assert_non_null(fsm_model(fsm, "early-model"));
+    assert_non_null(fsm_model(fsm, "late-model"));
+    assert_int_equal(fsm_node(fsm, "n1")->copies, 2);
+    assert_int_equal(fsm->tenants.count, 4);
+    assert_int_equal(fsm->keys.count, 10);    /* two were rotated, and have both hashes */
+    assert_int_equal(fsm->budgets.count, 24); /* six kinds, of two tenants and two keys */
+    assert_int_equal(fsm->alerts.count, 5);
+    assert_int_equal(fsm->members.count, 5);
+    assert_int_equal(fsm->tokens.count, 2);
+    assert_int_equal(fsm->segments_count, 1);
+    assert_int_equal(fsm->history_count, 61);
+    assert_true(fsm->ledgers.count > 0 && fsm->purses_count > 0 && fsm->usage_count > 0);
+}
+
+static void copy_by_snapshot(const struct fsm *fsm, struct fsm *out)
+{
+    struct buf snapshot;
+    struct error error;
+    buf_init(&snapshot, 1 << 20);
+    assert_int_equal(fsm_snapshot(fsm, &snapshot, &error), STATUS_OK);
+    assert_int_equal(fsm_restore(out, buf_bytes(&snapshot), &error), STATUS_OK);
+    buf_free(&snapshot);
+}
+
+static void open_release(char *archive, void (*check)(struct fsm *fsm, const char *folder))
+{
+    struct temp_folder folder;
+    struct voter voter = {0};
+    struct fsm copy;
+    temp_folder_make(&folder);
+    unpack(archive, folder.path);
+    char *log = file_join(folder.path, "c1");
+    fsm_init(&voter.fsm);
+    fsm_init(&copy);
+    struct replog *replog = open_log(&voter, folder.path, log);
+    for (uint64_t now_us = 1000000; !replog_leading(replog) && now_us < 60000000; now_us += 10000) {
+        replog_tick(replog, now_us);
+        replog_disk_ready(replog, now_us);
+    }
+    assert_true(replog_leading(replog));
+    assert_true(voter.was_restored); /* and more commands stood behind the snapshot */
+    copy_by_snapshot(&voter.fsm, &copy);
+    check(&voter.fsm, folder.path);
+    check(&copy, folder.path);
+    replog_close(replog);
+    fsm_free(&copy);
+    fsm_free(&voter.fsm);
+    temp_folder_remove(&folder);
+    mem_free(log);
+}
+
+static void test_the_log_of_0_1_0_opens(void **state)
 {
     (void)state;
-    for (size_t i = 0; i < COUNT_OF(releases); i++) {
-        struct temp_folder folder;
-        struct voter voter = {0};
-        char *release = file_join(RELEASES, releases[i]), *log = file_join(release, "c1");
-        temp_folder_make(&folder);
-        copy_log(log, folder.path);
-        fsm_init(&voter.fsm);
-        struct replog *replog = open_log(&voter, release, folder.path);
-        uint64_t now_us = 1000000;
-        for (; !replog_leading(replog) && now_us < 60000000; now_us += 10000) {
-            replog_tick(replog, now_us);
-            replog_disk_ready(replog, now_us);
-        }
-        assert_true(replog_leading(replog));
-        assert_true(voter.was_restored); /* and more commands stood behind the snapshot */
-        check_state(&voter.fsm);
-        check_members(&voter.fsm, release);
-        replog_close(replog);
-        fsm_free(&voter.fsm);
-        temp_folder_remove(&folder);
-        mem_free(log);
-        mem_free(release);
-    }
+    open_release("tests/releases/0.1.0/state.tar.xz", check_0_1_0);
+}
+
+static void test_the_log_of_0_2_0_opens(void **state)
+{
+    (void)state;
+    open_release("tests/releases/0.2.0/state.tar.xz", check_0_2_0);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_the_log_of_each_release_opens),
+        cmocka_unit_test(test_the_log_of_0_1_0_opens),
+        cmocka_unit_test(test_the_log_of_0_2_0_opens),
     };
     log_init(LOG_ERROR, "test");
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;

@@ -1,0 +1,156 @@
+"""Has a release write its folder in tests/releases (README.md says what is in it):
+
+    .venv/bin/python -m tests.releases.make 0.2.0
+
+It works in /tmp/shoal-fixture, so that no other path of this machine gets into the files.
+"""
+
+import copy
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import urllib.request
+from datetime import date, timedelta
+from pathlib import Path
+
+from tests.e2e.cluster import ROOT, Cluster, wait_for
+
+WORK = Path("/tmp/shoal-fixture")
+MODEL = WORK / "tiny.gguf"
+ALERT_URL = "http://127.0.0.1:1/alerts"  # no budget comes near an alert
+QUESTIONS = ["model ls", "tenant ls", "key ls", "price ls", "budget show", "limit show", "node ls", "member ls", "coordinator ls",
+             "history --last 256",
+             f"cost --by hour,tenant,key,model --since {date.today() - timedelta(1)} --until {date.today() + timedelta(2)}"]
+PASSING = {"ready", "state", "endpoint", "cores", "memory_bytes", "held", "left", "routers", "awaited", "renews", "total"}
+
+
+def say(cluster, line):
+    """The command is the line's first word or, in a group, its first two."""
+    words = line.split()
+    count = 2 if words[1:] and words[1].isalpha() else 1
+    return cluster.shoal(" ".join(words[:count]), *words[count:]).stdout.strip()
+
+
+def lasting(answer):
+    """Without what depends on the machine, the day, or what runs."""
+    if isinstance(answer, list):
+        return [lasting(row) for row in answer]
+    passing = PASSING | ({"spent"} if answer.get("renews") else set()) | ({"replicas"} if "host" in answer else set())
+    return {key: value for key, value in answer.items() if key not in passing}
+
+
+def use(cluster, key):
+    body = {"model": "tiny", "prompt": "Once upon a time " * 8, "max_tokens": 8, "ignore_eos": True}
+    request = urllib.request.Request(f"{cluster.url}/completions", json.dumps(body).encode(),
+                                     {"Authorization": f"Bearer {key}", "Content-Type": "application/json"})
+    with urllib.request.urlopen(request, timeout=60) as answer:
+        return json.load(answer)["usage"]
+
+
+def fill(cluster, name):
+    """One of everything, with no setting at its default; the API keys that hold, and those that don't."""
+    model = f"{name}-model"
+    say(cluster, f"model add /models/{name}/tiny.gguf --name {model} --from {WORK}/source --alias {name}-alias --alias shared "
+                 "--weight 9 --replicas 3 --on gpu=h100 --on zone=b --spread rack --keep-room on --layout tp=2,pp=2 "
+                 "--roles prefill=1,decode=2 --pool-tokens 4096 --context 128 --kv-type int8 --client-specials tokens "
+                 "--tool-calls hermes --reasoning think --keep-answers-s 600 --hedge on --detach")
+    say(cluster, f"price set {model} --input 0.25 --cached 0.0125 --output 1.5")
+    say(cluster, f"node set n1 --price 2.10 --label {name}=yes --copies 2")
+    say(cluster, f"tenant add {name}")
+    plain, bound, rotated, revoked = (json.loads(say(cluster, f"key create --tenant {name} -o json --label {options}")) for options in (
+        "plain", f"bound --models tiny,{model} --expires 36500d --tier priority", "rotated --tier flex", "revoked"))
+    successor = say(cluster, f"key rotate {rotated['id']} --overlap 36500d --yes")
+    say(cluster, f"key revoke {revoked['id']} --yes")
+    for owner, scale in ((f"--tenant {name}", 9), (f"--key {bound['id']}", 4)):
+        say(cluster, f"budget set {owner} --month {scale}00 --day {scale}0.5 --total {scale}000 --tokens-month {scale}0M "
+                     f"--tokens-day {scale}M --tokens-total {scale}00M --alert-url {ALERT_URL}/{scale} --yes")
+        say(cluster, f"limit set {owner} --requests {scale}00/min --tokens {scale}00k/min --streams {scale}")
+    say(cluster, f"token create --role node --name {name}-node --ttl 7d")
+    public = subprocess.run([cluster.bin / "shoal", "identity", WORK / f"{name}.key", "--name", name], check=True, text=True,
+                            capture_output=True).stdout.split()[1]
+    say(cluster, f"member add --role operator --name {name} --key={public}")
+    keys = [plain["key"], bound["key"], rotated["key"], successor]
+    tokens = sum(use(cluster, key)["completion_tokens"] for key in keys)
+    wait_for("the usage to be counted", lambda: counted(cluster, name) == tokens)
+    return {**dict.fromkeys(keys, 200), revoked["key"]: 401}
+
+
+def counted(cluster, tenant):
+    rows = json.loads(say(cluster, "cost --by tenant --since 2d -o json"))["rows"]
+    return sum(row["output_tokens"] for row in rows if row["tenant"] == tenant)
+
+
+def take_snapshot(cluster):
+    """The coordinator alone, asked from an operator's folder: that of `shoal up` would say that the cluster is stopped."""
+    state, operator = cluster.folder, copy.copy(cluster)
+    operator.folder = WORK / "operator"
+    shutil.copytree(state / "keys", operator.folder / "keys")
+    with subprocess.Popen([cluster.bin / "shoal-coordinator", "--identity", state / "keys/c1.key", "--members", state / "keys/members.json",
+                           "--state", state / "c1", "--snapshot-entries", "16", "--log-level", "error"]) as coordinator:
+        try:
+            wait_for("a snapshot, for which each read adds an entry",
+                     lambda: operator.status() and list(state.glob("c1/snapshot-" + "[0-9a-f]" * 16)), every=0.5)
+        finally:
+            coordinator.terminate()
+
+
+def leave_usage_in_the_ledger(cluster, key):
+    """The router serves a request while there is no coordinator, and ends."""
+    supervisor = json.loads((cluster.folder / "supervisor.json").read_text())["pid"]
+    os.kill(supervisor, signal.SIGSTOP)
+    cluster.kill(cluster.child("c1"))
+    usage = use(cluster, key)
+    cluster.kill(cluster.child("r1"), signal.SIGTERM)
+    wait_for("the router to end", lambda: not cluster.child("r1"))
+    cluster.kill(supervisor)
+    return {"tenant": "unreported", "requests": 1, "input_tokens": usage["prompt_tokens"], "output_tokens": usage["completion_tokens"]}
+
+
+def write(cluster, out):
+    cluster.up()
+    say(cluster, "price set tiny --input 100 --cached 10 --output 400")
+    say(cluster, f"budget set --alert-url {ALERT_URL} --yes")
+    keys = fill(cluster, "early")
+    cluster.down()
+    os.environ["SHOAL_CLOCK_AHEAD_S"] = "3700"
+    cluster.up()
+    wait_for("a usage file", lambda: list(cluster.folder.glob("c1/usage/usage-*")))
+    cluster.down()
+    take_snapshot(cluster)
+    cluster.up()
+    keys |= fill(cluster, "late")
+    say(cluster, "tenant add unreported")
+    unreported = say(cluster, "key create --tenant unreported")
+    answers = {question: lasting(json.loads(say(cluster, f"{question} -o json"))) for question in QUESTIONS}
+    (out / "fleet.yaml").write_text(cluster.shoal("export").stdout)
+    public = subprocess.run([cluster.bin / "shoal", "identity", out / "backup.key", "--name", "backup"], check=True, text=True,
+                            capture_output=True).stdout.split()[1]
+    cluster.shoal("backup", out / "state.backup", f"--for={public}")
+    ledger = leave_usage_in_the_ledger(cluster, unreported)
+    (out / "known.json").write_text(json.dumps({"keys": keys, "ledger": ledger, "answers": answers}) + "\n")
+
+
+def main(release):
+    out = ROOT / "tests/releases" / release
+    out.mkdir()
+    (WORK / "source").mkdir(parents=True)
+    subprocess.run([sys.executable, ROOT / "tests/support/tiny_model.py", MODEL, "--type", "Q8_0", "--seed", "3"], check=True)
+    shutil.copy(MODEL, WORK / "source")
+    os.environ["SHOAL_BOOT_ID"] = "0" * 31 + "1"  # ledgers name the machine's
+    cluster = Cluster(WORK / "state", MODEL, "--nodes", 1, "--coordinators", 1)
+    cluster.bin = Path(subprocess.run([ROOT / "tests/older", release], check=True, text=True, stdout=subprocess.PIPE).stdout.strip()) / "bin"
+    try:
+        write(cluster, out)
+    finally:
+        cluster.shoal("down", check=False)
+    subprocess.run(["tar", "-C", WORK, "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--exclude=logs", "--exclude=jobs",
+                    "--exclude=*lock", "--exclude=supervisor.json", "--exclude=preflight.log", "--exclude=*.gguf",
+                    "-cJf", out / "state.tar.xz", "state"], check=True)
+    shutil.rmtree(WORK)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
