@@ -1,7 +1,7 @@
 ---
 namespace: shoal
 name: fleet
-version: 1.0.0
+version: 0.3.0-dev
 readme: README.md
 authors:
   - the authors of shoal

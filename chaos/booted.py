@@ -3,11 +3,12 @@
 Each host of the lab (hosts.py: address, disk, faults) boots a Debian root in a container of systemd-nspawn. The root is
 made once by debootstrap and kept in ~/.cache/shoal/fleet; a host is an overlay on it, whose changes lie on the host's own
 disk, in memory. So nothing outlives the lab, whatever ended it. A host has no way to a package mirror: what shoal's package
-depends on is in the root.
+depends on is in the root, or in a small repository there (OFFERED), from which apt takes it only when a package asks for it.
 
 Needs what a lab needs, systemd-container and debootstrap. Errors are LabError, for users.
 """
 import fcntl
+import functools
 import os
 import shutil
 import subprocess
@@ -21,9 +22,11 @@ ROOT = Path(__file__).resolve().parents[1]
 RELEASE = "bookworm"
 # The last two lines are what the programs are linked with. Changing these makes the root again.
 PACKAGES = ("systemd", "systemd-sysv", "systemd-timesyncd", "dbus", "iproute2", "nftables", "procps", "openssh-server",
-            "python3", "python3-apt",
-            "libbsd0", "libcurl4", "libedit2", "libhttp-parser2.9", "libhwloc15", "libjansson4", "libsodium23", "libudev1",
+            "python3", "python3-apt", "ca-certificates",
+            "libbsd0", "libedit2", "libhttp-parser2.9", "libhwloc15", "libjansson4", "libsodium23", "libudev1",
             "libuv1", "libxxhash0", "libyaml-0-2", "libzmq5")
+OFFERED = ("libcurl4",)  # loaded at run time: if it were installed, no test would see that the package forgot it
+REPOSITORY = "var/local/offered"
 DISK_MIB = 2048  # programs fetch no files that would leave less than 1 GiB free
 ENVIRONMENT = ("HOME=/root", "LANG=C.UTF-8", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
                "DEBIAN_FRONTEND=noninteractive")
@@ -57,7 +60,7 @@ def kept_root() -> Path:
     packages.mkdir(parents=True, exist_ok=True)
     with open(cache / ".lock", "w", encoding="utf-8") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # a second lab waits for the first one's root
-        made_of, wanted = root / "etc/shoal-fleet", " ".join((RELEASE, *PACKAGES))
+        made_of, wanted = root / "etc/shoal-fleet", " ".join((RELEASE, *PACKAGES, "offers", *OFFERED))
         if made_of.exists() and made_of.read_text(encoding="utf-8") == wanted:
             return root
         print(f"making a root of Debian {RELEASE} in {cache}; this takes a minute or more", flush=True)
@@ -67,10 +70,31 @@ def kept_root() -> Path:
         mirror = next(line.split()[1] for line in sources if line.endswith(f" {RELEASE} main"))
         run("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "debootstrap", "--variant=minbase",
             f"--cache-dir={packages}", "--include=" + ",".join(PACKAGES), RELEASE, new, mirror)
+        make_repository(new)
         (new / "etc/machine-id").write_text("", encoding="utf-8")  # each host makes its own
         (new / "etc/shoal-fleet").write_text(wanted, encoding="utf-8")
         new.rename(root)
     return root
+
+
+def make_repository(root: Path) -> None:
+    """OFFERED, and what the root lacks for it, becomes the root's only source of packages."""
+    folder, status = root / REPOSITORY, root / "var/lib/dpkg/status"
+    (folder / "partial").mkdir(parents=True)
+    run("apt-get", "--yes", "--download-only", "--no-install-recommends", "-o", "Debug::NoLocking=1", "-o", "APT::Sandbox::User=",
+        "-o", f"Dir::State::status={status}", "-o", f"Dir::Cache::archives={folder}",
+        "-o", "Dir::Cache::pkgcache=", "-o", "Dir::Cache::srcpkgcache=", "install", *OFFERED)
+    (folder / "Packages").write_text(run("env", f"--chdir={folder}", "dpkg-scanpackages", "."), encoding="utf-8")
+    (root / "etc/apt/sources.list").write_text("", encoding="utf-8")
+    (root / "etc/apt/sources.list.d/offered.list").write_text(f"deb [trusted=yes] file:/{REPOSITORY} ./\n", encoding="utf-8")
+    run("chroot", root, "apt-get", "update")
+
+
+@functools.cache
+def offered_files() -> set[str]:
+    """The paths that OFFERED and what it needs bring to a host."""
+    listed = (run("dpkg-deb", "--contents", package) for package in (kept_root() / REPOSITORY).glob("*.deb"))
+    return {line.split()[5].removeprefix(".").rstrip("/") for lines in listed for line in lines.splitlines()}
 
 
 class Fleet(Lab):
@@ -104,7 +128,6 @@ class Fleet(Lab):
         lines = ["127.0.0.1 localhost", *(f"{address} {name}" for name, address in self.hosts.items())]
         self.file_of(host, "/etc/hosts").write_text("\n".join(lines) + "\n", encoding="utf-8")
         self.file_of(host, "/etc/hostname").write_text(host + "\n", encoding="utf-8")
-        self.file_of(host, "/etc/apt/sources.list").write_text("", encoding="utf-8")
 
     def let_in(self, public_key: str) -> None:
         """Who has the key may log in as root by ssh."""
@@ -178,6 +201,6 @@ class Fleet(Lab):
         return self.path(self.folder / "cluster" / host / "root") / path.lstrip("/")
 
     def install(self, host: str, package: Path) -> None:
-        """As an operator does it: with what the package needs, which is there."""
+        """As an operator does it: with what the package needs."""
         shutil.copy(package, self.file_of(host, "/var/tmp/shoal.deb"))
         self.on(host, "apt-get", "install", "--yes", "--no-install-recommends", "/var/tmp/shoal.deb")

@@ -39,7 +39,8 @@ file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/copyright
     "License: Apache-2.0\n On Debian systems, its text is in /usr/share/common-licenses/Apache-2.0.\n")
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/copyright DESTINATION ${CMAKE_INSTALL_DOCDIR})
 set(CPACK_PACKAGE_NAME shoal)
-set(CPACK_PACKAGE_VERSION ${SHOAL_VERSION})
+string(REPLACE - ~ CPACK_PACKAGE_VERSION ${SHOAL_VERSION}) # dpkg sorts 0.3.0~dev before 0.3.0, and 0.3.0-dev after it
+set(CPACK_PACKAGE_FILE_NAME shoal-${SHOAL_VERSION}-${CMAKE_SYSTEM_NAME}) # of the archive
 set(CPACK_PACKAGE_CONTACT "the authors of shoal <shoal@example.org>")
 set(CPACK_PACKAGING_INSTALL_PREFIX /usr)
 set(CPACK_SHOAL_TIME ${SHOAL_TIME})
@@ -63,8 +64,11 @@ set(CPACK_DEBIAN_SHOAL_DESCRIPTION "serves large language models from a fleet of
 Clients speak the OpenAI HTTP API to a router, engines compute on any
 number of machines, and three coordinators agree on what runs where.
 A stream outlives the engine that makes it.")
-# `shoal pull` and --traces load libcurl, --mpirun runs Open MPI, and ucx_info says what a host's fabric can do.
-set(CPACK_DEBIAN_SHOAL_PACKAGE_RECOMMENDS "libcurl4, openmpi-bin, ucx-utils")
+# What dpkg-shlibdeps cannot see: libcurl is loaded at run time (models of the hub, budgets' alerts, --traces) and needs
+# certificates, and the units reload with procps' kill. Ansible installs no Recommends, so they are only for what an operator
+# switches on: --mpirun runs Open MPI, and ucx_info says what a host's fabric can do.
+set(CPACK_DEBIAN_SHOAL_PACKAGE_DEPENDS "ca-certificates, libcurl4, procps")
+set(CPACK_DEBIAN_SHOAL_PACKAGE_RECOMMENDS "openmpi-bin, ucx-utils")
 set(CPACK_DEBIAN_SHOAL_PACKAGE_CONTROL_EXTRA ${CMAKE_CURRENT_SOURCE_DIR}/postinst ${CMAKE_CURRENT_SOURCE_DIR}/prerm
     ${CMAKE_CURRENT_SOURCE_DIR}/postrm)
 

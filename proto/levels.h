@@ -10,7 +10,7 @@
 #include "proto/proto.h"
 
 enum { PROTO_LEVEL = 1 };           /* the highest that this build understands */
-#define PROTO_LEVEL_VERSION "0.1.0" /* of shoal, the first that has it */
+#define PROTO_LEVEL_VERSION "0.2.0" /* of shoal, the first that has it */
 
 /* The lowest level at which the log may hold this command, by the fields that are set. What a cmd_once carries inside is
  * a frame of its own and counts for itself. */

@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 from tests.e2e.cluster import BIN, ROOT
+from tests.releases import LAST
 
 pytestmark = pytest.mark.outside
 
@@ -28,7 +29,7 @@ def test_programs_pages_and_completion_are_installed(prefix):
         assert (prefix / f"share/man/man1/{program}.1").stat().st_size > 0
     assert (prefix / "share/bash-completion/completions/shoal").exists()
     version = subprocess.run([prefix / "bin/shoal", "version"], check=True, capture_output=True, text=True).stdout
-    assert re.fullmatch(r"shoal \d+\.\d+\.\d+(\+\d+\.g[0-9a-f]{7})?\n", version)
+    assert re.fullmatch(r"shoal \d+\.\d+\.\d+(-dev(\.\d+\+g[0-9a-f]{7,})?)?\n", version)
 
 
 @pytest.mark.parametrize("program", ["coordinator", "router", "worker"])
@@ -69,13 +70,29 @@ def archive(tmp_path_factory):
     return pack(tmp_path_factory.mktemp("archive"), "TGZ", "shoal-*.tar.gz")
 
 
+def field(package, name):
+    return subprocess.run(["dpkg-deb", "--field", package, name], capture_output=True, text=True, check=True).stdout.strip()
+
+
+def test_the_package_depends_on_what_is_loaded_or_run_and_not_only_on_what_is_linked(package):
+    """Ansible installs no Recommends."""
+    assert {"libcurl4", "ca-certificates", "procps", "libzmq5"} <= {one.split()[0] for one in field(package, "Depends").split(", ")}
+
+
+def test_packages_have_the_programs_version_and_sort_between_the_releases(package, archive):
+    version = subprocess.run([BIN / "shoal", "version"], check=True, capture_output=True, text=True).stdout.split()[1]
+    number, packaged = version.split("-")[0], field(package, "Version")
+    assert packaged == version.replace("-", "~") and archive.name == f"shoal-{version}-Linux.tar.gz"
+    for relation, other in (("gt", LAST), ("eq" if version == number else "lt", number)):
+        subprocess.run(["dpkg", "--compare-versions", packaged, relation, other], check=True)
+
+
 def test_a_debian_package_has_it_all(tmp_path, package):
     files = subprocess.run(["dpkg-deb", "--contents", package], capture_output=True, text=True, check=True).stdout
     for path in ("bin/shoal-worker", "lib/systemd/system/shoal-router.service", "share/man/man1/shoal.1.gz",
                  "share/doc/shoal/changelog.gz"):
         assert f"./usr/{path}\n" in files
-    recommended = subprocess.run(["dpkg-deb", "--field", package, "Recommends"], capture_output=True, text=True, check=True).stdout
-    assert {"libcurl4", "openmpi-bin", "ucx-utils"} == set(recommended.strip().split(", "))
+    assert {"openmpi-bin", "ucx-utils"} == set(field(package, "Recommends").split(", "))
     subprocess.run(["dpkg-deb", "--extract", package, tmp_path / "root"], check=True)
     unit = (tmp_path / "root/usr/lib/systemd/system/shoal-worker.service").read_text()
     assert "ExecStart=/usr/bin/shoal-worker --config /etc/shoal/worker.conf" in unit

@@ -15,7 +15,7 @@ import pytest
 from tests.e2e.cluster import ROOT, wait_for
 
 sys.path.insert(0, str(ROOT / "chaos"))
-from booted import Fleet, LabError, why_not  # noqa: E402
+from booted import Fleet, LabError, offered_files, why_not  # noqa: E402
 
 HOSTS = ["h1", "h2", "h3", "h4"]
 COORDINATORS, ROUTERS = ["h1", "h2", "h3"], ["h1", "h2"]
@@ -79,8 +79,12 @@ class Machines(Fleet):
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self.desk / "id"], check=True)
         self.let_in((self.desk / "id.pub").read_text())
         (self.desk / "ansible.cfg").write_text("[defaults]\ninternal_poll_interval = 0.02\n")  # by default it spins while it waits
+        self.take_collection(ROOT / "ansible")
+
+    def take_collection(self, folder):
         for ansible in ansibles():
-            run_tool(self.desk, ansible, "ansible-galaxy", "collection", "install", ROOT / "ansible")
+            status, said = run_tool(self.desk, ansible, "ansible-galaxy", "collection", "install", folder)
+            assert status == 0 and "was installed successfully" in said, said
 
     def offer(self, host, *packages):
         """Makes them known to apt on a host, which reaches no mirror, and installs what they depend on."""
@@ -97,7 +101,7 @@ class Machines(Fleet):
         self.on(host, "dpkg", "--install", *needed)
 
     def serve_packages(self, host, debs):
-        """The folder becomes the host's only source of packages."""
+        """The folder becomes a source of packages for the host."""
         index = subprocess.run(["dpkg-scanpackages", "."], cwd=debs, check=True, capture_output=True, text=True).stdout
         (debs / "Packages").write_text(index)
         shutil.copytree(debs, self.file_of(host, "/srv/packages"))
@@ -161,15 +165,24 @@ class Machines(Fleet):
                 for host in self.hosts for program in programs}
 
     def files(self, host):
-        """What there is but logs, locks and what apt and systemd remember, with the users by their names, and the packet filter."""
+        """What there is but logs, locks, what apt and systemd remember and the libraries that apt brought along, with the users by
+        their names, and the packet filter."""
         skipped = ("/var/log", "/var/cache", "/var/tmp", "/var/lib/apt", "/var/lib/systemd", "/var/lib/dpkg", "/run", "/tmp",
                    "/proc", "/sys", "/dev", "*/.ansible")
         words = ["(", *" -o ".join(f"-path {path}" for path in skipped).split(), ")", "-prune", "-o", "-print"]
         users = self.on(host, "cut", "-d:", "-f1", "/etc/passwd", "/etc/group")
-        return {*self.on(host, "find", "/", *words).splitlines(), *users.splitlines(), self.on(host, "nft", "list", "ruleset")}
+        paths = set(self.on(host, "find", "/", *words).splitlines()) - offered_files()
+        return {*paths, *users.splitlines(), self.on(host, "nft", "list", "ruleset")}
+
+    def has_libcurl(self, host):
+        return "libcurl.so.4" in self.on(host, "ldconfig", "--print-cache")
 
     def contents(self):
         return {host: self.files(host) for host in self.hosts}
+
+    def remove_all(self):
+        self.play("remove", "--limit", "all")
+        wait_for("programs to end", lambda: not any("shoal" in self.on(host, "ps", "-e") for host in self.hosts), 30)
 
     def make_key(self):
         self.api_key = self.shoal("key", "create", "--tenant", "team").strip()

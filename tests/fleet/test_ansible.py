@@ -1,6 +1,7 @@
-"""The collection from bare machines to bare machines: installed, checked, run twice, upgraded under streams and faults, removed.
+"""The collection from bare machines to bare machines: installed, checked, run twice, removed.
 
-The tests follow each other on one fleet, with as few runs of playbooks as show that. test_year.py has the rest of a fleet's life.
+The tests follow each other on one fleet, with as few runs of playbooks as show that. test_upgrade.py and test_year.py
+have the rest of a fleet's life.
 """
 
 import os
@@ -8,13 +9,12 @@ import re
 import shutil
 import socket
 import subprocess
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.e2e.cluster import ROOT, wait_for
+from tests.e2e.cluster import ROOT
 from tests.e2e.conftest import slow_model  # noqa: F401
-from tests.fleet.installed import Load, make_package
+from tests.fleet.installed import make_package
 from tests.fleet.machines import COORDINATORS, HOSTS, ROUTERS, Machines, ansibles, run_tool
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]  # a playbook takes a minute or two on a busy machine
@@ -26,7 +26,7 @@ FLEET = "models:\n  tiny: {replicas: 3}\ntenants:\n  team:\n    budget: {month: 
 def machines(tmp_path_factory, slow_model):  # noqa: F811
     with Machines.booted(tmp_path_factory.mktemp("fleet"), HOSTS) as machines:
         (machines.desk / "fleet.yaml").write_text(FLEET)
-        yield machines.build(make_package(tmp_path_factory.mktemp("older"), "-D", "CPACK_PACKAGE_VERSION=0.0.1"), slow_model, GROUPS)
+        yield machines.build(make_package(tmp_path_factory.mktemp("package")), slow_model, GROUPS)
 
 
 def test_ansible_lint_has_nothing_against_it(tmp_path):
@@ -52,6 +52,7 @@ def test_check_mode_on_bare_machines_does_nothing(machines):
     changes = machines.play("site", "--check")
     assert changes.keys() == set(HOSTS) and all(changes.values())
     assert machines.contents() == machines.bare
+    assert not any(map(machines.has_libcurl, HOSTS))
 
 
 def test_site_leads_from_bare_machines_to_an_answer(machines):
@@ -59,6 +60,10 @@ def test_site_leads_from_bare_machines_to_an_answer(machines):
     machines.make_key()  # for the tenant of fleet.yaml
     assert [machines.ask("Once", router) for router in ROUTERS] == [8, 8]
     assert sum(row["role"] == "replica" for row in machines.status()["rows"]) == 3
+
+
+def test_the_package_brings_what_its_programs_load(machines):
+    assert all(map(machines.has_libcurl, HOSTS))
 
 
 def test_a_router_has_no_weights(machines):
@@ -93,31 +98,6 @@ def test_a_second_run_changes_nothing_with_any_ansible(machines):
     assert not any(machines.play("site", "--check").values())
 
 
-def test_an_upgrade_loses_no_stream_whatever_dies(machines, tmp_path):
-    """The playbook ends well, or stops and names the host that is missing; then it goes on when it is run again."""
-    machines.take_package(make_package(tmp_path, "-D", "CPACK_PACKAGE_VERSION=9.9.9"))
-    with Load(machines) as load, ThreadPoolExecutor() as pool:
-        upgrade = pool.submit(machines.try_play, "upgrade")
-        wait_for("the first new coordinator", lambda: upgrade.done() or "9.9.9" in map(machines.version, COORDINATORS), 300, 0.5)
-        machines.kill(wait_for("a leader", lambda: machines.status()["leader"]), "coordinator")
-        machines.kill("h2", "engine")
-        load.wait_answered(1)
-        machines.fault("h3", "cut")
-        machines.wait_state("node", "h3", "down")
-        load.wait_answered(1)
-        machines.fault("h3", "clear")
-        machines.wait_state("node", "h3", "up", "drained")
-        machines.fault("h4", "kill")  # a power cut
-        load.wait_answered(1)
-        status, said = upgrade.result()
-        machines.boot("h4")
-        assert status == 0 or re.search(r"fatal: \[h\d", said), said
-        machines.play("upgrade")
-    assert {machines.version(host) for host in HOSTS} == {"9.9.9"}
-    assert not any(machines.play("site").values())
-
-
 def test_removing_leaves_the_machines_bare(machines):
-    machines.play("remove", "--limit", "all")
-    wait_for("programs to end", lambda: not any("shoal" in machines.on(host, "ps", "-e") for host in HOSTS), 30)
+    machines.remove_all()
     assert machines.contents() == machines.bare

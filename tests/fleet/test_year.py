@@ -168,6 +168,5 @@ def test_a_machine_leaves_nothing_and_joins_without_a_look_at_the_others(machine
 
 def test_the_cluster_goes_only_when_all_hosts_are_named(machines):
     assert "Say which hosts" in machines.play("remove", fails=True)
-    machines.play("remove", "--limit", "all")
-    wait_for("programs to end", lambda: not any("shoal" in machines.on(host, "ps", "-e") for host in HOSTS), 30)
+    machines.remove_all()
     assert machines.contents() == machines.bare

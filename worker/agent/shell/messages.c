@@ -10,10 +10,6 @@
 #include "proto/proto.h"
 #include "worker/agent/shell/shell.h"
 
-#ifndef SHOAL_VERSION
-#define SHOAL_VERSION "0.1.0"
-#endif
-
 enum { MESSAGE_ARENA_BYTES = 16 << 20, ANSWER_TIMEOUT_US = 500000 };
 
 static void send_peers(struct shell *shell, const struct shell_engine *engine)

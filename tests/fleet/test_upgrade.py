@@ -1,0 +1,64 @@
+"""A fleet of the last release, installed from its package by its own collection, is upgraded by today's under streams and faults.
+
+The tests follow each other on one fleet.
+"""
+
+import re
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.e2e.cluster import ROOT, wait_for
+from tests.e2e.conftest import slow_model  # noqa: F401
+from tests.fleet.installed import Load, built_release, make_package
+from tests.fleet.machines import COORDINATORS, HOSTS, Machines
+from tests.fleet.test_ansible import FLEET, GROUPS
+from tests.releases import LAST
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
+
+
+@pytest.fixture(scope="module")
+def machines(tmp_path_factory, slow_model):  # noqa: F811
+    release = built_release(LAST)
+    with Machines.booted(tmp_path_factory.mktemp("fleet"), HOSTS) as machines:
+        (machines.desk / "fleet.yaml").write_text(FLEET)
+        machines.take_collection(release / "ansible")
+        machines.build(next(release.glob("shoal_*.deb")), slow_model, GROUPS).play("site")
+        machines.make_key()
+        yield machines
+
+
+def test_an_upgrade_loses_no_stream_whatever_dies(machines, tmp_path):
+    """The playbook ends well, or stops and names the host that is missing; then it goes on when it is run again."""
+    package = make_package(tmp_path)
+    version = package.name.split("_")[1]
+    subprocess.run(["dpkg", "--compare-versions", machines.version("h1"), "lt", version], check=True)
+    machines.take_package(package)
+    machines.take_collection(ROOT / "ansible")
+    with Load(machines) as load, ThreadPoolExecutor() as pool:
+        upgrade = pool.submit(machines.try_play, "upgrade")
+        wait_for("the first new coordinator", lambda: upgrade.done() or version in map(machines.version, COORDINATORS), 300, 0.5)
+        machines.kill(wait_for("a leader", lambda: machines.status()["leader"]), "coordinator")
+        machines.kill("h2", "engine")
+        load.wait_answered(1)
+        machines.fault("h3", "cut")
+        machines.wait_state("node", "h3", "down")
+        load.wait_answered(1)
+        machines.fault("h3", "clear")
+        machines.wait_state("node", "h3", "up", "drained")
+        machines.fault("h4", "kill")  # a power cut
+        load.wait_answered(1)
+        status, said = upgrade.result()
+        machines.boot("h4")
+        assert status == 0 or re.search(r"fatal: \[h\d", said), said
+        machines.play("upgrade")
+    assert {machines.version(host) for host in HOSTS} == {version}
+    assert all(map(machines.has_libcurl, HOSTS))
+    assert not any(machines.play("site").values())
+
+
+def test_removing_takes_what_the_last_release_installed_too(machines):
+    machines.remove_all()
+    assert machines.contents() == machines.bare
