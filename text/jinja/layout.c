@@ -309,6 +309,54 @@ static bool filter_format(struct render *render, const struct value *self, const
     return jinja_arithmetic(render, NODE_MOD, &format, &values, out);
 }
 
+/* The argument that a field of str.format names: none (the next one), a number or a keyword. */
+static bool add_field(struct builder *builder, struct bytes field, const struct args *args, size_t *next)
+{
+    size_t index = 0, digits = 0;
+    for (size_t i = 0; i < field.length; i++) {
+        if (memchr(":!.[{", field.data[i], 5) != NULL)
+            return render_fail(builder->render, TEMPLATE_UNSUPPORTED,
+                               "str.format supports only the fields {}, {0} and {name}");
+        if (digits == i && digits < 9 && field.data[i] >= '0' && field.data[i] <= '9')
+            index = index * 10 + (size_t)(field.data[digits++] - '0');
+    }
+    if (digits < field.length) {
+        for (size_t i = 0; i < args->keywords_count; i++)
+            if (bytes_equal(args->keywords[i].name, field))
+                return builder_add_value(builder, &args->keywords[i].value);
+        return render_fail(builder->render, TEMPLATE_VALUE, "str.format has no argument '%.*s'",
+                           (int)MIN_OF(field.length, (size_t)64), (const char *)field.data);
+    }
+    index = field.length == 0 ? (*next)++ : index;
+    if (index >= args->count)
+        return render_fail(builder->render, TEMPLATE_INDEX, "tuple index out of range");
+    return builder_add_value(builder, &args->positional[index]);
+}
+
+static bool method_format(struct render *render, const struct value *self, const struct args *args, struct value *out)
+{
+    const struct text *format = self->as.text;
+    struct builder builder;
+    size_t next = 0;
+    builder_init(&builder, render);
+    bool ok = render_spend(render, format->length);
+    for (struct walker walker = walk_start(format); ok && walk(&walker);) {
+        const size_t begin = walker.at;
+        const bool brace = walker.point == '{' || walker.point == '}';
+        if (!brace || (begin < format->length && format->data[begin] == walker.point && walk(&walker))) {
+            ok = builder_add_point(&builder, walker.point, walker.client);
+            continue;
+        }
+        const bool opens = walker.point == '{';
+        while (walker.point != '}' && walk(&walker))
+            continue;
+        if (!opens || walker.point != '}')
+            return render_fail(render, TEMPLATE_VALUE, "Single '%c' encountered in format string", opens ? '{' : '}');
+        ok = add_field(&builder, bytes_of(format->data + begin, walker.begin - begin), args, &next);
+    }
+    return ok && builder_finish(&builder, out);
+}
+
 static bool filter_forceescape(struct render *render, const struct value *self, const struct args *args,
                                struct value *out)
 {
@@ -394,6 +442,7 @@ const size_t JINJA_LAYOUT_FILTERS_COUNT = COUNT_OF(JINJA_LAYOUT_FILTERS);
 
 const struct builtin_entry JINJA_LAYOUT_METHODS[] = {
     {"center", method_center, {"width", "fillchar"}},
+    {"format", method_format, {"*"}},
     {"isascii", method_isascii, {NULL}},
     {"istitle", method_istitle, {NULL}},
     {"ljust", method_ljust, {"width", "fillchar"}},

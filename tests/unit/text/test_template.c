@@ -78,6 +78,36 @@ static void white_space(void **state)
     expect_all(cases, COUNT_OF(cases));
 }
 
+static void str_format(void **state)
+{
+    (void)state;
+    static const struct case_of cases[] = {
+        {"{{ '<\u4f60{}>'.format(':x') }}", "<\u4f60:x>"},
+        {"{{ '{} {} {}'.format(n, nothing, l) }}", "7 None [3, 1, 2]"},
+        {"{{ '{1}{0}{1}'.format('a', 'b') }}", "bab"},
+        {"{{ '{who}, {{{}}}'.format(f, who=user) }}", "Bob, {2.5}"},
+    };
+    static const struct {
+        const char *source;
+        enum template_fault fault;
+    } wrong[] = {{"{{ '{} {}'.format(1) }}", TEMPLATE_INDEX},
+                 {"{{ 'a {'.format(1) }}", TEMPLATE_VALUE},
+                 {"{{ '} a'.format(1) }}", TEMPLATE_VALUE},
+                 {"{{ '{who}'.format(1) }}", TEMPLATE_VALUE},
+                 {"{{ '{:>4}'.format(1) }}", TEMPLATE_UNSUPPORTED}};
+    struct template_result result;
+    struct error error = {0};
+    expect_all(cases, COUNT_OF(cases));
+    for (size_t i = 0; i < COUNT_OF(wrong); i++) {
+        assert_int_not_equal(render(wrong[i].source, &result, &error), STATUS_OK);
+        assert_int_equal(result.fault, wrong[i].fault);
+        template_result_free(&result);
+    }
+    assert_int_equal(render("{{ '<{}>'.format(user) }}", &result, &error), STATUS_OK);
+    assert_true(result.spans_count == 1 && result.spans[0].begin == 1 && result.spans[0].end == 4); /* the client's */
+    template_result_free(&result);
+}
+
 static void expressions(void **state)
 {
     (void)state;
@@ -371,6 +401,7 @@ int main(void)
         cmocka_unit_test(null_content_is_fitted),
         cmocka_unit_test(white_space),
         cmocka_unit_test(expressions),
+        cmocka_unit_test(str_format),
         cmocka_unit_test(statements),
         cmocka_unit_test(errors),
         cmocka_unit_test(client_bytes_stay_marked),
