@@ -33,7 +33,7 @@ uint32_t grammar_build(struct builder *builder, enum grammar_kind kind, struct b
 {
     switch (kind) {
     case GRAMMAR_JSON_OBJECT:
-        return schema_build_objects(builder, BYTES_LITERAL("{}"), options);
+        return schema_build_objects(builder, BYTES_LITERAL("{}"), options, NULL);
     case GRAMMAR_JSON_SCHEMA:
         return schema_build(builder, source, options);
     case GRAMMAR_REGEX:

@@ -479,11 +479,13 @@ static uint32_t build(struct schema *schema, bool objects)
 }
 
 static uint32_t build_all(struct builder *builder, struct bytes source, const struct grammar_options *options,
-                          bool objects)
+                          bool objects, const struct schema_markup *markup)
 {
     struct error error = {0};
     struct schema schema = {.builder = builder,
-                            .space = options->space,
+                            .space = markup != NULL && markup->quote != 0 ? GRAMMAR_SPACE_COMPACT : options->space,
+                            .markup = markup,
+                            .in_tags = markup != NULL && markup->key != 0,
                             .strict = options->strict,
                             .wide_integers = has_wide_integers(source)};
     if (json_parse(source, &schema.root, &error) != STATUS_OK)
@@ -509,10 +511,11 @@ static uint32_t build_all(struct builder *builder, struct bytes source, const st
 
 uint32_t schema_build(struct builder *builder, struct bytes source, const struct grammar_options *options)
 {
-    return build_all(builder, source, options, false);
+    return build_all(builder, source, options, false, NULL);
 }
 
-uint32_t schema_build_objects(struct builder *builder, struct bytes source, const struct grammar_options *options)
+uint32_t schema_build_objects(struct builder *builder, struct bytes source, const struct grammar_options *options,
+                              const struct schema_markup *markup)
 {
-    return build_all(builder, source, options, true);
+    return build_all(builder, source, options, true, markup);
 }

@@ -16,7 +16,18 @@ enum { SCHEMA_BYTES_MAX = 8 << 20, SCHEMA_NESTING_MAX = 64 };
 
 /* Root node of the documents; 0 after a failure, which builder_status tells. Sets the builder's nesting. */
 uint32_t schema_build(struct builder *builder, struct bytes source, const struct grammar_options *options);
-/* Those of the documents that are objects: of {}, any object. */
-uint32_t schema_build_objects(struct builder *builder, struct bytes source, const struct grammar_options *options);
+
+/* How a model writes a tool's arguments, where that is not JSON. All members are nodes; either `quote` or `key` is 0. */
+struct schema_markup {
+    uint32_t text;  /* any string: it has no escapes, so it can't contain the markup that ends it */
+    uint32_t quote; /* around every string, at any depth; plain keys stand bare */
+    /* The outermost object has no braces or commas. A member is key, its name, text_value, a string and value_end, or has
+     * json_value and JSON in place of those two. */
+    uint32_t key, text_value, json_value, value_end;
+};
+
+/* Those of the documents that are objects (of {}, any object), in that markup; NULL: as JSON. */
+uint32_t schema_build_objects(struct builder *builder, struct bytes source, const struct grammar_options *options,
+                              const struct schema_markup *markup);
 
 #endif

@@ -12,7 +12,14 @@
 #include "grammar/regex.h"
 #include "grammar/schema_parts.h"
 
-enum { MEMBERS_MAX = 4096, CELLS_MAX = 40000, PATTERNS_MAX = 8, PARTS_MAX = 64, PREFIX_MAX = 1024 };
+enum {
+    MEMBERS_MAX = 4096,
+    CELLS_MAX = 40000,
+    PATTERNS_MAX = 8,
+    PARTS_MAX = 64,
+    PREFIX_MAX = 1024,
+    KEY_BYTES_MAX = 256
+};
 
 /* ---- white space */
 
@@ -29,6 +36,8 @@ static uint32_t behind_comma(struct schema *schema)
 {
     struct builder *builder = schema->builder;
     uint32_t space = builder_optional(builder, builder_text(builder, " "));
+    if (schema->in_tags)
+        return builder_empty(builder);
     switch (schema->space) {
     case GRAMMAR_SPACE_COMPACT:
         return builder_text(builder, ",");
@@ -48,11 +57,70 @@ static uint32_t behind_colon(struct schema *schema)
     return builder_pair(builder, builder_text(builder, ":"), builder_optional(builder, builder_text(builder, " ")));
 }
 
+/* ---- strings and keys, in JSON or in a model's markup */
+
+static bool has_own_quotes(const struct schema *schema)
+{
+    return schema->markup != NULL && schema->markup->quote != 0;
+}
+
 static uint32_t quoted(struct schema *schema, uint32_t inside)
 {
     struct builder *builder = schema->builder;
-    uint32_t quote = builder_text(builder, "\"");
+    uint32_t quote = has_own_quotes(schema) ? schema->markup->quote : builder_text(builder, "\"");
     return builder_sequence(builder, (uint32_t[]){quote, inside, quote}, 3);
+}
+
+/* Without escapes; nothing if the markup can't hold it. */
+static uint32_t raw_text(struct schema *schema, struct bytes text)
+{
+    struct builder *builder = schema->builder;
+    return builder_matches(builder, schema->markup->text, text) ? builder_bytes(builder, text) : builder_never(builder);
+}
+
+static uint32_t string_value(struct schema *schema, struct bytes text)
+{
+    return quoted(schema, has_own_quotes(schema) ? raw_text(schema, text)
+                                                 : builder_spelled(schema->builder, text, BUILDER_JSON));
+}
+
+static bool is_plain_key(struct bytes key, const char *forbidden)
+{
+    for (size_t i = 0; i < key.length; i++)
+        if (key.data[i] < ' ' || strchr(forbidden, key.data[i]) != NULL)
+            return false;
+    return key.length > 0 && key.length <= KEY_BYTES_MAX && key.data[0] != ' ';
+}
+
+static bool fits_in_tag(struct bytes key)
+{
+    return is_plain_key(key, "<>\"");
+}
+
+static uint32_t key_node(struct schema *schema, struct bytes key)
+{
+    if (schema->in_tags && !fits_in_tag(key))
+        return builder_never(schema->builder);
+    if (schema->in_tags || (has_own_quotes(schema) && is_plain_key(key, " <\"':,{}[]")))
+        return builder_bytes(schema->builder, key);
+    return string_value(schema, key);
+}
+
+/* The undeclared keys that markup can have. JSON spells them alike. */
+static uint32_t plain_keys(struct builder *builder)
+{
+    static const struct code_range letters[] = {{'-', '.'}, {'0', '9'}, {'A', 'Z'}, {'_', '_'}, {'a', 'z'}};
+    return builder_repeat(builder, builder_class(builder, letters, COUNT_OF(letters), BUILDER_UTF8), 1, 64);
+}
+
+/* A member in tags, whose value is one of the strings `texts` or of the JSON values `others`. */
+static uint32_t tagged(struct schema *schema, uint32_t key, uint32_t texts, uint32_t others)
+{
+    struct builder *builder = schema->builder;
+    const struct schema_markup *markup = schema->markup;
+    const uint32_t value = builder_either(builder, builder_pair(builder, markup->text_value, texts),
+                                          builder_pair(builder, markup->json_value, others));
+    return builder_sequence(builder, (uint32_t[]){markup->key, key, value, markup->value_end}, 4);
 }
 
 /* ---- values of enum and const */
@@ -95,7 +163,7 @@ static uint32_t container_value(struct schema *schema, const struct json *value)
         if (items++ > 0)
             parts[count++] = behind_comma(schema);
         if (object) {
-            parts[count++] = quoted(schema, builder_spelled(builder, key, BUILDER_JSON));
+            parts[count++] = key_node(schema, key);
             parts[count++] = behind_colon(schema);
         } else {
             item = json_at(value, i);
@@ -105,6 +173,25 @@ static uint32_t container_value(struct schema *schema, const struct json *value)
     parts[count++] = line_break(schema);
     parts[count++] = builder_text(builder, object ? "}" : "]");
     return builder_sequence(builder, parts, count);
+}
+
+static uint32_t tagged_value(struct schema *schema, const struct json *object)
+{
+    struct builder *builder = schema->builder;
+    uint32_t *parts = schema_alloc(schema, json_count(object) + 1, sizeof *parts);
+    size_t count = 0;
+    void *at = NULL;
+    struct bytes key;
+    const struct json *item;
+    while (parts != NULL && json_next(object, &at, &key, &item)) {
+        const uint32_t name = key_node(schema, key), never = builder_never(builder);
+        schema->in_tags = false;
+        parts[count++] = json_kind(item) == JSON_STRING
+                             ? tagged(schema, name, raw_text(schema, json_string(item)), never)
+                             : tagged(schema, name, never, value_node(schema, item));
+        schema->in_tags = true;
+    }
+    return parts == NULL ? 0 : builder_sequence(builder, parts, count);
 }
 
 static uint32_t value_node(struct schema *schema, const struct json *value)
@@ -121,10 +208,10 @@ static uint32_t value_node(struct schema *schema, const struct json *value)
     case JSON_REAL:
         return number_value(schema, value);
     case JSON_STRING:
-        return quoted(schema, builder_spelled(builder, json_string(value), BUILDER_JSON));
+        return string_value(schema, json_string(value));
     case JSON_ARRAY:
     case JSON_OBJECT:
-        return container_value(schema, value);
+        return schema->in_tags ? tagged_value(schema, value) : container_value(schema, value);
     }
     UNREACHABLE();
 }
@@ -352,6 +439,54 @@ static bool says_false(const struct schema *schema, const struct schema_set *set
     return false;
 }
 
+static uint32_t shape_node(struct schema *schema, const struct schema_shape *shape);
+
+/* An alternative's strings, and its other values. */
+static void split_strings(struct schema *schema, const struct schema_set *alternative, uint32_t *texts,
+                          uint32_t *others)
+{
+    struct builder *builder = schema->builder;
+    struct schema_shape shape;
+    if (!schema_merge(schema, alternative, &shape))
+        return;
+    if (shape.values == NULL) {
+        *texts = (shape.types & TYPE_STRING) != 0 ? schema_raw_text(schema, &shape) : builder_never(builder);
+        shape.types &= ~(unsigned)TYPE_STRING;
+        *others = shape_node(schema, &shape);
+        return;
+    }
+    uint32_t *ways = schema_alloc(schema, shape.values_count, sizeof *ways);
+    size_t strings = 0, rest = shape.values_count; /* these fill it from its end */
+    for (size_t i = 0; ways != NULL && i < shape.values_count; i++) {
+        if (json_kind(shape.values[i]) == JSON_STRING)
+            ways[strings++] = raw_text(schema, json_string(shape.values[i]));
+        else
+            ways[--rest] = value_node(schema, shape.values[i]);
+    }
+    if (ways != NULL) {
+        *texts = builder_choice(builder, ways, strings);
+        *others = builder_choice(builder, ways + rest, shape.values_count - rest);
+    }
+}
+
+/* A key, as it is written, and a value of the set. */
+static uint32_t key_and_value(struct schema *schema, uint32_t key, struct schema_set *set)
+{
+    struct builder *builder = schema->builder;
+    if (!schema->in_tags)
+        return builder_sequence(builder, (uint32_t[]){key, behind_colon(schema), schema_emit(schema, set)}, 3);
+    const struct schema_set **ways;
+    size_t count;
+    uint32_t *nodes = schema_expand(schema, set, &ways, &count) ? schema_alloc(schema, 2 * count, sizeof *nodes) : NULL;
+    schema->in_tags = false;
+    for (size_t i = 0; nodes != NULL && i < count; i++)
+        split_strings(schema, ways[i], &nodes[i], &nodes[count + i]);
+    schema->in_tags = true;
+    if (nodes == NULL || !schema_ok(schema))
+        return 0;
+    return tagged(schema, key, builder_choice(builder, nodes, count), builder_choice(builder, nodes + count, count));
+}
+
 /* One member whose key isn't declared; 0: there can't be any. */
 static uint32_t additional_member(struct schema *schema, const struct schema_set *set, const struct members *members)
 {
@@ -362,7 +497,8 @@ static uint32_t additional_member(struct schema *schema, const struct schema_set
     struct schema_set *unmatched = set_of_part(schema, set, patterns, 0, 0);
     if (unmatched == NULL || (patterns_count == 0 && says_false(schema, unmatched)))
         return 0;
-    uint32_t keys = schema->any_body;
+    const bool bare = schema->in_tags || has_own_quotes(schema);
+    uint32_t keys = bare ? plain_keys(builder) : schema->any_body;
     uint32_t *declared = schema_alloc(schema, members->count, sizeof *declared);
     for (size_t i = 0; declared != NULL && i < members->count; i++)
         declared[i] = builder_spelled(builder, members->keys[i], BUILDER_JSON);
@@ -375,8 +511,7 @@ static uint32_t additional_member(struct schema *schema, const struct schema_set
         if (value == NULL || says_false(schema, value) ||
             (patterns_count > 0 && builder_is_never(builder, parts[i].keys)))
             continue;
-        uint32_t sequence[] = {quoted(schema, parts[i].keys), behind_colon(schema), schema_emit(schema, value)};
-        ways[ways_count++] = builder_sequence(builder, sequence, COUNT_OF(sequence));
+        ways[ways_count++] = key_and_value(schema, bare ? parts[i].keys : quoted(schema, parts[i].keys), value);
     }
     uint32_t rule = ways_count == 0 ? 0 : new_rule(schema, "additional", false);
     if (rule == 0)
@@ -421,10 +556,8 @@ static uint32_t member(struct schema *schema, const struct schema_shape *shape, 
     struct schema_set *set = schema_for_key(schema, shape->set, key);
     if (set == NULL)
         return 0;
-    uint32_t parts[] = {comma ? behind_comma(schema) : builder_empty(builder),
-                        quoted(schema, builder_spelled(builder, key, BUILDER_JSON)), behind_colon(schema),
-                        schema_emit(schema, set)};
-    return builder_sequence(builder, parts, COUNT_OF(parts));
+    const uint32_t separator = comma ? behind_comma(schema) : builder_empty(builder);
+    return builder_pair(builder, separator, key_and_value(schema, key_node(schema, key), set));
 }
 
 /* Where it makes no difference how many were written, as long as any were, the member and all behind it are one rule,
@@ -486,6 +619,12 @@ static uint32_t object_node(struct schema *schema, const struct schema_shape *sh
     list_keys(schema, shape->set, &members);
     if (!schema_ok(schema))
         return 0;
+    for (size_t i = 0; schema->in_tags && i < members.count; i++)
+        if (members.required[i] && !fits_in_tag(members.keys[i]))
+            return builder_fail(
+                builder, STATUS_UNSUPPORTED,
+                "the model's format of calls can't write the key \"%.*s\"; rename it without <, > and \"",
+                (int)MIN_OF(members.keys[i].length, (size_t)64), (const char *)members.keys[i].data);
     members.additional = additional_member(schema, shape->set, &members);
     if (shape->min_properties > shape->max_properties)
         return builder_never(builder);
@@ -510,7 +649,10 @@ static uint32_t object_node(struct schema *schema, const struct schema_shape *sh
     }
     for (size_t i = members.count; i-- > 0 && schema_ok(schema);)
         chain_row(schema, shape, &members, i, counts, rules);
-    return schema_ok(schema) ? bracket(schema, "{", builder_call(builder, rules[0]), "}") : 0;
+    if (!schema_ok(schema))
+        return 0;
+    const uint32_t inside = builder_call(builder, rules[0]);
+    return schema->in_tags ? inside : bracket(schema, "{", inside, "}");
 }
 
 /* ---- sets */
@@ -530,7 +672,7 @@ static uint32_t call_shared(struct schema *schema, uint32_t *rule, const char *n
 
 static uint32_t any_string(struct schema *schema)
 {
-    return quoted(schema, schema->any_body);
+    return quoted(schema, has_own_quotes(schema) ? schema->markup->text : schema->any_body);
 }
 
 static uint32_t any_number(struct schema *schema)
@@ -545,9 +687,11 @@ static uint32_t any_integer(struct schema *schema)
 
 static uint32_t string_node(struct schema *schema, const struct schema_shape *shape)
 {
-    uint32_t text = schema_text(schema, shape);
-    return text == schema->any_body ? call_shared(schema, &schema->any_string, "string", any_string)
-                                    : quoted(schema, text);
+    const bool raw = has_own_quotes(schema);
+    uint32_t text = raw ? schema_raw_text(schema, shape) : schema_text(schema, shape);
+    return text == (raw ? schema->markup->text : schema->any_body)
+               ? call_shared(schema, &schema->any_string, "string", any_string)
+               : quoted(schema, text);
 }
 
 static uint32_t number_node(struct schema *schema, const struct schema_range *range, bool integers_only)
@@ -559,28 +703,31 @@ static uint32_t number_node(struct schema *schema, const struct schema_range *ra
                          : call_shared(schema, &schema->any_number, "number", any_number);
 }
 
-static uint32_t alternative_node(struct schema *schema, const struct schema_set *alternative)
+static uint32_t shape_node(struct schema *schema, const struct schema_shape *shape)
 {
     struct builder *builder = schema->builder;
-    struct schema_shape shape;
-    if (!schema_merge(schema, alternative, &shape))
-        return 0;
-    if (shape.values != NULL)
-        return values_node(schema, &shape);
+    if (shape->values != NULL)
+        return values_node(schema, shape);
     uint32_t ways[8], count = 0;
-    if ((shape.types & TYPE_NULL) != 0)
+    if ((shape->types & TYPE_NULL) != 0)
         ways[count++] = builder_text(builder, "null");
-    if ((shape.types & TYPE_BOOLEAN) != 0)
+    if ((shape->types & TYPE_BOOLEAN) != 0)
         ways[count++] = builder_either(builder, builder_text(builder, "true"), builder_text(builder, "false"));
-    if ((shape.types & (TYPE_INTEGER | TYPE_NUMBER)) != 0)
-        ways[count++] = number_node(schema, &shape.range, (shape.types & TYPE_NUMBER) == 0);
-    if ((shape.types & TYPE_STRING) != 0)
-        ways[count++] = string_node(schema, &shape);
-    if ((shape.types & TYPE_ARRAY) != 0)
-        ways[count++] = array_node(schema, &shape);
-    if ((shape.types & TYPE_OBJECT) != 0)
-        ways[count++] = object_node(schema, &shape);
+    if ((shape->types & (TYPE_INTEGER | TYPE_NUMBER)) != 0)
+        ways[count++] = number_node(schema, &shape->range, (shape->types & TYPE_NUMBER) == 0);
+    if ((shape->types & TYPE_STRING) != 0)
+        ways[count++] = string_node(schema, shape);
+    if ((shape->types & TYPE_ARRAY) != 0)
+        ways[count++] = array_node(schema, shape);
+    if ((shape->types & TYPE_OBJECT) != 0)
+        ways[count++] = object_node(schema, shape);
     return schema_ok(schema) ? builder_choice(builder, ways, count) : 0;
+}
+
+static uint32_t alternative_node(struct schema *schema, const struct schema_set *alternative)
+{
+    struct schema_shape shape;
+    return schema_merge(schema, alternative, &shape) ? shape_node(schema, &shape) : 0;
 }
 
 uint32_t schema_emit(struct schema *schema, struct schema_set *set)

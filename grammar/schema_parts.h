@@ -76,7 +76,9 @@ struct schema_shape {
 struct schema {
     struct builder *builder;
     enum grammar_space space;
-    bool strict; /* what can't be enforced is a failure */
+    bool strict;                        /* what can't be enforced is a failure */
+    const struct schema_markup *markup; /* NULL: JSON */
+    bool in_tags;                       /* the value at work is the outermost object, and written in tags */
     struct arena arena;
     struct json *root;
     struct json *own;   /* schemas that the document doesn't have: a list */
@@ -128,6 +130,8 @@ bool schema_is_empty(struct schema *schema, const struct schema_set *alternative
 bool schema_validates(struct schema *schema, uint32_t node, const struct json *value, unsigned depth);
 /* The inside of the strings that the alternative allows, spelled for JSON. */
 uint32_t schema_text(struct schema *schema, const struct schema_shape *shape);
+/* Likewise, without escapes, as the markup has them. */
+uint32_t schema_raw_text(struct schema *schema, const struct schema_shape *shape);
 /* Nodes that hold for the value under `key`, or at `index`. NULL after a failure. */
 struct schema_set *schema_for_key(struct schema *schema, const struct schema_set *alternative, struct bytes key);
 struct schema_set *schema_for_index(struct schema *schema, const struct schema_set *alternative, size_t index);

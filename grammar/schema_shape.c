@@ -122,6 +122,33 @@ uint32_t schema_text(struct schema *schema, const struct schema_shape *shape)
     return result == 0 ? lengths : builder_intersect(builder, result, lengths);
 }
 
+/* Counting characters while watching for the closing markup would take too many states, so a string with a limit on its
+ * length does without `<`, with which all such markup starts. */
+uint32_t schema_raw_text(struct schema *schema, const struct schema_shape *shape)
+{
+    enum { COUNTED_MAX = 4 };
+    static const struct code_range all = {0, 0x10FFFF}, plain[] = {{0, '<' - 1}, {'<' + 1, 0x10FFFF}};
+    struct builder *builder = schema->builder;
+    const uint64_t most =
+        shape->max_length == UINT64_MAX ? UINT64_MAX : MIN_OF(shape->max_length, (uint64_t)BUILDER_REPEAT_MAX);
+    uint32_t result = schema->markup->text;
+    if (shape->min_length > most)
+        return builder_never(builder);
+    if (most != UINT64_MAX || shape->min_length > COUNTED_MAX) {
+        result = builder_repeat(builder, builder_class(builder, plain, COUNT_OF(plain), BUILDER_UTF8),
+                                bound_of(shape->min_length), bound_of(most));
+    } else if (shape->min_length > 0) {
+        const uint32_t character = builder_class(builder, &all, 1, BUILDER_UTF8);
+        result = builder_intersect(builder, result,
+                                   builder_repeat(builder, character, bound_of(shape->min_length), BUILDER_UNBOUNDED));
+    }
+    for (uint32_t i = 0; i < shape->set->count; i++) {
+        const uint32_t texts = text_rules(schema, shape->set->nodes[i], BUILDER_UTF8);
+        result = texts != 0 ? builder_intersect(builder, result, texts) : result;
+    }
+    return result;
+}
+
 static uint64_t code_points(struct bytes text)
 {
     uint64_t count = 0;

@@ -12,6 +12,12 @@
  *   mistral  [TOOL_CALLS][{"name": "f", "arguments": {…}}, …]
  *   llama3   {"name": "f", "parameters": {…}}, further ones behind "; "
  *
+ * Any other form is spelled out: "form": {"trigger", "first", "named", "end", "next", "close"}, with {"quote"} or {"key",
+ * "text_value", "json_value", "value_end"} where arguments are not JSON (text/chat/toolcall_format.h explains them), and
+ * "marks": [{"text", "id"}…] for the parts of these texts that are special tokens. In the texts `~` is an optional space,
+ * `^` an optional line break and `#` a number. Where the model opens each part of its answer itself, "think" and
+ * "think_end" enclose thoughts that may come first, and "answer" precedes the other output; "form": "none" leaves only that.
+ *
  * Arguments are an object, also where the schema doesn't say so; a tool without one takes any. strict: what its schema
  * says and can't be enforced is refused. Pure; bounded as grammar/schema is. */
 #ifndef SHOAL_GRAMMAR_SCHEMA_TOOLS_H

@@ -262,6 +262,33 @@ static void test_tool_calls_in_each_form(void **state)
     assert_true(CALL("{\"form\": \"llama3\", ", space, "{\"name\": \"f\", \"parameters\": {\"x\": -1}}"));
 }
 
+#define TYPED                                                                                                          \
+    "\"tools\": [{\"name\": \"f\", \"schema\": {\"properties\": {\"s\": {\"type\": \"string\", \"minLength\": 1}, "    \
+    "\"e\": {\"enum\": [\"a\\\"b\", 1]}, \"o\": {\"type\": \"object\"}, \"m\": {\"type\": \"string\", \"maxLength\": " \
+    "3000}}, "                                                                                                         \
+    "\"required\": [\"s\"], \"additionalProperties\": false}}]}"
+
+static void test_forms_that_the_source_spells_out(void **state)
+{
+    (void)state;
+#define TAGS(text)                                                                                                     \
+    accepts(                                                                                                           \
+        schema_tools_build,                                                                                            \
+        "{\"form\": {\"trigger\": \"<c>\", \"named\": \":#^\", \"end\": \"</c>\", \"key\": \"<\", \"text_value\": "    \
+        "\">\", "                                                                                                      \
+        "\"json_value\": \" json>\", \"value_end\": \"</>\"}, \"marks\": [{\"text\": \"<c>\", \"id\": 7}], " TYPED,    \
+        GRAMMAR_SPACE_OPTIONAL, "\xF8" text "</c>")
+    assert_true(TAGS("f:12<s>a \"<b>\"\n</>") && TAGS("f:0\n<s>x</><e>a\"b</><m>abc</>"));
+    assert_true(TAGS("f:0<s>x</><e json>1</><o json>{\"k\": \"\\n\"}</>"));
+    assert_false(TAGS("f:0") || TAGS("f:0<s></>") || TAGS("f:0<s>a</>b</>") || TAGS("f:0<s>x</><e>1</>"));
+#define QUOTED(text)                                                                                                   \
+    accepts(schema_tools_build,                                                                                        \
+            "{\"form\": {\"quote\": \"<q>\"}, \"think\": \"<|t>\", \"think_end\": \"<|e>\", " TYPED,                   \
+            GRAMMAR_SPACE_OPTIONAL, text)
+    assert_true(QUOTED("f{s:<q>\"\n<q>,e:<q>a\"b<q>,o:{k:[<q><q>,1]}}") && QUOTED("<|t>hm<|e>f{s:<q>x<q>}"));
+    assert_false(QUOTED("f{s:\"x\"}") || QUOTED("f{s:<q>a<q>b<q>}") || QUOTED("<|t><|x<|e>f{s:<q>x<q>}"));
+}
+
 static void test_calls_or_another_output(void **state)
 {
     (void)state;
@@ -291,6 +318,7 @@ int main(void)
         cmocka_unit_test(test_nullable_and_discriminator),
         cmocka_unit_test(test_a_thousand_optional_keys_stay_linear),
         cmocka_unit_test(test_tool_calls_in_each_form),
+        cmocka_unit_test(test_forms_that_the_source_spells_out),
         cmocka_unit_test(test_calls_or_another_output),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
