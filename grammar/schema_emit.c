@@ -3,14 +3,13 @@
  * One rule per set. Members of an object are a chain of rules that call each other last, so that no stack is needed:
  * rule (i, c) is "what may follow when the keys before i are dealt with and c of them were written". Only as many
  * counts are told apart as minProperties and maxProperties need; without them, "none yet" and "some". */
-#include <math.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "base/mem.h"
 #include "grammar/regex.h"
-#include "grammar/schema_parts.h"
+#include "grammar/schema_spell.h"
 
 enum {
     MEMBERS_MAX = 4096,
@@ -20,209 +19,6 @@ enum {
     PREFIX_MAX = 1024,
     KEY_BYTES_MAX = 256
 };
-
-/* ---- white space */
-
-static uint32_t line_break(struct schema *schema)
-{
-    struct builder *builder = schema->builder;
-    if (schema->space != GRAMMAR_SPACE_LINES)
-        return builder_empty(builder);
-    return builder_optional(builder, builder_pair(builder, builder_text(builder, "\n"),
-                                                  builder_repeat(builder, builder_text(builder, " "), 0, 16)));
-}
-
-static uint32_t behind_comma(struct schema *schema)
-{
-    struct builder *builder = schema->builder;
-    uint32_t space = builder_optional(builder, builder_text(builder, " "));
-    if (schema->in_tags)
-        return builder_empty(builder);
-    switch (schema->space) {
-    case GRAMMAR_SPACE_COMPACT:
-        return builder_text(builder, ",");
-    case GRAMMAR_SPACE_OPTIONAL:
-        return builder_pair(builder, builder_text(builder, ","), space);
-    case GRAMMAR_SPACE_LINES:
-        return builder_sequence(builder, (uint32_t[]){builder_text(builder, ","), space, line_break(schema)}, 3);
-    }
-    UNREACHABLE();
-}
-
-static uint32_t behind_colon(struct schema *schema)
-{
-    struct builder *builder = schema->builder;
-    if (schema->space == GRAMMAR_SPACE_COMPACT)
-        return builder_text(builder, ":");
-    return builder_pair(builder, builder_text(builder, ":"), builder_optional(builder, builder_text(builder, " ")));
-}
-
-/* ---- strings and keys, in JSON or in a model's markup */
-
-static bool has_own_quotes(const struct schema *schema)
-{
-    return schema->markup != NULL && schema->markup->quote != 0;
-}
-
-static uint32_t quoted(struct schema *schema, uint32_t inside)
-{
-    struct builder *builder = schema->builder;
-    uint32_t quote = has_own_quotes(schema) ? schema->markup->quote : builder_text(builder, "\"");
-    return builder_sequence(builder, (uint32_t[]){quote, inside, quote}, 3);
-}
-
-/* Without escapes; nothing if the markup can't hold it. */
-static uint32_t raw_text(struct schema *schema, struct bytes text)
-{
-    struct builder *builder = schema->builder;
-    return builder_matches(builder, schema->markup->text, text) ? builder_bytes(builder, text) : builder_never(builder);
-}
-
-static uint32_t string_value(struct schema *schema, struct bytes text)
-{
-    return quoted(schema, has_own_quotes(schema) ? raw_text(schema, text)
-                                                 : builder_spelled(schema->builder, text, BUILDER_JSON));
-}
-
-static bool is_plain_key(struct bytes key, const char *forbidden)
-{
-    for (size_t i = 0; i < key.length; i++)
-        if (key.data[i] < ' ' || strchr(forbidden, key.data[i]) != NULL)
-            return false;
-    return key.length > 0 && key.length <= KEY_BYTES_MAX && key.data[0] != ' ';
-}
-
-static bool fits_in_tag(struct bytes key)
-{
-    return is_plain_key(key, "<>\"");
-}
-
-static uint32_t key_node(struct schema *schema, struct bytes key)
-{
-    if (schema->in_tags && !fits_in_tag(key))
-        return builder_never(schema->builder);
-    if (schema->in_tags || (has_own_quotes(schema) && is_plain_key(key, " <\"':,{}[]")))
-        return builder_bytes(schema->builder, key);
-    return string_value(schema, key);
-}
-
-/* The undeclared keys that markup can have. JSON spells them alike. */
-static uint32_t plain_keys(struct builder *builder)
-{
-    static const struct code_range letters[] = {{'-', '.'}, {'0', '9'}, {'A', 'Z'}, {'_', '_'}, {'a', 'z'}};
-    return builder_repeat(builder, builder_class(builder, letters, COUNT_OF(letters), BUILDER_UTF8), 1, 64);
-}
-
-/* A member in tags, whose value is one of the strings `texts` or of the JSON values `others`. */
-static uint32_t tagged(struct schema *schema, uint32_t key, uint32_t texts, uint32_t others)
-{
-    struct builder *builder = schema->builder;
-    const struct schema_markup *markup = schema->markup;
-    const uint32_t value = builder_either(builder, builder_pair(builder, markup->text_value, texts),
-                                          builder_pair(builder, markup->json_value, others));
-    return builder_sequence(builder, (uint32_t[]){markup->key, key, value, markup->value_end}, 4);
-}
-
-/* ---- values of enum and const */
-
-static uint32_t value_node(struct schema *schema, const struct json *value);
-
-static uint32_t number_value(struct schema *schema, const struct json *value)
-{
-    struct buf text;
-    buf_init(&text, 400);
-    double real = json_number(value, 0);
-    if (schema->wide_integers && json_kind(value) == JSON_REAL && fabs(real) >= 0x1p63) {
-        buf_free(&text);
-        return builder_fail(schema->builder, STATUS_UNSUPPORTED,
-                            "an integer beyond 64 bits in \"enum\" or \"const\" is not supported");
-    }
-    if (json_kind(value) == JSON_REAL && real == floor(real) && fabs(real) < 1e16)
-        buf_printf(&text, "%.1f", real);
-    else
-        json_write_value(&text, value);
-    uint32_t node = builder_bytes(schema->builder, buf_bytes(&text));
-    buf_free(&text);
-    return node;
-}
-
-static uint32_t container_value(struct schema *schema, const struct json *value)
-{
-    struct builder *builder = schema->builder;
-    bool object = json_kind(value) == JSON_OBJECT;
-    uint32_t *parts = schema_alloc(schema, json_count(value) * 4 + 4, sizeof *parts);
-    size_t count = 0, items = 0;
-    if (parts == NULL)
-        return 0;
-    parts[count++] = builder_text(builder, object ? "{" : "[");
-    parts[count++] = line_break(schema);
-    void *at = NULL;
-    struct bytes key;
-    const struct json *item;
-    for (size_t i = 0; object ? json_next(value, &at, &key, &item) : i < json_count(value); i++) {
-        if (items++ > 0)
-            parts[count++] = behind_comma(schema);
-        if (object) {
-            parts[count++] = key_node(schema, key);
-            parts[count++] = behind_colon(schema);
-        } else {
-            item = json_at(value, i);
-        }
-        parts[count++] = value_node(schema, item);
-    }
-    parts[count++] = line_break(schema);
-    parts[count++] = builder_text(builder, object ? "}" : "]");
-    return builder_sequence(builder, parts, count);
-}
-
-static uint32_t tagged_value(struct schema *schema, const struct json *object)
-{
-    struct builder *builder = schema->builder;
-    uint32_t *parts = schema_alloc(schema, json_count(object) + 1, sizeof *parts);
-    size_t count = 0;
-    void *at = NULL;
-    struct bytes key;
-    const struct json *item;
-    while (parts != NULL && json_next(object, &at, &key, &item)) {
-        const uint32_t name = key_node(schema, key), never = builder_never(builder);
-        schema->in_tags = false;
-        parts[count++] = json_kind(item) == JSON_STRING
-                             ? tagged(schema, name, raw_text(schema, json_string(item)), never)
-                             : tagged(schema, name, never, value_node(schema, item));
-        schema->in_tags = true;
-    }
-    return parts == NULL ? 0 : builder_sequence(builder, parts, count);
-}
-
-static uint32_t value_node(struct schema *schema, const struct json *value)
-{
-    struct builder *builder = schema->builder;
-    switch (json_kind(value)) {
-    case JSON_NULL:
-        return builder_text(builder, "null");
-    case JSON_FALSE:
-        return builder_text(builder, "false");
-    case JSON_TRUE:
-        return builder_text(builder, "true");
-    case JSON_INTEGER:
-    case JSON_REAL:
-        return number_value(schema, value);
-    case JSON_STRING:
-        return string_value(schema, json_string(value));
-    case JSON_ARRAY:
-    case JSON_OBJECT:
-        return schema->in_tags ? tagged_value(schema, value) : container_value(schema, value);
-    }
-    UNREACHABLE();
-}
-
-static uint32_t values_node(struct schema *schema, const struct schema_shape *shape)
-{
-    uint32_t *ways = schema_alloc(schema, shape->values_count, sizeof *ways);
-    for (size_t i = 0; ways != NULL && i < shape->values_count; i++)
-        ways[i] = value_node(schema, shape->values[i]);
-    return ways == NULL ? 0 : builder_choice(schema->builder, ways, shape->values_count);
-}
 
 /* ---- arrays */
 
@@ -246,8 +42,8 @@ static uint32_t bracket(struct schema *schema, const char *open, uint32_t inside
     if (!schema_ok(schema))
         return 0;
     builder_define(builder, rule, inside);
-    uint32_t parts[] = {builder_text(builder, open), line_break(schema), builder_call(builder, rule),
-                        line_break(schema), builder_text(builder, close)};
+    uint32_t parts[] = {builder_text(builder, open), spell_line_break(schema), builder_call(builder, rule),
+                        spell_line_break(schema), builder_text(builder, close)};
     return builder_sequence(builder, parts, COUNT_OF(parts));
 }
 
@@ -267,9 +63,9 @@ static uint32_t further_items(struct schema *schema, const struct schema_shape *
         (uint32_t)(shape->min_items > done ? MIN_OF(shape->min_items - done, (uint64_t)UINT32_MAX - 1) : 0);
     uint32_t up_to = most == UINT64_MAX ? BUILDER_UNBOUNDED : (uint32_t)(most - done);
     if (done > 0)
-        return builder_repeat(builder, builder_pair(builder, behind_comma(schema), item), least, up_to);
-    uint32_t more = builder_repeat(builder, builder_pair(builder, behind_comma(schema), item),
-                                   least > 0 ? least - 1 : 0, up_to == BUILDER_UNBOUNDED ? up_to : up_to - 1);
+        return builder_repeat(builder, builder_pair(builder, spell_comma(schema), item), least, up_to);
+    uint32_t more = builder_repeat(builder, builder_pair(builder, spell_comma(schema), item), least > 0 ? least - 1 : 0,
+                                   up_to == BUILDER_UNBOUNDED ? up_to : up_to - 1);
     uint32_t all = builder_pair(builder, item, more);
     return least > 0 ? all : builder_optional(builder, all);
 }
@@ -289,7 +85,7 @@ static uint32_t array_node(struct schema *schema, const struct schema_shape *sha
         if (set == NULL || rule == 0)
             return 0;
         builder_define(builder, rule, rest);
-        uint32_t separator = i > 0 ? behind_comma(schema) : builder_empty(builder);
+        uint32_t separator = i > 0 ? spell_comma(schema) : builder_empty(builder);
         rest = builder_sequence(builder, (uint32_t[]){separator, schema_emit(schema, set), builder_call(builder, rule)},
                                 3);
         if (i >= shape->min_items)
@@ -459,9 +255,9 @@ static void split_strings(struct schema *schema, const struct schema_set *altern
     size_t strings = 0, rest = shape.values_count; /* these fill it from its end */
     for (size_t i = 0; ways != NULL && i < shape.values_count; i++) {
         if (json_kind(shape.values[i]) == JSON_STRING)
-            ways[strings++] = raw_text(schema, json_string(shape.values[i]));
+            ways[strings++] = spell_raw(schema, json_string(shape.values[i]));
         else
-            ways[--rest] = value_node(schema, shape.values[i]);
+            ways[--rest] = spell_value(schema, shape.values[i]);
     }
     if (ways != NULL) {
         *texts = builder_choice(builder, ways, strings);
@@ -474,7 +270,7 @@ static uint32_t key_and_value(struct schema *schema, uint32_t key, struct schema
 {
     struct builder *builder = schema->builder;
     if (!schema->in_tags)
-        return builder_sequence(builder, (uint32_t[]){key, behind_colon(schema), schema_emit(schema, set)}, 3);
+        return builder_sequence(builder, (uint32_t[]){key, spell_colon(schema), schema_emit(schema, set)}, 3);
     const struct schema_set **ways;
     size_t count;
     uint32_t *nodes = schema_expand(schema, set, &ways, &count) ? schema_alloc(schema, 2 * count, sizeof *nodes) : NULL;
@@ -484,7 +280,8 @@ static uint32_t key_and_value(struct schema *schema, uint32_t key, struct schema
     schema->in_tags = true;
     if (nodes == NULL || !schema_ok(schema))
         return 0;
-    return tagged(schema, key, builder_choice(builder, nodes, count), builder_choice(builder, nodes + count, count));
+    return spell_member_in_tags(schema, key, builder_choice(builder, nodes, count),
+                                builder_choice(builder, nodes + count, count));
 }
 
 /* One member whose key isn't declared; 0: there can't be any. */
@@ -497,8 +294,8 @@ static uint32_t additional_member(struct schema *schema, const struct schema_set
     struct schema_set *unmatched = set_of_part(schema, set, patterns, 0, 0);
     if (unmatched == NULL || (patterns_count == 0 && says_false(schema, unmatched)))
         return 0;
-    const bool bare = schema->in_tags || has_own_quotes(schema);
-    uint32_t keys = bare ? plain_keys(builder) : schema->any_body;
+    const bool bare = schema->in_tags || spell_has_own_quotes(schema);
+    uint32_t keys = bare ? spell_plain_keys(builder) : schema->any_body;
     uint32_t *declared = schema_alloc(schema, members->count, sizeof *declared);
     for (size_t i = 0; declared != NULL && i < members->count; i++)
         declared[i] = builder_spelled(builder, members->keys[i], BUILDER_JSON);
@@ -511,7 +308,7 @@ static uint32_t additional_member(struct schema *schema, const struct schema_set
         if (value == NULL || says_false(schema, value) ||
             (patterns_count > 0 && builder_is_never(builder, parts[i].keys)))
             continue;
-        ways[ways_count++] = key_and_value(schema, bare ? parts[i].keys : quoted(schema, parts[i].keys), value);
+        ways[ways_count++] = key_and_value(schema, bare ? parts[i].keys : spell_quoted(schema, parts[i].keys), value);
     }
     uint32_t rule = ways_count == 0 ? 0 : new_rule(schema, "additional", false);
     if (rule == 0)
@@ -534,7 +331,7 @@ static uint32_t additional_members(struct schema *schema, const struct schema_sh
         return least > 0 ? builder_never(builder) : builder_empty(builder);
     if (least > 1)
         return builder_never(builder);
-    uint32_t more = builder_pair(builder, behind_comma(schema), members->additional);
+    uint32_t more = builder_pair(builder, spell_comma(schema), members->additional);
     uint32_t most = room >= BUILDER_REPEAT_MAX ? BUILDER_UNBOUNDED : (uint32_t)room;
     if (written > 0)
         return builder_repeat(builder, more, (uint32_t)least, most);
@@ -556,8 +353,8 @@ static uint32_t member(struct schema *schema, const struct schema_shape *shape, 
     struct schema_set *set = schema_for_key(schema, shape->set, key);
     if (set == NULL)
         return 0;
-    const uint32_t separator = comma ? behind_comma(schema) : builder_empty(builder);
-    return builder_pair(builder, separator, key_and_value(schema, key_node(schema, key), set));
+    const uint32_t separator = comma ? spell_comma(schema) : builder_empty(builder);
+    return builder_pair(builder, separator, key_and_value(schema, spell_key(schema, key), set));
 }
 
 /* Where it makes no difference how many were written, as long as any were, the member and all behind it are one rule,
@@ -575,7 +372,7 @@ static void share_row(struct schema *schema, const struct schema_shape *shape, c
     for (int any = 0; any < 2 && schema_ok(schema); any++) {
         uint32_t way = builder_call(builder, written);
         if (any)
-            way = builder_pair(builder, behind_comma(schema), way);
+            way = builder_pair(builder, spell_comma(schema), way);
         if (!members->required[i])
             way = builder_either(builder, way, builder_call(builder, rules[any]));
         rules[any] = new_rule(schema, "members", false);
@@ -620,7 +417,7 @@ static uint32_t object_node(struct schema *schema, const struct schema_shape *sh
     if (!schema_ok(schema))
         return 0;
     for (size_t i = 0; schema->in_tags && i < members.count; i++)
-        if (members.required[i] && !fits_in_tag(members.keys[i]))
+        if (members.required[i] && !spell_fits_in_tag(members.keys[i]))
             return builder_fail(
                 builder, STATUS_UNSUPPORTED,
                 "the model's format of calls can't write the key \"%.*s\"; rename it without <, > and \"",
@@ -672,7 +469,7 @@ static uint32_t call_shared(struct schema *schema, uint32_t *rule, const char *n
 
 static uint32_t any_string(struct schema *schema)
 {
-    return quoted(schema, has_own_quotes(schema) ? schema->markup->text : schema->any_body);
+    return spell_quoted(schema, spell_has_own_quotes(schema) ? schema->markup->text : schema->any_body);
 }
 
 static uint32_t any_number(struct schema *schema)
@@ -687,11 +484,11 @@ static uint32_t any_integer(struct schema *schema)
 
 static uint32_t string_node(struct schema *schema, const struct schema_shape *shape)
 {
-    const bool raw = has_own_quotes(schema);
+    const bool raw = spell_has_own_quotes(schema);
     uint32_t text = raw ? schema_raw_text(schema, shape) : schema_text(schema, shape);
     return text == (raw ? schema->markup->text : schema->any_body)
                ? call_shared(schema, &schema->any_string, "string", any_string)
-               : quoted(schema, text);
+               : spell_quoted(schema, text);
 }
 
 static uint32_t number_node(struct schema *schema, const struct schema_range *range, bool integers_only)
@@ -707,7 +504,7 @@ static uint32_t shape_node(struct schema *schema, const struct schema_shape *sha
 {
     struct builder *builder = schema->builder;
     if (shape->values != NULL)
-        return values_node(schema, shape);
+        return spell_values(schema, shape);
     uint32_t ways[8], count = 0;
     if ((shape->types & TYPE_NULL) != 0)
         ways[count++] = builder_text(builder, "null");
