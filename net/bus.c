@@ -40,14 +40,6 @@ static void again_is_due(struct loop_timer *timer)
     bus_socket_mark(timer->context);
 }
 
-void bus_socket_sent_bundles(struct bus_socket *socket, bool all)
-{
-    list_remove(&socket->dirty);
-    if (!all) {
-        loop_timer_start(&socket->again, BUS_AGAIN_MS, 0);
-    }
-}
-
 /* Drains what is dirty now; false: nothing is left. */
 static bool pump_round(struct bus *bus)
 {
@@ -149,6 +141,7 @@ enum status bus_socket_open(struct bus *bus, int type, void *owner, bool (*drain
     socket->owner = owner;
     socket->drain = drain;
     list_init(&socket->dirty);
+    list_init(&socket->holding);
     enum status status = loop_poll_init(bus->loop, &socket->poll, fd, socket, socket_announced, error);
     if (status != STATUS_OK) {
         zmq_close(zmq);
@@ -167,6 +160,9 @@ void bus_socket_close(struct bus_socket *socket)
 {
     if (socket == NULL) {
         return;
+    }
+    LIST_FOR_EACH (node, &socket->holding) {
+        bus_bundle_drop(LIST_ENTRY(node, struct bus_bundle, holding));
     }
     list_remove(&socket->dirty);
     loop_poll_close(&socket->poll);

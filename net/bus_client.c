@@ -12,7 +12,6 @@
  *
  * bus_client_close leads from everywhere to CLOSED. The wait doubles from WAIT_FIRST_MS to WAIT_MAX_MS and starts anew
  * with every success. */
-#include <errno.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -36,7 +35,6 @@ struct bus_client {
     /* Of this connection (bus_internal.h tells of beats): */
     bool said;        /* something, since our last beat */
     bool beats;       /* the server does: its silence means something */
-    bool bundles;     /* we do, and the server reads them */
     bool beat_due;    /* one of ours is to be counted when all is read */
     unsigned unheard; /* beats of ours since we heard it */
     bool refused;     /* the last attempt was, for our key */
@@ -78,7 +76,7 @@ static void enter_connected(struct bus_client *client)
     client->state = CLIENT_CONNECTED;
     client->wait_ms = WAIT_FIRST_MS;
     client->refused = client->refused_logged = false;
-    client->beats = client->bundles = client->beat_due = false;
+    client->beats = client->bundle.is_on = client->beat_due = false;
     client->unheard = 0;
     client->said = bus_socket_send_note(client->dealer, BUS_NOTE_BEAT, BUS_BEAT_SAYS) == 0; /* so it knows of us */
     if (client->config.connected != NULL) {
@@ -134,6 +132,7 @@ static enum status enter_dialling(struct bus_client *client, struct error *error
         return status;
     }
     client->state = CLIENT_DIALLING;
+    client->bundle.socket = client->dealer;
     loop_timer_start(&client->timer, ATTEMPT_MS, 0);
     return STATUS_OK;
 }
@@ -171,7 +170,7 @@ static void client_broke(struct bus_client *client, unsigned event)
 static void take_note(struct bus_client *client, const struct bus_message *message)
 {
     client->beats = client->beats || message->note == BUS_NOTE_BEAT;
-    client->bundles = client->bundles || (client->config.bundles && message->reads_bundles);
+    client->bundle.is_on = client->bundle.is_on || (client->config.bundles && message->reads_bundles);
     if (message->note == BUS_NOTE_BYE && client->state == CLIENT_CONNECTED) {
         log_event(LOG_INFO, "net", "given_up_by_server", "endpoint=%s", client->endpoint);
         client_broke(client, 0);
@@ -209,12 +208,6 @@ static bool receive_some(struct bus_client *client, struct bus_socket *dealer)
     return true;
 }
 
-/* As bus_socket_send. */
-static int send_bundle(struct bus_client *client)
-{
-    return client->bundle.count > 0 ? bus_bundle_send(&client->bundle, client->dealer) : 0;
-}
-
 static void read_events(struct bus_client *client, const struct bus_socket *monitor)
 {
     unsigned event, value;
@@ -247,7 +240,7 @@ static bool client_drain(void *owner)
     if (client->dealer != dealer) {
         return false;
     }
-    bus_socket_sent_bundles(dealer, send_bundle(client) == 0);
+    bus_bundle_flush_all(dealer);
     bool more = receive_some(client, dealer);
     /* A monitor only receives, so its descriptor tells of all that comes: asking it costs system calls at every frame. */
     if (client->dealer == dealer && !more && (monitor->has_news || client->state == CLIENT_DIALLING)) {
@@ -287,7 +280,7 @@ enum status bus_dial(struct bus *bus, const struct bus_client_config *config, st
     client->bus = bus;
     client->config = *config;
     client->wait_ms = WAIT_FIRST_MS;
-    bus_bundle_init(&client->bundle, config->frame_bytes_max);
+    bus_bundle_init(&client->bundle, NULL, NULL, config->frame_bytes_max);
     memcpy(client->endpoint, config->endpoint, strlen(config->endpoint) + 1);
     client->config.endpoint = client->endpoint;
     loop_timer_init(bus->loop, &client->timer, client, client_timer_fired);
@@ -301,20 +294,6 @@ enum status bus_dial(struct bus *bus, const struct bus_client_config *config, st
     return STATUS_OK;
 }
 
-/* Into the bundle, into the next one, or by itself. */
-static int send_frame(struct bus_client *client, struct bytes frame)
-{
-    bus_socket_mark(client->dealer);
-    if (client->bundles && bus_bundle_add(&client->bundle, frame)) {
-        return 0;
-    }
-    const int fault = send_bundle(client);
-    if (fault != 0 || (client->bundles && bus_bundle_add(&client->bundle, frame))) {
-        return fault;
-    }
-    return bus_socket_send(client->dealer, frame.data, frame.length, 0);
-}
-
 enum status bus_client_send(struct bus_client *client, struct bytes frame)
 {
     if (client->state != CLIENT_CONNECTED) {
@@ -323,9 +302,9 @@ enum status bus_client_send(struct bus_client *client, struct bytes frame)
     if (frame.length > client->config.frame_bytes_max) {
         return STATUS_LIMIT;
     }
-    int fault = send_frame(client, frame);
-    client->said = client->said || fault == 0;
-    return fault == 0 ? STATUS_OK : fault == EAGAIN ? STATUS_FULL : STATUS_CLOSED;
+    const enum status status = bus_bundle_send(&client->bundle, frame);
+    client->said = client->said || status == STATUS_OK;
+    return status;
 }
 
 bool bus_client_connected(const struct bus_client *client)
@@ -342,7 +321,9 @@ void bus_client_close(struct bus_client *client)
 {
     CHECK(client->state != CLIENT_CLOSED);
     client->state = CLIENT_CLOSED;
-    (void)send_bundle(client);
+    if (client->dealer != NULL) {
+        bus_bundle_flush_all(client->dealer);
+    }
     list_remove(&client->link);
     drop_sockets(client);
     loop_timer_close(&client->timer);

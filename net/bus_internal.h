@@ -64,7 +64,8 @@ struct bus_socket {
     struct list dirty;          /* in bus->dirty, or alone */
     bool has_news;              /* it was announced since the last time that nothing waited */
     struct loop_poll poll;
-    struct loop_timer again;
+    struct list holding;     /* bundles that have frames */
+    struct loop_timer again; /* while they find no room */
 };
 
 struct bus {
@@ -87,11 +88,8 @@ struct bus {
 
 MUST_CHECK enum status bus_socket_open(struct bus *bus, int type, void *owner, bool (*drain)(void *owner),
                                        struct bus_socket **out, struct error *error);
-void bus_socket_close(struct bus_socket *socket); /* NULL is fine; drain does not run again */
+void bus_socket_close(struct bus_socket *socket); /* NULL is fine; drain does not run again; held frames are lost */
 void bus_socket_mark(struct bus_socket *socket);
-/* For a drain that has sent its bundles and is about to receive, so those sends need no further drain. Where one found no
- * room there is another after BUS_AGAIN_MS: receiving may swallow the news that there is some. */
-void bus_socket_sent_bundles(struct bus_socket *socket, bool all);
 MUST_CHECK enum status bus_socket_set(struct bus_socket *socket, int option, int value, struct error *error);
 MUST_CHECK enum status bus_socket_set_key(struct bus_socket *socket, int option, const uint8_t key[CURVE_KEY_BYTES],
                                           struct error *error);

@@ -42,9 +42,7 @@ struct channel {
     bool gone;          /* the connection is */
     unsigned unheard;   /* beats of ours since it was heard */
     struct list ending; /* in server->ending, or alone */
-    bool bundles;       /* we do, and the client reads them */
     struct bus_bundle bundle;
-    struct list holding; /* in server->holding while the bundle has frames */
     char user_id[CURVE_TEXT_BYTES];
 };
 
@@ -57,8 +55,7 @@ struct bus_server {
     struct map by_routing;
     struct map by_fd;
     struct list ending; /* channels that `closed` is to be told of */
-    struct list holding;
-    struct list link; /* in bus->servers */
+    struct list link;   /* in bus->servers */
     uint32_t gone[GONE_REMEMBERED];
     size_t gone_next;
     size_t gone_count;
@@ -116,64 +113,14 @@ static void channel_note(struct bus_server *server, struct channel *channel, enu
     }
 }
 
-/* As channel_address. */
-static int channel_send_bundle(struct bus_server *server, struct channel *channel)
+static int address_bundle(struct bus_bundle *bundle)
 {
-    if (channel->bundle.count == 0) {
-        return 0;
-    }
-    const int fault = channel_address(server, channel);
-    if (fault == 0) {
-        CHECK(bus_bundle_send(&channel->bundle, server->router) == 0);
-        list_remove(&channel->holding);
-    }
-    return fault;
-}
-
-static bool channel_hold(struct bus_server *server, struct channel *channel, struct bytes frame)
-{
-    if (!channel->bundles || !bus_bundle_add(&channel->bundle, frame)) {
-        return false;
-    }
-    if (list_empty(&channel->holding)) {
-        list_push_back(&server->holding, &channel->holding);
-    }
-    bus_socket_mark(server->router);
-    return true;
-}
-
-/* Into the bundle, into the next one, or by itself. */
-static int channel_send(struct bus_server *server, struct channel *channel, struct bytes frame)
-{
-    if (channel_hold(server, channel, frame)) {
-        return 0;
-    }
-    int fault = channel_send_bundle(server, channel);
-    if (fault != 0 || channel_hold(server, channel, frame)) {
-        return fault;
-    }
-    /* Room and route are settled with the routing id; the rest of the message can't be refused. */
-    fault = channel_address(server, channel);
-    CHECK(fault != 0 || bus_socket_send(server->router, frame.data, frame.length, 0) == 0);
-    return fault;
-}
-
-static void send_bundles(struct bus_server *server)
-{
-    LIST_FOR_EACH (node, &server->holding) {
-        (void)channel_send_bundle(server, LIST_ENTRY(node, struct channel, holding));
-    }
-}
-
-static void channel_drop_bundle(struct channel *channel)
-{
-    list_remove(&channel->holding);
-    bus_bundle_drop(&channel->bundle);
+    return channel_address(bundle->socket->owner, CONTAINER_OF(bundle, struct channel, bundle));
 }
 
 static void channel_give_up(struct bus_server *server, struct channel *channel)
 {
-    channel_drop_bundle(channel);
+    bus_bundle_drop(&channel->bundle);
     channel->over = true;
     channel_note(server, channel, BUS_NOTE_BYE);
     channel_end(server, channel);
@@ -186,7 +133,7 @@ static void channel_forget(struct bus_server *server, struct channel *channel)
     server->gone[server->gone_next] = channel->routing;
     server->gone_next = (server->gone_next + 1) % GONE_REMEMBERED;
     server->gone_count = MIN_OF(server->gone_count + 1, (size_t)GONE_REMEMBERED);
-    channel_drop_bundle(channel);
+    bus_bundle_drop(&channel->bundle);
     mem_free(channel);
 }
 
@@ -251,8 +198,7 @@ static struct channel *channel_make(struct bus_server *server, uint32_t routing,
     channel->routing = routing;
     channel->fd = (int)strtol(fd_text, NULL, 10);
     list_init(&channel->ending);
-    list_init(&channel->holding);
-    bus_bundle_init(&channel->bundle, server->config.frame_bytes_max);
+    bus_bundle_init(&channel->bundle, server->router, address_bundle, server->config.frame_bytes_max);
     struct channel *before = map_get_u64(&server->by_fd, (uint64_t)channel->fd);
     if (before != NULL) {
         channel_gone(server, before); /* two can't share a descriptor: the monitor lost an event */
@@ -350,7 +296,7 @@ static struct channel *sender_of(struct bus_server *server, uint32_t routing, zm
 static void take_message(struct bus_server *server, struct channel *channel, const struct bus_message *message)
 {
     const struct bus_peer peer = channel->peer;
-    channel->bundles = channel->bundles || (server->config.bundles && message->reads_bundles);
+    channel->bundle.is_on = channel->bundle.is_on || (server->config.bundles && message->reads_bundles);
     if (message->note == BUS_NOTE_BEAT && !channel->beats) {
         channel->beats = true;
         channel_note(server, channel, BUS_NOTE_BEAT); /* at once, so that it knows the same of us */
@@ -391,8 +337,7 @@ static bool server_drain(void *owner)
 {
     struct bus_server *server = owner;
     bool more = true;
-    send_bundles(server);
-    bus_socket_sent_bundles(server->router, list_empty(&server->holding));
+    bus_bundle_flush_all(server->router);
     for (size_t taken = 0; more && taken < BUS_DRAIN_MAX;) {
         const size_t count = receive_one(server);
         more = count > 0;
@@ -452,7 +397,6 @@ enum status bus_serve(struct bus *bus, const struct bus_server_config *config, s
     map_init(&server->by_routing, CHANNELS_MAX);
     map_init(&server->by_fd, CHANNELS_MAX);
     list_init(&server->ending);
-    list_init(&server->holding);
     list_push_back(&bus->servers, &server->link);
     enum status status = server_open(server, error);
     char endpoint[ENDPOINT_MAX] = "";
@@ -488,8 +432,7 @@ enum status bus_server_send(struct bus_server *server, uint64_t number, struct b
     if (frame.length > server->config.frame_bytes_max) {
         return STATUS_LIMIT;
     }
-    const int fault = channel_send(server, channel, frame);
-    return fault == 0 ? STATUS_OK : fault == EAGAIN ? STATUS_FULL : STATUS_CLOSED;
+    return bus_bundle_send(&channel->bundle, frame);
 }
 
 static void server_free(void *memory)
@@ -499,7 +442,7 @@ static void server_free(void *memory)
     struct bytes key;
     void *channel;
     while (map_next(&server->by_number, &at, &key, &channel)) {
-        channel_drop_bundle(channel);
+        bus_bundle_drop(&((struct channel *)channel)->bundle);
         mem_free(channel);
     }
     map_free(&server->by_number);
@@ -511,7 +454,9 @@ static void server_free(void *memory)
 void bus_server_close(struct bus_server *server)
 {
     server->closing = true;
-    send_bundles(server);
+    if (server->router != NULL) {
+        bus_bundle_flush_all(server->router);
+    }
     list_remove(&server->link);
     bus_monitor_close(server->router, server->monitor);
     bus_socket_close(server->router);

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/rng.h"
 #include "net/bus_bundle.h"
+#include "net/bus_internal.h"
 #include "tests/unit/net/bus_lab.h"
 #include "tests/unit/net/bus_peer.h"
 
@@ -126,6 +127,36 @@ static void a_full_queue_empties_by_itself_at_a_server(void **state)
     empties_by_itself(*state, false);
 }
 
+struct retried {
+    struct bus_socket *socket;
+    unsigned drains;
+};
+
+static bool count_drain(void *owner)
+{
+    struct retried *retried = owner;
+    retried->drains++;
+    bus_bundle_flush_all(retried->socket);
+    return false;
+}
+
+/* A socket without a peer has no room, and never announces anything: only the timer can bring another drain. */
+static void a_bundle_without_room_is_tried_again_unasked(void **state)
+{
+    struct lab *lab = *state;
+    struct retried retried = {0};
+    struct bus_bundle bundle;
+    struct error error;
+    assert_int_equal(bus_socket_open(lab->bus, ZMQ_PUSH, &retried, count_drain, &retried.socket, &error), STATUS_OK);
+    bus_bundle_init(&bundle, retried.socket, NULL, FRAME_MAX);
+    bundle.is_on = true;
+    assert_int_equal(bus_bundle_send(&bundle, BYTES_LITERAL("held")), STATUS_OK);
+    WAIT_UNTIL(&lab->loop, retried.drains >= 5);
+    assert_int_equal(bundle.count, 1);
+    bus_socket_close(retried.socket);
+    assert_int_equal(bundle.count, 0);
+}
+
 static void sends_no_bundle(struct lab *lab, bool dials)
 {
     const struct end end = connect_as(lab, dials, true);
@@ -172,6 +203,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(frames_keep_their_order_from_a_server, open_lab, close_lab),
         cmocka_unit_test_setup_teardown(a_full_queue_empties_by_itself_at_a_client, open_lab, close_lab),
         cmocka_unit_test_setup_teardown(a_full_queue_empties_by_itself_at_a_server, open_lab, close_lab),
+        cmocka_unit_test_setup_teardown(a_bundle_without_room_is_tried_again_unasked, open_lab, close_lab),
         cmocka_unit_test_setup_teardown(an_old_server_gets_no_bundle, open_lab, close_lab),
         cmocka_unit_test_setup_teardown(an_old_client_gets_no_bundle, open_lab, close_lab),
         cmocka_unit_test(lengths_are_not_trusted),
