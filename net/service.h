@@ -17,6 +17,25 @@
 
 enum { SERVICE_STATUS_MAX = 160 };
 
+/* clang-format off */
+/* Rows of the programs' option tables. `type` is the options' struct; its members have the options' names. */
+#define SERVICE_TEXT_ENTRY(type, member, value, help) \
+    {#member, 0, OPTS_TEXT, offsetof(type, member), NULL, 0, 0, NULL, value, help}
+/* The first rows of every program: who it is, and whom it trusts. `whose` is a literal, such as "router". */
+#define SERVICE_FIRST_ENTRIES(type, whose) \
+    SERVICE_TEXT_ENTRY(type, identity, "FILE", "Key file of this " whose "; the name in it is the " whose "'s name"), \
+    SERVICE_TEXT_ENTRY(type, members, "FILE", "The cluster's members file")
+/* `more` is a literal that ends the help. */
+#define SERVICE_METRICS_ENTRY(type, more) \
+    SERVICE_TEXT_ENTRY(type, metrics, "HOST:PORT", \
+        "Serve /metrics (for Prometheus) and /health here, without authentication; " more)
+/* The last rows. The levels are in the order of enum log_level. */
+#define SERVICE_LAST_ENTRIES(type) \
+    {"log-level", 0, OPTS_CHOICE, offsetof(type, log_level), "info", 0, 0, "debug|info|warn|error", "LEVEL", \
+     "Lowest level that is logged to stderr"}, \
+    OPTS_CONFIG_ENTRIES(type, config)
+/* clang-format on */
+
 /* What main was called with; of a table with a configuration file and the option log-level. */
 struct service_origin {
     const struct opts *opts;

@@ -10,12 +10,10 @@
 #include "base/terminal.h"
 #include "coordinator/shell/shell.h"
 #include "net/address.h"
+#include "net/service.h"
 
 static const struct opts_entry entries[] = {
-    {"identity", 0, OPTS_TEXT, offsetof(struct shell_options, identity), NULL, 0, 0, NULL, "FILE",
-     "this coordinator's key file"},
-    {"members", 0, OPTS_TEXT, offsetof(struct shell_options, members), NULL, 0, 0, NULL, "FILE",
-     "the cluster's members file"},
+    SERVICE_FIRST_ENTRIES(struct shell_options, "coordinator"),
     {"state", 0, OPTS_TEXT, offsetof(struct shell_options, state), NULL, 0, 0, NULL, "FOLDER",
      "write-ahead log and snapshots"},
     {"first-start", 0, OPTS_FLAG, offsetof(struct shell_options, first_start), NULL, 0, 0, NULL, NULL,
@@ -30,9 +28,7 @@ static const struct opts_entry entries[] = {
      "the public key of who shall be able to read it"},
     {"listen", 0, OPTS_TEXT, offsetof(struct shell_options, listen), NULL, 0, 0, NULL, "HOST:PORT",
      "where to listen; by default where the members file says that others reach this coordinator"},
-    {"metrics", 0, OPTS_TEXT, offsetof(struct shell_options, metrics), NULL, 0, 0, NULL, "HOST:PORT",
-     "offer /metrics (for Prometheus) and /health here, without a key: an address for operators only; by default "
-     "nowhere"},
+    SERVICE_METRICS_ENTRY(struct shell_options, "use an address that only operators reach"),
     {"election-ms", 0, OPTS_INT, offsetof(struct shell_options, election_ms), "300", 50, 60000, NULL, "MS",
      "election timeout"},
     {"heartbeat-ms", 0, OPTS_INT, offsetof(struct shell_options, heartbeat_ms), "50", 10, 10000, NULL, "MS",
@@ -41,9 +37,7 @@ static const struct opts_entry entries[] = {
      "a node that is silent for so long is down"},
     {"snapshot-entries", 0, OPTS_INT, offsetof(struct shell_options, snapshot_entries), "4096", 16, 1000000, NULL, "N",
      "log entries between snapshots"},
-    {"log-level", 0, OPTS_CHOICE, offsetof(struct shell_options, log_level), "info", 0, 0, "debug|info|warn|error",
-     "LEVEL", "what goes to stderr"},
-    OPTS_CONFIG_ENTRIES(struct shell_options, config),
+    SERVICE_LAST_ENTRIES(struct shell_options),
 };
 
 static enum status check(const void *taken, struct error *error)

@@ -8,22 +8,19 @@
 #include "base/opts.h"
 #include "base/terminal.h"
 #include "net/address.h"
+#include "net/service.h"
 #include "router/shell/headers.h"
 #include "router/shell/shell.h"
 
 static const struct opts_entry entries[] = {
-    {"identity", 0, OPTS_TEXT, offsetof(struct shell_options, identity), NULL, 0, 0, NULL, "FILE",
-     "this router's key file; its name is the router's"},
-    {"members", 0, OPTS_TEXT, offsetof(struct shell_options, members), NULL, 0, 0, NULL, "FILE",
-     "the cluster's members file: its coordinators and their keys"},
+    SERVICE_FIRST_ENTRIES(struct shell_options, "router"),
     {"state", 0, OPTS_TEXT, offsetof(struct shell_options, state), NULL, 0, 0, NULL, "FOLDER",
      "where the last view is kept; a router that starts while all coordinators are away serves on it"},
     {"listen", 0, OPTS_TEXT, offsetof(struct shell_options, listen), "127.0.0.1:8000", 0, 0, NULL, "HOST:PORT",
      "where clients come; port 0 takes a free one"},
     {"advertise", 0, OPTS_TEXT, offsetof(struct shell_options, advertise), NULL, 0, 0, NULL, "URL",
      "the address that status shows; by default http:// or https://, and --listen"},
-    {"metrics", 0, OPTS_TEXT, offsetof(struct shell_options, metrics), NULL, 0, 0, NULL, "HOST:PORT",
-     "offer /metrics (for Prometheus) and /health here, without a key, and /metrics no longer where clients come"},
+    SERVICE_METRICS_ENTRY(struct shell_options, "the API address then no longer serves /metrics"),
     {"traces", 0, OPTS_TEXT, offsetof(struct shell_options, traces), NULL, 0, 0, NULL, "URL",
      "send spans of requests to this collector, http://HOST:4318 (OpenTelemetry's protocol over HTTP)"},
     {"trace-share", 0, OPTS_REAL, offsetof(struct shell_options, trace_share), "0.01", 0, 1, NULL, "SHARE",
@@ -61,9 +58,7 @@ static const struct opts_entry entries[] = {
      "400"},
     {"cors-origin", 0, OPTS_TEXT, offsetof(struct shell_options, cors_origin), NULL, 0, 0, NULL, "ORIGIN",
      "let pages of this origin (https://chat.example.com, or * for all) use the API from a browser"},
-    {"log-level", 0, OPTS_CHOICE, offsetof(struct shell_options, log_level), "info", 0, 0, "debug|info|warn|error",
-     "LEVEL", "what goes to stderr"},
-    OPTS_CONFIG_ENTRIES(struct shell_options, config),
+    SERVICE_LAST_ENTRIES(struct shell_options),
 };
 
 /* What the files hold is looked at by --check, and by the start itself. */

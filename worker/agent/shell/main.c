@@ -9,23 +9,19 @@
 #include "base/mem.h"
 #include "base/opts.h"
 #include "base/terminal.h"
+#include "net/service.h"
 #include "worker/agent/shell/launch.h"
 #include "worker/agent/shell/shell.h"
 
 static const struct opts_entry entries[] = {
-    {"identity", 0, OPTS_TEXT, offsetof(struct shell_options, identity), NULL, 0, 0, NULL, "FILE",
-     "this node's key file; its name is the node's"},
-    {"members", 0, OPTS_TEXT, offsetof(struct shell_options, members), NULL, 0, 0, NULL, "FILE",
-     "the cluster's members file"},
+    SERVICE_FIRST_ENTRIES(struct shell_options, "node"),
     {"state", 0, OPTS_TEXT, offsetof(struct shell_options, state), NULL, 0, 0, NULL, "FOLDER",
      "what the agent remembers, and its engines' jobs"},
     {"host", 0, OPTS_TEXT, offsetof(struct shell_options, host), "127.0.0.1", 0, 0, NULL, "ADDRESS",
      "where routers reach this node's engines"},
     {"listen", 0, OPTS_TEXT, offsetof(struct shell_options, listen), "tcp://127.0.0.1:0", 0, 0, NULL, "ENDPOINT",
      "where engines report; kept over restarts"},
-    {"metrics", 0, OPTS_TEXT, offsetof(struct shell_options, metrics), NULL, 0, 0, NULL, "HOST:PORT",
-     "offer /metrics (for Prometheus) and /health here, without a key: an address for operators only; by default "
-     "nowhere"},
+    SERVICE_METRICS_ENTRY(struct shell_options, "use an address that only operators reach"),
     {"models", 0, OPTS_TEXT, offsetof(struct shell_options, models), NULL, 0, 0, NULL, "FOLDER",
      "for the files of models that this node fetches, and nobody else's; by default models in the state folder"},
     {"models-spare-mib", 0, OPTS_INT, offsetof(struct shell_options, models_spare_mib), "1024", 0, 1e9, NULL, "MIB",
@@ -64,9 +60,7 @@ static const struct opts_entry entries[] = {
      "at SIGTERM, leave the engines running for the next agent, or stop them too"},
     {"stop-engines", 0, OPTS_FLAG, offsetof(struct shell_options, stop_engines), NULL, 0, 0, NULL, NULL,
      "only stop the engines that the last agent has left running, and exit"},
-    {"log-level", 0, OPTS_CHOICE, offsetof(struct shell_options, log_level), "info", 0, 0, "debug|info|warn|error",
-     "LEVEL", "what goes to stderr"},
-    OPTS_CONFIG_ENTRIES(struct shell_options, config),
+    SERVICE_LAST_ENTRIES(struct shell_options),
 };
 
 static enum status check(const void *taken, struct error *error)

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/opts.h"
 #include "base/terminal.h"
+#include "net/service.h"
 #include "proto/settings.h"
 #include "worker/engine/links/crew_link.h"
 #include "worker/engine/shell/devices.h"
@@ -17,10 +18,7 @@
 #include "worker/engine/shell/shell.h"
 
 static const struct opts_entry entries[] = {
-    {"identity", 0, OPTS_TEXT, offsetof(struct shell_options, identity), NULL, 0, 0, NULL, "FILE",
-     "the node's key file"},
-    {"members", 0, OPTS_TEXT, offsetof(struct shell_options, members), NULL, 0, 0, NULL, "FILE",
-     "the cluster's members file: whose routers and operators may come"},
+    SERVICE_FIRST_ENTRIES(struct shell_options, "node"),
     {"model", 0, OPTS_TEXT, offsetof(struct shell_options, model), NULL, 0, 0, NULL, "PATH",
      "a .gguf file or a Hugging Face folder"},
     {"model-name", 0, OPTS_TEXT, offsetof(struct shell_options, model_name), NULL, 0, 0, NULL, "NAME",
@@ -77,9 +75,7 @@ static const struct opts_entry entries[] = {
      "by default the CPU does"},
     {"needs", 0, OPTS_TEXT, offsetof(struct shell_options, needs), NULL, 0, 0, NULL, "FILE",
      "write there, as JSON, what memory this engine would take, and end"},
-    {"log-level", 0, OPTS_CHOICE, offsetof(struct shell_options, log_level), "info", 0, 0, "debug|info|warn|error",
-     "LEVEL", "what goes to stderr"},
-    OPTS_CONFIG_ENTRIES(struct shell_options, config),
+    SERVICE_LAST_ENTRIES(struct shell_options),
 };
 
 static const struct opts options_table = {
