@@ -406,12 +406,6 @@ uint32_t builder_automaton(struct builder *builder, struct automaton *automaton)
                                       .cost = automaton->states});
 }
 
-bool builder_is_regular(struct builder *builder, uint32_t node)
-{
-    CHECK(node < builder->nodes_count);
-    return node != 0 && builder->nodes[node].regular;
-}
-
 bool builder_nullable(const struct builder *builder, uint32_t index)
 {
     const struct node *node = &builder->nodes[index];

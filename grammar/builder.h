@@ -89,11 +89,9 @@ uint32_t builder_call(struct builder *builder, uint32_t rule);
 void builder_set_nesting(struct builder *builder, uint32_t depth_max); /* default 64 */
 
 /* Regular nodes only (else STATUS_UNSUPPORTED is recorded). The answers are false after a failure. */
-bool builder_is_regular(struct builder *builder, uint32_t node);
 uint32_t builder_intersect(struct builder *builder, uint32_t one, uint32_t other);
 uint32_t builder_subtract(struct builder *builder, uint32_t from, uint32_t what);
-bool builder_disjoint(struct builder *builder, uint32_t one, uint32_t other); /* nothing is in both */
-bool builder_is_never(struct builder *builder, uint32_t node);                /* nothing is in it */
+bool builder_is_never(struct builder *builder, uint32_t node); /* nothing is in it */
 /* The empty string is in it. Any node but calls of rules that are not defined yet, which count as not. */
 bool builder_matches_empty(struct builder *builder, uint32_t node);
 bool builder_matches(struct builder *builder, uint32_t node, struct bytes text); /* text is in it */

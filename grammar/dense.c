@@ -474,19 +474,6 @@ uint32_t builder_subtract(struct builder *builder, uint32_t from, uint32_t what)
     return combine(builder, from, what, true);
 }
 
-bool builder_disjoint(struct builder *builder, uint32_t one, uint32_t other)
-{
-    struct dense *a = dense_of(builder, one), *b = a == NULL ? NULL : dense_of(builder, other);
-    struct dense *both = b == NULL ? NULL : product(builder, a, b, false);
-    bool disjoint = both != NULL;
-    for (uint32_t i = 0; disjoint && i < both->states; i++)
-        disjoint = !both->accepts[i]; /* every state of a product is reachable */
-    dense_free(a);
-    dense_free(b);
-    dense_free(both);
-    return disjoint;
-}
-
 bool builder_is_never(struct builder *builder, uint32_t node)
 {
     struct program *program = dense_program(builder, node);

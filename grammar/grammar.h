@@ -44,8 +44,7 @@ struct grammar_vocab_options {
 MUST_CHECK enum status grammar_vocab_new(const struct vocab *vocab, const struct grammar_vocab_options *options,
                                          struct grammar_vocab **out, struct error *error);
 struct grammar_vocab *grammar_vocab_ref(struct grammar_vocab *vocab);
-void grammar_vocab_unref(struct grammar_vocab *vocab); /* NULL is fine */
-size_t grammar_vocab_ids(const struct grammar_vocab *vocab);
+void grammar_vocab_unref(struct grammar_vocab *vocab);        /* NULL is fine */
 size_t grammar_mask_words(const struct grammar_vocab *vocab); /* of 32 bits, in a mask */
 
 /* ---- compiled grammars ---- */

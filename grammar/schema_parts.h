@@ -135,7 +135,6 @@ uint32_t schema_raw_text(struct schema *schema, const struct schema_shape *shape
 /* Nodes that hold for the value under `key`, or at `index`. NULL after a failure. */
 struct schema_set *schema_for_key(struct schema *schema, const struct schema_set *alternative, struct bytes key);
 struct schema_set *schema_for_index(struct schema *schema, const struct schema_set *alternative, size_t index);
-bool schema_is_declared(const struct schema *schema, const struct schema_set *alternative, struct bytes key);
 
 /* schema_values.c */
 bool schema_equal(const struct json *one, const struct json *other);

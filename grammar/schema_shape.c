@@ -272,14 +272,6 @@ bool schema_validates(struct schema *schema, uint32_t node, const struct json *v
 
 /* ---- children of an alternative */
 
-bool schema_is_declared(const struct schema *schema, const struct schema_set *alternative, struct bytes key)
-{
-    for (uint32_t i = 0; i < alternative->count; i++)
-        if (json_get(schema_get(schema, alternative->nodes[i], "properties"), (const char *)key.data) != NULL)
-            return true;
-    return false;
-}
-
 /* A list that grows in the arena. */
 struct node_list {
     uint32_t nodes[512];

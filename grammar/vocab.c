@@ -223,11 +223,6 @@ void grammar_vocab_unref(struct grammar_vocab *vocab)
     mem_free(vocab);
 }
 
-size_t grammar_vocab_ids(const struct grammar_vocab *vocab)
-{
-    return vocab->ids;
-}
-
 size_t grammar_mask_words(const struct grammar_vocab *vocab)
 {
     return vocab->words;

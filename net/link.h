@@ -137,10 +137,5 @@ unsigned link_progress(struct link *link);
  * callbacks; 0: woken or timed out. */
 unsigned link_wait(struct link *link, uint64_t timeout_us, uint64_t spin_us);
 void link_wake(struct link *link); /* any thread */
-/* For an event loop: when the descriptor is readable or link_due_us has come, progress until it returns 0, then
- * link_arm; AGAIN: go on progressing. */
-int link_descriptor(const struct link *link);
-enum status link_arm(struct link *link);
-uint64_t link_due_us(const struct link *link);
 
 #endif

@@ -31,12 +31,6 @@ void agent_free(struct agent *agent)
     agent->engines_count = 0;
 }
 
-const char *agent_phase_name(enum agent_phase phase)
-{
-    static const char *const names[] = {"waiting", "supplying", "reckoning", "starting", "live", "stopping", "fencing"};
-    return names[phase];
-}
-
 static void act(struct agent_actions *actions, enum agent_action_kind kind, struct agent_engine *engine)
 {
     CHECK(actions->count < AGENT_ACTIONS_MAX);

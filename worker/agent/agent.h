@@ -235,7 +235,6 @@ void agent_tick(struct agent *agent, uint64_t now_us, struct agent_actions *acti
  * assign_index is 0 (tell me again, draw no conclusions) until this process has taken an assignment and every adopted
  * engine has spoken. */
 void agent_heartbeat(struct agent *agent, struct proto_engine_report *engines, struct proto_heartbeat *heartbeat);
-const char *agent_phase_name(enum agent_phase phase);
 const char *agent_end_name(enum agent_end end);
 
 /* Between the parts of the agent. */
