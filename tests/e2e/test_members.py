@@ -156,6 +156,23 @@ def test_keys_change_beside_streams(cluster, host):
     assert kept.returncode == 1 and "c1 is a coordinator" in kept.stderr
 
 
+def test_engines_start_while_a_member_has_two_keys(cluster, host):
+    def add(name):
+        key = shoal("identity", host.folder / f"{name}.key", "--name", name).stdout.split()[1]
+        cluster.shoal("member add", "--role", "router", "--name", name, "--key", key, "--timeout", 60)
+
+    add("rotated")
+    assert not rotate(host.folder / "rotated.key")["settled"]
+    add("later")
+    wait_for("the node to hear of both", lambda: '"later"' in (cluster.folder / "n1/guests.json").read_text())
+    killed = cluster.engine("n1")
+    cluster.kill(killed)
+    wait_for("the next engine", lambda: cluster.engine("n1") not in (None, killed))
+    wait_for("it to serve", lambda: serving(host) == 2, 10)
+    for name in ("rotated", "later"):
+        cluster.shoal("member remove", f"router/{name}", "--yes", "--timeout", 60)
+
+
 def test_what_can_not_go_is_said(cluster, host):
     for name, said in (("node/n2", "shoal node drain n2"), ("operator/operator", "the last operator"),
                        ("router/r9", "did you mean router/r"), ("coordinator/c1", "shoal coordinator remove c1")):

@@ -57,7 +57,14 @@ static enum status keep(struct shell *shell, const struct proto_assign *assign, 
     }
     for (size_t i = 0; i < assign->guests_count; i++) {
         const struct proto_member *guest = &assign->guests[i];
+        const size_t before = members.count;
         members_add(&members, (enum member_role)guest->role, guest->name, guest->key);
+        /* A member has two keys while it is rotated, but a members file has each name once. An engine is told of both
+         * when it connects. */
+        const struct member *added = &members.list[before];
+        if (members.count > before && members_by_name(&members, added->role, added->name) != added) {
+            members.count = before;
+        }
     }
     char *path = file_join(shell->options.state, "guests.json");
     const enum status status = members_write(path, &members, error);
