@@ -2,10 +2,9 @@
  *
  * The documents are those that validate against the schema, in one canonical spelling: keys in the schema's order and
  * additional ones behind them, escapes only where JSON needs them, bounded digits (docs/reference/api.md has the
- * rules). A keyword
- * that is not known, or a use of one that can't be built exactly, says nothing, unless the options are strict: then it
- * is recorded as the builder's failure with the keyword and the JSON pointer of its place. Pure; bounded by the builder's
- * guards and by SCHEMA_BYTES_MAX. */
+ * rules). A keyword that is not known, or a use of one that can't be built exactly, says nothing, unless the options
+ * are strict: then it is recorded as the builder's failure with the keyword and the JSON pointer of its place. Pure;
+ * bounded by the builder's guards and by SCHEMA_BYTES_MAX. */
 #ifndef SHOAL_GRAMMAR_SCHEMA_H
 #define SHOAL_GRAMMAR_SCHEMA_H
 

@@ -17,10 +17,11 @@ import yaml
 ROOT = Path(__file__).resolve().parents[1]
 PAGE = ROOT / "docs/reference/ansible.md"
 ROLES = ("model", "host", "coordinator", "router", "worker", "gpu", "firewall", "monitoring", "backup")
-HEAD = """# Settings of a fleet
+HEAD = """# Ansible variables
 
-Variables of the inventory that the [playbooks](../guides/ansible.md) know. Only `shoal_model` has to be there. `packaging/fleet_settings.py` writes this page from
-the `argument_specs` of the collection's roles, which Ansible checks values against.
+<!-- Generated from the roles' argument_specs by tools/reference. Do not edit. -->
+
+Inventory variables of the [playbooks](../guides/ansible.md). Only `shoal_model` is required.
 """
 
 
@@ -31,10 +32,10 @@ def default_of(option: dict[str, Any]) -> str:
 
 def section(role: str) -> str:
     spec = yaml.safe_load((ROOT / f"ansible/roles/{role}/meta/argument_specs.yml").read_text(encoding="utf-8"))["argument_specs"]["main"]
-    lines = [f"\n## {spec['short_description']}\n", "| variable | type | default | is |", "|---|---|---|---|"]
+    lines = [f"\n## {spec['short_description']}\n", "| Variable | Type | Default | Description |", "|---|---|---|---|"]
     for name, option in spec["options"].items():
         text = re.sub(r"C\(([^)]*)\)", r"`\1`", option["description"]).replace("|", "\\|").removesuffix(".")
-        lines.append(f"| `{name}` | {option['type']} | {default_of(option)} | {text[0].lower() + text[1:]} |")
+        lines.append(f"| `{name}` | {option['type']} | {default_of(option)} | {text} |")
     return "\n".join(lines) + "\n"
 
 
@@ -43,7 +44,7 @@ def main() -> int:
     if "--check" not in sys.argv:
         PAGE.write_text(page, encoding="utf-8")
     elif not PAGE.exists() or PAGE.read_text(encoding="utf-8") != page:
-        print("docs/reference/ansible.md is not what the argument_specs say: run packaging/fleet_settings.py")
+        print("docs/reference/ansible.md is out of date: run tools/reference and commit the result")
         return 1
     return 0
 

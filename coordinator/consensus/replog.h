@@ -2,8 +2,8 @@
  *
  * One replog is one voter: libraft behind our own raft_io (`safe` around the write-ahead log and the peers, see
  * docs/internals/consensus.md). It is driven from one thread: the shell calls replog_tick every 10 ms, replog_receive
- * for every peer
- * message, and replog_disk_ready when replog_disk_fd is readable; everything else comes back through callbacks:
+ * for every peer message, and replog_disk_ready when replog_disk_fd is readable; everything else comes back through
+ * callbacks:
  *
  *   fsm.apply, snapshot, restore   inside open, tick, receive and disk_ready; must not call back into the replog
  *   peers.send                     inside those and propose; must not call back either

@@ -1,21 +1,27 @@
-"""Every example in README.md and docs/ works as pasted, and prints what the page says it prints.
+"""The manual: every example works as pasted and prints what the page says, links resolve, searches find their pages, and the
+generated pages are current.
 
 One cluster of the demo model lives in a home of its own, as `shoal up` makes it there. What can't be run here stands in
 ELSEWHERE, with the reason: a new example has to work, or to have one.
 """
 
+import json
 import os
+import re
 import subprocess
 import sys
+import urllib.request
 
 import pytest
 
+from docs.generate.metrics import metrics
 from tests.e2e.cluster import BIN, ROOT
 from tests.support.examples import examples
 
 ELSEWHERE = {
     "tools/quickstart": "run on a bare Debian by tools/test",
-    "==> 5/5 a question": "quickstart's output, with ids and ports of its own",
+    "tools/deps": "tools/test does",
+    "tools/reference": "test_generated_pages_are_current does",
     "shoal up --layout": "test_group_chain runs clusters of these layouts",
     "shoal up --nodes 3 --roles": "test_roles does",
     "chaos/lab": "test_lab does, where there are namespaces",
@@ -35,18 +41,90 @@ ELSEWHERE = {
     "shoal budget release": "needs a ledger that is lost: test_budgets",
     '{"event": "budget"': "unit.coordinator.alerts compares such bodies",
     "tools/gpu-check": "needs CUDA's compiler, and a GPU",
-    '{"id": "batch_req_': "test_run_batch compares such lines",
     "cp packaging/monitoring": "needs Prometheus; lint.alerts checks the files",
-    "event=request": "a line of a router's log",
     "# comments begin with #": "a file of options, which test_service has for each program",
     "models:": "a fleet's file: test_apply plans it",
     "shoal-router --config": "test_service checks such files",
     "shoal-coordinator --identity KEY": "test_backup has `shoal restore` run it",
     "systemctl stop shoal-coordinator": "test_backup takes these steps, without systemd",
 }
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs/guides").glob("*.md")), ROOT / "docs/reference/api.md"]
-EXAMPLES = [example for page in PAGES if page.name != "BENCHMARKS.md" for example in examples(page)
-            if not example.first.startswith(tuple(ELSEWHERE))]
+# What a reader searches for, and the page that answers.
+SEARCHES = {
+    "quorum": "members", "rate limit": "rate-limits", "budget": "budgets", "prefix cache": "caching",
+    "response cache": "caching", "TTFT": "sizing", "load shedding": "rate-limits", "mTLS": "tls",
+    "rolling upgrade": "upgrade", "backup": "backup", "tensor parallel": "parallelism", "disaggregation": "parallelism",
+}
+GUIDE_WORDS_MAX = 2000
+GUIDES = sorted((ROOT / "docs/guides").glob("*.md"))
+PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
+
+
+def is_output(example):
+    return example.before.rstrip(":").endswith("prints")
+
+
+def runnable(page):
+    """The page's commands and what they print. Benchmarks take minutes and need other projects' programs."""
+    return [example for example in examples(page)
+            if page.name != "BENCHMARKS.md" and not example.first.startswith(tuple(ELSEWHERE))
+            and (is_output(example) or example.language not in ("text", "mermaid"))]
+
+
+def name_of(page):
+    return str(page.relative_to(ROOT))
+
+
+def prose(page):
+    return re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.M | re.S)
+
+
+def anchors(page):
+    """As forges make them of headings."""
+    return {re.sub(r"[^\w -]", "", title).lower().replace(" ", "-") for title in re.findall(r"^#+ (.*)", prose(page), re.M)}
+
+
+def links(page):
+    """The relative ones, as (file, anchor)."""
+    found = [target.partition("#") for target in re.findall(r"\]\(([^)\s]+)\)", prose(page)) if "://" not in target]
+    return [((page.parent / path).resolve() if path else page, anchor) for path, _, anchor in found]
+
+
+def test_links_and_anchors_resolve():
+    known = {page: anchors(page) for page in PAGES}
+    assert not [f"{name_of(page)}: {os.path.relpath(path, ROOT)}#{anchor}" for page in PAGES for path, anchor in links(page)
+                if not path.exists() or (anchor and anchor not in known.get(path, ()))]
+
+
+def test_pages_that_other_files_name_exist():
+    named = subprocess.run(["grep", "-rIohE", "--exclude=selftest.py", r"docs/(guides/|reference/|internals/|decisions/|[A-Z])[a-zA-Z0-9_-]+\.md",
+                            *(path for path in ROOT.iterdir() if path.name not in ("build", ".venv", ".git"))],
+                           capture_output=True, text=True, check=True).stdout.split()
+    assert not {name for name in named if not (ROOT / name).exists()}
+
+
+def test_every_page_is_in_an_index():
+    listed = {path for index in ("README.md", "docs/README.md", "docs/decisions/README.md") for path, _ in links(ROOT / index)}
+    assert {name_of(page) for page in PAGES if page not in listed} == {"README.md"}
+
+
+@pytest.mark.parametrize("term", SEARCHES)
+def test_a_search_finds_its_page(term):
+    """Both in the page itself, and in its row of the index."""
+    link = f"(guides/{SEARCHES[term]}.md)"
+    (row,) = [line for line in (ROOT / "docs/README.md").read_text().split("\n") if line.startswith("|") and link in line]
+    assert term.lower() in row.lower() and term.lower() in prose(ROOT / "docs" / link.strip("()")).lower()
+
+
+def test_guides_are_short_and_begin_with_the_command():
+    for page in GUIDES:
+        first = examples(page)[0]
+        assert len(page.read_text().split()) <= GUIDE_WORDS_MAX, f"{name_of(page)}: split it by task"
+        assert first.line <= 7 and first.language in ("sh", "python"), f"{name_of(page)}: the command comes first"
+
+
+def test_generated_pages_are_current():
+    done = subprocess.run([sys.executable, ROOT / "tools/reference", "--check", "--bin", BIN], capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.fixture(scope="module")
@@ -57,7 +135,7 @@ def home(tmp_path_factory, demo_model):
     for path in (home / "model.gguf", home / ".cache/shoal/models" / demo_model.name):
         path.symlink_to(demo_model)
     (home / "report.txt").write_text("The harbour was closed on Monday. All boats stayed in port until the storm was over.\n")
-    hub = home / ".cache/huggingface/hub/models--Qwen--Qwen3-0.6B"  # another model, under the name that README has
+    hub = home / ".cache/huggingface/hub/models--Qwen--Qwen3-0.6B"  # another model, under the name that the guides use
     (hub / "refs").mkdir(parents=True)
     (hub / "refs/main").write_text("c" * 40)
     (hub / "snapshots").mkdir()
@@ -86,22 +164,35 @@ def variables(home, environment):
     return dict(zip(names, said.split()))
 
 
-@pytest.mark.timeout(1200)  # all of a page's examples together; each has its own 120 s
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+@pytest.mark.timeout(600)  # all of a page's examples together; each has its own 120 s
+@pytest.mark.parametrize("page", [page for page in PAGES if runnable(page)], ids=name_of)
 def test_examples(home, page):
     folder, environment = home
     said = None
-    for example in EXAMPLES:
-        if example.page != page.name:
-            continue
-        if example.before.rstrip(":").endswith("prints"):
+    run("shoal up", folder, environment)  # another page may have left an engine starting
+    for example in runnable(page):
+        if is_output(example):
             assert said == example.text + "\n"
-            continue
-        run("shoal up", folder, environment)  # an example may have stopped it
-        if example.language == "python":
+        elif example.language == "python":
             said = run(example.text, folder, {**environment, **variables(folder, environment)}, [sys.executable])
         else:
             said = run(example.text, folder, environment)
+
+
+def test_the_reference_has_every_metric_that_a_cluster_serves(home):
+    """The page is made from the source's text: the programs say whether that was read rightly."""
+    folder, environment = home
+    run('shoal up; shoal chat --max-tokens 1 Hello', folder, environment)
+    documented, served = metrics(), set()
+    for group in json.loads((folder / ".local/state/shoal/metrics.json").read_text()):
+        with urllib.request.urlopen(f"http://{group['targets'][0]}/metrics", timeout=30) as response:
+            text = response.read().decode()
+        for name, kind in re.findall(r"^# TYPE (\w+) (\w+)", text, re.M):
+            assert name in documented and documented[name].kind == kind, name
+            for labels in re.findall(rf"^{name}(?:_count)?([{{ ].*)", text, re.M):
+                assert tuple(re.findall(r'(\w+)="', labels)) == documented[name].labels, name
+            served.add(documented[name].room)
+    assert served == {"router", "coordinator", "worker", "base"}
 
 
 def test_the_first_week_is_whole_and_all_of_it_is_run() -> None:
@@ -109,6 +200,6 @@ def test_the_first_week_is_whole_and_all_of_it_is_run() -> None:
     lines = page.read_text().split("\n")
     begin, end = [number for number, line in enumerate(lines, 1) if line.startswith("## ")][:2]
     week = [example for example in examples(page) if begin < example.line < end]
-    assert lines[begin - 1] == "## The first week" and all(example in EXAMPLES for example in week)
+    assert lines[begin - 1] == "## The first week" and all(example in runnable(page) for example in week)
     for command in ("model add", "key create", "budget set", "cost", "node drain", "backup", "up"):
         assert any(f"shoal {command} " in f"{line} " for example in week for line in example.text.split("\n")), command

@@ -1,0 +1,122 @@
+"""docs/reference/limits.md: the fixed maximums that users can reach, with the values of the code's constants."""
+
+from __future__ import annotations
+
+import math
+import re
+import sys
+
+from docs.generate.markdown import document, sources, table
+
+INTRODUCTION = """
+These maximums are fixed at compile time. They are bounds, not tested cluster sizes; see [Benchmarks](../BENCHMARKS.md) for what has
+been measured. Adjustable limits are in [Settings](settings.md), and per-tenant limits in [Rate limits](../guides/rate-limits.md).
+"""
+# Section -> constant -> what it limits. The value of a text that begins with "Size" is in bytes.
+LIMITS = {
+    "Cluster": {
+        "FSM_COORDINATORS_MAX": "Coordinators",
+        "FSM_ROUTERS_MAX": "Routers",
+        "FSM_NODES_MAX": "Nodes",
+        "FSM_OPERATORS_MAX": "Operators",
+        "FSM_TOKENS_MAX": "Unexpired join tokens",
+        "FSM_DEVICES_MAX": "GPUs per node",
+        "LABELS_MAX": "Labels per node",
+        "PLACE_NODE_REPLICAS_MAX": "Replicas per node",
+        "FSM_HISTORY_MAX": "Revisions in `shoal history`",
+        "YAML_BYTES_MAX": "Size of a fleet file",
+        "RPC_ENTRY_BYTES_MAX": "Size of the changes in one `shoal apply`",
+    },
+    "Models": {
+        "FSM_MODELS_MAX": "Models",
+        "FSM_REPLICAS_MAX": "Replicas of all models",
+        "FSM_STAGES_MAX": "Pipeline stages of all replicas",
+        "FSM_REPLICA_STAGES_MAX": "Pipeline stages per replica",
+        "SETTING_ALIASES_MAX": "Aliases per model",
+        "HUB_LISTING_BYTES_MAX": "Size of a model's file list, about 120 bytes per file",
+        "FSM_MODEL_TEXTS_MAX": "Size of the paths, sources and file lists of all models",
+        "JINJA_SOURCE_MAX": "Size of a chat template",
+    },
+    "Tenants": {
+        "FSM_TENANTS_MAX": "Tenants",
+        "FSM_KEYS_MAX": "API keys; a key counts twice while it is being rotated",
+        "FSM_KEY_MODELS_MAX": "Model names in the `--models` of all keys",
+        "FSM_BUDGETS_MAX": "Budgets",
+        "FSM_ALERTS_MAX": "Budget alert URLs",
+        "FSM_USAGE_MAX": "Usage rows (key and model) per hour, before rows are merged",
+    },
+    "Requests": {
+        "TEXT_MODEL_IDS_MAX": "Tokens in a prompt, if the model's context allows",
+        "JINJA_OUTPUT_MAX": "Size of a rendered chat",
+        "OPENAI_N_MAX": "`n`",
+        "OPENAI_BEST_OF_MAX": "`best_of`",
+        "OPENAI_CHOICES_MAX": "Choices of all prompts, or embedding inputs",
+        "OPENAI_OTHER_MODELS_MAX": "Fallback `models`",
+        "OPENAI_STOPS_MAX": "Stop strings",
+        "OPENAI_STOP_BYTES_MAX": "Size of a stop string",
+        "OPENAI_STOP_IDS_MAX": "`stop_token_ids`",
+        "OPENAI_BIASES_MAX": "Entries in `logit_bias`",
+        "CHAT_TOP_MAX": "`top_logprobs` of a chat",
+        "COMPLETION_TOP_MAX": "`logprobs` of a completion",
+        "OPENAI_FIRST_TOKEN_MS_MAX": "`first_token_ms`",
+        "API_TIMEOUT_MS_MAX": "`x-request-timeout-ms`",
+        "ACCESS_ID_MAX": "Size of `x-request-id`",
+        "EVENT_IDS_CHOICES_MAX": "Choices in a resumable stream",
+        "KEEP_BYTES_MAX": "Size of the streams that an engine keeps for resumption",
+    },
+    "Tools and structured output": {
+        "OPENAI_TOOLS_MAX": "Tools in a request",
+        "OPENAI_TOOL_NAME_MAX": "Size of a tool's name",
+        "TOOLCALL_CALLS_MAX": "Tool calls in a response",
+        "GRAMMAR_SOURCE_MAX": "Size of a schema, pattern or grammar",
+        "GRAMMAR_BYTES_MAX": "Size of a compiled grammar",
+        "SCHEMA_NESTING_MAX": "Nesting depth of generated JSON",
+        "CHOICES_MAX": "Strings in `guided_choice`",
+        "EBNF_RULES_MAX": "Rules in a grammar",
+        "MACHINE_WAYS_MAX": "Simultaneous parse states of an ambiguous pattern",
+    },
+    "HTTP": {
+        "HTTP_HEAD_BYTES_MAX": "Size of a request's headers",
+        "HTTP_HEADERS_MAX": "Header fields",
+        "HTTP_TARGET_BYTES_MAX": "Size of a request's path and query",
+        "HTTP2_STREAMS_MAX": "Concurrent requests per HTTP/2 connection",
+        "HTTP2_RESETS_MAX": "HTTP/2 stream resets in 10 s",
+        "HTTP2_CHATTER_MAX": "HTTP/2 control frames in 10 s",
+        "HTTP2_CONTINUATIONS_MAX": "HTTP/2 CONTINUATION frames per request",
+    },
+    "Monitoring": {
+        "METRICS_SERIES_MAX": "Series per metric",
+        "TOTALS_MAX": "Pairs of tenant and model in `shoal_tokens_total` and `shoal_cost_total`",
+        "BUDGETS_MAX": "Series of `shoal_budget_percent`",
+        "SPANS_MAX": "Spans per request",
+        "TRACER_BYTES_MAX": "Size of the span buffer",
+    },
+}
+
+
+def value(constant: str) -> int:
+    """Of an enumerator that is a product of numbers and other enumerators, possibly shifted. One in a header wins."""
+    definition = re.compile(rf"\b{constant} = ([^,}}]+)")
+    by_path = {path: match[1] for path, source in sources().items() if constant in source and (match := definition.search(source))}
+    found = [text for path, text in by_path.items() if path.endswith(".h")] or list(by_path.values())
+    if len(found) != 1:
+        sys.exit(f"docs/generate/limits.py: {constant} is defined {len(found)} times in the source; expected once")
+    product, _, shift = found[0].partition("<<")
+    factors = [factor.strip() for factor in product.split("*")]
+    return math.prod(int(factor) if factor.isdigit() else value(factor) for factor in factors) << int(shift or 0)
+
+
+def size(count: int) -> str:
+    for unit, name in ((1 << 20, "MiB"), (1 << 10, "KiB")):
+        if count % unit == 0:
+            return f"{count // unit} {name}"
+    return f"{count:,} bytes"
+
+
+def page() -> str:
+    blocks = []
+    for title, limits in LIMITS.items():
+        rows = [(text, size(value(constant)) if text.startswith("Size") else f"{value(constant):,}", f"`{constant}`")
+                for constant, text in limits.items()]
+        blocks += [f"## {title}", table(("Limit", "Maximum", "Constant"), rows)]
+    return document("Limits", "the code's constants", INTRODUCTION, *blocks)
