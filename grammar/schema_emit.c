@@ -295,11 +295,14 @@ static uint32_t additional_member(struct schema *schema, const struct schema_set
     if (unmatched == NULL || (patterns_count == 0 && says_false(schema, unmatched)))
         return 0;
     const bool bare = schema->in_tags || spell_has_own_quotes(schema);
-    uint32_t keys = bare ? spell_plain_keys(builder) : schema->any_body;
+    uint32_t keys = schema->any_body;
     uint32_t *declared = schema_alloc(schema, members->count, sizeof *declared);
     for (size_t i = 0; declared != NULL && i < members->count; i++)
         declared[i] = builder_spelled(builder, members->keys[i], BUILDER_JSON);
-    if (declared != NULL && members->count > 0)
+    if (declared != NULL && bare)
+        keys =
+            spell_other_keys(builder, members->keys, members->count, builder_choice(builder, declared, members->count));
+    else if (declared != NULL && members->count > 0)
         keys = builder_subtract(builder, keys, builder_choice(builder, declared, members->count));
     size_t count = split_keys(schema, keys, patterns, patterns_count, parts);
     uint32_t ways[PARTS_MAX], ways_count = 0;

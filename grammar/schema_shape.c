@@ -144,7 +144,12 @@ uint32_t schema_raw_text(struct schema *schema, const struct schema_shape *shape
     }
     for (uint32_t i = 0; i < shape->set->count; i++) {
         const uint32_t texts = text_rules(schema, shape->set->nodes[i], BUILDER_UTF8);
-        result = texts != 0 ? builder_intersect(builder, result, texts) : result;
+        if (texts == 0)
+            continue;
+        /* No format has a `<`. */
+        const bool is_safe =
+            result == schema->markup->text && schema_get(schema, shape->set->nodes[i], "pattern") == NULL;
+        result = is_safe ? texts : builder_intersect(builder, result, texts);
     }
     return result;
 }

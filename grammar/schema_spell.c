@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 
-enum { KEY_BYTES_MAX = 256 };
+enum { KEY_BYTES_MAX = 256, OTHER_KEY_MAX = 64 };
 
 /* ---- white space */
 
@@ -92,10 +92,20 @@ uint32_t spell_key(struct schema *schema, struct bytes key)
     return string_value(schema, key);
 }
 
-uint32_t spell_plain_keys(struct builder *builder)
+/* Subtracting takes states for each length, so it is done only for the lengths that declared keys have. */
+uint32_t spell_other_keys(struct builder *builder, const struct bytes *declared, size_t count, uint32_t any_declared)
 {
     static const struct code_range letters[] = {{'-', '.'}, {'0', '9'}, {'A', 'Z'}, {'_', '_'}, {'a', 'z'}};
-    return builder_repeat(builder, builder_class(builder, letters, COUNT_OF(letters), BUILDER_UTF8), 1, 64);
+    const uint32_t letter = builder_class(builder, letters, COUNT_OF(letters), BUILDER_UTF8);
+    uint32_t longest = 0;
+    for (size_t i = 0; i < count; i++)
+        longest = MAX_OF(longest, (uint32_t)MIN_OF(declared[i].length, (size_t)OTHER_KEY_MAX));
+    const uint32_t longer =
+        longest < OTHER_KEY_MAX ? builder_repeat(builder, letter, longest + 1, OTHER_KEY_MAX) : builder_never(builder);
+    if (longest == 0)
+        return longer;
+    return builder_either(builder, longer,
+                          builder_subtract(builder, builder_repeat(builder, letter, 1, longest), any_declared));
 }
 
 uint32_t spell_member_in_tags(struct schema *schema, uint32_t key, uint32_t texts, uint32_t others)

@@ -16,8 +16,8 @@ uint32_t spell_raw(struct schema *schema, struct bytes text);
 
 bool spell_fits_in_tag(struct bytes key);
 uint32_t spell_key(struct schema *schema, struct bytes key);
-/* The undeclared keys that markup can have. JSON spells them alike. */
-uint32_t spell_plain_keys(struct builder *builder);
+/* The keys that markup can have besides the declared ones, whose node is `any_declared`. JSON spells them alike. */
+uint32_t spell_other_keys(struct builder *builder, const struct bytes *declared, size_t count, uint32_t any_declared);
 /* Its value is one of the strings `texts` or of the JSON values `others`. */
 uint32_t spell_member_in_tags(struct schema *schema, uint32_t key, uint32_t texts, uint32_t others);
 
