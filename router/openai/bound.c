@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "grammar/builder.h"
+#include "text/chat/toolcall_grammar.h"
 
 static bool is_strict(const struct openai_tools *tools)
 {
@@ -36,15 +37,6 @@ void bound_free(struct bound *bound)
     *bound = (struct bound){0};
 }
 
-/* ,"open": 17 where the text is a control token of the vocabulary. */
-static void write_mark(struct buf *out, const char *key, const struct text_model *text, const char *mark)
-{
-    const int32_t id = tokenizer_find(text->tokenizer, mark);
-    if (id >= 0 && tokenizer_is_control(text->tokenizer, (uint32_t)id)) {
-        buf_printf(out, ", \"%s\": %d", key, (int)id);
-    }
-}
-
 static void write_tool(struct buf *out, const struct openai_tool *tool, bool with_schema)
 {
     buf_append_text(out, "{\"name\": ");
@@ -63,23 +55,21 @@ static void write_tool(struct buf *out, const struct openai_tool *tool, bool wit
 
 /* The source of GRAMMAR_TOOLS (grammar/schema_tools.h). all: also tools that are not strict have their schemas. behind:
  * the grammar begins behind the form's opening. */
-static void write_tools(struct buf *out, const struct text_model *text, const struct openai_tools *tools,
+static void write_tools(struct buf *out, const struct text_model *text, const struct openai_request *request,
                         enum toolcall_format form, bool all, bool behind)
 {
+    const struct openai_tools *tools = &request->tools;
     const bool named = tools->choice == OPENAI_CHOOSE_NAMED;
-    buf_printf(out, "{\"form\": \"%s\", \"tools\": [", toolcall_format_name(form));
-    for (size_t i = named ? tools->named : 0; i < (named ? tools->named + 1 : tools->count); i++) {
+    const size_t end = form == TOOLCALL_NONE ? 0 : named ? tools->named + 1 : tools->count;
+    buf_append_u8(out, '{');
+    toolcall_grammar_write(out, form, text_model_reasoning(text, request), &text->marks);
+    buf_append_text(out, ", \"tools\": [");
+    for (size_t i = named ? tools->named : 0; i < end; i++) {
         buf_append_text(out, i > 0 && !named ? ", " : "");
         write_tool(out, &tools->tools[i], all || tools->tools[i].strict);
     }
     buf_printf(out, "], \"many\": %s, \"behind\": %s", tools->parallel && !named ? "true" : "false",
                behind ? "true" : "false");
-    if (form == TOOLCALL_HERMES) {
-        write_mark(out, "open", text, "<tool_call>");
-        write_mark(out, "close", text, "</tool_call>");
-    } else if (form == TOOLCALL_MISTRAL) {
-        write_mark(out, "open", text, "[TOOL_CALLS]");
-    }
     buf_append_u8(out, '}');
 }
 
@@ -120,7 +110,7 @@ static void write_either(struct buf *out, const struct text_model *text, const s
 {
     buf_clear(out);
     buf_append_text(out, "{\"calls\": ");
-    write_tools(out, text, &request->tools, form, all, false);
+    write_tools(out, text, request, form, all, false);
     buf_printf(out, ", \"or\": {\"kind\": \"%s\", \"source\": ",
                grammar_kind_name((enum grammar_kind)(request->format.kind - 1)));
     openai_format_write_value(&request->format, out);
@@ -136,7 +126,11 @@ static bool choose(const struct text_model *text, const struct openai_request *r
     const bool model_decides = tools->choice == OPENAI_CHOOSE_AUTO,
                has_format = request->format.kind != PROTO_GRAMMAR_NONE;
     out->kind = PROTO_GRAMMAR_TOOLS;
-    if (has_format && (tools->choice == OPENAI_CHOOSE_NONE || (model_decides && form == TOOLCALL_NONE))) {
+    const bool only_format =
+        has_format && (tools->choice == OPENAI_CHOOSE_NONE || (model_decides && form == TOOLCALL_NONE));
+    if (only_format && reasoning_syntax(text_model_reasoning(text, request))->answer != NULL) {
+        write_either(&out->source, text, request, TOOLCALL_NONE, false); /* the model must open its answer first */
+    } else if (only_format) {
         out->kind = request->format.kind;
         openai_format_write(&request->format, &out->source);
     } else if (form == TOOLCALL_NONE && model_decides) {
@@ -152,9 +146,9 @@ static bool choose(const struct text_model *text, const struct openai_request *r
             write_either(&out->source, text, request, form, false);
         }
     } else {
-        write_tools(&out->source, text, tools, form, !model_decides, model_decides);
+        write_tools(&out->source, text, request, form, !model_decides, model_decides);
         out->trigger = model_decides ? toolcall_trigger(form) : (struct bytes){0};
-        out->leads = model_decides && form == TOOLCALL_LLAMA3; /* a mere brace */
+        out->leads = model_decides && toolcall_syntax(form)->bare; /* a mere brace */
     }
     return true;
 }
@@ -194,9 +188,8 @@ bool bound_make(const struct text_model *text, const struct openai_request *requ
         bound_free(out);
         return is_bound;
     }
-    const enum reasoning_format thinking =
-        request->reasoning_format < 0 ? text->reasoning : (enum reasoning_format)request->reasoning_format;
-    if (out->trigger.length == 0 && request->kind == OPENAI_CHAT && text_model_thinks(text, thinking, prompt)) {
+    const enum reasoning_format thinking = text_model_reasoning(text, request);
+    if (out->trigger.length == 0 && text_model_thinks(text, thinking, prompt)) {
         out->trigger = reasoning_close_tag(thinking);
     }
     if (!compile(text, request, out, error)) {

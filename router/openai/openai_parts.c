@@ -100,7 +100,7 @@ void parts_free(struct parts *parts)
     *parts = (struct parts){0};
 }
 
-/* Reasoning never follows content, so this order is theirs. */
+/* Within one token, reasoning does not follow content, so this order is theirs. */
 static void pass_on(struct parts *parts)
 {
     if (parts->thoughts.length > 0)

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "router/openai/openai_request.h"
 #include "router/openai/openai_values.h"
+#include "text/chat/toolcall_value.h"
 
 static bool is_bool(const struct json *value)
 {
@@ -210,8 +211,22 @@ bool openai_tools_read(struct openai_tools *tools, const struct json *body, stru
     return read_list(tools, json_get(body, "tools"), error) && read_choice(tools, json_get(body, "tool_choice"), error);
 }
 
+void openai_tools_find_types(struct openai_tools *tools)
+{
+    if (tools->types != NULL) {
+        return;
+    }
+    tools->types = json_new_object();
+    for (size_t i = 0; i < tools->count; i++) {
+        if (tools->tools[i].parameters != NULL) {
+            json_put(tools->types, tools->tools[i].name, toolcall_types_new(tools->tools[i].parameters));
+        }
+    }
+}
+
 void openai_tools_free(struct openai_tools *tools)
 {
+    json_free(tools->types);
     mem_free(tools->tools);
     *tools = (struct openai_tools){0};
 }

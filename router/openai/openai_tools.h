@@ -32,13 +32,16 @@ struct openai_tools {
     struct openai_tool *tools;
     size_t count;
     enum openai_tool_choice choice;
-    size_t named;  /* NAMED: index into tools */
-    bool parallel; /* more than one call in an answer; true by default */
+    size_t named;       /* NAMED: index into tools */
+    bool parallel;      /* more than one call in an answer; true by default */
+    struct json *types; /* of the parameters, as text/chat/toolcall.h takes them; NULL: not needed */
 };
 
 /* Reads the three members of the body, each absent or null or checked. False: *error is the client's answer. Free the
  * struct in any case. */
 bool openai_tools_read(struct openai_tools *tools, const struct json *body, struct openai_error *error);
+/* Sets `types`, unless a stream's record has done so. */
+void openai_tools_find_types(struct openai_tools *tools);
 void openai_tools_free(struct openai_tools *tools);
 
 #endif

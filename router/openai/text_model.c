@@ -4,6 +4,8 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "text/chat/template.h"
+#include "text/chat/toolcall_detect.h"
+#include "text/chat/toolcall_history.h"
 #include "text/chat/tools_text.h"
 #include "text/tokenizer/detok.h"
 
@@ -34,16 +36,17 @@ static void open_templates(struct text_model *text)
     struct bytes usual = bytes_of(desc->chat_template, desc->chat_template_length);
     struct bytes tools = bytes_of(desc->tool_template, desc->tool_template_length);
     if (desc->chat_template != NULL) {
-        text->toolcall = toolcall_format_of(usual);
         text->reasoning = reasoning_format_of(usual);
         text->template = open_template(text, usual);
-        if (text->template != NULL && !template_names(text->template, "tools")) {
+        text->toolcall = toolcall_detect(text->template, usual);
+        if (text->template != NULL && !template_names(text->template, "tools") &&
+            toolcall_syntax(text->toolcall)->example == NULL) {
             text->toolcall = TOOLCALL_HERMES; /* the form that tools_text.h teaches */
         }
     }
     if (desc->tool_template != NULL) {
-        text->toolcall = toolcall_format_of(tools);
         text->tool_template = open_template(text, tools);
+        text->toolcall = toolcall_detect(text->tool_template, tools);
     }
 }
 
@@ -51,18 +54,6 @@ static const struct template *template_for(const struct text_model *text, const 
 {
     enum json_kind tools = json_kind(json_get(request->context, "tools"));
     return text->desc->tool_template != NULL && tools == JSON_ARRAY ? text->tool_template : text->template;
-}
-
-static void find_marks(struct text_model *text)
-{
-    static const char *const marks[TEXT_MODEL_MARKS_MAX] = {
-        "<tool_call>", "</tool_call>", "[TOOL_CALLS]", "[ARGS]", "[CALL_ID]", "<|python_tag|>", "[THINK]", "[/THINK]"};
-    for (size_t i = 0; i < COUNT_OF(marks); i++) {
-        int32_t id = tokenizer_find(text->tokenizer, marks[i]);
-        if (id >= 0 && tokenizer_is_control(text->tokenizer, (uint32_t)id)) {
-            text->marks[text->marks_count++] = (uint32_t)id;
-        }
-    }
 }
 
 static void free_text(struct text_model *text)
@@ -99,7 +90,7 @@ enum status text_model_open(const char *path, struct text_model **out, struct er
     text->bos_token = piece_text(text->desc, text->desc->bos_id);
     text->eos_token = text->desc->eos_count > 0 ? piece_text(text->desc, text->desc->eos_ids[0]) : NULL;
     open_templates(text);
-    find_marks(text);
+    marks_init(&text->marks, text->tokenizer);
     *out = text;
     return STATUS_OK;
 }
@@ -136,11 +127,11 @@ static enum status render(const struct text_model *text, const struct openai_req
                           struct template_result *result, struct error *error)
 {
     const struct template *template = template_for(text, request);
-    struct json *in_words = !template_names(template, "tools") && tools_text_is_wanted(request->context)
-                                ? tools_text_build(request->context)
-                                : NULL;
+    struct json *fitted = !template_names(template, "tools") && tools_text_is_wanted(request->context)
+                              ? tools_text_build(request->context, text->toolcall)
+                              : toolcall_history(text->toolcall, request->context);
     const struct template_context context = {
-        .root = in_words != NULL ? in_words : request->context,
+        .root = fitted != NULL ? fitted : request->context,
         .bos_token = text->bos_token,
         .eos_token = text->eos_token,
         .add_generation_prompt = request->add_generation_prompt,
@@ -149,7 +140,7 @@ static enum status render(const struct text_model *text, const struct openai_req
         .now_s = wall_s,
     };
     enum status status = template_render(template, &context, result, error);
-    json_free(in_words);
+    json_free(fitted);
     if (request->client_specials) {
         result->spans_count = 0;
     }
@@ -279,14 +270,19 @@ enum toolcall_format text_model_calls(const struct text_model *text, const struc
     return text->toolcall == TOOLCALL_NONE && bound ? TOOLCALL_HERMES : text->toolcall;
 }
 
-bool text_model_is_mark(const struct text_model *text, uint32_t id)
+enum reasoning_format text_model_reasoning(const struct text_model *text, const struct openai_request *request)
 {
-    for (size_t i = 0; i < text->marks_count; i++) {
-        if (text->marks[i] == id) {
-            return true;
-        }
+    if (request->kind != OPENAI_CHAT) {
+        return REASONING_NONE;
     }
-    return false;
+    return request->reasoning_format < 0 ? text->reasoning : (enum reasoning_format)request->reasoning_format;
+}
+
+bool text_model_is_mark(const struct text_model *text, uint32_t id, enum toolcall_format calls,
+                        enum reasoning_format thinking)
+{
+    return marks_have(&text->marks, id, calls, thinking) ||
+           marks_have(&text->marks, id, text->toolcall, text->reasoning);
 }
 
 bool text_model_thinks(const struct text_model *text, enum reasoning_format format, const struct ids *prompt)

@@ -12,6 +12,7 @@
 #include "grammar/maker.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_request.h"
+#include "text/chat/marks.h"
 #include "text/chat/reasoning.h"
 #include "text/chat/reuse.h"
 #include "text/chat/toolcall.h"
@@ -19,7 +20,6 @@
 
 enum {
     TEXT_MODEL_IDS_MAX = 1 << 20,
-    TEXT_MODEL_MARKS_MAX = 8,
     TEXT_MODEL_REUSE_BYTES_MAX = 32 << 20,
     TEXT_MODEL_FRESH_BYTES_MAX = 256 << 10, /* that are encoded for a request that may come: some 10 ms */
     TEXT_MODEL_GRAMMARS_MAX = 64
@@ -39,8 +39,7 @@ struct text_model {
     char *eos_token;
     enum toolcall_format toolcall; /* as the template has them */
     enum reasoning_format reasoning;
-    uint32_t marks[TEXT_MODEL_MARKS_MAX]; /* control tokens that such formats are written with */
-    size_t marks_count;
+    struct marks marks;
     unsigned users;
 };
 
@@ -58,8 +57,11 @@ void text_model_prepare(const struct text_model *text, struct openai_request *re
                         int64_t wall_s);
 /* How the answer's tool calls are written. Calls that a grammar binds have a form in any case. */
 enum toolcall_format text_model_calls(const struct text_model *text, const struct openai_request *request);
-/* Is the id a control token that an answer's tool calls or thinking section are marked by? */
-bool text_model_is_mark(const struct text_model *text, uint32_t id);
+/* How the answer's thinking is written; only a chat has any. */
+enum reasoning_format text_model_reasoning(const struct text_model *text, const struct openai_request *request);
+/* Is the id a control token of these formats, or of the model's own? */
+bool text_model_is_mark(const struct text_model *text, uint32_t id, enum toolcall_format calls,
+                        enum reasoning_format thinking);
 /* Do these ids end within a thinking section that the answer goes on with? */
 bool text_model_thinks(const struct text_model *text, enum reasoning_format format, const struct ids *prompt);
 /* Does this id end a text by itself? */

@@ -35,9 +35,13 @@ static bool write_record(const struct stream *stream, struct buf *out)
     const struct openai_request *asked = &request->asked;
     struct proto_record_text stops[OPENAI_STOPS_MAX],
         *tools = mem_new_array(struct proto_record_text, asked->tools.count);
-    struct buf repeated;
+    struct buf repeated, types;
     struct error error;
     buf_init(&repeated, RECORD_BYTES_MAX);
+    buf_init(&types, RECORD_BYTES_MAX);
+    if (asked->tools.types != NULL) {
+        json_write_value(&types, asked->tools.types);
+    }
     for (size_t i = 0; i < asked->stop_count; i++) {
         stops[i].text = asked->stop[i];
     }
@@ -75,10 +79,13 @@ static bool write_record(const struct stream *stream, struct buf *out)
         .thoughts = asked->thoughts,
         .wants_thoughts = asked->wants_thoughts,
         .repeated = buf_bytes(&repeated),
+        .tool_types = buf_bytes(&types),
     };
-    const bool fits = !repeated.overflow && proto_encode(out, PROTO_STREAM_RECORD, &record, &error) == STATUS_OK &&
+    const bool fits = !repeated.overflow && !types.overflow &&
+                      proto_encode(out, PROTO_STREAM_RECORD, &record, &error) == STATUS_OK &&
                       out->length <= RECORD_BYTES_MAX;
     buf_free(&repeated);
+    buf_free(&types);
     mem_free(tools);
     return fits;
 }
@@ -147,6 +154,10 @@ static void read_tools(struct openai_tools *out, const struct proto_stream_recor
     out->choice = (enum openai_tool_choice)record->tool_choice;
     out->named = record->tool_named;
     out->parallel = !record->calls_once;
+    struct error error;
+    if (record->tool_types.length > 0 && json_parse(record->tool_types, &out->types, &error) != STATUS_OK) {
+        out->types = NULL;
+    }
 }
 
 static void read_bound(struct request *request, const struct proto_submit *submit)

@@ -69,7 +69,10 @@ void request_settle_answer(struct request *request)
                                            ? text_model_calls(request->words, &request->asked)
                                            : TOOLCALL_NONE;
     request->answer.may_call = calls != TOOLCALL_NONE;
-    request->answer.short_ids = calls == TOOLCALL_MISTRAL;
+    request->answer.short_ids = toolcall_syntax(calls)->short_ids;
+    if (toolcall_syntax(calls)->style == TOOLCALL_TAGS) {
+        openai_tools_find_types(&request->asked.tools);
+    }
 }
 
 void request_open(struct request *request, struct ids *prompts)

@@ -174,12 +174,8 @@ static void begin_parts(struct stream *stream)
     const struct openai_request *asked = &stream->request->asked;
     const struct text_model *words = stream->request->words;
     const struct openai_tools *tools = &asked->tools;
-    struct parts_options options = {0};
-    if (asked->kind == OPENAI_CHAT) {
-        options.reasoning =
-            asked->reasoning_format < 0 ? words->reasoning : (enum reasoning_format)asked->reasoning_format;
-        options.reasoning_open = text_model_thinks(words, options.reasoning, &stream->ids);
-    }
+    struct parts_options options = {.reasoning = text_model_reasoning(words, asked)};
+    options.reasoning_open = text_model_thinks(words, options.reasoning, &stream->ids);
     if (tools->choice != OPENAI_CHOOSE_NONE) {
         stream->tool_names = mem_new_array(struct bytes, tools->count);
         for (size_t i = 0; i < tools->count; i++) {
@@ -190,6 +186,7 @@ static void begin_parts(struct stream *stream)
             .calls_max = tools->parallel ? 0 : 1,
             .names = stream->tool_names,
             .names_count = tools->count,
+            .types = tools->types,
             .either = asked->format.kind != PROTO_GRAMMAR_NONE,
             .forced = tools->choice >= OPENAI_CHOOSE_REQUIRED,
         };
@@ -350,7 +347,9 @@ static void take_id(struct stream *stream, uint32_t id, struct buf *scratch)
         return;
     }
     buf_clear(scratch);
-    stream->detok.show_control = stream->shows_marks && text_model_is_mark(stream->request->words, id);
+    stream->detok.show_control =
+        stream->shows_marks && text_model_is_mark(stream->request->words, id, stream->parts.toolcall.options.format,
+                                                  stream->parts.reasoning.format);
     detok_push(&stream->detok, id, scratch);
     buf_clear(&stream->text);
     if (stream_new_tokens(stream) <= stream->request->asked.sampling.min_tokens) {

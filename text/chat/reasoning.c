@@ -4,19 +4,29 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "text/chat/reasoning_channels.h"
 
-static const struct {
-    const char *name, *open, *close;
-} formats[REASONING_FORMAT_COUNT] = {
-    [REASONING_NONE] = {"none", "", ""},
-    [REASONING_THINK] = {"think", "<think>", "</think>"},
-    [REASONING_MISTRAL] = {"mistral", "[THINK]", "[/THINK]"},
+static const struct reasoning_syntax formats[REASONING_FORMAT_COUNT] = {
+    [REASONING_NONE] = {"none", "", "", .marks = {NULL}},
+    [REASONING_THINK] = {"think", "<think>", "</think>", .marks = {"<think>", "</think>"}},
+    [REASONING_MISTRAL] = {"mistral", "[THINK]", "[/THINK]", .marks = {"[THINK]", "[/THINK]"}},
+    [REASONING_SEED] = {"seed", "<seed:think>", "</seed:think>", .marks = {"<seed:think>", "</seed:think>"}},
+    [REASONING_MINIMAX] = {"minimax", "<mm:think>", "</mm:think>", .marks = {"<mm:think>", "</mm:think>"}},
+    [REASONING_GEMMA4] = {"gemma4", "<|channel>thought", "<channel|>", .marks = {"<|channel>", "<channel|>"}},
+    [REASONING_HARMONY] = {"harmony", "<|channel|>analysis<|message|>", "<|end|><|start|>assistant",
+                           .marks = {"<|start|>", "<|channel|>", "<|constrain|>", "<|message|>", "<|end|>"},
+                           .answer = "<|channel|>final<|message|>"},
 };
+
+const struct reasoning_syntax *reasoning_syntax(enum reasoning_format format)
+{
+    CHECK(format < REASONING_FORMAT_COUNT);
+    return &formats[format];
+}
 
 const char *reasoning_format_name(enum reasoning_format format)
 {
-    CHECK(format < REASONING_FORMAT_COUNT);
-    return formats[format].name;
+    return reasoning_syntax(format)->name;
 }
 
 struct bytes reasoning_open_tag(enum reasoning_format format)
@@ -31,11 +41,15 @@ struct bytes reasoning_close_tag(enum reasoning_format format)
 
 enum reasoning_format reasoning_format_of(struct bytes chat_template)
 {
-    for (enum reasoning_format format = REASONING_THINK; format < REASONING_FORMAT_COUNT; format++) {
-        struct bytes close = reasoning_close_tag(format);
-        if (chat_template.length > 0 &&
-            memmem(chat_template.data, chat_template.length, close.data, close.length) != NULL)
-            return format;
+    /* Templates with tags of their own often mention </think> as well, to clean up a client's history. */
+    static const enum reasoning_format order[] = {REASONING_HARMONY, REASONING_GEMMA4, REASONING_MINIMAX,
+                                                  REASONING_SEED,    REASONING_THINK,  REASONING_MISTRAL};
+    _Static_assert(COUNT_OF(order) == REASONING_FORMAT_COUNT - 1, "every format has its place");
+    for (size_t i = 0; i < COUNT_OF(order) && chat_template.length > 0; i++) {
+        const struct reasoning_syntax *syntax = &formats[order[i]];
+        const char *sign = syntax->answer != NULL ? syntax->answer : syntax->close;
+        if (memmem(chat_template.data, chat_template.length, sign, strlen(sign)) != NULL)
+            return order[i];
     }
     return REASONING_NONE;
 }
@@ -58,12 +72,12 @@ void reasoning_init(struct reasoning *reasoning, enum reasoning_format format, b
 {
     *reasoning = (struct reasoning){.format = format};
     reasoning->state = format == REASONING_NONE ? REASONING_OUTSIDE : open ? REASONING_INSIDE : REASONING_START;
-    buf_init(&reasoning->blanks, REASONING_BLANKS_MAX);
+    buf_init(&reasoning->held, REASONING_BLANKS_MAX);
 }
 
 void reasoning_free(struct reasoning *reasoning)
 {
-    buf_free(&reasoning->blanks);
+    buf_free(&reasoning->held);
 }
 
 /* No tag has a proper prefix that is also its suffix's start beyond its first byte, so a mismatch restarts at the byte
@@ -78,11 +92,11 @@ static void start(struct reasoning *reasoning, uint8_t byte, struct buf *content
         }
         return;
     }
-    if (reasoning->matched == 0 && is_blank(byte) && reasoning->blanks.length < REASONING_BLANKS_MAX) {
-        buf_append_u8(&reasoning->blanks, byte);
+    if (reasoning->matched == 0 && is_blank(byte) && reasoning->held.length < REASONING_BLANKS_MAX) {
+        buf_append_u8(&reasoning->held, byte);
         return;
     }
-    buf_append_bytes(content, buf_bytes(&reasoning->blanks));
+    buf_append_bytes(content, buf_bytes(&reasoning->held));
     buf_append(content, open.data, reasoning->matched);
     buf_append_u8(content, byte);
     reasoning->state = REASONING_OUTSIDE;
@@ -121,6 +135,10 @@ static void inside(struct reasoning *reasoning, uint8_t byte, struct buf *though
 void reasoning_push(struct reasoning *reasoning, struct bytes text, struct buf *thoughts, struct buf *content)
 {
     for (size_t i = 0; i < text.length; i++) {
+        if (formats[reasoning->format].answer != NULL) {
+            reasoning_channels_push(reasoning, text.data[i], thoughts, content);
+            continue;
+        }
         switch (reasoning->state) {
         case REASONING_START:
             start(reasoning, text.data[i], content);
@@ -142,8 +160,10 @@ void reasoning_push(struct reasoning *reasoning, struct bytes text, struct buf *
 
 void reasoning_finish(struct reasoning *reasoning, struct buf *thoughts, struct buf *content)
 {
-    if (reasoning->state == REASONING_START) {
-        buf_append_bytes(content, buf_bytes(&reasoning->blanks));
+    if (formats[reasoning->format].answer != NULL) {
+        reasoning_channels_finish(reasoning, thoughts, content);
+    } else if (reasoning->state == REASONING_START) {
+        buf_append_bytes(content, buf_bytes(&reasoning->held));
         buf_append(content, reasoning_open_tag(reasoning->format).data, reasoning->matched);
     } else if (reasoning->state == REASONING_INSIDE) {
         release_newlines(reasoning, thoughts);

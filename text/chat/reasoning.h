@@ -17,9 +17,29 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 
-enum reasoning_format { REASONING_NONE, REASONING_THINK, REASONING_MISTRAL, REASONING_FORMAT_COUNT };
+/* Routers exchange these numbers in stream records: append, never reorder. */
+enum reasoning_format {
+    REASONING_NONE,
+    REASONING_THINK,
+    REASONING_MISTRAL,
+    REASONING_SEED,
+    REASONING_MINIMAX,
+    REASONING_GEMMA4,
+    REASONING_HARMONY,
+    REASONING_FORMAT_COUNT
+};
 
-const char *reasoning_format_name(enum reasoning_format format); /* none, think, mistral */
+enum { REASONING_MARKS_MAX = 5 };
+
+struct reasoning_syntax {
+    const char *name; /* as users give it; at most 16 bytes */
+    const char *open, *close;
+    const char *marks[REASONING_MARKS_MAX]; /* parts of the markup that a vocabulary may have as control tokens */
+    const char *answer; /* what opens the content, in a format of channels (reasoning_channels.h); else NULL */
+};
+
+const struct reasoning_syntax *reasoning_syntax(enum reasoning_format format);
+const char *reasoning_format_name(enum reasoning_format format);
 /* The format that a chat template's text speaks of. */
 enum reasoning_format reasoning_format_of(struct bytes chat_template);
 /* Does a rendered prompt end within a section that the answer goes on with? */
@@ -33,10 +53,11 @@ enum reasoning_state { REASONING_START, REASONING_INSIDE, REASONING_BEHIND, REAS
 struct reasoning {
     enum reasoning_format format;
     enum reasoning_state state;
-    bool begun;        /* INSIDE: something but newlines came */
-    size_t matched;    /* of the tag that is looked for */
-    size_t newlines;   /* INSIDE: held back, before what is matched */
-    struct buf blanks; /* START: held back */
+    bool begun;                       /* INSIDE: something but newlines came; channels: a header came */
+    size_t matched;                   /* of the tag that is looked for */
+    size_t newlines;                  /* INSIDE: held back, before what is matched */
+    struct buf held;                  /* START: blanks; in a format of channels, markup */
+    bool in_call, in_string, escaped; /* channels: the body is a call's arguments, and where in them the last byte is */
 };
 
 enum { REASONING_BLANKS_MAX = 1024 };

@@ -7,47 +7,14 @@
 #include "base/json.h"
 #include "base/mem.h"
 #include "text/chat/toolcall_head.h"
+#include "text/chat/toolcall_parts.h"
 
 enum { PUSH_BYTES_MAX = 64 << 20 };
 
-static const struct {
-    const char *name, *trigger;
-} formats[TOOLCALL_FORMAT_COUNT] = {
-    [TOOLCALL_NONE] = {"none", ""},
-    [TOOLCALL_HERMES] = {"hermes", "<tool_call>"},
-    [TOOLCALL_MISTRAL] = {"mistral", "[TOOL_CALLS]"},
-    [TOOLCALL_LLAMA3] = {"llama3", "<|python_tag|>"},
-};
-
-const char *toolcall_format_name(enum toolcall_format format)
-{
-    CHECK(format < TOOLCALL_FORMAT_COUNT);
-    return formats[format].name;
-}
-
-struct bytes toolcall_trigger(enum toolcall_format format)
-{
-    return bytes_of_text(formats[format].trigger);
-}
-
-static bool mentions(struct bytes text, const char *what)
-{
-    return text.length > 0 && memmem(text.data, text.length, what, strlen(what)) != NULL;
-}
-
-enum toolcall_format toolcall_format_of(struct bytes chat_template)
-{
-    if (mentions(chat_template, "[TOOL_CALLS]"))
-        return TOOLCALL_MISTRAL;
-    if (mentions(chat_template, "<tool_call>")) /* some write XML inside, which is another format */
-        return mentions(chat_template, "<function=") ? TOOLCALL_NONE : TOOLCALL_HERMES;
-    bool llama = mentions(chat_template, "<|start_header_id|>") && mentions(chat_template, "\"parameters\"");
-    return llama || mentions(chat_template, "<|python_tag|>") ? TOOLCALL_LLAMA3 : TOOLCALL_NONE;
-}
-
 void toolcall_init(struct toolcall *toolcall, const struct toolcall_options *options, const struct toolcall_out *out)
 {
-    *toolcall = (struct toolcall){.options = *options, .out = *out};
+    *toolcall = (struct toolcall){.options = *options, .out = *out, .syntax = toolcall_syntax(options->format)};
+    buf_init(&toolcall->word, TOOLCALL_HEAD_MAX);
     buf_init(&toolcall->held, TOOLCALL_HELD_MAX + TOOLCALL_HEAD_MAX);
     buf_init(&toolcall->content, PUSH_BYTES_MAX);
     buf_init(&toolcall->args, PUSH_BYTES_MAX);
@@ -56,6 +23,7 @@ void toolcall_init(struct toolcall *toolcall, const struct toolcall_options *opt
 void toolcall_free(struct toolcall *toolcall)
 {
     buf_free(&toolcall->held);
+    buf_free(&toolcall->word);
     buf_free(&toolcall->content);
     buf_free(&toolcall->args);
 }
@@ -84,7 +52,7 @@ static void put_content(struct toolcall *toolcall, struct bytes bytes)
     toolcall->behind_call = false;
 }
 
-static void clear_held(struct toolcall *toolcall)
+void toolcall_clear_held(struct toolcall *toolcall)
 {
     buf_clear(&toolcall->held);
     toolcall->trigger = 0;
@@ -93,21 +61,18 @@ static void clear_held(struct toolcall *toolcall)
 static void release_held(struct toolcall *toolcall)
 {
     put_content(toolcall, buf_bytes(&toolcall->held));
-    clear_held(toolcall);
+    toolcall_clear_held(toolcall);
 }
 
-static void begin_call(struct toolcall *toolcall, struct bytes name)
+void toolcall_begin_call(struct toolcall *toolcall, struct bytes name)
 {
     flush(toolcall);
     toolcall->started = true;
     toolcall->out.begin(toolcall->out.owner, toolcall->calls++, name);
 }
 
-static void feed(struct toolcall *toolcall, uint8_t byte);
-
-/* The held bytes from `from` on are read again, outside of any call. They are few: every state that comes here holds at
- * most a head. */
-static void read_again(struct toolcall *toolcall, size_t from)
+/* The bytes are few: every state that comes here holds at most a head. */
+void toolcall_read_again(struct toolcall *toolcall, size_t from)
 {
     CHECK(toolcall->held.length - from <= TOOLCALL_HEAD_MAX + TOOLCALL_BLANKS_MAX);
     size_t count = toolcall->held.length - from;
@@ -117,7 +82,7 @@ static void read_again(struct toolcall *toolcall, size_t from)
     toolcall->state = TOOLCALL_OUTSIDE;
     toolcall->in_list = false;
     for (size_t i = 0; i < count; i++)
-        feed(toolcall, rest[i]);
+        toolcall_feed(toolcall, rest[i]);
     mem_free(rest);
 }
 
@@ -129,22 +94,17 @@ static void give_up(struct toolcall *toolcall)
     toolcall->in_list = false;
 }
 
-static void end_call(struct toolcall *toolcall)
+void toolcall_end_call(struct toolcall *toolcall)
 {
-    clear_held(toolcall);
+    toolcall_clear_held(toolcall);
     toolcall->behind_call = true;
     toolcall->done = toolcall->options.calls_max > 0 && toolcall->calls >= toolcall->options.calls_max;
-    bool more = toolcall->options.format == TOOLCALL_HERMES || toolcall->in_list ||
-                (toolcall->options.format == TOOLCALL_LLAMA3);
-    toolcall->state = more && !toolcall->by_name ? TOOLCALL_CLOSE : TOOLCALL_OUTSIDE;
+    const struct toolcall_syntax *syntax = toolcall->syntax;
+    bool more = toolcall->in_list || (!syntax->lists && !toolcall->by_name);
+    toolcall->state = syntax->style != TOOLCALL_OBJECT ? TOOLCALL_END : more ? TOOLCALL_CLOSE : TOOLCALL_OUTSIDE;
 }
 
 /* ---- the states */
-
-static bool is_blank(uint8_t byte)
-{
-    return byte == ' ' || byte == '\t' || byte == '\n' || byte == '\r';
-}
 
 /* One byte on. True: the value that began at depth 0 is complete. */
 static bool deeper(struct toolcall_depth *at, uint8_t byte)
@@ -163,6 +123,12 @@ static bool deeper(struct toolcall_depth *at, uint8_t byte)
     return false;
 }
 
+/* Then a `<` outside of strings ends the arguments. */
+static bool ends_with_tag(const struct toolcall *toolcall)
+{
+    return !toolcall->syntax->lists && !toolcall->syntax->bare;
+}
+
 static void read_head(struct toolcall *toolcall, uint8_t byte);
 
 static void outside(struct toolcall *toolcall, uint8_t byte)
@@ -171,13 +137,13 @@ static void outside(struct toolcall *toolcall, uint8_t byte)
         put_content(toolcall, bytes_of(&byte, 1));
         return;
     }
-    struct bytes trigger = toolcall_trigger(toolcall->options.format);
+    struct bytes trigger = bytes_of_text(toolcall->syntax->trigger);
     size_t matched = toolcall->held.length - toolcall->trigger;
     if (byte == trigger.data[matched]) {
         buf_append_u8(&toolcall->held, byte);
         if (matched + 1 == trigger.length) {
             toolcall->trigger = toolcall->held.length;
-            toolcall->state = TOOLCALL_HEAD;
+            toolcall->state = toolcall->syntax->style == TOOLCALL_OBJECT ? TOOLCALL_HEAD : TOOLCALL_NAME;
             toolcall->bare = toolcall->in_list = toolcall->by_name = false;
         }
         return;
@@ -187,14 +153,14 @@ static void outside(struct toolcall *toolcall, uint8_t byte)
         outside(toolcall, byte);
         return;
     }
-    if (toolcall->options.format == TOOLCALL_LLAMA3 && !toolcall->started && byte == '{') {
+    if (toolcall->syntax->bare && !toolcall->started && byte == '{') {
         toolcall->state = TOOLCALL_HEAD;
         toolcall->bare = true;
         toolcall->in_list = toolcall->by_name = false;
         read_head(toolcall, byte);
         return;
     }
-    if (is_blank(byte) && toolcall->held.length < TOOLCALL_BLANKS_MAX) {
+    if (toolcall_is_blank(byte) && toolcall->held.length < TOOLCALL_BLANKS_MAX) {
         buf_append_u8(&toolcall->held, byte);
         toolcall->trigger = toolcall->held.length;
         return;
@@ -214,13 +180,13 @@ static bool is_known(const struct toolcall *toolcall, struct bytes name)
 /* The call's name is certain; its arguments begin with the byte that was read last. */
 static void begin_arguments(struct toolcall *toolcall, const struct head *head)
 {
-    begin_call(toolcall, head->name);
-    clear_held(toolcall);
+    toolcall_begin_call(toolcall, head->name);
+    toolcall_clear_held(toolcall);
     toolcall->in_list = head->in_list;
     toolcall->by_name = head->by_name;
     toolcall->state = TOOLCALL_ARGUMENTS;
     toolcall->at = (struct toolcall_depth){0};
-    feed(toolcall, '{');
+    toolcall_feed(toolcall, '{');
 }
 
 static void read_whole(struct toolcall *toolcall, size_t from);
@@ -230,7 +196,7 @@ static void read_head(struct toolcall *toolcall, uint8_t byte)
     struct head head;
     buf_append_u8(&toolcall->held, byte);
     struct bytes text = bytes_of(toolcall->held.data + toolcall->trigger, toolcall->held.length - toolcall->trigger);
-    enum head_is is = toolcall_head(text, toolcall->options.format, toolcall->in_list, &head);
+    enum head_is is = toolcall_head(text, toolcall->syntax->lists, toolcall->in_list, &head);
     if (is == HEAD_OPEN && text.length < TOOLCALL_HEAD_MAX)
         return;
     bool refused = is == HEAD_CALL && toolcall->bare && !is_known(toolcall, head.name);
@@ -245,7 +211,7 @@ static void read_head(struct toolcall *toolcall, uint8_t byte)
     } else if (toolcall->bare || toolcall->in_list) {
         give_up(toolcall);
     } else {
-        read_again(toolcall, toolcall->trigger);
+        toolcall_read_again(toolcall, toolcall->trigger);
     }
 }
 
@@ -291,9 +257,9 @@ static void end_whole(struct toolcall *toolcall)
     buf_init(&args, PUSH_BYTES_MAX);
     struct bytes text = bytes_of(toolcall->held.data + toolcall->object, toolcall->held.length - toolcall->object);
     if (json_parse(text, &root, &ignored) == STATUS_OK && read_members(toolcall, root, &name, &args)) {
-        begin_call(toolcall, name);
+        toolcall_begin_call(toolcall, name);
         buf_append_bytes(&toolcall->args, buf_bytes(&args));
-        end_call(toolcall);
+        toolcall_end_call(toolcall);
     } else {
         give_up(toolcall);
     }
@@ -306,11 +272,11 @@ static void read_whole(struct toolcall *toolcall, size_t from)
 {
     for (size_t i = from; i < toolcall->held.length; i++) {
         uint8_t byte = toolcall->held.data[i];
-        if (byte == '<' && !toolcall->at.in_string && toolcall->options.format == TOOLCALL_HERMES) {
+        if (byte == '<' && !toolcall->at.in_string && ends_with_tag(toolcall)) {
             CHECK(i + 1 == toolcall->held.length); /* the head would have ended here */
             toolcall->held.length--;
             give_up(toolcall);
-            feed(toolcall, byte);
+            toolcall_feed(toolcall, byte);
             return;
         }
         if (deeper(&toolcall->at, byte)) {
@@ -325,19 +291,22 @@ static void read_whole(struct toolcall *toolcall, size_t from)
 
 static void arguments(struct toolcall *toolcall, uint8_t byte)
 {
-    if (byte == '<' && !toolcall->at.in_string && toolcall->options.format == TOOLCALL_HERMES) {
-        end_call(toolcall); /* a brace is missing, but the call is over */
+    if (byte == '<' && !toolcall->at.in_string && ends_with_tag(toolcall)) {
+        toolcall_end_call(toolcall); /* a brace is missing, but the call is over */
         if (!toolcall->done)
-            feed(toolcall, byte);
+            toolcall_feed(toolcall, byte);
         return;
     }
-    buf_append_u8(&toolcall->args, byte);
+    if (byte < 0x20 && toolcall->at.in_string && !toolcall->at.escaped) /* a raw line break would spoil the JSON */
+        toolcall_escape(&toolcall->args, byte);
+    else
+        buf_append_u8(&toolcall->args, byte);
     if (!deeper(&toolcall->at, byte))
         return;
     toolcall->at = (struct toolcall_depth){0};
     toolcall->state = TOOLCALL_REST;
-    if (toolcall->by_name)
-        end_call(toolcall);
+    if (toolcall->by_name || toolcall->syntax->style != TOOLCALL_OBJECT)
+        toolcall_end_call(toolcall);
 }
 
 /* Members behind the arguments (an id), up to the object's brace. */
@@ -346,12 +315,12 @@ static void rest(struct toolcall *toolcall, uint8_t byte)
     bool first = toolcall->trigger == 0; /* nothing but blanks so far */
     bool ends = byte == '}' && !toolcall->at.in_string && toolcall->at.depth == 0;
     if (ends) {
-        end_call(toolcall);
+        toolcall_end_call(toolcall);
         return;
     }
     buf_append_u8(&toolcall->held, byte);
-    bool wrong =
-        first ? !is_blank(byte) && byte != ',' : byte == ']' && !toolcall->at.in_string && toolcall->at.depth == 0;
+    bool wrong = first ? !toolcall_is_blank(byte) && byte != ','
+                       : byte == ']' && !toolcall->at.in_string && toolcall->at.depth == 0;
     if (wrong || toolcall->held.length >= TOOLCALL_HELD_MAX) {
         give_up(toolcall);
         return;
@@ -364,16 +333,16 @@ static void rest(struct toolcall *toolcall, uint8_t byte)
 /* Behind an object: the format's end, or what leads to the next call. */
 static void close_call(struct toolcall *toolcall, uint8_t byte)
 {
-    static const struct bytes end = {(const uint8_t *)"</tool_call>", 12};
+    const char *end = toolcall->syntax->close;
     struct buf *held = &toolcall->held;
-    bool list = toolcall->in_list, llama = toolcall->options.format == TOOLCALL_LLAMA3;
+    bool list = toolcall->in_list, llama = toolcall->syntax->bare;
     size_t matched = held->length - toolcall->trigger; /* trigger: the blanks */
-    if (is_blank(byte) && (matched == 0 || llama) && held->length < TOOLCALL_BLANKS_MAX) {
+    if (toolcall_is_blank(byte) && (matched == 0 || llama) && held->length < TOOLCALL_BLANKS_MAX) {
         buf_append_u8(held, byte);
         toolcall->trigger += matched == 0;
     } else if (list && byte == ']') {
         toolcall->in_list = false;
-        clear_held(toolcall);
+        toolcall_clear_held(toolcall);
         toolcall->state = TOOLCALL_OUTSIDE;
     } else if (list ? byte == ',' : llama && (byte == ';' && matched == 0)) {
         buf_append_u8(held, byte);
@@ -386,19 +355,19 @@ static void close_call(struct toolcall *toolcall, uint8_t byte)
         toolcall->state = TOOLCALL_HEAD;
         toolcall->bare = true; /* refused, all of it is content */
         read_head(toolcall, byte);
-    } else if (!list && !llama && byte == end.data[matched]) {
+    } else if (!list && !llama && byte == (uint8_t)end[matched]) {
         buf_append_u8(held, byte);
-        if (matched + 1 == end.length) {
-            clear_held(toolcall);
+        if (end[matched + 1] == '\0') {
+            toolcall_clear_held(toolcall);
             toolcall->state = TOOLCALL_OUTSIDE;
         }
     } else {
         buf_append_u8(held, byte);
-        read_again(toolcall, 0);
+        toolcall_read_again(toolcall, 0);
     }
 }
 
-static void feed(struct toolcall *toolcall, uint8_t byte)
+void toolcall_feed(struct toolcall *toolcall, uint8_t byte)
 {
     switch (toolcall->state) {
     case TOOLCALL_OUTSIDE:
@@ -420,6 +389,8 @@ static void feed(struct toolcall *toolcall, uint8_t byte)
     case TOOLCALL_CLOSE:
         close_call(toolcall, byte);
         break;
+    default:
+        toolcall_named_feed(toolcall, byte);
     }
 }
 
@@ -429,7 +400,7 @@ void toolcall_push(struct toolcall *toolcall, struct bytes text)
         put_content(toolcall, text);
     } else {
         for (size_t i = 0; i < text.length && !toolcall->done; i++)
-            feed(toolcall, text.data[i]);
+            toolcall_feed(toolcall, text.data[i]);
     }
     flush(toolcall);
 }
@@ -441,21 +412,23 @@ static bool begins_call(const struct toolcall *toolcall)
     if (toolcall->options.forced || toolcall->behind_call)
         return true;
     if (toolcall->state == TOOLCALL_OUTSIDE)
-        return 2 * length >= toolcall_trigger(toolcall->options.format).length;
+        return 2 * length >= strlen(toolcall->syntax->trigger);
     if (!toolcall->bare)
         return true;
     struct head head;
-    (void)toolcall_head(bytes_of(toolcall->held.data + toolcall->trigger, length), toolcall->options.format, false,
+    (void)toolcall_head(bytes_of(toolcall->held.data + toolcall->trigger, length), toolcall->syntax->lists, false,
                         &head);
     return is_known(toolcall, head.name);
 }
 
 void toolcall_finish(struct toolcall *toolcall, bool is_cut)
 {
+    if (toolcall->state >= TOOLCALL_NAME)
+        toolcall_named_finish(toolcall, is_cut);
     bool blanks = toolcall->state == TOOLCALL_OUTSIDE && toolcall->held.length == toolcall->trigger;
     bool syntax = toolcall->state == TOOLCALL_REST || toolcall->state == TOOLCALL_CLOSE;
     if (toolcall->done || syntax || (blanks && toolcall->behind_call) || (is_cut && begins_call(toolcall)))
-        clear_held(toolcall); /* the call's own, or blanks behind it */
+        toolcall_clear_held(toolcall); /* the call's own, or blanks behind it */
     else
         give_up(toolcall);
     flush(toolcall);

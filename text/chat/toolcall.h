@@ -5,12 +5,15 @@
  *      └── no call: all of it is content ─────┴──────────────────┘                                              │
  *      └────────────────────────────────────────── the format's end, or the next call ◀─────────────────────────┘
  *
- * Hermes/Qwen: <tool_call>{"name", "arguments"}</tool_call>, any number, with text around. Mistral: [TOOL_CALLS] and an
- * array of such objects, or name{…}, or name[ARGS]{…}. Llama 3: {"name", "parameters"} as the answer's first byte or
- * behind <|python_tag|>, more behind semicolons. Once name and the arguments' opening brace are there, the call is told
- * and the arguments come out as they are written; until then nothing is. What only looked like a call is content, to
- * the byte; blanks next to a call belong to it. The result depends on the bytes alone, not on how they are cut (one
- * byte at a time inside). Pure; memory is bounded by TOOLCALL_HELD_MAX. */
+ * These are the states of formats whose calls are JSON objects; toolcall_named.c has those of the others, and
+ * toolcall_format.h the table of all. Hermes: <tool_call>{"name", "arguments"}</tool_call>, any number, with text around.
+ * Mistral and Granite: a trigger and an array of such objects, or name{…}, or name[ARGS]{…}. Llama 3: {"name",
+ * "parameters"} as the answer's first byte or after <|python_tag|>, more after semicolons.
+ *
+ * In every format a call is reported once its name and the start of its arguments are there, and the arguments follow as
+ * JSON while they are written. What only looked like a call is content, to the byte; blanks next to a call belong to it.
+ * The result depends on the bytes alone, not on how they are cut (one byte at a time inside). Pure; memory is bounded by
+ * TOOLCALL_HELD_MAX, and time is linear. */
 #ifndef SHOAL_TEXT_CHAT_TOOLCALL_H
 #define SHOAL_TEXT_CHAT_TOOLCALL_H
 
@@ -20,21 +23,16 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
-
-enum toolcall_format { TOOLCALL_NONE, TOOLCALL_HERMES, TOOLCALL_MISTRAL, TOOLCALL_LLAMA3, TOOLCALL_FORMAT_COUNT };
+#include "text/chat/toolcall_format.h"
+#include "text/chat/toolcall_value.h"
 
 enum {
-    TOOLCALL_HELD_MAX = 1 << 20, /* a call whose members come in another order is held back whole */
-    TOOLCALL_HEAD_MAX = 1024,    /* from the trigger to the arguments */
-    TOOLCALL_BLANKS_MAX = 256,   /* before a trigger */
-    TOOLCALL_CALLS_MAX = 128     /* further ones are content */
+    TOOLCALL_HELD_MAX =
+        1 << 20, /* a call whose members come in another order is held back whole, as is an array in tags */
+    TOOLCALL_HEAD_MAX = 1024,  /* from the trigger to the arguments */
+    TOOLCALL_BLANKS_MAX = 256, /* before a trigger */
+    TOOLCALL_CALLS_MAX = 128   /* further ones are content */
 };
-
-const char *toolcall_format_name(enum toolcall_format format); /* none, hermes, mistral, llama3 */
-/* The format that a chat template's text speaks of. */
-enum toolcall_format toolcall_format_of(struct bytes chat_template);
-/* What opens a call, which some vocabularies have as a control token that must be shown; empty for NONE. */
-struct bytes toolcall_trigger(enum toolcall_format format);
 
 /* Where the parts go, in their order. Views live during the call. */
 struct toolcall_out {
@@ -51,8 +49,9 @@ struct toolcall_options {
      * The names must outlive the parser. */
     const struct bytes *names;
     size_t names_count;
-    bool either; /* the answer is calls or content as a whole: what stands inside of content is none */
-    bool forced; /* the answer can be nothing but calls */
+    const struct json *types; /* a tool's name → toolcall_types_new of its schema; may be NULL; outlives the parser */
+    bool either;              /* the answer is calls or content as a whole: what stands inside of content is none */
+    bool forced;              /* the answer can be nothing but calls */
 };
 
 enum toolcall_state {
@@ -61,7 +60,13 @@ enum toolcall_state {
     TOOLCALL_WHOLE,
     TOOLCALL_ARGUMENTS,
     TOOLCALL_REST,
-    TOOLCALL_CLOSE
+    TOOLCALL_CLOSE,
+    TOOLCALL_NAME, /* from here on: toolcall_named.c */
+    TOOLCALL_MEMBER,
+    TOOLCALL_VALUE,
+    TOOLCALL_LITERAL,
+    TOOLCALL_END,
+    TOOLCALL_AFTER
 };
 
 /* Where in a JSON text a byte stands. */
@@ -72,6 +77,7 @@ struct toolcall_depth {
 
 struct toolcall {
     struct toolcall_options options;
+    const struct toolcall_syntax *syntax;
     struct toolcall_out out;
     enum toolcall_state state;
     struct toolcall_depth at;
@@ -87,6 +93,15 @@ struct toolcall {
     bool started;     /* something but blanks came: a leading brace is none any more */
     bool behind_call; /* nothing but blanks came since a call */
     bool done;        /* calls_max is reached: what comes is ignored */
+
+    /* Of a call that starts with its name. */
+    struct buf word;          /* its name or a key, terminated for look-ups */
+    const struct json *types; /* of its parameters */
+    size_t members;           /* arguments so far */
+    unsigned value_types;     /* VALUE: what it may still be; TOOLCALL_STRING alone once its opening quote is out */
+    size_t matched;           /* VALUE: bytes of its closing tag */
+    bool value_starts;        /* VALUE: none of it has come */
+    struct toolcall_literal literal;
 };
 
 void toolcall_init(struct toolcall *toolcall, const struct toolcall_options *options, const struct toolcall_out *out);

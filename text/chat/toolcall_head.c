@@ -90,7 +90,7 @@ static enum head_is object(struct scan *scan, struct head *out)
     return is == HEAD_CALL ? expect(scan, '{', HEAD_WHOLE) : is;
 }
 
-static bool is_name_byte(uint8_t byte)
+bool toolcall_is_name_byte(uint8_t byte)
 {
     return (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z') || (byte >= '0' && byte <= '9') ||
            byte == '_' || byte == '-' || byte == '.';
@@ -100,7 +100,7 @@ static bool is_name_byte(uint8_t byte)
 static enum head_is by_name(struct scan *scan, struct head *out)
 {
     size_t begin = scan->at;
-    while (scan->at < scan->text.length && is_name_byte(scan->text.data[scan->at]))
+    while (scan->at < scan->text.length && toolcall_is_name_byte(scan->text.data[scan->at]))
         scan->at++;
     out->name = bytes_of(scan->text.data + begin, scan->at - begin);
     out->by_name = true;
@@ -109,7 +109,7 @@ static enum head_is by_name(struct scan *scan, struct head *out)
         return is;
     is = literal(scan, "[CALL_ID]");
     if (is == HEAD_CALL) {
-        while (scan->at < scan->text.length && is_name_byte(scan->text.data[scan->at]))
+        while (scan->at < scan->text.length && toolcall_is_name_byte(scan->text.data[scan->at]))
             scan->at++;
         is = blanks(scan);
         if (is != HEAD_CALL)
@@ -123,15 +123,15 @@ static enum head_is by_name(struct scan *scan, struct head *out)
     return expect(scan, '{', HEAD_NONE);
 }
 
-enum head_is toolcall_head(struct bytes text, enum toolcall_format format, bool in_list, struct head *out)
+enum head_is toolcall_head(struct bytes text, bool lists, bool in_list, struct head *out)
 {
     struct scan scan = {.text = text};
     *out = (struct head){.in_list = in_list};
     enum head_is is = blanks(&scan);
     if (is != HEAD_CALL)
         return is;
-    if (format == TOOLCALL_MISTRAL && !in_list) {
-        if (is_name_byte(text.data[scan.at]))
+    if (lists && !in_list) {
+        if (toolcall_is_name_byte(text.data[scan.at]))
             return by_name(&scan, out);
         out->in_list = literal(&scan, "[") == HEAD_CALL;
     }

@@ -4,9 +4,8 @@
 #include "base/check.h"
 
 static const char INTRODUCTION[] = "You can call functions. They are described here, one a line, in JSON:\n<tools>\n";
-static const char INSTRUCTION[] =
-    "</tools>\nTo call one, answer with its name and arguments in this form:\n"
-    "<tool_call>\n{\"name\": \"NAME\", \"arguments\": {...}}\n</tool_call>\nIts result comes in the next message.";
+static const char INSTRUCTION[] = "</tools>\nTo call one, answer with its name and arguments in this form:\n";
+static const char EXAMPLE[] = "<tool_call>\n{\"name\": \"NAME\", \"arguments\": {...}}\n</tool_call>";
 
 static bool has_calls(const struct json *message)
 {
@@ -44,14 +43,14 @@ static void add_content(struct buf *out, const struct json *content)
     }
 }
 
-static void add_tools(struct buf *out, const struct json *tools)
+static void add_tools(struct buf *out, const struct json *tools, const char *example)
 {
     buf_append_text(out, INTRODUCTION);
     for (size_t i = 0; i < json_count(tools); i++) {
         json_write_value(out, json_at(tools, i));
         buf_append_u8(out, '\n');
     }
-    buf_append_text(out, INSTRUCTION);
+    buf_printf(out, "%s%s\nIts result comes in the next message.", INSTRUCTION, example != NULL ? example : EXAMPLE);
 }
 
 static void add_calls(struct buf *out, const struct json *calls)
@@ -98,14 +97,15 @@ static struct json *build_results(const struct json *messages, size_t *next, str
 }
 
 /* The tools are said once: where the system speaks, or where the user first does. */
-static struct json *build_introduced(const struct json *message, const struct json *tools, struct buf *content)
+static struct json *build_introduced(const struct json *message, const struct json *tools, const char *example,
+                                     struct buf *content)
 {
     const bool is_system = json_is_string(json_get(message, "role"), "system");
     if (is_system) {
         add_content(content, json_get(message, "content"));
         buf_append_text(content, content->length > 0 ? "\n\n" : "");
     }
-    add_tools(content, tools);
+    add_tools(content, tools, example);
     if (!is_system) {
         buf_append_text(content, "\n\n");
         add_content(content, json_get(message, "content"));
@@ -113,8 +113,9 @@ static struct json *build_introduced(const struct json *message, const struct js
     return remake(message, is_system ? "system" : "user", content);
 }
 
-struct json *tools_text_build(const struct json *context)
+struct json *tools_text_build(const struct json *context, enum toolcall_format format)
 {
+    const char *example = toolcall_syntax(format)->example;
     const struct json *messages = json_get(context, "messages");
     bool introduce = has_tools(context);
     struct json *list = json_new_array(), *made = json_new_object();
@@ -122,13 +123,13 @@ struct json *tools_text_build(const struct json *context)
         const struct json *message = json_at(messages, i), *role = json_get(message, "role");
         struct buf content;
         buf_init(&content, JSON_LENGTH_MAX);
-        if (json_is_string(role, "tool")) {
+        if (example == NULL && json_is_string(role, "tool")) {
             json_push(list, build_results(messages, &i, &content));
         } else if (introduce && (json_is_string(role, "system") || json_is_string(role, "user"))) {
-            json_push(list, build_introduced(message, json_get(context, "tools"), &content));
+            json_push(list, build_introduced(message, json_get(context, "tools"), example, &content));
             introduce = false;
             i++;
-        } else if (has_calls(message)) {
+        } else if (example == NULL && has_calls(message)) {
             add_content(&content, json_get(message, "content"));
             add_calls(&content, json_get(message, "tool_calls"));
             json_push(list, remake(message, "assistant", &content));

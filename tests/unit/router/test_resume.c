@@ -312,6 +312,19 @@ static void calls_of_tools_go_on_in_the_middle(void **state)
         .said = {call}});
 }
 
+/* The other router has no schema, and must read 12 as a string all the same. */
+static void arguments_in_tags_keep_their_types(void **state)
+{
+    (void)state;
+    check_all_places(&(struct script){
+        .path = "/v1/chat/completions",
+        .body = "{\"model\":\"m\",\"stream\":true,\"tool_call_format\":\"glm\",\"tools\":[{\"type\":\"function\","
+                "\"function\":{\"name\":\"f\",\"parameters\":{\"properties\":{\"s\":{\"type\":\"string\"}}}}}],"
+                "\"messages\":[{\"role\":\"user\",\"content\":\"abc\"}]}",
+        .choices = 1,
+        .said = {"<tool_call>f<arg_key>s</arg_key><arg_value>12</arg_value></tool_call>$"}});
+}
+
 static void responses_repeat_their_settings(void **state)
 {
     (void)state;
@@ -427,6 +440,7 @@ int main(void)
         cmocka_unit_test(a_stop_string_is_found_again),
         cmocka_unit_test(log_probabilities_come_once_with_each_token),
         cmocka_unit_test(calls_of_tools_go_on_in_the_middle),
+        cmocka_unit_test(arguments_in_tags_keep_their_types),
         cmocka_unit_test(responses_repeat_their_settings),
         cmocka_unit_test(several_answers_go_on_together),
         cmocka_unit_test(what_no_router_has_sent_is_refused),

@@ -26,6 +26,10 @@ static void split(enum reasoning_format format, bool open, struct bytes text, si
     reasoning_free(&reasoning);
 }
 
+#define ANALYSIS "<|channel|>analysis<|message|>"
+#define NEXT     "<|end|><|start|>assistant"
+#define CALL     "<|channel|>commentary to=functions.f <|constrain|>json<|message|>"
+
 static void sections(void **state)
 {
     (void)state;
@@ -50,6 +54,22 @@ static void sections(void **state)
         {REASONING_THINK, false, "a <think>b</think>", "", "a <think>b</think>"},
         {REASONING_THINK, false, "<think>a</think>b</think><think>c", "a", "b</think><think>c"},
         {REASONING_MISTRAL, false, "[THINK]a[/THINK]b", "a", "b"},
+        {REASONING_SEED, false, "<seed:think>a</seed:think>b", "a", "b"},
+        {REASONING_MINIMAX, true, "a\n</mm:think>\n\nb", "a", "b"},
+        {REASONING_GEMMA4, false, "<|channel>thought\na\n<channel|><|tool_call>", "a", "<|tool_call>"},
+        {REASONING_HARMONY, false, ANALYSIS "a <|b\n" NEXT "<|channel|>final<|message|>c<<|return|>", "a <|b\n", "c<"},
+        {REASONING_HARMONY, false, "<|channel|>commentary<|message|>a" NEXT ANALYSIS "b", "b", "a"},
+        {REASONING_HARMONY, false, "<|channel|>final <|constrain|>json<|message|>{}", "", "{}"},
+        /* Calls, in the ways that models write them. */
+        {REASONING_HARMONY, false, ANALYSIS "a" NEXT CALL "{\"\\\"<|end|>\"}<|call|>", "a", CALL "{\"\\\"<|end|>\"}"},
+        {REASONING_HARMONY, false, " to=functions.f<|channel|>commentary json<|message|>{}", "", CALL "{}"},
+        {REASONING_HARMONY, false, "<|channel|>analysis to=functions.f code<|message|>{}", "", CALL "{}"},
+        /* Broken, or cut short. */
+        {REASONING_HARMONY, false, "to be <|", "", "to be <|"},
+        {REASONING_HARMONY, false, "<|channel|>finalHello", "", "Hello"},
+        {REASONING_HARMONY, false, ANALYSIS "a<|channel|>final<|message|>b", "a", "b"},
+        {REASONING_HARMONY, false, ANALYSIS "a" NEXT "<|channel|>fin", "a", ""},
+        {REASONING_HARMONY, false, ANALYSIS "a<|en", "a<|en", ""},
         {REASONING_NONE, false, "<think>a</think>b", "", "<think>a</think>b"},
     };
     struct buf thoughts, content;

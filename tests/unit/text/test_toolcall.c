@@ -1,4 +1,4 @@
-/* Promises: calls of the three formats come out as they were meant, what only looks like one is content to the byte,
+/* Promises: calls of every format come out as they were meant, what only looks like one is content to the byte,
  * and the way a stream is cut changes nothing. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -13,6 +13,7 @@
 #include "base/check.h"
 #include "base/rng.h"
 #include "text/chat/toolcall.h"
+#include "text/chat/toolcall_detect.h"
 
 /* All that came out, written as one text: content as it is, a call as «name:arguments». */
 struct heard {
@@ -53,12 +54,47 @@ static void on_arguments(void *owner, size_t index, struct bytes piece)
 
 static const struct bytes names[] = {{(const uint8_t *)"f", 1}, {(const uint8_t *)"get_weather", 11}};
 
+/* Those of f's parameters, for all tests. */
+static struct json *types;
+
+static struct json *parsed(const char *text)
+{
+    struct json *json = NULL;
+    struct error error;
+    if (json_parse(bytes_of_text(text), &json, &error) != STATUS_OK)
+        fail_msg("%s: %s", text, error.text);
+    return json;
+}
+
+static int make_types(void **state)
+{
+    (void)state;
+    struct json *schema =
+        parsed("{\"properties\": {\"s\": {\"type\": \"string\"}, \"n\": {\"type\": \"integer\"}, \"b\": {\"type\": "
+               "\"boolean\"},"
+               "\"l\": {\"type\": \"array\"}, \"e\": {\"enum\": [\"1\", \"2\"]}, \"r\": {\"$ref\": \"#/$defs/text\"},"
+               "\"o\": {\"anyOf\": [{\"type\": \"string\"}, {\"type\": \"null\"}]}, \"loop\": {\"$ref\": "
+               "\"#/properties/loop\"}},"
+               "\"$defs\": {\"text\": {\"allOf\": [{\"type\": [\"string\"]}]}}}");
+    types = json_new_object();
+    json_put(types, BYTES_LITERAL("f"), toolcall_types_new(schema));
+    json_free(schema);
+    return 0;
+}
+
+static int free_types(void **state)
+{
+    (void)state;
+    json_free(types);
+    return 0;
+}
+
 /* Pushes the text cut at two places. */
 static void hear(enum toolcall_format format, size_t calls_max, struct bytes text, size_t cut, size_t second,
                  struct heard *heard)
 {
     const struct toolcall_options options = {
-        .format = format, .calls_max = calls_max, .names = names, .names_count = COUNT_OF(names)};
+        .format = format, .calls_max = calls_max, .names = names, .names_count = COUNT_OF(names), .types = types};
     const struct toolcall_out out = {heard, on_content, on_begin, on_arguments};
     struct toolcall toolcall;
     buf_clear(&heard->text);
@@ -74,7 +110,8 @@ static void hear(enum toolcall_format format, size_t calls_max, struct bytes tex
 
 static void hear_bytes(enum toolcall_format format, struct bytes text, struct heard *heard)
 {
-    const struct toolcall_options options = {.format = format, .names = names, .names_count = COUNT_OF(names)};
+    const struct toolcall_options options = {
+        .format = format, .names = names, .names_count = COUNT_OF(names), .types = types};
     const struct toolcall_out out = {heard, on_content, on_begin, on_arguments};
     struct toolcall toolcall;
     buf_clear(&heard->text);
@@ -121,6 +158,7 @@ static void hermes(void **state)
          "\"arguments\":{\"x\":1}}</tool_call>\n",
          "I'll look.«0:f:{}»«1:g:{\"x\":1}»"},
         {"<tool_call>{\"name\":\"f\",\"arguments\":{}}</tool_call> Done.", "«0:f:{}» Done."},
+        {"<tool_call>{\"name\":\"f\",\"arguments\":{\"a\":\n\"x\ny\"}}</tool_call>", "«0:f:{\"a\":\n\"x\\ny\"}»"},
         /* Other orders, other spellings. */
         {"<tool_call>{\"arguments\": {\"a\": 1}, \"name\": \"f\"}</tool_call>", "«0:f:{\"a\":1}»"},
         {"<tool_call>{\"name\": \"f\", \"parameters\": {\"a\": 1}}</tool_call>", "«0:f:{\"a\": 1}»"},
@@ -208,6 +246,179 @@ static void llama3(void **state)
     check(TOOLCALL_LLAMA3, examples, COUNT_OF(examples));
 }
 
+#define QWEN(members)      "<tool_call>\n<function=f>\n" members "</function>\n</tool_call>"
+#define MEMBER(key, value) "<parameter=" key ">\n" value "\n</parameter>\n"
+
+static void arguments_in_tags_get_their_types_from_the_schema(void **state)
+{
+    (void)state;
+    static const struct example examples[] = {
+        {QWEN(""), "«0:f:{}»"},
+        {QWEN(MEMBER("s", "12") MEMBER("n", "12")), "«0:f:{\"s\":\"12\",\"n\":12}»"},
+        {QWEN(MEMBER("e", "1") MEMBER("r", "true") MEMBER("b", "True")),
+         "«0:f:{\"e\":\"1\",\"r\":\"true\",\"b\":true}»"},
+        {QWEN(MEMBER("o", "null")) QWEN(MEMBER("o", "12")), "«0:f:{\"o\":null}»«1:f:{\"o\":\"12\"}»"},
+        {QWEN(MEMBER("l", "[1, 'it\\'s \"x\"', None, {'k': False}]")),
+         "«0:f:{\"l\":[1,\"it's \\\"x\\\"\",null,{\"k\":false}]}»"},
+        {QWEN(MEMBER("n", "12345678901234567890123")), "«0:f:{\"n\":12345678901234567890123}»"},
+        /* Where the schema says nothing, what reads as JSON is JSON. */
+        {QWEN(MEMBER("x", "[1]") MEMBER("y", "[a]") MEMBER("loop", "1")), "«0:f:{\"x\":[1],\"y\":\"[a]\",\"loop\":1}»"},
+        /* What doesn't fit is passed on for the client to refuse. */
+        {QWEN(MEMBER("n", "twelve") MEMBER("l", "[1,")), "«0:f:{\"n\":\"twelve\",\"l\":\"[1,\"}»"},
+        /* One line break on each side is markup. */
+        {QWEN(MEMBER("s", "\n  a\\\"</p></function>\n\n")), "«0:f:{\"s\":\"\\n  a\\\\\\\"</p></function>\\n\\n\"}»"},
+        {QWEN(MEMBER("s", "") "<parameter=r>x</parameter>"), "«0:f:{\"s\":\"\",\"r\":\"x\"}»"},
+    };
+    check(TOOLCALL_QWEN_XML, examples, COUNT_OF(examples));
+}
+
+static void broken_tags_lose_no_text(void **state)
+{
+    (void)state;
+    static const struct example examples[] = {
+        {"So:\n" QWEN("") "\n" QWEN("") " Done.", "So:«0:f:{}»«1:f:{}» Done."},
+        {"<tool_call><function=f></function>", "«0:f:{}»"},
+        {"<tool_call><function=f></function> and so", "«0:f:{}» and so"},
+        {"<tool_call><function=f>" MEMBER("n", "1") "</tool_call>", "«0:f:{\"n\":1}»"},
+        {"<tool_call><function=f>" MEMBER("n", "1"), "«0:f:{\"n\":1}»"},
+        {"<tool_call><function=f>" MEMBER("n", "1") "Oh.", "«0:f:{\"n\":1}»\nOh."},
+        {"<tool_call><function=f><parameter=s>\nhalf\n</para", "«0:f:{\"s\":\"half\\n</para»"},
+        {"<tool_call><function=f><parameter=l>\n[1", "«0:f:{\"l\":\"[1»"},
+        {"<tool_call><function=f> is how", "<tool_call><function=f> is how"},
+        {"<tool_call><function=>", "<tool_call><function=>"},
+        {"<tool_call>" QWEN(""), "<tool_call>«0:f:{}»"},
+    };
+    check(TOOLCALL_QWEN_XML, examples, COUNT_OF(examples));
+}
+
+static void variants_of_other_formats(void **state)
+{
+    (void)state;
+    static const struct example glm[] = {
+        {"<tool_call>f\n<arg_key>s</arg_key>\n<arg_value>\n1</arg_value>\n</tool_call>\n", "«0:f:{\"s\":\"\\n1\"}»"},
+        {"<tool_call>is a tag", "<tool_call>is a tag"},
+    };
+    static const struct example dsml[] = {
+        {"<｜DSML｜tool_calls><｜DSML｜invoke name=\"f\"><｜DSML｜parameter name=\"n\" "
+         "string=\"true\">1</｜DSML｜parameter>"
+         "<｜DSML｜parameter name=\"s\" string=\"false\">1</｜DSML｜parameter></｜DSML｜invoke></｜DSML｜tool_calls>",
+         "«0:f:{\"n\":\"1\",\"s\":1}»"},
+    };
+    static const struct example gemma[] = {
+        {"<|tool_call>call:f{ a : <|\"|><|\"<<|\"|>, <|\"|>b c<|\"|>:[None,\"x\",word]}<tool_call|>",
+         "«0:f:{\"a\":\"<|\\\"<\",\"b c\":[null,\"x\",\"word\"]}»"},
+        {"<|tool_call>call:f{a:1<tool_call|>So", "«0:f:{\"a\":1»So"},
+        {"<|tool_call>call:f{a:<|\"|>half<|", "«0:f:{\"a\":\"half<|»"},
+    };
+    static const struct example kimi[] = {
+        {"<|tool_calls_section_begin|> <|tool_call_begin|> functions.f:12 <|tool_call_argument_begin|> {} "
+         "<|tool_call_end|>"
+         "<|tool_call_begin|>no<|tool_call_end|>",
+         "«0:f:{}»<|tool_call_begin|>no<|tool_call_end|>"},
+    };
+    check(TOOLCALL_GLM, glm, COUNT_OF(glm));
+    check(TOOLCALL_DEEPSEEK_V4, dsml, COUNT_OF(dsml));
+    check(TOOLCALL_GEMMA4, gemma, COUNT_OF(gemma));
+    check(TOOLCALL_KIMI, kimi, COUNT_OF(kimi));
+}
+
+/* The texts of the format's own row, in any order. */
+static void build_from_row(struct rng *rng, const struct toolcall_syntax *row, struct buf *out)
+{
+    const char *const pieces[] = {row->trigger,
+                                  row->first,
+                                  row->named,
+                                  row->end,
+                                  row->next,
+                                  row->close,
+                                  row->key,
+                                  row->text_value,
+                                  row->json_value,
+                                  row->value_end,
+                                  row->quote,
+                                  "f",
+                                  "s",
+                                  "{",
+                                  "}",
+                                  "<",
+                                  "\n",
+                                  "\"",
+                                  "1"};
+    const char *const head[] = {row->trigger, row->first, "f", row->named, row->key != NULL ? row->key : "{"};
+    const size_t ordered = rng_below(rng, COUNT_OF(head) + 3), count = ordered + rng_below(rng, 12);
+    for (size_t i = 0; i < count; i++) {
+        const char *piece = i < MIN_OF(ordered, COUNT_OF(head)) ? head[i] : pieces[rng_below(rng, COUNT_OF(pieces))];
+        for (; piece != NULL && *piece != '\0'; piece++)
+            buf_append_u8(out, *piece == '^' ? '\n' : *piece == '#' ? '0' : (uint8_t)*piece);
+    }
+    buf_append_text(out, "FIN");
+}
+
+static void broken_output_of_any_format_loses_no_text(void **state)
+{
+    (void)state;
+    struct heard whole = {0}, cut = {0};
+    struct buf text;
+    struct rng rng;
+    rng_init(&rng, 3);
+    buf_init(&text, 1 << 20);
+    buf_init(&whole.text, 1 << 20);
+    buf_init(&cut.text, 1 << 20);
+    for (enum toolcall_format format = TOOLCALL_QWEN_XML; format < TOOLCALL_FORMAT_COUNT; format++) {
+        size_t with_calls = 0;
+        for (size_t round = 0; round < 1000; round++) {
+            buf_clear(&text);
+            build_from_row(&rng, toolcall_syntax(format), &text);
+            hear(format, 0, buf_bytes(&text), text.length, text.length, &whole);
+            hear_bytes(format, buf_bytes(&text), &cut);
+            assert_string_equal(buf_text(&whole.text), buf_text(&cut.text));
+            const bool calls = strstr(buf_text(&whole.text), "«") != NULL;
+            if (calls ? strstr(buf_text(&whole.text), "FIN") == NULL
+                      : !bytes_equal(buf_bytes(&whole.text), buf_bytes(&text)))
+                fail_msg("lost: %s\n became %s", buf_text(&text), buf_text(&whole.text));
+            with_calls += calls;
+        }
+        assert_in_range(with_calls, 10, 900);
+    }
+    buf_free(&text);
+    buf_free(&whole.text);
+    buf_free(&cut.text);
+}
+
+static void endless_arguments_take_bounded_memory(void **state)
+{
+    (void)state;
+    static const struct {
+        enum toolcall_format format;
+        const char *start;
+        size_t held_max;
+    } examples[] = {
+        {TOOLCALL_QWEN_XML, "<tool_call><function=f><parameter=s>", 0},
+        {TOOLCALL_QWEN_XML, "<tool_call><function=f><parameter=o>", TOOLCALL_WORD_MAX},
+        {TOOLCALL_QWEN_XML, "<tool_call><function=f><parameter=l>", TOOLCALL_HELD_MAX},
+        {TOOLCALL_QWEN_XML, "<tool_call><function=f><parameter=", TOOLCALL_HEAD_MAX},
+        {TOOLCALL_GEMMA4, "<|tool_call>call:f{", 0},
+    };
+    uint8_t piece[4096];
+    memset(piece, 'x', sizeof piece);
+    for (size_t i = 0; i < COUNT_OF(examples); i++) {
+        const struct toolcall_options options = {.format = examples[i].format, .types = types};
+        struct heard heard = {0};
+        struct toolcall toolcall;
+        buf_init(&heard.text, 4 << 20);
+        toolcall_init(&toolcall, &options, &(struct toolcall_out){&heard, on_content, on_begin, on_arguments});
+        toolcall_push(&toolcall, bytes_of_text(examples[i].start));
+        for (size_t k = 0; k < 300; k++) {
+            toolcall_push(&toolcall, bytes_of(piece, sizeof piece));
+            assert_true(toolcall.held.length <= examples[i].held_max);
+        }
+        toolcall_finish(&toolcall, true);
+        assert_true(heard.text.length > 300 * sizeof piece);
+        toolcall_free(&toolcall);
+        buf_free(&heard.text);
+    }
+}
+
 /* Where an answer is cut, the beginning of a call is no text; what any answer may have is. */
 static void the_beginning_of_a_call_is_left_out_of_a_cut_answer(void **state)
 {
@@ -232,6 +443,10 @@ static void the_beginning_of_a_call_is_left_out_of_a_cut_answer(void **state)
         {TOOLCALL_LLAMA3, false, "{\"name\": \"f\", \"", ""},
         {TOOLCALL_LLAMA3, false, "{\"name\": \"f\", \"parameters\": {}}; {\"na", "«0:f:{}»"},
         {TOOLCALL_LLAMA3, true, "{\"na", ""},
+        {TOOLCALL_QWEN_XML, false, "Sure.\n<tool_call>\n<function=f", "Sure."},
+        {TOOLCALL_QWEN_XML, false, "<tool_call><function=f>" MEMBER("n", "1"), "«0:f:{\"n\":1»"},
+        {TOOLCALL_QWEN_XML, false, "<tool_call><function=f><parameter=s>half", "«0:f:{\"s\":\"half»"},
+        {TOOLCALL_MINIMAX, false, "<minimax:tool_call><invoke name=\"f\"></invoke><invoke na", "«0:f:{}»"},
         {TOOLCALL_NONE, false, "<tool_call>", "<tool_call>"},
     };
     struct heard heard = {0};
@@ -434,6 +649,11 @@ int main(void)
         cmocka_unit_test(hermes),
         cmocka_unit_test(mistral),
         cmocka_unit_test(llama3),
+        cmocka_unit_test(arguments_in_tags_get_their_types_from_the_schema),
+        cmocka_unit_test(broken_tags_lose_no_text),
+        cmocka_unit_test(variants_of_other_formats),
+        cmocka_unit_test(broken_output_of_any_format_loses_no_text),
+        cmocka_unit_test(endless_arguments_take_bounded_memory),
         cmocka_unit_test(the_beginning_of_a_call_is_left_out_of_a_cut_answer),
         cmocka_unit_test(one_call_is_the_end_where_only_one_is_wanted),
         cmocka_unit_test(a_document_has_no_calls_in_it),
@@ -442,5 +662,5 @@ int main(void)
         cmocka_unit_test(long_texts_take_linear_time),
         cmocka_unit_test(templates_say_the_format),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return cmocka_run_group_tests(tests, make_types, free_types);
 }

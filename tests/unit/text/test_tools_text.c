@@ -18,7 +18,7 @@ static void expect(const char *context, const char *wanted)
     buf_init(&out, 1 << 16);
     assert_int_equal(json_parse(bytes_of_text(context), &root, &error), STATUS_OK);
     assert_true(tools_text_is_wanted(root));
-    struct json *made = tools_text_build(root);
+    struct json *made = tools_text_build(root, TOOLCALL_HERMES);
     const struct json *messages = json_get(made, "messages");
     for (size_t i = 0; i < json_count(messages); i++) {
         const struct json *message = json_at(messages, i);
@@ -73,9 +73,29 @@ static void other_chats_stay_as_they_are(void **state)
     json_free(root);
 }
 
+static void a_format_with_an_example_is_taught_and_its_history_kept(void **state)
+{
+    (void)state;
+    struct json *root = NULL;
+    struct error error;
+    assert_int_equal(
+        json_parse(BYTES_LITERAL("{\"tools\": [{}], \"messages\": [{\"role\": \"user\", \"content\": \"q\"}, "
+                                 "{\"role\": \"assistant\", \"tool_calls\": [{}]}, {\"role\": \"tool\"}]}"),
+                   &root, &error),
+        STATUS_OK);
+    struct json *made = tools_text_build(root, TOOLCALL_DEEPSEEK_V31);
+    const struct json *messages = json_get(made, "messages");
+    assert_non_null(strstr(json_text(json_get(json_at(messages, 0), "content")), "NAME<｜tool▁sep｜>"));
+    assert_int_equal(json_count(json_get(json_at(messages, 1), "tool_calls")), 1);
+    assert_true(json_is_string(json_get(json_at(messages, 2), "role"), "tool"));
+    json_free(made);
+    json_free(root);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_format_with_an_example_is_taught_and_its_history_kept),
         cmocka_unit_test(tools_are_introduced_once),
         cmocka_unit_test(calls_and_results_become_texts),
         cmocka_unit_test(other_chats_stay_as_they_are),

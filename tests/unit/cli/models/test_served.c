@@ -78,7 +78,7 @@ static void test_refusals_name_the_words(void **state)
         {"--roles both", "--roles is prefill=N,decode=N"},
         {"--kv-type int4", "--kv-type is f32, f16, bf16 or int8"},
         {"--client-specials yes", "--client-specials is text or tokens"},
-        {"--reasoning aloud", "--reasoning is auto, none, think or mistral"},
+        {"--reasoning aloud", "--reasoning is auto, none, think, mistral, seed, minimax, gemma4 or harmony"},
         {"--context 0", "--context must be between 1 and"},
         {"--hedge yes", "--hedge must be one of off|on"},
         {"--alias a,b", "no blanks, commas"},

@@ -10,6 +10,7 @@
 #include "grammar/schema_tools.h"
 #include "tests/unit/router/support.h"
 #include "text/chat/toolcall.h"
+#include "text/chat/toolcall_grammar.h"
 
 enum { SCHEMAS = 150, WALKS = 4, WALK_MAX = 6000 };
 
@@ -62,12 +63,18 @@ static void write_parameters(struct buf *out, struct rng *rng)
     }
 }
 
+static enum reasoning_format thinking_of(enum toolcall_format format)
+{
+    return format == TOOLCALL_HARMONY ? REASONING_HARMONY : REASONING_NONE;
+}
+
 static void write_source(struct buf *out, struct rng *rng, enum toolcall_format format)
 {
     buf_clear(out);
-    buf_printf(out,
-               "{\"form\": \"%s\", \"many\": %s, \"tools\": [{\"name\": \"any\"}, {\"name\": \"f-1_x\", \"schema\": ",
-               toolcall_format_name(format), rng_below(rng, 2) == 0 ? "true" : "false");
+    buf_append_u8(out, '{');
+    toolcall_grammar_write(out, format, thinking_of(format), &(struct marks){.count = 0});
+    buf_printf(out, ", \"many\": %s, \"tools\": [{\"name\": \"any\"}, {\"name\": \"f-1_x\", \"schema\": ",
+               rng_below(rng, 2) == 0 ? "true" : "false");
     write_parameters(out, rng);
     buf_append_text(out, "}]}");
 }
@@ -92,16 +99,32 @@ static int choose(struct machine *machine, uint32_t state, bool closes, struct r
     return count == 0 ? -1 : bytes[rng_below(rng, count)];
 }
 
-/* False: it came to no end. */
-static bool walk(struct machine *machine, struct rng *rng, struct buf *out)
+/* Text without escapes ends only at its closing markup, which chance would never spell. */
+static int close_text(struct machine *machine, uint32_t state, const char *closing, const char **next)
 {
+    const bool in_text = machine_step(machine, state, 1) != MACHINE_DEAD;
+    *next = **next == 0 && in_text ? closing : *next;
+    const uint8_t byte = (uint8_t) * *next;
+    const bool fits = byte != 0 && machine_step(machine, state, byte) != MACHINE_DEAD;
+    *next = fits ? *next + 1 : "";
+    return fits ? byte : -1;
+}
+
+/* False: it came to no end. */
+static bool walk(struct machine *machine, const char *closing, struct rng *rng, struct buf *out)
+{
+    const char *next_closing = "";
     uint32_t state = machine_start(machine);
     const size_t calm = rng_below(rng, 400);
     buf_clear(out);
     while (out->length < WALK_MAX) {
         machine_pin(machine, state);
         const bool accepts = machine_at(machine, state)->accepts;
-        const int byte = choose(machine, state, out->length > calm, rng);
+        const bool closes = out->length > calm;
+        int byte = closes || *next_closing != 0 || (*closing != 0 && rng_below(rng, 30) == 0)
+                       ? close_text(machine, state, closing, &next_closing)
+                       : -1;
+        byte = byte >= 0 ? byte : choose(machine, state, closes, rng);
         const uint32_t next = byte < 0 ? MACHINE_DEAD : machine_step(machine, state, (uint8_t)byte);
         machine_unpin(machine, state);
         if (accepts && (byte < 0 || out->length > calm || rng_below(rng, 3) == 0)) {
@@ -124,6 +147,7 @@ static bool walk(struct machine *machine, struct rng *rng, struct buf *out)
 struct heard {
     struct buf content, arguments;
     size_t calls;
+    bool short_keys; /* undeclared keys are so short that chance repeats one */
 };
 
 static void check_arguments(struct heard *heard)
@@ -133,7 +157,8 @@ static void check_arguments(struct heard *heard)
     if (heard->calls > 0) {
         const bool parsed = json_parse(buf_bytes(&heard->arguments), &arguments, &error) == STATUS_OK;
         /* base/json has no keys with NUL; others do */
-        if (parsed ? json_kind(arguments) != JSON_OBJECT : strstr(error.text, "NUL byte in object key") == NULL) {
+        const char *excuse = heard->short_keys ? "duplicate object key" : "NUL byte in object key";
+        if (parsed ? json_kind(arguments) != JSON_OBJECT : strstr(error.text, excuse) == NULL) {
             fail_msg("arguments %s: %s", buf_text(&heard->arguments), error.text);
         }
         json_free(arguments);
@@ -164,13 +189,23 @@ static void hear(enum toolcall_format format, struct bytes text, const char *sou
 {
     static const struct bytes names[] = {{(const uint8_t *)"any", 3}, {(const uint8_t *)"f-1_x", 5}};
     const struct toolcall_options options = {.format = format, .names = names, .names_count = COUNT_OF(names)};
-    struct heard heard = {.calls = 0};
+    struct heard heard = {.short_keys = toolcall_syntax(format)->style >= TOOLCALL_QUOTED};
     const struct toolcall_out out = {&heard, on_content, on_begin, on_arguments};
     struct toolcall toolcall;
     buf_init(&heard.content, WALK_MAX);
     buf_init(&heard.arguments, WALK_MAX);
     toolcall_init(&toolcall, &options, &out);
-    toolcall_push(&toolcall, text);
+    struct reasoning reasoning;
+    struct buf thoughts, said;
+    buf_init(&thoughts, WALK_MAX);
+    buf_init(&said, WALK_MAX);
+    reasoning_init(&reasoning, thinking_of(format), false);
+    reasoning_push(&reasoning, text, &thoughts, &said);
+    reasoning_finish(&reasoning, &thoughts, &said);
+    toolcall_push(&toolcall, buf_bytes(&said));
+    reasoning_free(&reasoning);
+    buf_free(&thoughts);
+    buf_free(&said);
     toolcall_finish(&toolcall, false);
     if (heard.calls == 0 || heard.content.length > 0) {
         fail_msg("%s: %.*s: %zu calls and \"%s\"", source, (int)text.length, text.data, heard.calls,
@@ -201,8 +236,12 @@ static size_t check_format(enum toolcall_format format, uint64_t seed, enum gram
         fail_msg("%s: %s", buf_text(&source), error.text);
     }
     struct machine *machine = machine_new(program, 0, 16 << 20);
+    const struct toolcall_syntax *syntax = toolcall_syntax(format);
+    const char *closing = syntax->quote != NULL       ? syntax->quote
+                          : syntax->value_end != NULL ? syntax->value_end
+                                                      : reasoning_syntax(thinking_of(format))->close;
     for (int i = 0; i < WALKS; i++) {
-        if (walk(machine, &rng, &text)) {
+        if (walk(machine, closing, &rng, &text)) {
             hear(format, buf_bytes(&text), buf_text(&source));
             walks++;
         }
@@ -218,13 +257,17 @@ static size_t check_format(enum toolcall_format format, uint64_t seed, enum gram
 static void what_the_grammar_allows_is_read_as_calls(void **state)
 {
     (void)state;
-    size_t walks = 0;
-    for (uint64_t seed = 0; seed < SCHEMAS; seed++) {
-        for (int format = TOOLCALL_HERMES; format < TOOLCALL_FORMAT_COUNT; format++) {
-            walks += check_format((enum toolcall_format)format, seed, (enum grammar_space)(seed % 3));
+    for (enum toolcall_format format = TOOLCALL_HERMES; format < TOOLCALL_FORMAT_COUNT; format++) {
+        const uint64_t schemas = format <= TOOLCALL_LLAMA3 ? SCHEMAS : SCHEMAS / 5;
+        size_t walks = 0;
+        for (uint64_t seed = 0; seed < schemas; seed++) {
+            walks += check_format(format, seed + (format <= TOOLCALL_LLAMA3 ? 0 : format * schemas),
+                                  (enum grammar_space)(seed % 3));
+        }
+        if (3 * walks <= 2 * schemas * WALKS) {
+            fail_msg("%s: only %zu walks came to an end", toolcall_format_name(format), walks);
         }
     }
-    assert_true(walks > SCHEMAS * WALKS * 2); /* most came to an end */
 }
 
 int main(void)

@@ -1,0 +1,132 @@
+"""Every format of tool calls against real processes: read in the three APIs, whole and streamed, chosen by the template,
+written with control tokens, and forced on a model of random weights."""
+
+import json
+import sys
+
+import anthropic
+import jinja2
+import jsonschema
+import pytest
+
+from tests.e2e.cluster import ROOT
+from tests.e2e.fleet import KEYS, Fleet
+
+sys.path.insert(0, str(ROOT / "tests/support"))
+from script_model import ScriptModel  # noqa: E402
+from tiny_model import TinyModel  # noqa: E402
+
+TEMPLATES = {path.stem: path.read_text() for path in sorted((ROOT / "tests/unit/text/call_templates").glob("*.jinja"))}
+SCHEMA = {
+    "type": "object",
+    "properties": {"zip": {"type": "string", "pattern": "^[0-9]{5}$"}, "days": {"type": "integer", "minimum": 1, "maximum": 9},
+                   "note": {"type": "string", "maxLength": 6},
+                   "at": {"type": "array", "items": {"enum": ["ebb", "flood"]}, "maxItems": 2}},
+    "required": ["zip", "days", "note", "at"],
+    "additionalProperties": False,
+}
+ARGUMENTS = {"zip": "29200", "days": 3, "note": '"é"\n', "at": ["ebb"]}
+TOOLS = [{"type": "function", "function": {"name": "tide", "description": "d", "parameters": SCHEMA}}]
+THOUGHTS = {
+    "qwen-xml": "<think>Hm.</think>",
+    "gemma4": "<|channel>thought\nHm.<channel|>",
+    "harmony": "<|channel|>analysis<|message|>Hm.<|end|><|start|>assistant",
+}
+CONTROL = 3
+
+
+def written(form):
+    """The call, as the format's template writes it."""
+    call = {"id": "functions.tide:0", "function": {"name": "tide", "arguments": ARGUMENTS}}
+    text = jinja2.Template(TEMPLATES[form]).render(tools=[], messages=[{"content": ""}, {"tool_calls": [call]}])
+    return text.removeprefix("[]")
+
+
+def serve(folder, model):
+    model.write(folder / "model.gguf")
+    return Fleet(folder, folder / "model.gguf", engines=1)
+
+
+def chat(fleet, **fields):
+    return fleet.client().chat.completions.create(model="tiny", messages=[{"role": "user", "content": "A"}], **fields)
+
+
+@pytest.fixture(scope="module", params=THOUGHTS)
+def scripted(request, tmp_path_factory):
+    """A model that thinks, then calls. Nothing but its template says in which format."""
+    form = request.param
+    template = "{# " + THOUGHTS[form] + " #}" + TEMPLATES[form]
+    fleet = serve(tmp_path_factory.mktemp("calls"), ScriptModel({"A": THOUGHTS[form] + written(form)}, template))
+    yield fleet
+    fleet.stop()
+
+
+def test_chat_completions(scripted):
+    choice = chat(scripted, tools=TOOLS, temperature=0).choices[0]
+    call, = choice.message.tool_calls
+    assert (choice.finish_reason, choice.message.content, choice.message.reasoning_content) == ("tool_calls", None, "Hm.")
+    assert (call.function.name, json.loads(call.function.arguments)) == ("tide", ARGUMENTS)
+    deltas = [chunk.choices[0].delta for chunk in chat(scripted, tools=TOOLS, temperature=0, stream=True)]
+    pieces = [part.function.arguments for delta in deltas for part in delta.tool_calls or []]
+    assert "".join(pieces) == call.function.arguments and len(pieces) > 4
+    assert not any(delta.content for delta in deltas)
+
+
+def test_responses(scripted):
+    asked = {"model": "tiny", "input": "A", "temperature": 0, "tools": [{"type": "function", **TOOLS[0]["function"]}]}
+    with scripted.client().responses.stream(**asked) as stream:
+        streamed = stream.get_final_response()
+    for response in (scripted.client().responses.create(**asked), streamed):
+        thought, call = response.output
+        assert (thought.content[0].text, call.name, json.loads(call.arguments)) == ("Hm.", "tide", ARGUMENTS)
+
+
+def test_messages(scripted):
+    client = anthropic.Anthropic(base_url=scripted.url, api_key=KEYS["default"], max_retries=0, timeout=90)
+    asked = {"model": "tiny", "messages": [{"role": "user", "content": "A"}], "max_tokens": 1100,
+             "tools": [{"name": "tide", "description": "d", "input_schema": SCHEMA}],
+             "thinking": {"type": "enabled", "budget_tokens": 1024}, "extra_body": {"temperature": 0}}
+    with client.messages.stream(**asked) as stream:
+        streamed = stream.get_final_message()
+    for message in (client.messages.create(**asked), streamed):
+        thought, call = message.content
+        assert (message.stop_reason, thought.thinking, call.name, call.input) == ("tool_use", "Hm.", "tide", ARGUMENTS)
+
+
+@pytest.fixture(scope="module")
+def random_weights(tmp_path_factory):
+    """Its vocabulary has some formats' marks as control tokens, as the real ones do."""
+    marks = ["<|channel|>", "<|constrain|>", "<|message|>", "<|start|>", "<|end|>", "<|call|>", "<|return|>",
+             "<|tool_call>", "<tool_call|>", '<|"|>', "<|tool_call|>", "<arg_key>", "</arg_value>", "｜DSML｜",
+             "<|tool_calls_section_begin|>", "<|tool_call_begin|>", "<|tool_call_argument_begin|>", "<|tool_call_end|>"]
+    model = TinyModel(1)
+    model.tokens[-len(marks):], model.kinds[-len(marks):] = marks, [CONTROL] * len(marks)
+    del model.merges[-len(marks):]
+    fleet = serve(tmp_path_factory.mktemp("forced"), model)
+    fleet.ids = {piece: number for number, piece in enumerate(model.tokens)}
+    yield fleet
+    fleet.stop()
+
+
+@pytest.mark.parametrize("form", TEMPLATES)
+def test_a_forced_call_fits_its_schema(random_weights, form):
+    for seed in range(2):
+        choice = chat(random_weights, tools=TOOLS, tool_choice="required", parallel_tool_calls=False, seed=seed,
+                      max_tokens=900, extra_body={"tool_call_format": form}).choices[0]
+        call, = choice.message.tool_calls
+        assert (choice.finish_reason, choice.message.content, call.function.name) == ("tool_calls", None, "tide")
+        jsonschema.validate(json.loads(call.function.arguments), SCHEMA)
+
+
+@pytest.mark.parametrize("thinks", [False, True])
+@pytest.mark.parametrize("calls", [False, True])
+def test_harmony_may_think_before_a_call_or_a_document(random_weights, thinks, calls):
+    """The bias picks the first channel by its initial, and ends a thought at once."""
+    bias = dict.fromkeys((random_weights.ids[piece] for piece in (["a"] if thinks else ["f", "c"])), 50)
+    document = {"type": "json_schema", "json_schema": {"name": "x", "schema": SCHEMA, "strict": True}}
+    fields = {"tools": TOOLS, "tool_choice": "required"} if calls else {"response_format": document}
+    answer = chat(random_weights, seed=1, max_tokens=900, logit_bias=bias | {random_weights.ids["<|end|>"]: 100},
+                  extra_body={"tool_call_format": "harmony", "reasoning_format": "harmony"}, **fields)
+    message = answer.choices[0].message
+    jsonschema.validate(json.loads(message.tool_calls[0].function.arguments if calls else message.content), SCHEMA)
+    assert (answer.usage.completion_tokens_details.reasoning_tokens > 0) == thinks

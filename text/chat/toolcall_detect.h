@@ -1,0 +1,16 @@
+/* text/chat/toolcall_detect: the format of a model's tool calls, from its chat template.
+ *
+ * The template renders a sample call, and the format is the one whose parser reads that call back. A template that
+ * renders no calls, or fails on the sample, is judged by the triggers that its text mentions. Pure. */
+#ifndef SHOAL_TEXT_CHAT_TOOLCALL_DETECT_H
+#define SHOAL_TEXT_CHAT_TOOLCALL_DETECT_H
+
+#include "text/chat/template.h"
+#include "text/chat/toolcall_format.h"
+
+/* `template` is `source` parsed, or NULL if that failed. */
+enum toolcall_format toolcall_detect(const struct template *template, struct bytes source);
+/* The format that a chat template's text mentions. */
+enum toolcall_format toolcall_format_of(struct bytes source);
+
+#endif
