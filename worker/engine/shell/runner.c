@@ -575,6 +575,9 @@ static void serve(struct runner *runner)
             return;
         if (changed || !engine_idle(runner->replica.engine)) {
             if (step(runner, &error) != STATUS_OK) {
+                /* This thread may see a lost rank before its watcher does. The pipe's wording adds the stage. */
+                chain_give_up(&runner->chain, error.text);
+                (void)chain_failure(&runner->chain, &error);
                 push_failure(runner, &error);
                 return;
             }
