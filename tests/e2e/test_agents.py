@@ -54,7 +54,7 @@ def assert_only_new_is_computed(prompts):
         assert cached > 0.95 * before, prompts
 
 
-@pytest.mark.long
+@pytest.mark.unsanitized  # its prompts are long
 def test_an_agent_of_the_messages_api(fleet):
     client = anthropic.Anthropic(base_url=fleet.url, api_key=KEYS["default"], max_retries=0, timeout=200)
     agent, works, prompts, goes_on = MessagesAgent("tiny", "A: add a file."), [], [], True
@@ -76,7 +76,7 @@ def test_an_agent_of_the_messages_api(fleet):
     assert_only_new_is_computed(prompts)
 
 
-@pytest.mark.long
+@pytest.mark.unsanitized  # its prompts are long
 def test_an_agent_of_the_responses_api(fleet):
     agent, works, prompts, goes_on = ResponsesAgent("tiny", "C: add a file."), [], [], True
     events = []

@@ -21,7 +21,7 @@ def modules(monkeypatch):
     monkeypatch.setenv("SHOAL_MODULES", str(folder))
 
 
-@pytest.mark.long
+@pytest.mark.unsanitized  # the stand-in switches stacks, which takes a sanitizer minutes
 def test_run_says_the_same_on_a_device(tiny_model):
     lines = [{"id": i, "prompt": PROMPT[:20 + 40 * i], "max_tokens": 12, "temperature": 0.8 * (i % 2), "seed": i}
              for i in range(4)]

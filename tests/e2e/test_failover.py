@@ -94,7 +94,6 @@ def test_streams_survive_a_killed_worker(cluster, undisturbed, kind):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("kind", KINDS)
 def test_streams_survive_round_after_round_of_kills(cluster, undisturbed, kind):
     for _ in range(int(os.environ.get("SHOAL_TEST_ROUNDS", "4"))):
@@ -118,7 +117,6 @@ def real_undisturbed(real_cluster):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(1200)
 @pytest.mark.parametrize("kind", KINDS)
 def test_streams_of_the_real_model_survive_kills(real_cluster, real_undisturbed, kind):
     kill_round(real_cluster, real_undisturbed, kind)

@@ -149,6 +149,5 @@ def test_kills_under_load(fleet):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(1200)
 def test_many_kills_under_load(fleet):
     run(fleet, seed=2, routers=100, engines=int(os.environ.get("SHOAL_ENGINE_KILLS", "100")))

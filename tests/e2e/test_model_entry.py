@@ -2,8 +2,6 @@
 cluster serves."""
 
 import openai
-import pytest
-
 from tests.e2e.cluster import Cluster, wait_for
 
 
@@ -13,7 +11,6 @@ def prompt_tokens(cluster, content):
                                               max_tokens=1).usage.prompt_tokens
 
 
-@pytest.mark.long
 def test_special_tokens_in_messages(tmp_path, demo_model):
     cluster = Cluster(tmp_path / "cluster", demo_model, "--nodes", 1, "--coordinators", 1).up()
     try:

@@ -65,7 +65,6 @@ def test_random(schema_walk):
     run_walks(schema_walk, schemas, 1000)
 
 
-@pytest.mark.long
 def test_valid_documents_are_accepted(schema_walk):
     rng = random.Random(4)
     lines, values = [], []
@@ -89,7 +88,6 @@ def test_valid_documents_are_accepted(schema_walk):
         assert answer["rejected"] == [], (line["schema"], [documents[i] for i in answer["rejected"]])
 
 
-@pytest.mark.long
 def test_invalid_documents_are_not(schema_walk):
     """Documents of one random schema, offered to another: accepted only if they validate there."""
     rng = random.Random(5)

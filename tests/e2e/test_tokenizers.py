@@ -28,13 +28,11 @@ def test_every_kind_of_tokenizer_json(samples):
     assert tried >= 60
 
 
-@pytest.mark.long
 def test_every_kind_of_sentencepiece_model(samples):
     for name, model in sentencepiece_kinds.kinds():
         assert sentencepiece_kinds.compare(SHOAL, model, samples) == [0, 0], name
 
 
-@pytest.mark.long
 def test_a_published_sentencepiece_model(samples):
     path = shared("tokenizers/mistral-v1/tokenizer.model.v1.gz")
     assert sentencepiece_kinds.compare(SHOAL, gzip.decompress(path.read_bytes()), samples) == [0, 0]
