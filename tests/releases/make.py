@@ -20,6 +20,7 @@ from tests.e2e.cluster import ROOT, Cluster, wait_for
 
 WORK = Path("/tmp/shoal-fixture")
 MODEL = WORK / "tiny.gguf"
+PORT = 17401  # the log keeps a coordinator's address for good, so it must be one that other tests' clusters never take
 ALERT_URL = "http://127.0.0.1:1/alerts"  # no budget comes near an alert
 QUESTIONS = ["model ls", "tenant ls", "key ls", "price ls", "budget show", "limit show", "node ls", "member ls", "coordinator ls",
              "history --last 256",
@@ -110,6 +111,8 @@ def leave_usage_in_the_ledger(cluster, key):
 
 
 def write(cluster, out):
+    cluster.folder.mkdir(mode=0o700)
+    (cluster.folder / "up.json").write_text(json.dumps({"coordinators": 1, "nodes": 1, "routers": 1, "coordinator_ports": [PORT]}))
     cluster.up()
     say(cluster, "price set tiny --input 100 --cached 10 --output 400")
     say(cluster, f"budget set --alert-url {ALERT_URL} --yes")

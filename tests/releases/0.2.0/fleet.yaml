@@ -47,21 +47,21 @@ tenants:
   default:
     keys:
       - label: "shoal up"
-        hash: "9eaeb18972db36b1f0ac847c2def45e85f00407bac5da600a8a144d4b7ae918c"
+        hash: "938aa00831cdd2465fc59455ee56a1090b296fd3e578bc1aa8ca254b72e7f21c"
   early:
     budget: {month: 900.00, day: 90.50, total: 9000.00, tokens_month: 90000000, tokens_day: 9000000, tokens_total: 900000000, alert_url: "http://127.0.0.1:1/alerts/9"}
     limits: {requests: 900, tokens: 900000, streams: 9}
     keys:
-      - label: plain
-        hash: "39b154ad33aba62a7f2ce95e082d017bf2139719e474b4a2e6fb9314935a0c76"
-      - id: "7efa500c488b"
+      - id: "39ae6a24773a"
         label: rotated
-        hash: "a808599b1c452fcf5e5f196248e68378a85af346e3adbb629fcff55a309857c8"
+        hash: "d238c2a4c13bf2f42e2d41d3c9942ca8bc8a49bb3dadfd1a2cbbdca6bfde2154"
         tier: flex
+      - label: plain
+        hash: "4e10b7e6b4c5eac1b0d8712f318beefd7a90fde58f27c355ee93882707d51266"
       - label: bound
-        hash: "8f6560624a3c3790ea89cddf934728e4a305f4a30b747385c8587f3b6646ddb5"
+        hash: "651622e96a16adecf94b2b7ad96b6c8f0c80ccfd44add9ff8396d8cac8979cea"
         models: [tiny, early-model]
-        expires: 2126-12-02T16:57:14Z
+        expires: 2126-12-02T17:20:55Z
         tier: priority
         budget: {month: 400.00, day: 40.50, total: 4000.00, tokens_month: 40000000, tokens_day: 4000000, tokens_total: 400000000, alert_url: "http://127.0.0.1:1/alerts/4"}
         limits: {requests: 400, tokens: 400000, streams: 4}
@@ -70,21 +70,21 @@ tenants:
     limits: {requests: 900, tokens: 900000, streams: 9}
     keys:
       - label: plain
-        hash: "057cc852a97127a01fbdb352704d076c142b22d1df5bfce6660626a3c430d2ce"
-      - id: "65ec700f13d0"
-        label: rotated
-        hash: "c802b3ddc1b9ddd0177b8d2a2f72bb931c59fe7a564bc5eabd9baa67495df55a"
-        tier: flex
+        hash: "72423554b6388200fd2a7c7b8774f1c1ff7d7c7d7dc38450788d9190585541b3"
       - label: bound
-        hash: "9571bc907f92077f801bc08c4e16f15cc24a4326017c70fc7992a15d3fe002e9"
+        hash: "74738539caa1eb538dc4ed69337f1cfa18b1f82b0419987e1f33e321801691af"
         models: [tiny, late-model]
-        expires: 2126-12-02T17:59:10Z
+        expires: 2126-12-02T18:22:50Z
         tier: priority
         budget: {month: 400.00, day: 40.50, total: 4000.00, tokens_month: 40000000, tokens_day: 4000000, tokens_total: 400000000, alert_url: "http://127.0.0.1:1/alerts/4"}
         limits: {requests: 400, tokens: 400000, streams: 4}
+      - id: "89db7dbe6529"
+        label: rotated
+        hash: "a80b0f9d76cb1e5b81079f1e9f2c7c89aa1a08bd0b1200caef795913198febf7"
+        tier: flex
   unreported:
     keys:
-      - hash: "f9abcae92f1900105636b65262f98cf00882ddbb32ade959627f409d6e519b07"
+      - hash: "d0cf7cf72b01406040983fa7752646d2f81e8a998bc2d95a4fe0dfc5c9a64103"
 nodes:
   n1:
     price: 2.10
