@@ -88,8 +88,10 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "mypy": lambda _: [linter("mypy")],
     "clang-tidy on changes": lambda _: [linter("clang-tidy", "--changed")],
     "clang-tidy": lambda shard: [linter("clang-tidy", f"--shard={shard.number}/{shard.count}")],
-    # The tests that need these roots say what is wrong with them.
+    # The tests that need the following say what is wrong with them.
     "root of hosts": lambda _: [["sh", "-c", "chaos/fleet prepare || true"]],
+    "older releases": lambda _: [["sh", "-c", "tests/older || true"]],
+    "release 0.2.0": lambda _: [["sh", "-c", "tests/older 0.2.0 || true"]],
     "root of Debian 13": lambda _: [["sh", "-c", "tests/debian 13 --prepare || true"]],
 }
 
@@ -221,7 +223,8 @@ PARTS = {
     "e2e": Part([RELEASE], lambda results, shard: e2e(results, shard, "release", "-m", "not long")),
     "lint": Part([RELEASE, "ruff", "mypy", "clang-tidy on changes"], lambda results, _: results.passed.append("lint")),
     "long-e2e": Part([RELEASE], lambda results, shard: e2e(results, shard, "release", "--timeout=600", "-m", "long")),
-    "fleet": Part([RELEASE, "root of hosts"], lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
+    "fleet": Part([RELEASE, "root of hosts", "older releases"],
+                  lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
     "simulations": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-L", "long")),
     "asan-unit": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "unit", "-LE", "long")),
     "asan-e2e": Part([ASAN], asan_e2e),
@@ -233,11 +236,16 @@ PARTS = {
 }
 # What CI has time for of a part whose tests can't be divided by count.
 EXCERPTS = {
+    "fleet-site": Part([RELEASE, "root of hosts"], lambda results, _: fleet(results, "tests/fleet/test_ansible.py")),
+    "fleet-units": Part([RELEASE, "root of hosts"],
+                        lambda results, _: fleet(results, "tests/fleet/test_units.py", "tests/fleet/test_roles.py")),
+    "fleet-upgrade": Part([RELEASE, "root of hosts", "release 0.2.0"], lambda results, _: fleet(results, "tests/fleet/test_upgrade.py")),
     "debian13-quickstart": Part(["root of Debian 13"], lambda results, _: debian13(results, "--quickstart")),
 }
 QUICK = "unit,e2e"
 # CI runs one of these for each commit, in turn. None may take more than 8 minutes on two cores, with what it must build.
-SLICES = ["long-e2e", "asan-e2e:1/2", "simulations", "tsan", "asan-e2e:2/2", "fuzz", "debian13-quickstart", "tidy"]
+SLICES = ["long-e2e", "fleet-site", "asan-e2e:1/3", "simulations", "fleet-upgrade", "tsan", "asan-e2e:2/3", "fuzz", "fleet-units",
+          "debian13-quickstart", "asan-e2e:3/3", "tidy"]
 
 
 def parse_parts(text: str) -> list[tuple[str, Part, Shard]]:

@@ -13,7 +13,6 @@ from tests.e2e.conftest import slow_model  # noqa: F401
 from tests.fleet.installed import Load, built_release, make_package
 from tests.fleet.machines import Machines
 
-pytestmark = [pytest.mark.long, pytest.mark.rare, pytest.mark.timeout(1800)]
 PLACES = {"h1": {"coordinator": "c1", "router": "r1"}, "h2": {"coordinator": "c2", "router": "r2", "worker": "n1"},
           "h3": {"coordinator": "c3", "worker": "n2"}}
 GROUPS = {f"{program}s": [host for host, names in PLACES.items() if program in names] for program in ("coordinator", "router", "worker")}

@@ -17,7 +17,6 @@ from tests.e2e.conftest import slow_model  # noqa: F401
 from tests.fleet.installed import make_package
 from tests.fleet.machines import COORDINATORS, HOSTS, ROUTERS, Machines, ansibles, run_tool
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]  # a playbook takes a minute or two on a busy machine
 GROUPS = {"coordinators": COORDINATORS, "routers": ROUTERS, "workers": ["h2", "h3", "h4"]}
 FLEET = "models:\n  tiny: {replicas: 3}\ntenants:\n  team:\n    budget: {month: 500}\n"
 

@@ -15,7 +15,6 @@ from tests.e2e.conftest import slow_model  # noqa: F401
 from tests.fleet.installed import Load, built_release
 from tests.releases import COMMITS
 
-pytestmark = [pytest.mark.long, pytest.mark.rare, pytest.mark.timeout(1800)]
 KINDS = ["coordinator", "router", "worker", "engine"]
 COORDINATORS, ROUTERS, NODES = ["c1", "c2", "c3"], ["r1", "r2"], ["n1", "n2"]
 

@@ -11,8 +11,6 @@ from tests.e2e.conftest import tiny_model  # noqa: F401
 from tests.fleet.installed import make_package
 from tests.fleet.machines import Machines
 
-pytestmark = [pytest.mark.long, pytest.mark.rare, pytest.mark.timeout(1800)]
-
 
 @pytest.fixture(scope="module")
 def package(tmp_path_factory):

@@ -7,7 +7,6 @@ import pytest
 
 from tests.fleet.machines import Machines
 
-pytestmark = [pytest.mark.long, pytest.mark.rare, pytest.mark.timeout(900)]
 GROUPS = {"coordinators": ["h2"], "routers": [], "workers": ["h1"]}
 SERVICE = "[Service]\nExecStart=sleep infinity\n[Install]\nWantedBy=multi-user.target\n"
 STAND_INS = {  # packages, with their files

@@ -11,8 +11,6 @@ from tests.fleet.installed import PLACES, Installed, Load, make_keys, make_packa
 
 from booted import why_not  # isort: skip
 
-pytestmark = [pytest.mark.long, pytest.mark.rare]
-
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory, slow_model):  # noqa: F811

@@ -16,8 +16,6 @@ from tests.fleet.machines import COORDINATORS, HOSTS, Machines
 from tests.fleet.test_ansible import FLEET, GROUPS
 from tests.releases import LAST
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
-
 
 @pytest.fixture(scope="module")
 def machines(tmp_path_factory, slow_model):  # noqa: F811

@@ -11,7 +11,6 @@ from tests.e2e.conftest import slow_model  # noqa: F401
 from tests.fleet.installed import Load, make_package
 from tests.fleet.machines import COORDINATORS, HOSTS, PAGER_KEY, ROUTERS, Machines
 
-pytestmark = [pytest.mark.long, pytest.mark.rare, pytest.mark.timeout(1800)]
 GROUPS = {"coordinators": COORDINATORS, "routers": ROUTERS, "workers": ["h2", "h3"], "monitoring": ["h3"]}
 JOINED = {**GROUPS, "routers": [*GROUPS["routers"], "h4"], "workers": [*GROUPS["workers"], "h4"]}
 

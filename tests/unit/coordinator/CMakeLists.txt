@@ -13,13 +13,8 @@ foreach(path ${tests})
         shoal_unit_test(coordinator ${name} LIBS shoal_consensus_test)
     elseif(name MATCHES "^operators") # the state machine on the simulated cluster
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_consensus_test)
-    elseif(name STREQUAL "old_state") # packed: the log's files are mostly zeros
-        foreach(release 44adf0e)
-            file(ARCHIVE_EXTRACT INPUT ${CMAKE_SOURCE_DIR}/tests/releases/${release}.tar.xz
-                DESTINATION ${CMAKE_CURRENT_BINARY_DIR}/releases)
-        endforeach()
+    elseif(name STREQUAL "old_state")
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_consensus_test shoal_net)
-        target_compile_definitions(test_coordinator_${name} PRIVATE RELEASES="${CMAKE_CURRENT_BINARY_DIR}/releases")
     elseif(name MATCHES "^control") # with the real agents
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_agent SOURCES control/little_cluster.c TIMEOUT 180)
     elseif(name STREQUAL "budgets") # with the routers' purses
