@@ -82,7 +82,7 @@ static enum status read_all(int fd, const char *path, size_t length_max, size_t 
         size_t wanted = MIN_OF(hint > total ? hint - total : MAX_OF(total, (size_t)4096), allowed - total);
         uint8_t *to = buf_reserve(out, wanted);
         if (to == NULL)
-            return error_set(error, STATUS_LIMIT, "the buffer for %s has overflowed before", path);
+            return error_set(error, STATUS_LIMIT, "the buffer for %s has already overflowed", path);
         ssize_t got = read(fd, to, wanted);
         if (got < 0 && errno == EINTR)
             continue;
@@ -151,7 +151,7 @@ enum status file_write_atomic(const char *path, struct bytes content, unsigned m
     enum status status;
     int fd = mkostemp(temporary, O_CLOEXEC);
     if (fd < 0) {
-        status = fail(error, "create a file beside", path);
+        status = fail(error, "create a temporary file next to", path);
         buf_free(&neighbour);
         return status;
     }
@@ -163,7 +163,7 @@ enum status file_write_atomic(const char *path, struct bytes content, unsigned m
     if (close(fd) != 0 && status == STATUS_OK)
         status = fail(error, "close", path);
     if (status == STATUS_OK && rename(temporary, path) != 0)
-        status = fail(error, "rename a new file to", path);
+        status = fail(error, "rename a temporary file to", path);
     if (status != STATUS_OK)
         unlink(temporary);
     else
@@ -174,14 +174,14 @@ enum status file_write_atomic(const char *path, struct bytes content, unsigned m
 
 enum status file_rename(const char *from, const char *to, struct error *error)
 {
-    return rename(from, to) == 0 ? sync_folder_of(to, error) : fail(error, "rename a new file to", to);
+    return rename(from, to) == 0 ? sync_folder_of(to, error) : fail(error, "rename a temporary file to", to);
 }
 
 static enum status make_dir(const char *path, unsigned mode, struct error *error)
 {
     if (mkdir(path, mode) == 0 || (errno == EEXIST && file_is_dir(path)))
         return STATUS_OK;
-    return fail(error, "make the folder", path);
+    return fail(error, "create the folder", path);
 }
 
 enum status file_make_dirs(const char *path, unsigned mode, struct error *error)
@@ -300,7 +300,7 @@ enum status file_lock(const char *path, int *fd, struct error *error)
         bool taken = errno == EWOULDBLOCK;
         enum status status = fail(error, "lock", path);
         close(file);
-        return taken ? error_set(error, STATUS_BUSY, "another process holds %s", path) : status;
+        return taken ? error_set(error, STATUS_BUSY, "another process has locked %s", path) : status;
     }
     *fd = file;
     return STATUS_OK;

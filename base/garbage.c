@@ -38,7 +38,7 @@ void garbage_tell(struct metrics *metrics)
     static const char *const names[GARBAGE_KINDS] = {"connection", "key", "frame", "message"};
     for (size_t i = 0; i < GARBAGE_KINDS; i++) {
         struct metric *counter = metrics_counter(
-            metrics, "shoal_garbage_total", "what was dropped at the ports that are not for clients", "kind", names[i]);
+            metrics, "shoal_garbage_total", "connections and messages dropped on internal ports", "kind", names[i]);
         metric_add(counter, (double)atomic_load(&totals[i]) - metric_value(counter));
     }
 }

@@ -63,7 +63,7 @@ enum status input_append(struct bytes text, enum input_encoding encoding, struct
             break;
         uint32_t low = is_pair ? unit_at(text.data + at + 2, encoding) : 0xdc00;
         if ((point >= 0xdc00 && point <= 0xdfff) || low < 0xdc00 || low > 0xdfff)
-            return error_set(error, STATUS_INVALID, "the text is UTF-16 with half a character in it: save it as UTF-8");
+            return error_set(error, STATUS_INVALID, "the text is UTF-16 with an unpaired surrogate: save it as UTF-8");
         append_point(out, is_pair ? 0x10000 + ((point - 0xd800) << 10) + (low - 0xdc00) : point);
         at += is_pair ? 4 : 2;
     }
@@ -76,7 +76,7 @@ static enum status append_whole(struct bytes text, enum input_encoding encoding,
     size_t taken = 0;
     enum status status = input_append(text, encoding, out, &taken, error);
     if (status == STATUS_OK && taken < text.length)
-        return error_set(error, STATUS_INVALID, "the text is UTF-16 and ends within a character: it was cut off");
+        return error_set(error, STATUS_INVALID, "the text is UTF-16 and ends inside a character: it is truncated");
     if (status == STATUS_OK && out->overflow)
         return error_set(error, STATUS_LIMIT, "the text is longer than %zu bytes as UTF-8", out->max);
     return status;
@@ -181,7 +181,7 @@ static enum status parse(struct bytes text, struct json **out, struct error *err
     while (at < text.length && memchr(" \t\r\n", text.data[at], 4) != NULL)
         at++;
     if (at == text.length)
-        return error_set(error, STATUS_INVALID, "there is no JSON: the text is empty");
+        return error_set(error, STATUS_INVALID, "expected JSON, but the text is empty");
     enum status encoded = input_check_utf8(text, error); /* changes the error only if that is the cause */
     return encoded == STATUS_OK ? status : encoded;
 }

@@ -124,7 +124,7 @@ enum status json_parse(struct bytes text, struct json **out, struct error *error
     }
     if (root == NULL) {
         if (json_error_code(&why) == json_error_out_of_memory)
-            return error_set(error, STATUS_NO_MEMORY, "no memory to read JSON of %zu bytes", text.length);
+            return error_set(error, STATUS_NO_MEMORY, "not enough memory to read JSON of %zu bytes", text.length);
         return error_set(error, STATUS_INVALID, "line %d, column %d: %s", why.line, why.column, why.text);
     }
     *out = (struct json *)(void *)root;

@@ -22,7 +22,7 @@ static atomic_long fail_countdown = -1;
 static _Noreturn void out_of_memory(size_t size)
 {
     char text[96];
-    int length = snprintf(text, sizeof text, "out of memory: could not allocate %zu bytes; ending\n", size);
+    int length = snprintf(text, sizeof text, "out of memory: could not allocate %zu bytes; exiting\n", size);
     if (length > 0) {
         ssize_t ignored = write(STDERR_FILENO, text, (size_t)length);
         (void)ignored;

@@ -37,7 +37,7 @@ static enum status set_int(const struct opts_entry *entry, const char *text, int
     if (end == text || *end != '\0' || text[0] == ' ')
         return error_set(error, STATUS_INVALID, "--%s needs a whole number, not \"%s\"", entry->name, text);
     if (errno == ERANGE)
-        return error_set(error, STATUS_INVALID, "--%s: %s does not fit into 64 bits", entry->name, text);
+        return error_set(error, STATUS_INVALID, "--%s: %s does not fit in 64 bits", entry->name, text);
     if (!in_range(entry, (double)value))
         return out_of_range(entry, text, error);
     *field = value;
@@ -77,7 +77,7 @@ static enum status add_item(const struct opts_entry *entry, const char *text, st
                             struct error *error)
 {
     if (list->count == OPTS_LIST_MAX)
-        return error_set(error, STATUS_INVALID, "--%s may be given %d times at most", entry->name, OPTS_LIST_MAX);
+        return error_set(error, STATUS_INVALID, "--%s may be given at most %d times", entry->name, OPTS_LIST_MAX);
     list->items[list->count++] = text;
     return STATUS_OK;
 }
@@ -210,7 +210,7 @@ static enum status check_positionals(const struct opts *opts, size_t count, char
     if (count < opts->positional_min)
         return error_set(error, STATUS_INVALID, "an argument is missing; usage: %s", opts->usage);
     if (count > opts->positional_max)
-        return error_set(error, STATUS_INVALID, "\"%s\" is one argument too many; usage: %s",
+        return error_set(error, STATUS_INVALID, "unexpected argument \"%s\"; usage: %s",
                          positional[opts->positional_max], opts->usage);
     return STATUS_OK;
 }
@@ -363,7 +363,7 @@ bool opts_take(const struct opts *opts, const char *program, int argc, char **ar
     if (status == STATUS_OK && (!opts->has_config || !config_of(opts, into)->check))
         return true;
     if (status == STATUS_OK) {
-        printf("%s: the options are in order\n", program);
+        printf("%s: the options are valid\n", program);
         return false;
     }
     if (status == STATUS_CANCELLED) {

@@ -55,16 +55,17 @@ struct opts_config {
      OPTS_TEXT, offsetof(type, member.path),                                                                           \
      NULL,      0,                                                                                                     \
      0,         NULL,                                                                                                  \
-     "FILE",    "take options from lines KEY = VALUE in this file; those given here win"},                             \
+     "FILE",    "Read options from KEY = VALUE lines in this file; the command line takes precedence"},                \
     {                                                                                                                  \
         "check", 0, OPTS_FLAG, offsetof(type, member.check), NULL, 0, 0, NULL, NULL,                                   \
-            "only check the options and the file, and exit: 0 when they are in order, else 2"                          \
+            "Validate the options and the file, then exit: 0 if valid, otherwise 2"                                    \
     }
 
 struct opts {
-    const char *usage;   /* "shoal run [options] MODEL [PROMPT]" */
-    const char *summary; /* one line */
-    const char *details; /* shown behind the options: examples, exit codes; may be NULL */
+    const char *usage;    /* "shoal run [options] MODEL [PROMPT]" */
+    const char *summary;  /* one line */
+    const char *details;  /* shown after the options: explanations, exit codes; may be NULL */
+    const char *examples; /* shown last: command lines, each indented by two spaces; may be NULL */
     const struct opts_entry *entries;
     size_t entries_count;
     size_t needed; /* the first so many entries, all of them texts, must be given */

@@ -35,7 +35,7 @@ static enum status take_value(const char *key, char **value, struct error *error
             return error_set(error, STATUS_INVALID, "the value of %s has no closing %c", key, *text);
         const char *rest = end + 1 + strspn(end + 1, blanks);
         if (*rest != '\0' && *rest != '#')
-            return error_set(error, STATUS_INVALID, "the value of %s goes on behind its closing %c", key, *text);
+            return error_set(error, STATUS_INVALID, "the value of %s continues after its closing %c", key, *text);
         *end = '\0';
         *value = text + 1;
         return STATUS_OK;
@@ -49,7 +49,7 @@ static enum status take_value(const char *key, char **value, struct error *error
     *value = trim(text);
     return **value != '\0' ? STATUS_OK
                            : error_set(error, STATUS_INVALID,
-                                       "%s has no value: leave the line out for the default, or write \"\"", key);
+                                       "%s has no value: remove the line to use the default, or write \"\"", key);
 }
 
 static size_t keys_count(const struct opts *opts)
@@ -85,7 +85,7 @@ static enum status take_line(const struct opts *opts, char *line, unsigned numbe
     if (at == keys_count(opts))
         return unknown_key(opts, key, error);
     if (lines[at] != 0)
-        return error_set(error, STATUS_INVALID, "%s is in line %u already", key, lines[at]);
+        return error_set(error, STATUS_INVALID, "%s is already set on line %u", key, lines[at]);
     lines[at] = number;
     const enum status status = take_value(key, &value, error);
     return status == STATUS_OK ? opts_set(&opts->entries[at], value, into, error) : status;
@@ -100,7 +100,7 @@ enum status opts_file_read(const struct opts *opts, const char *path, void *into
     if (status != STATUS_OK || text->length == 0)
         return status;
     if (memchr(text->data, 0, text->length) != NULL)
-        return error_set(error, STATUS_INVALID, "%s is no text: it has zero bytes in it", path);
+        return error_set(error, STATUS_INVALID, "%s is not a text file: it contains NUL bytes", path);
     unsigned number = 1;
     for (char *at = (char *)text->data; *at != '\0' && status == STATUS_OK; number++) {
         char *end = at + strcspn(at, "\r\n");

@@ -24,7 +24,7 @@ const char *opts_value_name(const struct opts_entry *entry)
 static const struct opts_entry *entry_at(const struct opts *opts, size_t index)
 {
     static const struct opts_entry help = {
-        .name = "help", .letter = 'h', .kind = OPTS_FLAG, .help = "show this text and exit"};
+        .name = "help", .letter = 'h', .kind = OPTS_FLAG, .help = "Show this help and exit"};
     if (index < opts->entries_count)
         return &opts->entries[index];
     for (size_t i = 0; i < opts->entries_count; i++)
@@ -119,6 +119,8 @@ void opts_help(const struct opts *opts, FILE *to)
         fputc('\n', to);
         fill_text(opts->details, width, to);
     }
+    if (opts->examples != NULL)
+        fprintf(to, "\nExample%s:\n%s\n", strchr(opts->examples, '\n') != NULL ? "s" : "", opts->examples);
 }
 
 /* Text for troff: a line that begins with a point or a quote would be a request, and '-' a hyphen. */
@@ -202,6 +204,10 @@ void opts_manual(const struct opts *opts, const char *program, FILE *to)
     fputs(".SH OPTIONS\n", to);
     for (size_t i = 0; entry_at(opts, i) != NULL; i++)
         put_manual_entry(entry_at(opts, i), to);
+    if (opts->examples != NULL) {
+        fputs(".SH EXAMPLES\n", to);
+        put_roff_text(opts->examples, to);
+    }
     if (strcmp(name, "shoal") != 0)
         fputs(".SH SEE ALSO\n.BR shoal (1)\n", to);
 }

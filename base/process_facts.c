@@ -43,25 +43,28 @@ static void tell_disk(struct metrics *metrics, const char *state)
         return;
     }
     metric_set(
-        metrics_gauge(metrics, "shoal_disk_bytes", "size of the disk that the program's state is on", NULL, NULL),
+        metrics_gauge(metrics, "shoal_disk_bytes", "size of the disk that holds the program's state", NULL, NULL),
         (double)disk.f_blocks * (double)disk.f_frsize);
-    metric_set(metrics_gauge(metrics, "shoal_disk_free_bytes", "… that the program could still write", NULL, NULL),
+    metric_set(metrics_gauge(metrics, "shoal_disk_free_bytes", "free space on the disk that holds the program's state",
+                             NULL, NULL),
                (double)disk.f_bavail * (double)disk.f_frsize);
 }
 
 void process_facts(struct metrics *metrics, const char *version, const char *state)
 {
-    metric_set(metrics_gauge(metrics, "shoal_build_info", "always 1: the label tells", "version", version), 1);
+    metric_set(
+        metrics_gauge(metrics, "shoal_build_info", "always 1; the information is in the labels", "version", version),
+        1);
     struct metric *start = metrics_gauge(metrics, "process_start_time_seconds",
-                                         "when the process began, in seconds since 1970", NULL, NULL);
+                                         "start time of the process, in seconds since the Unix epoch", NULL, NULL);
     if (metric_value(start) == 0) {
         metric_set(start, (double)clock_wall_us() / 1e6);
     }
     struct metric *cpu =
-        metrics_counter(metrics, "process_cpu_seconds_total", "time of all cores that the process used", NULL, NULL);
+        metrics_counter(metrics, "process_cpu_seconds_total", "CPU time used by the process", NULL, NULL);
     const double more = cpu_seconds() - metric_value(cpu);
     metric_add(cpu, more > 0 ? more : 0);
-    metric_set(metrics_gauge(metrics, "process_resident_memory_bytes", "memory that the process has", NULL, NULL),
+    metric_set(metrics_gauge(metrics, "process_resident_memory_bytes", "resident memory of the process", NULL, NULL),
                resident_bytes());
     tell_disk(metrics, state);
     garbage_tell(metrics);

@@ -51,15 +51,15 @@ int command_completion(int argc, char **argv)
         const char *name;
         void (*write)(const struct completion_command *commands, size_t count, FILE *to);
     } shells[] = {{"bash", completion_bash}, {"zsh", completion_zsh}, {"fish", completion_fish}};
-    static const struct opts opts = {
-        .usage = "shoal completion bash|zsh|fish",
-        .summary = "Prints the script with which a shell completes shoal's commands, options and names.",
-        .details = "For this shell alone, or in its start-up file:\n"
-                   "  source <(shoal completion bash)\n"
-                   "  source <(shoal completion zsh)   # behind compinit\n"
-                   "  shoal completion fish | source",
-        .positional_min = 1,
-        .positional_max = 1};
+    static const struct opts opts = {.usage = "shoal completion bash|zsh|fish",
+                                     .summary =
+                                         "Prints a shell completion script for shoal's commands, options and names.",
+                                     .details = "Load it in the current shell, or from the shell's start-up file.",
+                                     .examples = "  source <(shoal completion bash)\n"
+                                                 "  source <(shoal completion zsh)   # after compinit\n"
+                                                 "  shoal completion fish | source",
+                                     .positional_min = 1,
+                                     .positional_max = 1};
     char **positional;
     size_t positional_count;
     int exit_code, nothing;
@@ -74,6 +74,6 @@ int command_completion(int argc, char **argv)
             return EXIT_OK;
         }
     }
-    fprintf(stderr, "shoal completion: the shell is bash, zsh or fish\n");
+    fprintf(stderr, "shoal completion: the shell must be bash, zsh or fish\n");
     return EXIT_USAGE;
 }

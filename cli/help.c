@@ -34,11 +34,13 @@ void help_overview(FILE *to)
     buf_init(&list, OVERVIEW_MAX);
     list_commands(command_all(), &list);
     fprintf(to, "Usage: shoal COMMAND [options]\n\n%s\n", buf_text(&list));
-    fputs("`shoal COMMAND --help` says more. Exit codes: 0 ok, 1 failed, 2 wrong usage,\n4 nobody answered.\n", to);
+    fputs("Run `shoal COMMAND --help` for options and examples.\nExit codes: 0 ok, 1 failed, 2 usage, 4 no response.\n",
+          to);
     buf_free(&list);
 }
 
-/* Calls `show` with a table for the group as a whole: its commands stand behind the options. */
+/* Calls `show` with a table for the group as a whole: its commands follow the options, and the examples are
+ * those of the first one. */
 static void show_group(const struct command *group, void (*show)(const struct opts *opts, const char *name, FILE *to),
                        FILE *to)
 {
@@ -47,11 +49,14 @@ static void show_group(const struct command *group, void (*show)(const struct op
     buf_init(&details, OVERVIEW_MAX);
     buf_append_text(&details, "Commands:\n");
     list_commands(command_group(group), &details);
-    buf_printf(&details, "\n`shoal %s COMMAND --help` says more.\n", group->name);
+    buf_printf(&details, "\nRun `shoal %s COMMAND --help` for details.\n", group->name);
     snprintf(name, sizeof(name), "shoal %s", group->name);
     snprintf(usage, sizeof(usage), "%s COMMAND [options]", name);
     snprintf(summary, sizeof(summary), "%c%s.", toupper((unsigned char)group->summary[0]), group->summary + 1);
-    const struct opts opts = {.usage = usage, .summary = summary, .details = buf_text(&details)};
+    const struct opts opts = {.usage = usage,
+                              .summary = summary,
+                              .details = buf_text(&details),
+                              .examples = command_opts(command_group(group))->examples};
     show(&opts, name, to);
     buf_free(&details);
 }
@@ -76,15 +81,18 @@ static void write_own_page(FILE *to)
     list_commands(command_all(), &text);
     buf_append_text(
         &text,
-        "\nEach has a page of its own, such as shoal-status(1).\n"
-        "\nSHOAL_DIR names the state folder of the cluster that is meant, where --dir does not;\n"
-        "without both it is ~/.local/state/shoal. NO_COLOR, if it is set, keeps colours away.\n"
-        "\nExit codes: 0 ok, 1 failed, 2 wrong usage, 4 nobody answered; of commands that change something, 5 others\n"
-        "changed it meanwhile, 6 done, but not confirmed everywhere or not before the deadline.\n");
+        "\n"
+        "Each command has its own page, such as shoal-status(1).\n"
+        "\n"
+        "SHOAL_DIR sets the cluster's state folder unless --dir is given; the default is\n"
+        "~/.local/state/shoal. NO_COLOR, if set, disables colours.\n"
+        "\n"
+        "Exit codes: 0 ok, 1 failed, 2 usage, 4 no response. Commands that change something also use 5, conflict\n"
+        "with a concurrent change, and 6, done but not confirmed everywhere or not before the deadline.\n");
     static const struct opts_entry entries[] = {
-        {.name = "version", .kind = OPTS_FLAG, .help = "print the version and exit"}};
+        {.name = "version", .kind = OPTS_FLAG, .help = "Print the version and exit"}};
     const struct opts opts = {.usage = "shoal COMMAND [options]",
-                              .summary = "Runs, shows and uses clusters that serve large language models.",
+                              .summary = "Runs and manages clusters that serve large language models.",
                               .details = buf_text(&text),
                               .entries = entries,
                               .entries_count = COUNT_OF(entries)};
@@ -159,7 +167,7 @@ static int help_of(char **names, size_t count)
         return command_unknown(group, names[group != NULL]);
     }
     if (group == NULL && count > 1) {
-        fprintf(stderr, "shoal help: %s has no commands of its own\n", command->name);
+        fprintf(stderr, "shoal help: %s has no subcommands\n", command->name);
         return EXIT_USAGE;
     }
     if (command->run == NULL) {
@@ -174,10 +182,11 @@ int command_help(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"man", 0, OPTS_TEXT, offsetof(struct help_options, man), NULL, 0, 0, NULL, "FOLDER",
-         "write the man pages of shoal and its commands there"},
+         "Write the man pages of shoal and its commands to this folder"},
     };
     static const struct opts opts = {.usage = "shoal help [options] [COMMAND]",
-                                     .summary = "Lists the commands; with COMMAND, says what that one does.",
+                                     .summary = "Lists the commands, or shows the help for COMMAND.",
+                                     .examples = "  shoal help node drain",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries),
                                      .positional_max = 2};

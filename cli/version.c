@@ -5,7 +5,8 @@
 
 int command_version(int argc, char **argv)
 {
-    static const struct opts opts = {.usage = "shoal version", .summary = "Prints the version."};
+    static const struct opts opts = {
+        .usage = "shoal version", .summary = "Prints the version.", .examples = "  shoal version"};
     char **positional;
     size_t positional_count;
     int exit_code, nothing;

@@ -119,7 +119,7 @@ static uint32_t add(struct builder *builder, struct node node)
         return builder_fail(builder, STATUS_LIMIT, "the grammar has more than %d parts; make it smaller",
                             BUILDER_NODES_MAX);
     if (node.depth > BUILDER_DEPTH_MAX)
-        return builder_fail(builder, STATUS_LIMIT, "the grammar nests more than %d parts; make it flatter",
+        return builder_fail(builder, STATUS_LIMIT, "the grammar is nested more than %d levels deep; make it flatter",
                             BUILDER_DEPTH_MAX);
     if (!GROW(builder, nodes, 1))
         return 0;
@@ -315,7 +315,8 @@ uint32_t builder_repeat(struct builder *builder, uint32_t node, uint32_t min, ui
     if (builder_failed(builder))
         return 0;
     if (min > max)
-        return builder_fail(builder, STATUS_INVALID, "a repetition's minimum %u is above its maximum %u", min, max);
+        return builder_fail(builder, STATUS_INVALID, "a repetition's minimum %u is greater than its maximum %u", min,
+                            max);
     if (min > BUILDER_REPEAT_MAX || (max != BUILDER_UNBOUNDED && max > BUILDER_REPEAT_MAX))
         return builder_fail(builder, STATUS_LIMIT, "a repetition's bound is above %d", BUILDER_REPEAT_MAX);
     const struct node *child = &builder->nodes[node];
@@ -446,7 +447,7 @@ void builder_settle(struct builder *builder)
         if (node->kind != NODE_CALL || builder->rules[node->at].node != 0)
             continue;
         struct bytes name = builder->rules[node->at].name;
-        builder_fail(builder, STATUS_INVALID, "the rule %.*s is used and not defined", (int)MIN_OF(name.length, 80u),
+        builder_fail(builder, STATUS_INVALID, "the rule %.*s is used but not defined", (int)MIN_OF(name.length, 80u),
                      (const char *)name.data);
         return;
     }

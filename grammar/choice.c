@@ -10,7 +10,7 @@ static uint32_t build(struct builder *builder, const struct json *array)
     if (json_kind(array) != JSON_ARRAY || count == 0)
         return builder_fail(builder, STATUS_INVALID, "the choices must be a non-empty array of strings");
     if (count > CHOICES_MAX)
-        return builder_fail(builder, STATUS_LIMIT, "%zu choices are more than %d", count, CHOICES_MAX);
+        return builder_fail(builder, STATUS_LIMIT, "too many choices: %zu, the maximum is %d", count, CHOICES_MAX);
     uint32_t *nodes = mem_new_array(uint32_t, count);
     for (size_t i = 0; i < count; i++) {
         const struct json *value = json_at(array, i);
@@ -29,7 +29,7 @@ uint32_t choice_build(struct builder *builder, struct bytes source)
     struct error error;
     enum status status = json_parse(source, &array, &error);
     if (status != STATUS_OK)
-        return builder_fail(builder, status, "the choices are not JSON: %s", error.text);
+        return builder_fail(builder, status, "the choices are not valid JSON: %s", error.text);
     uint32_t root = build(builder, array);
     json_free(array);
     return root;

@@ -252,7 +252,7 @@ uint32_t builder_spelled(struct builder *builder, struct bytes text, enum builde
     if (builder_failed(builder))
         return 0;
     if (text.length > BUILDER_BYTES_MAX / 16)
-        return builder_fail(builder, STATUS_LIMIT, "a text of the grammar is too long");
+        return builder_fail(builder, STATUS_LIMIT, "a string in the grammar is too long");
     uint8_t *out = arena_alloc(&builder->arena, text.length * 6);
     if (out == NULL)
         return builder_fail(builder, STATUS_LIMIT, "the grammar needs more than %d MiB; make it smaller",
@@ -262,7 +262,7 @@ uint32_t builder_spelled(struct builder *builder, struct bytes text, enum builde
         size_t before = at;
         uint32_t code = builder_decode(text, &at);
         if (code == UINT32_MAX)
-            return builder_fail(builder, STATUS_INVALID, "a text of the grammar is not valid UTF-8");
+            return builder_fail(builder, STATUS_INVALID, "a string in the grammar is not valid UTF-8");
         char escaped[7];
         unsigned escape = spelling == BUILDER_JSON ? json_escape(code, escaped) : 0;
         if (escape > 0)

@@ -20,7 +20,7 @@ bool dense_spend(struct builder *builder, uint64_t states, uint64_t steps)
         return true;
     builder_fail(builder, STATUS_LIMIT,
                  "combining the grammar's parts needs more than %d states or %d steps; use fewer or simpler patterns, "
-                 "or smaller bounds beside them",
+                 "or smaller bounds alongside them",
                  BUILDER_STATES_MAX, BUILDER_STEPS_MAX);
     return false;
 }
@@ -82,7 +82,7 @@ struct program *dense_program(struct builder *builder, uint32_t node)
     CHECK(node > 0 && node < builder->nodes_count);
     if (!builder->nodes[node].regular) {
         builder_fail(builder, STATUS_UNSUPPORTED,
-                     "parts of the grammar that are recursive can't be combined or told apart; write them separately");
+                     "recursive parts of the grammar can't be intersected or subtracted; write them separately");
         return NULL;
     }
     struct program *program;

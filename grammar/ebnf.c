@@ -35,7 +35,7 @@ static uint32_t fail(struct reader *reader, enum status status, const char *what
         column = reader->source.data[i] == '\n' ? 1 : column + 1;
         line += reader->source.data[i] == '\n';
     }
-    return builder_fail(reader->builder, status, "the grammar's line %zu, column %zu: %s", line, column, what);
+    return builder_fail(reader->builder, status, "grammar line %zu, column %zu: %s", line, column, what);
 }
 
 static bool failed(const struct reader *reader)
@@ -80,7 +80,7 @@ static void skip_blank(struct reader *reader)
 static void list_add(struct reader *reader, struct list *list, uint32_t node)
 {
     if (list->count == LIST_MAX) {
-        fail(reader, STATUS_LIMIT, "too many parts side by side; split the rule");
+        fail(reader, STATUS_LIMIT, "too many items in one sequence; split the rule");
         return;
     }
     if (list->count == list->capacity) {
@@ -144,7 +144,7 @@ static uint32_t read_hex(struct reader *reader, unsigned digits)
         reader->at++;
     }
     if (code > CODE_LAST || (code >= 0xd800 && code <= 0xdfff))
-        return fail(reader, STATUS_INVALID, "an escape names no character");
+        return fail(reader, STATUS_INVALID, "an escape is not a valid code point");
     return code;
 }
 
@@ -170,7 +170,8 @@ static uint32_t read_escape(struct reader *reader)
             return (uint32_t)c;
         reader->at--;
         return fail(reader, STATUS_INVALID,
-                    "unknown escape; \\n \\r \\t \\xHH \\uHHHH \\UHHHHHHHH and signs are known");
+                    "unknown escape; use \\n"
+                    " \\r \\t \\xHH \\uHHHH \\UHHHHHHHH or a punctuation mark");
     }
 }
 
@@ -193,7 +194,7 @@ static uint32_t read_text(struct reader *reader)
     struct list list = {0};
     while (peek(reader) != quote && !failed(reader)) {
         if (peek(reader) == -1 || peek(reader) == '\n') {
-            fail(reader, STATUS_INVALID, "a text has no closing quote on its line");
+            fail(reader, STATUS_INVALID, "a string has no closing quote on its line");
             break;
         }
         if (peek(reader) == '\\') {
@@ -245,7 +246,7 @@ static uint32_t read_class(struct reader *reader)
     size_t count = 0, capacity = 0;
     while (peek(reader) != ']' && !failed(reader)) {
         if (peek(reader) == -1 || peek(reader) == '\n') {
-            fail(reader, STATUS_INVALID, "a class has no closing ]");
+            fail(reader, STATUS_INVALID, "a character class has no closing ]");
             break;
         }
         struct code_range range;
@@ -257,7 +258,7 @@ static uint32_t read_class(struct reader *reader)
             range.last = read_code(reader);
         }
         if (range.last < range.first)
-            fail(reader, STATUS_INVALID, "a range in a class runs backwards");
+            fail(reader, STATUS_INVALID, "a range in a character class is reversed");
         if (count == capacity) {
             capacity = MAX_OF(capacity * 2, (size_t)8);
             ranges = mem_realloc_array(ranges, capacity, sizeof *ranges);
@@ -284,7 +285,7 @@ static uint32_t read_group(struct reader *reader)
 {
     reader->at++;
     if (++reader->groups > EBNF_GROUPS_MAX)
-        return fail(reader, STATUS_LIMIT, "groups nest too deep; make rules of them");
+        return fail(reader, STATUS_LIMIT, "groups are nested too deeply; turn them into rules");
     uint32_t node = read_alternatives(reader);
     skip_blank(reader);
     if (!failed(reader) && !take(reader, ")"))
@@ -329,7 +330,7 @@ static uint32_t read_bounds(struct reader *reader, uint32_t node)
     if (!take(reader, "}"))
         return fail(reader, STATUS_INVALID, "a repetition {…} has no closing }");
     if (min > max)
-        return fail(reader, STATUS_INVALID, "a repetition's minimum is above its maximum");
+        return fail(reader, STATUS_INVALID, "a repetition's minimum is greater than its maximum");
     return builder_repeat(reader->builder, node, min, max);
 }
 
@@ -398,11 +399,11 @@ static void read_rules(struct reader *reader)
     while (peek(reader) != -1 && !failed(reader)) {
         struct bytes name = read_name(reader);
         if (name.length == 0) {
-            fail(reader, STATUS_INVALID, "a rule's name is expected here");
+            fail(reader, STATUS_INVALID, "expected a rule name");
             return;
         }
         if (!accept_defines(reader)) {
-            fail(reader, STATUS_INVALID, "::= is expected behind a rule's name");
+            fail(reader, STATUS_INVALID, "expected ::= after the rule name");
             return;
         }
         uint32_t rule = rule_of(reader, name);

@@ -42,7 +42,7 @@ static enum status make_vocab(const struct model_desc *desc, struct grammar_voca
                                                   .ids = desc->vocab_size,
                                                   .opening_space = desc->tokenizer.strip_leading_space};
     if (desc->vocab == NULL)
-        return error_set(error, STATUS_UNSUPPORTED, "the model has no vocabulary to bind its output with");
+        return error_set(error, STATUS_UNSUPPORTED, "the model has no vocabulary, so its output can't be constrained");
     return grammar_vocab_new(desc->vocab, &options, out, error);
 }
 

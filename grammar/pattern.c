@@ -64,7 +64,7 @@ static uint32_t take_code(struct pattern *pattern)
     }
     if (!sound || code > CODE_LAST || (length == 3 && code < 0x800) || (length == 4 && code < 0x10000) ||
         (code >= 0xd800 && code < 0xe000)) {
-        pattern_refuse(pattern, STATUS_INVALID, "text is no UTF-8");
+        pattern_refuse(pattern, STATUS_INVALID, "text is not valid UTF-8");
         return 0;
     }
     pattern->at += length;
@@ -150,7 +150,7 @@ static uint32_t take_unicode(struct pattern *pattern)
         while (!pattern_at_end(pattern) && pattern_peek(pattern) != '}' && code <= CODE_LAST)
             code = code << 4 | take_hex(pattern, 1);
         if (!pattern_take(pattern, "}") || code > CODE_LAST)
-            pattern_refuse(pattern, STATUS_INVALID, "escape \\u{…} is no code point");
+            pattern_refuse(pattern, STATUS_INVALID, "escape \\u{…} is not a valid code point");
     } else {
         code = take_hex(pattern, 4);
         if (code >= 0xd800 && code < 0xdc00 && pattern_take(pattern, "\\u")) {
@@ -170,7 +170,7 @@ static void refuse_property(struct pattern *pattern, struct bytes name)
     while (shown < name.length && shown < 60 && name.data[shown] > ' ' && name.data[shown] < 0x7f)
         shown++;
     snprintf(what, sizeof what,
-             "Unicode property \\p{%.*s%s} is not known; general categories and scripts are, as \\p{L} or "
+             "Unicode property \\p{%.*s%s} is not known; use a general category or a script, such as \\p{L} or "
              "\\p{Script=Greek}",
              (int)shown, (const char *)name.data, shown < name.length ? "…" : "");
     pattern_refuse(pattern, STATUS_UNSUPPORTED, what);
@@ -234,7 +234,7 @@ static bool take_escape(struct pattern *pattern, bool in_class, struct ranges *r
         return true;
     case '0':
         if (pattern_peek(pattern) >= '0' && pattern_peek(pattern) <= '9')
-            pattern_refuse(pattern, STATUS_INVALID, "escape is octal, which is unknown here");
+            pattern_refuse(pattern, STATUS_INVALID, "escape is octal, which is not supported");
         return false;
     case 'x':
         *code = take_hex(pattern, 2);
@@ -331,7 +331,7 @@ uint32_t pattern_character(struct pattern *pattern)
         if (take_escape(pattern, false, &ranges, &code))
             return class_node(pattern, &ranges);
     } else if (strchr("*+?{}]", pattern_peek(pattern)) != NULL) {
-        pattern_refuse(pattern, STATUS_INVALID, "character has a meaning of its own here; write it with a backslash");
+        pattern_refuse(pattern, STATUS_INVALID, "character is special here; escape it with a backslash");
     } else {
         code = take_code(pattern);
     }

@@ -346,7 +346,7 @@ static enum status make(struct emitter *emitter, uint32_t root, const struct alp
         return status;
     if (emitter->failed || root == 0)
         return error_set(error, STATUS_LIMIT,
-                         "the grammar's automaton needs more than %d places or %d MiB; make it smaller",
+                         "the grammar's automaton needs more than %d states or %d MiB; make it smaller",
                          PROGRAM_PLACES_MAX, BUILDER_BYTES_MAX >> 20);
     program->sets = arena_dup(&program->arena, builder->sets, builder->sets_count * sizeof *builder->sets);
     program->sets_count = builder->sets_count;

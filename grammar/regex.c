@@ -132,7 +132,8 @@ static enum tail tail_of_group(const struct parser *parser)
 static struct piece parse_group(struct parser *parser)
 {
     if (pattern_take(&parser->pattern, "?=") || pattern_take(&parser->pattern, "?!"))
-        return refuse(parser, STATUS_UNSUPPORTED, "look-ahead inside a group is supported at the pattern's end only");
+        return refuse(parser, STATUS_UNSUPPORTED,
+                      "look-ahead inside a group is only supported at the end of the pattern");
     if (pattern_take(&parser->pattern, "?<=") || pattern_take(&parser->pattern, "?<!"))
         return refuse(parser, STATUS_UNSUPPORTED, "look-behind is not supported");
     if (pattern_take(&parser->pattern, "?<")) {
@@ -144,7 +145,7 @@ static struct piece parse_group(struct parser *parser)
         return refuse(parser, STATUS_UNSUPPORTED, "group of this kind is not supported");
     }
     if (++parser->depth > GROUPS_MAX)
-        return refuse(parser, STATUS_LIMIT, "groups nest too deep");
+        return refuse(parser, STATUS_LIMIT, "groups are nested too deeply");
     const enum tail tail = parser->tail;
     parser->tail = tail_of_group(parser);
     const struct piece piece = parse_choice(parser);
@@ -202,7 +203,7 @@ static bool take_repetition(struct parser *parser, uint32_t *min, uint32_t *max)
         }
         sound = pattern_take(&parser->pattern, "}") && sound;
         if (!sound || *max < *min)
-            (void)refuse(parser, STATUS_INVALID, "repetition is none: {n}, {n,} or {n,m}");
+            (void)refuse(parser, STATUS_INVALID, "repetition is not {n}, {n,} or {n,m}");
     } else {
         return false;
     }
@@ -296,7 +297,7 @@ static struct piece parse_sequence(struct parser *parser, bool begins);
 static struct piece parse_look_ahead(struct parser *parser, bool negated, bool begins)
 {
     if (++parser->looks > LOOKS_MAX)
-        return refuse(parser, STATUS_LIMIT, "look-aheads are too many");
+        return refuse(parser, STATUS_LIMIT, "look-aheads exceed the limit");
     const enum tail tail = parser->tail;
     parser->tail = TAIL_ANYTHING;
     parser->depth++;
@@ -309,7 +310,7 @@ static struct piece parse_look_ahead(struct parser *parser, bool negated, bool b
     uint32_t wanted = to_the_end(parser, &seen, false, TAIL_ANYTHING);
     const uint32_t at_begin = to_the_end(parser, &seen, true, TAIL_ANYTHING);
     if (at_begin != 0 && !begins)
-        return refuse(parser, STATUS_UNSUPPORTED, "look-ahead with ^ is supported at the text's begin only");
+        return refuse(parser, STATUS_UNSUPPORTED, "look-ahead with ^ is only supported at the start of the text");
     add_language(parser, &wanted, at_begin);
     struct piece result = {0};
     for (unsigned begin = 0; begin < 2; begin++) {

@@ -200,9 +200,9 @@ static const char *wrong(enum expects expects, const struct json *value)
     case EXPECT_ANY:
         return NULL;
     case EXPECT_TYPES:
-        return are_type_names(value) ? NULL : "must be a type's name or a list of them";
+        return are_type_names(value) ? NULL : "must be a type name or a list of type names";
     case EXPECT_VALUES:
-        return array && json_count(value) > 0 ? NULL : "must be a list that is not empty";
+        return array && json_count(value) > 0 ? NULL : "must be a non-empty list";
     case EXPECT_STRING:
         return json_kind(value) == JSON_STRING ? NULL : "must be a string";
     case EXPECT_STRINGS:
@@ -213,12 +213,11 @@ static const char *wrong(enum expects expects, const struct json *value)
         return json_is_number(value) ? NULL : "must be a number";
     case EXPECT_SCHEMA:
         return is_schema(value) ? NULL
-               : array          ? "must be a schema; a list of them belongs into \"prefixItems\""
+               : array          ? "must be a schema; a list of them belongs in \"prefixItems\""
                                 : "must be a schema";
     case EXPECT_SCHEMAS:
-        return all_of_kind(value, JSON_ARRAY, true) && json_count(value) > 0
-                   ? NULL
-                   : "must be a list of schemas that is not empty";
+        return all_of_kind(value, JSON_ARRAY, true) && json_count(value) > 0 ? NULL
+                                                                             : "must be a non-empty list of schemas";
     case EXPECT_SCHEMA_MAP:
         return all_of_kind(value, JSON_OBJECT, true) ? NULL : "must be an object of schemas";
     }
@@ -238,7 +237,7 @@ static bool check_keywords(struct schema *schema, uint32_t node)
         if (is_absent(value, name) || strncmp(name, "x-", 2) == 0)
             continue;
         if (i == COUNT_OF(keywords)) {
-            if (!schema_pass_over(schema, node, name, "can't be enforced; leave it out, or 'strict'"))
+            if (!schema_pass_over(schema, node, name, "can't be enforced; remove it, or turn off 'strict'"))
                 return false;
             continue;
         }
@@ -382,7 +381,7 @@ uint32_t schema_follow(struct schema *schema, uint32_t node)
     } else {
         const struct json *json = resolve(schema->root, text + 1);
         if (!is_schema(json))
-            schema_fail(schema, node, "$ref", STATUS_INVALID, "points to no schema: %.200s", text);
+            schema_fail(schema, node, "$ref", STATUS_INVALID, "does not point to a schema: %.200s", text);
         else
             target = node_of(schema, json, text);
     }
@@ -489,10 +488,10 @@ static uint32_t build_all(struct builder *builder, struct bytes source, const st
                             .strict = options->strict,
                             .wide_integers = has_wide_integers(source)};
     if (json_parse(source, &schema.root, &error) != STATUS_OK)
-        return builder_fail(builder, STATUS_INVALID, "the schema is no JSON: %.300s", error.text);
+        return builder_fail(builder, STATUS_INVALID, "the schema is not valid JSON: %.300s", error.text);
     if (!is_schema(schema.root)) {
         json_free(schema.root);
-        return builder_fail(builder, STATUS_INVALID, "a schema is a JSON object");
+        return builder_fail(builder, STATUS_INVALID, "a schema must be a JSON object");
     }
     schema.own = json_new_array();
     crypto_entropy(&schema.seed, sizeof schema.seed);

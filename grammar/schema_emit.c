@@ -423,7 +423,7 @@ static uint32_t object_node(struct schema *schema, const struct schema_shape *sh
         if (members.required[i] && !spell_fits_in_tag(members.keys[i]))
             return builder_fail(
                 builder, STATUS_UNSUPPORTED,
-                "the model's format of calls can't write the key \"%.*s\"; rename it without <, > and \"",
+                "the model's tool call format can't represent the key \"%.*s\"; rename it without <, > and \"",
                 (int)MIN_OF(members.keys[i].length, (size_t)64), (const char *)members.keys[i].data);
     members.additional = additional_member(schema, shape->set, &members);
     if (shape->min_properties > shape->max_properties)
@@ -432,8 +432,8 @@ static uint32_t object_node(struct schema *schema, const struct schema_shape *sh
     struct schema_shape weaker = *shape;
     if (shape->min_properties > most) {
         if (!schema_pass_over(schema, shape->set->count > 0 ? shape->set->nodes[0] : 0, "minProperties",
-                              "can be enforced up to the number of declared properties, plus one where others are "
-                              "allowed"))
+                              "can only be enforced up to the number of declared properties, plus one if additional "
+                              "ones are allowed"))
             return 0;
         weaker.min_properties = most;
         shape = &weaker;
@@ -538,7 +538,7 @@ uint32_t schema_emit(struct schema *schema, struct schema_set *set)
     if (set->rule != 0)
         return builder_call(builder, set->rule);
     if (schema->depth >= SCHEMA_DEPTH_MAX)
-        return builder_fail(builder, STATUS_LIMIT, "the schema nests deeper than %d levels", SCHEMA_DEPTH_MAX);
+        return builder_fail(builder, STATUS_LIMIT, "the schema is nested deeper than %d levels", SCHEMA_DEPTH_MAX);
     const char *name = set->count > 0 ? schema->nodes[set->nodes[0]].pointer : "any value";
     set->rule = new_rule(schema, name, false);
     const struct schema_set **ways;

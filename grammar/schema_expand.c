@@ -161,8 +161,8 @@ static bool check_one_of(struct schema *schema, uint32_t node, const struct json
             if (other != UINT32_MAX && branches_disjoint(schema, node, one, other))
                 continue;
             return schema_fail(schema, node, "oneOf", STATUS_UNSUPPORTED,
-                               "is supported where its branches exclude each other, which can't be shown for branches "
-                               "%zu and %zu; a required property with different constants would do, or use anyOf",
+                               "is only supported if its branches are mutually exclusive, which can't be shown for "
+                               "branches %zu and %zu; add a required property with different constants, or use anyOf",
                                i, k);
         }
     }

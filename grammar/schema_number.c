@@ -150,7 +150,7 @@ bool schema_range_add(struct schema *schema, uint32_t node, struct schema_range 
     if (!(real > 0))
         return schema_fail(schema, node, "multipleOf", STATUS_INVALID, "must be above 0");
     if (real != floor(real) || real > 1e15)
-        return schema_pass_over(schema, node, "multipleOf", "can be enforced for whole numbers only");
+        return schema_pass_over(schema, node, "multipleOf", "can only be enforced for integers");
     range->multiple = range->multiple == 0 ? (int64_t)real : common_multiple(range->multiple, (int64_t)real);
     return true;
 }

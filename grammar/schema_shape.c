@@ -85,9 +85,9 @@ static uint32_t text_rules(struct schema *schema, uint32_t node, enum builder_sp
     if (format != NULL) {
         const char *source = format_pattern(json_string(format));
         if (source == NULL) {
-            const bool passed = json_is_string(format, "password") ||
-                                schema_pass_over(schema, node, "format", "\"%.60s\" can't be enforced; leave it out",
-                                                 json_text(format));
+            const bool passed =
+                json_is_string(format, "password") ||
+                schema_pass_over(schema, node, "format", "\"%.60s\" can't be enforced; remove it", json_text(format));
             return passed ? result : 0;
         }
         uint32_t texts = regex_build(builder, bytes_of_text(source), REGEX_WHOLE, spelling);

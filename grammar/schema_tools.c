@@ -79,7 +79,7 @@ static uint32_t spell(const struct tools *tools, const char *text)
     size_t count = 0;
     for (size_t length; text != NULL && *text != '\0'; text += length) {
         if (count == PIECES_MAX)
-            return builder_fail(builder, STATUS_LIMIT, "a text of the form of calls has too many parts");
+            return builder_fail(builder, STATUS_LIMIT, "a string in the tool call format has too many parts");
         if ((length = mark_at(tools, text, &id)) > 0) {
             pieces[count++] = builder_token(builder, id);
             continue;
@@ -221,7 +221,7 @@ static uint32_t other_output(const struct tools *tools, const struct json *other
     while (kind < GRAMMAR_KINDS && !json_is_string(json_get(other, "kind"), grammar_kind_name((enum grammar_kind)kind)))
         kind++;
     if (kind >= GRAMMAR_TOOLS)
-        return builder_fail(tools->builder, STATUS_UNSUPPORTED, "there is no such output in place of calls");
+        return builder_fail(tools->builder, STATUS_UNSUPPORTED, "this output format can't be combined with tool calls");
     struct buf text;
     buf_init(&text, GRAMMAR_SOURCE_MAX);
     if (json_kind(source) == JSON_STRING)
@@ -241,7 +241,7 @@ uint32_t schema_tools_build(struct builder *builder, struct bytes source, const 
     struct error error = {0};
     struct json *root = NULL;
     if (json_parse(source, &root, &error) != STATUS_OK)
-        return builder_fail(builder, STATUS_INVALID, "the tools are no JSON: %.300s", error.text);
+        return builder_fail(builder, STATUS_INVALID, "the tools are not valid JSON: %.300s", error.text);
     const struct json *other = json_get(root, "or"), *calls = other == NULL ? root : json_get(root, "calls");
     struct tools tools = {.builder = builder, .options = *options, .root = calls};
     const bool behind = json_bool(json_get(calls, "behind"), false);
@@ -251,7 +251,7 @@ uint32_t schema_tools_build(struct builder *builder, struct bytes source, const 
     else if (other != NULL && json_is_string(json_get(calls, "form"), "none"))
         node = builder_never(builder);
     else
-        builder_fail(builder, STATUS_UNSUPPORTED, "the model has no known form of calls");
+        builder_fail(builder, STATUS_UNSUPPORTED, "the model has no known tool call format");
     if (other != NULL && node != 0) {
         const uint32_t answer = spell(&tools, json_text(json_get(calls, "answer")));
         node = builder_either(builder, node, builder_pair(builder, answer, other_output(&tools, other)));

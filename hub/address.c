@@ -39,7 +39,7 @@ static enum status file_of(const struct hub_settings *settings, const char *plai
     if (at != NULL && at < slash)
         host = at + 1;
     if (!hub_path_is_safe(host))
-        return error_set(error, STATUS_INVALID, "the address has a path that can't be kept: %.200s", host);
+        return error_set(error, STATUS_INVALID, "the URL's path can't be used as a file name: %.200s", host);
     *out = file_join(settings->models, host);
     return STATUS_OK;
 }
@@ -75,9 +75,9 @@ enum status hub_address_room(const char *folder, uint64_t bytes, uint64_t spare,
         return STATUS_OK;
     if (spare > HUB_SPARE_BYTES)
         return error_set(error, STATUS_FULL,
-                         "%.1f GB are missing, and the disk of %s has %.1f GB free, of which %.1f stay so",
+                         "%.1f GB to download, but the disk of %s has %.1f GB free, of which %.1f must stay free",
                          (double)bytes / 1e9, folder, (double)available / 1e9, (double)spare / 1e9);
-    return error_set(error, STATUS_FULL, "%.1f GB are missing, and the disk of %s has %.1f GB free",
+    return error_set(error, STATUS_FULL, "%.1f GB to download, but the disk of %s has %.1f GB free",
                      (double)bytes / 1e9, folder, (double)available / 1e9);
 }
 

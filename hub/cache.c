@@ -101,7 +101,7 @@ enum status hub_cache_link(const char *folder, const char *commit, const char *p
     if (status == STATUS_OK) {
         (void)unlink(fresh);
         if (symlink(buf_text(&target), fresh) != 0 || rename(fresh, place) != 0)
-            status = error_set_errno(error, STATUS_IO, errno, "can't make the link %s", place);
+            status = error_set_errno(error, STATUS_IO, errno, "can't create the link %s", place);
     }
     buf_free(&target);
     mem_free(fresh);
@@ -168,7 +168,7 @@ enum status hub_cache_lock(const char *path, const struct hub_watch *watch, int 
         if (status != STATUS_BUSY)
             break;
         if (!said)
-            hub_watch_say(watch, "another program fetches this file; waiting for it");
+            hub_watch_say(watch, "another process is downloading this file; waiting for it");
         said = true;
         status = hub_watch_wait(watch, LOCK_STEP_MS) ? STATUS_OK : error_set(error, STATUS_CANCELLED, "interrupted");
     }

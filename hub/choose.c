@@ -220,8 +220,8 @@ static enum status no_gguf(const struct hub_files *files, const struct hub_name 
         name->tag[0] != '\0'
             ? error_set(error, STATUS_NOT_FOUND, "%s has no GGUF of type %s%s%s", name->repo, name->tag,
                         types.length > 0 ? "; it has " : "", buf_text(&types))
-            : error_set(error, STATUS_UNSUPPORTED, "%s has only GGUFs of types that shoal doesn't run: %s", name->repo,
-                        buf_text(&types));
+            : error_set(error, STATUS_UNSUPPORTED, "%s has only GGUFs of types that shoal doesn't support: %s",
+                        name->repo, buf_text(&types));
     buf_free(&types);
     return status;
 }
@@ -240,7 +240,8 @@ static enum status take_gguf(const struct hub_files *files, const struct hub_fil
     char type[HUB_TAG_MAX], path[HUB_PATH_MAX];
     hub_gguf_type(first->path, type);
     if (!hub_gguf_runs(type))
-        return error_set(error, STATUS_UNSUPPORTED, "%.200s: shoal doesn't run weights of type %s", first->path, type);
+        return error_set(error, STATUS_UNSUPPORTED, "%.200s: shoal doesn't support weights of type %s", first->path,
+                         type);
     snprintf(out->opens, sizeof out->opens, "%s", first->path);
     enum status status = add(out, first, error);
     for (unsigned part = 2; status == STATUS_OK && hub_gguf_part(first->path, part, path); part++) {
@@ -301,13 +302,13 @@ static enum status no_model(const struct hub_files *files, const struct hub_name
                             struct error *error)
 {
     if (has(files, choice, "adapter_config.json"))
-        return error_set(error, STATUS_UNSUPPORTED, "%s is an adapter for another model, which shoal doesn't run",
+        return error_set(error, STATUS_UNSUPPORTED, "%s is an adapter for another model, which shoal doesn't support",
                          name->repo);
     if (has(files, choice, "config.json"))
         return error_set(error, STATUS_UNSUPPORTED,
-                         "%s has no safetensors and no GGUF, and shoal reads no other weights", name->repo);
-    return error_set(error, STATUS_NOT_FOUND, "%s%s%s has no model: neither config.json nor a GGUF is there",
-                     name->repo, choice->opens[0] != '\0' ? "/" : "", choice->opens);
+                         "%s has neither safetensors nor GGUF files, the only weights that shoal reads", name->repo);
+    return error_set(error, STATUS_NOT_FOUND, "%s%s%s has no model: found neither config.json nor a GGUF", name->repo,
+                     choice->opens[0] != '\0' ? "/" : "", choice->opens);
 }
 
 static enum status choose(const struct hub_files *files, const struct hub_name *name, struct hub_choice *out,
@@ -353,12 +354,11 @@ enum status hub_choose_shards(const struct json *index, const struct hub_files *
     void *iterator = NULL;
     char path[HUB_PATH_MAX];
     if (json_kind(map) != JSON_OBJECT || json_count(map) == 0)
-        return error_set(error, STATUS_INVALID, "model.safetensors.index.json names no weights");
+        return error_set(error, STATUS_INVALID, "model.safetensors.index.json lists no weights");
     while (json_next(map, &iterator, NULL, &value)) {
         const char *name = json_text(value);
         if (name == NULL || !hub_path_is_safe(name) || strchr(name, '/') != NULL)
-            return error_set(error, STATUS_INVALID,
-                             "model.safetensors.index.json names a file that isn't one of its folder");
+            return error_set(error, STATUS_INVALID, "model.safetensors.index.json lists a file outside its folder");
         hub_choice_path(choice, name, path);
         if (hub_files_find(&choice->files, path) != NULL)
             continue;

@@ -121,7 +121,7 @@ static bool received(void *context, struct bytes data)
 {
     struct fetch *fetch = context;
     if (!hub_download_take(&fetch->download, data.length)) {
-        fetch->status = error_set(fetch->error, STATUS_CORRUPT, "%s: more came than its %" PRIu64 " bytes",
+        fetch->status = error_set(fetch->error, STATUS_CORRUPT, "%s: received more than the expected %" PRIu64 " bytes",
                                   fetch->source->name, fetch->download.size);
         return false;
     }
@@ -169,7 +169,7 @@ static enum status transfer(struct hub_http *http, struct fetch *fetch)
             return status != STATUS_OK ? status
                                        : hub_head_refusal(&head, source->name, source->token != NULL, fetch->error);
         if (wait_ms >= 1000)
-            hub_watch_say(fetch->watch, "%s: no answer for now; trying again in %" PRIu64 " s", source->name,
+            hub_watch_say(fetch->watch, "%s: no response; retrying in %" PRIu64 " s", source->name,
                           (wait_ms + 999) / 1000);
         if (!hub_watch_wait(fetch->watch, wait_ms))
             return error_set(fetch->error, STATUS_CANCELLED, "interrupted");
@@ -236,10 +236,10 @@ static enum status finish(struct fetch *fetch, const char *path)
     enum status status = STATUS_OK;
     if (!hub_digest_final(&fetch->digest, source->digest, found))
         status = error_set(fetch->error, STATUS_CORRUPT,
-                           "%s came damaged, and was removed; try again (its digest is %s, not %s)", source->name,
-                           found, source->digest);
+                           "%s was damaged in transit and has been removed; try again (its digest is %s, not %s)",
+                           source->name, found, source->digest);
     else if (!begins_right(fetch))
-        status = error_set(fetch->error, STATUS_CORRUPT, "what came for %s is no %s file, and was removed",
+        status = error_set(fetch->error, STATUS_CORRUPT, "the download of %s is not a %s file and has been removed",
                            source->name, source->begin);
     if (status != STATUS_OK)
         (void)unlink(fetch->partial);

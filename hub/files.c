@@ -57,7 +57,7 @@ enum status hub_files_read(const struct json *answer, struct hub_files *into, st
 {
     const struct json *list = json_kind(answer) == JSON_ARRAY ? answer : json_get(answer, "siblings");
     if (json_kind(list) != JSON_ARRAY)
-        return error_set(error, STATUS_UNSUPPORTED, "the server's list of files is none");
+        return error_set(error, STATUS_UNSUPPORTED, "the server's file list is malformed");
     for (size_t i = 0; i < json_count(list); i++) {
         if (!read_entry(json_at(list, i), into))
             return error_set(error, STATUS_LIMIT, "the repository has more than %d files", HUB_FILES_MAX);

@@ -133,32 +133,30 @@ void hub_head_line(struct hub_head *head, struct bytes line)
 static enum status wait_sentence(const struct hub_head *head, const char *what, struct error *error)
 {
     if (head->wait_s == 0)
-        return error_set(error, STATUS_UNREACHABLE, "%s: too many requests; try again in some minutes", what);
+        return error_set(error, STATUS_UNREACHABLE, "%s: too many requests; try again in a few minutes", what);
     return error_set(error, STATUS_UNREACHABLE, "%s: too many requests; try again in %" PRIu64 " s", what,
                      head->wait_s);
 }
 
 enum status hub_head_refusal(const struct hub_head *head, const char *what, bool has_token, struct error *error)
 {
-    const char *const token = has_token ? "the token that you have given may not read it"
-                                        : "log in for it: set HF_TOKEN, or run `hf auth login`";
+    const char *const token = has_token ? "your token may not read it" : "log in: set HF_TOKEN, or run `hf auth login`";
     if (strcmp(head->error, "GatedRepo") == 0)
-        return error_set(error, STATUS_DENIED, "%s is gated: accept its terms on its page at huggingface.co; then, %s",
-                         what,
-                         has_token ? "the token of that account reads it" : "set HF_TOKEN, or run `hf auth login`");
+        return error_set(error, STATUS_DENIED, "%s is gated: accept its terms on its page at huggingface.co, then %s",
+                         what, has_token ? "use that account's token" : "set HF_TOKEN, or run `hf auth login`");
     if (strcmp(head->error, "RevisionNotFound") == 0)
         return error_set(error, STATUS_NOT_FOUND, "%s has no such revision", what);
     if (strcmp(head->error, "EntryNotFound") == 0)
         return error_set(error, STATUS_NOT_FOUND, "%s has no such file", what);
     if (strcmp(head->error, "RepoNotFound") == 0 || (head->code == 401 && head->error[0] == '\0'))
-        return error_set(error, STATUS_DENIED, "there is no %s, or it is private: then, %s", what, token);
+        return error_set(error, STATUS_DENIED, "there is no %s, or it is private: in that case, %s", what, token);
     if (head->code == 429)
         return wait_sentence(head, what, error);
     if (head->code == 401 || head->code == 403)
-        return error_set(error, STATUS_DENIED, "%s is refused (%u%s%s)", what, head->code,
+        return error_set(error, STATUS_DENIED, "access to %s was denied (%u%s%s)", what, head->code,
                          head->reason[0] != '\0' ? ": " : "", head->reason);
     if (head->code == 404 || head->code == 410)
         return error_set(error, STATUS_NOT_FOUND, "there is no %s", what);
-    return error_set(error, head->code >= 500 ? STATUS_UNREACHABLE : STATUS_IO, "%s: the server answers with %u%s%s",
-                     what, head->code, head->reason[0] != '\0' ? ": " : "", head->reason);
+    return error_set(error, head->code >= 500 ? STATUS_UNREACHABLE : STATUS_IO, "%s: the server returned %u%s%s", what,
+                     head->code, head->reason[0] != '\0' ? ": " : "", head->reason);
 }

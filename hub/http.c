@@ -145,10 +145,10 @@ enum status hub_http_new(const struct hub_http_config *config, struct hub_http *
     CURL *curl = is_there && lib.curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK ? lib.curl_easy_init() : NULL;
     pthread_mutex_unlock(&library_lock);
     if (!is_there)
-        return error_set(error, STATUS_UNSUPPORTED, "libcurl is not installed, without which nothing is fetched: %s",
+        return error_set(error, STATUS_UNSUPPORTED, "libcurl is needed for downloads, but is not installed: %s",
                          dlerror());
     if (curl == NULL)
-        return error_set(error, STATUS_IO, "libcurl does not start");
+        return error_set(error, STATUS_IO, "libcurl failed to initialise");
     struct hub_http *http = mem_new(struct hub_http);
     http->curl = curl;
     http->config = *config;
@@ -239,9 +239,9 @@ static enum status status_of(const struct hub_http *http, const char *url, const
     if (exchange->refused || code == CURLE_ABORTED_BY_CALLBACK)
         return error_set(error, STATUS_CANCELLED, "interrupted");
     if (code == CURLE_URL_MALFORMAT || code == CURLE_UNSUPPORTED_PROTOCOL)
-        return error_set(error, STATUS_INVALID, "%.200s is no address: %s", url, said);
+        return error_set(error, STATUS_INVALID, "%.200s is not a valid URL: %s", url, said);
     if (exchange->head->code == 0)
-        return error_set(error, STATUS_UNREACHABLE, "%.*s does not answer: %s", host, url, said);
+        return error_set(error, STATUS_UNREACHABLE, "%.*s does not respond: %s", host, url, said);
     return error_set(error, STATUS_CLOSED, "the connection to %.*s broke: %s", host, url, said);
 }
 
@@ -280,10 +280,10 @@ enum status hub_http_ask(struct hub_http *http, const struct hub_ask *ask, struc
             break;
         }
         if (strncasecmp(url, "https:", 6) == 0 && strncasecmp(next, "https:", 6) != 0)
-            status = error_set(error, STATUS_DENIED, "%.*s sends on to an address without TLS",
+            status = error_set(error, STATUS_DENIED, "%.*s redirects to a URL without TLS",
                                (int)MIN_OF(url_host_length(url), (size_t)200), url);
         else if (i == REDIRECTS_MAX)
-            status = error_set(error, STATUS_IO, "%.200s is sent on from address to address", ask->url);
+            status = error_set(error, STATUS_IO, "%.200s: too many redirects", ask->url);
         mem_free(url);
         url = next;
     }
@@ -303,6 +303,6 @@ enum status hub_http_get(struct hub_http *http, const char *url, const char *tok
 {
     const struct hub_ask ask = {.url = url, .token = token, .context = body, .received = append};
     const enum status status = hub_http_ask(http, &ask, head, error);
-    return body->overflow ? error_set(error, STATUS_LIMIT, "%.200s answers with more than %zu bytes", url, body->max)
+    return body->overflow ? error_set(error, STATUS_LIMIT, "%.200s returned more than %zu bytes", url, body->max)
                           : status;
 }

@@ -95,7 +95,7 @@ static bool is_word(const char *text, size_t length)
 static enum status no_name(const char *text, struct error *error)
 {
     return error_set(error, STATUS_INVALID,
-                     "%.200s is no model's name: names are owner/name[:Q4_K_M] as on Hugging Face, or its address",
+                     "%.200s is not a model name: use owner/name[:Q4_K_M] as on Hugging Face, or the model's URL",
                      is_printable(text) ? text : "this");
 }
 
@@ -185,18 +185,18 @@ static bool ends_with(const char *text, size_t length, const char *end)
 static enum status take_address(const char *text, struct hub_name *out, struct error *error)
 {
     if (strncasecmp(text, "https://", 8) != 0)
-        return error_set(error, STATUS_UNSUPPORTED, "an address must begin with https://");
+        return error_set(error, STATUS_UNSUPPORTED, "a URL must begin with https://");
     for (const char *at = text; *at != '\0'; at++) {
         if ((unsigned char)*at <= ' ' || (unsigned char)*at >= 0x7F)
-            return error_set(error, STATUS_INVALID, "the address has a blank or a character that no address may have");
+            return error_set(error, STATUS_INVALID, "the URL contains a space or an invalid character");
     }
     if (strlen(text) >= sizeof out->address)
-        return error_set(error, STATUS_LIMIT, "the address is longer than %zu bytes", sizeof out->address - 1);
+        return error_set(error, STATUS_LIMIT, "the URL is longer than %zu bytes", sizeof out->address - 1);
     const char *host = text + 8;
     const size_t length = strcspn(host, "?#");
     if (host[0] == '/' || memchr(host, '/', length) == NULL || !ends_with(host, length, ".gguf"))
         return error_set(error, STATUS_UNSUPPORTED,
-                         "%.200s is not the address of a .gguf file, nor of a model on Hugging Face", text);
+                         "%.200s is not the URL of a .gguf file or of a model on Hugging Face", text);
     snprintf(out->address, sizeof out->address, "%s", text);
     return STATUS_OK;
 }
@@ -233,7 +233,7 @@ enum status hub_name_parse(const char *text, struct hub_name *out, struct error 
     if (rest == NULL && strstr(text, "://") != NULL)
         return take_address(text, out, error);
     if (rest != NULL && (strncmp(rest, "datasets/", 9) == 0 || strncmp(rest, "spaces/", 7) == 0))
-        return error_set(error, STATUS_INVALID, "%.200s is no model: it is one of the hub's %.*s",
+        return error_set(error, STATUS_INVALID, "%.200s is not a model: it is one of the hub's %.*s",
                          is_printable(text) ? text : "this", (int)strcspn(rest, "/"), rest);
     if (rest != NULL)
         return take_repo(rest, out) ? STATUS_OK : no_name(text, error);

@@ -47,7 +47,7 @@ enum status hub_pull_find(const struct hub_settings *settings, const struct hub_
         found = mem_strdup(here.path);
     hub_found_free(&here);
     if (status != STATUS_OK)
-        return error_set(error, STATUS_NOT_FOUND, "%.300s is not here",
+        return error_set(error, STATUS_NOT_FOUND, "%.300s has not been downloaded",
                          name->repo[0] != '\0' ? name->repo : name->address);
     hub_cache_touch(found);
     *path = found;
@@ -75,7 +75,7 @@ static enum status check_listed(const struct hub_name *name, struct hub_facts *f
     if (name->sha256 == NULL || strcmp(facts->digest, name->sha256) == 0)
         return STATUS_OK;
     if (hub_digest_kind_of(facts->digest) == HUB_DIGEST_SHA256)
-        return error_set(error, STATUS_CORRUPT, "%s has another %s than the one that shoal knows", name->repo,
+        return error_set(error, STATUS_CORRUPT, "%s has a different %s from the one that shoal expects", name->repo,
                          name->path);
     snprintf(facts->digest, sizeof facts->digest, "%s", name->sha256);
     return STATUS_OK;
@@ -213,7 +213,7 @@ static enum status pull_from_hub(const struct hub_settings *settings, const stru
     if (status == STATUS_OK)
         status = pull_repo(&pull, path, error);
     else if (unreachable && hub_pull_find(settings, name, path, NULL) == STATUS_OK) {
-        hub_watch_say(watch, "%s; using what was fetched before", error->text);
+        hub_watch_say(watch, "%s; using the earlier download", error->text);
         status = STATUS_OK;
     }
     hub_choice_free(&pull.choice);
@@ -236,7 +236,8 @@ enum status hub_pull(const struct hub_settings *settings, const struct hub_name 
     if (settings->offline) {
         if (hub_pull_find(settings, name, path, error) == STATUS_OK)
             return STATUS_OK;
-        return error_set(error, STATUS_UNREACHABLE, "%.300s is not here, and HF_HUB_OFFLINE forbids to fetch it",
+        return error_set(error, STATUS_UNREACHABLE,
+                         "%.300s has not been downloaded, and HF_HUB_OFFLINE prevents downloads",
                          name->repo[0] != '\0' ? name->repo : name->address);
     }
     enum status status = hub_http_new(&config, &http, error);

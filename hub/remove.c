@@ -152,7 +152,7 @@ enum status hub_remove(const struct hub_settings *settings, const struct hub_nam
         own = remove_listed(settings, name, bytes, error);
     status = own == STATUS_NOT_FOUND ? status : own;
     if (status == STATUS_NOT_FOUND)
-        return error_set(error, status, "%.300s is not here; shoal models --local lists what is",
+        return error_set(error, status, "%.300s has not been downloaded; `shoal models --local` lists the local models",
                          name->repo[0] != '\0' ? name->repo : name->address);
     return status;
 }

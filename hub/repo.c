@@ -55,7 +55,7 @@ static enum status ask(struct hub_repo *repo, const struct hub_ask *what, struct
         if (status == STATUS_UNREACHABLE || !hub_download_patience(status, head, tries, &wait_ms))
             return status;
         if (wait_ms >= 1000)
-            hub_watch_say(repo->watch, "%s takes no requests for now; trying again in %" PRIu64 " s",
+            hub_watch_say(repo->watch, "%s is rate limiting requests; retrying in %" PRIu64 " s",
                           repo->settings->endpoint, (wait_ms + 999) / 1000);
         if (!hub_watch_wait(repo->watch, wait_ms))
             return error_set(error, STATUS_CANCELLED, "interrupted");
@@ -172,7 +172,7 @@ static void add_named(struct hub_repo *repo)
 static enum status no_list(const struct hub_repo *repo, struct error *error)
 {
     return error_set(error, STATUS_NOT_FOUND,
-                     "%s has no list of %s's files, and no config.json there; for a GGUF, give its own address: "
+                     "%s has no file list and no config.json for %s; for a GGUF, give its URL: "
                      "https://huggingface.co/%s/blob/main/FILE.gguf",
                      repo->settings->endpoint, repo->name->repo, repo->name->repo);
 }
@@ -187,8 +187,7 @@ static enum status list_known(struct hub_repo *repo, struct error *error)
         add_named(repo);
         return STATUS_OK;
     }
-    hub_watch_say(repo->watch, "%s has no lists of files; asking for those that a model may have",
-                  repo->settings->endpoint);
+    hub_watch_say(repo->watch, "%s has no file lists; trying the usual file names", repo->settings->endpoint);
     for (size_t i = 0; status == STATUS_OK && (path = hub_known_file(i)) != NULL; i++) {
         struct hub_head head;
         status = head_of(repo, path, true, &head, error);
@@ -235,7 +234,7 @@ static enum status learn_commit(struct hub_repo *repo, const struct hub_head *he
     if (status != STATUS_OK || repo->commit[0] != '\0')
         return status;
     return error_set(error, STATUS_UNSUPPORTED,
-                     "%s doesn't say which commit %s is (X-Repo-Commit); name one: %s@COMMIT, with its 40 digits",
+                     "%s doesn't report which commit %s is (X-Repo-Commit); specify one: %s@COMMIT, with all 40 digits",
                      repo->settings->endpoint, repo->revision, repo->name->repo);
 }
 
@@ -283,8 +282,9 @@ enum status hub_repo_facts(struct hub_repo *repo, const struct hub_file *file, s
     if (is_elsewhere && (facts.etag[0] == '\0' || facts.size == HUB_SIZE_UNKNOWN))
         status = ask_elsewhere(repo, file, &facts, error);
     if (status == STATUS_OK && (facts.etag[0] == '\0' || facts.size == HUB_SIZE_UNKNOWN))
-        status = error_set(error, STATUS_UNSUPPORTED, "%s doesn't say the %s of %.200s, so it can't be fetched safely",
-                           repo->settings->endpoint, facts.etag[0] == '\0' ? "ETag" : "size", file->path);
+        status =
+            error_set(error, STATUS_UNSUPPORTED, "%s doesn't report the %s of %.200s, so it can't be downloaded safely",
+                      repo->settings->endpoint, facts.etag[0] == '\0' ? "ETag" : "size", file->path);
     if (status == STATUS_OK)
         *out = facts;
     return status;

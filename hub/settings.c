@@ -69,10 +69,10 @@ static enum status take_token(const char *text, const char *source, char **out, 
     const size_t length = strcspn(text, " \t\r\n");
     for (size_t i = 0; i < length; i++) {
         if ((unsigned char)text[i] < ' ' || (unsigned char)text[i] >= 0x7F)
-            return error_set(error, STATUS_INVALID, "%s holds no token: it has characters that none has", source);
+            return error_set(error, STATUS_INVALID, "%s is not a valid token: it contains invalid characters", source);
     }
     if (text[length + strspn(text + length, " \t\r\n")] != '\0')
-        return error_set(error, STATUS_INVALID, "%s holds no token: it has several words", source);
+        return error_set(error, STATUS_INVALID, "%s is not a valid token: it has several words", source);
     *out = length > 0 ? mem_strndup(text, length) : NULL;
     return STATUS_OK;
 }
@@ -107,7 +107,7 @@ static enum status read_endpoint(hub_variable *variable, char **out, struct erro
         length--;
     const bool sound = strncasecmp(endpoint, "https://", 8) == 0 || strncasecmp(endpoint, "http://", 7) == 0;
     if (!sound || length > 1024 || strcspn(endpoint, " \t\r\n") < length)
-        return error_set(error, STATUS_INVALID, "HF_ENDPOINT must be an address that begins with https://");
+        return error_set(error, STATUS_INVALID, "HF_ENDPOINT must be a URL that begins with https://");
     *out = mem_strndup(endpoint, length);
     return STATUS_OK;
 }

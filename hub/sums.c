@@ -185,7 +185,7 @@ enum status hub_sums_of(struct hub_sums *sums, const char *file, const struct hu
         return refused(file, error);
     enum status status = fstat(fd, &before) == 0 ? STATUS_OK : refused(file, error);
     if (status == STATUS_OK && !S_ISREG(before.st_mode))
-        status = error_set(error, STATUS_INVALID, "%s is no file", file);
+        status = error_set(error, STATUS_INVALID, "%s is not a file", file);
     facts_of(&before, sum.facts);
     const struct hub_sum *known = status == STATUS_OK ? find(sums, sum.facts) : NULL;
     if (known != NULL) {
@@ -196,7 +196,7 @@ enum status hub_sums_of(struct hub_sums *sums, const char *file, const struct hu
         if (status == STATUS_OK && fstat(fd, &after) == 0)
             facts_of(&after, facts);
         if (status == STATUS_OK && memcmp(facts, sum.facts, sizeof facts) != 0)
-            status = error_set(error, STATUS_CONFLICT, "%s changed while it was read", file);
+            status = error_set(error, STATUS_CONFLICT, "%s changed while it was being read", file);
         memcpy(sum.digest, digest, sizeof sum.digest);
         if (status == STATUS_OK && clock_wall_us() * 1000 > sum.facts[2] + YOUNG_NS)
             remember(sums, &sum);

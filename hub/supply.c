@@ -56,7 +56,7 @@ static enum status look_at(struct supply *supply, const struct hub_piece *piece,
     if (stat(path, &info) != 0)
         return error_set_errno(error, STATUS_NOT_FOUND, errno, "can't read %s", path);
     if ((uint64_t)info.st_size != piece->whole)
-        return error_set(error, STATUS_CORRUPT, "%s has %llu bytes, and the model's file has %llu", path,
+        return error_set(error, STATUS_CORRUPT, "%s has %llu bytes, but the model's file has %llu", path,
                          (unsigned long long)info.st_size, (unsigned long long)piece->whole);
     const enum status status = piece->bytes < piece->whole
                                    ? hub_sums_of_head(path, piece->bytes, digest, error)
@@ -98,7 +98,7 @@ static enum status link_piece(const struct supply *supply, const struct hub_piec
     char *there = file_join(supply->base, piece->name), *path = file_join(supply->wanted->folder, piece->name);
     enum status status = STATUS_OK;
     if ((unlink(path) != 0 && errno != ENOENT) || symlink(there, path) != 0)
-        status = error_set_errno(error, STATUS_IO, errno, "can't make the link %s", path);
+        status = error_set_errno(error, STATUS_IO, errno, "can't create the link %s", path);
     mem_free(there);
     mem_free(path);
     return status;
@@ -232,14 +232,14 @@ static enum status fetch_head(struct supply *supply, const struct hub_piece *pie
     buf_init(&head.bytes, HEAD_BYTES_MAX);
     enum status status = piece->bytes <= HEAD_BYTES_MAX
                              ? read_head(supply, place, &head, error)
-                             : error_set(error, STATUS_LIMIT, "%s has no such head", piece->name);
+                             : error_set(error, STATUS_LIMIT, "the header of %s is too large", piece->name);
     crypto_sha256_init(&sha);
     crypto_sha256_update(&sha, head.bytes.data, head.bytes.length);
     crypto_sha256_final(&sha, hash);
     crypto_hex(digest, hash, sizeof hash);
     if (status == STATUS_OK && strcmp(digest, piece->digest) != 0)
-        status = error_set(error, STATUS_CORRUPT, "%s: what came is not the model's: its SHA-256 is %s, not %s", place,
-                           digest, piece->digest);
+        status = error_set(error, STATUS_CORRUPT, "%s: the download is not the model's file: its SHA-256 is %s, not %s",
+                           place, digest, piece->digest);
     if (status == STATUS_OK)
         status = file_write_atomic(partial, buf_bytes(&head.bytes), 0644, error);
     if (status == STATUS_OK && (truncate(partial, (off_t)piece->whole) != 0 || rename(partial, path) != 0))
@@ -282,7 +282,7 @@ static enum status fetch_from_one(struct supply *supply, const struct hub_piece 
     const unsigned tries = others != NULL ? TRIES_WITH_OTHERS : TRIES;
     enum status status = fetch_once(supply, piece, error);
     for (unsigned again = 1; again < tries && (status == STATUS_CORRUPT || status == STATUS_CLOSED); again++) {
-        hub_watch_say(supply->watch, "once more: %s", error->text);
+        hub_watch_say(supply->watch, "retrying: %s", error->text);
         if (others != NULL && status == STATUS_CORRUPT)
             others->spoilt(others->context, piece->name);
         if (!hub_watch_wait(supply->watch, PAUSE_MS))
@@ -376,7 +376,7 @@ static enum status complete(struct supply *supply, const struct error *why, stru
         status = fetch_all(supply, missing, error);
     if (!has_source && (supply->wanted->others == NULL || status == STATUS_NOT_FOUND))
         status = error_set(error, why->status,
-                           "%.300s; put the files there, or name a source of them: shoal model set --from", why->text);
+                           "%.300s; put the files there, or set a source for them: shoal model set --from", why->text);
     return status;
 }
 
@@ -428,11 +428,10 @@ enum status hub_source_check(const char *source, struct error *error)
 {
     const char *fault = is_address(source)              ? url_fault(bytes_of_text(source))
                         : source[0] == '/'              ? NULL
-                        : strstr(source, "://") != NULL ? "is no http address"
-                                                        : "is neither a folder's whole path nor an "
-                                                          "http address";
+                        : strstr(source, "://") != NULL ? "is not an http URL"
+                                                        : "is neither an absolute folder path nor an http URL";
     if (fault == NULL && is_address(source) && strpbrk(source, "?#") != NULL)
-        fault = "has a question mark or a #";
+        fault = "contains a ? or a #";
     if (fault == NULL && strlen(source) > 1024)
         fault = "is too long";
     return fault == NULL ? STATUS_OK : error_set(error, STATUS_INVALID, "%.200s %s", source, fault);

@@ -118,7 +118,7 @@ static enum status list(const char *folder, const struct hub_files *files, bool 
         mem_free(path);
     }
     if (status == STATUS_OK && out->overflow)
-        status = error_set(error, STATUS_LIMIT, "the model has more files (%zu) than the cluster can keep a list of",
+        status = error_set(error, STATUS_LIMIT, "the model has too many files (%zu) for the cluster's file list",
                            files->count);
     return status;
 }

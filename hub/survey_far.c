@@ -149,7 +149,7 @@ enum status hub_survey_address(const char *url, const char *gguf, const struct h
     if (status == STATUS_OK)
         status = gguf != NULL ? read_gguf(&far, gguf, error) : read_folder(&far, error);
     if (status == STATUS_OK && out->overflow)
-        status = error_set(error, STATUS_LIMIT, "the model has more files than the cluster can keep a list of");
+        status = error_set(error, STATUS_LIMIT, "the model has too many files for the cluster's file list");
     hub_http_free(far.http);
     buf_free(&far.kept);
     return status;

@@ -40,7 +40,7 @@ static enum status read_size(const struct json *config, const char *name, size_t
     const struct json *value = json_get(config, name);
     int64_t number = json_kind(value) == JSON_NULL ? 0 : json_integer(value, -1);
     if (number < 0)
-        return error_set(error, STATUS_INVALID, "%s is no size", name);
+        return error_set(error, STATUS_INVALID, "%s is not a valid size", name);
     *out = value == NULL ? otherwise : (size_t)number;
     return STATUS_OK;
 }
@@ -97,8 +97,7 @@ static enum status read_architecture(const struct json *whole, const struct json
                          family_names(names));
     if (json_kind(json_get(whole, "quantization_config")) != JSON_NULL)
         return error_set(error, STATUS_UNSUPPORTED,
-                         "quantization_config: take the model in F32, F16 or BF16, or as "
-                         "a GGUF");
+                         "quantization_config isn't supported: use the model in F32, F16 or BF16, or as a GGUF");
     return STATUS_OK;
 }
 
@@ -115,7 +114,7 @@ static enum status read_arithmetic(const struct json *config, struct model_desc 
     if (json_kind(json_get(config, "attn_logit_softcapping")) != JSON_NULL)
         return error_set(error, STATUS_UNSUPPORTED, "attn_logit_softcapping isn't supported");
     if (json_bool(json_get(config, "use_bidirectional_attention"), false))
-        return error_set(error, STATUS_UNSUPPORTED, "use_bidirectional_attention: the model writes no text");
+        return error_set(error, STATUS_UNSUPPORTED, "use_bidirectional_attention: the model does not generate text");
     const double scalar = json_number(json_get(config, "query_pre_attn_scalar"), family->query_scalar);
     if (!(scalar >= 0))
         return error_set(error, STATUS_INVALID, "query_pre_attn_scalar is %g", scalar);
@@ -159,7 +158,7 @@ static enum status read_scaling(const struct json *scaling, const struct model_d
         i++;
     if (i == COUNT_OF(types))
         return error_set(error, STATUS_UNSUPPORTED, "rope scaling %.64s isn't supported",
-                         json_kind(type) == JSON_STRING ? json_text(type) : "of no name");
+                         json_kind(type) == JSON_STRING ? json_text(type) : "without a type");
     int64_t original = json_integer(json_get(scaling, "original_max_position_embeddings"), 0);
     rope->scaling = types[i].scaling;
     rope->factor = json_number(json_get(scaling, "factor"), 0);
@@ -195,7 +194,7 @@ static enum status read_rope(const struct json *config, struct model_desc *desc,
     rope->base = json_number(base, json_kind(base) == JSON_NULL ? family_rope_base(desc->family) : NAN);
     double rotated = json_number(part, 1);
     if (!(rotated > 0 && rotated <= 1))
-        return error_set(error, STATUS_INVALID, "partial_rotary_factor %g is not within 0 to 1", rotated);
+        return error_set(error, STATUS_INVALID, "partial_rotary_factor %g is not between 0 and 1", rotated);
     desc->rope_dim = (size_t)((double)desc->head_dim * rotated);
     enum status status = read_scaling(first_of(json_get(config, "rope_scaling"), global), desc, rope, error);
     return status == STATUS_OK ? read_local_rope(config, desc, error) : status;
@@ -205,15 +204,16 @@ static enum status read_layer_types(const struct json *types, size_t window, str
                                     struct error *error)
 {
     if (json_kind(types) != JSON_ARRAY || json_count(types) != desc->layers)
-        return error_set(error, STATUS_INVALID, "layer_types is no list of %zu types", desc->layers);
+        return error_set(error, STATUS_INVALID, "layer_types is not a list of %zu types", desc->layers);
     for (size_t l = 0; l < desc->layers; l++) {
         const struct json *type = json_at(types, l);
         const bool local = json_is_string(type, "sliding_attention");
         if (!local && !json_is_string(type, "full_attention"))
-            return error_set(error, STATUS_UNSUPPORTED, "layer_types has %.64s, which shoal doesn't run",
-                             json_kind(type) == JSON_STRING ? json_text(type) : "what is no text");
+            return error_set(error, STATUS_UNSUPPORTED, "layer_types has %.64s, which shoal doesn't support",
+                             json_kind(type) == JSON_STRING ? json_text(type) : "an entry that is not a string");
         if (local && window == 0)
-            return error_set(error, STATUS_INVALID, "layer_types has sliding_attention, but sliding_window no size");
+            return error_set(error, STATUS_INVALID,
+                             "layer_types has sliding_attention, but sliding_window is not a valid size");
         desc_set_window(desc, l, local ? window : 0);
     }
     return STATUS_OK;
@@ -251,8 +251,9 @@ static enum status read_eos(const struct json *value, struct model_desc *desc, s
     desc->eos_count = 0;
     for (size_t i = 0; i < count; i++) {
         int64_t id = json_integer(list ? json_at(value, i) : value, -1);
-        enum status status = id < 0 ? error_set(error, STATUS_INVALID, "eos_token_id is no id and no list of ids")
-                                    : desc_add_eos(desc, (uint64_t)id, error);
+        enum status status = id < 0
+                                 ? error_set(error, STATUS_INVALID, "eos_token_id is neither an id nor a list of ids")
+                                 : desc_add_eos(desc, (uint64_t)id, error);
         if (status != STATUS_OK)
             return status;
     }

@@ -151,7 +151,7 @@ static enum status check_ranges(const struct model_desc *desc, struct error *err
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
         if (rows[i].value < rows[i].min || rows[i].value > rows[i].max)
-            return error_set(error, STATUS_LIMIT, "%s: %zu is outside of what shoal runs (%zu to %zu)", rows[i].name,
+            return error_set(error, STATUS_LIMIT, "%s: %zu is outside the supported range (%zu to %zu)", rows[i].name,
                              rows[i].value, rows[i].min, rows[i].max);
     }
     return STATUS_OK;
@@ -165,7 +165,7 @@ static enum status check_yarn(const struct model_rope *rope, struct error *error
     const double factors[] = {rope->attention_factor, rope->magnitude_scale, rope->magnitude_scale_all};
     for (size_t i = 0; i < COUNT_OF(factors); i++) {
         if (!(factors[i] >= 0 && factors[i] <= 1e3))
-            return error_set(error, STATUS_INVALID, "yarn rope scaling: a factor for attention is %g", factors[i]);
+            return error_set(error, STATUS_INVALID, "yarn rope scaling: an attention factor is %g", factors[i]);
     }
     return STATUS_OK;
 }
@@ -173,11 +173,11 @@ static enum status check_yarn(const struct model_rope *rope, struct error *error
 static enum status check_rope(const struct model_rope *rope, struct error *error)
 {
     if (!(rope->base >= 1 && rope->base <= 1e12))
-        return error_set(error, STATUS_INVALID, "rope base %g is not within 1 to 1e12", rope->base);
+        return error_set(error, STATUS_INVALID, "rope base %g is not between 1 and 1e12", rope->base);
     if (rope->scaling == MODEL_ROPE_NONE || rope->scaling == MODEL_ROPE_STILL)
         return STATUS_OK;
     if (!(rope->factor >= 1 && rope->factor <= 1e6))
-        return error_set(error, STATUS_INVALID, "rope scaling factor %g is not within 1 to 1e6", rope->factor);
+        return error_set(error, STATUS_INVALID, "rope scaling factor %g is not between 1 and 1e6", rope->factor);
     if (rope->scaling == MODEL_ROPE_LINEAR)
         return STATUS_OK;
     if (rope->scaling == MODEL_ROPE_LLAMA3 &&
@@ -213,10 +213,11 @@ enum status desc_check(struct model_desc *desc, struct error *error)
         return error_set(error, STATUS_INVALID, "%zu attention heads don't divide into %zu key-value heads",
                          desc->q_heads, desc->kv_heads);
     if (desc->head_dim % 2 != 0 || desc->rope_dim % 2 != 0 || desc->rope_dim > desc->head_dim)
-        return error_set(error, STATUS_INVALID, "head size %zu with %zu rotated: both must be even, the second no more",
+        return error_set(error, STATUS_INVALID,
+                         "head size %zu with %zu rotated: both must be even, and the second at most the first",
                          desc->head_dim, desc->rope_dim);
     if (!(desc->rms_epsilon > 0 && desc->rms_epsilon <= 0.1F))
-        return error_set(error, STATUS_INVALID, "the norm's epsilon %g is not within 0 to 0.1",
+        return error_set(error, STATUS_INVALID, "the norm's epsilon %g is not between 0 and 0.1",
                          (double)desc->rms_epsilon);
     if (!(desc->query_scale >= 0 && desc->query_scale <= 1e3F && desc->logit_cap >= 0 && desc->logit_cap <= 1e6F))
         return error_set(error, STATUS_INVALID, "queries scaled by %g and logits capped at %g",
@@ -249,7 +250,7 @@ void desc_set_still(struct model_desc *desc, size_t layer)
 enum status desc_add_eos(struct model_desc *desc, uint64_t id, struct error *error)
 {
     if (id >= MODEL_VOCAB_MAX)
-        return error_set(error, STATUS_INVALID, "end-of-sequence id %llu is no token", (unsigned long long)id);
+        return error_set(error, STATUS_INVALID, "end-of-sequence id %llu is not a token", (unsigned long long)id);
     for (size_t i = 0; i < desc->eos_count; i++) {
         if (desc->eos_ids[i] == id)
             return STATUS_OK;
@@ -301,15 +302,14 @@ enum status desc_check_vocab(struct model_desc *desc, struct error *error)
         drop_unknown(desc->vocab, desc->vocab_size);
     if (desc->vocab != NULL && desc->vocab->count > desc->vocab_size)
         return error_set(error, STATUS_INVALID,
-                         "the tokenizer has %zu ids, the embedding only %zu rows: tokenizer and "
-                         "weights don't belong together",
+                         "the tokenizer has %zu ids, the embedding only %zu rows: tokenizer and weights don't match",
                          desc->vocab->count, desc->vocab_size);
     if (desc->bos_id >= 0 && (size_t)desc->bos_id >= desc->vocab_size)
-        return error_set(error, STATUS_INVALID, "begin-of-sequence id %d is outside of the vocabulary of %zu",
+        return error_set(error, STATUS_INVALID, "begin-of-sequence id %d is outside the vocabulary of %zu",
                          desc->bos_id, desc->vocab_size);
     for (size_t i = 0; i < desc->eos_count; i++) {
         if (desc->eos_ids[i] >= desc->vocab_size)
-            return error_set(error, STATUS_INVALID, "end-of-sequence id %u is outside of the vocabulary of %zu",
+            return error_set(error, STATUS_INVALID, "end-of-sequence id %u is outside the vocabulary of %zu",
                              desc->eos_ids[i], desc->vocab_size);
     }
     enum status status = ends_add_named(desc, error);

@@ -75,7 +75,7 @@ static enum status read_first_position(const struct json *config, struct model_d
 {
     const int64_t padding = json_integer(json_get(config, "pad_token_id"), 1);
     if (padding < 0 || (uint64_t)padding + 1 >= desc->context_tokens)
-        return error_set(error, STATUS_INVALID, "pad_token_id %lld leaves none of %zu positions to a text",
+        return error_set(error, STATUS_INVALID, "pad_token_id %lld leaves none of %zu positions for text",
                          (long long)padding, desc->context_tokens);
     desc->first_position = (size_t)padding + 1;
     desc->context_tokens -= desc->first_position;
@@ -89,7 +89,7 @@ static enum status read_plain(const struct json *config, struct model_desc *desc
     desc->act = MODEL_ACT_GELU_ERF;
     if (json_kind(act) != JSON_NULL && !json_is_string(act, "gelu"))
         return error_set(error, STATUS_UNSUPPORTED, "hidden_act %.64s isn't supported; shoal runs encoders with gelu",
-                         json_kind(act) == JSON_STRING ? json_text(act) : "of no name");
+                         json_kind(act) == JSON_STRING ? json_text(act) : "without a type");
     if (json_kind(kind) != JSON_NULL && !json_is_string(kind, "absolute"))
         return error_set(error, STATUS_UNSUPPORTED, "position_embedding_type isn't absolute");
     if (json_bool(json_get(config, "is_decoder"), false))
@@ -145,10 +145,10 @@ static enum status take_table(struct tensors *tensors, enum encoder_role role, c
 {
     const struct tensors_entry *entry = tensors_find(tensors, name);
     if (entry != NULL && (entry->tensor.rows < rows_min || entry->tensor.columns != desc->hidden))
-        return error_set(error, STATUS_INVALID,
-                         "tensor %s is [%zu, %zu], but the hyper-parameters ask for [%zu, %zu]: file and configuration "
-                         "don't belong together",
-                         name, entry->tensor.rows, entry->tensor.columns, rows_min, desc->hidden);
+        return error_set(
+            error, STATUS_INVALID,
+            "tensor %s is [%zu, %zu], but the hyper-parameters require [%zu, %zu]: file and configuration don't match",
+            name, entry->tensor.rows, entry->tensor.columns, rows_min, desc->hidden);
     return tensors_take(tensors, &rows[role], name, desc, &desc->encoder_tensors[role], error);
 }
 
@@ -174,8 +174,8 @@ static enum status take_fused(struct tensors *tensors, size_t layer, const char 
         return status;
     const size_t width = model_dim(desc, DIM_Q);
     if (whole.rows != 3 * width)
-        return error_set(error, STATUS_INVALID, "tensor %s has %zu rows, but three times %zu are wanted", name,
-                         whole.rows, width);
+        return error_set(error, STATUS_INVALID, "tensor %s has %zu rows, expected three times %zu", name, whole.rows,
+                         width);
     const size_t row_bytes = whole.columns / model_type_block(whole.type) * model_type_block_bytes(whole.type);
     for (enum encoder_role role = ENCODER_Q; role <= ENCODER_V; role++) {
         struct model_tensor *part = (struct model_tensor *)encoder_tensor(desc, layer, role);

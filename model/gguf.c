@@ -19,9 +19,7 @@ static const uint8_t scalar_bytes[GGUF_TYPE_COUNT] = {
 static enum status cut_off(const char *where, struct error *error)
 {
     return error_set(error, STATUS_INVALID,
-                     "the GGUF file ends inside of its %s: it is cut off or damaged, fetch it "
-                     "again",
-                     where);
+                     "the GGUF file ends inside its %s: it is truncated or damaged, fetch it again", where);
 }
 
 static struct bytes take_string(struct cursor *cursor)
@@ -98,10 +96,10 @@ static enum status read_values(struct cursor *cursor, uint64_t count, struct are
                              key.length);
         int key_length = (int)MIN_OF(key.length, (size_t)128);
         if (!read_value(cursor, &values[i]))
-            return error_set(error, STATUS_INVALID, "metadata %.*s has an unknown type or ends outside of the file",
+            return error_set(error, STATUS_INVALID, "metadata %.*s has an unknown type or ends outside the file",
                              key_length, (const char *)key.data);
         if (map_get(&out->by_key, key) != NULL)
-            return error_set(error, STATUS_INVALID, "metadata %.*s is there twice", key_length, (const char *)key.data);
+            return error_set(error, STATUS_INVALID, "metadata %.*s appears twice", key_length, (const char *)key.data);
         if (map_put(&out->by_key, key, &values[i]) != STATUS_OK)
             return desc_no_memory(error);
     }
@@ -136,7 +134,7 @@ static enum status alignment_of(const struct gguf *gguf, uint64_t *out, struct e
     if (value == NULL)
         return STATUS_OK;
     if (!gguf_unsigned(value, out) || *out < 8 || *out > 65536 || (*out & (*out - 1)) != 0)
-        return error_set(error, STATUS_INVALID, "general.alignment must be a power of two within 8 to 65536");
+        return error_set(error, STATUS_INVALID, "general.alignment must be a power of two between 8 and 65536");
     return STATUS_OK;
 }
 
@@ -190,7 +188,7 @@ enum status gguf_read(struct bytes file, struct arena *arena, struct gguf *out, 
     if (__builtin_bswap32(out->version) >= 1 && __builtin_bswap32(out->version) <= 3)
         return error_set(error, STATUS_UNSUPPORTED, "a big-endian GGUF file; shoal reads little-endian ones");
     if (!cursor.bad && out->version != 2 && out->version != 3)
-        return error_set(error, STATUS_UNSUPPORTED, "GGUF version %u; shoal reads 2 and 3: convert the model anew",
+        return error_set(error, STATUS_UNSUPPORTED, "GGUF version %u; shoal reads 2 and 3: convert the model again",
                          out->version);
     uint64_t tensors_count = cursor_u64le(&cursor);
     uint64_t values_count = cursor_u64le(&cursor);

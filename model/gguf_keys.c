@@ -88,7 +88,7 @@ enum status gguf_keys_check(const struct gguf *gguf, const char *architecture, s
             continue;
         const struct bytes name = bytes_of(key.data + prefix, key.length - prefix);
         if (!is_known(name) && !is_unused(name, value))
-            return error_set(error, STATUS_UNSUPPORTED, "metadata %.*s asks for what shoal doesn't run yet",
+            return error_set(error, STATUS_UNSUPPORTED, "metadata %.*s needs a feature that shoal doesn't support yet",
                              (int)MIN_OF(key.length, (size_t)128), (const char *)key.data);
     }
     return STATUS_OK;

@@ -63,7 +63,7 @@ static enum status load_sizes(const struct gguf *gguf, bool required, struct mod
         if (!gguf_unsigned(value, &number))
             return error_set(error, value == NULL ? STATUS_INVALID : STATUS_UNSUPPORTED, "metadata %s.%s %s",
                              desc->architecture, size_keys[i].name,
-                             value == NULL ? "is missing" : "is not one non-negative number");
+                             value == NULL ? "is missing" : "is not a single non-negative number");
         memcpy((char *)desc + size_keys[i].offset, &(size_t){number}, sizeof(size_t));
     }
     if (desc->kv_heads == 0)
@@ -84,8 +84,9 @@ static enum status refuse_extras(const struct gguf *gguf, const struct model_des
     uint64_t value_length = desc->head_dim;
     const struct gguf_value *value = get(gguf, desc, "attention.value_length");
     if (value != NULL && (!gguf_unsigned(value, &value_length) || value_length != desc->head_dim))
-        return error_set(error, STATUS_UNSUPPORTED, "keys of %zu with values of %llu a head: shoal runs equal sizes",
-                         desc->head_dim, (unsigned long long)value_length);
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "keys of %zu and values of %llu per head: shoal only supports equal sizes", desc->head_dim,
+                         (unsigned long long)value_length);
     return STATUS_OK;
 }
 
@@ -101,7 +102,8 @@ static enum status load_pooling(const struct gguf *gguf, bool runs, struct model
         desc->pooling = MODEL_POOLING_MEAN; /* it has no other use */
     const bool causal = gguf_bool(get(gguf, desc, "attention.causal"), !desc->encoder);
     if (runs && (causal == desc->encoder || type >= COUNT_OF(types)))
-        return error_set(error, STATUS_UNSUPPORTED, "an embedding or ranking model of a kind that shoal doesn't run");
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "an embedding or ranking model of a kind that shoal doesn't support");
     return STATUS_OK;
 }
 
@@ -136,7 +138,7 @@ static enum status load_rope(const struct gguf *gguf, struct model_desc *desc, s
     desc->rope_layout = desc->family->gguf_rows;
     rope->base = family_rope_base(desc->family);
     if (get(gguf, desc, "rope.freq_base") != NULL && !get_number(gguf, desc, "rope.freq_base", &rope->base))
-        return error_set(error, STATUS_INVALID, "metadata %s.rope.freq_base is no number", desc->architecture);
+        return error_set(error, STATUS_INVALID, "metadata %s.rope.freq_base is not a number", desc->architecture);
     return load_scaling(gguf, desc, error);
 }
 
@@ -160,7 +162,8 @@ static enum status load_windows(const struct gguf *gguf, struct model_desc *desc
     const struct gguf_value *value = get(gguf, desc, "attention.sliding_window");
     uint64_t window = 0;
     if (value != NULL && !gguf_unsigned(value, &window))
-        return error_set(error, STATUS_INVALID, "metadata %s.attention.sliding_window is no size", desc->architecture);
+        return error_set(error, STATUS_INVALID, "metadata %s.attention.sliding_window is not a valid size",
+                         desc->architecture);
     if (window == 0)
         return STATUS_OK;
     double base = desc->family->local_rope_base;
@@ -289,16 +292,16 @@ static enum status check_runs(const struct gguf *gguf, const struct model_desc *
     const bool unread = gguf->types_not_read != 0;
     if (strcmp(desc->architecture, "clip") == 0)
         return error_set(error, STATUS_UNSUPPORTED,
-                         "the file is only that part of a model which sees or hears: take its other GGUF");
+                         "the file is only the model's vision or audio part: use its other GGUF");
     if (gguf->tensors.count == 0 && !unread)
-        return error_set(error, STATUS_INVALID, "the file has no weights: it carries a vocabulary only");
+        return error_set(error, STATUS_INVALID, "the file has no weights, only a vocabulary");
     if (unread)
         gguf_types_refusal(gguf->types_not_read, types);
     if (desc->family == NULL)
         return error_set(error, STATUS_UNSUPPORTED, "architecture %s isn't supported; shoal runs %s%s%s",
                          desc->architecture, family_names(families), unread ? "; " : "", unread ? types : "");
     if (unread)
-        return error_set(error, STATUS_UNSUPPORTED, "%s: take a file of one of these", types);
+        return error_set(error, STATUS_UNSUPPORTED, "%s: use a file of one of these types", types);
     return STATUS_OK;
 }
 

@@ -34,7 +34,7 @@ static enum status side_array(const struct gguf *gguf, const char *key, enum ggu
 {
     const struct gguf_value *value = gguf_get(gguf, key);
     if (value != NULL && !((gguf_is_array(value, a) || gguf_is_array(value, b)) && value->count == count))
-        return error_set(error, STATUS_INVALID, "metadata %s isn't an array of %llu entries, one a token", key,
+        return error_set(error, STATUS_INVALID, "metadata %s isn't an array of %llu entries, one per token", key,
                          (unsigned long long)count);
     *out = value;
     return STATUS_OK;
@@ -45,7 +45,7 @@ static enum status load_tokens(const struct gguf *gguf, struct vocab_make *make,
 {
     const struct gguf_value *tokens = gguf_get(gguf, "tokenizer.ggml.tokens"), *types = NULL, *scores = NULL;
     if (!gguf_is_array(tokens, GGUF_STRING))
-        return error_set(error, STATUS_INVALID, "metadata tokenizer.ggml.tokens is missing or no array of strings");
+        return error_set(error, STATUS_INVALID, "metadata tokenizer.ggml.tokens is missing or not an array of strings");
     enum status status = vocab_make_init(make, desc_arena(desc), tokens->count, error);
     if (status == STATUS_OK)
         status = side_array(gguf, "tokenizer.ggml.token_type", GGUF_I32, GGUF_U32, tokens->count, &types, error);
@@ -88,7 +88,7 @@ static enum status load_merges(const struct gguf *gguf, const struct vocab_make 
 {
     const struct gguf_value *merges = gguf_get(gguf, "tokenizer.ggml.merges");
     if (!gguf_is_array(merges, GGUF_STRING) || merges->count > MODEL_MERGES_MAX)
-        return error_set(error, STATUS_INVALID, "metadata tokenizer.ggml.merges is missing or no array of strings");
+        return error_set(error, STATUS_INVALID, "metadata tokenizer.ggml.merges is missing or not an array of strings");
     struct vocab_tokenizer *tokenizer = &desc->tokenizer;
     tokenizer->merges = arena_alloc_array(desc_arena(desc), merges->count, sizeof *tokenizer->merges);
     if (tokenizer->merges == NULL && merges->count > 0)
@@ -136,8 +136,7 @@ static enum status load_rules(const struct gguf *gguf, struct bytes model, struc
     const struct pretokenizer *rules = pretokenizer_find(pre.length == 0 ? BYTES_LITERAL("default") : pre);
     if (rules == NULL)
         return error_set(error, STATUS_UNSUPPORTED,
-                         "tokenizer.ggml.pre %.*s isn't known: its rules would have to be "
-                         "guessed",
+                         "tokenizer.ggml.pre %.*s isn't known, and shoal won't guess its rules",
                          (int)MIN_OF(pre.length, 64ul), (const char *)pre.data);
     tokenizer->model = VOCAB_MODEL_BPE_BYTES;
     tokenizer->ignore_merges = rules->ignore_merges;

@@ -45,7 +45,7 @@ enum status gguf_unigram_rules(const struct gguf *gguf, struct model_desc *desc,
     struct vocab_tokenizer *tokenizer = &desc->tokenizer;
     const struct gguf_value *map = gguf_get(gguf, map_key);
     if (map != NULL && !gguf_is_array(map, GGUF_U8) && !gguf_is_array(map, GGUF_I8))
-        return error_set(error, STATUS_INVALID, "metadata %s is no array of bytes", map_key);
+        return error_set(error, STATUS_INVALID, "metadata %s is not an array of bytes", map_key);
     if (gguf_bool(gguf_get(gguf, "tokenizer.ggml.treat_whitespace_as_suffix"), false))
         return error_set(error, STATUS_UNSUPPORTED, "tokenizer.ggml.treat_whitespace_as_suffix isn't supported");
     struct vocab_rule rule = {

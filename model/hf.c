@@ -56,7 +56,7 @@ static enum status read_value(const char *folder, const char *name, enum json_ki
         if (status == STATUS_OK)
             status = input_json(buf_bytes(&text), out, error);
         if (status == STATUS_OK && json_kind(*out) != kind)
-            status = error_set(error, STATUS_INVALID, "no JSON %s", kind == JSON_ARRAY ? "array" : "object");
+            status = error_set(error, STATUS_INVALID, "not a JSON %s", kind == JSON_ARRAY ? "array" : "object");
         if (status != STATUS_OK)
             error_prefix(error, "%s", name);
     }
@@ -227,7 +227,7 @@ static enum status load_vocab_files(const char *folder, const struct json *confi
     if (status == STATUS_OK && *found)
         status = read_text(folder, "merges.txt", JSON_LENGTH_MAX, &merges, &has_merges, error);
     if (status == STATUS_OK && *found && !has_merges)
-        status = error_set(error, STATUS_NOT_FOUND, "merges.txt is missing beside vocab.json");
+        status = error_set(error, STATUS_NOT_FOUND, "merges.txt is missing next to vocab.json");
     if (status == STATUS_OK && !*found) {
         status = read_text(folder, "vocab.txt", JSON_LENGTH_MAX, &vocab, &words, error);
         *found = words;

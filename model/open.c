@@ -27,7 +27,7 @@ static enum status check_pooling(const struct model_desc *desc, const struct mod
         desc->pooling == MODEL_POOLING_LAST)
         return STATUS_OK;
     return error_set(error, STATUS_UNSUPPORTED,
-                     "an embedding model that pools all tokens of a decoder; shoal takes the last one's vector");
+                     "the embedding model pools all tokens of a decoder; shoal only supports last-token pooling there");
 }
 
 enum status model_head_bytes(struct bytes begin, uint64_t *bytes, struct error *error)
@@ -52,7 +52,7 @@ enum status model_open(const char *path, const struct model_options *options, st
     struct model_desc *desc = desc_new();
     enum status status = crypto_init();
     if (status != STATUS_OK)
-        status = error_set(error, status, "the crypto library doesn't start");
+        status = error_set(error, status, "the crypto library failed to initialise");
     else if (strlen(path) >= sizeof desc->path)
         status = error_set(error, STATUS_LIMIT, "the path is longer than %zu bytes", sizeof desc->path - 1);
     if (status == STATUS_OK) {

@@ -67,7 +67,6 @@ enum status pooling_read(const struct json *config, enum model_pooling *out, str
     }
     if (found > 1 || *out == MODEL_POOLING_NONE)
         return error_set(error, STATUS_UNSUPPORTED,
-                         "its vectors are pooled in a way that isn't supported: the last token's, the first one's and "
-                         "the mean are");
+                         "its pooling mode isn't supported; last token, first token and mean are");
     return STATUS_OK;
 }

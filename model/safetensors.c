@@ -25,7 +25,7 @@ static enum status type_of(const struct json *value, struct bytes name, enum mod
             return STATUS_OK;
         }
     }
-    return error_set(error, STATUS_UNSUPPORTED, "tensor %.128s has dtype %.32s; F32, F16 and BF16 are read",
+    return error_set(error, STATUS_UNSUPPORTED, "tensor %.128s has dtype %.32s; F32, F16 and BF16 are supported",
                      (const char *)name.data, json_kind(value) == JSON_STRING ? json_text(value) : "(none)");
 }
 
@@ -45,21 +45,21 @@ static enum status read_entry(struct bytes name, const struct json *entry, struc
     const struct json *shape = json_get(entry, "shape"), *offsets = json_get(entry, "data_offsets");
     claim.dims = json_count(shape);
     if (json_kind(shape) != JSON_ARRAY || claim.dims > TENSORS_DIMS_MAX)
-        return damaged(name, "its shape is no list of up to 4 numbers", error);
+        return damaged(name, "its shape is not a list of up to 4 numbers", error);
     for (size_t i = 0; i < claim.dims; i++) {
         int64_t size = json_integer(json_at(shape, i), -1);
         if (size < 0)
-            return damaged(name, "its shape has an entry that is no size", error);
+            return damaged(name, "its shape has an entry that is not a valid size", error);
         claim.shape[i] = (uint64_t)size;
     }
     int64_t begin = json_integer(json_at(offsets, 0), -1), end = json_integer(json_at(offsets, 1), -1);
     if (json_kind(offsets) != JSON_ARRAY || json_count(offsets) != 2 || begin < 0 || end < begin)
-        return damaged(name, "its data_offsets are no begin and end", error);
+        return damaged(name, "its data_offsets are not a start and an end", error);
     claim.offset = (uint64_t)begin;
     uint64_t bytes = 0;
     status = tensors_add(into, &claim, data, &bytes, error);
     if (status == STATUS_OK && bytes != (uint64_t)(end - begin))
-        return damaged(name, "its data_offsets don't fit its dtype and shape", error);
+        return damaged(name, "its data_offsets don't match its dtype and shape", error);
     return status;
 }
 
@@ -75,7 +75,7 @@ static enum status read_header(const struct json *header, struct bytes data, con
                                struct error *error)
 {
     if (json_kind(header) != JSON_OBJECT)
-        return error_set(error, STATUS_INVALID, "the header is no JSON object");
+        return error_set(error, STATUS_INVALID, "the header is not a JSON object");
     void *iterator = NULL;
     struct bytes key;
     const struct json *entry;
@@ -100,7 +100,7 @@ enum status safetensors_read(struct bytes file, const char *name, struct tensors
                          (unsigned long long)length);
     struct bytes text = cursor_take(&cursor, length);
     if (cursor.bad)
-        return error_set(error, STATUS_INVALID, "%s ends inside of its header: it is cut off, fetch it again", name);
+        return error_set(error, STATUS_INVALID, "%s ends inside its header: it is truncated, fetch it again", name);
     struct json *header = NULL;
     enum status status = json_parse(text, &header, error);
     if (status == STATUS_OK) {
@@ -150,7 +150,7 @@ static enum status load_shards(const char *folder, const struct json *map, struc
     for (size_t i = 0; json_next(map, &iterator, NULL, &value) && status == STATUS_OK; i++) {
         names[i] = json_text(value);
         if (!plain_name(names[i]))
-            status = error_set(error, STATUS_INVALID, "the index names a file that isn't one of the folder");
+            status = error_set(error, STATUS_INVALID, "the index lists a file outside the folder");
     }
     if (status == STATUS_OK)
         qsort(names, count, sizeof *names, compare_names);
@@ -220,9 +220,9 @@ enum status safetensors_load(const char *folder, struct model_desc *desc, struct
     else if (file_exists(index))
         status = load_index(folder, index, desc, into, error);
     else
-        status = error_set(error, STATUS_NOT_FOUND,
-                           "the folder has no weights: neither model.safetensors nor "
-                           "model.safetensors.index.json is there");
+        status =
+            error_set(error, STATUS_NOT_FOUND,
+                      "the folder has no weights: found neither model.safetensors nor model.safetensors.index.json");
     mem_free(single);
     mem_free(index);
     return status;

@@ -81,7 +81,7 @@ struct spm {
 
 static enum status damaged(struct error *error)
 {
-    return error_set(error, STATUS_INVALID, "it is no SentencePiece model, or a damaged one");
+    return error_set(error, STATUS_INVALID, "it is not a SentencePiece model, or it is damaged");
 }
 
 static bool read_trainer(struct bytes text, struct spm *spm)

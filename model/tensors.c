@@ -49,8 +49,9 @@ static enum status claim_shape(const struct tensors_claim *claim, struct model_t
     int name_length = (int)MIN_OF(claim->name.length, (size_t)128);
     const char *name = (const char *)claim->name.data;
     if (claim->dims < 1 || claim->dims > 2)
-        return error_set(error, STATUS_UNSUPPORTED, "tensor %.*s has %zu dimensions; vectors and matrices are read",
-                         name_length, name, claim->dims);
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "tensor %.*s has %zu dimensions; only vectors and matrices are supported", name_length, name,
+                         claim->dims);
     uint64_t rows = claim->dims == 2 ? claim->shape[0] : 1;
     uint64_t columns = claim->shape[claim->dims - 1];
     if (rows == 0 || columns == 0)
@@ -69,7 +70,7 @@ static enum status add_entry(struct tensors *tensors, struct tensors_entry *entr
 {
     const struct bytes name = bytes_of_text(entry->name);
     if (map_get(&tensors->by_name, name) != NULL)
-        return error_set(error, STATUS_INVALID, "tensor %.128s is there twice", entry->name);
+        return error_set(error, STATUS_INVALID, "tensor %.128s appears twice", entry->name);
     if (map_put(&tensors->by_name, name, entry) != STATUS_OK)
         return error_set(error, STATUS_LIMIT, "more than %d tensors", TENSORS_MAX);
     *tensors->last = entry;
@@ -89,8 +90,8 @@ enum status tensors_add(struct tensors *tensors, const struct tensors_claim *cla
         return status;
     if (!size_of(&tensor, bytes) || claim->offset > data.length || *bytes > data.length - claim->offset)
         return error_set(error, STATUS_INVALID,
-                         "tensor %.*s ends outside of the file (offset %llu, %zu bytes of weights): the file is cut "
-                         "off or damaged, fetch it again",
+                         "tensor %.*s ends outside the file (offset %llu, %zu bytes of weights): the file is truncated "
+                         "or damaged, fetch it again",
                          name_length, name, (unsigned long long)claim->offset, data.length);
     tensor.data = data.data + claim->offset;
     struct tensors_entry *entry = arena_alloc(tensors->arena, sizeof *entry);
@@ -137,13 +138,13 @@ enum status tensors_take(struct tensors *tensors, const struct model_role_row *r
     const size_t rows = row->rows == DIM_ANY ? tensor->rows : model_dim(desc, row->rows);
     const size_t columns = model_dim(desc, row->columns);
     if (tensor->rows != rows || tensor->columns != columns || (row->rows == DIM_ONE) != (entry->dims == 1))
-        return error_set(error, STATUS_INVALID,
-                         "tensor %s is [%zu, %zu], but the hyper-parameters ask for [%zu, %zu]: file and configuration "
-                         "don't belong together",
-                         name, tensor->rows, tensor->columns, rows, columns);
+        return error_set(
+            error, STATUS_INVALID,
+            "tensor %s is [%zu, %zu], but the hyper-parameters require [%zu, %zu]: file and configuration don't match",
+            name, tensor->rows, tensor->columns, rows, columns);
     if (row->rows == DIM_ONE && model_type_block(tensor->type) != 1)
-        return error_set(error, STATUS_UNSUPPORTED, "tensor %s is a vector in %s; F32, F16 and BF16 are read", name,
-                         model_type_name(tensor->type));
+        return error_set(error, STATUS_UNSUPPORTED, "tensor %s is a vector in %s; F32, F16 and BF16 are supported",
+                         name, model_type_name(tensor->type));
     entry->used = true;
     *into = *tensor;
     desc->weights_bytes += entry->bytes;
@@ -184,7 +185,7 @@ static enum status bind_output(struct tensors *tensors, enum tensors_dialect dia
         return STATUS_OK;
     }
     if (entry == NULL)
-        return error_set(error, STATUS_INVALID, "tensor %s is missing, and config.json doesn't say tie_word_embeddings",
+        return error_set(error, STATUS_INVALID, "tensor %s is missing, and config.json doesn't set tie_word_embeddings",
                          name);
     return tensors_take(tensors, &output_row, name, desc, &desc->output, error);
 }

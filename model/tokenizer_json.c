@@ -21,7 +21,7 @@ struct source {
 
 static enum status no_id(struct bytes piece, struct error *error)
 {
-    return error_set(error, STATUS_INVALID, "model.vocab: '%.*s' has no id within 0 to %d",
+    return error_set(error, STATUS_INVALID, "model.vocab: '%.*s' has no id between 0 and %d",
                      (int)MIN_OF(piece.length, (size_t)64), (const char *)piece.data, MODEL_VOCAB_MAX - 1);
 }
 
@@ -49,7 +49,7 @@ static enum status count_ids(const struct vocab_text *lists, const struct json *
     for (size_t i = 0; i < json_count(added); i++) {
         int64_t id = json_integer(json_get(json_at(added, i), "id"), -1);
         if (id < 0 || id >= MODEL_VOCAB_MAX)
-            return error_set(error, STATUS_INVALID, "added_tokens: entry %zu has no id within 0 to %d", i,
+            return error_set(error, STATUS_INVALID, "added_tokens: entry %zu has no id between 0 and %d", i,
                              MODEL_VOCAB_MAX - 1);
         *out = MAX_OF(*out, (uint64_t)id + 1);
     }
@@ -192,7 +192,7 @@ static enum status load_merges(const struct vocab_text *lists, const struct json
 {
     size_t count = lists->has_merges ? lists->merges_count : json_count(merges);
     if (json_kind(merges) != JSON_ARRAY || count > MODEL_MERGES_MAX)
-        return error_set(error, STATUS_INVALID, "model.merges is missing, no list, or too long");
+        return error_set(error, STATUS_INVALID, "model.merges is missing, not a list, or too long");
     struct bytes prefix = desc->tokenizer.continuing;
     struct vocab_merge *list = arena_alloc_array(make->arena, count, sizeof *list);
     if (list == NULL && count > 0)
@@ -243,7 +243,7 @@ static enum status read_model(const struct json *model, struct vocab_tokenizer *
         return error_set(error, STATUS_UNSUPPORTED, "model type %.64s isn't supported",
                          json_kind(type) == JSON_STRING ? json_text(type) : "(no name)");
     if (json_kind(json_get(model, "vocab")) != types[i].vocab)
-        return error_set(error, STATUS_INVALID, "model.vocab is not what %s has", types[i].name);
+        return error_set(error, STATUS_INVALID, "model.vocab has the wrong type for %s", types[i].name);
     tokenizer->model = types[i].model;
     if (json_number(json_get(model, "dropout"), 0) != 0)
         return error_set(error, STATUS_UNSUPPORTED, "model.dropout: encoding would be random");
@@ -369,7 +369,7 @@ enum status tokenizer_json_read_text(struct bytes text, const struct json *confi
     buf_free(&rest);
     source.root = root;
     if (status == STATUS_OK && json_kind(root) != JSON_OBJECT)
-        status = error_set(error, STATUS_INVALID, "no JSON object");
+        status = error_set(error, STATUS_INVALID, "not a JSON object");
     if (status == STATUS_OK)
         status = read_source(&source, desc, error);
     vocab_text_free(&source.lists);

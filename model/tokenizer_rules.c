@@ -103,7 +103,7 @@ static enum status add_literal(struct reader *reader, struct bytes text)
             buf_append_u8(&regex, '\\');
         buf_append_u8(&regex, text.data[i]);
     }
-    enum status status = regex.overflow ? error_set(reader->error, STATUS_LIMIT, "pre_tokenizer: a pattern too long")
+    enum status status = regex.overflow ? error_set(reader->error, STATUS_LIMIT, "pre_tokenizer: a pattern is too long")
                                         : add_regex(reader, buf_bytes(&regex));
     buf_free(&regex);
     return status;
@@ -113,7 +113,7 @@ static enum status read_split(struct reader *reader, const struct json *rule)
 {
     const struct json *pattern = json_get(rule, "pattern");
     if (!json_is_string(json_get(rule, "behavior"), "Isolated") || json_bool(json_get(rule, "invert"), false))
-        return refuse(reader, "pre_tokenizer", rule, "is supported with behavior Isolated, not inverted, only");
+        return refuse(reader, "pre_tokenizer", rule, "is only supported with behavior Isolated, not inverted");
     const struct bytes regex = json_string(json_get(pattern, "Regex"));
     if (bytes_equal(regex, bytes_of_text(pretokenizer_threes_slow))) {
         const enum status status = add_regex(reader, bytes_of_text(pretokenizer_threes[0]));
@@ -132,7 +132,7 @@ static enum status read_byte_level(struct reader *reader, const struct json *rul
     reader->byte_level = true;
     if (json_bool(json_get(rule, "add_prefix_space"), true)) {
         if (tokenizer->regexes_count > 0) /* it would put a space in front of every piece of the rules before */
-            return refuse(reader, "pre_tokenizer", rule, "with add_prefix_space behind another rule isn't supported");
+            return refuse(reader, "pre_tokenizer", rule, "with add_prefix_space after another rule isn't supported");
         tokenizer->add_prefix_space = true;
     }
     if (json_bool(json_get(rule, "use_regex"), true))
@@ -148,7 +148,7 @@ static enum status read_metaspace(struct reader *reader, const struct json *rule
     if (!json_is_string(json_get(rule, "replacement"), SPACE_MARK))
         return refuse(reader, "pre_tokenizer", rule, "with a replacement other than U+2581 isn't supported");
     if (tokenizer->prepend_space || tokenizer->escape_spaces || tokenizer->regexes_count > 0)
-        return refuse(reader, "pre_tokenizer", rule, "beside other rules isn't supported");
+        return refuse(reader, "pre_tokenizer", rule, "together with other rules isn't supported");
     bool never =
         scheme == NULL ? !json_bool(json_get(rule, "add_prefix_space"), true) : json_is_string(scheme, "never");
     reader->metaspace = true;
@@ -165,7 +165,7 @@ static enum status read_pre_tokenizer(struct reader *reader, const struct json *
 {
     const struct json *type = json_get(rule, "type");
     if (reader->byte_level || reader->metaspace)
-        return refuse(reader, "pre_tokenizer", rule, "behind ByteLevel or Metaspace isn't supported");
+        return refuse(reader, "pre_tokenizer", rule, "after ByteLevel or Metaspace isn't supported");
     if (json_is_string(type, "ByteLevel"))
         return read_byte_level(reader, rule);
     if (json_is_string(type, "Metaspace"))
@@ -301,7 +301,7 @@ static enum status read_post(struct reader *reader, const struct json *rule, con
     if (json_kind(rule) == JSON_NULL || json_is_string(type, "ByteLevel")) /* ByteLevel only trims offsets */
         return STATUS_OK;
     if (reader->desc->tokenizer.around_count[0] + reader->desc->tokenizer.around_count[1] > 0)
-        return refuse(reader, "post_processor", rule, "behind another that adds tokens isn't supported");
+        return refuse(reader, "post_processor", rule, "after another that adds tokens isn't supported");
     if (json_is_string(type, "TemplateProcessing"))
         return read_template(reader, rule, make);
     if (json_is_string(type, "BertProcessing") || json_is_string(type, "RobertaProcessing"))

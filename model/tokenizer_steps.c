@@ -59,7 +59,7 @@ static enum status read_count(struct steps *steps, const struct json *from, cons
 {
     int64_t value = json_integer(json_get(from, field), otherwise);
     if (value < 0 || value > 1 << 20)
-        return error_set(steps->error, STATUS_LIMIT, "%s: %s is not within 0 to %d", steps->part, field, 1 << 20);
+        return error_set(steps->error, STATUS_LIMIT, "%s: %s is not between 0 and %d", steps->part, field, 1 << 20);
     *out = (uint32_t)value;
     return STATUS_OK;
 }

@@ -122,7 +122,7 @@ static enum status write_listed(struct making *making, const struct json *listed
         long long id = strtoll((const char *)key.data, &end, 10);
         if (key.length == 0 || *end != 0 || id < 0)
             return error_set(error, STATUS_INVALID,
-                             "tokenizer_config.json: added_tokens_decoder has a key that is no id");
+                             "tokenizer_config.json: added_tokens_decoder has a key that is not an id");
         write_added(making->out, id, json_string(json_get(entry, "content")),
                     json_bool(json_get(entry, "special"), false), false, entry, first);
         first = false;
@@ -282,7 +282,7 @@ enum status vocab_files_bpe(struct bytes vocab, struct bytes merges, const struc
     if (status == STATUS_OK) {
         status = input_json(vocab, &pieces, error);
         if (status == STATUS_OK && json_kind(pieces) != JSON_OBJECT)
-            status = error_set(error, STATUS_INVALID, "no JSON object");
+            status = error_set(error, STATUS_INVALID, "not a JSON object");
         if (status != STATUS_OK)
             error_prefix(error, "vocab.json");
     }

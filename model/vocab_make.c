@@ -19,7 +19,7 @@ enum status vocab_make_init(struct vocab_make *make, struct arena *arena, uint64
     *make = (struct vocab_make){.arena = arena};
     crypto_entropy(&make->seed, sizeof make->seed);
     if (count == 0 || count > MODEL_VOCAB_MAX)
-        return error_set(error, STATUS_LIMIT, "a vocabulary of %llu tokens; 1 to %d are read",
+        return error_set(error, STATUS_LIMIT, "a vocabulary of %llu tokens; 1 to %d are supported",
                          (unsigned long long)count, MODEL_VOCAB_MAX);
     make->tokens = arena_alloc_array(arena, count, sizeof *make->tokens);
     if (make->tokens == NULL)

@@ -16,7 +16,7 @@ enum status address_read(const char *option, const char *text, struct address *o
     char *end = NULL;
     const unsigned long port = colon != NULL ? strtoul(colon + 1, &end, 10) : 0;
     if (colon == NULL || colon == text || colon[1] < '0' || colon[1] > '9' || *end != '\0' || port > UINT16_MAX) {
-        return error_set(error, STATUS_INVALID, "%s is HOST:PORT, not '%s'", option, text);
+        return error_set(error, STATUS_INVALID, "%s must be HOST:PORT, not '%s'", option, text);
     }
     size_t length = (size_t)(colon - text);
     if (host[0] == '[' && length > 2 && host[length - 1] == ']') {
@@ -24,7 +24,7 @@ enum status address_read(const char *option, const char *text, struct address *o
         length -= 2;
     }
     if (length > ADDRESS_HOST_MAX) {
-        return error_set(error, STATUS_INVALID, "%s: a host has at most %d bytes", option, ADDRESS_HOST_MAX);
+        return error_set(error, STATUS_INVALID, "%s: a host name may have at most %d bytes", option, ADDRESS_HOST_MAX);
     }
     memcpy(read.host, host, length);
     read.port = (uint16_t)port;
@@ -43,7 +43,7 @@ enum status address_resolve(const char *host, char *out, size_t out_size, struct
     }
     const int problem = getaddrinfo(host, NULL, &hints, &found);
     if (problem != 0) {
-        return error_set(error, STATUS_NOT_FOUND, "%s has no address here: %s", host, gai_strerror(problem));
+        return error_set(error, STATUS_NOT_FOUND, "%s can't be resolved: %s", host, gai_strerror(problem));
     }
     struct sockaddr_in address;
     memcpy(&address, found->ai_addr, sizeof(address));

@@ -146,7 +146,8 @@ static void has_spoken(struct loop_poll *poll)
         service_hand_over(handover->service, pid);
         handover->succeeded(handover->context);
     } else {
-        LOG_E("service", "successor_ended", "detail=%s", log_quoted("it says above why; this one serves on"));
+        LOG_E("service", "successor_ended", "detail=%s",
+              log_quoted("see the errors above; this process keeps serving"));
     }
     hang_up(handover); /* the successor takes that for an answer */
 }
@@ -222,13 +223,13 @@ static enum status succeed(struct handover *handover, struct error *error)
     struct descriptors descriptors = {.count = 1};
     int ends[2];
     if (handover->is_over || handover->fd >= 0 || handover_is_successor()) {
-        return error_set(error, STATUS_BUSY, "one is taking over already");
+        return error_set(error, STATUS_BUSY, "another process is already taking over");
     }
     if (getpid() == 1) {
-        return error_set(error, STATUS_DENIED, "the container would end with this process: restart it instead");
+        return error_set(error, STATUS_DENIED, "the container would stop with this process: restart it instead");
     }
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends) != 0) {
-        return error_set_errno(error, STATUS_IO, errno, "It can't be talked to");
+        return error_set_errno(error, STATUS_IO, errno, "The new process can't be reached");
     }
     descriptors.fds[0] = ends[1];
     uv_walk(&handover->service->loop->uv, collect, &descriptors);

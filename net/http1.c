@@ -106,7 +106,7 @@ static bool check_version(struct http1 *http1, struct bytes version)
         return refuse(http1, 400, "The request line does not end with HTTP/1.1.");
     }
     bool spoken = version.data[5] == '1' && (version.data[7] == '0' || version.data[7] == '1');
-    return spoken || refuse(http1, 505, "Only HTTP/1.1 and HTTP/1.0 are spoken here.");
+    return spoken || refuse(http1, 505, "Only HTTP/1.1 and HTTP/1.0 are supported here.");
 }
 
 /* method SP target SP version, single spaces, visible ASCII. */
@@ -127,7 +127,7 @@ static bool check_request_line(struct http1 *http1, struct bytes line)
         return refuse(http1, 414, "The request target is too long.");
     }
     if (same_word(bytes_of(line.data, method), "CONNECT")) {
-        return refuse(http1, 501, "This is no proxy: CONNECT is not supported.");
+        return refuse(http1, 501, "This is not a proxy: CONNECT is not supported.");
     }
     return check_version(http1, bytes_of(line.data + end + 1, line.length - end - 1));
 }
@@ -145,7 +145,7 @@ static bool check_field_line(struct http1 *http1, struct bytes line)
     for (size_t i = name + 1; i < line.length; i++) {
         uint8_t byte = line.data[i];
         if ((byte < ' ' && byte != '\t') || byte == 0x7f) {
-            return refuse(http1, 400, "A header value holds a control byte.");
+            return refuse(http1, 400, "A header value contains a control byte.");
         }
     }
     return true;
@@ -170,7 +170,7 @@ static bool next_line(struct http1 *http1, size_t limit, unsigned long_status, s
     }
     if (lf == NULL) {
         http1->scanned = line_end; /* a CR at the end is looked at again */
-        return length <= limit ? false : refuse(http1, long_status, "A line or the head is too long.");
+        return length <= limit ? false : refuse(http1, long_status, "A line or the header section is too long.");
     }
     *out = bytes_of(data + http1->line_begin, line_end - http1->line_begin);
     http1->scanned = end + 1;
@@ -240,7 +240,7 @@ static bool parse_head(struct http1 *http1)
         return refuse(http1, 400, http_errno_description(number));
     }
     if (parsed != http1->head.length) {
-        return refuse(http1, 400, "The head is malformed.");
+        return refuse(http1, 400, "The header section is malformed.");
     }
     http1->request.method = bytes_of(http1->head.data, token_length(buf_bytes(&http1->head)));
     return true;
@@ -295,7 +295,7 @@ static bool enter_coded_body(struct http1 *http1, const struct framing *found)
         return refuse(http1, 400, "Content-Length and Transfer-Encoding contradict each other.");
     }
     if (http1->request.version_minor == 0) {
-        return refuse(http1, 400, "HTTP/1.0 has no Transfer-Encoding.");
+        return refuse(http1, 400, "HTTP/1.0 does not allow Transfer-Encoding.");
     }
     if (found->codings > 1 || !same_word(found->coding, "chunked")) {
         return refuse(http1, 501, "The only Transfer-Encoding supported is chunked.");
@@ -309,7 +309,7 @@ static bool enter_body(struct http1 *http1)
 {
     struct framing found = find_framing(&http1->request);
     if (found.hosts > 1 || (found.hosts == 0 && http1->request.version_minor == 1)) {
-        return refuse(http1, 400, "A request has exactly one Host header.");
+        return refuse(http1, 400, "A request must have exactly one Host header.");
     }
     if (found.expects > 0 && !same_word(found.expect, "100-continue")) {
         return refuse(http1, 417, "The only expectation supported is 100-continue.");
@@ -324,7 +324,7 @@ static bool enter_body(struct http1 *http1)
         }
     } else {
         if (found.lengths > 1 || (found.lengths == 1 && !parse_length(found.length, &http1->left))) {
-            return refuse(http1, 400, "Content-Length is malformed or comes twice.");
+            return refuse(http1, 400, "Content-Length is malformed or duplicated.");
         }
         if (http1->left > http1->body_max) {
             return refuse(http1, 413, "The body is too large.");
@@ -459,7 +459,7 @@ static bool step_chunk_size(struct http1 *http1)
     /* Lines may cost as much as the data they carry, and some more: bytes that make no body are bounded. */
     http1->chunk_overhead += http1->scanned;
     if (http1->chunk_overhead > http1->received + CHUNK_LINES_BYTES_MAX) {
-        return refuse(http1, 400, "The chunks are too small for what they carry.");
+        return refuse(http1, 400, "The chunks are too small: their overhead is excessive.");
     }
     if (size > http1->body_max - http1->received) {
         return refuse(http1, 413, "The body is too large.");
@@ -583,7 +583,7 @@ enum http1_result http1_feed(struct http1 *http1, struct bytes data)
         size_t length = MIN_OF(data.length, (size_t)INPUT_BEYOND_MAX);
         buf_append(&http1->input, data.data, length);
         if (http1->input.overflow) {
-            (void)refuse(http1, 413, "Too much was sent before it was asked for.");
+            (void)refuse(http1, 413, "Too much data was sent ahead of the response.");
             break;
         }
         data = bytes_of(data.data + length, data.length - length);

@@ -96,7 +96,7 @@ static unsigned judge(struct http_request *request, size_t body_bytes_max, const
         return 414;
     }
     if (bytes_equal(request->method, BYTES_LITERAL("CONNECT"))) {
-        *text = "This is no proxy: CONNECT is not supported.";
+        *text = "This is not a proxy: CONNECT is not supported.";
         return 501;
     }
     request->expect_continue = bytes_equal(expect, BYTES_LITERAL("100-continue"));
@@ -119,7 +119,7 @@ unsigned http2_head_end(struct http2_head_draft *draft, size_t body_bytes_max, s
     if (draft->headers > HTTP_HEADERS_MAX) {
         *text = "There are too many headers.";
     } else if (draft->bytes > HTTP_HEAD_BYTES_MAX) {
-        *text = "The head is too long.";
+        *text = "The header section is too long.";
     } else {
         head = mem_alloc(sizeof(*head) + draft->text.length);
         memcpy(head->text, draft->text.data, draft->text.length); /* :method is there at least */

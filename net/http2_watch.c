@@ -23,9 +23,9 @@ const char *http2_fault_text(enum http2_fault fault)
     static const char *const texts[HTTP2_FAULTS] = {
         [HTTP2_FINE] = "",
         [HTTP2_RESETS] = "More than 100 streams were reset in 10 s.",
-        [HTTP2_CHATTER] = "More than 500 frames in 10 s asked for nothing.",
-        [HTTP2_HEAD_ENDLESS] = "A request's head goes far beyond the limits.",
-        [HTTP2_PROTOCOL] = "What came is not HTTP/2.",
+        [HTTP2_CHATTER] = "More than 500 frames in 10 s carried no request.",
+        [HTTP2_HEAD_ENDLESS] = "A request's headers far exceed the limits.",
+        [HTTP2_PROTOCOL] = "The data received is not HTTP/2.",
     };
     return texts[fault];
 }

@@ -64,8 +64,8 @@ enum status identity_check_private(const char *path, struct error *error)
     struct stat info;
     if (stat(path, &info) == 0 && !is_private(&info)) {
         return error_set(error, STATUS_DENIED,
-                         "%s can be read by others: chmod 600 it (640 if it is root's and its group the service's), or "
-                         "make new keys",
+                         "%s can be read by others: chmod 600 it (640 if root owns it and its group is the service's), "
+                         "or generate new keys",
                          path);
     }
     return STATUS_OK;
@@ -85,11 +85,10 @@ enum status identity_read(const char *path, struct identity *out, struct error *
     if (!take_name(identity.name, sizeof(identity.name), json_get(root, "name")) || public_text == NULL ||
         secret_text == NULL || crypto_z85_decode(identity.keys.public_key, public_text) != STATUS_OK ||
         crypto_z85_decode(identity.keys.secret_key, secret_text) != STATUS_OK) {
-        status =
-            error_set(error, STATUS_INVALID, "%s holds no identity: name, public and secret (Z85) are needed", path);
+        status = error_set(error, STATUS_INVALID, "%s is not a key file: it needs name, public and secret (Z85)", path);
     } else if (crypto_curve_public(public_key, identity.keys.secret_key),
                memcmp(public_key, identity.keys.public_key, CURVE_KEY_BYTES) != 0) {
-        status = error_set(error, STATUS_CORRUPT, "%s: the public key is not the secret one's", path);
+        status = error_set(error, STATUS_CORRUPT, "%s: the public key does not match the secret key", path);
     } else {
         *out = identity;
     }
@@ -101,10 +100,10 @@ enum status identity_read(const char *path, struct identity *out, struct error *
 enum status identity_create(const char *path, const char *name, struct identity *out, struct error *error)
 {
     if (name[0] == '\0' || strlen(name) > MEMBER_NAME_MAX) {
-        return error_set(error, STATUS_INVALID, "a name has 1 to %d bytes", MEMBER_NAME_MAX);
+        return error_set(error, STATUS_INVALID, "a name must have 1 to %d bytes", MEMBER_NAME_MAX);
     }
     if (file_exists(path)) {
-        return error_set(error, STATUS_EXISTS, "%s is there already", path);
+        return error_set(error, STATUS_EXISTS, "%s already exists", path);
     }
     struct identity identity = {0};
     snprintf(identity.name, sizeof(identity.name), "%s", name);
@@ -279,8 +278,8 @@ enum status members_check_self(const struct members *members, const struct ident
     if (self == NULL || (self->role == role && strcmp(self->name, identity->name) == 0)) {
         return STATUS_OK;
     }
-    return error_set(error, STATUS_DENIED, "the key of %s is %s %s's in %s, and no %s's of that name", identity->name,
-                     role_names[self->role], self->name, path, role_names[role]);
+    return error_set(error, STATUS_DENIED, "the key of %s belongs to %s %s in %s, not to a %s of that name",
+                     identity->name, role_names[self->role], self->name, path, role_names[role]);
 }
 
 const char *identity_advice(const struct identity *identity, enum member_role role, char out[IDENTITY_ADVICE_BYTES])

@@ -92,7 +92,7 @@ static void refuse(struct link_peer *peer, uint64_t id, uint64_t at)
 {
     const struct link_out_spec spec = {.kind = LINK_REFUSED, .tag = id, .at = at};
     if (link_out_send(peer, &spec) != STATUS_OK)
-        link_peer_fail(peer, STATUS_FULL, "it asks for more than it takes");
+        link_peer_fail(peer, STATUS_FULL, "it requests more data than it reads");
 }
 
 static void answer(struct link_peer *peer, struct cursor *questions)
@@ -117,7 +117,7 @@ static void answer(struct link_peer *peer, struct cursor *questions)
     if (link_out_send(peer, &spec) != STATUS_OK) {
         peer->serving--;
         link_share_read(peer->link, share);
-        link_peer_fail(peer, STATUS_FULL, "it asks for more than it takes");
+        link_peer_fail(peer, STATUS_FULL, "it requests more data than it reads");
     }
 }
 
@@ -183,7 +183,7 @@ static void ask(struct link_peer *peer)
     }
     const struct link_out_spec spec = {.kind = LINK_GET, .data = bytes_of(message, length), .copy = true};
     if (length > 0 && link_out_send(peer, &spec) != STATUS_OK)
-        link_peer_fail(peer, STATUS_CLOSED, "it can't be asked");
+        link_peer_fail(peer, STATUS_CLOSED, "the request can't be sent to it");
 }
 
 void link_ask(struct link *link)

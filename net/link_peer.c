@@ -232,7 +232,7 @@ static void watch(struct link_peer *peer)
     const uint64_t now_us = link->now_us, silence_us = link->config.silence_us, beat_us = link->config.beat_us;
     if (peer->state == LINK_PEER_GREETING) {
         if (now_us >= peer->deadline_us)
-            link_peer_fail(peer, STATUS_TIMEOUT, "no answer in time");
+            link_peer_fail(peer, STATUS_TIMEOUT, "timed out");
         else
             link_due_at(link, peer->deadline_us);
         return;
@@ -248,7 +248,7 @@ static void watch(struct link_peer *peer)
         const struct link_out_spec beat = {.kind = LINK_BEAT, .tag = link->beat_tag};
         peer->beaten_us = now_us;
         if (link_out_send(peer, &beat) != STATUS_OK)
-            link_peer_fail(peer, STATUS_CLOSED, "the connection takes nothing more");
+            link_peer_fail(peer, STATUS_CLOSED, "the connection accepts no more data");
     }
     link_due_at(link, peer->beaten_us + beat_us);
 }

@@ -126,7 +126,7 @@ void link_sends_tick(struct link_peer *peer)
     LIST_FOR_EACH (node, &peer->sends) {
         const struct link_out *out = LIST_ENTRY(node, struct link_out, node);
         if (link->now_us >= out->deadline_us) {
-            link_peer_fail(peer, STATUS_TIMEOUT, "it took nothing for %.1f s",
+            link_peer_fail(peer, STATUS_TIMEOUT, "it read nothing for %.1f s",
                            (double)(link->now_us - peer->heard_us) / 1e6);
             return;
         }

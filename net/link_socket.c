@@ -84,7 +84,7 @@ static enum status check_device(const struct link_config *config, struct error *
     if (config->devices == NULL || !interface_of(config->listen_host, name, sizeof(name)) ||
         names(config->devices, name))
         return STATUS_OK;
-    return error_set(error, STATUS_INVALID, "%s is an address of %s, and links may use %s only", config->listen_host,
+    return error_set(error, STATUS_INVALID, "%s is an address of %s, and links may only use %s", config->listen_host,
                      name, config->devices);
 }
 
@@ -332,7 +332,7 @@ static void receive(struct link_peer *peer)
         char space[80];
         const int number = errno;
         link_peer_fail(peer, count == 0 ? STATUS_CLOSED : link_socket_status(number), "the connection broke: %s",
-                       count == 0 ? "its other end has closed it" : strerror_r(number, space, sizeof(space)));
+                       count == 0 ? "the peer closed the connection" : strerror_r(number, space, sizeof(space)));
         return;
     }
     peer->heard_us = clock_mono_us();

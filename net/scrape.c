@@ -73,7 +73,7 @@ static void send_page(struct scrape_conn *conn, bool head_only)
     const struct http1_answer answer = {
         .status = 200, .content_type = "text/plain; version=0.0.4", .body = buf_bytes(&page), .head_only = head_only};
     if (page.overflow) {
-        send_text(conn, 500, "The page has become too long.\n", NULL);
+        send_text(conn, 500, "The metrics page is too large.\n", NULL);
     } else {
         send_answer(conn, &answer);
     }
@@ -88,7 +88,7 @@ static void answer_request(struct scrape_conn *conn, const struct http_request *
     path.length = query != NULL ? (size_t)(query - path.data) : path.length;
     const bool is_page = bytes_equal(path, BYTES_LITERAL("/metrics"));
     if (!is_page && !bytes_equal(path, BYTES_LITERAL("/health"))) {
-        send_text(conn, 404, "There are /metrics and /health.\n", NULL);
+        send_text(conn, 404, "Not found. Use /metrics or /health.\n", NULL);
     } else if (!head_only && !bytes_equal(request->method, BYTES_LITERAL("GET"))) {
         send_text(conn, 405, "Use GET.\n", "Allow: GET, HEAD\r\n");
     } else if (is_page) {
@@ -112,7 +112,7 @@ static void conn_received(void *context, struct bytes data)
     case HTTP1_MORE:
         break;
     case HTTP1_HEAD:
-        send_text(conn, 413, "A body is not wanted.\n", NULL);
+        send_text(conn, 413, "A request body is not allowed.\n", NULL);
         break;
     case HTTP1_REQUEST:
         conn->has_asked = true;

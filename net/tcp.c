@@ -416,9 +416,8 @@ static enum status bind_to(struct tcp_listener *listener, const struct addrinfo 
         result = uv_listen((uv_stream_t *)&listener->uv, config->backlog, connection_came);
     }
     if (result != 0) {
-        return error_set(error, result == UV_EADDRINUSE ? STATUS_BUSY : STATUS_IO,
-                         "%s port %u can't be listened on: %s.", config->host, (unsigned)config->port,
-                         uv_strerror(result));
+        return error_set(error, result == UV_EADDRINUSE ? STATUS_BUSY : STATUS_IO, "Can't listen on %s port %u: %s.",
+                         config->host, (unsigned)config->port, uv_strerror(result));
     }
     return STATUS_OK;
 }
@@ -442,7 +441,7 @@ enum status tcp_listen(struct loop *loop, const struct tcp_listen_config *config
     (void)snprintf(service, sizeof(service), "%u", (unsigned)config->port);
     int result = getaddrinfo(host, service, &hints, &addresses);
     if (result != 0) {
-        return error_set(error, STATUS_INVALID, "%s is no address to listen on: %s.", host, gai_strerror(result));
+        return error_set(error, STATUS_INVALID, "%s is not a valid listen address: %s.", host, gai_strerror(result));
     }
     struct tcp_listener *listener = mem_new(struct tcp_listener);
     listener->loop = loop;

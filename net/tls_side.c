@@ -73,7 +73,7 @@ static enum status read_certificates(const char *path, size_t count_max, bool (*
     if (status == STATUS_OK && !is_end) {
         status = error_set(error, STATUS_CORRUPT, "%s: certificate %zu is damaged: %s", path, count + 1, tls_reason());
     } else if (status == STATUS_OK && count == 0) {
-        status = error_set(error, STATUS_INVALID, "%s holds no certificate in PEM", path);
+        status = error_set(error, STATUS_INVALID, "%s contains no PEM certificate", path);
     }
     close_pem(&text, bio);
     return status;
@@ -117,10 +117,10 @@ static enum status read_key(const struct tls_files *files, SSL_CTX *context, str
     EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, no_passphrase, &is_locked);
     if (is_locked) {
         status = error_set(error, STATUS_UNSUPPORTED,
-                           "%s has a passphrase, which nobody could type at a start: openssl pkey writes one without",
+                           "%s has a passphrase, which can't be entered at startup: remove it with openssl pkey",
                            files->key);
     } else if (key == NULL) {
-        status = error_set(error, STATUS_INVALID, "%s holds no private key in PEM", files->key);
+        status = error_set(error, STATUS_INVALID, "%s contains no PEM private key", files->key);
     } else if (SSL_CTX_use_PrivateKey(context, key) != 1 || SSL_CTX_check_private_key(context) != 1) {
         status = error_set(error, STATUS_CONFLICT, "%s is not the key of the certificate in %s", files->key,
                            files->certificate);

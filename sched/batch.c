@@ -220,8 +220,7 @@ static enum status check_request(const struct batch *batch, const struct batch_r
         return error_set(error, STATUS_LIMIT, "%u prompt tokens and max_tokens %u exceed the KV pool of %llu tokens",
                          request->prompt_tokens, request->max_tokens, (unsigned long long)pool_tokens);
     if (request->ids_count > total)
-        return error_set(error, STATUS_INVALID, "%u ids are more than prompt and max_tokens together",
-                         request->ids_count);
+        return error_set(error, STATUS_INVALID, "%u ids exceed the prompt plus max_tokens", request->ids_count);
     if (request->stop_ids_count > BATCH_STOP_IDS_MAX)
         return error_set(error, STATUS_LIMIT, "%u stop ids; at most %d", request->stop_ids_count, BATCH_STOP_IDS_MAX);
     for (uint32_t i = 0; batch->config.vocab_size > 0 && i < request->ids_count; i++)
@@ -298,7 +297,7 @@ enum status batch_submit(struct batch *batch, const struct batch_request *reques
     if (status != STATUS_OK)
         return status;
     if (map_get_u64(&batch->by_handle, request->handle) != NULL)
-        return error_set(error, STATUS_EXISTS, "a stream of this name is alive");
+        return error_set(error, STATUS_EXISTS, "a stream with this name is already running");
     struct list *node = list_first(&batch->spare);
     if (node == NULL)
         return error_set(error, STATUS_FULL, "all %u streams are in use", batch->config.streams_max);

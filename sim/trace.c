@@ -17,15 +17,15 @@ enum { CELL_MAX = 64, COLUMNS_MAX = 64 };
 static enum status add(struct trace *trace, double at_s, int64_t prompt_tokens, int64_t new_tokens, struct error *error)
 {
     if (!isfinite(at_s))
-        return error_set(error, STATUS_INVALID, "the time is no number");
+        return error_set(error, STATUS_INVALID, "the time is not a number");
     if (prompt_tokens < 1 || prompt_tokens > TRACE_TOKENS_MAX)
-        return error_set(error, STATUS_INVALID, "a prompt has 1 to %d tokens, not %lld", TRACE_TOKENS_MAX,
+        return error_set(error, STATUS_INVALID, "a prompt must have 1 to %d tokens, not %lld", TRACE_TOKENS_MAX,
                          (long long)prompt_tokens);
     if (new_tokens < 0 || new_tokens > TRACE_TOKENS_MAX)
-        return error_set(error, STATUS_INVALID, "an answer has 0 to %d tokens, not %lld", TRACE_TOKENS_MAX,
+        return error_set(error, STATUS_INVALID, "a response must have 0 to %d tokens, not %lld", TRACE_TOKENS_MAX,
                          (long long)new_tokens);
     if (trace->count == TRACE_REQUESTS_MAX)
-        return error_set(error, STATUS_LIMIT, "a trace has at most %d requests", TRACE_REQUESTS_MAX);
+        return error_set(error, STATUS_LIMIT, "a trace may have at most %d requests", TRACE_REQUESTS_MAX);
     if (trace->count == trace->capacity) {
         trace->capacity = MAX_OF(2 * trace->capacity, (size_t)1024);
         trace->requests = mem_realloc_array(trace->requests, trace->capacity, sizeof(*trace->requests));
@@ -50,7 +50,7 @@ static enum status take_contents(struct trace *trace, const struct json *hashes,
     for (size_t i = 0; i < count; i++) {
         const int64_t hash = json_integer(json_at(hashes, i), -1);
         if (hash < 0 || hash > INT32_MAX)
-            return error_set(error, STATUS_INVALID, "hash_ids[%zu] is no integer from 0 to %d", i, INT32_MAX);
+            return error_set(error, STATUS_INVALID, "hash_ids[%zu] is not an integer from 0 to %d", i, INT32_MAX);
         trace->contents[trace->contents_count++] = (uint32_t)hash;
     }
     request->contents_count = (uint32_t)count;
@@ -62,7 +62,7 @@ static enum status read_json(struct trace *trace, struct bytes line, struct erro
     struct json *root = NULL;
     enum status status = json_parse(line, &root, error);
     if (status == STATUS_OK && json_kind(root) != JSON_OBJECT)
-        status = error_set(error, STATUS_INVALID, "it is no JSON object");
+        status = error_set(error, STATUS_INVALID, "not a JSON object");
     static const char *const needed[] = {"timestamp", "input_length", "output_length"};
     for (size_t i = 0; i < COUNT_OF(needed) && status == STATUS_OK; i++) {
         const struct json *value = json_get(root, needed[i]);
@@ -125,8 +125,9 @@ static enum status read_header(struct columns *columns, struct bytes line, struc
             columns->answer = i;
     }
     if (columns->time < 0 || columns->prompt < 0 || columns->answer < 0)
-        return error_set(error, STATUS_INVALID,
-                         "a trace is JSON lines, or CSV with the columns TIMESTAMP, ContextTokens and GeneratedTokens");
+        return error_set(
+            error, STATUS_INVALID,
+            "a trace must be JSON lines, or CSV with the columns TIMESTAMP, ContextTokens and GeneratedTokens");
     return STATUS_OK;
 }
 
@@ -172,11 +173,11 @@ static enum status read_row(struct trace *trace, const struct columns *columns, 
     char cell[CELL_MAX] = "";
     double at_s, prompt, answer;
     if (!cell_of(line, columns->time, cell) || !read_time(cell, &at_s))
-        return error_set(error, STATUS_INVALID, "TIMESTAMP is neither a date with its time nor a number of seconds");
+        return error_set(error, STATUS_INVALID, "TIMESTAMP is neither a date and time nor a number of seconds");
     if (!cell_of(line, columns->prompt, cell) || !read_number(cell, &prompt) || fabs(prompt) > TRACE_TOKENS_MAX)
-        return error_set(error, STATUS_INVALID, "ContextTokens is no number of tokens");
+        return error_set(error, STATUS_INVALID, "ContextTokens is not a token count");
     if (!cell_of(line, columns->answer, cell) || !read_number(cell, &answer) || fabs(answer) > TRACE_TOKENS_MAX)
-        return error_set(error, STATUS_INVALID, "GeneratedTokens is no number of tokens");
+        return error_set(error, STATUS_INVALID, "GeneratedTokens is not a token count");
     return add(trace, at_s, (int64_t)prompt, (int64_t)answer, error);
 }
 
@@ -228,7 +229,7 @@ enum status trace_read(struct trace *trace, struct bytes text, const char *name,
     if (status != STATUS_OK)
         error_prefix(error, "%s:%zu", name, number);
     else if (trace->count == 0)
-        status = error_set(error, STATUS_INVALID, "%s: it has no request", name);
+        status = error_set(error, STATUS_INVALID, "%s: it contains no requests", name);
     if (status == STATUS_OK)
         put_in_order(trace);
     else

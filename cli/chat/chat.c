@@ -77,7 +77,7 @@ static enum status converse_by_lines(struct chat *chat, struct error *error)
     size_t capacity = 0;
     ssize_t length = 0;
     if (isatty(STDIN_FILENO)) {
-        printf("Chatting with %s. /reset starts over, /quit or Ctrl-D ends, Ctrl-C stops an answer.\n", chat->model);
+        printf("Chatting with %s. /reset starts over, /quit or Ctrl-D exits, Ctrl-C stops a response.\n", chat->model);
     }
     enum status status = STATUS_OK;
     for (bool is_first = true; status == STATUS_OK && read_line(&line, &capacity, &length); is_first = false) {
@@ -145,37 +145,36 @@ enum status chat_converse(struct chat *chat, struct error *error)
 static const struct opts_entry entries[] = {
     {"dir", 0, OPTS_TEXT, offsetof(struct chat_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP},
     {"url", 0, OPTS_TEXT, offsetof(struct chat_options, url), NULL, 0, 0, NULL, "URL",
-     "a router's API, http://host:port/v1 or https:// (default: the cluster's own)"},
+     "API base URL, http://host:port/v1 or https:// (default: the local cluster's)"},
     {"key", 0, OPTS_TEXT, offsetof(struct chat_options, key), NULL, 0, 0, NULL, "KEY",
-     "the API key for --url; by default the cluster's own, if it is on that host"},
+     "API key for --url (default: the local cluster's, if the URL is on its host)"},
     {"ca", 0, OPTS_TEXT, offsetof(struct chat_options, ca), NULL, 0, 0, NULL, "FILE",
-     "trust these certificates, too (PEM), where a router's is a private one; so does $SSL_CERT_FILE"},
+     "Also trust these CA certificates (PEM), like $SSL_CERT_FILE"},
     {"model", 'm', OPTS_TEXT, offsetof(struct chat_options, model), NULL, 0, 0, NULL, "NAME",
-     "the model to ask (default: the cluster's own)"},
-    {"system", 's', OPTS_TEXT, offsetof(struct chat_options, system), NULL, 0, 0, NULL, "TEXT", "a system message"},
+     "model to use (default: the cluster's own)"},
+    {"system", 's', OPTS_TEXT, offsetof(struct chat_options, system), NULL, 0, 0, NULL, "TEXT", "System message"},
     {"temperature", 't', OPTS_REAL, offsetof(struct chat_options, temperature), "0", 0, 2, NULL, "T",
-     "0 takes the likeliest token"},
+     "Sampling temperature; 0 is greedy"},
     {"frequency-penalty", 0, OPTS_REAL, offsetof(struct chat_options, frequency_penalty), NULL, -2, 2, NULL, "X",
-     "make what the answer has already less likely, each time (default: 0.3 for the demo model at a terminal, else 0)"},
+     "Penalise tokens by how often they appear in the response (default: 0.3 for the demo model in a terminal, "
+     "otherwise 0)"},
     {"max-tokens", 'n', OPTS_INT, offsetof(struct chat_options, max_tokens), NULL, 1, 1e6, NULL, "N",
-     "longest answer (default: what the context allows)"},
+     "Maximum response length (default: what the context allows)"},
     {"seed", 0, OPTS_INT, offsetof(struct chat_options, seed), NULL, 0, 9e15, NULL, "N",
-     "the same seed repeats a sampled answer (default: another one each time)"},
+     "sampling seed, for repeatable responses (default: random)"},
 };
 
 int command_chat(int argc, char **argv)
 {
     static const struct opts opts = {
         .usage = "shoal chat [options] [PROMPT]",
-        .summary = "Chats with the cluster's model; with PROMPT, asks once and ends.",
-        .details = "Text from a pipe or a file joins PROMPT; without PROMPT, each line is a message.\n"
-                   "At a terminal, /help lists what a chat can do.\n"
+        .summary = "Chats with the cluster's model; with PROMPT, asks once and exits.",
+        .details = "Text from a pipe or a file is appended to PROMPT; without PROMPT, each line is a message.\n"
+                   "In a terminal, /help lists the chat commands.\n"
                    "\n"
-                   "Examples:\n"
-                   "  shoal chat\n"
-                   "  cat report.txt | shoal chat \"Summarise:\"\n"
-                   "\n"
-                   "Exit codes: 0 ok, 1 failed, 2 usage, 4 the router does not answer.",
+                   "Exit codes: 0 ok, 1 failed, 2 usage, 4 the router does not respond.",
+        .examples = "  shoal chat\n"
+                    "  cat report.txt | shoal chat \"Summarise:\"",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_max = 1};
@@ -200,7 +199,7 @@ int command_chat(int argc, char **argv)
     }
     exit_code = status == STATUS_OK ? EXIT_OK : command_fail("chat", status, &error);
     if (is_blank) {
-        terminal_say("shoal chat", "there is nothing to ask: PROMPT is empty; without one, a chat begins");
+        terminal_say("shoal chat", "PROMPT is empty; omit it to start a chat");
         exit_code = EXIT_USAGE;
     }
     mem_free(prompt);

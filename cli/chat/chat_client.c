@@ -145,9 +145,9 @@ static enum status refuse(const struct chat *chat, unsigned code, struct bytes b
     const enum status status = code == 401 ? STATUS_DENIED : STATUS_UNSUPPORTED;
     const bool is_elsewhere = code == 404 && strstr(chat->client.url, "/v1") == NULL;
     if (text.length > 0 && !is_elsewhere)
-        (void)error_set(error, status, "the router answered %u: %.*s", code, (int)text.length, (const char *)text.data);
+        (void)error_set(error, status, "the router returned %u: %.*s", code, (int)text.length, (const char *)text.data);
     else
-        (void)error_set(error, status, "%s answered %u; an API's address ends in /v1", chat->client.url, code);
+        (void)error_set(error, status, "%s returned %u; an API base URL ends in /v1", chat->client.url, code);
     json_free(root);
     return status;
 }
@@ -219,10 +219,11 @@ static enum status refuse_model(const struct chat *chat, struct bytes body, stru
     if (is_known)
         (void)refuse(chat, 404, body, error);
     else if (nearest.word != NULL)
-        (void)error_set(error, STATUS_NOT_FOUND, "no model %.200s is served; did you mean %s?", chat->model,
+        (void)error_set(error, STATUS_NOT_FOUND, "model %.200s is not served; did you mean %s?", chat->model,
                         nearest.word);
     else
-        (void)error_set(error, STATUS_NOT_FOUND, "no model %.200s is served, but: %s", chat->model, buf_text(&names));
+        (void)error_set(error, STATUS_NOT_FOUND, "model %.200s is not served; available: %s", chat->model,
+                        buf_text(&names));
     buf_free(&names);
     chat_models_free(models);
     mem_free(models);
@@ -476,8 +477,8 @@ static enum status exchange(struct chat *chat, struct bytes body, struct error *
         return refuse(chat, code, buf_bytes(&chat->problem), error);
     }
     if (chat->is_broken)
-        return error_set(error, STATUS_CLOSED, "the answer is not whole: %s", buf_text(&chat->problem));
-    return chat->is_done ? STATUS_OK : error_set(error, STATUS_CLOSED, "the answer ended before it was done");
+        return error_set(error, STATUS_CLOSED, "the response is incomplete: %s", buf_text(&chat->problem));
+    return chat->is_done ? STATUS_OK : error_set(error, STATUS_CLOSED, "the response ended early");
 }
 
 static void start_answer(struct chat *chat)

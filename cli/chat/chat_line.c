@@ -11,12 +11,12 @@ static const struct {
     const char *name, *usage, *help;
     enum chat_command command;
 } commands[] = {
-    {"help", "/help", "this list", CHAT_HELP},
-    {"reset", "/reset", "start over; the system message stays", CHAT_RESET},
-    {"system", "/system TEXT", "what the model is told before the chat; without TEXT, nothing", CHAT_SYSTEM},
-    {"model", "/model NAME", "go on with another model; without NAME, list them", CHAT_MODEL},
+    {"help", "/help", "show this list", CHAT_HELP},
+    {"reset", "/reset", "start over, keeping the system message", CHAT_RESET},
+    {"system", "/system TEXT", "set the system message; without TEXT, clear it", CHAT_SYSTEM},
+    {"model", "/model NAME", "switch to another model; without NAME, list the models", CHAT_MODEL},
     {"save", "/save FILE", "write the chat to a file", CHAT_SAVE},
-    {"quit", "/quit", "leave; so does Ctrl-D", CHAT_QUIT},
+    {"quit", "/quit", "exit, like Ctrl-D", CHAT_QUIT},
     /* What other chats have taught people to type. */
     {"?", NULL, NULL, CHAT_HELP},
     {"clear", NULL, NULL, CHAT_RESET},
@@ -125,9 +125,9 @@ void chat_line_help(FILE *to)
     for (size_t i = 0; i < COUNT_OF(commands); i++)
         if (commands[i].usage != NULL)
             fprintf(to, "  %-14s%s\n", commands[i].usage, commands[i].help);
-    fputs("  \"\"\"           before and after a message of several lines; a paste needs none\n"
-          "  Ctrl-C        stops an answer, or drops the line\n"
-          "  Up, Ctrl-R    earlier messages, those of earlier chats as well\n",
+    fputs("  \"\"\"           start and end a multi-line message; not needed when pasting\n"
+          "  Ctrl-C        stop a response, or clear the line\n"
+          "  Up, Ctrl-R    recall earlier messages, including those of past chats\n",
           to);
 }
 

@@ -104,11 +104,12 @@ static const char *reason_of(const struct chat *chat)
 {
     switch (chat->answer.end) {
     case CHAT_END_REPEATING:
-        return "stopped: the answer repeated itself";
+        return "stopped: the response repeated itself";
     case CHAT_END_INTERRUPTED:
         return "stopped";
     case CHAT_END_CUT:
-        return chat->options->max_tokens > 0 ? "cut at --max-tokens" : "cut: the context is full; /reset starts over";
+        return chat->options->max_tokens > 0 ? "truncated at --max-tokens"
+                                             : "truncated: the context is full; /reset starts over";
     case CHAT_END_WHOLE:
         break;
     }

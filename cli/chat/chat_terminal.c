@@ -64,9 +64,9 @@ static void change_model(struct terminal *terminal, struct bytes name)
         print_models(terminal, models);
     } else if (find_model(models, name) != NULL) {
         chat_set_model(terminal->chat, find_model(models, name));
-        printf("The chat goes on with %.*s.\n", (int)name.length, (const char *)name.data);
+        printf("Switched to %.*s.\n", (int)name.length, (const char *)name.data);
     } else {
-        printf("There is no model %.*s here, but:\n", (int)name.length, (const char *)name.data);
+        printf("There is no model %.*s here. Available:\n", (int)name.length, (const char *)name.data);
         print_models(terminal, models);
     }
     chat_models_free(models);
@@ -100,7 +100,7 @@ static void save(struct terminal *terminal, struct bytes name)
     const bool is_ours = terminal->saved != NULL && strcmp(terminal->saved, path) == 0;
     enum status status = STATUS_OK;
     if (file_exists(path) && !is_ours)
-        status = error_set(&error, STATUS_EXISTS, "%s is there already; choose another name", path);
+        status = error_set(&error, STATUS_EXISTS, "%s already exists; choose another name", path);
     if (status == STATUS_OK)
         status = file_write_atomic(path, buf_bytes(&text), 0600, &error);
     buf_free(&text);
@@ -120,7 +120,7 @@ static void explain_unknown(const struct chat_line *line)
     if (line->nearest != NULL)
         printf("; did you mean /%s?\n", line->nearest);
     else
-        puts("; /help lists what there is.");
+        puts("; /help lists the commands.");
 }
 
 static void ask(struct terminal *terminal, struct bytes question)
@@ -152,11 +152,11 @@ static bool obey(struct terminal *terminal, struct bytes text)
         break;
     case CHAT_RESET:
         chat_reset(terminal->chat);
-        puts("A new chat.");
+        puts("Started a new chat.");
         break;
     case CHAT_SYSTEM:
         chat_set_system(terminal->chat, line.text);
-        puts(line.text.length > 0 ? "The model is told so from now on." : "There is no system message now.");
+        puts(line.text.length > 0 ? "System message set." : "System message cleared.");
         break;
     case CHAT_MODEL:
         change_model(terminal, line.text);
@@ -188,7 +188,7 @@ static enum status greet(struct chat *chat, struct error *error)
     mem_free(models);
     if (status == STATUS_UNREACHABLE || status == STATUS_DENIED)
         return status;
-    printf("Chatting with %s. /help lists the commands, Ctrl-D leaves.\n\n", chat->model);
+    printf("Chatting with %s. /help lists the commands, Ctrl-D exits.\n\n", chat->model);
     return STATUS_OK;
 }
 
@@ -208,7 +208,7 @@ static void converse(struct terminal *terminal)
             const bool is_empty = text.length == 0;
             stays = !(is_empty && is_second);
             if (is_empty && stays)
-                puts("Ctrl-C once more leaves, as Ctrl-D does.");
+                puts("Press Ctrl-C again, or Ctrl-D, to exit.");
             is_second = is_empty;
             continue;
         }

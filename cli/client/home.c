@@ -65,7 +65,7 @@ enum status home_check_exists(const char *dir, struct error *error)
         return STATUS_OK;
     }
     char *up = home_command(dir, "up");
-    enum status status = error_set(error, STATUS_NOT_FOUND, "no cluster in %s: `%s` makes one", dir, up);
+    enum status status = error_set(error, STATUS_NOT_FOUND, "no cluster in %s: `%s` creates one", dir, up);
     mem_free(up);
     return status;
 }
@@ -184,7 +184,7 @@ enum status home_up_read(const char *dir, struct home_up *out, struct error *err
     }
     json_free(root);
     if (!sound) {
-        return error_set(error, STATUS_CORRUPT, "%s/up.json is damaged: remove %s and run shoal up anew", dir, dir);
+        return error_set(error, STATUS_CORRUPT, "%s/up.json is damaged: remove %s and run shoal up again", dir, dir);
     }
     *out = up;
     return STATUS_OK;

@@ -144,7 +144,7 @@ struct body_reader {
 static enum status need(struct body_reader *reader, struct error *error)
 {
     if (reader->ended) {
-        return error_set(error, STATUS_CLOSED, "the answer ended too early");
+        return error_set(error, STATUS_CLOSED, "the response ended early");
     }
     const struct http_request *request = reader->request;
     enum status status;
@@ -209,7 +209,7 @@ static enum status drop_line_end(struct body_reader *reader, struct error *error
         }
     }
     if (memcmp(reader->buffered->data, "\r\n", 2) != 0) {
-        return error_set(error, STATUS_CORRUPT, "a chunk that is longer than it said");
+        return error_set(error, STATUS_CORRUPT, "a chunk is longer than its declared size");
     }
     buf_consume(reader->buffered, 2);
     return STATUS_OK;
@@ -255,7 +255,7 @@ static enum status read_answer(struct http_socket *socket, const struct http_req
     const char *end = NULL;
     enum status status = STATUS_OK;
     while (status == STATUS_OK && end == NULL) {
-        status = buffered.length > HEAD_BYTES_MAX ? error_set(error, STATUS_CORRUPT, "a head without an end")
+        status = buffered.length > HEAD_BYTES_MAX ? error_set(error, STATUS_CORRUPT, "unterminated response headers")
                                                   : need(&reader, error);
         end = strstr(buf_text(&buffered), "\r\n\r\n");
     }
@@ -263,7 +263,7 @@ static enum status read_answer(struct http_socket *socket, const struct http_req
     if (status == STATUS_OK) {
         size_t head_length = (size_t)(end - buf_text(&buffered));
         if (!parse_head(buf_text(&buffered), head_length, &head)) {
-            status = error_set(error, STATUS_CORRUPT, "the answer is not HTTP");
+            status = error_set(error, STATUS_CORRUPT, "the response is not HTTP");
         } else {
             *code = head.code;
             buf_consume(&buffered, head_length + 4);
@@ -282,11 +282,11 @@ enum status http_exchange(const struct http_request *request, unsigned *code, st
     struct http_socket socket;
     *code = 0;
     if (!split_url(request->url, &url)) {
-        return error_set(error, STATUS_INVALID, "%s is no http:// or https:// address", request->url);
+        return error_set(error, STATUS_INVALID, "%s is not an http:// or https:// URL", request->url);
     }
     const bool has_key = request->api_key != NULL && request->api_key[0] != '\0';
     if (has_key && !is_one_word(request->api_key)) {
-        return error_set(error, STATUS_INVALID, "an API key has no blanks");
+        return error_set(error, STATUS_INVALID, "an API key can't contain spaces");
     }
     enum status status = http_socket_open(url.host, url.port, url.secure, request->trust, &socket, error);
     if (status != STATUS_OK) {
@@ -338,5 +338,5 @@ enum status http_get(const char *url, const char *api_key, const struct http_tru
                                    .received = collect};
     buf_init(body, BODY_BYTES_MAX);
     enum status status = http_exchange(&request, code, error);
-    return body->overflow ? error_set(error, STATUS_LIMIT, "the answer is too large") : status;
+    return body->overflow ? error_set(error, STATUS_LIMIT, "the response is too large") : status;
 }

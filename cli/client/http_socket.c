@@ -58,7 +58,7 @@ static enum status dial(const char *host, const char *port, bool secure, int *ou
     }
     freeaddrinfo(found);
     if (fd < 0) {
-        return error_set_errno(error, STATUS_UNREACHABLE, problem, "%s://%s:%s does not answer",
+        return error_set_errno(error, STATUS_UNREACHABLE, problem, "%s://%s:%s does not respond",
                                secure ? "https" : "http", host, port);
     }
     *out = fd;
@@ -74,7 +74,7 @@ static enum status send_raw(int fd, struct bytes data, struct error *error)
             return error_set(error, STATUS_CANCELLED, "interrupted");
         }
         if (sent < 0 && (errno == EAGAIN || errno == EWOULDBLOCK)) {
-            return error_set(error, STATUS_TIMEOUT, "the request was not taken in time");
+            return error_set(error, STATUS_TIMEOUT, "timed out sending the request");
         }
         if (sent < 0) {
             return error_set_errno(error, STATUS_CLOSED, errno, "the connection broke while sending");
@@ -95,7 +95,7 @@ static enum status receive_raw(const struct http_socket *socket, int idle_ms, st
         return error_set(error, STATUS_CANCELLED, "interrupted");
     }
     if (ready == 0) {
-        return error_set(error, STATUS_TIMEOUT, "nothing came for %d s", idle_ms / 1000);
+        return error_set(error, STATUS_TIMEOUT, "no data received for %d s", idle_ms / 1000);
     }
     ssize_t count = recv(socket->fd, chunk, sizeof(chunk), 0);
     if (count < 0) {
@@ -103,7 +103,7 @@ static enum status receive_raw(const struct http_socket *socket, int idle_ms, st
     }
     *ended = count == 0;
     buf_append(into, chunk, (size_t)count);
-    return into->overflow ? error_set(error, STATUS_LIMIT, "the answer is too large") : STATUS_OK;
+    return into->overflow ? error_set(error, STATUS_LIMIT, "the response is too large") : STATUS_OK;
 }
 
 /* ---- TLS --------------------------------------------------------------------------------------------------------- */
@@ -131,9 +131,9 @@ static enum status shake_hands(struct http_socket *socket, struct error *error)
         buf_clear(&raw);
         status = receive_raw(socket, CONNECT_MS, &raw, &ended, error);
         if (status == STATUS_OK && ended) {
-            status = error_set(error, STATUS_CLOSED, "it closed the connection before TLS was agreed on");
+            status = error_set(error, STATUS_CLOSED, "it closed the connection during the TLS handshake");
         } else if (status == STATUS_OK && bytes_starts_with(buf_bytes(&raw), BYTES_LITERAL("HTTP/"))) {
-            status = error_set(error, STATUS_INVALID, "it speaks plain HTTP: write http:// in the address");
+            status = error_set(error, STATUS_INVALID, "it uses plain HTTP: write http:// in the URL");
         } else if (status == STATUS_OK) {
             status = feed(socket, buf_bytes(&raw), &text, error);
         }
@@ -156,8 +156,8 @@ static enum status secure_it(struct http_socket *socket, const char *host, const
     status = shake_hands(socket, error);
     if (status == STATUS_DENIED) {
         const struct error cause = *error;
-        (void)error_set(error, status, "%.300s; for a private one, name it (PEM) with --ca or $SSL_CERT_FILE",
-                        cause.text);
+        (void)error_set(error, status,
+                        "%.300s; for a private CA, pass its certificate (PEM) with --ca or $SSL_CERT_FILE", cause.text);
     }
     return status;
 }

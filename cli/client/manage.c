@@ -99,7 +99,7 @@ enum status manage_propose(struct manage *manage, enum proto_opcode opcode, cons
         manage_pause(manage);
     }
     if (status == STATUS_UNREACHABLE) {
-        error_prefix(error, "it is not known whether this was done");
+        error_prefix(error, "it is not known whether the change was applied");
     }
     return status;
 }
@@ -111,9 +111,9 @@ enum status manage_confirm(struct manage *manage, const char *what_goes, struct 
         return STATUS_OK;
     }
     if (!isatty(STDIN_FILENO) || !isatty(STDERR_FILENO)) {
-        return error_set(error, STATUS_CANCELLED, "%s Nothing was done: --yes does it", what_goes);
+        return error_set(error, STATUS_CANCELLED, "%s Nothing was done: pass --yes to confirm", what_goes);
     }
-    fprintf(stderr, "%s\nGo on? [y/N] ", what_goes);
+    fprintf(stderr, "%s\nContinue? [y/N] ", what_goes);
     const uint64_t begin_us = clock_mono_us();
     if (fgets(answer, sizeof(answer), stdin) == NULL || (answer[0] != 'y' && answer[0] != 'Y')) {
         return error_set(error, STATUS_CANCELLED, "nothing was done");
@@ -181,7 +181,7 @@ enum status manage_tell_routers(struct manage *manage, struct error *error)
         const struct proto_status *answer;
         const enum status status = manage_status(manage, &answer, error);
         if (status != STATUS_OK) {
-            error_prefix(error, "done, but it is not known whether the routers have heard of it");
+            error_prefix(error, "done, but it is not known whether the routers have the change yet");
             return STATUS_TIMEOUT;
         }
         const struct untold untold = find_untold(manage, answer, index);
@@ -190,7 +190,7 @@ enum status manage_tell_routers(struct manage *manage, struct error *error)
             return STATUS_OK;
         }
         if (manage_is_late(manage) || (untold.late == 0 && waited_us >= ABSENT_US)) {
-            return error_set(error, STATUS_TIMEOUT, "done, but these routers have not heard of it yet: %s",
+            return error_set(error, STATUS_TIMEOUT, "done, but these routers have not confirmed it yet: %s",
                              untold.names);
         }
         if (!is_said && waited_us >= PROGRESS_US) {

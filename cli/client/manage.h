@@ -25,14 +25,14 @@ enum { MANAGE_TABLE, MANAGE_JSON };
 /* Rows of an option table whose struct begins with a struct manage_options. */
 #define MANAGE_DIR {"dir", 0, OPTS_TEXT, offsetof(struct manage_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP}
 #define MANAGE_OUTPUT {"output", 'o', OPTS_CHOICE, offsetof(struct manage_options, output), "table", 0, 0, "table|json", \
-                       "FORMAT", "how to print"}
+                       "FORMAT", "Output format"}
 #define MANAGE_TIMEOUT(seconds, help) \
     {"timeout", 0, OPTS_REAL, offsetof(struct manage_options, timeout_s), seconds, 0.1, 3600, NULL, "SECONDS", help}
-#define MANAGE_ASK_TIMEOUT MANAGE_TIMEOUT("3", "how long to wait for a leading coordinator")
-#define MANAGE_DO_TIMEOUT MANAGE_TIMEOUT("10", "how long to wait until the coordinators have agreed on it")
-#define MANAGE_TOLD_TIMEOUT MANAGE_TIMEOUT("10", "how long to wait until every router knows of it")
+#define MANAGE_ASK_TIMEOUT MANAGE_TIMEOUT("3", "How long to wait for a leader")
+#define MANAGE_DO_TIMEOUT MANAGE_TIMEOUT("10", "How long to wait for the change to be committed")
+#define MANAGE_TOLD_TIMEOUT MANAGE_TIMEOUT("10", "How long to wait until every router has the change")
 #define MANAGE_YES {"yes", 'y', OPTS_FLAG, offsetof(struct manage_options, yes), NULL, 0, 0, NULL, NULL, \
-                    "do it without a question, also where nobody can answer one"}
+                    "Skip confirmation"}
 /* clang-format on */
 
 struct manage {

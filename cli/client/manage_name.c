@@ -7,12 +7,12 @@ enum status manage_check_name(const char *what, const char *name, size_t length_
 {
     const size_t length = strlen(name);
     if (length == 0 || length > length_max) {
-        return error_set(error, STATUS_INVALID, "the name of a %s has 1 to %zu bytes, not %zu", what, length_max,
+        return error_set(error, STATUS_INVALID, "a %s name must have 1 to %zu bytes, not %zu", what, length_max,
                          length);
     }
     for (size_t i = 0; i < length; i++) {
         if ((unsigned char)name[i] <= ' ' || name[i] == ',' || name[i] == 0x7f) {
-            return error_set(error, STATUS_INVALID, "the name of a %s has no blanks, commas or control characters: %s",
+            return error_set(error, STATUS_INVALID, "a %s name can't contain spaces, commas or control characters: %s",
                              what, name);
         }
     }

@@ -416,7 +416,7 @@ static enum status ask(struct operator_channel *channel, enum proto_opcode opcod
     }
     if (!channel->answered) {
         const bool is_known = channel->helps != NULL;
-        return error_set(error, STATUS_UNREACHABLE, "no leading coordinator answered within %.1f s%s%s%s",
+        return error_set(error, STATUS_UNREACHABLE, "no leader responded within %.1f s%s%s%s",
                          (double)timeout_ms / 1000, is_known ? ": `" : "", is_known ? channel->helps : "",
                          is_known ? "` may say why" : "");
     }
@@ -454,7 +454,7 @@ static enum status explain_silence(struct operator_channel *channel, enum status
         return status;
     }
     return error_set(error, STATUS_UNSUPPORTED,
-                     "the coordinators that run are of an older release, which can't tell what %s: restart the cluster "
+                     "the running coordinators are from an older release, which can't report %s: restart the cluster "
                      "with this one (shoal down, then shoal up)",
                      unknown);
 }
@@ -467,7 +467,7 @@ enum status operator_wanted(struct operator_channel *channel, uint64_t timeout_m
     if (status == STATUS_OK) {
         *out = &channel->answer.any.wanted;
     }
-    return explain_silence(channel, status, "is wanted", error);
+    return explain_silence(channel, status, "the desired state", error);
 }
 
 enum status operator_fleet(struct operator_channel *channel, bool with_history, uint64_t timeout_ms,
@@ -478,7 +478,7 @@ enum status operator_fleet(struct operator_channel *channel, bool with_history, 
     if (status == STATUS_OK) {
         *out = &channel->answer.any.fleet;
     }
-    return explain_silence(channel, status, "is wanted", error);
+    return explain_silence(channel, status, "the desired state", error);
 }
 
 enum status operator_usage(struct operator_channel *channel, const struct proto_usage_ask *asked, uint64_t timeout_ms,
@@ -490,7 +490,7 @@ enum status operator_usage(struct operator_channel *channel, const struct proto_
     if (status == STATUS_OK) {
         *out = &channel->answer.any.usage;
     }
-    return explain_silence(channel, status, "was used", error);
+    return explain_silence(channel, status, "token usage", error);
 }
 
 enum status operator_budgets(struct operator_channel *channel, const char *owner, uint64_t timeout_ms,
@@ -501,7 +501,7 @@ enum status operator_budgets(struct operator_channel *channel, const char *owner
     if (status == STATUS_OK) {
         *out = &channel->answer.any.budgets;
     }
-    return explain_silence(channel, status, "is left of budgets", error);
+    return explain_silence(channel, status, "remaining budgets", error);
 }
 
 enum status operator_roster(struct operator_channel *channel, uint64_t timeout_ms, const struct proto_members **out,
@@ -512,7 +512,7 @@ enum status operator_roster(struct operator_channel *channel, uint64_t timeout_m
     if (status == STATUS_OK) {
         *out = &channel->answer.any.members;
     }
-    return explain_silence(channel, status, "belongs to the cluster", error);
+    return explain_silence(channel, status, "cluster members", error);
 }
 
 enum status operator_backup(struct operator_channel *channel, const struct proto_backup_ask *asked, uint64_t timeout_ms,
@@ -524,7 +524,7 @@ enum status operator_backup(struct operator_channel *channel, const struct proto
     if (status == STATUS_OK) {
         *out = &channel->answer.any.backup;
     }
-    return explain_silence(channel, status, "their state is", error);
+    return explain_silence(channel, status, "their state", error);
 }
 
 enum status operator_usage_file(struct operator_channel *channel, const struct proto_usage_file_ask *asked,

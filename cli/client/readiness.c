@@ -67,8 +67,8 @@ enum status readiness_judge(const struct readiness *state, const struct readines
     if ((only_pending && is_final) || failing_us >= FAILING_MAX_US || wanted->is_late) {
         const bool has_unfit = state->ready == 0 && state->unfit[0] != '\0';
         return error_set(error, wanted->is_late ? STATUS_TIMEOUT : STATUS_LIMIT,
-                         "only %" PRIu64 " of %" PRIu64 " replicas got ready%s%s%s%s", state->ready, wanted->replicas,
-                         state->reason[0] != '\0' ? ": " : "", state->reason, has_unfit ? "; " : "",
+                         "only %" PRIu64 " of %" PRIu64 " replicas became ready%s%s%s%s", state->ready,
+                         wanted->replicas, state->reason[0] != '\0' ? ": " : "", state->reason, has_unfit ? "; " : "",
                          has_unfit ? state->unfit : "");
     }
     return STATUS_AGAIN;

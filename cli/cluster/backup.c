@@ -68,7 +68,7 @@ static enum status add_state(struct making *making, struct error *error)
         }
         if (part->index == 0) {
             return error_set(error, STATUS_CONFLICT,
-                             "another backup has begun meanwhile, or another coordinator leads: make it again");
+                             "another backup has started, or the leader has changed: try again");
         }
         for (size_t i = 0; ask.index == 0 && i < part->files_count && i < FILES_MAX; i++) {
             making->files[making->files_count++] =
@@ -99,8 +99,7 @@ static enum status add_file(struct making *making, const struct part *file, bool
         part.data.length = MIN_OF(part.data.length, (size_t)(file->bytes - ask.offset)); /* it may have grown since */
         if (part.data.length == 0) {
             if (manage_is_late(making->manage)) {
-                return error_set(error, STATUS_UNREACHABLE,
-                                 "the leading coordinator has not checked its usage files yet");
+                return error_set(error, STATUS_UNREACHABLE, "the leader has not verified its usage files yet");
             }
             manage_pause(making->manage);
             continue;
@@ -121,7 +120,7 @@ static enum status make(struct manage *manage, struct error *error)
     struct making making = {.manage = manage, .files = mem_new_array(struct part, FILES_MAX)};
     enum status status = crypto_z85_decode(recipient, options->recipient);
     if (status != STATUS_OK) {
-        (void)error_set(error, status, "--for is a public key, as `shoal identity FILE` prints it");
+        (void)error_set(error, status, "--for must be a public key, as printed by `shoal identity FILE`");
     } else {
         status = backup_create(manage->words[0], recipient, &making.file, error);
     }
@@ -133,7 +132,7 @@ static enum status make(struct manage *manage, struct error *error)
     }
     if (status == STATUS_OK) {
         char size[32];
-        fprintf(stderr, "%s has the state of index %llu and %zu usage files, %s\n", manage->words[0],
+        fprintf(stderr, "%s has the state at index %llu and %zu usage files, %s\n", manage->words[0],
                 (unsigned long long)making.index, making.files_count, amounts_bytes(making.bytes, size));
     }
     backup_close(making.file);
@@ -192,7 +191,7 @@ static enum status look_at(const char *path, const char *key_path, struct seen *
     }
     if (status == STATUS_OK &&
         (seen->index == 0 || seen->state_bytes != seen->state_total || seen->usage_bytes != seen->usage_total)) {
-        status = error_set(error, STATUS_CORRUPT, "%s lacks a part of the state", path);
+        status = error_set(error, STATUS_CORRUPT, "%s is missing part of the state", path);
     }
     backup_close(file);
     buf_free(&frame);
@@ -203,7 +202,7 @@ static enum status look_at(const char *path, const char *key_path, struct seen *
 static void tell(const char *path, const struct seen *seen)
 {
     char when[TIMES_BYTES], size[32];
-    printf("%s is whole: index %llu of %s, %s\n", path, (unsigned long long)seen->index,
+    printf("%s is intact: index %llu from %s, %s\n", path, (unsigned long long)seen->index,
            times_write(seen->wall_s, when), amounts_bytes(seen->state_bytes + seen->usage_bytes, size));
 }
 
@@ -211,20 +210,22 @@ int command_backup(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"for", 0, OPTS_TEXT, offsetof(struct backup_options, recipient), NULL, 0, 0, NULL, "KEY",
-         "the public key of who shall be able to read it; `shoal identity FILE --name backup` makes a pair"},
+         "Public key to encrypt the backup for; `shoal identity FILE --name backup` creates a key pair"},
         {"verify", 0, OPTS_FLAG, offsetof(struct backup_options, verify), NULL, 0, 0, NULL, NULL,
-         "make none, but read all of FILE, with --key"},
+         "Verify FILE with --key instead of creating a backup"},
         {"key", 0, OPTS_TEXT, offsetof(struct backup_options, key), NULL, 0, 0, NULL, "FILE",
-         "the key file whose public half it was made for"},
+         "Key file that the backup was encrypted for"},
         MANAGE_DIR,
-        MANAGE_TIMEOUT("60", "how long it may take"),
+        MANAGE_TIMEOUT("60", "Time limit"),
     };
     static const struct opts opts = {
         .usage = "shoal backup FILE --for KEY [options]\n       shoal backup FILE --verify --key FILE",
-        .summary = "Writes all that the coordinators know into a file that only the holder of a key can read.",
-        .details = "That is: models, tenants, keys, budgets, members, and what was used. Serving goes on.\n"
-                   "`shoal restore` brings it back.\n"
+        .summary = "Saves the cluster's state to an encrypted backup file.",
+        .details = "The backup holds models, tenants, keys, budgets, members and usage. Serving is not interrupted.\n"
+                   "`shoal restore` restores it.\n"
                    "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal backup fleet.backup --for \"$PUBLIC_KEY\"\n"
+                    "  shoal backup fleet.backup --verify --key backup.key",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
@@ -237,7 +238,9 @@ int command_backup(int argc, char **argv)
         return exit_code;
     }
     if (options.verify ? options.key == NULL : options.recipient == NULL) {
-        (void)error_set(&error, STATUS_INVALID, options.verify ? "--verify needs --key" : "--for says for whom");
+        (void)error_set(&error, STATUS_INVALID,
+                        options.verify ? "--verify needs --key"
+                                       : "--for KEY is required: the public key to encrypt the backup for");
         exit_code = command_fail("backup", STATUS_INVALID, &error);
         return exit_code;
     }
@@ -277,9 +280,9 @@ static enum status restore_one(const struct manage *manage, const char *name, co
                            NULL};
     int pid, ended = -1;
     const bool started = posix_spawn(&pid, program, NULL, NULL, words, environ) == 0 && waitpid(pid, &ended, 0) == pid;
-    const enum status status = started && ended == 0
-                                   ? STATUS_OK
-                                   : error_set(error, STATUS_IO, "%s did not take it; its last line says why", name);
+    const enum status status =
+        started && ended == 0 ? STATUS_OK
+                              : error_set(error, STATUS_IO, "%s rejected the backup; its last line says why", name);
     mem_free(program);
     mem_free(identity);
     mem_free(members);
@@ -313,7 +316,7 @@ static enum status set_aside(const char *dir, const char *name, const char *asid
     const enum status status =
         !file_exists(state) || rename(state, aside) == 0
             ? STATUS_OK
-            : error_set(error, STATUS_IO, "%s can't be set aside as %s: %s", state, aside, strerror(errno));
+            : error_set(error, STATUS_IO, "can't move %s aside to %s: %s", state, aside, strerror(errno));
     mem_free(state);
     return status;
 }
@@ -325,7 +328,7 @@ static enum status restore(struct manage *manage, const char *key, struct error 
     char when[TIMES_BYTES], what[256];
     enum status status = home_check_exists(manage->dir, error);
     if (status == STATUS_OK && home_supervisor(manage->dir) != 0) {
-        status = error_set(error, STATUS_BUSY, "the cluster runs: `shoal down` stops it");
+        status = error_set(error, STATUS_BUSY, "the cluster is running: stop it with `shoal down`");
     }
     if (status == STATUS_OK) {
         status = home_up_read(manage->dir, &up, error);
@@ -336,7 +339,7 @@ static enum status restore(struct manage *manage, const char *key, struct error 
     if (status != STATUS_OK) {
         return status;
     }
-    (void)snprintf(what, sizeof(what), "What changed since %s is lost.", times_write(seen.wall_s, when));
+    (void)snprintf(what, sizeof(what), "Changes made since %s will be lost.", times_write(seen.wall_s, when));
     status = manage_confirm(manage, what, error);
     uint64_t time_s = clock_wall_us() / 1000000;
     while (is_time_taken(manage->dir, up.coordinators, time_s)) {
@@ -353,7 +356,7 @@ static enum status restore(struct manage *manage, const char *key, struct error 
     }
     if (status == STATUS_OK) {
         char *command = home_command(manage->dir, "up");
-        fprintf(stderr, "restored the state of %s; `%s` goes on from there\n", when, command);
+        fprintf(stderr, "restored the state from %s; `%s` starts the cluster with it\n", when, command);
         mem_free(command);
     }
     return status;
@@ -363,15 +366,17 @@ int command_restore(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"key", 0, OPTS_TEXT, offsetof(struct backup_options, key), NULL, 0, 0, NULL, "FILE",
-         "the key file whose public half the backup was made for; needed"},
+         "Key file that the backup was encrypted for (required)"},
         MANAGE_DIR,
         MANAGE_YES,
     };
     static const struct opts opts = {
         .usage = "shoal restore FILE --key FILE [options]",
-        .summary = "Gives a stopped cluster of `shoal up` the state that a backup has.",
-        .details = "What its coordinators had is set aside beside it. Under systemd each coordinator takes a backup\n"
-                   "by itself: shoal-coordinator --restore.",
+        .summary = "Restores a stopped `shoal up` cluster from a backup.",
+        .details =
+            "The coordinators' previous state is moved aside, not deleted. Under systemd, restore each coordinator\n"
+            "with shoal-coordinator --restore instead.",
+        .examples = "  shoal restore fleet.backup --key backup.key",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
@@ -384,8 +389,10 @@ int command_restore(int argc, char **argv)
         return exit_code;
     }
     manage.dir = home_folder(options.manage.dir);
-    const enum status status = options.key != NULL ? restore(&manage, options.key, &error)
-                                                   : error_set(&error, STATUS_INVALID, "--key says who can read it");
+    const enum status status =
+        options.key != NULL ? restore(&manage, options.key, &error)
+                            : error_set(&error, STATUS_INVALID,
+                                        "--key FILE is required: the key file that the backup was encrypted for");
     mem_free(manage.dir);
     return status == STATUS_OK ? EXIT_OK : command_fail("restore", status, &error);
 }

@@ -83,8 +83,10 @@ static int coordinator_ls(int argc, char **argv)
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
     static const struct opts opts = {
         .usage = "shoal coordinator ls [options]",
-        .summary = "Lists the coordinators: where they are, and whether they vote.",
-        .details = "ROLE: awaited: it has not started yet; joins: it gets the log; votes: it counts for a majority.",
+        .summary = "Lists the coordinators, their addresses and their Raft roles.",
+        .details =
+            "ROLE is awaited (not started yet), joins (catching up on the log) or votes (counts towards the quorum).",
+        .examples = "  shoal coordinator ls",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     struct manage_options options = {0};
@@ -101,7 +103,7 @@ static enum status add(struct manage *manage, struct error *error)
                                                       .endpoint = bytes_of_text(options->url)};
     const enum status status = manage_propose(manage, PROTO_CMD_COORDINATOR_PUT, &command, error);
     if (status == STATUS_OK) {
-        fprintf(stderr, "%s is awaited: start its shoal-coordinator, with the others' members.json\n", options->name);
+        fprintf(stderr, "%s is awaited: start its shoal-coordinator with the cluster's members.json\n", options->name);
     }
     return status;
 }
@@ -110,12 +112,12 @@ static enum status check_add(struct coordinator_options *options, struct error *
 {
     struct address address;
     if (options->name == NULL || options->key == NULL || options->endpoint == NULL) {
-        return error_set(error, STATUS_INVALID, "--name, --key and --endpoint are all needed");
+        return error_set(error, STATUS_INVALID, "--name, --key and --endpoint are all required");
     }
     if (crypto_z85_decode(options->public_key, options->key) != STATUS_OK) {
         return error_set(
             error, STATUS_INVALID,
-            "--key wants the 40 characters of a public key, as `shoal identity FILE` prints it: quote them");
+            "--key must be the 40 characters of a public key, as printed by `shoal identity FILE`: quote them");
     }
     const enum status status = address_read("--endpoint", options->endpoint, &address, error);
     snprintf(options->url, sizeof(options->url), "tcp://%s", options->endpoint);
@@ -126,19 +128,20 @@ static int coordinator_add(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"name", 0, OPTS_TEXT, offsetof(struct coordinator_options, name), NULL, 0, 0, NULL, "NAME",
-         "as its key file has it, such as c4; needed, as the next two"},
+         "Name in its key file, such as c4 (required)"},
         {"key", 0, OPTS_TEXT, offsetof(struct coordinator_options, key), NULL, 0, 0, NULL, "KEY",
-         "its public key, which `shoal identity` prints"},
+         "Its public key, as printed by `shoal identity` (required)"},
         {"endpoint", 0, OPTS_TEXT, offsetof(struct coordinator_options, endpoint), NULL, 0, 0, NULL, "HOST:PORT",
-         "where everybody else reaches it"},
+         "Address at which other members reach it (required)"},
         MANAGE_DIR,
         MANAGE_DO_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal coordinator add --name NAME --key KEY --endpoint HOST:PORT [options]",
-        .summary = "Lets a coordinator in whose key file is made already. Nothing restarts.",
-        .details = "`shoal token create --role coordinator` needs no key beforehand: the new host makes it.\n"
+        .summary = "Adds a coordinator whose key file already exists. Nothing restarts.",
+        .details = "To let the new host generate its own key instead, use `shoal token create --role coordinator`.\n"
                    "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal coordinator add --name c4 --key \"$KEY\" --endpoint 10.0.0.4:7401",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     struct coordinator_options options = {0};
@@ -183,11 +186,10 @@ static enum status wait_until_gone(struct manage *manage, const char *name, stru
             return STATUS_OK;
         }
         if (manage_is_late(manage)) {
-            return error_set(
-                error, STATUS_TIMEOUT,
-                "%s is removed, but the log still counts it as a voter: leave it running, and look at `shoal "
-                "coordinator ls`",
-                name);
+            return error_set(error, STATUS_TIMEOUT,
+                             "%s is removed, but Raft still counts it as a voter: leave it running, and check `shoal "
+                             "coordinator ls`",
+                             name);
         }
         manage_pause(manage);
     }
@@ -203,7 +205,7 @@ static enum status remove_one(struct manage *manage, struct error *error)
         return status;
     }
     snprintf(what_goes, sizeof(what_goes),
-             "%s is no coordinator any more: %zu are left. Its key and its log are never used again.", name,
+             "%s will no longer be a coordinator: %zu will be left. Its key and its log can never be used again.", name,
              members->coordinators_count - 1);
     const struct proto_cmd_coordinator_remove command = {.name = bytes_of_text(name)};
     status = manage_confirm(manage, what_goes, error);
@@ -221,9 +223,10 @@ static int coordinator_remove(int argc, char **argv)
     static const struct opts_entry entries[] = {MANAGE_YES, MANAGE_DIR, MANAGE_DO_TIMEOUT};
     static const struct opts opts = {
         .usage = "shoal coordinator remove [options] NAME",
-        .summary = "Takes a coordinator out: one that is lost, or whose host is needed elsewhere.",
-        .details = "One that leads hands on first. Refused where no majority of the others could be heard.\n"
+        .summary = "Removes a coordinator that is lost or no longer needed.",
+        .details = "A leader transfers leadership first. Refused if the remaining coordinators would have no quorum.\n"
                    "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal coordinator remove c3",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
@@ -261,13 +264,14 @@ static enum status transfer(struct manage *manage, struct error *error)
     const char *asked = manage->words_count > 0 ? manage->words[0] : NULL;
     const struct proto_view_coordinator *next = next_leader(members, asked);
     if (next == NULL) {
-        return error_set(error, STATUS_CONFLICT, "%s lead now: `shoal coordinator ls` says who votes and is there",
+        return error_set(error, STATUS_CONFLICT,
+                         "%s take over as leader now: `shoal coordinator ls` shows the reachable voters",
                          asked != NULL ? "it can't" : "no other coordinator can");
     }
     snprintf(name, sizeof(name), "%.*s", (int)next->name.length, (const char *)next->name.data);
     status = operator_hand_on(manage->channel, name, manage_ms_left(manage), error);
     if (status == STATUS_OK) {
-        fprintf(stderr, "%s leads\n", name);
+        fprintf(stderr, "%s is the leader\n", name);
     }
     return status;
 }
@@ -277,9 +281,9 @@ static int coordinator_transfer(int argc, char **argv)
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_DO_TIMEOUT};
     static const struct opts opts = {
         .usage = "shoal coordinator transfer [options] [NAME]",
-        .summary = "Lets another coordinator lead, at once and in order: before the leader's host is restarted.",
-        .details = "Without NAME: one of the others that can.\n"
-                   "\n" COMMAND_EXIT_CODES,
+        .summary = "Transfers leadership to another coordinator, for example before the leader's host is restarted.",
+        .details = "Without NAME, any eligible coordinator is chosen.\n\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal coordinator transfer c2",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_max = 1};
@@ -288,9 +292,9 @@ static int coordinator_transfer(int argc, char **argv)
 }
 
 const struct command coordinator_commands[] = {
-    {"ls", "list them, and whether they vote", coordinator_ls},
-    {"add", "let one in whose key is known", coordinator_add},
-    {"remove", "take one out", coordinator_remove},
-    {"transfer", "let another one lead", coordinator_transfer},
+    {"ls", "List coordinators and their Raft roles", coordinator_ls},
+    {"add", "Add a coordinator by its public key", coordinator_add},
+    {"remove", "Remove a coordinator", coordinator_remove},
+    {"transfer", "Transfer leadership", coordinator_transfer},
     {NULL, NULL, NULL},
 };

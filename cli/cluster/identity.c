@@ -38,14 +38,15 @@ int command_identity(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"name", 0, OPTS_TEXT, offsetof(struct identity_options, name), NULL, 0, 0, NULL, "NAME",
-         "whose key it is, such as n3; needed where the file is not there yet"},
+         "Name for the key, such as n3; required if FILE does not exist yet"},
         MANAGE_OUTPUT,
     };
     static const struct opts opts = {
         .usage = "shoal identity [options] FILE",
-        .summary = "Makes a program's key pair, if FILE is not there, and prints its name and public key.",
-        .details = "The secret half never leaves the file, which only its owner can read. The public one goes into the "
-                   "cluster's members.",
+        .summary = "Generates a key pair, unless FILE exists, and prints its name and public key.",
+        .details = "The secret key never leaves the file, which only its owner can read. Use the public key to add the "
+                   "program as a cluster member.",
+        .examples = "  shoal identity --name n3 worker.key",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,

@@ -78,8 +78,9 @@ static enum status check_endpoint(struct join *join, struct error *error)
     const bool is_coordinator = join->ticket.role == PROTO_MEMBER_COORDINATOR;
     if (is_coordinator != (asked != NULL)) {
         return error_set(error, STATUS_INVALID,
-                         is_coordinator ? "a coordinator needs --endpoint HOST:PORT, where everybody else reaches it"
-                                        : "--endpoint is for coordinators, and this token is for another role");
+                         is_coordinator
+                             ? "a coordinator needs --endpoint HOST:PORT, the address at which other members reach it"
+                             : "--endpoint is only for coordinators, and this token is for another role");
     }
     if (asked == NULL) {
         return STATUS_OK;
@@ -122,7 +123,7 @@ static enum status take_coordinators(struct join *join, struct error *error)
         snprintf(to->key_text, sizeof(to->key_text), "%.*s", (int)from->key.length, (const char *)from->key.data);
         to->raft_id = from->raft_id;
         if (crypto_z85_decode(to->public_key, to->key_text) != STATUS_OK) {
-            return error_set(error, STATUS_INVALID, "the token has no key of coordinator %s", to->name);
+            return error_set(error, STATUS_INVALID, "the token has no key for coordinator %s", to->name);
         }
     }
     return STATUS_OK;
@@ -138,9 +139,10 @@ static enum status check_members_file(const struct join *join, struct error *err
     enum status status = members_read(join->members_path, &there, error);
     if (status == STATUS_OK) {
         if (memcmp(there.cluster_id, join->members.cluster_id, sizeof(there.cluster_id)) != 0) {
-            status = error_set(error, STATUS_EXISTS,
-                               "%s is another cluster's: remove it if this host has left that, or say --out FOLDER",
-                               join->members_path);
+            status = error_set(
+                error, STATUS_EXISTS,
+                "%s belongs to another cluster: remove it if this host has left that cluster, or pass --out FOLDER",
+                join->members_path);
         }
         members_free(&there);
     }
@@ -167,10 +169,10 @@ static enum status ask_coordinators(struct join *join, const struct identity *id
     }
     crypto_wipe(&token, sizeof(token));
     if (status == STATUS_DENIED && strstr(error->text, "refuse the key") != NULL) {
-        return error_set(error, status, "the coordinators do not know this token: it was taken back, or is long over");
+        return error_set(error, status, "the coordinators do not know this token: it was revoked, or expired long ago");
     }
     if (status == STATUS_UNREACHABLE) {
-        error_prefix(error, "%s (give the same command again)", join->members.list[0].endpoint);
+        error_prefix(error, "%s (run the same command again)", join->members.list[0].endpoint);
     }
     return status;
 }
@@ -209,7 +211,7 @@ static void say_next_step(const struct join *join)
         snprintf(conf, sizeof(conf), SYSTEM_FOLDER "/%s.conf", program + strlen("shoal-"));
         buf_printf(&line, "systemctl enable --now %s", program);
         if (!file_exists(conf)) {
-            printf("%s is missing: there is one to begin with in /usr/share/doc/shoal/examples\n", conf);
+            printf("%s is missing: there is a sample in /usr/share/doc/shoal/examples\n", conf);
         }
     } else {
         char *state = file_join(join->home != NULL ? join->home : join->folder, join->name);
@@ -240,7 +242,7 @@ static enum status run(const struct join_options *options, const char *text, str
         status = join_cluster(&join, error);
     }
     if (status == STATUS_OK) {
-        printf("%s %s belongs to the cluster; its key is in %s\n", member_role_name((enum member_role)join.ticket.role),
+        printf("%s %s has joined the cluster; its key is in %s\n", member_role_name((enum member_role)join.ticket.role),
                join.name, join.key_path);
         say_next_step(&join);
     }
@@ -259,22 +261,22 @@ int command_join(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"name", 0, OPTS_TEXT, offsetof(struct join_options, name), NULL, 0, 0, NULL, "NAME",
-         "what the cluster calls it (default: as the token says, else the host's name)"},
+         "Member name (default: the name in the token, otherwise the host name)"},
         {"out", 0, OPTS_TEXT, offsetof(struct join_options, out), NULL, 0, 0, NULL, "FOLDER",
-         "gets the key file and members.json (default: " SYSTEM_FOLDER
-         " for root, else the state folder's keys); of an "
-         "operator: the state folder"},
+         "Folder for the key file and members.json (default: " SYSTEM_FOLDER
+         " for root, otherwise keys in the state folder); for an operator, the state folder"},
         {"endpoint", 0, OPTS_TEXT, offsetof(struct join_options, endpoint), NULL, 0, 0, NULL, "HOST:PORT",
-         "of a coordinator: where everybody else reaches it"},
+         "For a coordinator: address at which other members reach it"},
         {"timeout", 0, OPTS_REAL, offsetof(struct join_options, timeout_s), "20", 0.1, 3600, NULL, "SECONDS",
-         "how long to wait for a leading coordinator"},
+         "How long to wait for a leader"},
     };
     static const struct opts opts = {
         .usage = "shoal join [options] TOKEN",
-        .summary = "Makes this host a node, a router, an operator or a coordinator of a cluster, by a token of `shoal "
+        .summary = "Joins this host to a cluster as a node, router, operator or coordinator, with a token from `shoal "
                    "token create`.",
-        .details = "With - for TOKEN it is read from standard input, and appears in no list of processes.\n"
-                   "Exit codes: 0 joined, 1 refused, 2 usage, 4 no coordinator answered.",
+        .details = "If TOKEN is -, it is read from standard input, which keeps it out of the process list.\n"
+                   "Exit codes: 0 joined, 1 refused, 2 usage, 4 no coordinator responded.",
+        .examples = "  shoal join - < token.txt",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,

@@ -11,7 +11,7 @@ enum status key_file_take(const char *path, const char *name, struct identity *o
 {
     *is_made = !file_exists(path);
     if (*is_made && name == NULL) {
-        return error_set(error, STATUS_INVALID, "there is no %s yet: --name says whose key to make", path);
+        return error_set(error, STATUS_INVALID, "%s does not exist yet: pass --name to create a key", path);
     }
     if (*is_made) {
         const char *slash = strrchr(path, '/');
@@ -25,7 +25,7 @@ enum status key_file_take(const char *path, const char *name, struct identity *o
     }
     const enum status status = identity_read(path, out, error);
     if (status == STATUS_OK && name != NULL && strcmp(out->name, name) != 0) {
-        return error_set(error, STATUS_EXISTS, "%s is there already, and is the key of %s, not %s", path, out->name,
+        return error_set(error, STATUS_EXISTS, "%s already exists, and is the key of %s, not %s", path, out->name,
                          name);
     }
     return status;

@@ -58,7 +58,7 @@ static void add_row(struct list *list, const char *role, struct bytes name, stru
     char name_text[NAME_BYTES], key_text[CURVE_TEXT_BYTES];
     snprintf(name_text, sizeof(name_text), "%s/%.*s", role, (int)name.length, (const char *)name.data);
     snprintf(key_text, sizeof(key_text), "%.*s", (int)key.length, (const char *)key.data);
-    const char *const cells[] = {name_text, key_text, is_rotated ? "and its former one" : ""};
+    const char *const cells[] = {name_text, key_text, is_rotated ? "and its previous key" : ""};
     table_add(list->table, cells);
 }
 
@@ -107,8 +107,9 @@ static int member_ls(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
     static const struct opts opts = {.usage = "shoal member ls [options]",
-                                     .summary = "Lists who belongs to the cluster, with their public keys.",
-                                     .details = "`shoal status` says who of them is there.",
+                                     .summary = "Lists the cluster's members and their public keys.",
+                                     .details = "`shoal status` shows which of them are up.",
+                                     .examples = "  shoal member ls",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct manage_options options = {0};
@@ -135,19 +136,20 @@ static int member_add(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"role", 0, OPTS_CHOICE, offsetof(struct member_options, role), NULL, 0, 0, role_choices, "ROLE",
-         "what it may do; needed, as the next two"},
+         "Role of the member (required)"},
         {"name", 0, OPTS_TEXT, offsetof(struct member_options, name), NULL, 0, 0, NULL, "NAME",
-         "as its key file has it, such as n3"},
+         "Name in its key file, such as n3 (required)"},
         {"key", 0, OPTS_TEXT, offsetof(struct member_options, key), NULL, 0, 0, NULL, "KEY",
-         "its public key, which `shoal identity` prints"},
+         "Its public key, as printed by `shoal identity` (required)"},
         MANAGE_DIR,
         MANAGE_DO_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal member add --role ROLE --name NAME --key KEY [options]",
-        .summary = "Lets a router, a node or an operator into a running cluster. Nothing restarts.",
-        .details = "The same again changes nothing. A member that gets another key is removed first.\n"
+        .summary = "Adds a router, node or operator to a running cluster. Nothing restarts.",
+        .details = "Repeating the command changes nothing. To add a member with a different key, remove it first.\n"
                    "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal member add --role node --name n3 --key \"$KEY\"",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     struct member_options options = {.role = -1};
@@ -159,11 +161,11 @@ static int member_add(int argc, char **argv)
     }
     enum status status = STATUS_OK;
     if (options.role < 0 || options.name == NULL || options.key == NULL) {
-        status = error_set(&error, STATUS_INVALID, "--role, --name and --key are all needed");
+        status = error_set(&error, STATUS_INVALID, "--role, --name and --key are all required");
     } else if (crypto_z85_decode(options.public_key, options.key) != STATUS_OK) {
-        status = error_set(&error, STATUS_INVALID,
-                           "--key wants the 40 characters of a public key, as `shoal identity "
-                           "FILE` prints it: quote them");
+        status = error_set(
+            &error, STATUS_INVALID,
+            "--key must be the 40 characters of a public key, as printed by `shoal identity FILE`: quote them");
     } else {
         status = manage_check_name("member", options.name, MEMBER_NAME_MAX, &error);
     }
@@ -194,7 +196,7 @@ static const struct proto_member *find(const struct proto_members *members, cons
 static enum status say_unknown(const struct proto_members *members, const char *name, struct error *error)
 {
     if (strncmp(name, "coordinator/", 12) == 0) {
-        return error_set(error, STATUS_UNSUPPORTED, "that is for `shoal coordinator remove %s`", name + 12);
+        return error_set(error, STATUS_UNSUPPORTED, "use `shoal coordinator remove %s` for a coordinator", name + 12);
     }
     const size_t count = members->members_count;
     struct bytes *names = mem_new_array(struct bytes, count + 1);
@@ -216,24 +218,23 @@ static enum status say_what_goes(struct manage *manage, uint64_t role, const cha
 {
     const struct proto_nodes *nodes;
     if (role == PROTO_MEMBER_ROUTER) {
-        snprintf(out, out_size,
-                 "Coordinators and engines hear router %s no more: the answers that it has open break off.", name);
+        snprintf(out, out_size, "Coordinators and engines will reject router %s: its open responses will be cut off.",
+                 name);
         return STATUS_OK;
     }
     if (role == PROTO_MEMBER_OPERATOR) {
-        snprintf(out, out_size, "Whoever has the key of operator %s can ask and change nothing any more.", name);
+        snprintf(out, out_size, "The key of operator %s will no longer be able to read or change anything.", name);
         return STATUS_OK;
     }
     const enum status status = operator_nodes(manage->channel, manage_ms_left(manage), &nodes, error);
     const struct proto_node_report *node = status == STATUS_OK ? node_view_find(nodes, name) : NULL;
     if (node != NULL && node->replicas > 0) {
-        return error_set(
-            error, STATUS_BUSY,
-            "%s has replicas: `shoal node drain %s` moves them to others first; if it is lost, `shoal node "
-            "remove --dead %s` forgets them",
-            name, name, name);
+        return error_set(error, STATUS_BUSY,
+                         "%s has replicas: move them first with `shoal node drain %s`; if it is lost, use `shoal node "
+                         "remove --dead %s`",
+                         name, name, name);
     }
-    snprintf(out, out_size, "The cluster forgets node %s, and hears it no more.", name);
+    snprintf(out, out_size, "Node %s will be removed, and its key rejected.", name);
     return status;
 }
 
@@ -271,11 +272,11 @@ static int member_remove(int argc, char **argv)
     static const struct opts_entry entries[] = {MANAGE_YES, MANAGE_DIR, MANAGE_DO_TIMEOUT};
     static const struct opts opts = {
         .usage = "shoal member remove [options] ROLE/NAME",
-        .summary = "Takes a router, a node or an operator out of the cluster: its key is refused from then on.",
-        .details =
-            "ROLE/NAME is as `shoal member ls` shows it, such as router/r2. No members.json brings the key back, "
-            "but `shoal member add` does.\n"
-            "\n" COMMAND_EXIT_CODES,
+        .summary = "Removes a router, node or operator from the cluster and revokes its key.",
+        .details = "ROLE/NAME is shown by `shoal member ls`, such as router/r2. Listing the key in a members.json does "
+                   "not restore it; `shoal member add` does.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal member remove router/r2",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
@@ -285,9 +286,9 @@ static int member_remove(int argc, char **argv)
 }
 
 const struct command member_commands[] = {
-    {"ls", "list them with their public keys", member_ls},
-    {"add", "let one in", member_add},
-    {"rotate", "give one another key", member_rotate},
-    {"remove", "refuse one from now on", member_remove},
+    {"ls", "List members and their public keys", member_ls},
+    {"add", "Add a member", member_add},
+    {"rotate", "Rotate a member's key", member_rotate},
+    {"remove", "Remove a member and revoke its key", member_remove},
     {NULL, NULL, NULL},
 };

@@ -76,7 +76,7 @@ static enum status replace_file(const struct rotation *rotation, struct error *e
     struct stat old;
     if (stat(rotation->path, &old) != 0 || chown(rotation->next_path, old.st_uid, old.st_gid) != 0 ||
         chmod(rotation->next_path, old.st_mode & 0777) != 0) {
-        return error_set(error, STATUS_IO, "%s can't get the owner and mode of %s: %m", rotation->next_path,
+        return error_set(error, STATUS_IO, "can't give %s the owner and mode of %s: %m", rotation->next_path,
                          rotation->path);
     }
     return file_rename(rotation->next_path, rotation->path, error);
@@ -117,11 +117,10 @@ static enum status wait_until_alone(struct rotation *rotation, struct error *err
     while ((status = ask_whether_alone(rotation, &rotation->current, &rotation->is_settled, error)) == STATUS_OK &&
            !rotation->is_settled) {
         if (clock_mono_us() >= rotation->deadline_us) {
-            return error_set(
-                error, STATUS_TIMEOUT,
-                "the former key of %s still holds: its program has not started with the new one, or did so "
-                "a moment ago",
-                rotation->current.name);
+            return error_set(error, STATUS_TIMEOUT,
+                             "the previous key of %s is still valid: its program has not started with the new key, or "
+                             "has only just done so",
+                             rotation->current.name);
         }
         manage_pause(NULL);
     }
@@ -139,7 +138,7 @@ static enum status rotate(struct rotation *rotation, struct error *error)
     const bool is_coordinator = self != NULL && self->role == MEMBER_COORDINATOR;
     members_free(&members);
     if (is_coordinator) {
-        return error_set(error, STATUS_UNSUPPORTED, "%s is a coordinator, and those keep their keys",
+        return error_set(error, STATUS_UNSUPPORTED, "%s is a coordinator, and coordinator keys can't be rotated",
                          rotation->current.name);
     }
     if (rotation->options->wait) {
@@ -189,7 +188,9 @@ static void show(const struct rotation *rotation)
         printf("%s has one key: %s\n", name, key);
         return;
     }
-    printf("%s has a new key: %s\nThe former one holds until its program speaks with the new one", name, key);
+    printf("%s has a new key: %s\n"
+           "The previous key stays valid until its program connects with the new one",
+           name, key);
     if (unit != NULL) {
         printf(": systemctl restart %s", unit);
     }
@@ -223,23 +224,24 @@ int member_rotate(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"members", 0, OPTS_TEXT, offsetof(struct rotate_options, members), NULL, 0, 0, NULL, "FILE",
-         "says where the coordinators are (default: members.json beside the key)"},
+         "Members file that lists the coordinators (default: members.json next to the key)"},
         {"if-older", 0, OPTS_TEXT, offsetof(struct rotate_options, if_older), NULL, 0, 0, NULL, "TIME",
-         "change nothing if the key was made less than that ago: 90d, 12h"},
+         "Only rotate if the key is older than this: 90d, 12h"},
         {"wait", 0, OPTS_FLAG, offsetof(struct rotate_options, wait), NULL, 0, 0, NULL, NULL,
-         "make no new key: wait until the former one of the last change is refused"},
+         "Don't rotate; wait until the key replaced by the last rotation is rejected"},
         MANAGE_DIR,
         MANAGE_OUTPUT,
-        MANAGE_TIMEOUT("20", "how long to wait for the coordinators, and with --wait for the program"),
+        MANAGE_TIMEOUT("20", "How long to wait for the coordinators, and with --wait for the program"),
     };
     static const struct opts opts = {
         .usage = "shoal member rotate [options] [FILE]",
-        .summary = "Gives a router, a node or an operator another key pair, on its own host.",
+        .summary = "Rotates the key pair of a router, node or operator. Run it on the member's own host.",
         .details =
             "FILE is the program's key file, such as /etc/shoal/worker.key (default: the operator's own). The secret "
-            "half stays on this host; no operator is needed. Both keys hold until the program has started with the "
-            "new one, so do that next: nothing else restarts. Until then the same command changes nothing more.\n"
+            "key stays on this host, and no operator is needed. Both keys are valid until the program starts with the "
+            "new one, so restart it next; nothing else restarts. Until then, repeating the command changes nothing.\n"
             "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal member rotate /etc/shoal/worker.key --if-older 90d",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_max = 1};
@@ -253,7 +255,7 @@ int member_rotate(int argc, char **argv)
         return exit_code;
     }
     if (options.if_older != NULL && !times_parse_length(options.if_older, &rotation.older_s)) {
-        (void)error_set(&error, STATUS_INVALID, "--if-older wants a time such as 90d or 12h, not '%s'",
+        (void)error_set(&error, STATUS_INVALID, "--if-older must be a duration such as 90d or 12h, not '%s'",
                         options.if_older);
         (void)command_fail(argv[0], STATUS_INVALID, &error);
         return EXIT_USAGE;

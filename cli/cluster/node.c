@@ -34,9 +34,10 @@ static int node_ls(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
     static const struct opts opts = {.usage = "shoal node ls [options]",
-                                     .summary = "Lists the nodes: what they have, how many replicas run there, what "
-                                                "an hour costs.",
-                                     .details = "`shoal doctor` says what their preflights found.",
+                                     .summary =
+                                         "Lists the nodes with their resources, replica counts and hourly prices.",
+                                     .details = "`shoal doctor` shows their preflight results.",
+                                     .examples = "  shoal node ls",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct manage_options options = {0};
@@ -57,7 +58,7 @@ static enum status set_labels(struct manage *manage, const struct proto_node_rep
         fits = fits && labels_set(&labels, bytes_of_text(options->labels.items[i]));
     }
     if (!fits) {
-        return error_set(error, STATUS_INVALID, "a node has %d labels at most", LABELS_MAX);
+        return error_set(error, STATUS_INVALID, "a node can have at most %d labels", LABELS_MAX);
     }
     const struct proto_cmd_node_labels command = {
         .name = bytes_of_text(manage->words[0]), .labels = names, .labels_count = labels.count};
@@ -112,7 +113,7 @@ static enum status set(struct manage *manage, struct error *error)
     if (status == STATUS_OK && options->price != NULL &&
         (status = manage_propose(manage, PROTO_CMD_NODE_PRICE, &command, error)) == STATUS_OK) {
         char text[MONEY_BYTES];
-        fprintf(stderr, "an hour of %s costs %s\n", name, money_write(options->price_hour, 0, text));
+        fprintf(stderr, "%s costs %s per hour\n", name, money_write(options->price_hour, 0, text));
     }
     return status;
 }
@@ -121,23 +122,24 @@ static int node_set(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"price", 0, OPTS_TEXT, offsetof(struct node_options, price), NULL, 0, 0, NULL, "PRICE",
-         "what an hour of it costs, such as 2.10; 0: nothing"},
+         "Hourly price, such as 2.10; 0: free"},
         {"label", 0, OPTS_LIST, offsetof(struct node_options, labels), NULL, 0, 0, NULL, "KEY=VALUE",
-         "what models can ask for by --on and --spread, such as gpu=h100; repeat it for several; KEY= takes one away"},
+         "Label for a model's --on and --spread, such as gpu=h100; KEY= removes one"},
         {"copies", 0, OPTS_INT, offsetof(struct node_options, copies), NULL, 0, 64, NULL, "N",
-         "so many replicas of one model may run there; 0: one, or as many as its GPUs have room for"},
+         "Maximum replicas of one model on this node; 0: one, or as many as fit on its GPUs"},
         MANAGE_DIR,
         MANAGE_DO_TIMEOUT,
     };
-    static const struct opts opts = {
-        .usage = "shoal node set [options] NAME",
-        .summary = "Says what an hour of a node costs, what labels it has, and what may run there.",
-        .details = "NAME is as `shoal node ls` shows it. What no option names stays.\n"
-                   "\n" COMMAND_EXIT_CODES,
-        .entries = entries,
-        .entries_count = COUNT_OF(entries),
-        .positional_min = 1,
-        .positional_max = 1};
+    static const struct opts opts = {.usage = "shoal node set [options] NAME",
+                                     .summary = "Sets a node's hourly price, labels and replica limit.",
+                                     .details =
+                                         "NAME is shown by `shoal node ls`. Settings that you omit are unchanged.\n"
+                                         "\n" COMMAND_EXIT_CODES,
+                                     .examples = "  shoal node set n1 --price 2.10 --label gpu=h100",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries),
+                                     .positional_min = 1,
+                                     .positional_max = 1};
     struct node_options options = {.copies = -1};
     struct manage manage;
     struct error error = {0};
@@ -146,7 +148,7 @@ static int node_set(int argc, char **argv)
         return exit_code;
     }
     if (options.price == NULL && options.labels.count == 0 && options.copies < 0) {
-        fprintf(stderr, "shoal node set: say what to change, --price, --label or --copies; see --help\n");
+        fprintf(stderr, "shoal node set: nothing to change: pass --price, --label or --copies; see --help\n");
         return EXIT_USAGE;
     }
     bool is_sound =
@@ -162,11 +164,11 @@ static int node_set(int argc, char **argv)
 }
 
 const struct command node_commands[] = {
-    {"ls", "list them", node_ls},
-    {"set", "say what one costs, its labels, and what may run there", node_set},
-    {"cordon", "give one nothing new", node_cordon},
-    {"drain", "move all that one has to others", node_drain},
-    {"undrain", "let one take part again", node_undrain},
-    {"remove", "forget one that has gone", node_remove},
+    {"ls", "List nodes", node_ls},
+    {"set", "Set a node's price, labels and replica limit", node_set},
+    {"cordon", "Stop placing new replicas on a node", node_cordon},
+    {"drain", "Move replicas off a node", node_drain},
+    {"undrain", "Return a node to service", node_undrain},
+    {"remove", "Remove a node that is gone", node_remove},
     {NULL, NULL, NULL},
 };

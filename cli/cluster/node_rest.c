@@ -58,7 +58,7 @@ static enum status cordon(struct manage *manage, struct error *error)
 {
     const enum status status = wish(manage, PROTO_WISH_CORDONED, error);
     if (status == STATUS_OK) {
-        fprintf(stderr, "%s gets nothing new; what it has stays\n", manage->words[0]);
+        fprintf(stderr, "%s is cordoned: it gets no new replicas, and keeps those it has\n", manage->words[0]);
     }
     return status;
 }
@@ -67,7 +67,7 @@ static enum status undrain(struct manage *manage, struct error *error)
 {
     const enum status status = wish(manage, PROTO_WISH_OPEN, error);
     if (status == STATUS_OK) {
-        fprintf(stderr, "%s takes part again\n", manage->words[0]);
+        fprintf(stderr, "%s is back in service\n", manage->words[0]);
     }
     return status;
 }
@@ -97,18 +97,19 @@ static enum status watch(struct manage *manage, uint64_t begin_us, struct error 
         }
         if (status == STATUS_OK && !bytes_equal(node->state, BYTES_LITERAL("draining")) &&
             (bytes_equal(node->state, BYTES_LITERAL("up")) || bytes_equal(node->state, BYTES_LITERAL("cordoned")))) {
-            return error_set(error, STATUS_TIMEOUT, "%s does not drain any more: somebody wants it otherwise", name);
+            return error_set(error, STATUS_TIMEOUT, "%s is no longer draining: the drain was cancelled", name);
         }
         if (manage_is_late(manage)) {
-            return error_set(error, STATUS_TIMEOUT, "%s still has replicas; `shoal status` says more", name);
+            return error_set(error, STATUS_TIMEOUT, "%s still has replicas; see `shoal status`", name);
         }
         (void)nanosleep(&pause, NULL);
     }
     if (clock_mono_us() >= deadline_us) {
         return error_set(error, STATUS_TIMEOUT,
-                         "%s has nothing left, but the deadline came first: what was there had to leave at once", name);
+                         "%s is drained, but the deadline passed first: its remaining replicas were stopped at once",
+                         name);
     }
-    fprintf(stderr, "%s has nothing left\n", name);
+    fprintf(stderr, "%s is drained\n", name);
     return STATUS_OK;
 }
 
@@ -123,13 +124,14 @@ static enum status watch_rest(struct manage *manage, struct error *error)
         const enum status status = look_at(manage, &node, error);
         if (status == STATUS_OK && !bytes_equal(node->state, BYTES_LITERAL("resting"))) {
             return error_set(error, STATUS_TIMEOUT,
-                             "%s does not rest any more: it has started anew, or somebody wants it so", name);
+                             "%s is no longer in maintenance: it has restarted, or the maintenance was cancelled",
+                             name);
         }
         if (status == STATUS_OK && node->engines == 0) {
             return STATUS_OK;
         }
         if (status == STATUS_NOT_FOUND || manage_is_late(manage)) {
-            return status != STATUS_OK ? status : error_set(error, STATUS_TIMEOUT, "%s still runs engines", name);
+            return status != STATUS_OK ? status : error_set(error, STATUS_TIMEOUT, "%s is still running engines", name);
         }
         (void)nanosleep(&pause, NULL);
     }
@@ -143,7 +145,7 @@ static enum status rest(struct manage *manage, struct error *error)
     enum status status = wish(manage, PROTO_WISH_RESTING, error);
     if (status == STATUS_LIMIT) {
         const struct error why = *error;
-        return error_set(error, status, "nothing was done: %s. --accept-loss goes on nevertheless", why.text);
+        return error_set(error, status, "nothing was done: %s. Pass --accept-loss to continue anyway", why.text);
     }
     (void)times_write(clock_wall_us() / 1000000 + options->deadline_s, until);
     if (status == STATUS_OK && !options->detach) {
@@ -152,8 +154,8 @@ static enum status rest(struct manage *manage, struct error *error)
     if (status == STATUS_OK) {
         fprintf(
             stderr,
-            "%s %s: start its shoal-worker or its machine anew. If it is not back by %s, its replicas go elsewhere\n",
-            name, options->detach ? "comes to rest" : "rests", until);
+            "%s %s: restart its shoal-worker or its machine. If it is not back by %s, its replicas move elsewhere\n",
+            name, options->detach ? "is entering maintenance" : "is in maintenance", until);
     }
     return status;
 }
@@ -166,20 +168,20 @@ static enum status drain(struct manage *manage, struct error *error)
     const enum status status = wish(manage, PROTO_WISH_DRAINING, error);
     if (status == STATUS_LIMIT) {
         const struct error why = *error;
-        return error_set(error, status, "nothing was done: %s. --accept-loss drains %s nevertheless", why.text,
+        return error_set(error, status, "nothing was done: %s. Pass --accept-loss to drain %s anyway", why.text,
                          manage->words[0]);
     }
     if (status != STATUS_OK) {
         return status;
     }
     (void)times_write(clock_wall_us() / 1000000 + options->deadline_s + ENGINE_END_S, until);
-    fprintf(stderr, "%s drains: all that it has is gone by %s at the latest\n", manage->words[0], until);
+    fprintf(stderr, "%s is draining: its replicas will be gone by %s at the latest\n", manage->words[0], until);
     const enum status watched = options->detach ? STATUS_OK : watch(manage, begin_us, error);
     const struct proto_status *answer;
     struct error unsaid;
     if (watched == STATUS_OK && !options->detach && manage_status(manage, &answer, &unsaid) == STATUS_OK &&
         answer->lacks_spare.length > 0) {
-        fprintf(stderr, "Without it, the other nodes have no room for the loss of %.*s\n",
+        fprintf(stderr, "Without it, the other nodes have no spare capacity for the loss of %.*s\n",
                 (int)answer->lacks_spare.length, (const char *)answer->lacks_spare.data);
     }
     return watched;
@@ -197,11 +199,11 @@ static enum status remove_node(struct manage *manage, struct error *error)
     }
     if (node->replicas > 0 && !options->is_dead) {
         return error_set(error, STATUS_BUSY,
-                         "%" PRIu64 " replica%s placed on %s: drain it first, or say --dead if it won't come back",
+                         "%" PRIu64 " replica%s placed on %s: drain it first, or pass --dead if it won't come back",
                          node->replicas, node->replicas == 1 ? " is" : "s are", name);
     }
-    snprintf(what_goes, sizeof(what_goes), "The cluster forgets %s%s.", name,
-             node->replicas > 0 ? ", and places what it had on other nodes" : "");
+    snprintf(what_goes, sizeof(what_goes), "Node %s will be removed%s.", name,
+             node->replicas > 0 ? ", and its replicas placed on other nodes" : "");
     const struct proto_cmd_node_remove command = {.name = bytes_of_text(name), .is_dead = options->is_dead};
     status = manage_confirm(manage, what_goes, error);
     if (status == STATUS_OK) {
@@ -217,9 +219,9 @@ int node_cordon(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_DO_TIMEOUT};
     static const struct opts opts = {.usage = "shoal node cordon [options] NAME",
-                                     .summary = "Places nothing new on a node. What it has stays there.",
-                                     .details = "`shoal node undrain` takes that back.\n"
-                                                "\n" COMMAND_EXIT_CODES,
+                                     .summary = "Stops placing new replicas on a node. Existing replicas stay.",
+                                     .details = "`shoal node undrain` reverses this.\n\n" COMMAND_EXIT_CODES,
+                                     .examples = "  shoal node cordon n2",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries),
                                      .positional_min = 1,
@@ -231,14 +233,15 @@ int node_cordon(int argc, char **argv)
 int node_undrain(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_DO_TIMEOUT};
-    static const struct opts opts = {.usage = "shoal node undrain [options] NAME",
-                                     .summary = "Lets a node that was cordoned or drained take part again.",
-                                     .details = "What has left it does not come back by itself.\n"
-                                                "\n" COMMAND_EXIT_CODES,
-                                     .entries = entries,
-                                     .entries_count = COUNT_OF(entries),
-                                     .positional_min = 1,
-                                     .positional_max = 1};
+    static const struct opts opts = {
+        .usage = "shoal node undrain [options] NAME",
+        .summary = "Returns a cordoned or drained node to service.",
+        .details = "Replicas that have moved away do not move back automatically.\n\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal node undrain n2",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
     struct rest_options options = {0};
     return manage_run(&opts, argc, argv, &options, undrain);
 }
@@ -247,27 +250,29 @@ int node_drain(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"deadline", 0, OPTS_TEXT, offsetof(struct rest_options, deadline), "10m", 0, 0, NULL, "TIME",
-         "when all has to be gone, such as 90s or 2h; what is left by then leaves at once. With --stay: when it has to "
-         "be back"},
+         "Time limit, such as 90s or 2h, after which remaining replicas are stopped at once; with --stay, by when the "
+         "node must be back"},
         {"accept-loss", 0, OPTS_FLAG, offsetof(struct rest_options, accepts_loss), NULL, 0, 0, NULL, NULL,
-         "also where no other node has room for what it has, or, with --stay, no other replica serves"},
+         "Drain even if no other node has room for its replicas or, with --stay, no other replica is serving"},
         {"stay", 0, OPTS_FLAG, offsetof(struct rest_options, stays), NULL, 0, 0, NULL, NULL,
-         "it only starts anew: its streams move, its replicas keep their places and are back when it is"},
+         "Maintenance mode: move streams away, but keep placements across a restart"},
         {"detach", 'd', OPTS_FLAG, offsetof(struct rest_options, detach), NULL, 0, 0, NULL, NULL,
-         "don't wait until it is empty"},
+         "Don't wait for the drain to finish"},
         MANAGE_DIR,
         MANAGE_DO_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal node drain [options] NAME",
-        .summary = "Moves all that a node has to others, so that its machine can be taken out.",
+        .summary = "Moves replicas off a node, so that its machine can be taken out of service.",
         .details =
-            "Each replica gets a substitute on another node first; when that serves, the streams move there.\n"
-            "The drain goes on when this command is interrupted; given again, it watches. `shoal node undrain` "
-            "ends it.\n"
-            "With --stay the node is about to start anew, for newer programs or a reboot: its engines end, others "
-            "serve meanwhile, and nothing is loaded elsewhere.\n"
+            "Each replica first gets a replacement on another node; once that is serving, the streams migrate to it.\n"
+            "The drain continues if this command is interrupted; run it again to watch. `shoal node undrain` cancels "
+            "it.\n"
+            "Use --stay before an upgrade or a reboot: the node's engines stop, other replicas serve meanwhile, and "
+            "nothing is loaded elsewhere. Its state is then `resting`.\n"
             "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal node drain n2 --deadline 10m\n"
+                    "  shoal node drain n2 --stay",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
@@ -280,7 +285,8 @@ int node_drain(int argc, char **argv)
     }
     if (!times_parse_length(options.deadline, &options.deadline_s) || options.deadline_s == 0 ||
         options.deadline_s > DEADLINE_MAX_S) {
-        fprintf(stderr, "shoal node drain: --deadline wants a time up to 365d, such as 90s, 10m or 2h, not '%s'\n",
+        fprintf(stderr,
+                "shoal node drain: --deadline must be a duration up to 365d, such as 90s, 10m or 2h, not '%s'\n",
                 options.deadline);
         return EXIT_USAGE;
     }
@@ -291,18 +297,19 @@ int node_remove(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"dead", 0, OPTS_FLAG, offsetof(struct rest_options, is_dead), NULL, 0, 0, NULL, NULL,
-         "it is lost for good: what it had is placed on other nodes"},
+         "The node is permanently lost: place its replicas on other nodes"},
         MANAGE_YES,
         MANAGE_DIR,
         MANAGE_DO_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal node remove [options] NAME",
-        .summary = "Forgets a node whose machine has gone.",
-        .details = "Its shoal-worker must have stopped: a node that reports is back at once.\n"
-                   "When more than a third of the nodes fall silent together, nothing is placed any more, since that "
-                   "is rather the network. If they are lost, --dead for each of them lets placement go on.\n"
+        .summary = "Removes a node whose machine is gone.",
+        .details = "Stop its shoal-worker first: a node that still reports rejoins at once.\n"
+                   "If more than a third of the nodes go silent together, placement pauses, because a network "
+                   "partition is more likely. If they really are lost, remove each with --dead to resume placement.\n"
                    "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal node remove n2 --dead",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,

@@ -85,16 +85,16 @@ enum status ticket_read(const char *text, struct buf *frame, struct arena *arena
         return error_set(error, STATUS_INVALID, "a join token begins with %s: `shoal token create` prints one", prefix);
     }
     if (!read_letters(text + sizeof(prefix) - 1, frame) || frame->length <= SUM_BYTES) {
-        return error_set(error, STATUS_INVALID, "the token is not whole: copy all of it");
+        return error_set(error, STATUS_INVALID, "the token is incomplete: copy all of it");
     }
     frame->length -= SUM_BYTES;
     sum_of(buf_bytes(frame), sum);
     if (memcmp(frame->data + frame->length, sum, SUM_BYTES) != 0) {
-        return error_set(error, STATUS_INVALID, "the token is not whole, or was changed: copy all of it");
+        return error_set(error, STATUS_INVALID, "the token is incomplete or was altered: copy all of it");
     }
     if (proto_decode(buf_bytes(frame), arena, &message, error) != STATUS_OK || message.opcode != PROTO_TICKET ||
         !is_sound(&message.any.ticket)) {
-        return error_set(error, STATUS_UNSUPPORTED, "the token is of another release of shoal");
+        return error_set(error, STATUS_UNSUPPORTED, "the token is from another release of shoal");
     }
     *out = message.any.ticket;
     return STATUS_OK;

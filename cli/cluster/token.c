@@ -43,15 +43,14 @@ static enum status check_free(const struct proto_members *members, uint64_t role
 {
     for (size_t i = 0; name != NULL && role == PROTO_MEMBER_COORDINATOR && i < members->coordinators_count; i++) {
         if (bytes_equal(members->coordinators[i].name, bytes_of_text(name))) {
-            return error_set(
-                error, STATUS_EXISTS,
-                "there is a coordinator %s already; if it is lost, `shoal coordinator remove %s` comes first", name,
-                name);
+            return error_set(error, STATUS_EXISTS,
+                             "coordinator %s already exists; if it is lost, run `shoal coordinator remove %s` first",
+                             name, name);
         }
     }
     for (size_t i = 0; name != NULL && i < members->members_count; i++) {
         if (members->members[i].role == role && bytes_equal(members->members[i].name, bytes_of_text(name))) {
-            return error_set(error, STATUS_EXISTS, "there is a %s/%s already", role_name(role), name);
+            return error_set(error, STATUS_EXISTS, "%s/%s already exists", role_name(role), name);
         }
     }
     return STATUS_OK;
@@ -76,8 +75,8 @@ static void print_token(const struct token_options *options, const struct proto_
     buf_init(&text, TICKET_TEXT_MAX);
     ticket_write(ticket, &text);
     crypto_hex(id, key, ID_KEY_BYTES);
-    fprintf(stderr, "token %s for one %s%s%s, until %s%s; on its host: shoal join TOKEN\n", id, role_name(ticket->role),
-            options->name != NULL ? " " : "", options->name != NULL ? options->name : "",
+    fprintf(stderr, "token %s for one %s%s%s, valid until %s%s; on its host: shoal join TOKEN\n", id,
+            role_name(ticket->role), options->name != NULL ? " " : "", options->name != NULL ? options->name : "",
             times_write(clock_wall_us() / 1000000 + options->ttl_s, until),
             is_here_only(ticket) ? " (this machine only: the coordinators listen nowhere else)" : "");
     if (options->manage.output == MANAGE_JSON) {
@@ -132,10 +131,10 @@ static enum status create(struct manage *manage, struct error *error)
 static enum status check(struct token_options *options, struct error *error)
 {
     if (options->role < 0) {
-        return error_set(error, STATUS_INVALID, "--role is needed: router, node, operator or coordinator");
+        return error_set(error, STATUS_INVALID, "--role is required: router, node, operator or coordinator");
     }
     if (!times_parse_length(options->ttl, &options->ttl_s) || options->ttl_s == 0 || options->ttl_s > TTL_MAX_S) {
-        return error_set(error, STATUS_INVALID, "--ttl wants a time up to 365d, such as 30m, 1h or 7d, not '%s'",
+        return error_set(error, STATUS_INVALID, "--ttl must be a duration up to 365d, such as 30m, 1h or 7d, not '%s'",
                          options->ttl);
     }
     return options->name != NULL ? manage_check_name("member", options->name, MEMBER_NAME_MAX, error) : STATUS_OK;
@@ -145,22 +144,22 @@ static int token_create(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"role", 0, OPTS_CHOICE, offsetof(struct token_options, role), NULL, 0, 0, "router|node|operator|coordinator",
-         "ROLE", "what the new host is to be; needed"},
+         "ROLE", "Role of the new host (required)"},
         {"name", 0, OPTS_TEXT, offsetof(struct token_options, name), NULL, 0, 0, NULL, "NAME",
-         "only under this name (default: the new host chooses)"},
+         "Only allow this member name (default: the new host chooses)"},
         {"ttl", 0, OPTS_TEXT, offsetof(struct token_options, ttl), "1h", 0, 0, NULL, "TIME",
-         "how long it can be used: 30m, 1h, 7d"},
+         "How long the token is valid: 30m, 1h, 7d"},
         MANAGE_DIR,
         {"output", 'o', OPTS_CHOICE, offsetof(struct manage_options, output), "table", 0, 0, "table|json", "FORMAT",
-         "the token alone, or an object with id and token"},
+         "output format: the token alone, or an object with id and token"},
         MANAGE_DO_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal token create --role ROLE [options]",
-        .summary = "Makes a token by which one new host joins the cluster, and prints it.",
-        .details =
-            "On that host: shoal join TOKEN. Whoever has the token can join with it, once: treat it as a password.\n"
-            "\n" COMMAND_EXIT_CODES,
+        .summary = "Creates a single-use join token for a new host, and prints it.",
+        .details = "On that host, run shoal join TOKEN. Anyone with the token can join once: treat it as a password.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal token create --role node --ttl 30m",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     struct token_options options = {.role = -1};
@@ -236,11 +235,12 @@ static enum status list_tokens(struct manage *manage, struct error *error)
 static int token_ls(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
-    static const struct opts opts = {.usage = "shoal token ls [options]",
-                                     .summary = "Lists the join tokens, and who has used them. The tokens themselves "
-                                                "nobody can show.",
-                                     .entries = entries,
-                                     .entries_count = COUNT_OF(entries)};
+    static const struct opts opts = {
+        .usage = "shoal token ls [options]",
+        .summary = "Lists the join tokens and who has used them. The tokens themselves can't be shown.",
+        .examples = "  shoal token ls",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
     struct manage_options options = {0};
     return manage_run(&opts, argc, argv, &options, list_tokens);
 }
@@ -252,7 +252,7 @@ static enum status remove_token(struct manage *manage, struct error *error)
     const struct proto_cmd_token_remove command = {.id = bytes_of_text(manage->words[0])};
     const enum status status = manage_propose(manage, PROTO_CMD_TOKEN_REMOVE, &command, error);
     if (status == STATUS_OK) {
-        fprintf(stderr, "nobody can join with %s any more\n", manage->words[0]);
+        fprintf(stderr, "token %s is revoked\n", manage->words[0]);
     }
     return status == STATUS_NOT_FOUND
                ? error_set(error, status, "there is no token %s; `shoal token ls` lists their ids", manage->words[0])
@@ -262,14 +262,16 @@ static enum status remove_token(struct manage *manage, struct error *error)
 static int token_remove(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_DO_TIMEOUT};
-    static const struct opts opts = {.usage = "shoal token remove [options] ID",
-                                     .summary = "Takes a join token back.",
-                                     .details = "Whoever has joined with it stays: `shoal member remove` is for that.\n"
-                                                "\n" COMMAND_EXIT_CODES,
-                                     .entries = entries,
-                                     .entries_count = COUNT_OF(entries),
-                                     .positional_min = 1,
-                                     .positional_max = 1};
+    static const struct opts opts = {
+        .usage = "shoal token remove [options] ID",
+        .summary = "Revokes a join token.",
+        .details = "A host that has already joined with it stays a member: use `shoal member remove`.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal token remove 4be07a91c2d5",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
     struct manage_options options = {0};
     struct manage manage;
     struct error error = {0};
@@ -278,15 +280,15 @@ static int token_remove(int argc, char **argv)
         return exit_code;
     }
     if (strlen(manage.words[0]) != ID_BYTES - 1) {
-        (void)error_set(&error, STATUS_INVALID, "a token's id has %d digits: `shoal token ls` shows it", ID_BYTES - 1);
+        (void)error_set(&error, STATUS_INVALID, "a token id has %d digits: `shoal token ls` shows it", ID_BYTES - 1);
         return command_fail(manage.command, STATUS_INVALID, &error);
     }
     return manage_perform(&manage, remove_token);
 }
 
 const struct command token_commands[] = {
-    {"create", "make one", token_create},
-    {"ls", "list them, and who has used them", token_ls},
-    {"remove", "take one back", token_remove},
+    {"create", "Create a join token", token_create},
+    {"ls", "List join tokens and who used them", token_ls},
+    {"remove", "Revoke a join token", token_remove},
     {NULL, NULL, NULL},
 };

@@ -21,7 +21,7 @@ struct lines {
 static enum status read_input(uint8_t *room, size_t *got, struct error *error)
 {
     if (room == NULL)
-        return error_set(error, STATUS_LIMIT, "the input has more than %d bytes in one piece", LINES_LINE_BYTES_MAX);
+        return error_set(error, STATUS_LIMIT, "an input record is longer than %d bytes", LINES_LINE_BYTES_MAX);
     ssize_t count;
     do
         count = read(STDIN_FILENO, room, READ_BYTES);
@@ -80,14 +80,14 @@ static void answer_line(struct lines *lines, struct bytes line)
     const char *kind = NULL;
     enum status status = records_json(&lines->input, line, &root, &error);
     if (status == STATUS_OK && json_kind(root) != JSON_OBJECT)
-        status = error_set(&error, STATUS_INVALID, "a line is a JSON object");
+        status = error_set(&error, STATUS_INVALID, "each line must be a JSON object");
     buf_append_text(out, "{\"id\":");
     json_write_value(out, json_get(root, "id"));
     size_t before = out->length;
     if (status == STATUS_OK)
         status = lines->answer(lines->owner, root, out, &kind, &error);
     if (status == STATUS_OK && out->overflow)
-        status = error_set(&error, STATUS_LIMIT, "the answer has more than %d bytes", LINES_OUTPUT_BYTES_MAX);
+        status = error_set(&error, STATUS_LIMIT, "the response is longer than %d bytes", LINES_OUTPUT_BYTES_MAX);
     if (status != STATUS_OK) {
         out->length = before;
         out->overflow = false;

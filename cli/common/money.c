@@ -26,14 +26,14 @@ static enum status read_as(const struct form *form, const char *what, const char
     const size_t decimals = strspn(fraction, "0123456789");
     uint64_t value = 0, unit = UNIT;
     if (text[0] == '-') {
-        return error_set(error, STATUS_INVALID, "%s is %s: 0 or more, not %s", what, form->name, text);
+        return error_set(error, STATUS_INVALID, "%s must be %s: 0 or more, not %s", what, form->name, text);
     }
     if (whole == 0 || fraction[decimals] != '\0' || (text[whole] == '.' && decimals == 0)) {
-        return error_set(error, STATUS_INVALID, "%s is %s: digits with a decimal point, not %s", what, form->name,
+        return error_set(error, STATUS_INVALID, "%s must be %s: digits with a decimal point, not %s", what, form->name,
                          text);
     }
     if (decimals > form->decimals_max) {
-        return error_set(error, STATUS_INVALID, "%s is %s: at most %s decimals, not %s", what, form->name,
+        return error_set(error, STATUS_INVALID, "%s must be %s: at most %s decimals, not %s", what, form->name,
                          form->decimals_word, text);
     }
     for (size_t i = 0; i < whole && value <= form->units_max; i++) {
@@ -45,7 +45,7 @@ static enum status read_as(const struct form *form, const char *what, const char
         value += (uint64_t)(fraction[i] - '0') * unit;
     }
     if (value > form->units_max * UNIT) {
-        return error_set(error, STATUS_INVALID, "%s is %s: %" PRIu64 " at most, not %s", what, form->name,
+        return error_set(error, STATUS_INVALID, "%s must be %s: at most %" PRIu64 ", not %s", what, form->name,
                          form->units_max, text);
     }
     *amount = value;

@@ -24,7 +24,8 @@ enum status piped_read(const char *command, char **out, struct error *error)
                            "the prompt on standard input has a NUL byte: is it UTF-16? Save it as UTF-8");
     if (status == STATUS_OK) {
         if (input_check_utf8(buf_bytes(&text), &unread) != STATUS_OK)
-            fprintf(stderr, "shoal %s: the prompt is read with U+FFFD in it: %s\n", command, unread.text);
+            fprintf(stderr, "shoal %s: invalid bytes in the prompt were replaced by U+FFFD: %s\n", command,
+                    unread.text);
         size_t length = text.length;
         if (length > 0 && text.data[length - 1] == '\n')
             length -= length > 1 && text.data[length - 2] == '\r' ? 2 : 1;
@@ -52,8 +53,7 @@ enum status piped_join(const char *command, const char *prompt, char **out, stru
         return STATUS_OK;
     }
     if (poll(&first, 1, SILENCE_MS) == 0)
-        fprintf(stderr, "shoal %s: waiting for the text on standard input; where there is none, say </dev/null\n",
-                command);
+        fprintf(stderr, "shoal %s: waiting for text on standard input; if there is none, add </dev/null\n", command);
     const enum status status = piped_read(command, &text, error);
     if (status != STATUS_OK)
         return status;

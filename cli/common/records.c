@@ -53,7 +53,7 @@ static enum status decode(struct records *records, struct error *error)
     }
     buf_consume(&records->raw, taken);
     if (records->at_end && records->raw.length > 0)
-        return error_set(error, STATUS_INVALID, "the input is UTF-16 and ends within a character: it was cut off");
+        return error_set(error, STATUS_INVALID, "the input is UTF-16 and ends inside a character: it is truncated");
     return STATUS_OK;
 }
 
@@ -237,7 +237,7 @@ enum status records_json(const struct records *records, struct bytes record, str
     if (status != STATUS_INVALID || records->form == RECORDS_VALUES || strstr(error->text, "end of file") == NULL)
         return status;
     struct error cause = *error;
-    return error_set(error, status, "%.300s: a request must be whole on its line", cause.text);
+    return error_set(error, status, "%.300s: each request must fit on one line", cause.text);
 }
 
 void records_place(const struct records *records, struct error *error)

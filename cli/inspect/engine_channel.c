@@ -53,7 +53,7 @@ static enum status find_key(struct operator_channel *asked, const char *node, ui
         memcpy(out->key, listed->public_key, sizeof(out->key));
         return STATUS_OK;
     }
-    return status != STATUS_OK ? status : error_set(error, STATUS_NOT_FOUND, "node %s is no member any more", node);
+    return status != STATUS_OK ? status : error_set(error, STATUS_NOT_FOUND, "node %s is no longer a member", node);
 }
 
 static enum status take_row(struct operator_channel *asked, const struct proto_status_row *row, uint64_t timeout_ms,
@@ -85,7 +85,7 @@ static enum status find(const char *dir, const char *replica, uint64_t timeout_m
     if (status == STATUS_OK)
         status = row != NULL ? take_row(asked, row, timeout_ms, out, error)
                              : error_set(error, STATUS_NOT_FOUND,
-                                         "there is no replica '%.200s': `shoal status` has them", replica);
+                                         "there is no replica '%.200s': `shoal status` lists them", replica);
     operator_close(asked);
     return status;
 }
@@ -188,8 +188,7 @@ enum status engine_channel_ask(struct engine_channel *channel, const struct prot
     if (!channel->is_answered)
         return error_set(
             error, STATUS_UNREACHABLE,
-            "the replica's engine does not answer within %.1f s: it is of an older release, or not to be reached "
-            "from here",
+            "the replica's engine did not respond within %.1f s: it is from an older release, or unreachable from here",
             (double)timeout_ms / 1000);
     *out = &channel->answer.any.timeline;
     return STATUS_OK;

@@ -49,7 +49,7 @@ static enum status find_client(const char *dir, struct home_client *client, stru
     }
     if (status == STATUS_NOT_FOUND && home_check_exists(dir, NULL) == STATUS_OK) {
         char *up = home_command(dir, "up");
-        status = error_set(error, status, "the cluster in %s has no API key yet: `%s` makes one", dir, up);
+        status = error_set(error, status, "the cluster in %s has no API key yet: `%s` creates one", dir, up);
         mem_free(up);
     }
     return status;
@@ -60,14 +60,13 @@ int command_env(int argc, char **argv)
     static const struct opts_entry entries[] = {
         {"dir", 0, OPTS_TEXT, offsetof(struct env_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP},
         {"anthropic", 0, OPTS_FLAG, offsetof(struct env_options, anthropic), NULL, 0, 0, NULL, NULL,
-         "those of Anthropic's clients instead"},
+         "Print the variables for Anthropic clients instead"},
     };
     static const struct opts opts = {
         .usage = "shoal env [options]",
-        .summary = "Prints the cluster's URL and API key as environment variables for OpenAI's or Anthropic's clients.",
-        .details = "The key is a secret: whoever has it may use the cluster.\n\n"
-                   "Example:\n"
-                   "  eval \"$(shoal env)\"",
+        .summary = "Prints the cluster's URL and API key as environment variables for OpenAI or Anthropic clients.",
+        .details = "The key is a secret: anyone who has it can use the cluster.",
+        .examples = "  eval \"$(shoal env)\"",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     struct env_options options = {0};

@@ -51,8 +51,8 @@ static enum status nothing_found(struct logs *logs, struct error *error)
     list_names(&logs->files, ", ", &names);
     const enum status status =
         logs->files.count > 0
-            ? error_set(error, STATUS_NOT_FOUND, "there is no log of %s, only of %s", logs->name, buf_text(&names))
-            : error_set(error, STATUS_NOT_FOUND, "nothing was logged in %s yet", logs->dir);
+            ? error_set(error, STATUS_NOT_FOUND, "there is no log for %s, only for %s", logs->name, buf_text(&names))
+            : error_set(error, STATUS_NOT_FOUND, "nothing has been logged in %s yet", logs->dir);
     buf_free(&names);
     return status;
 }
@@ -139,21 +139,19 @@ int command_logs(int argc, char **argv)
     static const struct opts_entry entries[] = {
         {"dir", 0, OPTS_TEXT, offsetof(struct logs_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP},
         {"follow", 'f', OPTS_FLAG, offsetof(struct logs_options, follow), NULL, 0, 0, NULL, NULL,
-         "go on with what is logged from now on"},
+         "Keep printing new lines as they are logged"},
         {"lines", 'n', OPTS_INT, offsetof(struct logs_options, lines), NULL, 0, 1e9, NULL, "N",
-         "only the last N lines (default: all; 10 with --follow)"},
+         "Only the last N lines (default: all; 10 with --follow)"},
         {"names", 0, OPTS_FLAG, offsetof(struct logs_options, names), NULL, 0, 0, NULL, NULL,
-         "print whose logs there are, and no lines"},
+         "List the available logs instead"},
     };
     static const struct opts opts = {
         .usage = "shoal logs [options] [PROGRAM]",
-        .summary = "Prints what the cluster's programs and engines have logged, in order of time.",
-        .details =
-            "PROGRAM is one of them (c1, r1, n1, supervisor) or a replica (model/1), as `shoal status` has them;\n"
-            "without it, lines of all begin with their names.\n\n"
-            "Examples:\n"
-            "  shoal logs -f\n"
-            "  shoal logs r1 | grep level=error",
+        .summary = "Prints the logs of the cluster's programs and engines, merged by time.",
+        .details = "PROGRAM is a program (c1, r1, n1, supervisor) or a replica (model/1), as shown by `shoal status`;\n"
+                   "without it, each line begins with the name of its source.",
+        .examples = "  shoal logs -f\n"
+                    "  shoal logs r1 | grep level=error",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_max = 1};

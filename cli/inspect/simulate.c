@@ -26,61 +26,58 @@ struct simulate_options {
 
 static const struct opts_entry entries[] = {
     {"trace", 0, OPTS_TEXT, offsetof(struct simulate_options, trace), NULL, 0, 0, NULL, "FILE",
-     "the requests: JSON lines or CSV, see below; - is standard input"},
+     "request trace: JSON lines or CSV, see below; - is standard input"},
     {"speed", 0, OPTS_REAL, offsetof(struct simulate_options, speed), "1", 0.001, 100000, NULL, NULL,
-     "play the trace so many times as fast"},
+     "Speed-up factor for the trace"},
     {"replicas", 0, OPTS_INT, offsetof(struct simulate_options, replicas), "16", 1, SIM_REPLICAS_MAX, NULL, NULL,
-     "engines that serve the model"},
+     "Number of replicas"},
     {"routers", 0, OPTS_INT, offsetof(struct simulate_options, routers), "1", 1, SIM_ROUTERS_MAX, NULL, NULL,
-     "requests are dealt out among them in turn"},
+     "Number of routers; requests are spread over them round-robin"},
     {"policy", 0, OPTS_LIST, offsetof(struct simulate_options, policies), NULL, 0, 0, NULL, "NAME",
-     "how routers choose: round-robin, fewest-streams, sglang, dynamo, soonest or shoal; may be given several times "
-     "(default: all)"},
+     "Routing policy: round-robin, fewest-streams, sglang, dynamo, soonest or shoal (default: all)"},
     {"step-ms", 0, OPTS_REAL, offsetof(struct simulate_options, step_ms), "10", 0, 100000, NULL, NULL,
-     "what a step of an engine takes, whatever it computes"},
+     "fixed time per engine step"},
     {"token-us", 0, OPTS_REAL, offsetof(struct simulate_options, token_us), "60", 0.001, 10000000, NULL, NULL,
-     "… and for each token that it computes"},
+     "time per token computed"},
     {"kv-token-ns", 0, OPTS_REAL, offsetof(struct simulate_options, kv_token_ns), "4", 0, 1000000, NULL, NULL,
-     "… and for each earlier token that it looks at"},
+     "Time per KV token read"},
     {"step-tokens", 0, OPTS_INT, offsetof(struct simulate_options, step_tokens), "2048", 16, 65536, NULL, NULL,
-     "the most tokens in a step"},
+     "Maximum tokens per step"},
     {"streams", 0, OPTS_INT, offsetof(struct simulate_options, streams), "256", 1, 4096, NULL, NULL,
-     "the most streams in a step"},
+     "Maximum streams per step"},
     {"pool-tokens", 0, OPTS_INT, offsetof(struct simulate_options, pool_tokens), "1000000", 1024, 100000000, NULL, NULL,
-     "KV cache of a replica"},
+     "KV cache size per replica"},
     {"slow", 0, OPTS_INT, offsetof(struct simulate_options, slow), "0", 0, SIM_REPLICAS_MAX, NULL, NULL,
-     "so many of the replicas take twice as long"},
+     "Number of replicas that run at half speed"},
     {"dear", 0, OPTS_INT, offsetof(struct simulate_options, dear), "0", 0, SIM_REPLICAS_MAX, NULL, NULL,
-     "so many of the others cost three times as much"},
+     "Number of other replicas that cost three times as much"},
     {"hide-prices", 0, OPTS_FLAG, offsetof(struct simulate_options, hides_prices), NULL, 0, 0, NULL, NULL,
-     "routers don't know which those are: to see what knowing it saves"},
+     "Hide those costs from the routers, to see what cost-aware routing saves"},
     {"pausing", 0, OPTS_INT, offsetof(struct simulate_options, pausing), "0", 0, SIM_REPLICAS_MAX, NULL, NULL,
-     "so many of the replicas stand still for 2 s in each minute, one after the other"},
+     "number of replicas that stall for 2 s every minute, in turn"},
     {"hedge", 0, OPTS_FLAG, offsetof(struct simulate_options, hedges), NULL, 0, 0, NULL, NULL,
-     "policy shoal: ask a second replica where a first token takes three times as long as predicted"},
+     "with policy shoal, hedge on a second replica when TTFT is three times the prediction"},
     {"report-ms", 0, OPTS_REAL, offsetof(struct simulate_options, report_ms), "100", 1, 60000, NULL, NULL,
-     "how often a replica tells routers of its load"},
+     "interval between a replica's load reports"},
     {"output", 'o', OPTS_CHOICE, offsetof(struct simulate_options, output), "table", 0, 0, "table|json", "FORMAT",
-     "json is a line for each policy, for programs"},
+     "output format; json prints one line per policy"},
 };
 
 static const struct opts opts = {
     .usage = "shoal simulate routes --trace FILE [options]",
-    .summary = "Plays recorded requests to a simulated fleet, and says how long they wait for their first token.",
-    .details =
-        "Routing and batching are the product's own code on a virtual clock; an engine's time is a cost model's.\n"
-        "For engines that run, a router's /metrics have it: shoal_replica_step_seconds and the two after it.\n"
-        "\n"
-        "A trace is JSON lines with timestamp (ms), input_length, output_length and hash_ids (one for the content of\n"
-        "each 512 tokens of the prompt), or CSV with TIMESTAMP, ContextTokens and GeneratedTokens. A packed one is\n"
-        "unpacked first: zcat FILE.gz | shoal simulate routes --trace -\n"
-        "\n"
-        "COMPUTED is the share of prompt tokens that no cache had; BUSY the share of the time in which engines\n"
-        "computed; ERROR how far the predicted first token is off, in the median.\n"
-        "\n"
-        "Examples:\n"
-        "  shoal simulate routes --trace day.jsonl --replicas 12 --policy shoal\n"
-        "  shoal simulate routes --trace day.jsonl --speed 3 --replicas 16 --routers 8\n",
+    .summary = "Replays a request trace on a simulated fleet and reports the time to first token (TTFT).",
+    .details = "Routing and batching use shoal's own code on a virtual clock; engine times come from a cost model.\n"
+               "For real engines, read its parameters from a router's /metrics: shoal_replica_step_seconds and the two "
+               "after it.\n"
+               "\n"
+               "A trace is JSON lines with timestamp (ms), input_length, output_length and hash_ids (one per\n"
+               "512 prompt tokens), or CSV with TIMESTAMP, ContextTokens and GeneratedTokens. Decompress a compressed\n"
+               "trace first: zcat FILE.gz | shoal simulate routes --trace -\n"
+               "\n"
+               "COMPUTED is the share of prompt tokens that missed the prefix cache, BUSY the engines' utilisation,\n"
+               "and ERROR the median error of the predicted TTFT.",
+    .examples = "  shoal simulate routes --trace day.jsonl --replicas 12 --policy shoal\n"
+                "  shoal simulate routes --trace day.jsonl --speed 3 --replicas 16 --routers 8",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
     .needed = 1,
@@ -97,7 +94,7 @@ static enum status read_text(const char *path, struct buf *text, struct error *e
     buf_init(text, TRACE_BYTES_MAX);
     enum status status = file_read(path, TRACE_BYTES_MAX, text, error);
     if (status == STATUS_OK && text->length > 1 && text->data[0] == 0x1f && text->data[1] == 0x8b)
-        return error_set(error, STATUS_UNSUPPORTED, "%s is packed: zcat it, and give --trace -", path);
+        return error_set(error, STATUS_UNSUPPORTED, "%s is compressed: pipe it through zcat, and pass --trace -", path);
     if (status == STATUS_OK)
         status = input_decode(text, error);
     return status == STATUS_OK ? input_check_utf8(buf_bytes(text), error) : status;
@@ -124,7 +121,7 @@ static bool take_policies(const struct opts_list *names, bool wanted[POLICY_COUN
             policy++;
         if (policy == POLICY_COUNT) {
             (void)error_set(error, STATUS_INVALID,
-                            "--policy %s: there are round-robin, fewest-streams, sglang, dynamo, soonest and shoal",
+                            "--policy %s: use round-robin, fewest-streams, sglang, dynamo, soonest or shoal",
                             names->items[i]);
             return false;
         }
@@ -176,9 +173,10 @@ static void simulate(const struct simulate_options *options, const struct trace 
                                       .report_s = options->report_ms / 1e3};
     const bool as_table = options->output == 0;
     if (as_table)
-        printf("%zu requests in %.0f s; the first token after …\n%-14s  %7s  %7s  %7s  %8s  %5s%s  %5s\n", trace->count,
-               trace->requests[trace->count - 1].at_s / options->speed, "POLICY", "P50 s", "P90 s", "P99 s", "COMPUTED",
-               "BUSY", options->dear > 0 ? "    PRICE" : "", "ERROR");
+        printf("%zu requests in %.0f s; time to first token:\n"
+               "%-14s  %7s  %7s  %7s  %8s  %5s%s  %5s\n",
+               trace->count, trace->requests[trace->count - 1].at_s / options->speed, "POLICY", "P50 s", "P90 s",
+               "P99 s", "COMPUTED", "BUSY", options->dear > 0 ? "    PRICE" : "", "ERROR");
     size_t left_out = 0;
     for (int policy = 0; policy < POLICY_COUNT; policy++) {
         struct sim_result result;
@@ -192,7 +190,7 @@ static void simulate(const struct simulate_options *options, const struct trace 
             print_json(policy_name((enum policy)policy), &result);
     }
     if (as_table && left_out > 0)
-        printf("up to %zu requests were left out: longer than --pool-tokens %" PRId64 ", or too many waited\n",
+        printf("up to %zu requests were dropped: longer than --pool-tokens %" PRId64 ", or the queue was full\n",
                left_out, options->pool_tokens);
 }
 
@@ -215,17 +213,16 @@ int command_simulate(int argc, char **argv)
     struct trace trace = {0};
     bool wanted[POLICY_COUNT];
     if (strcmp(positional[0], "routes") != 0) {
-        (void)error_set(&error, STATUS_INVALID, "%s: what can be simulated is `routes`", positional[0]);
+        (void)error_set(&error, STATUS_INVALID, "%s: only `routes` can be simulated", positional[0]);
         return refuse(&error);
     }
     if (options.slow + options.dear > options.replicas) {
-        (void)error_set(&error, STATUS_INVALID, "--slow and --dear name more replicas than the %" PRId64 " there are",
+        (void)error_set(&error, STATUS_INVALID, "--slow and --dear together exceed the %" PRId64 " replicas",
                         options.replicas);
         return refuse(&error);
     }
     if (options.pausing > options.replicas) {
-        (void)error_set(&error, STATUS_INVALID, "--pausing names more replicas than the %" PRId64 " there are",
-                        options.replicas);
+        (void)error_set(&error, STATUS_INVALID, "--pausing exceeds the %" PRId64 " replicas", options.replicas);
         return refuse(&error);
     }
     if (!take_policies(&options.policies, wanted, &error) || read_trace(options.trace, &trace, &error) != STATUS_OK)

@@ -205,18 +205,20 @@ int command_status(int argc, char **argv)
     static const struct opts_entry entries[] = {
         {"dir", 0, OPTS_TEXT, offsetof(struct status_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP},
         {"output", 'o', OPTS_CHOICE, offsetof(struct status_options, output), "table", 0, 0, "table|json|wide",
-         "FORMAT", "how to print; wide has addresses, and json is for programs"},
+         "FORMAT", "Output format; wide adds addresses"},
         {"watch", 'w', OPTS_FLAG, offsetof(struct status_options, watch), NULL, 0, 0, NULL, NULL,
-         "draw it again each second, until Ctrl-C"},
+         "Refresh every second, until Ctrl-C"},
         {"timeout", 0, OPTS_REAL, offsetof(struct status_options, timeout_s), "3", 0.1, 600, NULL, "SECONDS",
-         "how long to wait for a leading coordinator"},
+         "How long to wait for a leader"},
     };
     static const struct opts opts = {.usage = "shoal status [options]",
-                                     .summary = "Shows what is served and where, and how replicas and programs do.",
-                                     .details =
-                                         "REQS: requests that run or wait. TOK/S: new tokens in the last second. "
-                                         "KV%: of the KV cache, what requests hold.\n"
-                                         "Exit codes: 0 ok, 1 failed, 2 usage, 4 no coordinator answered.",
+                                     .summary =
+                                         "Shows the state and load of the cluster's models, replicas and programs.",
+                                     .details = "REQS: running or queued requests. TOK/S: tokens generated in the last "
+                                                "second. KV%: share of the KV cache held by requests.\n"
+                                                "Exit codes: 0 ok, 1 failed, 2 usage, 4 no coordinator responded.",
+                                     .examples = "  shoal status\n"
+                                                 "  shoal status -o json",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct status_options options = {0};

@@ -148,7 +148,7 @@ static void show_whether_to_wait(const struct proto_status *status, FILE *to)
 {
     for (size_t i = 0; i < status->rows_count && status->is_settled; i++) {
         if (is_text(status->rows[i].role, "replica") && is_text(status->rows[i].state, "pending")) {
-            fputs("\nWhat is pending stays so until nodes or models change.\n", to);
+            fputs("\nPending replicas stay pending until nodes or models change.\n", to);
             return;
         }
     }
@@ -157,7 +157,7 @@ static void show_whether_to_wait(const struct proto_status *status, FILE *to)
 static void show_lack_of_spare(const struct proto_status *status, FILE *to)
 {
     if (status->lacks_spare.length > 0) {
-        fprintf(to, "\nThe other nodes have no room for the loss of %.*s\n", (int)status->lacks_spare.length,
+        fprintf(to, "\nThe other nodes have no spare capacity for the loss of %.*s\n", (int)status->lacks_spare.length,
                 (const char *)status->lacks_spare.data);
     }
 }

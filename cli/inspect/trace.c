@@ -32,7 +32,7 @@ static enum status record(struct engine_channel *channel, const struct trace_opt
     struct proto_timeline_ask ask = {.record_ms = (uint64_t)(options->seconds * 1000)};
     enum status status = engine_channel_ask(channel, &ask, timeout_ms(options), &answer, error);
     if (status == STATUS_OK && !answer->began)
-        return error_set(error, STATUS_BUSY, "somebody else records this replica: try again when that is over");
+        return error_set(error, STATUS_BUSY, "this replica is already being traced: try again when that has finished");
     ask.record_ms = 0;
     while (status == STATUS_OK && answer->recording) {
         (void)nanosleep(&pause, NULL); /* it goes on recording meanwhile */
@@ -122,21 +122,20 @@ int command_trace(int argc, char **argv)
     static const struct opts_entry entries[] = {
         {"dir", 0, OPTS_TEXT, offsetof(struct trace_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP},
         {"seconds", 's', OPTS_REAL, offsetof(struct trace_options, seconds), "5", 0.1, 60, NULL, "SECONDS",
-         "for how long"},
+         "How long to record"},
         {"output", 'o', OPTS_TEXT, offsetof(struct trace_options, file), NULL, 0, 0, NULL, "FILE",
-         "where to write it; by default the replica's name with .json, here"},
+         "Output file (default: the replica's name plus .json, in the current folder)"},
         {"timeout", 0, OPTS_REAL, offsetof(struct trace_options, timeout_s), "10", 0.1, 600, NULL, "SECONDS",
-         "how long to wait for the coordinators, and for each answer of the engine"},
+         "How long to wait for the coordinators, and for each response from the engine"},
     };
     static const struct opts opts = {
         .usage = "shoal trace [options] REPLICA",
-        .summary = "Records what the threads of a replica's engine do: plans, layers, phases, waits.",
-        .details = "REPLICA is its name in `shoal status`. The file is in Chrome's trace format: open it at\n"
-                   "https://ui.perfetto.dev. Of a replica of several processes it has the first one's threads.\n"
+        .summary = "Records a timeline of a replica's engine threads: plans, layers, phases and waits.",
+        .details = "REPLICA is the name shown by `shoal status`. The file is in Chrome's trace format: open it at\n"
+                   "https://ui.perfetto.dev. For a replica with several processes, only the first is recorded.\n"
                    "\n"
-                   "Example: shoal trace smollm2-135m-instruct/1 --seconds 2\n"
-                   "\n"
-                   "Exit codes: 0 done, 1 failed, 2 usage, 4 nobody answered.",
+                   "Exit codes: 0 done, 1 failed, 2 usage, 4 no response.",
+        .examples = "  shoal trace smollm2-135m-instruct/1 --seconds 2",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,

@@ -20,24 +20,22 @@ struct detokenize {
 
 static const struct opts_entry entries[] = {
     {"jsonl", 0, OPTS_FLAG, offsetof(struct detokenize_options, jsonl), NULL, 0, 0, NULL, NULL,
-     "ids are JSON lines on standard input, texts JSON lines in the same order"},
+     "Read ids as JSON lines from standard input; write texts as JSON lines in the same order"},
     {"no-special", 0, OPTS_FLAG, offsetof(struct detokenize_options, no_special), NULL, 0, 0, NULL, NULL,
-     "leave control tokens out of the text (skip_special_tokens=True)"},
+     "Omit control tokens from the text (skip_special_tokens=True)"},
 };
 
 static const struct opts opts = {
     .usage = "shoal detokenize [options] MODEL [IDS]",
-    .summary = "Prints the text of token ids. MODEL is a .gguf file or a folder with a tokenizer.",
-    .details =
-        "IDS are numbers with blanks or commas between them (brackets are fine); without, they are read from\n"
-        "standard input. The text is printed as it is, without a newline behind it.\n"
-        "\n"
-        "A line of --jsonl is {\"id\", \"ids\"}; its answer is {\"id\", \"text\"}, or {\"id\", \"error\"} and exit\n"
-        "code 1 in the end.\n"
-        "\n"
-        "Examples:\n"
-        "  shoal detokenize model.gguf \"9906 11 1917\"\n"
-        "  shoal tokenize --no-special m/ <a.txt | shoal detokenize m/ | cmp - a.txt\n",
+    .summary = "Converts token ids to text. MODEL is a .gguf file or a folder with a tokenizer.",
+    .details = "IDS are numbers separated by spaces or commas (brackets are allowed); if omitted, they are read from\n"
+               "standard input. The text is printed as is, without a trailing newline.\n"
+               "\n"
+               "With --jsonl, each input line is {\"id\", \"ids\"} and each output line is {\"id\", \"text\"} or "
+               "{\"id\", \"error\"};\n"
+               "any error makes the exit code 1.",
+    .examples = "  shoal detokenize model.gguf \"9906 11 1917\"\n"
+                "  shoal tokenize --no-special m/ <a.txt | shoal detokenize m/ | cmp - a.txt",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
     .positional_min = 1,
@@ -96,7 +94,7 @@ static enum status parse_ids(const struct detokenize *detokenize, const char *at
         char *end;
         long long id = strtoll(at, &end, 10);
         if (end == at)
-            return error_set(error, STATUS_INVALID, "'%.20s' is no token id", at);
+            return error_set(error, STATUS_INVALID, "'%.20s' is not a valid token id", at);
         enum status status = check_id(detokenize, id, error);
         if (status == STATUS_OK)
             status = ids_push(out, (uint32_t)id);

@@ -31,7 +31,7 @@ static const char *variable(const char *name)
 enum status pull_settings(struct hub_settings *out, struct error *error)
 {
     if (crypto_init() != STATUS_OK)
-        return error_set(error, STATUS_IO, "the cryptography library does not start");
+        return error_set(error, STATUS_IO, "the cryptography library failed to initialise");
     return hub_settings_read(variable, out, error);
 }
 
@@ -57,7 +57,7 @@ static enum status fetch(const char *command, bool quiet, const struct hub_setti
     const enum status status = hub_pull(settings, name, &watch, path, error);
     pull_watch_close();
     if (status == STATUS_CANCELLED)
-        error_set(error, status, "interrupted; what has come stays, and the next pull goes on there");
+        error_set(error, status, "interrupted; the partial download is kept, and the next pull resumes it");
     return status;
 }
 
@@ -103,7 +103,7 @@ static enum status check_word(const char *model, struct error *error)
         (void)error_set(error, STATUS_NOT_FOUND, "there is no %.200s here; did you mean %s?", model, nearest.word);
     else
         (void)error_set(error, STATUS_NOT_FOUND,
-                        "there is no %.200s here; models by name are %s, and OWNER/NAME on Hugging Face", model,
+                        "there is no %.200s here; known model names are %s, and OWNER/NAME on Hugging Face", model,
                         buf_text(&names));
     buf_free(&names);
     return STATUS_NOT_FOUND;
@@ -124,7 +124,7 @@ enum status pull_model(const char *command, const char *model, char **path, stru
     const enum status status = take(command, model, false, false, path, error);
     const bool is_doubtful = status != STATUS_OK && status != STATUS_CANCELLED && status != STATUS_UNSUPPORTED;
     if (is_doubtful && strstr(model, "://") == NULL)
-        error_prefix(error, "no file here is called %.200s, and as a model's name", model);
+        error_prefix(error, "no file here is called %.200s, and as a model name", model);
     return status;
 }
 
@@ -141,8 +141,8 @@ enum status pull_present_model(const char *model, char **path, struct error *err
         return status;
     *path = listed_file(&settings, model);
     if (*path == NULL && hub_pull_find(&settings, &name, path, error) != STATUS_OK)
-        status = error_set(error, STATUS_NOT_FOUND,
-                           "there is no %.200s here; `shoal pull` fetches models by such names", model);
+        status =
+            error_set(error, STATUS_NOT_FOUND, "there is no %.200s here; `shoal pull` downloads models by name", model);
     hub_settings_free(&settings);
     return status;
 }
@@ -171,7 +171,7 @@ enum status pull_served_model(const char *command, const char *model, char **pat
                                              : take(command, hub_name_listed(0, &file), false, false, &found, error);
     if (status != STATUS_OK) {
         if (model == NULL)
-            error_prefix(error, "no model: give --model, since the demo model can't be fetched");
+            error_prefix(error, "no model: pass --model, since the demo model can't be downloaded");
         return status;
     }
     *path = absolute(found);
@@ -180,30 +180,29 @@ enum status pull_served_model(const char *command, const char *model, char **pat
 }
 
 static const struct opts_entry entries[] = {
-    {"quiet", 'q', OPTS_FLAG, offsetof(struct pull_options, quiet), NULL, 0, 0, NULL, NULL, "no progress"},
+    {"quiet", 'q', OPTS_FLAG, offsetof(struct pull_options, quiet), NULL, 0, 0, NULL, NULL, "Don't show progress"},
 };
 
 int command_pull(int argc, char **argv)
 {
     static const struct opts opts = {
         .usage = "shoal pull [options] NAME",
-        .summary =
-            "Fetches a model, or what is new of it, and prints its path. `shoal run` and `shoal up --model` take\n"
-            "the same names, and fetch what is not here.",
-        .details =
-            "A name is\n"
-            "  smollm2-135m-instruct          the demo model, 98 MB\n"
-            "  qwen3-0.6b, qwen3-1.7b, qwen3-4b, qwen3-8b, qwen3-14b\n"
-            "                                 Qwen 3, 0.6 to 9.0 GB: thinks, and calls tools\n"
-            "  gemma3-270m, gemma3-4b         Gemma 3, 0.3 and 2.5 GB, on Google's terms\n"
-            "  OWNER/NAME                     a repository on Hugging Face, with or without huggingface.co/ before "
-            "it;\n"
-            "  OWNER/NAME:Q4_K_M              one of its GGUFs; OWNER/NAME@REVISION a branch, tag or commit\n"
-            "  https://huggingface.co/…       as the browser shows a model, a folder or a file\n"
-            "  https://…/MODEL.gguf           any other file\n"
-            "\n"
-            "Models from Hugging Face go to the cache that its own client uses. HF_TOKEN, HF_HOME, HF_HUB_CACHE,\n"
-            "HF_ENDPOINT and HF_HUB_OFFLINE mean what they mean there, and so does the token of `hf auth login`.\n",
+        .summary = "Downloads or updates a model, and prints its path. `shoal run` and `shoal up --model` accept\n"
+                   "the same names, and download the model if needed.",
+        .details = "NAME is one of:\n"
+                   "  smollm2-135m-instruct          the demo model, 98 MB\n"
+                   "  qwen3-0.6b, qwen3-1.7b, qwen3-4b, qwen3-8b, qwen3-14b\n"
+                   "                                 Qwen 3, 0.6 to 9.0 GB: reasoning and tool calls\n"
+                   "  gemma3-270m, gemma3-4b         Gemma 3, 0.3 and 2.5 GB, on Google's terms\n"
+                   "  OWNER/NAME                     a repository on Hugging Face, with or without huggingface.co/ "
+                   "before it;\n"
+                   "  OWNER/NAME:Q4_K_M              one of its GGUFs; OWNER/NAME@REVISION a branch, tag or commit\n"
+                   "  https://huggingface.co/…       the URL of a model, a folder or a file\n"
+                   "  https://…/MODEL.gguf           any other file\n"
+                   "\n"
+                   "Models from Hugging Face are stored in the Hugging Face cache. HF_TOKEN, HF_HOME, HF_HUB_CACHE,\n"
+                   "HF_ENDPOINT and HF_HUB_OFFLINE work as usual, as does the token from `hf auth login`.",
+        .examples = "  shoal pull qwen3-0.6b",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
@@ -217,7 +216,7 @@ int command_pull(int argc, char **argv)
     struct error error = {0};
     const enum status status =
         file_exists(positional[0])
-            ? error_set(&error, STATUS_EXISTS, "%s is a path here, which any command takes", positional[0])
+            ? error_set(&error, STATUS_EXISTS, "%s is a local path: pass it directly to any command", positional[0])
             : take("pull", positional[0], true, options.quiet, &path, &error);
     if (status == STATUS_NOT_FOUND && is_path(positional[0]))
         (void)check_word(positional[0], &error);

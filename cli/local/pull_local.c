@@ -107,7 +107,7 @@ static enum status check_unserved(const char *dir, const char *path, struct erro
     for (size_t i = 0; status == STATUS_OK && i < wanted->models_count; i++) {
         const struct bytes name = wanted->models[i].name;
         if (bytes_starts_with(wanted->models[i].path, bytes_of_text(path)))
-            status = error_set(error, STATUS_BUSY, "the cluster in %s serves it: shoal model remove %.*s comes first",
+            status = error_set(error, STATUS_BUSY, "the cluster in %s serves it: run shoal model remove %.*s first",
                                dir, (int)name.length, (const char *)name.data);
     }
     operator_close(channel);
@@ -130,10 +130,10 @@ static enum status remove_model(const char *model, uint64_t *bytes, struct error
     struct hub_name name;
     enum status status = hub_name_parse(model, &name, error);
     if (status == STATUS_NOT_FOUND && file_exists(model))
-        return error_set(error, STATUS_INVALID,
-                         "%.300s is a path; this removes models by the names of shoal models --local", model);
+        return error_set(error, STATUS_INVALID, "%.300s is a path; give a name from `shoal models --local`", model);
     if (status == STATUS_NOT_FOUND) /* often the name that a cluster has for it, from `shoal models` */
-        return error_set(error, status, "%.300s is not here; shoal models --local lists what is on this disk", model);
+        return error_set(error, status, "%.300s has not been downloaded; `shoal models --local` lists the local models",
+                         model);
     if (status == STATUS_OK)
         status = pull_settings(&settings, error);
     if (status == STATUS_OK)
@@ -148,10 +148,11 @@ int command_rm(int argc, char **argv)
 {
     static const struct opts opts = {
         .usage = "shoal rm NAME",
-        .summary = "Removes a model from this disk. NAME is as `shoal models --local` shows it.",
+        .summary = "Deletes a downloaded model from this disk. NAME is shown by `shoal models --local`.",
         .details =
-            "OWNER/NAME removes all that is here of the repository, also what other programs have fetched of it;\n"
-            "OWNER/NAME:Q4_K_M that GGUF only.\n",
+            "OWNER/NAME deletes every local file of the repository, including those downloaded by other programs;\n"
+            "OWNER/NAME:Q4_K_M deletes only that GGUF.",
+        .examples = "  shoal rm qwen3-0.6b",
         .positional_min = 1,
         .positional_max = 1};
     char **positional, size[32];
@@ -164,6 +165,6 @@ int command_rm(int argc, char **argv)
     const enum status status = remove_model(positional[0], &bytes, &error);
     if (status != STATUS_OK)
         return command_fail("rm", status, &error);
-    printf("%s is removed; the disk has %s more\n", positional[0], amounts_bytes(bytes, size));
+    printf("%s is removed; freed %s\n", positional[0], amounts_bytes(bytes, size));
     return EXIT_OK;
 }

@@ -33,29 +33,27 @@ struct render_command {
 
 static const struct opts_entry entries[] = {
     {"jsonl", 0, OPTS_FLAG, offsetof(struct render_options, jsonl), NULL, 0, 0, NULL, NULL,
-     "contexts are JSON lines on standard input, texts JSON lines in the same order"},
+     "Read contexts as JSON lines from standard input; write texts as JSON lines in the same order"},
     {"template", 0, OPTS_TEXT, offsetof(struct render_options, template_path), NULL, 0, 0, NULL, "FILE",
-     "take this template, not the model's"},
+     "Use this template instead of the model's"},
     {"now", 0, OPTS_TEXT, offsetof(struct render_options, now), NULL, 0, 0, NULL, "TIME",
-     "what strftime_now sees: seconds since 1970, or \"YYYY-MM-DD HH:MM:SS\" (default: the present, in UTC)"},
+     "Time for strftime_now: seconds since 1970, or \"YYYY-MM-DD HH:MM:SS\" (default: now, in UTC)"},
 };
 
 static const struct opts opts = {
     .usage = "shoal render [options] [MODEL]",
-    .summary = "Renders a chat template (Jinja as Hugging Face uses it) over its variables.",
+    .summary = "Renders a chat template (Jinja, as used by Hugging Face) with the given variables.",
     .details =
-        "One context, a JSON object with messages, tools, add_generation_prompt and so on, is read from standard\n"
-        "input, and its text printed as it is. The template is MODEL's (a .gguf file or a folder), or --template's;\n"
-        "where there are tools, the one named tool_use, if MODEL has it.\n"
+        "Reads one context from standard input, a JSON object with messages, tools, add_generation_prompt and so on,\n"
+        "and prints the text as is. The template comes from MODEL (a .gguf file or a folder) or --template;\n"
+        "if there are tools and MODEL has a template named tool_use, that one is used.\n"
         "\n"
-        "A line of --jsonl is {\"id\", \"context\"} with a \"template\" of its own or MODEL's; its answer is\n"
-        "{\"id\", \"text\"}, or {\"id\", \"error\", \"kind\"} and exit code 1 in the end. Kinds are the reference's\n"
+        "With --jsonl, each input line is {\"id\", \"context\"} and may have its own \"template\". Each output line "
+        "is\n"
+        "{\"id\", \"text\"} or {\"id\", \"error\", \"kind\"}; any error makes the exit code 1. Kinds are Jinja's\n"
         "exceptions: TemplateSyntaxError, TemplateError (raise_exception), UndefinedError, TypeError, …\n"
-        "With MODEL, bos_token and eos_token are its own where the context has none. tools and documents are none\n"
-        "where the context has none.\n"
-        "\n"
-        "Example:\n"
-        "  echo '{\"messages\": [{\"role\": \"user\", \"content\": \"Hi\"}]}' | shoal render m.gguf\n",
+        "bos_token and eos_token default to MODEL's; tools and documents default to none.",
+    .examples = "  echo '{\"messages\": [{\"role\": \"user\", \"content\": \"Hi\"}]}' | shoal render m.gguf",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
     .positional_max = 1,
@@ -83,7 +81,8 @@ static enum status parse_now(const char *text, int64_t *out, struct error *error
             return STATUS_OK;
         }
     }
-    return error_set(error, STATUS_INVALID, "--now is seconds since 1970 or YYYY-MM-DD HH:MM:SS, not '%.40s'", text);
+    return error_set(error, STATUS_INVALID, "--now must be seconds since 1970 or YYYY-MM-DD HH:MM:SS, not '%.40s'",
+                     text);
 }
 
 /* The template of the source, parsed now or before. */

@@ -31,17 +31,18 @@ struct shown {
 
 static const struct opts_entry entries[] = {
     {"output", 'o', OPTS_CHOICE, offsetof(struct show_options, output), "text", 0, 0, "text|json", "FORMAT",
-     "how to print"},
+     "Output format"},
 };
 
 static const struct opts opts = {
     .usage = "shoal show [options] MODEL",
-    .summary =
-        "Says what a model is, which memory it needs, and whether this machine runs it. MODEL is a .gguf file or a\n"
-        "folder as on Hugging Face. Nothing is loaded.",
+    .summary = "Shows a model's details, its memory needs, and whether it can run on this machine. MODEL is a .gguf "
+               "file or a\n"
+               "Hugging Face folder. The weights are not loaded.",
     .details =
-        "Memory is that of `shoal run`, for one conversation. A server's other conversations take as much again for\n"
-        "their own tokens, and nothing for those that they share.\n",
+        "Memory is estimated for `shoal run` with one conversation. On a server, each further conversation needs\n"
+        "KV cache for its own tokens, but none for a shared prefix.",
+    .examples = "  shoal show model.gguf",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
     .positional_min = 1,
@@ -98,9 +99,9 @@ static void print_types(const struct model_facts *facts)
 
 static const char *pooling_text(enum model_pooling pooling)
 {
-    return pooling == MODEL_POOLING_MEAN    ? "the mean of its tokens'"
-           : pooling == MODEL_POOLING_FIRST ? "those of its first token"
-                                            : "those of its last token";
+    return pooling == MODEL_POOLING_MEAN    ? "mean pooling"
+           : pooling == MODEL_POOLING_FIRST ? "first-token pooling"
+                                            : "last-token pooling";
 }
 
 static void print_sizes(const struct shown *shown)
@@ -114,7 +115,7 @@ static void print_sizes(const struct shown *shown)
         printf("layers        %zu, %zu wide; %zu heads of %zu", desc->layers, desc->hidden, desc->q_heads,
                desc->head_dim);
         if (desc->encoder)
-            puts("; each token sees all others");
+            puts("; bidirectional attention");
         else
             printf(", %zu for keys and values\n", desc->kv_heads);
     }
@@ -122,24 +123,24 @@ static void print_sizes(const struct shown *shown)
         printf("context       %s tokens\n", count_text(desc->context_tokens, text));
     printf("vocabulary    %s tokens\n", count_text(desc->vocab_size, text));
     if (desc->pooling != MODEL_POOLING_NONE) {
-        printf("embeddings    %zu numbers a text, %s\n", desc->hidden, pooling_text(desc->pooling));
-        puts("chat          no: it makes vectors of texts, and writes none");
+        printf("embeddings    %zu dimensions, %s\n", desc->hidden, pooling_text(desc->pooling));
+        puts("chat          no: it is an embedding model\n");
         return;
     }
     printf("chat          %s\n", desc->chat_template != NULL ? "yes, with the model's own template"
-                                                             : "no: it has no template, and continues texts");
+                                                             : "no: it has no template, and only completes text");
 }
 
 static void print_memory(const struct shown *shown)
 {
     char head[3][48], cells[5][32];
     if (shown->desc->encoder) {
-        printf("\nMemory, of the model with one text at a time: %s\n",
+        printf("\nMemory for the model and one text at a time: %s\n",
                amounts_bytes(model_facts_bytes(&shown->facts.kv[0], shown->desc->context_tokens), cells[0]));
         return;
     }
     struct table *table = table_new(shown->contexts_count + 2);
-    const char *row[5] = {"--kv-type", "a token"};
+    const char *row[5] = {"--kv-type", "per token"};
     for (size_t i = 0; i < shown->contexts_count; i++) {
         char count[32];
         snprintf(head[i], sizeof head[i], "%s tokens", count_text(shown->contexts[i], count));
@@ -154,7 +155,7 @@ static void print_memory(const struct shown *shown)
             row[i + 2] = amounts_bytes(model_facts_bytes(kv, shown->contexts[i]), cells[i + 2]);
         table_add(table, row);
     }
-    puts("\nMemory, of the model with one conversation:");
+    puts("\nMemory for the model and one conversation:");
     table_print(table, stdout);
     table_free(table);
 }
@@ -164,21 +165,21 @@ static void print_verdict(const struct shown *shown)
     const struct model_facts_kv *kv = &shown->facts.kv[0];
     char total[32], available[32], context[32];
     if (!runs(shown)) {
-        printf("\nshoal doesn't run it: %s\n", shown->refusal.text);
+        printf("\nshoal can't run it: %s\n", shown->refusal.text);
         return;
     }
     if (shown->memory.total > 0)
-        printf("\nThis machine has %s, and %s are free.\n", amounts_bytes(shown->memory.total, total),
+        printf("\nThis machine has %s, of which %s are free.\n", amounts_bytes(shown->memory.total, total),
                amounts_bytes(shown->memory.available, available));
     if (kv->needs.present_bytes > 0)
-        printf("Running engines have %s of it in memory already, and share them with others.\n",
+        printf("Running engines already have %s of it in shared memory.\n",
                amounts_bytes(kv->needs.present_bytes, total));
     if (!kv->fits)
-        printf("It doesn't run here: %s\n", shown->facts.misfit.text);
+        printf("It can't run here: %s\n", shown->facts.misfit.text);
     else if (kv->needs.context_tokens < shown->desc->context_tokens)
         printf("It runs here with a context of %s tokens.\n", count_text(kv->needs.context_tokens, context));
     else
-        puts("It runs here with its whole context.");
+        puts("It runs here with its full context.");
 }
 
 static void print_text(const struct shown *shown)
@@ -262,7 +263,7 @@ static enum status open_model(const char *path, struct model_desc **desc, struct
 {
     static const struct model_options whole = {0}, texts = {.vocab_only = true};
     if (crypto_init() != STATUS_OK)
-        return error_set(error, STATUS_IO, "the cryptography library does not start");
+        return error_set(error, STATUS_IO, "the cryptography library failed to initialise");
     enum status status = model_open(path, &whole, desc, error);
     if (status == STATUS_OK) {
         model_facts_read(*desc, &shown->facts);

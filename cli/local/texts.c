@@ -9,7 +9,7 @@ enum status texts_open(const char *path, bool with_tokenizer, struct texts *out,
 {
     *out = (struct texts){0};
     if (crypto_init() != STATUS_OK)
-        return error_set(error, STATUS_IO, "the cryptography library does not start");
+        return error_set(error, STATUS_IO, "the cryptography library failed to initialise");
     const struct model_options options = {.vocab_only = true};
     char *found = NULL;
     enum status status = pull_present_model(path, &found, error);

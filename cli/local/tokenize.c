@@ -18,25 +18,23 @@ struct tokenize {
 
 static const struct opts_entry entries[] = {
     {"jsonl", 0, OPTS_FLAG, offsetof(struct tokenize_options, jsonl), NULL, 0, 0, NULL, NULL,
-     "texts are JSON lines on standard input, ids JSON lines in the same order"},
+     "Read texts as JSON lines from standard input; write ids as JSON lines in the same order"},
     {"no-special", 0, OPTS_FLAG, offsetof(struct tokenize_options, no_special), NULL, 0, 0, NULL, NULL,
-     "the text's own ids only, without those that the tokenizer puts around it (add_special_tokens=False)"},
+     "Don't add special tokens around the text (add_special_tokens=False)"},
     {"client", 0, OPTS_FLAG, offsetof(struct tokenize_options, client), NULL, 0, 0, NULL, NULL,
-     "as a client's text: control tokens that are written in it stay text"},
+     "Treat it as client input: control tokens written in it stay plain text"},
 };
 
 static const struct opts opts = {
     .usage = "shoal tokenize [options] MODEL [TEXT]",
-    .summary = "Prints a text's token ids. MODEL is a .gguf file or a folder with a tokenizer; no weights are needed.",
-    .details =
-        "Without TEXT it is read from standard input, to its last byte. Bytes that are no UTF-8 are U+FFFD.\n"
-        "\n"
-        "A line of --jsonl is {\"id\", \"text\"}; its answer is {\"id\", \"ids\"}, or {\"id\", \"error\"} and exit\n"
-        "code 1 in the end.\n"
-        "\n"
-        "Examples:\n"
-        "  shoal tokenize model.gguf \"Hello, world\"\n"
-        "  shoal tokenize --jsonl model/ <texts.jsonl >ids.jsonl\n",
+    .summary = "Converts text to token ids. MODEL is a .gguf file or a folder with a tokenizer; no weights are needed.",
+    .details = "Without TEXT, all of standard input is read. Invalid UTF-8 bytes become U+FFFD.\n"
+               "\n"
+               "With --jsonl, each input line is {\"id\", \"text\"} and each output line is {\"id\", \"ids\"} or "
+               "{\"id\", \"error\"};\n"
+               "any error makes the exit code 1.",
+    .examples = "  shoal tokenize model.gguf \"Hello, world\"\n"
+                "  shoal tokenize --jsonl model/ <texts.jsonl >ids.jsonl",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
     .positional_min = 1,

@@ -38,15 +38,15 @@ static void add_row(struct table *table, const char *node, const char *result, c
 static void add_summary(struct table *table, const char *name, const struct proto_node_report *node)
 {
     static const char *const results[] = {"unknown", "examining", "ok", "fail"};
-    static const char *const advice[] = {"its agent runs without a preflight, or it could not be run: its log says why",
-                                         "", "", "no new work until this is mended; looked at again every minute"};
+    static const char *const advice[] = {"its agent skips the preflight, or could not run it: see its log", "", "",
+                                         "no new work until this is fixed; checked again every minute"};
     const struct proto_inventory *inventory = &node->inventory;
     char found[CELL_BYTES], state[CELL_BYTES], cpu[CELL_BYTES];
     copy(state, node->state);
     copy(cpu, inventory->cpu);
     if (inventory->cores == 0 && inventory->memory_bytes == 0) {
         snprintf(found, sizeof(found), "%.32s", state);
-        add_row(table, name, "unknown", "node", found, "this leader has not heard it yet");
+        add_row(table, name, "unknown", "node", found, "it has not reported to this leader yet");
         return;
     }
     snprintf(found, sizeof(found), "%.32s, %" PRIu64 " core%s, %.1f GiB, %.60s", state, inventory->cores,
@@ -186,18 +186,20 @@ int command_doctor(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"dir", 0, OPTS_TEXT, offsetof(struct doctor_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP},
-        {"all", 'a', OPTS_FLAG, offsetof(struct doctor_options, all), NULL, 0, 0, NULL, NULL, "show what is well, too"},
+        {"all", 'a', OPTS_FLAG, offsetof(struct doctor_options, all), NULL, 0, 0, NULL, NULL,
+         "Also show checks that passed"},
         {"output", 'o', OPTS_CHOICE, offsetof(struct doctor_options, output), "table", 0, 0, "table|json", "FORMAT",
-         "how to print; json holds everything"},
+         "Output format; json includes everything"},
         {"timeout", 0, OPTS_REAL, offsetof(struct doctor_options, timeout_s), "3", 0.1, 600, NULL, "SECONDS",
-         "how long to wait for a leading coordinator"},
+         "How long to wait for a leader"},
     };
-    static const struct opts opts = {.usage = "shoal doctor [options]",
-                                     .summary = "Shows what the nodes' preflights found, and what to do.",
-                                     .details = "Exit codes: 0 ok or warnings, 1 a node failed, 2 usage, 4 no "
-                                                "coordinator answered.",
-                                     .entries = entries,
-                                     .entries_count = COUNT_OF(entries)};
+    static const struct opts opts = {
+        .usage = "shoal doctor [options]",
+        .summary = "Shows the nodes' preflight results, and how to fix problems.",
+        .details = "Exit codes: 0 ok or warnings, 1 a node failed, 2 usage, 4 no coordinator responded.",
+        .examples = "  shoal doctor",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
     struct doctor_options options = {0};
     char **positional;
     size_t positional_count;

@@ -188,7 +188,7 @@ static void examine(const struct preflight_options *options, struct buf *text)
     write_json(&facts, rows, count, text);
     struct error error; /* the result counts, whether it can be kept or not */
     if (options->cache != NULL && file_write_atomic(options->cache, buf_bytes(text), 0600, &error) != STATUS_OK)
-        fprintf(stderr, "shoal preflight: the result is not kept: %s\n", error.text);
+        fprintf(stderr, "shoal preflight: the result was not saved: %s\n", error.text);
 }
 
 static enum status examine_link(const struct preflight_options *options, struct buf *text, struct error *error)
@@ -210,23 +210,26 @@ int command_preflight(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"state", 0, OPTS_TEXT, offsetof(struct preflight_options, state), NULL, 0, 0, NULL, "FOLDER",
-         "whose disk is timed (default ~/.local/state/shoal)"},
+         "folder whose disk to benchmark (default ~/.local/state/shoal)"},
         {"cache", 0, OPTS_TEXT, offsetof(struct preflight_options, cache), NULL, 0, 0, NULL, "FILE",
-         "keep the result there; show it again until the machine boots anew"},
+         "Cache the result in this file, and reuse it until the machine reboots"},
         {"for", 0, OPTS_CHOICE, offsetof(struct preflight_options, who), "any", 0, 0, "any|node", "ROLE",
-         "what it shall be: any role, or a worker node and no coordinator"},
+         "Intended use: any role, or a worker node without a coordinator"},
         {"serve", 0, OPTS_TEXT, offsetof(struct preflight_options, serve), NULL, 0, 0, NULL, "ADDRESS",
-         "instead: wait on this address of this machine for another one that measures the link to it"},
+         "instead, listen on this local address for a link test from another machine"},
         {"peer", 0, OPTS_TEXT, offsetof(struct preflight_options, peer), NULL, 0, 0, NULL, "ADDRESS:PORT/CODE",
-         "instead: measure the link to a machine that serves; this is what it printed"},
+         "instead, test the link to a machine running --serve, using the address it printed"},
         {"gpus", 0, OPTS_FLAG, offsetof(struct preflight_options, gpus), NULL, 0, 0, NULL, NULL,
-         "instead: try this machine's GPUs together (NCCL)"},
+         "Instead, test communication between this machine's GPUs (NCCL)"},
         {"output", 'o', OPTS_CHOICE, offsetof(struct preflight_options, output), "table", 0, 0, "table|json", "FORMAT",
-         "how to print"},
+         "Output format"},
     };
     static const struct opts opts = {.usage = "shoal preflight [options]",
-                                     .summary = "Looks whether this machine is fit to be a node; takes some seconds.",
+                                     .summary =
+                                         "Checks whether this machine is suitable as a node. Takes a few seconds.",
                                      .details = "Exit codes: 0 ok or warnings, 1 a check failed, 2 usage.",
+                                     .examples = "  shoal preflight\n"
+                                                 "  shoal preflight --serve 10.0.0.4",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct preflight_options options = {0};

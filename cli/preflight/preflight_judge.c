@@ -46,7 +46,7 @@ static void judge_cpu(struct report *report, const struct preflight_facts *facts
               facts->cores_online, facts->numa_nodes, facts->numa_nodes == 1 ? "" : "s");
     if (facts->cores_usable < facts->cores_online) {
         row->level = PREFLIGHT_WARN;
-        advise(row, "this process may not use all cores: look at its CPU set (taskset -p, systemd's AllowedCPUs)");
+        advise(row, "this process may not use all cores: check its CPU set (taskset -p, systemd's AllowedCPUs)");
     }
 }
 
@@ -57,10 +57,11 @@ static void judge_memory(struct report *report, const struct preflight_facts *fa
     struct preflight_row *row = add(report, "memory", PREFLIGHT_OK, "%.1f GiB, %.1f GiB available", total, available);
     if (available < 0.5) {
         row->level = PREFLIGHT_FAIL;
-        advise(row, "less than 512 MiB are available: free memory, raise the container's limit, or leave it out");
+        advise(row,
+               "less than 512 MiB is available: free memory, raise the container's limit, or don't use this machine");
     } else if (available < total / 4) {
         row->level = PREFLIGHT_WARN;
-        advise(row, "other programs hold most of the memory: engines count on what the machine has");
+        advise(row, "other programs use most of the memory, but engines are sized for the machine's total");
     }
     bool never = strcmp(facts->transparent_huge_pages, "never") == 0;
     row = add(report, "huge pages", never ? PREFLIGHT_WARN : PREFLIGHT_OK, "transparent: %s",
@@ -87,11 +88,10 @@ static void judge_speed(struct report *report, const struct preflight_facts *fac
         struct preflight_row *row = add(report, "memory speed", slow ? PREFLIGHT_WARN : PREFLIGHT_OK, "%.1f GB/s read",
                                         facts->read_bytes_per_s / 1e9);
         if (preflight_is_disturbed(facts))
-            advise(
-                row,
-                "other programs had %.0f %% of the cores meanwhile: nodes measure again when the machine rests, and so "
-                "does shoal preflight",
-                100 - 100 * facts->cores_share);
+            advise(row,
+                   "other programs used %.0f %% of the cores during the test: nodes measure again when the machine is "
+                   "idle, and so does shoal preflight",
+                   100 - 100 * facts->cores_share);
         else if (slow)
             advise(row, "slow for %u cores: other load, a throttled CPU, or a virtual machine's share",
                    facts->cores_usable);
@@ -105,7 +105,7 @@ static void judge_disk(struct report *report, const struct preflight_facts *fact
 {
     if (facts->disk_error[0] != '\0') {
         struct preflight_row *row = add(report, "disk", PREFLIGHT_FAIL, "%s", facts->disk_error);
-        advise(row, "give a folder that can be written: --state FOLDER");
+        advise(row, "give a writable folder: --state FOLDER");
         return;
     }
     struct preflight_row *row =
@@ -133,7 +133,7 @@ static void judge_limits(struct report *report, const struct preflight_facts *fa
         advise(row, "raise the limit: ulimit -Hn, or systemd's LimitNOFILE=");
     } else if (facts->files_hard < 16384) {
         row->level = PREFLIGHT_WARN;
-        advise(row, "a router serves about %" PRIu64 " streams at most: raise LimitNOFILE=", facts->files_hard / 2);
+        advise(row, "a router can serve at most about %" PRIu64 " streams: raise LimitNOFILE=", facts->files_hard / 2);
     }
 }
 
@@ -171,9 +171,9 @@ static void judge_nccl(struct report *report, const struct preflight_facts *fact
     if (nccl->worked)
         add(report, "nccl", PREFLIGHT_OK, "%s", nccl->detail);
     else
-        advise(add(report, "nccl", PREFLIGHT_WARN, "%s", nccl->detail[0] != '\0' ? nccl->detail : "no answer in time"),
-               "the CUDA module is built where the toolkit and NCCL are; NCCL_DEBUG=INFO shoal preflight --gpus says "
-               "more");
+        advise(add(report, "nccl", PREFLIGHT_WARN, "%s", nccl->detail[0] != '\0' ? nccl->detail : "timed out"),
+               "the CUDA module is only built where the toolkit and NCCL are installed; for details, run "
+               "NCCL_DEBUG=INFO shoal preflight --gpus");
 }
 
 void preflight_judge_clock(double offset_s, struct preflight_row *row)
@@ -183,7 +183,7 @@ void preflight_judge_clock(double offset_s, struct preflight_row *row)
                                            : distance > 0.5 ? PREFLIGHT_WARN
                                                             : PREFLIGHT_OK,
                                   .check = "clock"};
-    snprintf(row->found, sizeof(row->found), "%+.3f s from the leading coordinator", offset_s);
+    snprintf(row->found, sizeof(row->found), "%+.3f s from the leader", offset_s);
     if (row->level != PREFLIGHT_OK)
         advise(row, "run a time service (chrony, systemd-timesyncd): logs and deadlines are compared across hosts");
 }

@@ -130,7 +130,7 @@ enum status preflight_serve(const char *address, struct error *error)
         while (!talk.lost && (talk.joined || clock_mono_us() < until_us))
             (void)link_wait(talk.link, 100000, talk.joined ? SPIN_US : 0);
         if (!talk.joined)
-            status = error_set(error, STATUS_TIMEOUT, "nobody asked within ten minutes");
+            status = error_set(error, STATUS_TIMEOUT, "no peer connected within ten minutes");
     }
     close_talk(&talk);
     return status;
@@ -198,7 +198,7 @@ static enum status read_peer(const char *peer, struct preflight_link *found, uin
     if (colon == NULL || slash == NULL || end != slash || number == 0 || number > UINT16_MAX ||
         (size_t)(colon - peer) >= sizeof(found->host) || crypto_unhex(token, LINK_TOKEN_BYTES, slash + 1) != STATUS_OK)
         return error_set(error, STATUS_INVALID,
-                         "--peer takes ADDRESS:PORT/CODE, as --serve prints it on the other machine");
+                         "--peer must be ADDRESS:PORT/CODE, as printed by --serve on the other machine");
     snprintf(found->host, sizeof(found->host), "%.*s", (int)(colon - peer), peer);
     *port = (uint16_t)number;
     return STATUS_OK;
@@ -223,7 +223,7 @@ enum status preflight_ask(const char *peer, struct preflight_link *found, struct
     if (status == STATUS_OK)
         status = link_connect(talk.link, found->host, port, clock_mono_us() + STEP_MAX_US, &dialled, error);
     if (status == STATUS_OK && !(await(&talk, 1, false) && measure_trips(&talk, found) && measure_gets(&talk, found)))
-        status = error_set(error, STATUS_UNREACHABLE, "%s does not answer: %s", found->host,
+        status = error_set(error, STATUS_UNREACHABLE, "%s does not respond: %s", found->host,
                            talk.why[0] != '\0' ? talk.why : "too slow");
     close_talk(&talk);
     return status;
@@ -243,7 +243,8 @@ size_t preflight_judge_link(const struct preflight_link *found, struct preflight
     rows[1] = (struct preflight_row){.level = narrow ? PREFLIGHT_WARN : PREFLIGHT_OK, .check = "link bandwidth"};
     snprintf(rows[1].found, sizeof(rows[1].found), "%.2f GB/s from %s", found->bytes_per_s / 1e9, found->host);
     if (narrow)
-        snprintf(rows[1].advice, sizeof(rows[1].advice),
-                 "prefixes will rather be computed than pulled over this: 10 Gb/s or more make sharing them worth it");
+        snprintf(
+            rows[1].advice, sizeof(rows[1].advice),
+            "prefixes will be recomputed rather than transferred over this link: KV transfer pays off from 10 Gb/s");
     return PREFLIGHT_LINK_ROWS;
 }

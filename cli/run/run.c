@@ -18,76 +18,74 @@
 
 static const struct opts_entry entries[] = {
     {"max-tokens", 'n', OPTS_INT, offsetof(struct run_options, max_tokens), NULL, 1, 1e9, NULL, "N",
-     "the most new tokens, within the context (default: 256; in a chat, what the context leaves)"},
+     "Maximum new tokens, within the context (default: 256; in a chat, the rest of the context)"},
     {"temperature", 't', OPTS_REAL, offsetof(struct run_options, temperature), "0", 0, 100, NULL, "T",
-     "0 takes the likeliest token each time"},
+     "sampling temperature; 0 is greedy"},
     {"top-k", 0, OPTS_INT, offsetof(struct run_options, top_k), "0", 0, 4294967295.0, NULL, "K",
-     "draw from the K likeliest only; 0: off"},
+     "sample from the K most likely tokens; 0: off"},
     {"top-p", 0, OPTS_REAL, offsetof(struct run_options, top_p), "1", 1e-6, 1, NULL, "P",
-     "draw from the likeliest that make up P together"},
+     "Sample from the most likely tokens whose probabilities add up to P"},
     {"min-p", 0, OPTS_REAL, offsetof(struct run_options, min_p), "0", 0, 0.999999, NULL, "P",
-     "leave out what is less likely than P times the likeliest"},
+     "Drop tokens less likely than P times the most likely one"},
     {"presence-penalty", 0, OPTS_REAL, offsetof(struct run_options, presence_penalty), "0", -2, 2, NULL, "X",
-     "make what the answer has already less likely (below 0: more)"},
+     "Penalise tokens that already appear in the response; negative values favour them"},
     {"frequency-penalty", 0, OPTS_REAL, offsetof(struct run_options, frequency_penalty), "0", -2, 2, NULL, "X",
-     "the same, for each time that it is there"},
+     "penalise tokens by how often they appear in the response"},
     {"repetition-penalty", 0, OPTS_REAL, offsetof(struct run_options, repetition_penalty), "1", 0.01, 100, NULL, "X",
-     "make what prompt or answer have already less likely; 1: off, 1.1 is usual"},
+     "Penalise tokens that appear in the prompt or response; 1: off, 1.1 is typical"},
     {"seed", 's', OPTS_INT, offsetof(struct run_options, seed), "0", 0, 0, NULL, "N",
-     "of the random numbers; the same seed gives the same text. At 0 each answer of a chat draws its own"},
-    {"stop", 0, OPTS_LIST, offsetof(struct run_options, stop), NULL, 0, 0, NULL, "TEXT", "end before this text"},
+     "sampling seed; the same seed gives the same text. With 0, each response in a chat gets a random one"},
+    {"stop", 0, OPTS_LIST, offsetof(struct run_options, stop), NULL, 0, 0, NULL, "TEXT", "stop before this text"},
     {"ignore-eos", 0, OPTS_FLAG, offsetof(struct run_options, ignore_eos), NULL, 0, 0, NULL, NULL,
-     "go on to --max-tokens, whatever the model says"},
+     "Ignore end-of-sequence tokens and generate up to --max-tokens"},
     {"raw", 0, OPTS_FLAG, offsetof(struct run_options, raw), NULL, 0, 0, NULL, NULL,
-     "go on with PROMPT as a text, also where the model has a chat template"},
-    {"system", 0, OPTS_TEXT, offsetof(struct run_options, system), NULL, 0, 0, NULL, "TEXT",
-     "a system message before the prompt"},
+     "Complete PROMPT as plain text, even if the model has a chat template"},
+    {"system", 0, OPTS_TEXT, offsetof(struct run_options, system), NULL, 0, 0, NULL, "TEXT", "System message"},
     {"jsonl", 0, OPTS_FLAG, offsetof(struct run_options, jsonl), NULL, 0, 0, NULL, NULL,
-     "requests are JSON lines on standard input, answers JSON lines in the same order"},
+     "Read requests as JSON lines from standard input; write responses as JSON lines in the same order"},
     {"input", 'i', OPTS_TEXT, offsetof(struct run_options, input), NULL, 0, 0, NULL, "FILE",
-     "with --jsonl: read the requests from here"},
+     "With --jsonl, read the requests from this file"},
     {"threads", 0, OPTS_INT, offsetof(struct run_options, threads), "0", 0, 1024, NULL, "N",
-     "that compute; 0: one for each core"},
+     "Compute threads; 0: one per core"},
     {"kv-type", 0, OPTS_CHOICE, offsetof(struct run_options, kv_type), SETTING_KV_TYPE_DEFAULT, 0, 0, SETTING_KV_TYPES,
-     "TYPE", "of keys and values in memory"},
+     "TYPE", "data type of the KV cache"},
     {"context", 0, OPTS_INT, offsetof(struct run_options, context), "0", 0, 4294967295.0, NULL, "N",
-     "tokens of prompt and answer together; 0: the model's own"},
+     "Context length, prompt plus response; 0: the model's own"},
     {"pool-tokens", 0, OPTS_INT, offsetof(struct run_options, pool_tokens), "0", 0, 1e12, NULL, "N",
-     "tokens that keys and values are kept of, over all streams; 0: a sensible number"},
+     "KV pool size in tokens, over all streams; 0: automatic"},
     {"cpu", 0, OPTS_TEXT, offsetof(struct run_options, cpu), NULL, 0, 0, NULL, "KERNELS",
-     "c, avx2, avx512bw, avx512 or amx; by default the best that this machine has"},
+     "CPU kernels: c, avx2, avx512bw, avx512 or amx (default: the best available)"},
     {"device", 0, OPTS_TEXT, offsetof(struct run_options, device), NULL, 0, 0, NULL, "DEVICE",
-     "cuda, or cuda:N for the machine's device N, computes; ranks take those behind it; by default the CPU does"},
+     "compute on cuda, or on cuda:N for GPU N; ranks use the following GPUs (default: the CPU)"},
     {"layout", 0, OPTS_TEXT, offsetof(struct run_options, layout), NULL, 0, 0, NULL, "tp=N,pp=N",
-     "split each layer over tp ranks and the layers over pp stages, all threads right here; the output is the same"},
+     "use tp tensor-parallel ranks and pp pipeline stages, as threads of this process; the output is the same"},
     {"output", 'o', OPTS_CHOICE, offsetof(struct run_options, output), "text", 0, 0, "text|json", "FORMAT",
-     "of a single prompt's answer; json comes as one line at the end"},
+     "Output format for a single prompt; json prints one line at the end"},
     {"stats", 0, OPTS_FLAG, offsetof(struct run_options, stats), NULL, 0, 0, NULL, NULL,
-     "print times and rates on standard error"},
+     "Print timings and throughput on standard error"},
 };
 
 static const struct opts opts = {
     .usage = "shoal run [options] MODEL [PROMPT]",
-    .summary = "Runs a model right here, without a cluster. MODEL is a .gguf file, a Hugging Face folder,\n"
+    .summary = "Runs a model locally, without a cluster. MODEL is a .gguf file, a Hugging Face folder,\n"
                "or a name (see shoal pull).",
     .details =
-        "PROMPT is a user's message where the model has a chat template, and a text to go on with elsewhere (or\n"
-        "with --raw). Text on standard input is added to it, or stands for it. Without either, at a terminal, a chat\n"
-        "begins; /help lists what it can do.\n"
+        "PROMPT is a user message if the model has a chat template; otherwise, or with --raw, it is text to complete.\n"
+        "Text on standard input is appended to PROMPT, or used as the prompt. With neither, a terminal starts a chat;\n"
+        "/help lists its commands.\n"
         "\n"
-        "A line of --jsonl is {\"id\", \"prompt\" | \"ids\" | \"messages\"} with any of max_tokens, temperature,\n"
+        "With --jsonl, each input line is {\"id\", \"prompt\" | \"ids\" | \"messages\"} with any of max_tokens, "
+        "temperature,\n"
         "top_k, top_p, min_p, presence_penalty, frequency_penalty,\n"
-        "repetition_penalty, min_tokens, seed, stop, stop_ids, ignore_eos and tools; what it doesn't say comes from "
-        "the\n"
-        "options. \"prompt\" is always a text to go on with. Its answer is {\"id\", \"ids\", \"text\",\n"
-        "\"finish_reason\"}, or {\"id\", \"error\"} and exit code 1 in the end. A line of OpenAI's Batch API,\n"
-        "{\"custom_id\", \"method\", \"url\", \"body\"}, is answered in that API's form.\n"
-        "\n"
-        "Examples:\n"
-        "  shoal run model.gguf\n"
-        "  shoal run model.gguf \"Why is exercise good for you?\"\n"
-        "  cat report.txt | shoal run model.gguf \"Summarise:\"\n"
-        "  echo '{\"id\": 1, \"prompt\": \"Once upon a time\"}' | shoal run model.gguf --jsonl\n",
+        "repetition_penalty, min_tokens, seed, stop, stop_ids, ignore_eos and tools; omitted fields come from the\n"
+        "options. \"prompt\" is always text to complete. Each output line is {\"id\", \"ids\", \"text\",\n"
+        "\"finish_reason\"} or {\"id\", \"error\"}; any error makes the exit code 1. A line in OpenAI's Batch API "
+        "format,\n"
+        "{\"custom_id\", \"method\", \"url\", \"body\"}, gets a response in that format.",
+    .examples = "  shoal run model.gguf\n"
+                "  shoal run model.gguf \"Why is exercise good for you?\"\n"
+                "  cat report.txt | shoal run model.gguf \"Summarise:\"\n"
+                "  echo '{\"id\": 1, \"prompt\": \"Once upon a time\"}' | shoal run model.gguf --jsonl",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
     .positional_min = 1,
@@ -213,13 +211,13 @@ int command_run(int argc, char **argv)
     options.model_path = positional[0];
     options.prompt = positional_count > 1 ? positional[1] : NULL;
     if (options.jsonl && options.prompt != NULL)
-        return usage_error("--jsonl reads its prompts from standard input; PROMPT is one too many");
+        return usage_error("--jsonl reads its prompts from standard input; remove PROMPT");
     if (options.input != NULL && !options.jsonl)
         return usage_error("--input needs --jsonl");
     if (options.stop.count > STOP_STRINGS_MAX)
-        return usage_error("too many --stop");
+        return usage_error("too many --stop options");
     if (!layout_parse(options.layout, &options.ranks, &options.stages))
-        return usage_error("--layout is tp=N, pp=N or tp=N,pp=N, each from 1 to 64");
+        return usage_error("--layout must be tp=N, pp=N or tp=N,pp=N, each from 1 to 64");
     char *read = NULL;
     struct error error = {0};
     const bool is_chat = wants_chat(&options);
@@ -235,7 +233,7 @@ int command_run(int argc, char **argv)
     struct run_model model;
     enum status status = run_model_open(&options, &model, &error);
     if (status == STATUS_OK && asks_nothing(&options, &model)) {
-        exit_code = usage_error("there is nothing to ask: PROMPT is empty");
+        exit_code = usage_error("PROMPT is empty");
     } else {
         if (status == STATUS_OK)
             status = run_model_start(&options, &model, &error);

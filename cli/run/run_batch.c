@@ -82,7 +82,7 @@ static enum status check_members(const struct json *root, struct error *error)
     while (json_next(root, &at, &key, NULL))
         if (!is_member(key))
             return error_set(error, STATUS_INVALID,
-                             "there is no field \"%.*s\" beside \"custom_id\", \"method\", \"url\" and \"body\"",
+                             "unknown field \"%.*s\"; expected \"custom_id\", \"method\", \"url\" and \"body\"",
                              (int)MIN_OF(key.length, 100u), (const char *)key.data);
     if (json_kind(json_get(root, "custom_id")) != JSON_STRING)
         return error_set(error, STATUS_INVALID, "\"custom_id\" must be a string");
@@ -112,7 +112,7 @@ static enum status find_endpoint(const struct json *root, struct run_batch_line 
     if (!is_known || !call.makes_text) {
         line->error_code = "unknown_url";
         return error_set(error, STATUS_UNSUPPORTED,
-                         "shoal run has no answer to \"%.200s\", only to /v1/chat/completions and /v1/completions",
+                         "shoal run does not support \"%.200s\", only /v1/chat/completions and /v1/completions",
                          json_text(url));
     }
     *kind = call.endpoint->kind;
@@ -127,7 +127,7 @@ static bool check_model(const struct run_batch *batch, struct bytes name, struct
     const char *own = batch->model->desc->id;
     if (bytes_equal(name, bytes_of_text(own)) || bytes_equal(name, bytes_of_text(batch->options->model_path)))
         return true;
-    return openai_fail(error, 404, "model_not_found", "model", "The model '%.*s' is not here: 'model' must be '%s'.",
+    return openai_fail(error, 404, "model_not_found", "model", "The model '%.*s' is not loaded: 'model' must be '%s'.",
                        (int)MIN_OF(name.length, 96U), (const char *)name.data, own);
 }
 
@@ -140,10 +140,10 @@ static bool read_body(struct run_batch *batch, struct request *request, enum ope
     bool ok = openai_request_read(&request->asked, kind, buf_bytes(&text), error);
     buf_free(&text);
     if (ok && request->asked.stream)
-        return openai_unsupported(error, "stream", "can't be true: a line's answer is one line");
+        return openai_unsupported(error, "stream", "can't be true: each request gets one line of output");
     if (ok && openai_request_prompts(&request->asked) * request->asked.best_of > 1)
         return openai_unsupported(error, openai_request_prompts(&request->asked) > 1 ? "prompt" : "n",
-                                  "with more than one answer is for the API: write one line for each");
+                                  "with more than one choice needs the API: write one line for each");
     if (ok && request->asked.ignored.count > 0) /* an answer's line has no head that could name them */
         return openai_ignored_refuse(&request->asked.ignored, error);
     return ok && check_model(batch, request->asked.model, error);
@@ -154,7 +154,7 @@ static bool open_words(struct run_batch *batch, struct openai_error *error)
     struct error why = {0};
     if (batch->words != NULL || text_model_open(batch->model->desc->path, &batch->words, &why) == STATUS_OK)
         return true;
-    return openai_fail(error, 500, NULL, "model", "The 'model' has no text that shoal reads: %.300s", why.text);
+    return openai_fail(error, 500, NULL, "model", "The 'model' has no tokenizer that shoal can read: %.300s", why.text);
 }
 
 /* Sets max_tokens where the line leaves it open. */
@@ -165,8 +165,8 @@ static bool fit_context(const struct run_batch *batch, struct stream *stream, st
     const char *param = stream->request->asked.kind == OPENAI_CHAT ? "messages" : "prompt";
     if (prompt + MAX_OF(wanted, 1U) > context)
         return openai_fail(error, 400, "context_length_exceeded", param,
-                           "'%s' makes %" PRIu64 " tokens and %" PRIu64 " more are wanted, but the context has %" PRIu64
-                           ": shorten one of them.",
+                           "'%s' has %" PRIu64 " tokens and %" PRIu64
+                           " more are requested, but the context has %" PRIu64 ": shorten one of them.",
                            param, prompt, MAX_OF(wanted, 1U), context);
     stream->prompt_tokens = (uint32_t)prompt;
     stream->max_tokens = (uint32_t)(wanted != 0 ? wanted : context - prompt);
@@ -331,7 +331,7 @@ void run_batch_line_finish(struct run_batch_line *line, const char *reason, uint
         return;
     }
     struct openai_error error = {0};
-    openai_fail(&error, 500, "engine_fault", NULL, "The model could not go on with the request.");
+    openai_fail(&error, 500, "engine_fault", NULL, "The model could not complete the request.");
     refuse(line, &error);
 }
 

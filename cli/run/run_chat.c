@@ -92,7 +92,7 @@ int run_chat(const struct run_options *options, struct run_model *model)
     struct error error = {0};
     if (model->template == NULL) {
         (void)error_set(&error, STATUS_UNSUPPORTED,
-                        "%s has no chat template, so it only goes on with a text: shoal run MODEL \"Once upon a time\"",
+                        "%s has no chat template, so it can only complete text: shoal run MODEL \"Once upon a time\"",
                         options->model_path);
         return command_fail("run", error.status, &error);
     }

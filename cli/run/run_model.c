@@ -45,7 +45,7 @@ static enum status open_engine(const struct run_options *options, struct run_mod
     };
     enum status status = engine_open(&config, &model->engine, error);
     if (status == STATUS_OK && engine_info(model->engine)->context_cut)
-        fprintf(stderr, "shoal run: the memory holds a context of %u tokens; the model's own is %zu\n",
+        fprintf(stderr, "shoal run: memory limits the context to %u tokens; the model's own is %zu\n",
                 engine_info(model->engine)->context_tokens, model->desc->context_tokens);
     return status;
 }
@@ -54,7 +54,7 @@ enum status run_model_open(const struct run_options *options, struct run_model *
 {
     *out = (struct run_model){0};
     if (crypto_init() != STATUS_OK)
-        return error_set(error, STATUS_IO, "the cryptography library does not start");
+        return error_set(error, STATUS_IO, "the cryptography library failed to initialise");
     const struct model_options model_options = {0};
     char *path = NULL;
     enum status status = pull_model("run", options->model_path, &path, error);
@@ -63,9 +63,10 @@ enum status run_model_open(const struct run_options *options, struct run_model *
         status = model_open(path, &model_options, &out->desc, error);
     mem_free(path);
     if (status == STATUS_OK && out->desc->pooling != MODEL_POOLING_NONE)
-        status = error_set(error, STATUS_UNSUPPORTED,
-                           "%s makes vectors of texts, and writes none: `shoal up --model` serves it at /v1/embeddings",
-                           options->model_path);
+        status = error_set(
+            error, STATUS_UNSUPPORTED,
+            "%s is an embedding model and does not generate text: `shoal up --model` serves it at /v1/embeddings",
+            options->model_path);
     if (status == STATUS_OK)
         status = open_text(out, error);
     if (status != STATUS_OK)

@@ -162,7 +162,7 @@ static enum status take_stops(const struct json *value, struct run_request *out,
     for (size_t i = 0; i < count; i++) {
         const struct json *item = one ? value : json_at(value, i);
         if (json_kind(item) != JSON_STRING || json_string(item).length == 0)
-            return error_set(error, STATUS_INVALID, "\"stop\" must hold strings that are not empty");
+            return error_set(error, STATUS_INVALID, "\"stop\" must hold non-empty strings");
         out->stops[out->stops_count++] = json_string(item);
     }
     return STATUS_OK;
@@ -292,7 +292,7 @@ static enum status take_fields(const struct run_model *model, const struct json 
     while (json_next(root, &iterator, &key, &value)) {
         enum status status = STATUS_OK;
         if (!is_field(key))
-            status = error_set(error, STATUS_INVALID, "there is no field \"%.*s\"", (int)MIN_OF(key.length, 100u),
+            status = error_set(error, STATUS_INVALID, "unknown field \"%.*s\"", (int)MIN_OF(key.length, 100u),
                                (const char *)key.data);
         else if (json_kind(value) == JSON_NULL)
             continue;

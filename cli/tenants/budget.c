@@ -29,8 +29,8 @@ struct budget_options {
 };
 
 /* clang-format off */
-#define TENANT {"tenant", 't', OPTS_TEXT, offsetof(struct budget_options, tenant), NULL, 0, 0, NULL, "TENANT", "whose budget it is"}
-#define KEY {"key", 'k', OPTS_TEXT, offsetof(struct budget_options, key), NULL, 0, 0, NULL, "ID", "or the key's alone, as `shoal key ls` shows it"}
+#define TENANT {"tenant", 't', OPTS_TEXT, offsetof(struct budget_options, tenant), NULL, 0, 0, NULL, "TENANT", "Tenant that the budget applies to"}
+#define KEY {"key", 'k', OPTS_TEXT, offsetof(struct budget_options, key), NULL, 0, 0, NULL, "ID", "Or a single key, by its id in `shoal key ls`"}
 #define LIMIT(name, kind, value, help) \
     {name, 0, OPTS_TEXT, offsetof(struct budget_options, limits[kind]), NULL, 0, 0, NULL, value, help}
 #define REMOVED(name, kind, help) \
@@ -58,9 +58,9 @@ static int run(const struct opts *opts, int argc, char **argv, check_options *ch
 static enum status check_owner(const struct budget_options *options, bool may_be_all, struct error *error)
 {
     if (options->tenant != NULL && options->key != NULL)
-        return error_set(error, STATUS_INVALID, "a budget is a tenant's or a key's: say --tenant or --key, not both");
+        return error_set(error, STATUS_INVALID, "pass --tenant or --key, not both");
     if (options->tenant == NULL && options->key == NULL && !may_be_all)
-        return error_set(error, STATUS_INVALID, "say whose budget it is: --tenant NAME or --key ID");
+        return error_set(error, STATUS_INVALID, "pass --tenant NAME or --key ID to choose the budget");
     return STATUS_OK;
 }
 
@@ -96,11 +96,11 @@ static const char no_alerts[] = "none";
 static enum status check_alert_url(const char *url, struct error *error)
 {
     const char *fault = url != NULL && strcmp(url, no_alerts) != 0 ? url_fault(bytes_of_text(url)) : NULL;
-    return fault == NULL ? STATUS_OK
-                         : error_set(error, STATUS_INVALID,
-                                     "--alert-url is an address such as https://alerts.example.com/shoal, or none: "
-                                     "%.200s %s",
-                                     url, fault);
+    return fault == NULL
+               ? STATUS_OK
+               : error_set(error, STATUS_INVALID,
+                           "--alert-url must be a URL such as https://alerts.example.com/shoal, or none: %.200s %s",
+                           url, fault);
 }
 
 static enum status check_set(const struct manage *manage, struct budget_options *options, struct error *error)
@@ -116,13 +116,13 @@ static enum status check_set(const struct manage *manage, struct budget_options 
         if (text != NULL && kind < PROTO_BUDGET_DAY_TOKENS)
             status = money_read_amount(option, text, &options->amounts[kind], error);
         else if (text != NULL && !amounts_read_tokens(text, &options->amounts[kind]))
-            status = error_set(error, STATUS_INVALID, "%s is a number of tokens such as 20M, 200k or 5000, not %s",
+            status = error_set(error, STATUS_INVALID, "%s must be a number of tokens such as 20M, 200k or 5000, not %s",
                                option, text);
     }
     if (status == STATUS_OK)
         status = check_owner(options, options->alert_url != NULL && !is_any, error);
     return status == STATUS_OK && !is_any && options->alert_url == NULL
-               ? error_set(error, STATUS_INVALID, "say a limit, such as --month 500; see --help")
+               ? error_set(error, STATUS_INVALID, "pass a limit, such as --month 500; see --help")
                : status;
 }
 
@@ -137,7 +137,7 @@ static enum status confirm_lower(struct manage *manage, const struct budget_opti
             options->amounts[kind] >= now[kind].spent + now[kind].held)
             continue;
         snprintf(what + used, sizeof(what) - used,
-                 "%sOf %s, %s are spent, and routers may spend %s more without asking: %s is less.",
+                 "%sFor %s, %s is already spent, and routers may spend %s more from their leases: %s is less.",
                  used > 0 ? " " : "", owner, budget_amount(kind, now[kind].spent, spent),
                  budget_amount(kind, now[kind].held, held), budget_phrase(kind, options->amounts[kind], limit));
         used = strlen(what);
@@ -170,7 +170,7 @@ static enum status put_alert(struct manage *manage, const char *owner, struct er
     if (status == STATUS_OK)
         fprintf(stderr, "budgets of %s: %.*s%s\n", owner[0] != '\0' ? owner : "everybody",
                 is_none ? 0 : (int)url_host_length(options->alert_url), options->alert_url,
-                is_none ? "no address of their own" : " is told when 50, 80 and 100 % are used");
+                is_none ? "no alert URL of their own" : " is notified when 50, 80 and 100 % are used");
     return status;
 }
 
@@ -183,8 +183,8 @@ static void tell_of_prices(struct manage *manage)
     for (size_t kind = 0; kind < PROTO_BUDGET_DAY_TOKENS; kind++)
         is_money = is_money || options->limits[kind] != NULL;
     if (is_money && manage_wanted(manage, &wanted, NULL) == STATUS_OK && !price_is_any(wanted))
-        fprintf(stderr, "No model has a price, so nothing is spent; this sets one: "
-                        "shoal price set MODEL --input 0.15 --output 0.60\n");
+        fprintf(stderr, "No model has a price, so nothing is spent; to set one: shoal price set MODEL --input 0.15 "
+                        "--output 0.60\n");
 }
 
 /* Routers hear of a budget when it is new, and of its limit never. New ones come last, since the wait is for the last. */
@@ -222,25 +222,28 @@ static int budget_set(int argc, char **argv)
     static const struct opts_entry entries[] = {
         TENANT,
         KEY,
-        LIMIT("month", PROTO_BUDGET_MONTH, "AMOUNT", "money in a month"),
-        LIMIT("day", PROTO_BUDGET_DAY, "AMOUNT", "money in a day"),
-        LIMIT("total", PROTO_BUDGET_TOTAL, "AMOUNT", "money altogether"),
-        LIMIT("tokens-month", PROTO_BUDGET_MONTH_TOKENS, "TOKENS", "tokens in a month, input and output: 20M, 200k"),
-        LIMIT("tokens-day", PROTO_BUDGET_DAY_TOKENS, "TOKENS", "tokens in a day"),
-        LIMIT("tokens-total", PROTO_BUDGET_TOTAL_TOKENS, "TOKENS", "tokens altogether"),
+        LIMIT("month", PROTO_BUDGET_MONTH, "AMOUNT", "Spending limit per month"),
+        LIMIT("day", PROTO_BUDGET_DAY, "AMOUNT", "Spending limit per day"),
+        LIMIT("total", PROTO_BUDGET_TOTAL, "AMOUNT", "Total spending limit"),
+        LIMIT("tokens-month", PROTO_BUDGET_MONTH_TOKENS, "TOKENS",
+              "Token limit per month, input plus output: 20M, 200k"),
+        LIMIT("tokens-day", PROTO_BUDGET_DAY_TOKENS, "TOKENS", "Token limit per day"),
+        LIMIT("tokens-total", PROTO_BUDGET_TOTAL_TOKENS, "TOKENS", "Total token limit"),
         {"alert-url", 0, OPTS_TEXT, offsetof(struct budget_options, alert_url), NULL, 0, 0, NULL, "URL",
-         "where to POST that 50, 80 and 100 % are used; none: nowhere"},
+         "Webhook to POST to at 50, 80 and 100 % of a budget; none: no alerts"},
         MANAGE_DIR,
         MANAGE_YES,
         MANAGE_TOLD_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal budget set --tenant TENANT|--key ID [options]",
-        .summary = "Says what a tenant or a key may use: what the options name, and nothing else.",
-        .details = "AMOUNT is in the currency of `shoal price`. Days and months are those\n"
-                   "of UTC. Where several budgets apply, each of them holds. --alert-url without a\n"
-                   "tenant or key is for all budgets whose tenant or key has none of its own.\n"
+        .summary = "Sets budgets for a tenant or a key. Budgets that you omit are unchanged.",
+        .details = "AMOUNT is in the currency of `shoal price`. Days and months are in UTC.\n"
+                   "If several budgets apply, all are enforced. Without a tenant or key, --alert-url sets the default\n"
+                   "for those that have none of their own.\n"
                    "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal budget set --tenant search --month 500\n"
+                    "  shoal budget set --key 9f2c41d07ab3 --tokens-day 20M",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     return run(&opts, argc, argv, check_set, set);
@@ -265,8 +268,8 @@ static enum status show(struct manage *manage, struct error *error)
     if (status == STATUS_OK) {
         budget_view_list(budgets, manage->options->output == MANAGE_JSON, terminal_columns(stdout, 0), stdout);
         if (budgets->budgets_count == 0 && manage->options->output != MANAGE_JSON)
-            fprintf(stderr, "There is no budget%s%s; this sets one: shoal budget set --%s --month 500\n",
-                    owner[0] != '\0' ? " of " : "", owner, options->key != NULL ? "key ID" : "tenant NAME");
+            fprintf(stderr, "There is no budget%s%s; to set one: shoal budget set --%s --month 500\n",
+                    owner[0] != '\0' ? " for " : "", owner, options->key != NULL ? "key ID" : "tenant NAME");
     }
     return status;
 }
@@ -276,9 +279,11 @@ static int budget_show(int argc, char **argv)
     static const struct opts_entry entries[] = {TENANT, KEY, MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
     static const struct opts opts = {
         .usage = "shoal budget show [options]",
-        .summary = "Shows budgets: all, or those of a tenant or a key.",
-        .details = "LEFT is what may still be used, and HELD the part of it that routers have at hand. A router that\n"
-                   "holds something and is silent is named below.",
+        .summary = "Shows all budgets, or those of a tenant or a key.",
+        .details =
+            "LEFT is the remaining budget, and HELD the part of it that is leased to routers. Unresponsive routers\n"
+            "that hold a lease are listed below the table.",
+        .examples = "  shoal budget show --tenant search",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     return run(&opts, argc, argv, check_show, show);
@@ -293,8 +298,9 @@ static enum status check_remove(const struct manage *manage, struct budget_optio
     for (size_t kind = 0; kind < BUDGET_KINDS; kind++)
         is_any = is_any || options->removed[kind];
     const enum status status = check_owner(options, false, error);
-    return status == STATUS_OK && !is_any ? error_set(error, STATUS_INVALID, "say which, such as --month; see --help")
-                                          : status;
+    return status == STATUS_OK && !is_any
+               ? error_set(error, STATUS_INVALID, "pass the budget to remove, such as --month; see --help")
+               : status;
 }
 
 static enum status remove_budgets(struct manage *manage, struct error *error)
@@ -306,7 +312,7 @@ static enum status remove_budgets(struct manage *manage, struct error *error)
     enum status status = find_owner(manage, owner, error);
     if (status == STATUS_OK)
         status = find_budgets(manage, owner, now, error);
-    snprintf(what, sizeof(what), "%s is no more bound to ", owner);
+    snprintf(what, sizeof(what), "%s will no longer be limited to ", owner);
     for (size_t kind = 0; kind < BUDGET_KINDS && status == STATUS_OK; kind++) {
         char phrase[2 * MONEY_BYTES];
         if (!options->removed[kind])
@@ -337,21 +343,22 @@ static int budget_remove(int argc, char **argv)
     static const struct opts_entry entries[] = {
         TENANT,
         KEY,
-        REMOVED("month", PROTO_BUDGET_MONTH, "money in a month"),
-        REMOVED("day", PROTO_BUDGET_DAY, "money in a day"),
-        REMOVED("total", PROTO_BUDGET_TOTAL, "money altogether"),
-        REMOVED("tokens-month", PROTO_BUDGET_MONTH_TOKENS, "tokens in a month"),
-        REMOVED("tokens-day", PROTO_BUDGET_DAY_TOKENS, "tokens in a day"),
-        REMOVED("tokens-total", PROTO_BUDGET_TOTAL_TOKENS, "tokens altogether"),
+        REMOVED("month", PROTO_BUDGET_MONTH, "Spending limit per month"),
+        REMOVED("day", PROTO_BUDGET_DAY, "Spending limit per day"),
+        REMOVED("total", PROTO_BUDGET_TOTAL, "Total spending limit"),
+        REMOVED("tokens-month", PROTO_BUDGET_MONTH_TOKENS, "Token limit per month"),
+        REMOVED("tokens-day", PROTO_BUDGET_DAY_TOKENS, "Token limit per day"),
+        REMOVED("tokens-total", PROTO_BUDGET_TOTAL_TOKENS, "Total token limit"),
         MANAGE_DIR,
         MANAGE_YES,
         MANAGE_TOLD_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal budget remove --tenant TENANT|--key ID [options]",
-        .summary = "Takes the named limits away, so that they no longer bound what is used.",
-        .details = "What was spent is kept until the month or day is over, and counts when the budget is set again.\n"
+        .summary = "Removes the given budgets from a tenant or a key.",
+        .details = "Spending is kept until the end of the day or month, and counts if the budget is set again.\n"
                    "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal budget remove --tenant search --month",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     return run(&opts, argc, argv, check_remove, remove_budgets);
@@ -362,8 +369,8 @@ static int budget_remove(int argc, char **argv)
 static enum status check_release(const struct manage *manage, struct budget_options *options, struct error *error)
 {
     if (crypto_unhex(options->ledger, sizeof(options->ledger), manage->words[0]) != STATUS_OK)
-        return error_set(error, STATUS_INVALID,
-                         "LEDGER has 32 hexadecimal digits, as `shoal budget show` has it, not %s", manage->words[0]);
+        return error_set(error, STATUS_INVALID, "LEDGER must be 32 hexadecimal digits from `shoal budget show`, not %s",
+                         manage->words[0]);
     return options->accept != NULL ? money_read_amount("--accept", options->accept, &options->accepted, error)
                                    : STATUS_OK;
 }
@@ -380,24 +387,24 @@ static enum status release(struct manage *manage, struct error *error)
         return status;
     if (!budget_held_by(budgets, ledger, &held))
         return error_set(error, STATUS_NOT_FOUND,
-                         "no budget knows of this ledger; `shoal budget show -o json` has them");
+                         "no budget has a lease for this ledger; `shoal budget show -o json` lists them");
     const int name_length = (int)held.router.length;
     const char *name = (const char *)held.router.data;
     if (held.silent_ms < BUDGET_SILENT_MS)
-        return error_set(error, STATUS_INVALID, "router %.*s uses this ledger, and gives back by itself what it holds",
-                         name_length, name);
+        return error_set(error, STATUS_INVALID,
+                         "router %.*s is using this ledger, and returns its leases automatically", name_length, name);
     if (held.tokens > 0)
         snprintf(tokens, sizeof(tokens), " and %" PRIu64 " tokens", held.tokens);
     (void)money_write(held.money, 0, money);
     if (options->accept == NULL || options->accepted < held.money)
         return error_set(error, STATUS_CANCELLED,
-                         "If router %.*s still runs somewhere, %s%s more than the budgets allow may be spent. Nothing "
-                         "was done: --accept %s does it",
+                         "If router %.*s is still running somewhere, budgets may be overspent by %s%s. Nothing was "
+                         "done: pass --accept %s to confirm",
                          name_length, name, money, tokens, money);
     const struct proto_cmd_ledger_release command = {.ledger = ledger, .accepted = options->accepted};
     status = manage_propose(manage, PROTO_CMD_LEDGER_RELEASE, &command, error);
     if (status == STATUS_OK)
-        fprintf(stderr, "%s%s are free again, and this ledger is closed for good\n", money, tokens);
+        fprintf(stderr, "released %s%s; this ledger is permanently closed\n", money, tokens);
     return status;
 }
 
@@ -405,17 +412,20 @@ static int budget_release(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"accept", 0, OPTS_TEXT, offsetof(struct budget_options, accept), NULL, 0, 0, NULL, "AMOUNT",
-         "what may be spent beyond the budgets if the router still runs; without, the command only says how much"},
+         "Overspending to accept in case the router is still running; without it, the command only shows the amount"},
         MANAGE_DIR,
         MANAGE_DO_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal budget release [options] LEDGER",
-        .summary = "Frees what a lost router held of budgets.",
-        .details = "A router that is killed goes on with its ledger by itself. Whose machine lost power or is gone\n"
-                   "begins a new one, and what the old one held stays held until the day or month is over, or until\n"
-                   "this. `shoal budget show` names such ledgers.\n"
-                   "\n" COMMAND_EXIT_CODES,
+        .summary = "Releases the budget leases of a lost router.",
+        .details =
+            "A ledger is a router's usage journal. A router that is killed resumes its ledger automatically. If its "
+            "machine loses power or is gone,\n"
+            "it starts a new one, and the old ledger's leases stay held until the end of the day or month, or until\n"
+            "you release them. `shoal budget show` lists such ledgers.\n"
+            "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal budget release 5d1e7c0a9b3f4e62a8c4d2f01b7e9a36 --accept 1.50",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
@@ -424,9 +434,9 @@ static int budget_release(int argc, char **argv)
 }
 
 const struct command budget_commands[] = {
-    {"set", "say what a tenant or a key may use", budget_set},
-    {"show", "show what is spent, and what is left", budget_show},
-    {"remove", "take a limit away", budget_remove},
-    {"release", "free what a lost router held", budget_release},
+    {"set", "Set budgets for a tenant or a key", budget_set},
+    {"show", "Show spent and remaining budgets", budget_show},
+    {"remove", "Remove budgets", budget_remove},
+    {"release", "Release a lost router's budget leases", budget_release},
     {NULL, NULL, NULL},
 };

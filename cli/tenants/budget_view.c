@@ -23,7 +23,7 @@ enum {
     TABLE_UNIT = 1000000 /* 10⁻⁴ */
 };
 
-static const char *const each[BUDGET_KINDS] = {"a day", "a month", "altogether", "a day", "a month", "altogether"};
+static const char *const each[BUDGET_KINDS] = {"a day", "a month", "in total", "a day", "a month", "in total"};
 
 const char *budget_name(uint64_t kind)
 {
@@ -180,11 +180,11 @@ static void list_awaited(const struct proto_budgets *budgets, FILE *to)
     for (size_t i = 0; i < budgets->awaited_count; i++) {
         const struct proto_awaited_ledger *awaited = &budgets->awaited[i];
         char ledger[2 * LEDGER_BYTES + 1];
-        fprintf(to,
-                "%s%.*s has not said yet what it holds since the state was restored; if it never will: shoal budget "
-                "release %s\n",
-                i == 0 ? "Nobody gets more of these budgets for now:\n" : "", (int)awaited->router.length,
-                (const char *)awaited->router.data, write_ledger(awaited->ledger, ledger));
+        fprintf(
+            to,
+            "%s%.*s has not reported its leases since the state was restored; if it is gone: shoal budget release %s\n",
+            i == 0 ? "No new leases are granted on these budgets for now:\n" : "", (int)awaited->router.length,
+            (const char *)awaited->router.data, write_ledger(awaited->ledger, ledger));
     }
 }
 

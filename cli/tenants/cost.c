@@ -35,8 +35,7 @@ static enum status read_time(const char *option, const char *text, uint64_t now_
     }
     if (!times_parse_length(text, &length_s) || length_s > now_s) {
         return error_set(error, STATUS_INVALID,
-                         "%s is a length of time before now, such as 30d or 12h, or a date such as "
-                         "2026-12-01, not %s",
+                         "%s must be a duration before now, such as 30d or 12h, or a date such as 2026-12-01, not %s",
                          option, text);
     }
     *out = now_s - length_s;
@@ -53,7 +52,7 @@ static enum status read_range(const struct cost_options *options, uint64_t now_s
         status = read_time("--until", options->until, now_s, &out->until_s, error);
     }
     if (status == STATUS_OK && out->from_s >= out->until_s) {
-        status = error_set(error, STATUS_INVALID, "--since has to be before --until, and before now");
+        status = error_set(error, STATUS_INVALID, "--since must be before --until, and before now");
     }
     out->from_s = cost_begin(COST_HOUR, out->from_s);
     out->until_s = cost_begin(COST_HOUR, out->until_s + HOUR_S - 1);
@@ -91,7 +90,7 @@ static enum status add_up(struct manage *manage, const struct range *range, stru
         }
         take_missing(view, answer->missing);
         if (answer->next != 0 && answer->next == question.after) {
-            return error_set(error, STATUS_INVALID, "the coordinators answer with the same page of usage again");
+            return error_set(error, STATUS_INVALID, "the coordinators returned the same page of usage twice");
         }
         question.after = answer->next;
     } while (question.after != 0);
@@ -136,9 +135,9 @@ static enum status show_all(struct manage *manage, const struct range *range, st
 static void advise_prices(const struct cost_view *view, bool is_priced)
 {
     if (view->total.node_us > 0) {
-        fprintf(stderr, "No node had a price; this sets one, from now on: shoal node set NODE --price 2.10\n");
+        fprintf(stderr, "No node had a price; to set one from now on: shoal node set NODE --price 2.10\n");
     } else if (!is_priced && !cost_by_has(&view->by, COST_NODE)) {
-        fprintf(stderr, "No model has a price; this sets one: shoal price set MODEL --input 0.15 --output 0.60\n");
+        fprintf(stderr, "No model has a price; to set one: shoal price set MODEL --input 0.15 --output 0.60\n");
     }
 }
 
@@ -163,9 +162,10 @@ static enum status show(struct manage *manage, struct error *error)
         status = error_set(error, STATUS_IO, "the output can't be written");
     }
     if (status == STATUS_OK && view.missing[0] != '\0') {
-        return error_set(error, STATUS_CORRUPT,
-                         "these sums lack something: %s. The coordinators mend it by themselves: ask again in a moment",
-                         view.missing);
+        return error_set(
+            error, STATUS_CORRUPT,
+            "these totals are incomplete: %s. The coordinators repair this automatically: try again in a moment",
+            view.missing);
     }
     if (status == STATUS_OK && view.total.amount == 0 && view.format == COST_TABLE) {
         advise_prices(&view, is_priced);
@@ -188,10 +188,10 @@ static enum status read_options(struct cost_options *options, struct error *erro
                                .columns = terminal_columns(stdout, 0),
                                .to = stdout};
     if (view->format == COST_FOCUS && options->by != NULL) {
-        return error_set(error, STATUS_INVALID, "-o focus has rows by day, tenant, key and model: leave --by out");
+        return error_set(error, STATUS_INVALID, "-o focus always groups by day, tenant, key and model: omit --by");
     }
     if (!is_currency(options->currency)) {
-        return error_set(error, STATUS_INVALID, "--currency has three capital letters, such as USD or EUR, not %s",
+        return error_set(error, STATUS_INVALID, "--currency must be three capital letters, such as USD or EUR, not %s",
                          options->currency);
     }
     enum status status = STATUS_OK;
@@ -210,25 +210,26 @@ int command_cost(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"by", 0, OPTS_TEXT, offsetof(struct cost_options, by), NULL, 0, 0, NULL, "WHAT,WHAT",
-         "a row for each: hour, day, month, tenant, key, model (default: tenant,model); node: what the machines' time "
-         "cost, for which model, or idle"},
+         "Group by any of hour, day, month, tenant, key, model (default: tenant,model); node: machine cost, per model "
+         "or idle"},
         {"since", 0, OPTS_TEXT, offsetof(struct cost_options, since), NULL, 0, 0, NULL, "TIME",
-         "from when on: 30d, 12h, or a date, 2026-12-01 (default: this month's first day)"},
+         "Start of the period: 30d, 12h, or a date, 2026-12-01 (default: the first day of this month)"},
         {"until", 0, OPTS_TEXT, offsetof(struct cost_options, until), NULL, 0, 0, NULL, "TIME",
-         "up to when, likewise; a date's own day is not in it (default: now)"},
+         "End of the period, in the same form; a date is exclusive (default: now)"},
         {"output", 'o', OPTS_CHOICE, offsetof(struct manage_options, output), "table", 0, 0, "table|json|csv|focus",
-         "FORMAT", "how to print; focus: the FinOps specification FOCUS 1.2, as CSV"},
+         "FORMAT", "Output format; focus is CSV in the FinOps FOCUS 1.2 format"},
         {"currency", 0, OPTS_TEXT, offsetof(struct cost_options, currency), "USD", 0, 0, NULL, "CODE",
-         "in which the prices are; only FOCUS names it"},
+         "currency of the prices; only used in FOCUS output"},
         MANAGE_DIR,
         MANAGE_ASK_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal cost [options]",
-        .summary = "Shows what was used, by whom, and what it costs.",
-        .details =
-            "Input has the cached tokens in it, as in the usage of the answers. Times are in UTC, whole hours.\n"
-            "Amounts are exact; `shoal price` has the prices. What was used within the last seconds may be missing.",
+        .summary = "Reports usage and cost by tenant, key, model or node.",
+        .details = "Input includes cached tokens, as in the API's usage field. Times are whole hours in UTC.\n"
+                   "Amounts are exact; `shoal price` manages the prices. The last few seconds of usage may be missing.",
+        .examples = "  shoal cost --since 30d --by tenant\n"
+                    "  shoal cost --by day,model -o csv",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     struct cost_options options = {0};

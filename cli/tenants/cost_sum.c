@@ -41,8 +41,9 @@ static enum status complete(struct cost_by *by, struct cost_by *out, struct erro
 {
     const bool is_by_node = cost_by_has(by, COST_NODE);
     if (is_by_node && (cost_by_has(by, COST_TENANT) || cost_by_has(by, COST_KEY))) {
-        return error_set(error, STATUS_INVALID,
-                         "--by node goes with hour, day, month and model: a node's time is no tenant's and no key's");
+        return error_set(
+            error, STATUS_INVALID,
+            "--by node only combines with hour, day, month and model: node time is not attributed to tenants or keys");
     }
     if (is_by_node && !cost_by_has(by, COST_MODEL)) {
         by->columns[by->count++] = COST_MODEL;
@@ -63,7 +64,7 @@ enum status cost_by_read(const char *text, struct cost_by *out, struct error *er
         if (column == COST_COLUMNS) {
             return error_set(
                 error, STATUS_INVALID,
-                "--by takes hour, day, month, tenant, key and model, or node, with commas between them, not '%.*s'",
+                "--by must be a comma-separated list of hour, day, month, tenant, key, model or node, not '%.*s'",
                 (int)MIN_OF(length, (size_t)64), at);
         }
         if (cost_by_has(&by, column)) {
@@ -134,7 +135,7 @@ enum status cost_numbers_add(struct cost_numbers *to, const struct cost_numbers 
     status = add_one(&sum.amount, more->amount, status);
     status = add_one(&sum.node_us, more->node_us, status);
     if (status != STATUS_OK) {
-        return error_set(error, status, "a sum is larger than 64 bits: take a shorter time, with --since and --until");
+        return error_set(error, status, "a total exceeds 64 bits: choose a shorter period with --since and --until");
     }
     *to = sum;
     return STATUS_OK;
@@ -179,8 +180,8 @@ enum status cost_sum_add(struct cost_sum *sum, const struct proto_usage_row *row
     struct cost_row *to = map_get(&sum->rows, bytes_of(room, used));
     if (to == NULL && (to = new_row(sum, bytes_of(room, used), &like)) == NULL) {
         return error_set(error, STATUS_LIMIT,
-                         "that makes more than %d rows: name less in --by, or take a shorter time, with --since and "
-                         "--until",
+                         "the report has more than %d rows: group by less in --by, or choose a shorter period with "
+                         "--since and --until",
                          COST_ROWS_MAX);
     }
     const struct cost_numbers more = {.requests = row->requests,

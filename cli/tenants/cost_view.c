@@ -328,8 +328,7 @@ void cost_view_begin(struct cost_view *view)
 enum status cost_view_add(struct cost_view *view, const struct cost_row *row, struct error *error)
 {
     if (view->format == COST_TABLE && view->rows == TABLE_SHOWN_MAX) {
-        return error_set(error, STATUS_LIMIT,
-                         "that is a table of more than %d rows: -o csv takes them all, less in --by makes fewer",
+        return error_set(error, STATUS_LIMIT, "the table has more than %d rows: use -o csv, or group by less in --by",
                          TABLE_SHOWN_MAX);
     }
     const enum status status = cost_numbers_add(&view->total, &row->sum, error);

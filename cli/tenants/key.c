@@ -16,7 +16,7 @@
 enum { LABEL_MAX = 64, KEY_MODELS_MAX = 256, NAME_BYTES = 97, KEY_TYPED_MIN = 32, KEY_TYPED_MAX = 256 };
 
 #define KEY_TIERS     "default|flex|priority" /* in the order of enum proto_tier */
-#define KEY_TIER_HELP "when replicas are busy: priority goes first, flex last and is the first to be refused"
+#define KEY_TIER_HELP "service tier under load: priority goes first; flex goes last and is shed first"
 
 struct key_options {
     struct manage_options manage; /* the first, as its rows want it */
@@ -39,8 +39,8 @@ static enum status take_time(const char *option, const char *text, uint64_t *sec
 {
     return text == NULL || times_parse_length(text, seconds)
                ? STATUS_OK
-               : error_set(error, STATUS_INVALID,
-                           "%s is a length of time with its unit, such as 90d, 24h or 30m, not %s", option, text);
+               : error_set(error, STATUS_INVALID, "%s must be a duration with a unit, such as 90d, 24h or 30m, not %s",
+                           option, text);
 }
 
 static bool has_model(const struct proto_wanted *wanted, struct bytes name)
@@ -60,7 +60,7 @@ static enum status take_models(const char *text, const struct proto_wanted *want
     for (const char *at = text; at != NULL && *at != '\0';) {
         const size_t length = strcspn(at, ",");
         if (*count == KEY_MODELS_MAX) {
-            return error_set(error, STATUS_LIMIT, "--models names %d at most", KEY_MODELS_MAX);
+            return error_set(error, STATUS_LIMIT, "--models may list at most %d", KEY_MODELS_MAX);
         }
         models[*count].name = bytes_of(at, length);
         if (!has_model(wanted, models[*count].name)) {
@@ -72,7 +72,7 @@ static enum status take_models(const char *text, const struct proto_wanted *want
         (*count)++;
         at += length + (at[length] == ',');
     }
-    return text != NULL && *count == 0 ? error_set(error, STATUS_INVALID, "--models names none") : STATUS_OK;
+    return text != NULL && *count == 0 ? error_set(error, STATUS_INVALID, "--models is empty") : STATUS_OK;
 }
 
 static enum status create(struct manage *manage, struct error *error)
@@ -92,7 +92,7 @@ static enum status create(struct manage *manage, struct error *error)
                                         .is_new = true};
     enum status status = take_time("--expires", options->expires, &length_s, error);
     if (status == STATUS_OK && command.key.label.length > LABEL_MAX) {
-        status = error_set(error, STATUS_INVALID, "--label has at most %d bytes", LABEL_MAX);
+        status = error_set(error, STATUS_INVALID, "--label may have at most %d bytes", LABEL_MAX);
     }
     if (status != STATUS_OK || (status = manage_wanted(manage, &wanted, error)) != STATUS_OK ||
         (status = take_models(options->models, wanted, models, &command.key.models_count, error)) != STATUS_OK) {
@@ -125,26 +125,28 @@ static enum status create(struct manage *manage, struct error *error)
 static int key_create(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
-        {"tenant", 't', OPTS_TEXT, offsetof(struct key_options, tenant), NULL, 0, 0, NULL, "TENANT", "whose key it is"},
+        {"tenant", 't', OPTS_TEXT, offsetof(struct key_options, tenant), NULL, 0, 0, NULL, "TENANT",
+         "Tenant that owns the key"},
         {"label", 'l', OPTS_TEXT, offsetof(struct key_options, label), NULL, 0, 0, NULL, "TEXT",
-         "what it is for, as `shoal key ls` shows it"},
+         "Description, shown by `shoal key ls`"},
         {"models", 'm', OPTS_TEXT, offsetof(struct key_options, models), NULL, 0, 0, NULL, "NAME,NAME",
-         "the only models that it may use and see (default: all)"},
+         "Models that the key may use and see (default: all)"},
         {"expires", 0, OPTS_TEXT, offsetof(struct key_options, expires), NULL, 0, 0, NULL, "TIME",
-         "how long it holds: 90d, 12h, 30m (default: until it is revoked)"},
+         "How long the key is valid: 90d, 12h, 30m (default: until it is revoked)"},
         {"tier", 0, OPTS_CHOICE, offsetof(struct key_options, tier), "default", 0, 0, KEY_TIERS, "TIER", KEY_TIER_HELP},
         MANAGE_DIR,
         {"output", 'o', OPTS_CHOICE, offsetof(struct manage_options, output), "table", 0, 0, "table|json", "FORMAT",
-         "the key alone, or an object with id and key"},
+         "output format: the key alone, or an object with id and key"},
         MANAGE_TOLD_TIMEOUT,
     };
-    static const struct opts opts = {.usage = "shoal key create --tenant TENANT [options]",
-                                     .summary = "Makes an API key and prints it. It is shown this once; the cluster "
-                                                "keeps its hash.",
-                                     .details = COMMAND_EXIT_CODES,
-                                     .entries = entries,
-                                     .entries_count = COUNT_OF(entries),
-                                     .needed = 1};
+    static const struct opts opts = {
+        .usage = "shoal key create --tenant TENANT [options]",
+        .summary = "Creates an API key and prints it. It is shown only once; the cluster stores its hash.",
+        .details = COMMAND_EXIT_CODES,
+        .examples = "  shoal key create --tenant search --label ci --expires 90d",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .needed = 1};
     struct key_options options = {0};
     return manage_run(&opts, argc, argv, &options, create);
 }
@@ -165,11 +167,12 @@ static enum status list_keys(struct manage *manage, struct error *error)
 static int key_ls(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
-    static const struct opts opts = {.usage = "shoal key ls [options]",
-                                     .summary = "Lists the API keys: ids, tenants, labels; the keys themselves nobody "
-                                                "can show.",
-                                     .entries = entries,
-                                     .entries_count = COUNT_OF(entries)};
+    static const struct opts opts = {
+        .usage = "shoal key ls [options]",
+        .summary = "Lists the API keys' ids, tenants and labels. The keys themselves can't be shown.",
+        .examples = "  shoal key ls",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
     struct manage_options options = {0};
     return manage_run(&opts, argc, argv, &options, list_keys);
 }
@@ -208,7 +211,7 @@ static enum status rotate(struct manage *manage, struct error *error)
         status = find_key(manage, manage->words[0], id, what, sizeof(what), error);
     }
     if (status == STATUS_OK && overlap_s == 0) {
-        snprintf(what_goes, sizeof(what_goes), "%s is replaced at once: whoever uses the present one gets 401.", what);
+        snprintf(what_goes, sizeof(what_goes), "%s will be replaced at once: the current key will get 401.", what);
         status = manage_confirm(manage, what_goes, error);
     }
     if (status != STATUS_OK) {
@@ -221,8 +224,8 @@ static enum status rotate(struct manage *manage, struct error *error)
         .id = bytes_of_text(id), .hash = bytes_of(hash, sizeof(hash)), .overlap_end_s = end_s};
     status = manage_propose(manage, PROTO_CMD_KEY_ROTATE, &command, error);
     if (status == STATUS_OK) {
-        fprintf(stderr, "%s is replaced; the former one holds %s%s. The new one, shown once:\n", what,
-                end_s > 0 ? "until " : "no more", end_s > 0 ? times_write(end_s, until) : "");
+        fprintf(stderr, "%s is rotated; the previous key %s%s. The new one, shown once:\n", what,
+                end_s > 0 ? "is valid until " : "is no longer valid", end_s > 0 ? times_write(end_s, until) : "");
         print_key(key, id, options);
         status = manage_tell_routers(manage, error);
     }
@@ -234,21 +237,22 @@ static int key_rotate(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"overlap", 0, OPTS_TEXT, offsetof(struct key_options, overlap), "24h", 0, 0, NULL, "TIME",
-         "how long the present key still holds; 0s ends it at once"},
+         "how long the current key stays valid; 0s revokes it at once"},
         MANAGE_DIR,
         {"output", 'o', OPTS_CHOICE, offsetof(struct manage_options, output), "table", 0, 0, "table|json", "FORMAT",
-         "the key alone, or an object with id and key"},
+         "Output format: the key alone, or an object with id and key"},
         MANAGE_YES,
         MANAGE_TOLD_TIMEOUT,
     };
-    static const struct opts opts = {.usage = "shoal key rotate [options] ID",
-                                     .summary = "Replaces an API key by a new one and prints that. The id stays, with "
-                                                "tenant, models and expiry.",
-                                     .details = COMMAND_EXIT_CODES,
-                                     .entries = entries,
-                                     .entries_count = COUNT_OF(entries),
-                                     .positional_min = 1,
-                                     .positional_max = 1};
+    static const struct opts opts = {
+        .usage = "shoal key rotate [options] ID",
+        .summary = "Replaces an API key with a new one and prints it. The id, tenant, models and expiry stay the same.",
+        .details = COMMAND_EXIT_CODES,
+        .examples = "  shoal key rotate 9f2c41d07ab3",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
     struct key_options options = {0};
     return manage_run(&opts, argc, argv, &options, rotate);
 }
@@ -276,8 +280,9 @@ static int key_set(int argc, char **argv)
         MANAGE_TOLD_TIMEOUT,
     };
     static const struct opts opts = {.usage = "shoal key set --tier TIER [options] ID",
-                                     .summary = "Says how soon a key's requests are served beside others.",
+                                     .summary = "Sets a key's service tier, which decides its priority under load.",
                                      .details = COMMAND_EXIT_CODES,
+                                     .examples = "  shoal key set --tier priority 9f2c41d07ab3",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries),
                                      .needed = 1,
@@ -292,7 +297,7 @@ static enum status revoke_key(struct manage *manage, struct error *error)
     char id[KEY_ID_BYTES], what[256], what_goes[320];
     enum status status = find_key(manage, manage->words[0], id, what, sizeof(what), error);
     if (status == STATUS_OK) {
-        snprintf(what_goes, sizeof(what_goes), "%s goes for good: whoever uses it gets 401 from then on.", what);
+        snprintf(what_goes, sizeof(what_goes), "%s will be permanently revoked: requests with it will get 401.", what);
         status = manage_confirm(manage, what_goes, error);
     }
     const struct proto_cmd_key_revoke command = {.id = bytes_of_text(id)};
@@ -309,9 +314,10 @@ static int key_revoke(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_YES, MANAGE_TOLD_TIMEOUT};
     static const struct opts opts = {.usage = "shoal key revoke [options] ID",
-                                     .summary = "Takes an API key away, and waits until no router takes it any more.",
-                                     .details = "ID is as `shoal key ls` shows it, or the key itself.\n"
-                                                "\n" COMMAND_EXIT_CODES,
+                                     .summary = "Revokes an API key, and waits until every router rejects it.",
+                                     .details =
+                                         "ID is the id from `shoal key ls`, or the key itself.\n\n" COMMAND_EXIT_CODES,
+                                     .examples = "  shoal key revoke 9f2c41d07ab3 --yes",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries),
                                      .positional_min = 1,
@@ -326,9 +332,10 @@ static int key_hash(int argc, char **argv)
 {
     static const struct opts opts = {
         .usage = "shoal key hash < KEY",
-        .summary = "Prints the hash of a key that was made elsewhere, as a fleet's file has it.",
-        .details = "The key is read from standard input: one line of at least 32 characters, drawn at random.\n"
-                   "`shoal apply` then lets it in, and nobody who reads the file can use it."};
+        .summary = "Prints the hash of an externally generated key, for use in a fleet file.",
+        .details = "The key is read from standard input: one line of at least 32 random characters.\n"
+                   "`shoal apply` then enables it, and reading the file does not reveal it.",
+        .examples = "  shoal key hash < key.txt"};
     char key[KEY_TYPED_MAX + 2] = "", hex[2 * CRYPTO_HASH_BYTES + 1], **words;
     uint8_t hash[CRYPTO_HASH_BYTES];
     size_t words_count;
@@ -347,7 +354,7 @@ static int key_hash(int argc, char **argv)
     }
     if (length < KEY_TYPED_MIN || length > KEY_TYPED_MAX) {
         fprintf(stderr,
-                "shoal key hash: a key has %d to %d characters, so that nobody can guess it; this one has %zu\n",
+                "shoal key hash: a key must have %d to %d characters, so that it can't be guessed; this one has %zu\n",
                 KEY_TYPED_MIN, KEY_TYPED_MAX, length);
         return EXIT_FAILED;
     }
@@ -359,11 +366,11 @@ static int key_hash(int argc, char **argv)
 }
 
 const struct command key_commands[] = {
-    {"create", "make a key of a tenant's, and print it", key_create},
-    {"ls", "list them, without the keys themselves", key_ls},
-    {"set", "say how soon one's requests are served", key_set},
-    {"rotate", "replace one by a new one", key_rotate},
-    {"revoke", "take one away", key_revoke},
-    {"hash", "the hash of one that was made elsewhere", key_hash},
+    {"create", "Create an API key for a tenant", key_create},
+    {"ls", "List API keys, without their secrets", key_ls},
+    {"set", "Set a key's service tier", key_set},
+    {"rotate", "Replace a key with a new one", key_rotate},
+    {"revoke", "Revoke a key", key_revoke},
+    {"hash", "Hash an externally generated key", key_hash},
     {NULL, NULL, NULL},
 };

@@ -135,7 +135,7 @@ static void add_row(struct table *table, const struct key_item *item)
     }
     if (item->former != NULL) {
         char until[TIMES_BYTES], note[TEXT_BYTES];
-        snprintf(note, sizeof(note), "replaced; the former key holds until %s",
+        snprintf(note, sizeof(note), "rotated; the previous key is valid until %s",
                  times_write(item->former->expires_s, until));
         table_note(table, note);
     }

@@ -26,12 +26,13 @@ struct limit_options {
 
 static const char *const names[LIMIT_KINDS] = {
     [LIMIT_REQUESTS] = "requests", [LIMIT_TOKENS] = "tokens", [LIMIT_STREAMS] = "streams"};
-static const char *const units[LIMIT_KINDS] = {
-    [LIMIT_REQUESTS] = "requests a minute", [LIMIT_TOKENS] = "tokens a minute", [LIMIT_STREAMS] = "answers at once"};
+static const char *const units[LIMIT_KINDS] = {[LIMIT_REQUESTS] = "requests per minute",
+                                               [LIMIT_TOKENS] = "tokens per minute",
+                                               [LIMIT_STREAMS] = "concurrent responses"};
 
 /* clang-format off */
-#define TENANT {"tenant", 't', OPTS_TEXT, offsetof(struct limit_options, tenant), NULL, 0, 0, NULL, "TENANT", "whose limit it is"}
-#define KEY {"key", 'k', OPTS_TEXT, offsetof(struct limit_options, key), NULL, 0, 0, NULL, "ID", "or the key's alone, as `shoal key ls` shows it"}
+#define TENANT {"tenant", 't', OPTS_TEXT, offsetof(struct limit_options, tenant), NULL, 0, 0, NULL, "TENANT", "Tenant that the limit applies to"}
+#define KEY {"key", 'k', OPTS_TEXT, offsetof(struct limit_options, key), NULL, 0, 0, NULL, "ID", "Or a single key, by its id in `shoal key ls`"}
 #define LIMIT(name, kind, value, help) \
     {name, 0, OPTS_TEXT, offsetof(struct limit_options, limits[kind]), NULL, 0, 0, NULL, value, help}
 #define REMOVED(name, kind, help) \
@@ -59,9 +60,9 @@ static int run(const struct opts *opts, int argc, char **argv, check_options *ch
 static enum status check_owner(const struct limit_options *options, bool may_be_all, struct error *error)
 {
     if (options->tenant != NULL && options->key != NULL)
-        return error_set(error, STATUS_INVALID, "a limit is a tenant's or a key's: say --tenant or --key, not both");
+        return error_set(error, STATUS_INVALID, "pass --tenant or --key, not both");
     if (options->tenant == NULL && options->key == NULL && !may_be_all)
-        return error_set(error, STATUS_INVALID, "say whose limit it is: --tenant NAME or --key ID");
+        return error_set(error, STATUS_INVALID, "pass --tenant NAME or --key ID to choose the limit");
     return STATUS_OK;
 }
 
@@ -112,12 +113,12 @@ static enum status check_set(struct limit_options *options, struct error *error)
         const char *text = options->limits[kind];
         is_any = is_any || text != NULL;
         if (text != NULL && !read_amount(text, kind, &options->amounts[kind]))
-            status = error_set(error, STATUS_INVALID, "--%s is a number such as %s, not %s%s", names[kind],
+            status = error_set(error, STATUS_INVALID, "--%s must be a number such as %s, not %s%s", names[kind],
                                kind == LIMIT_STREAMS ? "32" : "600/min or 200k/min", text,
-                               strcmp(text, "0") == 0 ? "; `shoal limit remove` takes a limit away" : "");
+                               strcmp(text, "0") == 0 ? "; `shoal limit remove` removes a limit" : "");
     }
     return status == STATUS_OK && !is_any
-               ? error_set(error, STATUS_INVALID, "say a limit, such as --requests 600/min; see --help")
+               ? error_set(error, STATUS_INVALID, "pass a limit, such as --requests 600/min; see --help")
                : status;
 }
 
@@ -134,7 +135,7 @@ static enum status set(struct manage *manage, struct error *error)
         }
     }
     if (status == STATUS_OK && (status = propose(manage, owner, kinds, options->amounts, error)) == STATUS_OK)
-        fprintf(stderr, "%s may have %s\n", owner, what);
+        fprintf(stderr, "%s is limited to %s\n", owner, what);
     return status;
 }
 
@@ -143,18 +144,19 @@ static int limit_set(int argc, char **argv)
     static const struct opts_entry entries[] = {
         TENANT,
         KEY,
-        LIMIT("requests", LIMIT_REQUESTS, "N/min", "requests in a minute: 600/min"),
-        LIMIT("tokens", LIMIT_TOKENS, "N/min", "tokens in a minute, input and output: 200k/min"),
-        LIMIT("streams", LIMIT_STREAMS, "N", "answers under way at once: 32"),
+        LIMIT("requests", LIMIT_REQUESTS, "N/min", "Requests per minute: 600/min"),
+        LIMIT("tokens", LIMIT_TOKENS, "N/min", "Tokens per minute, input plus output: 200k/min"),
+        LIMIT("streams", LIMIT_STREAMS, "N", "Concurrent responses: 32"),
         MANAGE_DIR,
         MANAGE_TOLD_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal limit set --tenant TENANT|--key ID [options]",
-        .summary = "Says how fast a tenant or a key may use the cluster: what the options name, and nothing else.",
-        .details = "Where a tenant and its key have limits, both hold. Whoever reaches one gets a 429 that\n"
-                   "says when to come again.\n"
+        .summary = "Sets rate and concurrency limits for a tenant or a key. Limits that you omit are unchanged.",
+        .details = "If a tenant and its key both have limits, both are enforced. Requests over a limit get 429 with\n"
+                   "Retry-After.\n"
                    "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal limit set --tenant search --requests 600/min --streams 32",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     return run(&opts, argc, argv, check_set, set);
@@ -250,8 +252,8 @@ static enum status show(struct manage *manage, struct error *error)
     const size_t count = read_rows(wanted, owner, rows);
     (manage->options->output == MANAGE_JSON ? show_json : show_table)(rows, count);
     if (count == 0 && manage->options->output != MANAGE_JSON)
-        fprintf(stderr, "There is no limit%s%s; this sets one: shoal limit set --tenant NAME --requests 600/min\n",
-                owner[0] != '\0' ? " of " : "", owner);
+        fprintf(stderr, "There is no limit%s%s; to set one: shoal limit set --tenant NAME --requests 600/min\n",
+                owner[0] != '\0' ? " for " : "", owner);
     mem_free(rows);
     return STATUS_OK;
 }
@@ -260,7 +262,8 @@ static int limit_show(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {TENANT, KEY, MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
     static const struct opts opts = {.usage = "shoal limit show [options]",
-                                     .summary = "Shows limits: all, or those of a tenant or a key.",
+                                     .summary = "Shows all rate and concurrency limits, or those of a tenant or a key.",
+                                     .examples = "  shoal limit show --tenant search",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     return run(&opts, argc, argv, check_show, show);
@@ -287,7 +290,7 @@ static enum status remove_limits(struct manage *manage, struct error *error)
         return status;
     struct limit_row *rows = mem_new_array(struct limit_row, wanted->tenants_count + wanted->keys_count + 1);
     const size_t count = read_rows(wanted, owner, rows);
-    snprintf(what, sizeof(what), "%s is no more bound to ", owner);
+    snprintf(what, sizeof(what), "%s will no longer be limited to ", owner);
     for (size_t kind = 0; kind < LIMIT_KINDS && status == STATUS_OK; kind++) {
         const uint64_t limit = count > 0 ? rows[0].limits[kind] : 0;
         if (limit != 0 && (all || options->removed[kind])) {
@@ -315,24 +318,25 @@ static int limit_remove(int argc, char **argv)
     static const struct opts_entry entries[] = {
         TENANT,
         KEY,
-        REMOVED("requests", LIMIT_REQUESTS, "requests in a minute"),
-        REMOVED("tokens", LIMIT_TOKENS, "tokens in a minute"),
-        REMOVED("streams", LIMIT_STREAMS, "answers under way at once"),
+        REMOVED("requests", LIMIT_REQUESTS, "Requests per minute"),
+        REMOVED("tokens", LIMIT_TOKENS, "Tokens per minute"),
+        REMOVED("streams", LIMIT_STREAMS, "Concurrent responses"),
         MANAGE_DIR,
         MANAGE_YES,
         MANAGE_TOLD_TIMEOUT,
     };
     static const struct opts opts = {.usage = "shoal limit remove --tenant TENANT|--key ID [options]",
-                                     .summary = "Takes the named limits away, or all where none is named.",
+                                     .summary = "Removes the given limits, or all of them if none is given.",
                                      .details = COMMAND_EXIT_CODES,
+                                     .examples = "  shoal limit remove --tenant search --requests",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     return run(&opts, argc, argv, check_remove, remove_limits);
 }
 
 const struct command limit_commands[] = {
-    {"set", "say what a tenant or a key may use in a minute", limit_set},
-    {"show", "show the limits that there are", limit_show},
-    {"remove", "take limits away", limit_remove},
+    {"set", "Set rate and concurrency limits", limit_set},
+    {"show", "Show limits", limit_show},
+    {"remove", "Remove limits", limit_remove},
     {NULL, NULL, NULL},
 };

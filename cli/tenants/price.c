@@ -38,7 +38,7 @@ static enum status read_one(const char *option, const char *text, uint64_t *pric
 static enum status read_prices(struct price_options *options, struct error *error)
 {
     if (options->input == NULL && options->cached == NULL && options->output == NULL) {
-        return error_set(error, STATUS_INVALID, "say a price, such as --input 0.15 --output 0.60; see --help");
+        return error_set(error, STATUS_INVALID, "pass a price, such as --input 0.15 --output 0.60; see --help");
     }
     enum status status = read_one("--input", options->input, &options->prices.input, error);
     if (status == STATUS_OK) {
@@ -120,24 +120,25 @@ static int price_set(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"input", 0, OPTS_TEXT, offsetof(struct price_options, input), NULL, 0, 0, NULL, "PRICE",
-         "of a million tokens of input"},
+         "Price per million input tokens"},
         {"cached", 0, OPTS_TEXT, offsetof(struct price_options, cached), NULL, 0, 0, NULL, "PRICE",
-         "of a million tokens of input that the prefix cache had (first default: as --input)"},
+         "Price per million input tokens served from the prefix cache (initial default: same as --input)"},
         {"output", 0, OPTS_TEXT, offsetof(struct price_options, output), NULL, 0, 0, NULL, "PRICE",
-         "of a million tokens of output"},
+         "Price per million output tokens"},
         MANAGE_DIR,
         MANAGE_TOLD_TIMEOUT,
     };
-    static const struct opts opts = {
-        .usage = "shoal price set [options] MODEL",
-        .summary = "Says what a model's tokens cost: what the options name, and nothing else.",
-        .details = "PRICE is a decimal number with at most four decimals, in the currency that you count in.\n"
-                   "Requests that run already keep the prices that they began with.\n"
-                   "\n" COMMAND_EXIT_CODES,
-        .entries = entries,
-        .entries_count = COUNT_OF(entries),
-        .positional_min = 1,
-        .positional_max = 1};
+    static const struct opts opts = {.usage = "shoal price set [options] MODEL",
+                                     .summary = "Sets a model's token prices. Prices that you omit are unchanged.",
+                                     .details =
+                                         "PRICE is a number with at most four decimals, in a currency of your choice.\n"
+                                         "Running requests keep the prices that they started with.\n"
+                                         "\n" COMMAND_EXIT_CODES,
+                                     .examples = "  shoal price set small --input 0.15 --output 0.60",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries),
+                                     .positional_min = 1,
+                                     .positional_max = 1};
     struct price_options options = {0};
     struct manage manage;
     struct error error = {0};
@@ -211,7 +212,8 @@ static int price_ls(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
     static const struct opts opts = {.usage = "shoal price ls [options]",
-                                     .summary = "Lists what a million tokens of each model cost.",
+                                     .summary = "Lists each model's prices per million tokens.",
+                                     .examples = "  shoal price ls",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct manage_options options = {0};
@@ -219,7 +221,7 @@ static int price_ls(int argc, char **argv)
 }
 
 const struct command price_commands[] = {
-    {"set", "say what a model's tokens cost", price_set},
-    {"ls", "list the prices", price_ls},
+    {"set", "Set a model's token prices", price_set},
+    {"ls", "List prices", price_ls},
     {NULL, NULL, NULL},
 };

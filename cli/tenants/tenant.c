@@ -50,17 +50,18 @@ static enum status add(struct manage *manage, struct error *error)
     const enum status status = manage_propose(manage, PROTO_CMD_TENANT_PUT, &command, error);
     crypto_wipe(secret, sizeof(secret));
     if (status == STATUS_OK) {
-        fprintf(stderr, "tenant %s is added; a key for it: shoal key create --tenant %s\n", name, name);
+        fprintf(stderr, "tenant %s is added; to create a key: shoal key create --tenant %s\n", name, name);
     }
-    return status == STATUS_EXISTS ? error_set(error, status, "there is a tenant %s already", name) : status;
+    return status == STATUS_EXISTS ? error_set(error, status, "tenant %s already exists", name) : status;
 }
 
 static int tenant_add(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_DO_TIMEOUT};
     static const struct opts opts = {.usage = "shoal tenant add [options] NAME",
-                                     .summary = "Adds a tenant, for whom `shoal key create` then makes keys.",
+                                     .summary = "Adds a tenant. Create its keys with `shoal key create`.",
                                      .details = COMMAND_EXIT_CODES,
+                                     .examples = "  shoal tenant add search",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries),
                                      .positional_min = 1,
@@ -126,6 +127,7 @@ static int tenant_ls(int argc, char **argv)
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
     static const struct opts opts = {.usage = "shoal tenant ls [options]",
                                      .summary = "Lists the tenants, and how many keys each has.",
+                                     .examples = "  shoal tenant ls",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct manage_options options = {0};
@@ -146,8 +148,9 @@ static enum status remove_tenant(struct manage *manage, struct error *error)
                               error);
     }
     const size_t keys = count_keys(wanted, bytes_of_text(name));
-    snprintf(what_goes, sizeof(what_goes), "Tenant %s goes with its %zu key%s: whoever uses %s gets 401 from then on.",
-             name, keys, keys == 1 ? "" : "s", keys == 1 ? "it" : "them");
+    snprintf(what_goes, sizeof(what_goes),
+             "Tenant %s will be removed with its %zu key%s: requests that use %s will get 401.", name, keys,
+             keys == 1 ? "" : "s", keys == 1 ? "it" : "them");
     status = manage_confirm(manage, what_goes, error);
     const struct proto_cmd_tenant_remove command = {.name = bytes_of_text(name)};
     if (status == STATUS_OK) {
@@ -162,21 +165,22 @@ static enum status remove_tenant(struct manage *manage, struct error *error)
 static int tenant_remove(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_YES, MANAGE_TOLD_TIMEOUT};
-    static const struct opts opts = {.usage = "shoal tenant remove [options] NAME",
-                                     .summary = "Removes a tenant with all its keys, and waits until no router takes "
-                                                "them any more.",
-                                     .details = COMMAND_EXIT_CODES,
-                                     .entries = entries,
-                                     .entries_count = COUNT_OF(entries),
-                                     .positional_min = 1,
-                                     .positional_max = 1};
+    static const struct opts opts = {
+        .usage = "shoal tenant remove [options] NAME",
+        .summary = "Removes a tenant and all its keys, and waits until every router rejects them.",
+        .details = COMMAND_EXIT_CODES,
+        .examples = "  shoal tenant remove search --yes",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
     struct manage_options options = {0};
     return manage_run(&opts, argc, argv, &options, remove_tenant);
 }
 
 const struct command tenant_commands[] = {
-    {"add", "add a tenant", tenant_add},
-    {"ls", "list them", tenant_ls},
-    {"remove", "remove one with its keys", tenant_remove},
+    {"add", "Add a tenant", tenant_add},
+    {"ls", "List nodes", tenant_ls},
+    {"remove", "Remove a tenant and its keys", tenant_remove},
     {NULL, NULL, NULL},
 };

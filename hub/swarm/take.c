@@ -191,7 +191,7 @@ static enum status ask_leader(struct swarm_take *take, struct error *error)
         if (is_cancelled(take))
             status = error_set(error, STATUS_CANCELLED, "interrupted");
         else if (!take->is_told && now_us - begin_us > SILENCE_US)
-            status = error_set(error, STATUS_UNREACHABLE, "no coordinator says which node has the model's files");
+            status = error_set(error, STATUS_UNREACHABLE, "no coordinator reports which node has the model's files");
     }
     take->wants = false;
     pthread_mutex_unlock(&swarm->lock);
@@ -324,7 +324,7 @@ static void take_relayed(struct swarm_take *take)
     if (!is_over)
         return;
     LOG_W("swarm", "giver_lost", "node=%s detail=%s", take->giver,
-          is_refused ? "\"its file is another\"" : "\"it is silent\"");
+          is_refused ? "\"its file differs\"" : "\"it does not respond\"");
     if (is_refused)
         avoid(take, take->giver);
     leave(take);

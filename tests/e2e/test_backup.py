@@ -57,14 +57,14 @@ def test_all_coordinators_are_lost(cluster, tmp_path):
 
     told = wait_for("an answer", ask)
     cluster.shoal("backup", file, "--for", public, "--timeout", 60)
-    assert " is whole: " in cluster.shoal("backup", file, "--verify", "--key", tmp_path / "backup.key").stdout
+    assert " is intact: " in cluster.shoal("backup", file, "--verify", "--key", tmp_path / "backup.key").stdout
     told += wait_for("an answer that the backup does not know of", ask)
     cluster.shoal("tenant add", "later")
     cluster.down()
     for name in ("c1", "c2", "c3"):
         shutil.rmtree(cluster.folder / name)
     refused = cluster.shoal("restore", file, "--key", tmp_path / "backup.key", check=False)
-    assert (refused.returncode, "Nothing was done: --yes does it" in refused.stderr) == (1, True)
+    assert (refused.returncode, "Nothing was done: pass --yes to confirm" in refused.stderr) == (1, True)
     cluster.shoal("restore", file, "--key", tmp_path / "backup.key", "--yes")
     cluster.up()
     tenants = json.loads(cluster.shoal("tenant ls", "-o", "json", "--timeout", 60).stdout)
@@ -72,7 +72,7 @@ def test_all_coordinators_are_lost(cluster, tmp_path):
     [ledger] = wait_for("the one that never served anybody", lambda: awaited(cluster, "r2"))
     release = cluster.shoal("budget release", ledger, check=False)
     if release.returncode != 0:
-        assert "Nothing was done: --accept 0.00 does it" in release.stderr
+        assert "Nothing was done: pass --accept 0.00 to confirm" in release.stderr
         cluster.shoal("budget release", ledger, "--accept", "0.00")
     told += wait_for("an answer, once all routers have said what they hold", ask)
     wait_for("all that was spent", lambda: spent(cluster) == told)
@@ -209,4 +209,4 @@ def test_what_can_not_be_read_is_refused(cluster, tmp_path):
     file.write_bytes(b"anything")
     assert fault() == (1, f"shoal backup: {file} is no backup of shoal's\n")
     running = cluster.shoal("restore", file, "--key", tmp_path / "backup.key", "--yes", check=False)
-    assert (running.returncode, "the cluster runs" in running.stderr) == (1, True)
+    assert (running.returncode, "the cluster is running" in running.stderr) == (1, True)

@@ -74,7 +74,7 @@ def test_a_budget_ends_in_the_middle_of_streams(cluster):
     wait_for("what the answers cost", lambda: Decimal(shown()["spent"]) == spent)
     lower = cluster.shoal("budget set", "--tenant", "search", "--total", spent / 2, "--timeout", 60, check=False)
     assert (lower.returncode, Decimal(shown()["limit"])) == (1, LIMIT)
-    assert "Nothing was done: --yes does it" in lower.stderr
+    assert "Nothing was done: pass --yes to confirm" in lower.stderr
 
 
 def release_lost(cluster):
@@ -88,7 +88,7 @@ def release_lost(cluster):
         return cluster.shoal("budget release", ledger, *accepted, check=False).stderr
 
     [ledger] = wait_for("a lost ledger", lost)
-    wait_for("the price of a release", lambda: "Nothing was done: --accept 0.00 does it" in release())
+    wait_for("the price of a release", lambda: "Nothing was done: pass --accept 0.00 to confirm" in release())
     wait_for("the ledger as before", lambda: lost() == [ledger])
     wait_for("a release", lambda: release("--accept", "0.00") and not lost())
 

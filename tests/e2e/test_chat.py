@@ -135,7 +135,7 @@ def test_nothing_is_not_asked(api):
     """A variable that is not set, for instance. Text from a pipe is a question by itself."""
     for prompt in ("", " \n"):
         done = ask(api, prompt, input="")
-        assert (done.returncode, done.stdout) == (2, "") and "nothing to ask" in done.stderr, done
+        assert (done.returncode, done.stdout) == (2, "") and "PROMPT is empty" in done.stderr, done
     assert ask(api, "", input="one\n").returncode == 0
     assert [body["messages"][0]["content"] for body in api.bodies] == ["one"]
 
@@ -143,7 +143,7 @@ def test_nothing_is_not_asked(api):
 def test_text_that_comes_late_is_waited_for(api):
     with subprocess.Popen([BIN / "shoal", "chat", "--url", api.url, "--key", "k", "Summarise:"], text=True,
                           stdin=subprocess.PIPE, stderr=subprocess.PIPE, stdout=subprocess.DEVNULL) as late:
-        assert "waiting for the text on standard input" in late.stderr.readline()
+        assert "waiting for text on standard input" in late.stderr.readline()
         late.communicate("one", timeout=30)
     assert api.asked() == ["Summarise:\n\none"]
 

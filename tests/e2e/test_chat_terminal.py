@@ -198,7 +198,7 @@ def test_what_is_typed_after_ctrl_d_is_the_shells(api, tmp_path):
 def test_an_endless_answer_is_stopped(chat, api):
     api.answers["go"] = ["Well: "] + ["la, "] * 10000 + [threading.Event()]
     say(chat, "go")
-    assert answers(chat.until(prompts(2)))[-1].startswith("stopped: the answer repeated itself")
+    assert answers(chat.until(prompts(2)))[-1].startswith("stopped: the response repeated itself")
     say(chat, "on")
     chat.until(prompts(3))
     assert api.bodies[-1]["messages"][1]["content"] == "Well: la,"
@@ -231,8 +231,8 @@ def test_commands(chat, api, tmp_path):
     (tmp_path / "old").write_text("precious")
     said = {
         "/help": "/save FILE", "/rest": "did you mean /reset?", "/model": "* first", "/model third": "no model third",
-        "/model second": "goes on with second", "/system Be brief.": "from now on", "Hello": "Yes.",
-        "/save old": "is there already", "/save new": "Saved to new", "/reset": "A new chat", "Again": "Yes.",
+        "/model second": "Switched to second", "/system Be brief.": "System message set", "Hello": "Yes.",
+        "/save old": "already exists", "/save new": "Saved to new", "/reset": "Started a new chat", "Again": "Yes.",
     }
     for line, wanted in said.items():
         say(chat, line)

@@ -54,7 +54,7 @@ def test_logs_of_all_and_of_one(cluster):
     assert times == sorted(times) and len(times) > 10
     assert "event=ready" in cluster.shoal("logs", replica).stdout
     unknown = cluster.shoal("logs", "r9", check=False)
-    assert unknown.returncode == 1 and f"no log of r9, only of c1, n1, r1, supervisor, {replica}" in unknown.stderr
+    assert unknown.returncode == 1 and f"no log for r9, only for c1, n1, r1, supervisor, {replica}" in unknown.stderr
 
 
 def test_logs_follow_a_program_that_starts_again(cluster, tmp_path):
@@ -71,7 +71,7 @@ def test_a_missing_or_stopped_cluster_is_said_to_be(tmp_path, tiny_model):
     for command in ("status", "models", "doctor", "env", "logs"):
         done = shoal(command, "--dir", nowhere)
         assert done.returncode == 1, done
-        assert done.stderr == f"shoal {command}: no cluster in {nowhere}: `shoal up --dir '{nowhere}'` makes one\n"
+        assert done.stderr == f"shoal {command}: no cluster in {nowhere}: `shoal up --dir '{nowhere}'` creates one\n"
     cluster = Cluster(tmp_path / "stopped", tiny_model, "--nodes", 1, "--coordinators", 1).up()
     cluster.down()
     done = shoal("status", "--timeout", 600, environment={"SHOAL_DIR": str(cluster.folder)})
@@ -88,7 +88,7 @@ def test_a_missing_or_stopped_cluster_is_said_to_be(tmp_path, tiny_model):
     (["help", "modles"], "shoal: there is no command modles; did you mean models?\n"),
     (["status", "--ouptut", "json"], "shoal status: unknown option --ouptut; did you mean --output?\n"),
     (["\x1b[2J"], "shoal: there is no command ?[2J; `shoal help` lists them\n"),
-    (["status", "\x1b[2J"], "shoal status: \"?[2J\" is one argument too many; usage: shoal status [options]\n"),
+    (["status", "\x1b[2J"], "shoal status: unexpected argument \"?[2J\"; usage: shoal status [options]\n"),
 ])
 def test_a_typo_gets_one_line(words, said):
     done = shoal(*words)
@@ -201,7 +201,7 @@ def test_every_program_and_command_has_a_man_page(tmp_path):
                                text=True, check=True, env={**os.environ, "MANWIDTH": "80"})
         assert shown.stderr == ""
         assert re.search(rf"^NAME\n +{page.stem} - .+\n", shown.stdout, re.M), shown.stdout
-        assert re.search(r"^ +-h, --help\n +show this text and exit$", shown.stdout, re.M), shown.stdout
+        assert re.search(r"^ +-h, --help\n +Show this help and exit$", shown.stdout, re.M), shown.stdout
 
 
 def test_who_does_not_answer_has_logs(cluster):

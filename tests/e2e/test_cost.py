@@ -294,21 +294,21 @@ def test_streams_that_a_routers_death_cuts_pay_for_what_came(cluster: Cluster) -
 
 
 @pytest.mark.parametrize(("command", "words", "said", "code"), [
-    ("cost", ["--by", "team"], "--by takes hour, day, month, tenant, key and model", 2),
-    ("cost", ["--since", "30"], "--since is a length of time before now, such as 30d", 2),
-    ("cost", ["--since", "2026-02-30"], "--since is a length of time before now", 2),
-    ("cost", ["--since", "1d", "--until", "2d"], "--since has to be before --until", 2),
-    ("cost", ["-o", "focus", "--by", "day"], "leave --by out", 2),
-    ("cost", ["-o", "focus", "--currency", "euro"], "--currency has three capital letters", 2),
-    ("price set", ["tiny"], "say a price, such as --input 0.15", 2),
-    ("price set", ["tiny", "--input", "0.00001"], "--input is a price such as 0.15: at most four decimals, not 0.00001", 2),
+    ("cost", ["--by", "team"], "--by must be a comma-separated list of hour, day, month, tenant, key, model", 2),
+    ("cost", ["--since", "30"], "--since must be a duration before now, such as 30d", 2),
+    ("cost", ["--since", "2026-02-30"], "--since must be a duration before now", 2),
+    ("cost", ["--since", "1d", "--until", "2d"], "--since must be before --until", 2),
+    ("cost", ["-o", "focus", "--by", "day"], "omit --by", 2),
+    ("cost", ["-o", "focus", "--currency", "euro"], "--currency must be three capital letters", 2),
+    ("price set", ["tiny"], "pass a price, such as --input 0.15", 2),
+    ("price set", ["tiny", "--input", "0.00001"], "--input must be a price such as 0.15: at most four decimals, not 0.00001", 2),
     ("price set", ["tinny", "--output", "1"], "there is no model tinny; did you mean tiny?", 1),
-    ("budget set", ["--tenant", "default"], "say a limit, such as --month 500", 2),
-    ("budget set", ["--tenant", "default", "--tokens-day", "20m"], "--tokens-day is a number of tokens such as 20M", 2),
+    ("budget set", ["--tenant", "default"], "pass a limit, such as --month 500", 2),
+    ("budget set", ["--tenant", "default", "--tokens-day", "20m"], "--tokens-day must be a number of tokens such as 20M", 2),
     ("budget set", ["--tenant", "defualt", "--month", "5"], "there is no tenant defualt; did you mean default?", 1),
     ("budget remove", ["--tenant", "default", "--day"], "tenant/default has no budget --day", 1),
-    ("budget release", ["r1"], "LEDGER has 32 hexadecimal digits", 2),
-    ("node set", ["n1", "--price", "-2"], "--price is a price such as 0.15: 0 or more, not -2", 2),
+    ("budget release", ["r1"], "LEDGER must be 32 hexadecimal digits", 2),
+    ("node set", ["n1", "--price", "-2"], "--price must be a price such as 0.15: 0 or more, not -2", 2),
     ("node set", ["n9", "--price", "2"], "there is no node n9; did you mean n1?", 1),
 ])
 def test_refusals_say_what_helps(cluster, command, words, said, code):

@@ -26,7 +26,7 @@ def test_doctor_shows_every_node(tmp_path, tiny_model):
             assert {"cpu", "memory", "disk", "open files", "mpi", "ucx"} <= {check["check"] for check in node["checks"]}
             assert abs(node["clock_offset_s"]) < 0.5  # one machine, one clock; the rest is half a question's travel
         table = cluster.shoal("doctor", "--all").stdout
-        assert "dot product" in table and "from the leading coordinator" in table
+        assert "dot product" in table and "from the leader" in table
     finally:
         cluster.down()
 
@@ -85,7 +85,7 @@ def test_two_nodes_measure_their_link(tmp_path):
             wrong = peer[:-1] + ("0" if peer[-1] != "0" else "1")
             refused = subprocess.run([*lab.inside("n1"), BIN / "shoal", "preflight", "--peer", wrong],
                                      capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
-            assert refused.returncode in (1, 4) and "does not answer" in refused.stderr
+            assert refused.returncode in (1, 4) and "does not respond" in refused.stderr
             found = json.loads(lab.run("n1", BIN / "shoal", "preflight", "--peer", peer, "-o", "json"))
             assert server.wait(timeout=20) == 0
         return found

@@ -62,7 +62,7 @@ def test_what_is_wrong_is_named(folder):
     """Which line, what it is, and what to do; the others are answered."""
     good = '{"id": 1, "prompt": "a", "max_tokens": 1}\n'.encode()
     cases = [(good + '{"id": 2, "prompt": "\u00e4"}\n'.encode("cp1252"), "line 2: column 22: byte 0xe4 is not UTF-8"),
-             (good + b'{"id": 2,\n', "a request must be whole on its line"),
+             (good + b'{"id": 2,\n', "each request must fit on one line"),
              (good + b'{"id": 2, "prompt": "a", "max_tokens": 16.5}\n', "whole number"),
              (b"[" + good + b',{"id": 2,\n "prompt" "a"}]', "line 3: column 13: ':' expected")]
     for data, part in cases:

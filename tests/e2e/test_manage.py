@@ -172,11 +172,11 @@ def test_refusals_say_what_helps(cluster, tiny_model, tmp_path):
     assert "say what to change" in refused(cluster, "model set", "tiny", code=2)
     assert "--kv-type is f32, f16, bf16 or int8" in refused(cluster, "model set", "tiny", "--kv-type", "int4")
     assert str(tmp_path / "no.gguf") in refused(cluster, "model add", tmp_path / "no.gguf")
-    assert "there is a tenant default already" in refused(cluster, "tenant add", "default")
-    assert "no blanks, commas or control characters" in refused(cluster, "tenant add", "a b")
-    assert "no model tinny is served; did you mean tiny?" in refused(cluster, "chat", "-m", "tinny", "hi")
-    assert "an API's address ends in /v1" in refused(cluster, "chat", "--url", cluster.url.removesuffix("/v1"), "hi")
-    assert "no model whale is served, but: tiny" in refused(cluster, "chat", "-m", "whale", "hi")
+    assert "tenant default already exists" in refused(cluster, "tenant add", "default")
+    assert "can't contain spaces, commas or control characters" in refused(cluster, "tenant add", "a b")
+    assert "model tinny is not served; did you mean tiny?" in refused(cluster, "chat", "-m", "tinny", "hi")
+    assert "an API base URL ends in /v1" in refused(cluster, "chat", "--url", cluster.url.removesuffix("/v1"), "hi")
+    assert "model whale is not served; available: tiny" in refused(cluster, "chat", "-m", "whale", "hi")
     assert "there is no tenant defualt; did you mean default?" in refused(cluster, "key create", "--tenant", "defualt")
     assert "--tenant TENANT is missing" in refused(cluster, "key create", code=2)
     assert "there is no model tinny; did you mean tiny?" in refused(
@@ -186,7 +186,7 @@ def test_refusals_say_what_helps(cluster, tiny_model, tmp_path):
     for command, name in (("model remove", "tiny"), ("tenant remove", "default"), ("key revoke", key_id)):
         said = refused(cluster, command, name)  # nobody is there to ask
         assert name in said
-        assert "Nothing was done: --yes does it" in said
+        assert "Nothing was done: pass --yes to confirm" in said
     assert before == [cluster.shoal(f"{group} ls", "-o", "json").stdout for group in ("model", "tenant", "key")]
 
 
@@ -207,7 +207,7 @@ def test_the_files_of_a_served_model_stay(cluster, tmp_path):
     assert says("model", "add", "some/tiny", "--name", "fetched").stdout == "fetched\n"
     refusal = says("rm", "some/tiny")
     assert (refusal.returncode, kept.exists()) == (1, True)
-    assert "serves it: shoal model remove fetched comes first" in refusal.stderr
+    assert "serves it: run shoal model remove fetched first" in refusal.stderr
     assert says("model", "remove", "fetched", "--yes").returncode == 0
     assert says("rm", "some/tiny").returncode == 0
     assert not kept.exists()
@@ -257,8 +257,8 @@ def test_a_terminal_is_asked(cluster, tmp_path):
     for answer, code in (("n", 1), ("y", 0)):
         (tmp_path / answer).mkdir()
         with Terminal(tmp_path / answer, command, columns=120) as terminal:
-            terminal.until("Tenant short goes with its 0 keys")
-            terminal.until("Go on? [y/N]")
+            terminal.until("Tenant short will be removed with its 0 keys")
+            terminal.until("Continue? [y/N]")
             terminal.type(answer)
             terminal.press("Enter")
             assert terminal.end() == code
@@ -293,5 +293,5 @@ def test_a_router_that_is_out_of_contact_is_named(cluster):
     finally:
         os.kill(router, signal.SIGCONT)
     assert done.returncode == 6
-    assert "these routers have not heard of it yet: r2 (out of contact)" in done.stderr
+    assert "these routers have not confirmed it yet: r2 (out of contact)" in done.stderr
     assert key["id"] not in listed(cluster, "key")

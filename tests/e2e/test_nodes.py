@@ -55,7 +55,7 @@ def test_streams_outlive_the_drains_of_both_nodes(cluster):
             await until("streams under way", lambda begun=begun: streams.started > begun)
             node = await asyncio.to_thread(busy_node, cluster)
             done = await asyncio.to_thread(change, cluster, "drain", node)
-            assert done.stderr.endswith(f"{node} has nothing left\n"), done.stderr
+            assert done.stderr.endswith(f"{node} is drained\n"), done.stderr
             await asyncio.to_thread(await_state, cluster, node, "drained")
             await asyncio.to_thread(change, cluster, "undrain", node)
 

@@ -463,7 +463,7 @@ def test_each_answer_of_a_chat_is_drawn_by_itself(tmp_path, tiny_model):
             terminal.press("Enter")
             screen = terminal.until(lambda screen, number=number: screen.count("· 30 tokens") == number and
                                     screen.endswith("\n>"))
-            answers.append(screen.rsplit("fish", 1)[1].split("cut at")[0])
+            answers.append(screen.rsplit("fish", 1)[1].split("truncated at")[0])
             terminal.type("/reset")
             terminal.press("Enter")
             terminal.until(lambda screen: screen.rsplit("/reset", 1)[-1].endswith("\n>"))
@@ -492,7 +492,7 @@ def test_without_a_prompt_it_chats(tmp_path, tmp_path_factory):
             answer = terminal.until(prompts(count)).split("\n>")[-2].split("\n", 1)[1]
             shown, footer = answer.strip("\n").rsplit("\n", 1)
             assert "".join(shown.split()) == "".join(re.sub(r"[\x00-\x1f\x7f-\x9f]", "?", wanted[count - 2]).split())
-            assert footer.startswith("cut at --max-tokens · 6 tokens")
+            assert footer.startswith("truncated at --max-tokens · 6 tokens")
         terminal.press("C-d")
         assert terminal.end() == 0
     with Terminal(tmp_path, [BIN / "shoal", "run", "--ignore-eos", "-t", 2, model], environment=environment) as terminal:

@@ -28,7 +28,7 @@ def test_each_program_says_when_it_is_ready(host):
     router.start()
     worker.start()
     assert "READY=1" not in router.hear("STATUS=waits for the coordinators' view")
-    assert "READY=1" not in worker.hear("STATUS=waits for the leading coordinator")
+    assert "READY=1" not in worker.hear("STATUS=waiting for the leader")
     coordinator.start().hear("READY=1")
     router.hear("READY=1")
     worker.hear("READY=1")
@@ -119,7 +119,7 @@ def test_a_configuration_is_checked_before_it_counts(host, name):
         return subprocess.run([*service.words, "--check", *more], capture_output=True, text=True, timeout=30, check=False)
 
     service.write()
-    assert (check().returncode, check().stdout) == (0, f"{PROGRAMS[name[0]]}: the options are in order\n")
+    assert (check().returncode, check().stdout) == (0, f"{PROGRAMS[name[0]]}: the options are valid\n")
     service.write(log_levle="debug")
     wrong = check()
     line = len(service.options)

@@ -88,7 +88,7 @@ def test_two_replicas_share_one_copy(tmp_path, model):
         assert copies(cluster.engine("n1")) == {copy}
         assert "weights=found" in ready_line(tmp_path)
         shown = subprocess.run([BIN / "shoal", "show", model], capture_output=True, text=True, timeout=60, check=True)
-        assert "share them" in shown.stdout
+        assert "in shared memory" in shown.stdout
     finally:
         cluster.down()
     assert copy not in set().union(*holders().values())

@@ -98,9 +98,9 @@ def test_an_encoder_makes_vectors_and_writes_nothing():
     answer = facts(path)
     assert (answer["embedding"], answer["chat"], answer["refused"], answer["context"]) == (36, False, None, 310)
     assert [row["kv_type"] for row in answer["memory"]] == ["none"]
-    assert "36 numbers a text, the mean of its tokens'" in show(path)
+    assert "36 dimensions, mean pooling" in show(path)
     done = subprocess.run([BIN / "shoal", "run", path, "Hello"], capture_output=True, text=True, timeout=60)
-    assert done.returncode == 1 and "makes vectors of texts, and writes none" in done.stderr
+    assert done.returncode == 1 and "is an embedding model and does not generate text" in done.stderr
 
 
 def test_what_is_no_model_is_an_error(tmp_path):
@@ -114,6 +114,6 @@ def test_names_that_other_programs_know_get_an_answer(tmp_path):
         done = subprocess.run([BIN / "shoal", *command, "llama3.2"], capture_output=True, text=True, timeout=60,
                               stdin=subprocess.DEVNULL)
         assert done.returncode == 1
-        assert done.stderr.startswith(f"shoal {command[0]}: there is no llama3.2 here; models by name are "
+        assert done.stderr.startswith(f"shoal {command[0]}: there is no llama3.2 here; known model names are "
                                       "smollm2-135m-instruct, ")
         assert done.stderr.endswith(", and OWNER/NAME on Hugging Face\n")

@@ -57,8 +57,8 @@ def test_bad_input_is_named_with_its_line(trace, tmp_path):
         (("--trace", bad), f"{bad}:2: input_length must be an integer"),
         (("--trace", packed), "zcat"),
         (("--trace", tmp_path / "none"), os.strerror(2)),
-        (("--trace", trace, "--policy", "best"), "--policy best: there are round-robin"),
-        (("--trace", trace, "--replicas", 2, "--slow", 3), "more replicas than the 2"),
+        (("--trace", trace, "--policy", "best"), "--policy best: use round-robin"),
+        (("--trace", trace, "--replicas", 2, "--slow", 3), "the 2 replicas"),
         (("--trace", trace, "--speed", 0), "speed"),
         ((), "trace"),
     ]:

@@ -93,8 +93,8 @@ def test_a_byte_that_changes_is_named_and_fetched_again(cluster, source):
     cluster.shoal("model add", f"{NOWHERE}/far.gguf", "--from", source.url, "--timeout", 60)
     said = answer(cluster, "far")
     logs = cluster.shoal("logs").stdout
-    assert "far.gguf came damaged" in logs or "far.gguf: what came is not the model's" in logs
-    assert "once more: " in logs
+    assert "far.gguf was damaged" in logs or "far.gguf: the download is not the model's" in logs
+    assert "retrying: " in logs
     node = replica(cluster, "far")["node"]
     path = fetched(cluster, node, "far.gguf")
     data = bytearray(path.read_bytes())
@@ -150,7 +150,7 @@ def test_what_is_missing_is_named_until_it_is_there(cluster, source, tmp_path):
     failed = wait_for("the replica to fail for want of files",
                       lambda: row if (row := replica(cluster, "far"))["reason"].startswith("can't read") else None)
     assert f"can't read {laid}/far.gguf" in failed["reason"]
-    assert "put the files there, or name a source" in failed["reason"]
+    assert "put the files there, or set a source" in failed["reason"]
     cluster.shoal("model set", "far", "--from", source.url, "--timeout", 60)
     assert answer(cluster, "far")
 
@@ -228,4 +228,4 @@ def test_models_that_nobody_uses_make_room(fleet, source, tiny_model, tmp_path):
     fleet.worker.start()
     refused = operator.shoal("model add", f"{NOWHERE}/far.gguf", "--from", source.url, "--timeout", 60, check=False)
     assert refused.returncode == 6
-    assert "of which 1048576.0 stay so" in refused.stderr, refused.stderr
+    assert "of which 1048576.0 must stay free" in refused.stderr, refused.stderr

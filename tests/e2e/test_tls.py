@@ -127,7 +127,7 @@ def test_a_certificate_is_replaced_under_load(served):
 def test_a_broken_certificate_leaves_the_old_one(served):
     serves = served.shown()
     first, second = served.certificates["first"], served.certificates["second"]
-    for pair, reason in (((b"nonsense", first[1]), f"{served.files[0]} holds no certificate in PEM"),
+    for pair, reason in (((b"nonsense", first[1]), f"{served.files[0]} contains no PEM certificate"),
                          ((first[0], second[1]), f"{served.files[1]} is not the key of the certificate in {served.files[0]}")):
         served.lay(*pair)
         served.reload()

@@ -42,7 +42,7 @@ def test_a_shortened_context_is_said(tmp_path):
     """By `run`, by `up` and in the engine's log; the router tells clients."""
     model = tmp_path / "long.gguf"
     TinyModel(3, Shape(context=1 << 24, heads=8, kv_heads=8, head_dim=128)).write(model, "F16")
-    form = r"the memory holds a context of (\d+) tokens; the model's own is 16777216\n"
+    form = r"memory limits the context to (\d+) tokens; the model's own is 16777216\n"
     ran = subprocess.run([BIN / "shoal", "run", model, "a", "--max-tokens", "1"], capture_output=True, text=True, timeout=60,
                          check=True)
     assert re.match("shoal run: " + form, ran.stderr)
@@ -52,7 +52,7 @@ def test_a_shortened_context_is_said(tmp_path):
         held = int(re.search("shoal up: " + form, up.stderr)[1])
         log, = cluster.folder.glob("n1/jobs/*/engine.log")
         assert f"event=context_cut context_tokens={held} " in log.read_text()
-        assert "the memory holds" not in cluster.shoal("up", "--context", 64).stderr
+        assert "memory limits the context" not in cluster.shoal("up", "--context", 64).stderr
     finally:
         cluster.down()
 
@@ -111,7 +111,7 @@ def test_a_preflight_that_can_not_be_kept_counts(tmp_path, tiny_model, monkeypat
     monkeypatch.setenv("XDG_CACHE_HOME", "/dev/null/cache")
     done = subprocess.run([BIN / "shoal", "preflight", "--state", tmp_path, "--cache", "/dev/null/cache/kept.json"],
                           capture_output=True, text=True, timeout=60, check=False)
-    assert done.returncode == 0 and "fsync" in done.stdout and "not kept" in done.stderr
+    assert done.returncode == 0 and "fsync" in done.stdout and "not saved" in done.stderr
     cluster = Cluster(tmp_path / "state", tiny_model, "--nodes", 1, "--coordinators", 1).up()
     try:
         nodes = json.loads(cluster.shoal("doctor", "-o", "json").stdout)

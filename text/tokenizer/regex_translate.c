@@ -33,7 +33,7 @@ static enum status refuse(struct translator *translator, const char *what)
 
 static enum status unfinished(struct translator *translator)
 {
-    return error_set(translator->error, STATUS_INVALID, "the regex \"%.*s\" has a class without an end",
+    return error_set(translator->error, STATUS_INVALID, "the regex \"%.*s\" has an unterminated class",
                      (int)MIN_OF(translator->pattern.length, (size_t)200), (const char *)translator->pattern.data);
 }
 
@@ -86,7 +86,7 @@ static enum status numeric_escape(struct translator *translator, struct buf *out
     if (count == 0 || (data[1] == 'u' && count < 4))
         return refuse(translator, "an incomplete number");
     if (data[1] == 'x' && count == 2 && data[2] >= '8')
-        return refuse(translator, "a byte that is no character");
+        return refuse(translator, "a byte that is not a character");
     buf_printf(out, "\\x{%.*s}", (int)count, (const char *)data + 2);
     translator->at += 2 + count;
     return STATUS_OK;
@@ -337,7 +337,7 @@ static enum status braces(struct translator *translator)
         end++;
     bool quantifier = end < pattern.length && pattern.data[end] == '}' && end > translator->at + 1;
     if (quantifier && end + 1 < pattern.length && pattern.data[end + 1] == '+')
-        return refuse(translator, "a + behind a counted repetition");
+        return refuse(translator, "a + after a counted repetition");
     buf_append_u8(translator->out, '{');
     if (quantifier && pattern.data[translator->at + 1] == ',')
         buf_append_u8(translator->out, '0');
@@ -365,6 +365,6 @@ enum status regex_translate(struct bytes pattern, struct buf *out, struct error 
         }
     }
     if (status == STATUS_OK && out->overflow)
-        return refuse(&translator, "more than can be translated in bounds");
+        return refuse(&translator, "more than the translator's limits allow");
     return status;
 }

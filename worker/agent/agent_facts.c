@@ -39,26 +39,26 @@ static void tell_engine(const struct agent_engine *engine, struct metrics *out)
         const char *name, *help;
         double value;
     } facts[] = {
-        {"shoal_engine_kv_blocks", "KV blocks of the engine's pool", (double)report->blocks_total},
-        {"shoal_engine_kv_blocks_used", "… that streams hold", (double)report->blocks_used},
-        {"shoal_engine_tier_blocks", "KV blocks that the tier below the pool has room for",
-         (double)report->tier_blocks},
-        {"shoal_engine_tier_blocks_used", "… that are there", (double)report->tier_blocks_used},
+        {"shoal_engine_kv_blocks", "KV blocks in the engine's pool", (double)report->blocks_total},
+        {"shoal_engine_kv_blocks_used", "KV blocks held by streams", (double)report->blocks_used},
+        {"shoal_engine_tier_blocks", "capacity of the KV offload tier, in blocks", (double)report->tier_blocks},
+        {"shoal_engine_tier_blocks_used", "KV blocks in the offload tier", (double)report->tier_blocks_used},
         {"shoal_engine_streams_running", "streams in the batch", (double)report->running},
-        {"shoal_engine_streams_waiting", "streams that wait to join it", (double)report->waiting},
-        {"shoal_engine_tokens_per_second", "new tokens of all streams, over the last second", report->tokens_per_s},
+        {"shoal_engine_streams_waiting", "streams waiting to join the batch", (double)report->waiting},
+        {"shoal_engine_tokens_per_second", "tokens generated in the last second, over all streams",
+         report->tokens_per_s},
     };
     for (size_t i = 0; i < COUNT_OF(facts); i++) {
         metric_set(metrics_series(out, METRIC_GAUGE, facts[i].name, facts[i].help, labels, 2), facts[i].value);
     }
     metric_add(metrics_series(out, METRIC_COUNTER, "shoal_engine_tier_fetched_total",
-                              "KV blocks that came back from the tier, instead of being computed again", labels, 2),
+                              "KV blocks restored from the offload tier instead of recomputed", labels, 2),
                (double)report->tier_blocks_fetched);
 }
 
 void agent_facts(const struct agent *agent, struct metrics *out)
 {
-    static const char help[] = "engines of this node; failed: it is tried again later";
+    static const char help[] = "engines on this node, by state; failed ones are retried later";
     for (size_t i = 0; i < STATES; i++) {
         (void)metrics_gauge(out, "shoal_engines", help, "state", state_names[i]);
     }
@@ -72,7 +72,7 @@ void agent_facts(const struct agent *agent, struct metrics *out)
     }
     for (size_t i = 0; i < AGENT_ENDS; i++) {
         metric_add(metrics_counter(out, "shoal_engine_restarts_total",
-                                   "engines that ended and were still wanted, since the agent began", "why",
+                                   "unexpected engine exits since the agent started", "why",
                                    agent_end_name((enum agent_end)i)),
                    (double)agent->restarts[i]);
     }

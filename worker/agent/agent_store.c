@@ -144,7 +144,7 @@ enum status agent_load(struct agent *agent, struct bytes text, uint64_t now_us,
     }
     const struct json *engines = json_get(root, "engines");
     if (json_integer(json_get(root, "format"), 0) != 1 || json_count(engines) > AGENT_ENGINES_MAX) {
-        status = error_set(error, STATUS_CORRUPT, "not an agent's state of format 1");
+        status = error_set(error, STATUS_CORRUPT, "not an agent state file of format 1");
     }
     for (size_t i = 0; status == STATUS_OK && i < json_count(engines); i++) {
         struct agent_engine *engine = mem_new(struct agent_engine);

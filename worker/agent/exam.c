@@ -44,7 +44,7 @@ enum status exam_read(struct exam *exam, struct bytes text, struct error *error)
     struct json *root = NULL;
     enum status status = json_parse(text, &root, error);
     if (status != STATUS_OK) {
-        return error_set(error, STATUS_INVALID, "a preflight's result is no JSON");
+        return error_set(error, STATUS_INVALID, "the preflight result is not valid JSON");
     }
     const struct json *rows = json_get(root, "rows");
     struct exam read = {.fitness = PROTO_FITNESS_FIT,
@@ -57,8 +57,7 @@ enum status exam_read(struct exam *exam, struct bytes text, struct error *error)
     }
     json_free(root);
     if (!good) {
-        return error_set(error, STATUS_INVALID,
-                         "a preflight's result has no rows, too many, or a row without its parts");
+        return error_set(error, STATUS_INVALID, "the preflight result has no rows, too many, or an incomplete row");
     }
     *exam = read;
     return STATUS_OK;

@@ -86,7 +86,7 @@ static enum status replay(struct binding *binding, const struct binding_request 
 {
     for (uint32_t i = request->from; i < request->ids_count; i++)
         if (binding_advance(binding, request->ids[i]) != STATUS_OK)
-            return error_set(error, STATUS_INVALID, "what the stream produced does not fit its grammar: id %u at %u",
+            return error_set(error, STATUS_INVALID, "the stream's output does not match its grammar: id %u at %u",
                              request->ids[i], i);
     return STATUS_OK;
 }
@@ -96,7 +96,7 @@ enum status binding_new(struct grammar_maker *maker, const struct model_desc *de
 {
     struct grammar *grammar;
     if (request->trigger.length > BINDING_TRIGGER_MAX || request->from > request->ids_count)
-        return error_set(error, STATUS_INVALID, "a trigger of %zu bytes from position %u of %u is none",
+        return error_set(error, STATUS_INVALID, "invalid trigger of %zu bytes from position %u of %u",
                          request->trigger.length, request->from, request->ids_count);
     enum status status = grammar_maker_get(maker, request->kind, request->source, &request->options, &grammar, error);
     if (status != STATUS_OK)

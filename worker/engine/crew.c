@@ -41,18 +41,18 @@ static enum status map_file(int file, size_t bytes, void **mapping, struct error
     if (*mapping != MAP_FAILED)
         return STATUS_OK;
     *mapping = NULL;
-    return error_set_errno(error, STATUS_NO_MEMORY, errno, "There is no memory for the group (%zu bytes)", bytes);
+    return error_set_errno(error, STATUS_NO_MEMORY, errno, "Not enough memory for the group (%zu bytes)", bytes);
 }
 
 enum status crew_make_mapping(size_t bytes, int *file, void **mapping, struct error *error)
 {
     *file = memfd_create("shoal-group", MFD_CLOEXEC | MFD_ALLOW_SEALING);
     if (*file < 0)
-        return error_set_errno(error, STATUS_IO, errno, "The group's memory file can't be made");
+        return error_set_errno(error, STATUS_IO, errno, "Can't create the group's memory file");
     if (ftruncate(*file, (off_t)bytes) != 0 ||
         fcntl(*file, F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL) != 0) {
         enum status status =
-            error_set_errno(error, STATUS_NO_MEMORY, errno, "The group's memory file can't have %zu bytes", bytes);
+            error_set_errno(error, STATUS_NO_MEMORY, errno, "Can't resize the group's memory file to %zu bytes", bytes);
         close(*file);
         return status;
     }

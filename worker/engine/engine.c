@@ -17,7 +17,7 @@ static enum status check_binding(const struct engine_request *request, struct er
     if (request->binding == NULL)
         return STATUS_OK;
     if (request->stream.ignore_eos)
-        return error_set(error, STATUS_INVALID, "a stream that a grammar ends can't ignore its end");
+        return error_set(error, STATUS_INVALID, "ignore_eos can't be combined with a grammar");
     return STATUS_OK;
 }
 
@@ -39,10 +39,11 @@ static enum status check_rules(const struct adjust_rules *rules, struct error *e
     if (rules->repetition != 0 && !(isnormal(rules->repetition) && rules->repetition > 0))
         return error_set(error, STATUS_INVALID, "the repetition penalty must be above 0");
     if (rules->biases_count > ADJUST_BIASES_MAX)
-        return error_set(error, STATUS_LIMIT, "%u biases are more than %d", rules->biases_count, ADJUST_BIASES_MAX);
+        return error_set(error, STATUS_LIMIT, "too many biases: %u, the maximum is %d", rules->biases_count,
+                         ADJUST_BIASES_MAX);
     for (uint32_t i = 0; i < rules->biases_count; i++) {
         if (!isfinite(rules->biases[i].bias))
-            return error_set(error, STATUS_INVALID, "the bias of id %u is no number", rules->biases[i].id);
+            return error_set(error, STATUS_INVALID, "the bias of id %u is not a number", rules->biases[i].id);
     }
     return STATUS_OK;
 }
@@ -82,7 +83,7 @@ enum status engine_submit(struct engine *engine, const struct engine_request *re
 {
     enum status status = check_sampling(&request->sampling, error);
     if (status == STATUS_OK && request->scores > 1 + PLAN_TOP_MAX)
-        status = error_set(error, STATUS_LIMIT, "the %d likeliest tokens are told at most", PLAN_TOP_MAX);
+        status = error_set(error, STATUS_LIMIT, "at most %d top log-probabilities can be returned", PLAN_TOP_MAX);
     if (status == STATUS_OK)
         status = check_rules(&request->rules, error);
     if (status == STATUS_OK)

@@ -71,7 +71,7 @@ enum status engine_open(const struct engine_config *config, struct engine **out,
 {
     CHECK((int)KV_BLOCK_TOKENS == (int)DECODER_BLOCK_TOKENS);
     if (crypto_init() != STATUS_OK)
-        return error_set(error, STATUS_IO, "the cryptography library does not start");
+        return error_set(error, STATUS_IO, "the cryptography library failed to initialise");
     struct decoder_config decoder = {.desc = config->desc,
                                      .cpu_path = config->cpu_path,
                                      .device = config->device,

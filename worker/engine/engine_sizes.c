@@ -39,11 +39,12 @@ static double gigabytes(uint64_t bytes)
 static enum status refuse(const struct needs *needs, uint64_t context, uint64_t there, const char *which,
                           struct error *error)
 {
-    return error_set(error, STATUS_LIMIT,
-                     "the model needs %.1f GB, %.1f of them for a context of %" PRIu64 " tokens, but %.1f GB of memory "
-                     "%s: a shorter --context, --kv-type int8 or a model of smaller types would help",
-                     gigabytes(needs->fixed + kv_bytes(needs, context)), gigabytes(kv_bytes(needs, context)), context,
-                     gigabytes(there), which);
+    return error_set(
+        error, STATUS_LIMIT,
+        "the model needs %.1f GB, %.1f of them for a context of %" PRIu64
+        " tokens, but %.1f GB of memory %s: a shorter --context, --kv-type int8 or a smaller quantisation would help",
+        gigabytes(needs->fixed + kv_bytes(needs, context)), gigabytes(kv_bytes(needs, context)), context,
+        gigabytes(there), which);
 }
 
 /* What an earlier engine left for this one counts as used, but is ours. */
@@ -122,10 +123,10 @@ enum status engine_choose_sizes(const struct engine_config *config, struct decod
     uint32_t waiting = config->waiting_max > 0 ? config->waiting_max : 4 * streams;
     uint32_t step_tokens = config->step_tokens_max > 0 ? config->step_tokens_max : STEP_TOKENS_DEFAULT;
     if (streams > 4096 || waiting > 65536 || step_tokens > 65536)
-        return error_set(error, STATUS_LIMIT, "at most 4096 streams, 65536 waiting and 65536 tokens a step");
+        return error_set(error, STATUS_LIMIT, "at most 4096 streams, 65536 waiting and 65536 tokens per step");
     const uint64_t own = config->desc->context_tokens;
     if (config->context_tokens > own)
-        return error_set(error, STATUS_LIMIT, "a context of %u tokens is more than the model's %" PRIu64,
+        return error_set(error, STATUS_LIMIT, "a context of %u tokens exceeds the model's %" PRIu64,
                          config->context_tokens, own);
     decoder->slots = streams;
     decoder->tokens_max = MAX_OF(step_tokens, streams);

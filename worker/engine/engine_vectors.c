@@ -33,7 +33,7 @@ enum status engine_vectors_check(const struct engine *engine, const struct engin
         return STATUS_OK;
     if (request->stream.max_tokens != 1 || request->stream.ids_count != request->stream.prompt_tokens ||
         request->scores > 0 || request->binding != NULL)
-        return error_set(error, STATUS_INVALID, "the model makes embeddings of texts; it writes none");
+        return error_set(error, STATUS_INVALID, "the model produces embeddings and does not generate text");
     return STATUS_OK;
 }
 

@@ -191,7 +191,7 @@ static enum status map_group(struct ranks *ranks, const struct decoder_config *c
         return offer_mapping(ranks, config, shared_bytes, bytes, error);
     void *mapping = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
     if (mapping == MAP_FAILED)
-        return error_set_errno(error, STATUS_NO_MEMORY, errno, "There is no memory for the group (%zu bytes)", bytes);
+        return error_set_errno(error, STATUS_NO_MEMORY, errno, "Not enough memory for the group (%zu bytes)", bytes);
     group_shm_format(mapping, ranks->size, shared_bytes);
     ranks->mapping = mapping;
     ranks->mapping_bytes = bytes;
@@ -464,7 +464,7 @@ static enum status follow_pipe(struct ranks *ranks, const struct ranks_follower 
             return STATUS_OK;
         if (status == STATUS_OK && plan == NULL) {
             if (!obey(ranks, follower, &order))
-                return error_set(error, STATUS_INVALID, "an order of the head makes no sense");
+                return error_set(error, STATUS_INVALID, "invalid command from the head");
             continue;
         }
         for (size_t i = 0; status == STATUS_OK && i < plan->rows_count; i++)

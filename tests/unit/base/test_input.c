@@ -66,12 +66,12 @@ static void broken_utf16_is_named(void **state)
     } cases[] = {
         {BYTES_LITERAL("\xff\xfe"
                        "a\0b"),
-         "cut off"},
-        {BYTES_LITERAL("\xff\xfe\x3d\xd8"), "cut off"},
+         "truncated"},
+        {BYTES_LITERAL("\xff\xfe\x3d\xd8"), "truncated"},
         {BYTES_LITERAL("\xff\xfe\x3d\xd8"
                        "a\0"),
-         "half a character"},
-        {BYTES_LITERAL("\xfe\xff\xdc\x1f"), "half a character"},
+         "an unpaired surrogate"},
+        {BYTES_LITERAL("\xfe\xff\xdc\x1f"), "an unpaired surrogate"},
         {BYTES_LITERAL("\xff\xfe\0\0a\0\0\0"), "UTF-32"},
         {BYTES_LITERAL("\0\0\xfe\xff\0\0\0a"), "UTF-32"},
     };

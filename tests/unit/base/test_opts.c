@@ -160,14 +160,14 @@ static void mistakes_get_a_sentence(void **state)
         {"--port 0", "--port must be between 1 and 65535, not 0"},
         {"--port 65536", "--port must be between 1 and 65535, not 65536"},
         {"--port 1x", "--port needs a whole number, not \"1x\""},
-        {"--port 99999999999999999999", "--port: 99999999999999999999 does not fit into 64 bits"},
+        {"--port 99999999999999999999", "--port: 99999999999999999999 does not fit in 64 bits"},
         {"--port=", "--port needs a whole number, not \"\""},
         {"--ratio 1.5", "--ratio must be between 0 and 1, not 1.5"},
         {"--ratio nan", "--ratio needs a number, not \"nan\""},
         {"--mode fas", "--mode must be one of fast|slow|off, not \"fas\""},
         {"--mode fast|slow", "--mode must be one of fast|slow|off, not \"fast|slow\""},
         {"--verbose=1", "--verbose takes no value"},
-        {"a b c", "\"c\" is one argument too many; usage: shoal test [options] [FILE…]"},
+        {"a b c", "unexpected argument \"c\"; usage: shoal test [options] [FILE…]"},
     };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         assert_int_equal(parse(cases[i].line), STATUS_INVALID);
@@ -222,7 +222,7 @@ static void help_comes_from_the_table(void **state)
     assert_non_null(strstr(text, "      --name NAME             what to call it (default: shoal)\n"));
     assert_non_null(strstr(text, "      --mode fast|slow|off    how (default: slow)\n"));
     assert_non_null(strstr(text, "      --peer ADDR             a peer (may be repeated)\n"));
-    assert_non_null(strstr(text, "  -h, --help                  show this text and exit\n"));
+    assert_non_null(strstr(text, "  -h, --help                  Show this help and exit\n"));
     assert_non_null(strstr(text, "\nWords are filled into lines. A sentence ends one.\nNext.\n"
                                  "  FILE   the name of one that is there, or that is made where there is none, in\n"
                                  "         the end and by somebody here\n"

@@ -129,13 +129,13 @@ static void mistakes_name_their_line(void **state)
         {"= 1", ":1: \"= 1\" is not KEY = VALUE"},
         {"port = 0", ":1: port must be between 1 and 65535, not 0"},
         {"port = 8000 8001", ":1: port needs a whole number, not \"8000 8001\""},
-        {"port =", ":1: port has no value: leave the line out for the default, or write \"\""},
-        {"port = # 1", ":1: port has no value: leave the line out for the default, or write \"\""},
+        {"port =", ":1: port has no value: remove the line to use the default, or write \"\""},
+        {"port = # 1", ":1: port has no value: remove the line to use the default, or write \"\""},
         {"first-start = maybe", ":1: first-start must be true or false, not \"maybe\""},
         {"log-level = loud", ":1: log-level must be one of debug|info|warn, not \"loud\""},
-        {"port = 1\nname = a\nport = 2", ":3: port is in line 1 already"},
+        {"port = 1\nname = a\nport = 2", ":3: port is already set on line 1"},
         {"name = \"a", ":1: the value of name has no closing \""},
-        {"name = 'a' b", ":1: the value of name goes on behind its closing '"},
+        {"name = 'a' b", ":1: the value of name continues after its closing '"},
         {"name = a\nlisten = nowhere", ":2: listen is nowhere"}, /* by the table's own check */
     };
     char expected[256];

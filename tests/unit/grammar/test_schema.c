@@ -162,8 +162,8 @@ static void test_refusals_name_keyword_and_place(void **state)
     check_refusal("{\"items\": {\"format\": \"iri\"}}", "#/items: \"format\"");
     check_refusal("{\"oneOf\": [{\"type\": \"number\"}, {\"type\": \"integer\"}]}", "branches 0 and 1");
     check_refusal("{\"type\": \"number\", \"multipleOf\": 0.5}", "\"multipleOf\"");
-    check_refusal("{\"$ref\": \"#/$defs/x\"}", "points to no schema");
-    check_refusal("[1", "no JSON");
+    check_refusal("{\"$ref\": \"#/$defs/x\"}", "does not point to a schema");
+    check_refusal("[1", "not valid JSON");
     check_refusal("{\"const\": 12345678901234567890}", "beyond 64 bits");
 }
 

@@ -70,7 +70,7 @@ static void folders_of_safetensors(void **state)
     expect(embeds, "", "", "",
            "config.json modules.json 1_Pooling/config.json sentence_bert_config.json model.safetensors");
     static const char *const old[] = {"config.json", "pytorch_model.bin", NULL};
-    expect(old, "", "", "no safetensors and no GGUF", "unsupported");
+    expect(old, "", "", "neither safetensors nor GGUF", "unsupported");
     static const char *const adapter[] = {"adapter_config.json", "adapter_model.safetensors", NULL};
     expect(adapter, "", "", "adapter", "unsupported");
 }
@@ -85,7 +85,7 @@ static void ggufs(void **state)
     expect(many, "", "q8_0", "m.Q8_0.GGUF", "m.Q8_0.GGUF");
     expect(many, "", "UD-Q4_K_M", "m-UD-Q4_K_M.gguf", "m-UD-Q4_K_M.gguf");
     expect(many, "", "Q4_K", "it has Q2_K, Q4_K_M, Q4_K_S, Q8_0", "not_found");
-    expect(many, "", "Q2_K", "doesn't run weights of type Q2_K", "unsupported");
+    expect(many, "", "Q2_K", "doesn't support weights of type Q2_K", "unsupported");
     static const char *const split[] = {"Q8_0/m-Q8_0-00001-of-00002.gguf", "Q8_0/m-Q8_0-00002-of-00002.gguf",
                                         "F16/m-F16-00001-of-00002.gguf", NULL};
     expect(split, "", "", "Q8_0/m-Q8_0-00001-of-00002.gguf",
@@ -95,7 +95,7 @@ static void ggufs(void **state)
            "Q8_0/m-Q8_0-00001-of-00002.gguf Q8_0/m-Q8_0-00002-of-00002.gguf");
     static const char *const one[] = {"model.gguf", NULL}, *const none[] = {"m-IQ1_S.gguf", "m-Q3_K_L.gguf", NULL};
     expect(one, "", "", "model.gguf", "model.gguf");
-    expect(none, "", "", "doesn't run: IQ1_S, Q3_K_L", "unsupported");
+    expect(none, "", "", "doesn't support: IQ1_S, Q3_K_L", "unsupported");
 }
 
 static void types_in_names(void **state)

@@ -241,12 +241,12 @@ static void test_what_can_not_be_had_is_named(void **state)
     put("source/tiny.gguf", gguf, GGUF_BYTES);
     put("other/tiny.gguf", gguf, GGUF_BYTES - 1);
     refused(&(struct question){.path = "laid/tiny.gguf"}, STATUS_NOT_FOUND,
-            "laid/tiny.gguf: No such file or directory; put the files there, or name a source");
+            "laid/tiny.gguf: No such file or directory; put the files there, or set a source");
     refused(&(struct question){.path = "other/tiny.gguf"}, STATUS_CORRUPT, "has 99999 bytes");
     refused(&(struct question){.path = "laid/tiny.gguf", .source = "other"}, STATUS_CORRUPT, "99999 of 100000");
     refused(&(struct question){.path = "laid/tiny.gguf", .source = "nowhere"}, STATUS_NOT_FOUND, "nowhere/tiny.gguf");
     refused(&(struct question){.path = "laid/tiny.gguf", .source = "source", .spare_bytes = UINT64_MAX / 2},
-            STATUS_FULL, "stay so");
+            STATUS_FULL, "must stay free");
 }
 
 static void test_others_stand_in_for_a_source_that_gives_nothing(void **state)

@@ -78,10 +78,11 @@ static void what_nobody_runs_is_refused(void **state)
     static const struct {
         const char *entries, *says;
     } rows[] = {
-        {"\"layer_types\": [\"full_attention\"]", "layer_types is no list of 2 types"},
-        {"\"layer_types\": [\"full_attention\", \"linear_attention\"]", "linear_attention, which shoal doesn't run"},
-        {"\"layer_types\": [\"full_attention\", \"sliding_attention\"]", "sliding_window no size"},
-        {"\"sliding_window\": -1", "sliding_window is no size"},
+        {"\"layer_types\": [\"full_attention\"]", "layer_types is not a list of 2 types"},
+        {"\"layer_types\": [\"full_attention\", \"linear_attention\"]",
+         "linear_attention, which shoal doesn't support"},
+        {"\"layer_types\": [\"full_attention\", \"sliding_attention\"]", "sliding_window is not a valid size"},
+        {"\"sliding_window\": -1", "sliding_window is not a valid size"},
         {"\"hidden_act\": \"relu\"", "hidden_act"},
         {"\"attn_logit_softcapping\": 50.0", "attn_logit_softcapping"},
         {"\"use_bidirectional_attention\": true", "use_bidirectional_attention"},

@@ -222,7 +222,7 @@ static void refusals(void **state)
         {"tokenizer.ggml.scores", {.without = {"tokenizer.ggml.scores"}, .t5 = true}},
         {"cls_token_id is 12", {.u32_key = "tokenizer.ggml.cls_token_id", .u32_value = 12, .bert = true}},
         {"unknown_token_id is 99", {.u32_key = "tokenizer.ggml.unknown_token_id", .u32_value = 99, .t5 = true}},
-        {"precompiled_charsmap is no array",
+        {"precompiled_charsmap is not an array",
          {.text_key = "tokenizer.ggml.precompiled_charsmap", .text_value = "x", .t5 = true}},
         {"an array of 12 entries", {.types_cut = 1}},
         {"an array of 12 entries", {.types_cut = MADE_VOCAB, .spm = true}},

@@ -218,8 +218,8 @@ static void bad_configurations(void **state)
     expect_config("LlamaForCausalLM", "LlamaForSequenceClassification", STATUS_UNSUPPORTED, "LlamaForSequence");
     expect_config("\"silu\"", "\"gelu\"", STATUS_UNSUPPORTED, "hidden_act");
     expect_config("\"hidden_size\": 32, ", "", STATUS_INVALID, "hidden_size is missing");
-    expect_config("\"hidden_size\": 32", "\"hidden_size\": -32", STATUS_INVALID, "hidden_size is no size");
-    expect_config("\"hidden_size\": 32", "\"hidden_size\": \"32\"", STATUS_INVALID, "hidden_size is no size");
+    expect_config("\"hidden_size\": 32", "\"hidden_size\": -32", STATUS_INVALID, "hidden_size is not a valid size");
+    expect_config("\"hidden_size\": 32", "\"hidden_size\": \"32\"", STATUS_INVALID, "hidden_size is not a valid size");
     expect_config("\"hidden_size\": 32", "\"hidden_size\": 1000000000000", STATUS_LIMIT, "hidden size: 1000000000000");
     expect_config("\"hidden_size\": 32", "\"hidden_size\": 64", STATUS_INVALID, "input_layernorm.weight is [1, 32]");
     expect_config("\"vocab_size\": 12", "\"vocab_size\": 13", STATUS_INVALID, "embed_tokens.weight is [12, 32]");
@@ -242,7 +242,7 @@ static void bad_configurations(void **state)
                   "low_freq_factor");
     expect_config("\"eos_token_id\": 0", "\"partial_rotary_factor\": 2", STATUS_INVALID, "partial_rotary_factor");
     expect_config("{\"arch", "[\"arch", STATUS_INVALID, "config.json");
-    expect("config.json", "[]", STATUS_INVALID, "config.json: no JSON object");
+    expect("config.json", "[]", STATUS_INVALID, "config.json: not a JSON object");
     expect("generation_config.json", "{\"eos_token_id\": [99]}", STATUS_INVALID, "id 99");
     expect("tokenizer.json", "{}", STATUS_UNSUPPORTED, "tokenizer.json");
 }
@@ -366,7 +366,7 @@ static void bad_headers(void **state)
 {
     (void)state;
     static const char *const rows[][2] = {
-        {"[]", "no JSON object"},
+        {"[]", "not a JSON object"},
         {"{", "w: "},
         {"{\"a\": 1}", "tensor a has dtype (none)"},
         {"{\"a\": {\"dtype\": \"I64\", \"shape\": [1], \"data_offsets\": [0, 8]}}", "tensor a has dtype I64"},
@@ -375,18 +375,18 @@ static void bad_headers(void **state)
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [1, 1, 2], \"data_offsets\": [0, 8]}}", "3 dimensions"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [], \"data_offsets\": [0, 4]}}", "0 dimensions"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [0], \"data_offsets\": [0, 0]}}", "a is empty"},
-        {"{\"a\": {\"dtype\": \"F32\", \"shape\": [-1], \"data_offsets\": [0, 4]}}", "no size"},
-        {"{\"a\": {\"dtype\": \"F32\", \"shape\": [2.5], \"data_offsets\": [0, 8]}}", "no size"},
-        {"{\"a\": {\"dtype\": \"F32\", \"shape\": [2], \"data_offsets\": [0, 4]}}", "don't fit"},
+        {"{\"a\": {\"dtype\": \"F32\", \"shape\": [-1], \"data_offsets\": [0, 4]}}", "not a valid size"},
+        {"{\"a\": {\"dtype\": \"F32\", \"shape\": [2.5], \"data_offsets\": [0, 8]}}", "not a valid size"},
+        {"{\"a\": {\"dtype\": \"F32\", \"shape\": [2], \"data_offsets\": [0, 4]}}", "don't match"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [2], \"data_offsets\": [8, 0]}}", "data_offsets"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [2], \"data_offsets\": [0]}}", "data_offsets"},
-        {"{\"a\": {\"dtype\": \"F32\", \"shape\": [2], \"data_offsets\": [12, 20]}}", "outside of the file"},
+        {"{\"a\": {\"dtype\": \"F32\", \"shape\": [2], \"data_offsets\": [12, 20]}}", "outside the file"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [2], \"data_offsets\": [9223372036854775800, 9223372036854775807]}}",
-         "outside of the file"},
+         "outside the file"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [4611686018427387904, 4], \"data_offsets\": [0, 16]}}",
-         "outside of the file"},
+         "outside the file"},
         {"{\"a\": {\"dtype\": \"F16\", \"shape\": [4294967296, 4294967296], \"data_offsets\": [0, 16]}}",
-         "outside of the file"},
+         "outside the file"},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
         struct arena arena;
@@ -484,7 +484,7 @@ static void missing_parts(void **state)
         snprintf(index, sizeof index, "{\"weight_map\": {\"a\": \"%s\"}}", outside[i]);
         folder_write(&empty, "model.safetensors.index.json", bytes_of_text(index));
         assert_int_equal(model_open(empty.path, NULL, &desc, &error), STATUS_INVALID);
-        assert_non_null(strstr(error.text, "isn't one of the folder"));
+        assert_non_null(strstr(error.text, "outside the folder"));
     }
     struct model_options vocab_only = {.vocab_only = true};
     assert_int_equal(model_open(empty.path, &vocab_only, &desc, &error), STATUS_NOT_FOUND);

@@ -237,7 +237,7 @@ struct refusal {
 #define LEVEL "{\"type\": \"ByteLevel\", \"add_prefix_space\": false}"
 
 static const struct refusal refusals[] = {
-    {made_tokenizer, "\"BPE\"", "\"Unigram\"", "model.vocab is not what Unigram has"},
+    {made_tokenizer, "\"BPE\"", "\"Unigram\"", "model.vocab has the wrong type for Unigram"},
     {made_tokenizer, "\"BPE\"", "\"Morfessor\"", "model type Morfessor"},
     {made_tokenizer, "\"BPE\"", "\"BPE\", \"dropout\": 0.1", "dropout"},
     {made_tokenizer, "\"normalizer\": null", "\"normalizer\": {\"type\": \"Caseless\"}", "normalizer Caseless"},
@@ -256,7 +256,7 @@ static const struct refusal refusals[] = {
     {spm, "\"ids\": [1]", "\"ids\": [1, 1]", "one id of the vocabulary"},
     {spm, "\"ids\": [1]", "\"ids\": [7]", "one id of the vocabulary"},
     {made_tokenizer, "\"decoder\": {\"type\": \"ByteLevel\"}", "\"decoder\": {\"type\": \"CTC\"}", "decoder CTC"},
-    {spm, "\"start\": 1", "\"start\": -2", "start is not within"},
+    {spm, "\"start\": 1", "\"start\": -2", "start is not between"},
     {made_tokenizer, "\"ab\": 6", "\"ab\": -6", "'ab' has no id"},
     {made_tokenizer, "\"ab\": 6", "\"ab\": 1048576", "'ab' has no id"},
     {made_tokenizer, "\"ab\": 6", "\"ab\": 6.5", "'ab' has no id"},

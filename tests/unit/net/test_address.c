@@ -24,7 +24,7 @@ static void hosts_and_ports(void **state)
     static const char *const wrong[] = {"", "host", ":80", "host:", "host:http", "host:-1", "host:65536", "host:80 "};
     for (size_t i = 0; i < COUNT_OF(wrong); i++) {
         assert_int_equal(address_read("--listen", wrong[i], &address, &error), STATUS_INVALID);
-        assert_non_null(strstr(error.text, "--listen is HOST:PORT"));
+        assert_non_null(strstr(error.text, "--listen must be HOST:PORT"));
     }
     char longest[ADDRESS_HOST_MAX + 8];
     memset(longest, 'x', sizeof(longest));

@@ -556,7 +556,7 @@ static void heads_have_an_end(void **state)
     for (int i = 0; i <= HTTP2_CONTINUATIONS_MAX; i++) {
         add_frame(&lab->frames, CONTINUATION, 0, 1, (struct bytes){0});
     }
-    expect_end(lab, "[goaway 1 11 A request's head goes far beyond the limits.]");
+    expect_end(lab, "[goaway 1 11 A request's headers far exceed the limits.]");
 }
 
 /* One field in the table, named over and over: few bytes that become many. */
@@ -577,7 +577,7 @@ static void small_heads_that_grow_are_stopped(void **state)
     }
     add_frame(&lab->frames, HEADERS, END_STREAM | END_HEADERS, 1, buf_bytes(&block));
     buf_free(&block);
-    expect_end(lab, "[goaway 1 11 A request's head goes far beyond the limits.]");
+    expect_end(lab, "[goaway 1 11 A request's headers far exceed the limits.]");
 }
 
 static void frames_that_ask_for_nothing_are_counted(void **state)
@@ -587,7 +587,7 @@ static void frames_that_ask_for_nothing_are_counted(void **state)
     for (int i = 0; i < 1000; i++) {
         add_frame(&lab->frames, SETTINGS, 0, 0, (struct bytes){0});
     }
-    expect_end(lab, "[goaway 0 11 More than 500 frames in 10 s asked for nothing.]");
+    expect_end(lab, "[goaway 0 11 More than 500 frames in 10 s carried no request.]");
 }
 
 static void what_is_not_http2_is_told_so(void **state)

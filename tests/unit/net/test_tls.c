@@ -294,16 +294,16 @@ static void test_bad_files_are_named(void **state)
         enum status status;
     } rows[] = {
         {"none.pem", "own.key", NULL, "none.pem", "No such file", STATUS_NOT_FOUND},
-        {"own.key", "own.key", NULL, "own.key", "holds no certificate in PEM", STATUS_INVALID},
+        {"own.key", "own.key", NULL, "own.key", "contains no PEM certificate", STATUS_INVALID},
         {"torn.pem", "own.key", NULL, "torn.pem", "certificate 1 is damaged", STATUS_CORRUPT},
-        {"empty.pem", "own.key", NULL, "empty.pem", "holds no certificate in PEM", STATUS_INVALID},
+        {"empty.pem", "own.key", NULL, "empty.pem", "contains no PEM certificate", STATUS_INVALID},
         {"own.pem", "none.key", NULL, "none.key", "No such file", STATUS_NOT_FOUND},
-        {"own.pem", "own.pem", NULL, "own.pem", "holds no private key in PEM", STATUS_INVALID},
+        {"own.pem", "own.pem", NULL, "own.pem", "contains no PEM private key", STATUS_INVALID},
         {"own.pem", "other.key", NULL, "other.key", "is not the key of the certificate in", STATUS_CONFLICT},
         {"own.pem", "locked.key", NULL, "locked.key", "has a passphrase", STATUS_UNSUPPORTED},
         {"own.pem", "open.key", NULL, "open.key", "can be read by others", STATUS_DENIED},
         {"own.pem", "own.key", "none.pem", "none.pem", "No such file", STATUS_NOT_FOUND},
-        {"own.pem", "own.key", "empty.pem", "empty.pem", "holds no certificate in PEM", STATUS_INVALID},
+        {"own.pem", "own.key", "empty.pem", "empty.pem", "contains no PEM certificate", STATUS_INVALID},
     };
     struct buf pem;
     buf_init(&pem, BYTES_MAX);

@@ -71,11 +71,11 @@ static void a_bad_line_is_named(void **state)
         const char *line, *why;
     } cases[] = {
         {"{\"timestamp\":1,", "day.jsonl:2: "},
-        {"[1]", "day.jsonl:2: it is no JSON object"},
+        {"[1]", "day.jsonl:2: not a JSON object"},
         {"{\"timestamp\":\"x\",\"input_length\":1,\"output_length\":1}", "timestamp must be a number"},
         {"{\"timestamp\":1,\"output_length\":1}", "input_length must be an integer"},
-        {"{\"timestamp\":1,\"input_length\":0,\"output_length\":1}", "a prompt has 1 to 16777216 tokens, not 0"},
-        {"{\"timestamp\":1,\"input_length\":1,\"output_length\":-1}", "an answer has 0 to"},
+        {"{\"timestamp\":1,\"input_length\":0,\"output_length\":1}", "a prompt must have 1 to 16777216 tokens, not 0"},
+        {"{\"timestamp\":1,\"input_length\":1,\"output_length\":-1}", "a response must have 0 to"},
         {"{\"timestamp\":1,\"input_length\":1,\"output_length\":1,\"hash_ids\":[1,-2]}", "hash_ids[1]"},
         {"{\"timestamp\":1,\"input_length\":1,\"output_length\":1,\"hash_ids\":3}", "hash_ids must be an array"},
     };
@@ -83,12 +83,13 @@ static void a_bad_line_is_named(void **state)
         (void)snprintf(text, sizeof(text), "%s%s\n", good, cases[i].line);
         assert_refused(text, cases[i].why);
     }
-    assert_refused("TIMESTAMP,ContextTokens\n1,2\n", "day.jsonl:1: a trace is JSON lines, or CSV with the columns");
+    assert_refused("TIMESTAMP,ContextTokens\n1,2\n",
+                   "day.jsonl:1: a trace must be JSON lines, or CSV with the columns");
     assert_refused("TIMESTAMP,ContextTokens,GeneratedTokens\n1,2,3\nnoon,2,3\n", "day.jsonl:3: TIMESTAMP is neither");
-    assert_refused("TIMESTAMP,ContextTokens,GeneratedTokens\n1,2\n", "GeneratedTokens is no number");
+    assert_refused("TIMESTAMP,ContextTokens,GeneratedTokens\n1,2\n", "GeneratedTokens is not a token count");
     assert_refused("TIMESTAMP,ContextTokens,GeneratedTokens\n2023-13-01 00:00:00,2,3\n", "TIMESTAMP is neither");
-    assert_refused("", "it has no request");
-    assert_refused("TIMESTAMP,ContextTokens,GeneratedTokens\n", "it has no request");
+    assert_refused("", "it contains no requests");
+    assert_refused("TIMESTAMP,ContextTokens,GeneratedTokens\n", "it contains no requests");
 }
 
 int main(void)

@@ -242,7 +242,7 @@ static void test_texts_beyond_the_limits_are_refused(void **state)
         const char *says;
     } rows[] = {
         {{{ids, 0}}, 1, "no tokens"},
-        {{{ids, 311}}, 1, "311 tokens; the model takes up to 310"},
+        {{{ids, 311}}, 1, "311 tokens; the model accepts up to 310"},
         {{{ids, 310}, {ids, 1}}, 2, "at most 64 and 310"},
         {{{unknown, 2}}, 1, "token id 1000"},
     };
@@ -310,7 +310,7 @@ static void test_engines_give_the_same_vectors(void **state)
         check_engine(desc, configs[i], text.texts, want);
     const struct engine_config ranks = {.desc = desc, .ranks = 2};
     assert_int_equal(engine_open(&ranks, &engine, &error), STATUS_UNSUPPORTED);
-    assert_non_null(strstr(error.text, "An encoder is computed by one process"));
+    assert_non_null(strstr(error.text, "An encoder runs in one process"));
     model_close(desc);
 }
 

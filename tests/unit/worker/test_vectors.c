@@ -158,7 +158,7 @@ static void no_text_is_written(void **state)
     struct error error = {0};
     struct engine *engine = open_engine(&model->desc, (struct engine_config){0});
     assert_int_equal(submit(engine, 2, 5, &error), STATUS_INVALID);
-    assert_non_null(strstr(error.text, "makes embeddings"));
+    assert_non_null(strstr(error.text, "produces embeddings"));
     engine_close(engine);
     random_model_free(model);
 }

@@ -86,14 +86,15 @@ void gpus_tell(struct gpus *gpus, struct metrics *out)
             const char *name, *help;
             double value;
         } facts[] = {
-            {"shoal_gpu_memory_bytes", "memory of the GPU", (double)gpu->memory_bytes},
-            {"shoal_gpu_memory_used_bytes", "… that programs have", (double)gpu->memory_used_bytes},
-            {"shoal_gpu_busy_ratio", "share of the last moments in which it computed", gpu->busy},
-            {"shoal_gpu_temperature_celsius", "how warm it is", gpu->celsius},
-            {"shoal_gpu_power_watts", "what it draws", gpu->watts},
+            {"shoal_gpu_memory_bytes", "total GPU memory", (double)gpu->memory_bytes},
+            {"shoal_gpu_memory_used_bytes", "GPU memory in use", (double)gpu->memory_used_bytes},
+            {"shoal_gpu_busy_ratio", "recent GPU utilisation", gpu->busy},
+            {"shoal_gpu_temperature_celsius", "GPU temperature", gpu->celsius},
+            {"shoal_gpu_power_watts", "GPU power draw", gpu->watts},
         };
         (void)snprintf(number, sizeof(number), "%u", i);
-        metric_set(metrics_gauge(out, "shoal_gpu_up", "1: the GPU answers its driver", "gpu", number), gpus->known[i]);
+        metric_set(metrics_gauge(out, "shoal_gpu_up", "1 if the GPU responds to its driver", "gpu", number),
+                   gpus->known[i]);
         for (size_t j = 0; gpus->known[i] && j < COUNT_OF(facts); j++) {
             metric_set(metrics_gauge(out, facts[j].name, facts[j].help, "gpu", number), facts[j].value);
         }
@@ -112,7 +113,7 @@ void gpus_close(struct gpus *gpus)
     (void)pthread_mutex_unlock(&gpus->lock);
     const struct timespec until = in_seconds(END_WITHIN_S);
     if (pthread_timedjoin_np(gpus->thread, NULL, &until) != 0) {
-        LOG_W("worker", "gpus_hang", "detail=\"the driver does not answer\"");
+        LOG_W("worker", "gpus_hang", "detail=\"the driver does not respond\"");
         return;
     }
     (void)pthread_cond_destroy(&gpus->changed);

@@ -73,7 +73,8 @@ void shell_engine_received(void *context, const struct bus_peer *peer, struct by
     enum status status = proto_decode(frame, &arena, &message, &error);
     const enum garbage_kind kind = status == STATUS_OK ? GARBAGE_MESSAGE : GARBAGE_FRAME;
     if (status == STATUS_OK && message.opcode != PROTO_ENGINE_STATE) {
-        status = error_set(&error, STATUS_INVALID, "%s is not for an agent", proto_opcode_name(message.opcode));
+        status =
+            error_set(&error, STATUS_INVALID, "unexpected message %s for an agent", proto_opcode_name(message.opcode));
     }
     if (status == STATUS_OK) {
         status = agent_report(&shell->agent, &message.any.engine_state, loop_now_us(&shell->loop));
@@ -90,7 +91,7 @@ void shell_engine_received(void *context, const struct bus_peer *peer, struct by
                 send_peers(shell, engine);
             }
         } else {
-            (void)error_set(&error, status, "a report of an engine that this agent does not know");
+            (void)error_set(&error, status, "a report from an unknown engine");
         }
     }
     if (status != STATUS_OK) {

@@ -7,7 +7,7 @@
 static void tell_preflight(const struct exam *exam, struct metrics *out)
 {
     static const char *const levels[] = {"ok", "warn", "fail"};
-    static const char help[] = "checks of the node's preflight, by what they found; with a fail it gets no work";
+    static const char help[] = "the node's preflight checks, by result; a node with a failed check gets no work";
     for (size_t i = 0; i < COUNT_OF(levels); i++) {
         (void)metrics_gauge(out, "shoal_node_checks", help, "level", levels[i]);
     }
@@ -25,12 +25,13 @@ static void tell_node(struct shell *shell, struct metrics *out)
         double value;
         bool is_known;
     } facts[] = {
-        {"shoal_node_cores", "cores for engines", (double)shell->agent.config.cores, true},
+        {"shoal_node_cores", "CPU cores available to engines", (double)shell->agent.config.cores, true},
         {"shoal_node_memory_bytes", "memory of this node", (double)shell->agent.config.memory_bytes, true},
-        {"shoal_node_memory_free_bytes", "… of the machine, that programs could still have",
-         (double)shell->inventory.memory_free_bytes, true},
-        {"shoal_node_contact_age_seconds", "since the leading coordinator answered", silent_s, shell->heard},
-        {"shoal_node_clock_offset_seconds", "this clock less the leader's", shell->clock.offset_s, shell->clock.known},
+        {"shoal_node_memory_free_bytes", "available memory on the machine", (double)shell->inventory.memory_free_bytes,
+         true},
+        {"shoal_node_contact_age_seconds", "time since the leader last responded", silent_s, shell->heard},
+        {"shoal_node_clock_offset_seconds", "this node's clock offset from the leader", shell->clock.offset_s,
+         shell->clock.known},
     };
     for (size_t i = 0; i < COUNT_OF(facts); i++) {
         if (facts[i].is_known) {

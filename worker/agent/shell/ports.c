@@ -60,6 +60,6 @@ enum status shell_deal_ports(struct shell *shell, const struct agent_job *job, s
             return STATUS_OK;
         }
     }
-    return error_set(error, STATUS_LIMIT, "no %u ports in a row are free in --ports %u-%u: engines need a longer range",
-                     count, range->first, range->last);
+    return error_set(error, STATUS_LIMIT, "no %u consecutive ports are free in --ports %u-%u: widen the range", count,
+                     range->first, range->last);
 }

@@ -87,7 +87,7 @@ static enum status ask(struct shell *shell, const struct agent_engine *engine, s
     enum status status = file_make_dirs(job, 0700, error);
     slot->needs_file = memfd_create("shoal-needs", MFD_CLOEXEC);
     if (status == STATUS_OK && slot->needs_file < 0) {
-        status = error_set(error, STATUS_IO, "a memory file can't be made");
+        status = error_set(error, STATUS_IO, "can't create a memory file");
     }
     if (status == STATUS_OK) {
         name_file(slot->needs_file, needs, sizeof(needs));

@@ -43,13 +43,13 @@ static void tell_manager(struct shell *shell)
         LOG_W("agent", "not_a_member", "detail=%s", log_quoted(identity_advice(&shell->identity, MEMBER_NODE, advice)));
     }
     if (shell->stopping) {
-        service_tell(&shell->service, false, "stops %zu engines", shell->agent.engines_count);
+        service_tell(&shell->service, false, "stopping %zu engines", shell->agent.engines_count);
     } else if (shell->refused) {
         service_tell(&shell->service, false, "%s", identity_advice(&shell->identity, MEMBER_NODE, advice));
     } else if (shell->heard) {
         service_tell(&shell->service, true, "%zu engines", shell->agent.engines_count);
     } else {
-        service_tell(&shell->service, false, "waits for the leading coordinator");
+        service_tell(&shell->service, false, "waiting for the leader");
     }
 }
 

@@ -29,7 +29,7 @@ static enum status set_slices(const struct decoder *decoder, const struct model_
     struct group other = *decoder->group;
     enum status status = STATUS_OK;
     if (other.ranks > DEVICE_RANKS_MAX)
-        return error_set(error, STATUS_LIMIT, "A stage has %u ranks at most where they are devices.", DEVICE_RANKS_MAX);
+        return error_set(error, STATUS_LIMIT, "A stage can have at most %u ranks on GPUs.", DEVICE_RANKS_MAX);
     for (other.rank = 0; other.rank < other.ranks && status == STATUS_OK; other.rank++)
         status = weights_slices(desc, &other, &out->slices[other.rank], error);
     return status;

@@ -40,7 +40,7 @@ enum status decoder_texts_open(struct decoder *decoder, const struct decoder_con
 {
     if (decoder->group->ranks > 1 || decoder->group->stages > 1)
         return error_set(error, STATUS_UNSUPPORTED,
-                         "An encoder is computed by one process: it has no ranks and stages.");
+                         "An encoder runs in one process: it supports neither ranks nor stages.");
     decoder->text_ids = mem_new_array(uint32_t, tokens_max(config));
     const struct encoder_config encoder = config_of(config, decoder->pool);
     return encoder_open(&encoder, &decoder->encoder, error);

@@ -36,11 +36,10 @@ enum status device_symbol(const char *module, const char *symbol, void **out, st
     if (*out != NULL)
         return STATUS_OK;
     const char *why = dlerror();
-    return error_set(
-        error, STATUS_UNSUPPORTED,
-        "The module for CUDA devices is not there (%s). The package shoal-cuda has it; it is built where the "
-        "CUDA toolkit and NCCL are.",
-        why != NULL ? why : module);
+    return error_set(error, STATUS_UNSUPPORTED,
+                     "The CUDA module is missing (%s). Install the package shoal-cuda, or build on a machine with the "
+                     "CUDA toolkit and NCCL.",
+                     why != NULL ? why : module);
 }
 
 /* Of "2", the number that is `member` behind it; of "2,5", that member's. False: it is neither, or has none for it. */
@@ -70,9 +69,9 @@ enum status device_find(const char *name, unsigned member, const struct device_o
     *index = member;
     if (strcmp(name, cuda) != 0 &&
         (strncmp(name, cuda, length) != 0 || name[length] != ':' || !read_index(name + length + 1, member, index)))
-        return error_set(error, STATUS_INVALID,
-                         "There is no device '%s'; it is cuda, cuda:N for device N, or cuda:N,M,... for each rank's.",
-                         name);
+        return error_set(
+            error, STATUS_INVALID,
+            "There is no device '%s'; use cuda, cuda:N for device N, or cuda:N,M,... for one device per rank.", name);
     void *table;
     enum status status = device_symbol(cuda_module, DEVICE_CUDA_SYMBOL, &table, error);
     *out = table;

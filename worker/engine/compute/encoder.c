@@ -108,7 +108,7 @@ enum status encoder_open(const struct encoder_config *config, struct encoder **o
 {
     const struct model_desc *desc = config->desc;
     if (!desc->encoder || desc->encoder_tensors_count == 0)
-        return error_set(error, STATUS_INVALID, "The model is no encoder, or was opened without its weights.");
+        return error_set(error, STATUS_INVALID, "The model is not an encoder, or was opened without its weights.");
     if (desc->head_dim > BACKEND_HEAD_DIM_MAX)
         return error_set(error, STATUS_UNSUPPORTED, "Heads of %zu are not supported (up to %d).", desc->head_dim,
                          BACKEND_HEAD_DIM_MAX);
@@ -166,7 +166,7 @@ static enum status check_text(const struct encoder *encoder, const struct encode
     if (text->count == 0)
         return error_set(error, STATUS_INVALID, "A text has no tokens.");
     if (text->count > encoder->shape.context_tokens)
-        return error_set(error, STATUS_INVALID, "A text has %zu tokens; the model takes up to %zu.", text->count,
+        return error_set(error, STATUS_INVALID, "A text has %zu tokens; the model accepts up to %zu.", text->count,
                          encoder->shape.context_tokens);
     for (size_t i = 0; i < text->count; i++) {
         if (text->ids[i] >= encoder->shape.vocab_size)

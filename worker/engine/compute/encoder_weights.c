@@ -177,7 +177,7 @@ enum status encoder_weights_open(struct encoder_weights *weights, const struct m
     void *slab = mmap(NULL, weights->slab_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (slab == MAP_FAILED) {
         encoder_weights_close(weights);
-        return error_set_errno(error, STATUS_NO_MEMORY, errno, "There is no memory for the weights (%zu bytes)",
+        return error_set_errno(error, STATUS_NO_MEMORY, errno, "Not enough memory for the weights (%zu bytes)",
                                builder.used);
     }
     (void)madvise(slab, weights->slab_bytes, MADV_HUGEPAGE);

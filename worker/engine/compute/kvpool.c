@@ -134,8 +134,8 @@ enum status kvpool_open(struct kvpool *pool, const struct kvpool_shape *shape, u
                             : mmap(NULL, pool->mapping_bytes, PROT_READ | PROT_WRITE,
                                    MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
     if (memory == MAP_FAILED)
-        return error_set_errno(error, STATUS_NO_MEMORY, errno, "There is no memory for %u KV blocks (%zu bytes)",
-                               blocks, bytes);
+        return error_set_errno(error, STATUS_NO_MEMORY, errno, "Not enough memory for %u KV blocks (%zu bytes)", blocks,
+                               bytes);
     (void)madvise(memory, pool->mapping_bytes, MADV_HUGEPAGE);
     pool->mapping = memory;
     pool->seals = pool->mapping + PAGE_BYTES;

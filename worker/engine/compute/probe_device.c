@@ -147,6 +147,6 @@ enum status probe_device(const char *name, unsigned next, uint64_t *class_id, st
     }
     if (status == STATUS_OK && *class_id != cpu_class)
         LOG_W("engine", "device_class",
-              "device=%s detail=\"its numbers are not the CPU's: streams can't move between\"", name);
+              "device=%s detail=\"its results differ from the CPU's: streams can't migrate between the two\"", name);
     return status;
 }

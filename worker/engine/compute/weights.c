@@ -61,7 +61,7 @@ static bool is_matrix(enum model_role role)
 static enum status check_tensor(const struct model_tensor *tensor, const char *name, struct error *error)
 {
     if (tensor->columns % model_type_block(tensor->type) != 0)
-        return error_set(error, STATUS_UNSUPPORTED, "%s is %s with %zu columns, which is no multiple of %zu.", name,
+        return error_set(error, STATUS_UNSUPPORTED, "%s is %s with %zu columns, which is not a multiple of %zu.", name,
                          model_type_name(tensor->type), tensor->columns, model_type_block(tensor->type));
     return STATUS_OK;
 }
@@ -132,10 +132,10 @@ enum status weights_slices(const struct model_desc *desc, const struct group *gr
     if (status != STATUS_OK)
         return status;
     if (group->stages > desc->layers)
-        return error_set(error, STATUS_UNSUPPORTED, "%u stages are more than the model's %zu layers.", group->stages,
+        return error_set(error, STATUS_UNSUPPORTED, "%u stages exceed the model's %zu layers.", group->stages,
                          desc->layers);
     if (group->ranks > desc->q_heads)
-        return error_set(error, STATUS_UNSUPPORTED, "%u ranks are more than the model's %zu query heads.", group->ranks,
+        return error_set(error, STATUS_UNSUPPORTED, "%u ranks exceed the model's %zu query heads.", group->ranks,
                          desc->q_heads);
     const size_t per_kv = desc->q_heads / desc->kv_heads;
     struct weights_slices slices = {.layers = weights_layers(desc, group->stages, group->stage),
@@ -468,7 +468,7 @@ static bool share(struct weights *weights, const struct model_desc *desc, size_t
     weights->found = weights->shared.whole;
     if (!weights->found || agrees(packing))
         return true;
-    LOG_W("engine", "weights_not_shared", "bytes=%zu detail=\"another version of shoal has packed them\"",
+    LOG_W("engine", "weights_not_shared", "bytes=%zu detail=\"they were packed by another version of shoal\"",
           weights->slab_bytes);
     forget_jobs(packing);
     weights_shared_close(&weights->shared);
@@ -481,7 +481,7 @@ static enum status take_own(struct weights *weights, struct error *error)
 {
     void *slab = mmap(NULL, weights->slab_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (slab == MAP_FAILED)
-        return error_set_errno(error, STATUS_NO_MEMORY, errno, "There is no memory for the weights (%zu bytes)",
+        return error_set_errno(error, STATUS_NO_MEMORY, errno, "Not enough memory for the weights (%zu bytes)",
                                weights->slab_bytes);
     (void)madvise(slab, weights->slab_bytes, MADV_HUGEPAGE);
     weights->slab = slab;

@@ -266,8 +266,8 @@ static int take_file(const struct name *name, size_t bytes, const char *meeting,
             return file;
         close(file);
         if (!is_over) {
-            LOG_W("engine", "weights_not_shared", "bytes=%zu detail=\"another process does not get on with them\"",
-                  bytes);
+            LOG_W("engine", "weights_not_shared",
+                  "bytes=%zu detail=\"another process is making no progress packing them\"", bytes);
             return 0;
         }
     }

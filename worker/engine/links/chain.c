@@ -64,7 +64,7 @@ static enum status await_stages(struct chain *chain, struct error *error)
     const size_t count = chain->stages_count;
     pthread_mutex_unlock(&chain->mutex);
     if (stopped)
-        return error_set(error, STATUS_CANCELLED, "stopped before all stages were there");
+        return error_set(error, STATUS_CANCELLED, "stopped before all stages had joined");
     if (count != chain->config.stages)
         return error_set(error, STATUS_CONFLICT, "stage %u has another topology: it is one of %u, but there are %zu",
                          chain->config.stage, chain->config.stages, count);
@@ -95,7 +95,7 @@ static enum status open_pipe(struct chain *chain, struct error *error)
     if (config->stages <= 1)
         return STATUS_OK;
     if (config->host == NULL || !config->has_token)
-        return error_set(error, STATUS_INVALID, "a stage of several needs --link-host and a session token in its job");
+        return error_set(error, STATUS_INVALID, "a pipeline stage needs --link-host and a session token in its job");
     addresses[config->stage] = (struct pipe_link_stage){config->host, config->port};
     struct pipe_link_config link = {.stage = config->stage,
                                     .stages = config->stages,

@@ -47,7 +47,7 @@ enum status crew_place(unsigned ranks, unsigned *rank, struct error *error)
     if (ranks == 0 || ranks > CREW_RANKS_MAX)
         return error_set(error, STATUS_LIMIT, "%u ranks are not possible", ranks);
     if (!number_of("OMPI_COMM_WORLD_RANK", rank) || !number_of("OMPI_COMM_WORLD_SIZE", &size))
-        return error_set(error, STATUS_INVALID, "--ranks %u needs mpirun -n %u to start us (Open MPI)", ranks, ranks);
+        return error_set(error, STATUS_INVALID, "--ranks %u must be started by mpirun -n %u (Open MPI)", ranks, ranks);
     if (size != ranks || *rank >= ranks)
         return error_set(error, STATUS_INVALID, "--ranks %u, but mpirun started %u", ranks, size);
     return STATUS_OK;
@@ -139,7 +139,7 @@ static enum status await(struct crew_link *link, unsigned rank, uint64_t deadlin
             return error_set(error, STATUS_CLOSED, "rank %u (process %d) stopped before it was ready", rank,
                              (int)peer->pid);
         if (deadline_us != 0 && clock_mono_us() >= deadline_us)
-            return error_set(error, STATUS_TIMEOUT, "rank %u said nothing in time", rank);
+            return error_set(error, STATUS_TIMEOUT, "rank %u did not respond in time", rank);
     }
 }
 
@@ -150,7 +150,7 @@ static enum status compare_hello(const struct crew_link *link, const struct crew
 {
     const struct crew_hello *hello = &message->hello;
     if (memcmp(message->build, link->build, sizeof(link->build)) != 0)
-        return error_set(error, STATUS_CONFLICT, "a rank is of another build than rank 0");
+        return error_set(error, STATUS_CONFLICT, "a rank runs a different build from rank 0");
     if (message->kind == CREW_FAILED)
         return error_set(error, STATUS_CONFLICT, "%.400s", message->text);
     if (message->kind != CREW_HELLO || hello->rank == 0 || hello->rank >= link->crew.ranks)
@@ -166,7 +166,7 @@ static enum status compare_hello(const struct crew_link *link, const struct crew
     if (memcmp(hello->model_hash, model_hash, sizeof(hello->model_hash)) != 0)
         return error_set(error, STATUS_CONFLICT, "rank %u has another model", hello->rank);
     if (link->peers[hello->rank].socket >= 0)
-        return error_set(error, STATUS_CONFLICT, "rank %u came twice", hello->rank);
+        return error_set(error, STATUS_CONFLICT, "rank %u joined twice", hello->rank);
     return STATUS_OK;
 }
 
@@ -229,7 +229,7 @@ static enum status assemble(struct crew_link *link, const uint8_t model_hash[32]
         if (status != STATUS_OK && status != STATUS_AGAIN)
             return status;
         if (status == STATUS_AGAIN && clock_mono_us() >= deadline)
-            return error_set(error, STATUS_TIMEOUT, "rank %u has not come in %.0f s", first_missing(link),
+            return error_set(error, STATUS_TIMEOUT, "rank %u did not join within %.0f s", first_missing(link),
                              (double)patience / 1e6);
     }
     return STATUS_OK;
@@ -281,7 +281,7 @@ static enum status crew_ready(struct crew *crew, const struct crew_answer *own, 
         if (file >= 0)
             close(file);
         if (status == STATUS_OK && message.kind != CREW_READY)
-            status = error_set(error, STATUS_CONFLICT, "rank %u said something else than ready", rank);
+            status = error_set(error, STATUS_CONFLICT, "rank %u sent something other than ready", rank);
         else if (status == STATUS_OK && message.answer.class_id != own->class_id)
             status = error_set(error, STATUS_CONFLICT, "rank %u has another numerics class: %016llx, not %016llx", rank,
                                (unsigned long long)message.answer.class_id, (unsigned long long)own->class_id);
@@ -321,7 +321,8 @@ static enum status dial(struct crew_link *link, uint64_t deadline_us, struct err
         const int number = errno;
         close(end);
         if (clock_mono_us() >= deadline_us)
-            return error_set_errno(error, STATUS_TIMEOUT, number, "Rank 0 is not there (%s/ranks)", link->config.job);
+            return error_set_errno(error, STATUS_TIMEOUT, number, "Rank 0 can't be reached (%s/ranks)",
+                                   link->config.job);
         (void)poll(NULL, 0, REDIAL_MS);
     }
 }
@@ -336,7 +337,7 @@ static enum status take_file(struct crew_link *link, enum crew_kind kind, struct
         return status;
     if (*file >= 0)
         close(*file);
-    return error_set(error, STATUS_CONFLICT, "rank 0 is of another build, or gave no memory file");
+    return error_set(error, STATUS_CONFLICT, "rank 0 runs a different build, or sent no memory file");
 }
 
 static enum status crew_take(struct crew *crew, const uint8_t model_hash[32], struct crew_setup *out, int *file,
@@ -417,7 +418,7 @@ static enum status listen_here(struct crew_link *link, struct error *error)
     link->listener = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (link->listener < 0 || bind(link->listener, (struct sockaddr *)&address, sizeof(address)) != 0 ||
         fchmodat(link->folder, "ranks", 0600, 0) != 0 || listen(link->listener, CREW_RANKS_MAX) != 0)
-        return error_set_errno(error, STATUS_IO, errno, "%s/ranks can't be listened at", link->config.job);
+        return error_set_errno(error, STATUS_IO, errno, "Can't listen on %s/ranks", link->config.job);
     return STATUS_OK;
 }
 

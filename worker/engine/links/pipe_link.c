@@ -130,14 +130,14 @@ static enum status check_ready(const struct pipe_setup *own, const struct pipe_s
                                struct error *error)
 {
     if (memcmp(own->build, other->build, sizeof(own->build)) != 0)
-        return error_set(error, STATUS_CONFLICT, "stage %u is of another build than the head", stage);
+        return error_set(error, STATUS_CONFLICT, "stage %u runs a different build from the head", stage);
     if (own->stages != other->stages)
         return error_set(error, STATUS_CONFLICT, "stage %u is one of %u stages, the head of %u", stage, other->stages,
                          own->stages);
     if (memcmp(own->model_hash, other->model_hash, sizeof(own->model_hash)) != 0)
-        return error_set(error, STATUS_CONFLICT, "stage %u has another model or KV layout than the head", stage);
+        return error_set(error, STATUS_CONFLICT, "stage %u has a different model or KV layout from the head", stage);
     if (own->class_id != other->class_id)
-        return error_set(error, STATUS_CONFLICT, "stage %u computes in another numerics class than the head", stage);
+        return error_set(error, STATUS_CONFLICT, "stage %u has a different numerics class from the head", stage);
     if (own->ranks != other->ranks)
         return error_set(error, STATUS_CONFLICT, "stage %u has %u ranks, the head %u", stage, other->ranks, own->ranks);
     return STATUS_OK;
@@ -179,9 +179,9 @@ static enum status link_setup_take(struct pipe *pipe, struct pipe_setup *out, st
     if (!fits || out->slots == 0 || out->slots > 4096 || out->tokens_max == 0 || out->tokens_max > 65536 ||
         out->blocks == 0 || out->blocks > UINT32_MAX / 4 || out->blocks_per_slot_max == 0 ||
         out->blocks_per_slot_max > out->blocks)
-        return error_set(error, STATUS_INVALID, "the head's sizes make no sense");
+        return error_set(error, STATUS_INVALID, "the head's sizes are invalid");
     if (memcmp(out->build, self->config.build, sizeof(out->build)) != 0)
-        return error_set(error, STATUS_CONFLICT, "stage %u is of another build than the head", pipe->stage);
+        return error_set(error, STATUS_CONFLICT, "stage %u runs a different build from the head", pipe->stage);
     return STATUS_OK;
 }
 
@@ -226,7 +226,7 @@ static enum status link_plan_put(struct pipe *pipe, const struct plan *plan, str
         if (atomic_load(&self->failed))
             return pipe_link_take_failure(self, error);
         if (status != STATUS_OK)
-            return error_set(error, status, "stage %u takes no plan", i);
+            return error_set(error, status, "stage %u does not accept the plan", i);
     }
     return STATUS_OK;
 }
@@ -243,7 +243,7 @@ static void link_order_put(struct pipe *pipe, unsigned stage, const struct pipe_
     if (status == STATUS_OK || status == STATUS_CLOSED) /* who notices that a connection broke says why */
         return;
     if (!atomic_load(&self->failed) && !atomic_load(&self->ending))
-        pipe_link_fail(self, stage, STATUS_CLOSED, "it takes no order");
+        pipe_link_fail(self, stage, STATUS_CLOSED, "it does not accept commands");
 }
 
 void pipe_link_flush(struct pipe_link *self)
@@ -285,7 +285,7 @@ static enum status link_take(struct pipe *pipe, const struct plan **plan, struct
     self->order = item;
     *plan = NULL;
     *order = (struct pipe_order){(enum pipe_order_kind)item.at, bytes_of(item.data, item.length)};
-    return item.at <= PIPE_ORDER_TRAVEL ? STATUS_OK : error_set(error, STATUS_INVALID, "an order of an unknown kind");
+    return item.at <= PIPE_ORDER_TRAVEL ? STATUS_OK : error_set(error, STATUS_INVALID, "a command of an unknown kind");
 }
 
 static enum status link_result_put(struct pipe *pipe, uint64_t step, const struct plan_result *result, size_t rows,
@@ -296,7 +296,7 @@ static enum status link_result_put(struct pipe *pipe, uint64_t step, const struc
     pipe_result_write(&self->buf, result, rows);
     const struct link_send send = {.kind = KIND_RESULT, .tag = step, .data = buf_bytes(&self->buf), .copy = true};
     enum status status = send_to(self, 0, &send);
-    return status == STATUS_OK ? status : error_set(error, status, "the head takes no result");
+    return status == STATUS_OK ? status : error_set(error, status, "the head does not accept the result");
 }
 
 static enum status link_result_take(struct pipe *pipe, uint64_t step, struct plan_result *result, size_t rows,
@@ -459,7 +459,7 @@ void pipe_link_report(struct pipe_link *self, struct bytes report)
     if (fits)
         link_wake(self->beat.link);
     else
-        pipe_link_give_up(self, "the head takes no reports");
+        pipe_link_give_up(self, "the head does not accept reports");
 }
 
 bool pipe_link_take_report(struct pipe_link *self, unsigned *stage, uint8_t **data, size_t *length)

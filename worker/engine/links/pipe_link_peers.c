@@ -248,7 +248,7 @@ static void on_data(void *context, struct link_peer *peer, const struct link_mes
         fits = true;
     }
     if (!fits)
-        pipe_link_fail(self, stage, STATUS_CONFLICT, "it sent what nobody waits for");
+        pipe_link_fail(self, stage, STATUS_CONFLICT, "it sent an unexpected message");
 }
 
 /* Whatever a stage tells besides plans. */
@@ -262,7 +262,7 @@ static void take_report(struct pipe_link *self, unsigned stage, const struct lin
     if (fits)
         self->config.reported(self->config.context);
     else
-        pipe_link_fail(self, stage, STATUS_CONFLICT, "it reports what nobody takes");
+        pipe_link_fail(self, stage, STATUS_CONFLICT, "it sent an unexpected report");
 }
 
 static void on_beat(void *context, struct link_peer *peer, const struct link_message *message)

@@ -114,7 +114,7 @@ static void give_up_parts(struct fetch *fetch, const struct source *source, uint
     for (unsigned i = 0; i < fetch->parts_count; i++) {
         struct part *part = &fetch->parts[i];
         if (part->state != PART_OVER && (source == NULL || part->source == source) && now_us >= part->deadline_us)
-            give_up(part, why != NULL ? why : part->state == PART_ASKING ? "no answer in time" : "too slow");
+            give_up(part, why != NULL ? why : part->state == PART_ASKING ? "timed out" : "too slow");
     }
     drop_part(fetch);
 }

@@ -162,7 +162,7 @@ enum status tier_open(const struct tier_config *config, struct tier **out, struc
 {
     const uint64_t slots = config->bytes / config->pool->block_bytes;
     if (slots == 0 || slots > UINT32_MAX / 2)
-        return error_set(error, STATUS_INVALID, "a tier of %llu MiB holds no block, or too many",
+        return error_set(error, STATUS_INVALID, "a tier of %llu MiB would hold no blocks, or too many",
                          (unsigned long long)(config->bytes >> 20));
     struct tier *tier = mem_new(struct tier);
     tier->config = *config;

@@ -113,7 +113,7 @@ static enum status check_submit(const struct shell *shell, const struct proto_su
         return error_set(error, STATUS_CONFLICT, "epoch %" PRIu64 " is not this engine's %" PRIu64, submit->epoch,
                          (uint64_t)shell->options.epoch);
     if (shell->phase != PROTO_ENGINE_READY)
-        return error_set(error, STATUS_BUSY, "the engine takes no new streams");
+        return error_set(error, STATUS_BUSY, "the engine is not accepting new streams");
     if (submit->class_id != 0 && submit->class_id != shell->info.class_id)
         return error_set(error, STATUS_CONFLICT, "the stream began in another numerics class");
     if (submit->cache_key.length != 32)
@@ -284,7 +284,8 @@ void shell_router_received(void *context, const struct bus_peer *peer, struct by
             take_snapshot_ask(shell, router);
             break;
         default:
-            status = error_set(&error, STATUS_INVALID, "%s is not for an engine", proto_opcode_name(message.opcode));
+            status = error_set(&error, STATUS_INVALID, "unexpected message %s for an engine",
+                               proto_opcode_name(message.opcode));
         }
     }
     if (status != STATUS_OK)
@@ -408,7 +409,7 @@ void shell_drop_late(struct shell *shell)
         struct shell_stream *stream = value;
         if (stream->until_us == 0 || stream->made > 0 || stream->router == NULL || clock_mono_us() < stream->until_us)
             continue;
-        shell_refuse(shell, stream->router, stream->stream, stream->attempt, STATUS_TIMEOUT, "its time was over");
+        shell_refuse(shell, stream->router, stream->stream, stream->attempt, STATUS_TIMEOUT, "its deadline passed");
         shell_disown(shell, stream);
     }
 }
@@ -506,7 +507,7 @@ void shell_take_bound(struct shell *shell, struct command *command, enum status 
     struct shell_stream *stream = map_get_u64(&shell->streams, command->handle);
     CHECK(stream != NULL); /* the engine, who ends streams, does not know it yet */
     if (status == STATUS_OK && !stream->cancelled && shell->phase != PROTO_ENGINE_READY)
-        status = error_set(error, STATUS_BUSY, "the engine takes no new streams");
+        status = error_set(error, STATUS_BUSY, "the engine is not accepting new streams");
     if (status == STATUS_OK && !stream->cancelled) {
         status = gate_pass(shell, stream, command);
         if (status == STATUS_OK)

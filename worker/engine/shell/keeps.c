@@ -43,7 +43,7 @@ static void take_away(struct shell *shell, uint64_t handle)
     struct shell_stream *stream = map_get_u64(&shell->streams, handle);
     if (stream != NULL && stream->router != NULL) {
         shell_refuse(shell, stream->router, stream->stream, stream->attempt, STATUS_CLOSED,
-                     "the client went on at another router");
+                     "the client resumed on another router");
         shell_disown(shell, stream);
     } else if (stream != NULL && !stream->cancelled) {
         shell_cancel(shell, stream);

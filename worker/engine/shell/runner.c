@@ -196,7 +196,7 @@ static void hear_stages(struct runner *runner)
         if (length == 0)
             push_leaving(runner, stage);
         else if (!pulls_hear(runner->pulls, stage, bytes_of(data, length)))
-            chain_give_up(&runner->chain, "a stage reports what makes no sense");
+            chain_give_up(&runner->chain, "a stage sent an invalid report");
         mem_free(data);
     }
 }

@@ -344,7 +344,7 @@ static void become_ready(struct shell *shell, const struct report *report)
           shell->info.context_tokens, shell->info.pool_tokens, shell->info.blocks_kept, shell->info.weights,
           shell->link_port);
     if (shell->info.context_cut)
-        LOG_W("engine", "context_cut", "context_tokens=%u detail=\"the model's own is longer than the memory holds\"",
+        LOG_W("engine", "context_cut", "context_tokens=%u detail=\"the model's full context does not fit in memory\"",
               shell->info.context_tokens);
     enter(shell, PROTO_ENGINE_READY);
 }
@@ -404,7 +404,7 @@ static enum status read_token(struct shell *shell, struct error *error)
     if (status == STATUS_OK) {
         status = crypto_unhex(shell->token, sizeof(shell->token), buf_text(&text));
         if (status != STATUS_OK)
-            status = error_set(error, status, "%s is no token", path);
+            status = error_set(error, status, "%s is not a valid token", path);
         shell->token_length = sizeof(shell->token);
     }
     crypto_wipe(text.data, text.length);
@@ -496,7 +496,7 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
 {
     *shell = (struct shell){.options = *options};
     if (crypto_init() != STATUS_OK)
-        return error_set(error, STATUS_IO, "the cryptography library does not start");
+        return error_set(error, STATUS_IO, "the cryptography library failed to initialise");
     crypto_random(&shell->incarnation, sizeof(shell->incarnation));
     shell->incarnation |= 1; /* never 0, which means none */
     if (options->model_name != NULL)

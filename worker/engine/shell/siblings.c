@@ -28,7 +28,7 @@ enum status shell_read_session(struct shell *shell, struct error *error)
     if (file_exists(path)) {
         status = file_read(path, SESSION_FILE_MAX, &text, error);
         if (status == STATUS_OK && crypto_unhex(shell->session, sizeof(shell->session), buf_text(&text)) != STATUS_OK)
-            status = error_set(error, STATUS_INVALID, "%s is no session token", path);
+            status = error_set(error, STATUS_INVALID, "%s is not a session token", path);
         shell->has_session = status == STATUS_OK;
     }
     crypto_wipe(text.data, text.length);

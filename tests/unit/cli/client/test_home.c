@@ -96,7 +96,7 @@ static void test_a_cluster_that_is_not_there_or_stopped_is_said_to_be(void **sta
     struct error error;
     char expected[256];
     assert_int_equal(home_check_exists("/nowhere", &error), STATUS_NOT_FOUND);
-    assert_string_equal(error.text, "no cluster in /nowhere: `shoal up --dir /nowhere` makes one");
+    assert_string_equal(error.text, "no cluster in /nowhere: `shoal up --dir /nowhere` creates one");
     assert_int_equal(home_check_runs("/nowhere", &error), STATUS_NOT_FOUND);
     assert_int_equal(home_up_write(folder, &sample, &error), STATUS_OK);
     assert_int_equal(home_check_exists(folder, &error), STATUS_OK);

@@ -57,7 +57,7 @@ static void test_a_wait_ends_when_nothing_will_change(void **state)
     assert_int_equal(readiness_judge(&half, &wanted, true, &watch, 2, &error), STATUS_OK);
     assert_int_equal(readiness_judge(&none, &wanted, false, &watch, 3, &error), STATUS_AGAIN);
     assert_int_equal(readiness_judge(&none, &wanted, true, &watch, 4, &error), STATUS_LIMIT);
-    assert_string_equal(error.text, "only 0 of 2 replicas got ready");
+    assert_string_equal(error.text, "only 0 of 2 replicas became ready");
 }
 
 static void test_failing_replicas_get_a_moment(void **state)
@@ -70,7 +70,7 @@ static void test_failing_replicas_get_a_moment(void **state)
     struct error error = {0};
     assert_int_equal(readiness_judge(&failing, &wanted, true, &watch, 1, &error), STATUS_AGAIN);
     assert_int_equal(readiness_judge(&failing, &wanted, true, &watch, 3000000, &error), STATUS_LIMIT);
-    assert_string_equal(error.text, "only 0 of 1 replicas got ready: tiny/1 is failed: no file");
+    assert_string_equal(error.text, "only 0 of 1 replicas became ready: tiny/1 is failed: no file");
     watch = (struct readiness_watch){0};
     assert_int_equal(readiness_judge(&failing, &late, true, &watch, 1, &error), STATUS_TIMEOUT);
 }

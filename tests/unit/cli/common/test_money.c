@@ -38,9 +38,9 @@ static void test_prices(void **state)
                {"$1", "digits with"},
                {"0.00001", "four decimals"},
                {"0.10000", "four decimals"},
-               {"1000000.0001", "1000000 at most"},
-               {"1000001", "1000000 at most"},
-               {"99999999999999999999999999", "1000000 at most"}};
+               {"1000000.0001", "at most 1000000"},
+               {"1000001", "at most 1000000"},
+               {"99999999999999999999999999", "at most 1000000"}};
     for (size_t i = 0; i < COUNT_OF(good); i++) {
         uint64_t amount = 1;
         assert_int_equal(money_read("--input", good[i].text, &amount, NULL), STATUS_OK);
@@ -67,7 +67,7 @@ static void test_limits(void **state)
     assert_int_equal(money_read_amount("--accept", "0.0000000001", &amount, NULL), STATUS_OK);
     assert_int_equal(amount, 1);
     assert_int_equal(money_read_amount("--month", "1000000000.1", &amount, &error), STATUS_INVALID);
-    assert_string_equal(error.text, "--month is an amount such as 500: 1000000000 at most, not 1000000000.1");
+    assert_string_equal(error.text, "--month must be an amount such as 500: at most 1000000000, not 1000000000.1");
     assert_int_equal(money_read_amount("--month", "99999999999999999999", &amount, &error), STATUS_INVALID);
     assert_int_equal(money_read_amount("--month", "0.00000000001", &amount, &error), STATUS_INVALID);
     assert_int_equal(amount, 1);

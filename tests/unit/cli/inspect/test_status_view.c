@@ -116,7 +116,7 @@ static void test_what_is_wrong_is_named(void **state)
 static void test_pending_for_good_is_said(void **state)
 {
     (void)state;
-    static const char waits[] = "\nWhat is pending stays so until nodes or models change.\n";
+    static const char waits[] = "\nPending replicas stay pending until nodes or models change.\n";
     for (int settled = 0; settled < 2; settled++) {
         for (int pending = 0; pending < 2; pending++) {
             add_programs();

@@ -38,7 +38,7 @@ static void test_what_is_wrong_is_named(void **state)
         {"models: {a: {replicas: [2]}}", "line 1, column 24: replicas is one value, not a list"},
         {"models: {a: {kv_type: f61}}", "line 1, column 23: kv_type is one of f32|f16|bf16|int8, not f61"},
         {"models: {a: {price: {input: 0.12345}}}",
-         "line 1, column 29: input is a price such as 0.15: at most four decimals, not 0.12345"},
+         "line 1, column 29: input must be a price such as 0.15: at most four decimals, not 0.12345"},
         {"models: {a: {}, a: {}}", "line 1, column 17: a stands in line 1 already"},
         {"models: {a: &x {}, b: *x}",
          "line 1, column 13: anchors and aliases (& and *) are not taken: write it out, or quote it"},
@@ -159,7 +159,7 @@ static void test_what_cannot_be(void **state)
     } cases[] = {
         {"models: {a: {replicas: 2}}", "line 1, column 10: the model a needs a path"},
         {"models: {a b: {path: /a}}",
-         "line 1, column 10: the name of a model has no blanks, commas or control characters: a b"},
+         "line 1, column 10: a model name can't contain spaces, commas or control characters: a b"},
         {"models: {a: {path: /a, roles: {decode: 2}}}",
          "line 1, column 10: the roles of the model a need 2 replicas, and it has 1"},
         {"nodes: {n9: {price: 1}}", "line 1, column 9: there is no node n9; `shoal node ls` lists them"},

@@ -110,7 +110,7 @@ static void slow_memory_of_a_busy_machine_is_no_verdict(void **state)
     assert_null(strstr(judged(&facts, "memory speed")->advice, "again"));
     facts.cores_share = 0.55;
     assert_true(preflight_is_disturbed(&facts));
-    assert_non_null(strstr(judged(&facts, "memory speed")->advice, "other programs had 45 % of the cores"));
+    assert_non_null(strstr(judged(&facts, "memory speed")->advice, "other programs used 45 % of the cores"));
     facts.read_bytes_per_s = 2e10; /* fast enough, whatever else went on */
     assert_false(preflight_is_disturbed(&facts));
 }
@@ -176,7 +176,7 @@ static void what_is_no_peer_is_refused(void **state)
         struct preflight_link found;
         struct error error = {0};
         assert_int_equal(preflight_ask(bad[i], &found, &error), STATUS_INVALID);
-        assert_non_null(strstr(error.text, "--peer takes"));
+        assert_non_null(strstr(error.text, "--peer must be"));
     }
 }
 

@@ -111,7 +111,7 @@ static void test_phrases(void **state)
     char text[2 * MONEY_BYTES];
     assert_string_equal(budget_phrase(PROTO_BUDGET_MONTH, UNITS(500), text), "500.00 a month");
     assert_string_equal(budget_phrase(PROTO_BUDGET_DAY_TOKENS, 20000000, text), "20000000 tokens a day");
-    assert_string_equal(budget_phrase(PROTO_BUDGET_TOTAL, UINT64_MAX, text), "1844674407.3709551615 altogether");
+    assert_string_equal(budget_phrase(PROTO_BUDGET_TOTAL, UINT64_MAX, text), "1844674407.3709551615 in total");
 }
 
 static void test_held(void **state)

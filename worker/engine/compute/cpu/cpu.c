@@ -89,7 +89,7 @@ enum status cpu_backend(const char *name, const struct backend **out, struct err
         const char *difference = i > 0 ? probe_difference(have[i], have[0]) : NULL;
         if (difference != NULL)
             return error_set(error, STATUS_UNSUPPORTED,
-                             "The CPU path %s gives other numbers than plain C on this machine (in %s).", name,
+                             "The CPU path %s gives different results from plain C on this machine (in %s).", name,
                              difference);
         *out = have[i];
         return STATUS_OK;
@@ -99,5 +99,5 @@ enum status cpu_backend(const char *name, const struct backend **out, struct err
                          "The CPU path %s needs instructions that this machine does not have; the best here is %s.",
                          name, have[count - 1]->name);
     return error_set(error, STATUS_INVALID,
-                     "There is no CPU path '%s'; it is c, avx2, avx512bw (AVX-512 without VNNI), avx512 or amx.", name);
+                     "There is no CPU path '%s'; use c, avx2, avx512bw (AVX-512 without VNNI), avx512 or amx.", name);
 }

@@ -19,7 +19,7 @@ static void *take(struct device *device, size_t count, size_t size)
     void *memory = NULL;
     CHECK(device->memory_count < COUNT_OF(device->memory));
     if (device->ranks.error[0] != '\0' ||
-        !cuda_ranks_cuda(&device->ranks, cudaMalloc(&memory, MAX_OF(count * size, (size_t)ALIGN)), "no memory"))
+        !cuda_ranks_cuda(&device->ranks, cudaMalloc(&memory, MAX_OF(count * size, (size_t)ALIGN)), "out of memory"))
         return NULL;
     device->memory[device->memory_count++] = memory;
     (void)cuda_ranks_cuda(&device->ranks, cudaMemset(memory, 0, count * size), "its memory can't be cleared");
@@ -71,7 +71,7 @@ static void take_inputs(struct device *device)
     inputs->device = take(device, inputs->bytes, 1);
     if (device->ranks.error[0] == '\0')
         (void)cuda_ranks_cuda(&device->ranks, cudaMallocHost((void **)&inputs->host, inputs->bytes),
-                              "no pinned memory of the host");
+                              "can't allocate pinned host memory");
 }
 
 static void set_columns(struct device *device)
@@ -103,7 +103,8 @@ static void take_events(struct device *device)
     device->layer_done = mem_new_array(cudaEvent_t, device->config.layers);
     for (size_t layer = 0; layer < device->config.layers && device->ranks.error[0] == '\0'; layer++)
         (void)cuda_ranks_cuda(&device->ranks,
-                              cudaEventCreateWithFlags(&device->layer_done[layer], cudaEventDisableTiming), "no event");
+                              cudaEventCreateWithFlags(&device->layer_done[layer], cudaEventDisableTiming),
+                              "can't create an event");
 }
 
 static void cuda_close(struct device *device)
@@ -146,7 +147,7 @@ static enum status cuda_open(const struct device_config *config, struct device *
         (void)cuda_ranks_cuda(
             &device->ranks,
             cudaMemcpy(*weights, config->weights->slab, config->weights->slab_bytes, cudaMemcpyHostToDevice),
-            "the weights don't get there");
+            "can't copy the weights to it");
     }
     if (device->ranks.error[0] != '\0') {
         const enum status status = device_failed(device, error);
@@ -183,7 +184,7 @@ static enum status cuda_name(struct device *device, uint8_t id[DEVICE_ID_BYTES],
 {
     ncclUniqueId made;
     _Static_assert(sizeof(made) == DEVICE_ID_BYTES, "what NCCL calls a name");
-    if (!cuda_ranks_nccl(&device->ranks, ncclGetUniqueId(&made), "NCCL has no name for the group"))
+    if (!cuda_ranks_nccl(&device->ranks, ncclGetUniqueId(&made), "NCCL can't create an id for the group"))
         return device_failed(device, error);
     memcpy(id, &made, sizeof(made));
     return STATUS_OK;

@@ -140,9 +140,10 @@ static bool prepare(struct member *member, int device)
     const size_t floats = (size_t)TOKENS * COLUMNS;
     member->host = malloc(floats * sizeof(float));
     return cuda_ranks_prepare(&member->ranks, device, floats) &&
-           cuda_ranks_cuda(&member->ranks, cudaMalloc((void **)&member->data, floats * sizeof(float)), "no memory") &&
+           cuda_ranks_cuda(&member->ranks, cudaMalloc((void **)&member->data, floats * sizeof(float)),
+                           "out of memory") &&
            cuda_ranks_cuda(&member->ranks, member->host != NULL ? cudaSuccess : cudaErrorMemoryAllocation,
-                           "no memory of the host");
+                           "out of host memory");
 }
 
 static void close_member(struct member *member)
@@ -163,7 +164,7 @@ static void meet(struct exam *exam)
     exam->called_off = started < exam->count;
     if (exam->called_off)
         (void)snprintf(exam->members[started].ranks.error, sizeof(exam->members[started].ranks.error),
-                       "device %u: no thread for it", started);
+                       "device %u: can't start its thread", started);
     (void)pthread_mutex_unlock(&exam->door);
     for (unsigned i = 0; i < started; i++)
         (void)pthread_join(threads[i], NULL);
@@ -204,7 +205,7 @@ __attribute__((visibility("default"))) void cuda_exam(struct cuda_exam *out)
         return;
     }
     exam.count = out->devices = (unsigned)(count < CUDA_EXAM_DEVICES_MAX ? count : CUDA_EXAM_DEVICES_MAX);
-    bool good = cuda_ranks_nccl(&none, ncclGetUniqueId(&exam.id), "NCCL does not start");
+    bool good = cuda_ranks_nccl(&none, ncclGetUniqueId(&exam.id), "NCCL failed to initialise");
     for (unsigned i = 0; i < exam.count; i++) {
         exam.members[i].exam = &exam;
         good = good && prepare(&exam.members[i], (int)i);

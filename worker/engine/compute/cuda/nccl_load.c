@@ -53,5 +53,5 @@ FORWARD(ncclAllReduce,
 const char *ncclGetErrorString(ncclResult_t result)
 {
     const char *(*call)(ncclResult_t) = find("ncclGetErrorString");
-    return call != NULL ? call(result) : "libnccl.so.2 can't be opened; several devices need NCCL";
+    return call != NULL ? call(result) : "can't open libnccl.so.2; multiple devices need NCCL";
 }

@@ -26,9 +26,9 @@ bool cuda_ranks_prepare(struct cuda_ranks *ranks, int device, size_t area_max)
 {
     *ranks = (struct cuda_ranks){.device = device, .area_max = area_max};
     return cuda_ranks_cuda(ranks, cudaSetDevice(device), "can't be used") &&
-           cuda_ranks_cuda(ranks, cudaStreamCreate(&ranks->stream), "no stream") &&
+           cuda_ranks_cuda(ranks, cudaStreamCreate(&ranks->stream), "can't create a stream") &&
            (area_max == 0 ||
-            cuda_ranks_cuda(ranks, cudaMalloc((void **)&ranks->packed, area_max * sizeof(float)), "no memory"));
+            cuda_ranks_cuda(ranks, cudaMalloc((void **)&ranks->packed, area_max * sizeof(float)), "out of memory"));
 }
 
 bool cuda_ranks_join(struct cuda_ranks *ranks, ncclUniqueId id, unsigned rank, unsigned count)
@@ -36,7 +36,8 @@ bool cuda_ranks_join(struct cuda_ranks *ranks, ncclUniqueId id, unsigned rank, u
     ranks->rank = rank;
     ranks->ranks = count;
     return cuda_ranks_cuda(ranks, cudaSetDevice(ranks->device), "can't be used") &&
-           cuda_ranks_nccl(ranks, ncclCommInitRank(&ranks->comm, (int)count, id, (int)rank), "NCCL does not start");
+           cuda_ranks_nccl(ranks, ncclCommInitRank(&ranks->comm, (int)count, id, (int)rank),
+                           "NCCL failed to initialise");
 }
 
 /* Between the area and the packed slices: rank i's begin behind rows × first[i] floats. */
@@ -81,7 +82,7 @@ static bool exchange(struct cuda_ranks *ranks, const struct cuda_area *area, flo
 bool cuda_ranks_gather(struct cuda_ranks *ranks, const struct cuda_area *area)
 {
     if (area->rows * area->columns > ranks->area_max)
-        return cuda_ranks_cuda(ranks, cudaErrorInvalidValue, "an area that is larger than was said");
+        return cuda_ranks_cuda(ranks, cudaErrorInvalidValue, "an area larger than declared");
     if (area->rows == 1)
         return exchange(ranks, area, area->data);
     bool good = copy_slice(ranks, area, ranks->rank, true) && exchange(ranks, area, ranks->packed);
