@@ -103,7 +103,7 @@ bool api_resolve(const struct api_http *http, struct api_call *call, struct open
     call->is_probe = !endpoint->needs_key;
     if (!is_method(http->method, endpoint->method)) {
         call->allow = strcmp(endpoint->method, "GET") == 0 ? "GET, HEAD" : endpoint->method;
-        return openai_fail(error, 405, "method_not_supported", NULL, "Not allowed to %.*s on %.*s; use %s.",
+        return openai_fail(error, 405, "method_not_supported", NULL, "Method %.*s is not allowed on %.*s; use %s.",
                            (int)MIN_OF(http->method.length, 16U), http->method.data, (int)MIN_OF(path.length, 200U),
                            path.data, endpoint->method);
     }

@@ -41,42 +41,42 @@ static void register_metrics(struct router *router)
     router->metrics = (struct router_metrics){
         .resumed =
             metrics_counter(metrics, "shoal_streams_resumed_total",
-                            "streams that went on elsewhere, in the middle, when their engine was lost", NULL, NULL),
+                            "streams resumed on another replica after their engine was lost mid-response", NULL, NULL),
         .restarted = metrics_counter(metrics, "shoal_streams_restarted_total",
-                                     "streams that had to be submitted again before their first token", NULL, NULL),
+                                     "streams resubmitted before their first token", NULL, NULL),
         .taken_over =
             metrics_counter(metrics, "shoal_streams_taken_over_total",
-                            "answers that went on here for clients whose router or connection was lost", NULL, NULL),
+                            "responses resumed here for clients that lost their router or connection", NULL, NULL),
         .class_changed = metrics_counter(metrics, "shoal_streams_class_changed_total",
-                                         "submissions to another numerics class than the stream began in", NULL, NULL),
+                                         "streams resubmitted to a different numerics class", NULL, NULL),
         .parked = metrics_counter(metrics, "shoal_streams_parked_total",
-                                  "times that a stream left its engine because its client did not read", NULL, NULL),
-        .unpaid = metrics_counter(metrics, "shoal_streams_unpaid_total",
-                                  "answers that ended in the middle because a budget was used up", NULL, NULL),
-        .tokens =
-            metrics_counter(metrics, "shoal_completion_tokens_total", "new tokens received from engines", NULL, NULL),
-        .cached_tokens =
-            metrics_counter(metrics, "shoal_cached_tokens_total", "prompt tokens that prefix caches gave", NULL, NULL),
-        .chat_bytes =
-            metrics_counter(metrics, "shoal_chat_bytes_total", "of chats as their template renders them", NULL, NULL),
-        .chat_bytes_reused = metrics_counter(metrics, "shoal_chat_bytes_reused_total",
-                                             "of them: with the token ids of an earlier turn", NULL, NULL),
-        .next_turns = metrics_counter(metrics, "shoal_next_turns_total",
-                                      "chats that were encoded ahead of their next turn", NULL, NULL),
-        .ignored = metrics_counter(metrics, "shoal_fields_ignored_total",
-                                   "members of requests that no field of the API has", NULL, NULL),
-        .open = metrics_gauge(metrics, "shoal_open_streams", "requests that are open", NULL, NULL),
-        .waiting = metrics_gauge(metrics, "shoal_waiting_streams", "of them: those that wait for a place on a replica",
-                                 NULL, NULL),
-        .serving = metrics_gauge(metrics, "shoal_replicas_serving", "replicas that take streams", NULL, NULL),
-        .view_index = metrics_gauge(metrics, "shoal_view_index", "of the newest view", NULL, NULL),
-        .contact_age = metrics_gauge(metrics, "shoal_contact_age_seconds",
-                                     "since a majority of the coordinators knew nothing newer than this router; +Inf: "
-                                     "not heard yet",
-                                     NULL, NULL),
-        .kept_bytes = metrics_gauge(metrics, "shoal_kept_answer_bytes", "answers that are kept", NULL, NULL),
-        .ttft = metrics_histogram(metrics, "shoal_ttft_seconds", "arrival to first token", NULL, NULL),
-        .itl = metrics_histogram(metrics, "shoal_itl_seconds", "between tokens of a stream", NULL, NULL),
+                                  "streams taken off their engine because the client was not reading", NULL, NULL),
+        .unpaid = metrics_counter(metrics, "shoal_streams_unpaid_total", "responses cut off because a budget ran out",
+                                  NULL, NULL),
+        .tokens = metrics_counter(metrics, "shoal_completion_tokens_total", "generated tokens received from engines",
+                                  NULL, NULL),
+        .cached_tokens = metrics_counter(metrics, "shoal_cached_tokens_total",
+                                         "prompt tokens served from prefix caches", NULL, NULL),
+        .chat_bytes = metrics_counter(metrics, "shoal_chat_bytes_total", "bytes of rendered chat prompts", NULL, NULL),
+        .chat_bytes_reused = metrics_counter(
+            metrics, "shoal_chat_bytes_reused_total",
+            "bytes of rendered chat prompts whose token ids were reused from an earlier turn", NULL, NULL),
+        .next_turns =
+            metrics_counter(metrics, "shoal_next_turns_total", "chats tokenized ahead of their next turn", NULL, NULL),
+        .ignored = metrics_counter(metrics, "shoal_fields_ignored_total", "unknown request fields that were ignored",
+                                   NULL, NULL),
+        .open = metrics_gauge(metrics, "shoal_open_streams", "open requests", NULL, NULL),
+        .waiting = metrics_gauge(metrics, "shoal_waiting_streams", "open requests queued for a replica", NULL, NULL),
+        .serving = metrics_gauge(metrics, "shoal_replicas_serving", "replicas accepting streams", NULL, NULL),
+        .view_index = metrics_gauge(metrics, "shoal_view_index", "log index of the router's newest view of the cluster",
+                                    NULL, NULL),
+        .contact_age =
+            metrics_gauge(metrics, "shoal_contact_age_seconds",
+                          "time since a quorum of coordinators confirmed this router's view; +Inf: never", NULL, NULL),
+        .kept_bytes = metrics_gauge(metrics, "shoal_kept_answer_bytes", "size of the response cache", NULL, NULL),
+        .ttft = metrics_histogram(metrics, "shoal_ttft_seconds",
+                                  "time to first token (TTFT), from the request's arrival", NULL, NULL),
+        .itl = metrics_histogram(metrics, "shoal_itl_seconds", "inter-token latency (ITL)", NULL, NULL),
     };
 }
 
@@ -202,14 +202,14 @@ const char *router_lacks(const struct router *router)
 {
     const struct proto_view *view = router_view(router);
     if (view->index == 0) {
-        return "it got no view of the cluster";
+        return "it received no view of the cluster";
     }
     if (router->fresh_us == 0) {
-        return "no coordinator answers that knows what the others do";
+        return "no coordinator in contact with the quorum responds";
     }
     LIST_FOR_EACH (node, &router->models) {
         if (LIST_ENTRY(node, struct model_words, node)->state == WORDS_LOADING) {
-            return "a model's tokenizer is still being read";
+            return "a model's tokenizer is still loading";
         }
     }
     for (size_t i = 0; i < view->replicas_count; i++) {
@@ -217,7 +217,7 @@ const char *router_lacks(const struct router *router)
         char model[97];
         (void)format_into(model, sizeof(model), "%.*s", (int)replica->model.length, (const char *)replica->model.data);
         if (replica->state == PROTO_REPLICA_READY && fleet_serving(&router->fleet, model) == 0) {
-            return "a model's replicas don't answer";
+            return "a model's replicas don't respond";
         }
     }
     return NULL;
@@ -418,7 +418,7 @@ static bool authenticate(struct router *router, const struct router_event *event
     if (router_keys_are_stale(router)) {
         openai_unavailable(error, 1,
                            "The router has been out of contact with the cluster's coordinators for too long to know "
-                           "which keys still hold.");
+                           "which keys are still valid.");
         error->code = "keys_stale";
         return false;
     }

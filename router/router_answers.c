@@ -159,9 +159,8 @@ static void finished_by_fault(struct router *router, struct stream *stream, stru
         return;
     }
     struct openai_error error;
-    openai_fail(&error, 500, "engine_fault", NULL, "%u engines could not go on with the request: %.*s",
-                stream->failover.faults, (int)MIN_OF(detail.length, 200U),
-                detail.data != NULL ? (const char *)detail.data : "");
+    openai_fail(&error, 500, "engine_fault", NULL, "The request failed on %u engines: %.*s", stream->failover.faults,
+                (int)MIN_OF(detail.length, 200U), detail.data != NULL ? (const char *)detail.data : "");
     ends_fail(router, stream, &error);
 }
 
@@ -170,7 +169,7 @@ static void take_vector(struct router *router, struct stream *stream, const stru
 {
     stream->vector = openai_vector_read(message->embedding, &stream->vector_length);
     if (stream->vector == NULL)
-        finished_by_fault(router, stream, BYTES_LITERAL("an end without an embedding"));
+        finished_by_fault(router, stream, BYTES_LITERAL("the stream ended without an embedding"));
     else
         ends_finish(router, stream, "stop", 0);
 }
@@ -257,7 +256,7 @@ void answers_refused(struct router *router, struct replica *replica, const struc
                 bytes_equal(message->status, BYTES_LITERAL("limit")) ||
                 bytes_equal(message->status, BYTES_LITERAL("unsupported"));
     openai_fail(&error, ours ? 400 : 500, ours ? "invalid_value" : "engine_refused", NULL,
-                "The engine refused the request: %.*s", (int)MIN_OF(message->detail.length, 300U),
+                "The engine rejected the request: %.*s", (int)MIN_OF(message->detail.length, 300U),
                 message->detail.data != NULL ? (const char *)message->detail.data : "");
     ends_fail(router, stream, &error);
 }

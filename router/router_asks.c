@@ -74,7 +74,7 @@ static bool read_number(struct bytes query, const char *name, uint64_t otherwise
                     !__builtin_add_overflow(number, (uint64_t)(*at - '0'), &number);
     }
     if (!is_number) {
-        (void)openai_fail(error, 400, "invalid_value", name, "Invalid '%s': it must be a whole number.", name);
+        (void)openai_fail(error, 400, "invalid_value", name, "Invalid '%s': it must be an integer.", name);
         return false;
     }
     *out = text[0] != 0 ? number : otherwise;
@@ -112,7 +112,7 @@ void asks_usage(struct router *router, const struct router_event *event, const s
         return;
     }
     if (router->asks->count == ASKS_MAX) {
-        openai_unavailable(&error, 1, "Too many questions about usage are open.");
+        openai_unavailable(&error, 1, "Too many open usage queries.");
         error.code = "overloaded";
         replies_refuse(router, event, call, &error);
         return;
@@ -191,7 +191,7 @@ void asks_tick(struct router *router)
         struct ask *ask = LIST_ENTRY(node, struct ask, node);
         if (router->now_us - ask->since_us >= ASK_LIMIT_US) {
             struct openai_error error;
-            openai_unavailable(&error, 2, "No leading coordinator answers, and only they know what was used.");
+            openai_unavailable(&error, 2, "Usage is unavailable: the coordinators' leader does not respond.");
             error.code = "usage_unavailable";
             const unsigned status = ask->dialect->status(&error);
             router_count(router, status);

@@ -10,8 +10,7 @@ static const char *const move_reasons[] = {"disconnected", "new_incarnation", "n
 static struct metric *moves(const struct router *router, const char *why)
 {
     return metrics_counter(router->config.metrics, "shoal_resubmissions_total",
-                           "streams that were submitted to another engine, or again, by why they left the last", "why",
-                           why);
+                           "streams resubmitted, by the reason they left their previous engine", "why", why);
 }
 
 static struct metric *requests(const struct router *router, const char *model, unsigned http_status)
@@ -20,19 +19,19 @@ static struct metric *requests(const struct router *router, const char *model, u
     (void)format_into(code, sizeof(code), "%u", http_status);
     const struct metrics_label labels[] = {{"model", model}, {"code", code}};
     return metrics_series(router->config.metrics, METRIC_COUNTER, "shoal_model_requests_total",
-                          "calls of the API, by model and HTTP status; 499: the client went first", labels, 2);
+                          "API requests by model and HTTP status; 499: the client disconnected", labels, 2);
 }
 
 static struct metric *queued(const struct router *router, const char *model)
 {
     return metrics_histogram(router->config.metrics, "shoal_queue_seconds",
-                             "from ready for an engine to submitted to the first", "model", model);
+                             "queue time, from ready for an engine to first submission", "model", model);
 }
 
 static struct metric *first_token(const struct router *router, const char *model)
 {
-    return metrics_histogram(router->config.metrics, "shoal_model_ttft_seconds", "arrival to first token", "model",
-                             model);
+    return metrics_histogram(router->config.metrics, "shoal_model_ttft_seconds",
+                             "time to first token (TTFT), from the request's arrival", "model", model);
 }
 
 void counts_begin(const struct router *router)

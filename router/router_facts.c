@@ -29,7 +29,7 @@ static const char *why_not_ready(const struct router *router, const char *model)
         return "The router has no view of the cluster yet.";
     }
     if (router->ending && !router->succeeded) {
-        return "The router is about to end.";
+        return "The router is shutting down.";
     }
     if (router_keys_are_stale(router)) {
         return "The router is out of contact with the cluster's coordinators.";
@@ -42,7 +42,7 @@ void facts_ready(struct router *router, const struct router_event *event, const 
     char model[97];
     struct openai_error error;
     if (!api_parameter(call->query, "model", model, sizeof(model))) {
-        openai_fail(&error, 400, "invalid_value", "model", "Invalid 'model': it is no name of a model.");
+        openai_fail(&error, 400, "invalid_value", "model", "Invalid 'model': not a valid model name.");
         replies_refuse(router, event, call, &error);
         return;
     }
@@ -106,7 +106,7 @@ void facts_metrics(struct router *router, const struct router_event *event, cons
 {
     if (router->config.metrics_apart) {
         struct openai_error error;
-        openai_fail(&error, 404, "unknown_url", NULL, "This router has its metrics on an address of their own.");
+        openai_fail(&error, 404, "unknown_url", NULL, "This router serves its metrics on a separate address.");
         replies_refuse(router, event, call, &error);
         return;
     }

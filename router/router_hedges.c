@@ -12,7 +12,7 @@
 static struct metric *count_of(const struct router *router, const char *won)
 {
     return metrics_counter(router->config.metrics, "shoal_hedges_total",
-                           "streams that were sent to a second replica, by whether that one began first", "won", won);
+                           "hedged streams, by whether the second replica responded first", "won", won);
 }
 
 void hedges_open(const struct router *router)

@@ -126,7 +126,7 @@ static bool tell_reached(const struct shares_fault *fault, struct openai_error *
 {
     static const char *const units[] = {[LIMIT_REQUESTS] = "requests per minute",
                                         [LIMIT_TOKENS] = "tokens per minute",
-                                        [LIMIT_STREAMS] = "answers at once"};
+                                        [LIMIT_STREAMS] = "concurrent responses"};
     const char *name = strchr(fault->owner->name, '/');
     const int kind_length = (int)(name - fault->owner->name);
     const uint64_t limit = fault->owner->parts[fault->kind].limit;
@@ -137,7 +137,7 @@ static bool tell_reached(const struct shares_fault *fault, struct openai_error *
                            kind_length, fault->owner->name, name + 1, fault->needs, limit, units[fault->kind]);
     }
     openai_fail(error, 429, "rate_limit_exceeded", NULL,
-                "Rate limit reached for %.*s `%s`: %" PRIu64 " %s. Try again after the time that Retry-After says.",
+                "Rate limit reached for %.*s `%s`: %" PRIu64 " %s. Try again after the time in Retry-After.",
                 kind_length, fault->owner->name, name + 1, limit, units[fault->kind]);
     error->retry_after_s =
         fault->until_us > 0 ? (unsigned)((fault->until_us + 999999) / 1000000) : (unsigned)ROUTER_RETRY_AFTER_S;

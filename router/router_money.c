@@ -327,14 +327,14 @@ static void say_used_up(const struct router *router, const struct request *reque
     const uint64_t end_s = purse_window_end_s(fault->kind, fault->window);
     if (end_s == UINT64_MAX) {
         openai_fail(error, 429, "insufficient_quota", NULL,
-                    "The %s is used up, or has too little left for this request. It does not begin again by itself.",
+                    "The %s is used up, or has too little left for this request. It does not reset automatically.",
                     name);
         return;
     }
     char end[64];
     write_end(end, sizeof(end), end_s);
     openai_fail(error, 429, "insufficient_quota", NULL,
-                "The %s is used up, or has too little left for this request. It begins again at %s.", name, end);
+                "The %s is used up, or has too little left for this request. It resets at %s.", name, end);
     const uint64_t now_s = (uint64_t)request->wall_s + (router->now_us - request->arrived_us) / 1000000;
     error->retry_after_s = end_s > now_s ? (unsigned)MIN_OF(end_s - now_s, (uint64_t)UINT32_MAX) : 1;
 }
@@ -349,19 +349,18 @@ static void say_why(const struct router *router, const struct request *request, 
         say_used_up(router, request, fault, name, error);
         break;
     case WALLET_LACKS_SOME:
-        openai_fail(
-            error, 429, "insufficient_quota", NULL,
-            "What is left of the %s is reserved by requests under way, or held by routers that can't be reached.",
-            name);
+        openai_fail(error, 429, "insufficient_quota", NULL,
+                    "The rest of the %s is reserved by running requests, or leased to unreachable routers.", name);
         error->retry_after_s = ROUTER_RETRY_AFTER_S;
         break;
     case WALLET_LACKS_ANSWER:
-        openai_unavailable(error, ROUTER_RETRY_AFTER_S,
-                           "The router has used up its share of the budget, and no leading coordinator answers.");
+        openai_unavailable(
+            error, ROUTER_RETRY_AFTER_S,
+            "The router has used up its lease on the budget, and the coordinators' leader does not respond.");
         error->code = "budget_unavailable";
         break;
     case WALLET_LACKS_ROOM:
-        openai_unavailable(error, ROUTER_RETRY_AFTER_S, "The router has no room for the %s beside %d others.", name,
+        openai_unavailable(error, ROUTER_RETRY_AFTER_S, "The router can't track the %s in addition to %d others.", name,
                            WALLET_PURSES_MAX);
         error->code = "budget_unavailable";
         break;
@@ -426,7 +425,7 @@ bool money_answered(struct router *router, const struct proto_purse_answer *answ
     }
     wallet_take(&router->wallet, answer);
     if (router->wallet.is_released && !was_released) {
-        LOG_W("router", "ledger_released", "consequence=\"budgets are served from another one in a moment\"");
+        LOG_W("router", "ledger_released", "consequence=\"budgets will be served from a new ledger in a moment\"");
         LIST_FOR_EACH (node, &router->requests) {
             const struct request *request = LIST_ENTRY(node, struct request, node);
             if (request->money != NULL) {

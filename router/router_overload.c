@@ -94,10 +94,10 @@ enum gate_verdict overload_gate(struct router *router, struct request *request, 
     if (its_s <= limit_s) {
         return GATE_PASS;
     }
-    openai_unavailable(error, pace_again_s(&model->pace, its_s - limit_s, router->now_us),
-                       "The model `%s` has too much to do: the request would wait for %.0f s. Try again after the time "
-                       "that Retry-After says.",
-                       request->model, its_s);
+    openai_unavailable(
+        error, pace_again_s(&model->pace, its_s - limit_s, router->now_us),
+        "The model `%s` is overloaded: the request would wait for %.0f s. Try again after the time in Retry-After.",
+        request->model, its_s);
     error->code = "overloaded";
     return GATE_REFUSE;
 }
@@ -155,8 +155,7 @@ uint64_t overload_left_ms(const struct router *router, const struct stream *stre
 
 void overload_say_over(struct router *router, struct openai_error *error)
 {
-    openai_fail(error, 504, "deadline_exceeded", NULL,
-                "No replica began the answer within the time that x-request-timeout-ms allows.");
+    openai_fail(error, 504, "deadline_exceeded", NULL, "No replica started the response within x-request-timeout-ms.");
     error->retry_after_s = overload_again_s(router);
 }
 
@@ -179,7 +178,7 @@ bool overload_is_too_late(struct router *router, const struct stream *stream, co
         return false;
     }
     openai_unavailable(error, pace_again_s(&model->pace, choice->first_s - (double)left_ms / 1e3, router->now_us),
-                       "The answer would begin in %.1f s, and x-request-timeout-ms leaves %.1f s.", choice->first_s,
+                       "The response would start in %.1f s, but x-request-timeout-ms leaves %.1f s.", choice->first_s,
                        (double)left_ms / 1e3);
     error->code = "overloaded";
     return true;

@@ -202,7 +202,7 @@ enum gate_verdict prepare_gate_choices(struct router *router, struct request *re
 {
     const size_t more = openai_request_prompts(&request->asked) * request->asked.best_of - 1;
     if (!admit_grow(&router->admit, more)) {
-        openai_unavailable(error, overload_again_s(router), "The router has no room for %zu answers at once.",
+        openai_unavailable(error, overload_again_s(router), "The router has no room for %zu choices at once.",
                            more + 1);
         error->code = "overloaded";
         return GATE_REFUSE;
@@ -221,7 +221,7 @@ static bool check_model(const struct router *router, const struct request *reque
     }
     if (embeds) {
         return openai_fail(error, 400, "invalid_value", "model",
-                           "The model `%s` makes embeddings, and no text: it is asked at /v1/embeddings.",
+                           "The model `%s` is an embedding model and does not generate text: use /v1/embeddings.",
                            request->model);
     }
     struct view_caller caller;
@@ -236,9 +236,9 @@ static bool check_model(const struct router *router, const struct request *reque
         }
     }
     const struct bytes list = buf_bytes(&names);
-    openai_fail(error, 400, "invalid_value", "model", "The model `%s` makes no embeddings. %s%.*s%s", request->model,
-                list.length > 0 ? "These do: " : "No model here does", (int)list.length,
-                list.length > 0 ? (const char *)list.data : "", ".");
+    openai_fail(error, 400, "invalid_value", "model", "The model `%s` does not produce embeddings. %s%.*s%s",
+                request->model, list.length > 0 ? "Embedding models: " : "No embedding model is served",
+                (int)list.length, list.length > 0 ? (const char *)list.data : "", ".");
     buf_free(&names);
     return false;
 }

@@ -24,7 +24,7 @@ static void fail_poisoned(struct router *router, struct stream *stream)
 {
     struct openai_error error;
     openai_fail(&error, 500, "request_quarantined", NULL,
-                "The request was present at %u engine failures, the last one alone; it will not be tried again.",
+                "The request was running during %u engine failures, alone in the last one; it will not be retried.",
                 stream->failover.deaths);
     LOG_E("router", "request_quarantined", "deaths=%u req=%s", stream->failover.deaths,
           log_quoted(stream->request->access.id));

@@ -33,7 +33,7 @@ static bool make_room(struct router *router, enum fair_class class)
     }
     struct openai_error error;
     openai_unavailable(&error, overload_again_s(router),
-                       "The router is full, and gave the request's place to one of a higher tier.");
+                       "The router is full, and shed this request for one of a higher tier.");
     error.code = "overloaded";
     ends_refuse(router, victim, &error);
     ends_sweep(router);
@@ -52,7 +52,7 @@ void requests_receive(struct router *router, const struct router_event *event, c
     }
     if (!admit_enter(&router->admit, body_bytes) &&
         !(make_room(router, class) && admit_enter(&router->admit, body_bytes))) {
-        openai_unavailable(&error, overload_again_s(router), "The router has all the requests open that it can hold.");
+        openai_unavailable(&error, overload_again_s(router), "Too many open requests.");
         error.code = "overloaded";
         replies_refuse(router, event, call, &error);
         return;

@@ -31,7 +31,7 @@ enum {
 static void say_unknown(struct bytes id, struct openai_error *error)
 {
     openai_fail(error, 404, "stream_not_found", NULL,
-                "There is no stream `%.*s` to go on with: it is unknown, or has been over for more than a minute.",
+                "There is no stream `%.*s` to resume: it is unknown, or ended more than a minute ago.",
                 (int)MIN_OF(id.length, 64U), (const char *)id.data);
 }
 
@@ -420,7 +420,7 @@ void resume_receive(struct router *router, const struct router_event *event, con
     const bool is_head = bytes_equal(event->http->method, BYTES_LITERAL("HEAD")); /* of what would be taken away */
     if (is_head || !read_id(call->rest, id, sizeof(id))) {
         if (is_head) {
-            openai_fail(&error, 405, "method_not_supported", NULL, "Not allowed to HEAD a stream; use GET.");
+            openai_fail(&error, 405, "method_not_supported", NULL, "HEAD is not allowed on a stream; use GET.");
         } else {
             say_unknown(call->rest, &error);
         }
@@ -428,7 +428,7 @@ void resume_receive(struct router *router, const struct router_event *event, con
         return;
     }
     if (!admit_enter(&router->admit, 0)) {
-        openai_unavailable(&error, overload_again_s(router), "The router has all the requests open that it can hold.");
+        openai_unavailable(&error, overload_again_s(router), "Too many open requests.");
         error.code = "overloaded";
         replies_refuse(router, event, call, &error);
         return;

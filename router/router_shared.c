@@ -13,7 +13,7 @@ enum { PASS_US = 1000000 };
 static struct metric *count_of(const struct router *router, const char *from)
 {
     return metrics_counter(router->config.metrics, "shoal_kept_answers_total",
-                           "requests to models that keep answers, by where theirs came from", "cache", from);
+                           "requests to models with a response cache, by cache result", "cache", from);
 }
 
 void shared_open(struct router *router)

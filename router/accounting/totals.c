@@ -86,9 +86,9 @@ static bool is_shown(const struct totals *totals, size_t i)
 
 void totals_print(const struct totals *totals, struct buf *out)
 {
-    buf_append_text(out,
-                    "# HELP shoal_tokens_total what tenants used, as their answers' usage says: cached is a part of "
-                    "input\n# TYPE shoal_tokens_total counter\n");
+    buf_append_text(
+        out, "# HELP shoal_tokens_total tokens used by tenants, as reported in responses; cached is included in input\n"
+             "# TYPE shoal_tokens_total counter\n");
     for (size_t i = 0; i <= TOTALS_MAX; i++) {
         const struct total *total = &totals->list[i];
         if (is_shown(totals, i)) {
@@ -97,7 +97,7 @@ void totals_print(const struct totals *totals, struct buf *out)
             print_tokens(out, total, "output", total->output);
         }
     }
-    buf_append_text(out, "# HELP shoal_cost_total what these tokens cost, in the currency of the prices\n"
+    buf_append_text(out, "# HELP shoal_cost_total cost of these tokens, in the currency of the prices\n"
                          "# TYPE shoal_cost_total counter\n");
     for (size_t i = 0; i <= TOTALS_MAX; i++) {
         if (is_shown(totals, i)) {

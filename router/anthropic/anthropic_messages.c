@@ -130,7 +130,7 @@ static bool read_document(struct turns *it, const struct json *block, const char
         (void)snprintf(param, sizeof(param), "%.64s.source.content", at);
         return read_content(it, json_get(source, "content"), param);
     }
-    return openai_unsupported(it->error, param, "is not supported beyond plain text");
+    return openai_unsupported(it->error, param, "is only supported with plain text");
 }
 
 static bool read_search_result(struct turns *it, const struct json *block, const char *at)
@@ -208,7 +208,7 @@ static bool read_thought(struct turns *it, const struct json *block, const char 
 static bool refuse_image(struct turns *it, const struct json *block, const char *at)
 {
     (void)block;
-    return openai_unsupported(it->error, at, "is an image, and models here read text");
+    return openai_unsupported(it->error, at, "is an image, but only text input is supported");
 }
 
 enum { IN_USER = 1, IN_ASSISTANT = 2, IN_SYSTEM = 4, IN_RESULT = 8 };
@@ -270,7 +270,7 @@ static bool read_block(struct turns *it, const struct json *block, const char *a
     }
     (void)snprintf(param, sizeof(param), "%.64s.type", at);
     return openai_fail(it->error, 400, "invalid_value", param,
-                       "Invalid value of '%s': there is no '%.64s' in a message of this role.", param,
+                       "Invalid value of '%s': '%.64s' is not allowed in a message with this role.", param,
                        json_text(type) != NULL ? json_text(type) : openai_kind_name(type));
 }
 
@@ -420,7 +420,7 @@ static bool read_all(struct turns *it, const struct json *body)
     }
     if (json_count(messages) == 0) {
         return openai_fail(it->error, 400, "empty_array", "messages",
-                           "Invalid 'messages': there must be one at least.");
+                           "Invalid 'messages': at least one message is required.");
     }
     for (size_t i = 0; i < json_count(messages); i++) {
         if (!read_message(it, json_at(messages, i), i)) {

@@ -73,9 +73,9 @@ static bool read_page(const struct dialect_model *models, size_t count, struct b
         !api_parameter(query, "before_id", before, sizeof(before)) ||
         !api_parameter(query, "limit", limit_text, sizeof(limit_text)) ||
         (limit_text[0] != 0 && read_limit(limit_text) == 0)) {
-        return openai_fail(error, 400, "invalid_value", "limit",
-                           "Invalid query: 'limit' is 1 to %d, 'after_id' and 'before_id' are names of models.",
-                           LIMIT_MAX);
+        return openai_fail(
+            error, 400, "invalid_value", "limit",
+            "Invalid query: 'limit' must be 1 to %d, and 'after_id' and 'before_id' must be model names.", LIMIT_MAX);
     }
     const size_t limit = limit_text[0] != 0 ? read_limit(limit_text) : LIMIT_MAX;
     size_t at = 0;

@@ -118,7 +118,7 @@ static bool write_stops(struct openai_request *request, const char *name, const 
     }
     if (json_count(value) > OPENAI_STOPS_MAX) {
         return openai_fail(error, 400, "array_above_max_length", name,
-                           "Invalid 'stop_sequences': %zu are more than the %d that there may be.", json_count(value),
+                           "Invalid 'stop_sequences': got %zu, but the maximum is %d.", json_count(value),
                            OPENAI_STOPS_MAX);
     }
     for (size_t i = 0; i < json_count(value); i++) {

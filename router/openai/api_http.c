@@ -18,10 +18,9 @@ bool api_key(const struct api_http *http, struct bytes *key, struct openai_error
     struct bytes value = http->authorization;
     if (value.length <= length || strncasecmp((const char *)value.data, scheme, length) != 0) {
         *key = http->api_key;
-        return key->length > 0 ||
-               openai_fail(error, 401, NULL, NULL,
-                           "You didn't provide an API key. Give it in an Authorization header: 'Authorization: Bearer "
-                           "YOUR_KEY'.");
+        return key->length > 0 || openai_fail(error, 401, NULL, NULL,
+                                              "You didn't provide an API key. Pass it in an Authorization header: "
+                                              "'Authorization: Bearer YOUR_KEY'.");
     }
     while (length < value.length && value.data[length] == ' ') {
         length++;
@@ -42,7 +41,7 @@ bool api_timeout(const struct api_http *http, uint64_t *ms, struct openai_error 
     return http->timeout_ms.length == 0 ||
            (i == http->timeout_ms.length && number >= 1 && number <= API_TIMEOUT_MS_MAX) ||
            openai_fail(error, 400, "invalid_value", "x-request-timeout-ms",
-                       "Invalid header 'x-request-timeout-ms': it is a whole number from 1 to %d.", API_TIMEOUT_MS_MAX);
+                       "Invalid header 'x-request-timeout-ms': expected an integer from 1 to %d.", API_TIMEOUT_MS_MAX);
 }
 
 void api_wrong_key(struct openai_error *error)

@@ -16,7 +16,8 @@ static bool bind_to(struct openai_format *format, enum proto_grammar kind, const
 {
     if (format->kind != PROTO_GRAMMAR_NONE) {
         return openai_fail(error, 400, "invalid_value", param,
-                           "Invalid '%s': '%s' binds the answer already; give one of them.", param, format->param);
+                           "Invalid '%s': '%s' already constrains the response; use only one of them.", param,
+                           format->param);
     }
     format->kind = kind;
     format->value = value;
@@ -47,7 +48,7 @@ static bool read_choice(struct openai_format *format, const char *param, const s
                         struct openai_error *error)
 {
     if (json_kind(value) != JSON_ARRAY || json_count(value) == 0) {
-        return openai_wrong_type(error, param, "an array of one string or more", openai_kind_name(value));
+        return openai_wrong_type(error, param, "a non-empty array of strings", openai_kind_name(value));
     }
     for (size_t i = 0; i < json_count(value); i++) {
         if (json_kind(json_at(value, i)) != JSON_STRING) {

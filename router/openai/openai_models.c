@@ -23,7 +23,7 @@ bool openai_read_models(struct openai_request *request, const char *name, const 
     }
     if (json_count(value) > OPENAI_OTHER_MODELS_MAX) {
         return openai_fail(error, 400, "array_above_max_length", name,
-                           "Invalid '%s': %zu names are more than the %d that there may be.", name, json_count(value),
+                           "Invalid '%s': got %zu names, but the maximum is %d.", name, json_count(value),
                            OPENAI_OTHER_MODELS_MAX);
     }
     for (size_t i = 0; i < json_count(value); i++) {

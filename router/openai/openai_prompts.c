@@ -45,8 +45,8 @@ bool openai_read_prompts(struct openai_request *request, const char *name, const
         return openai_wrong_type(error, name, "a string or an array of token ids", "an empty array");
     }
     if (count > OPENAI_CHOICES_MAX) {
-        return openai_fail(error, 400, "array_above_max_length", name, "Invalid '%s': %zu prompts are more than %d.",
-                           name, count, OPENAI_CHOICES_MAX);
+        return openai_fail(error, 400, "array_above_max_length", name,
+                           "Invalid '%s': got %zu prompts, but the maximum is %d.", name, count, OPENAI_CHOICES_MAX);
     }
     request->prompts = mem_new_array(struct openai_prompt, count);
     request->prompts_count = count;
@@ -74,5 +74,5 @@ bool openai_read_encoding(struct openai_request *request, const char *name, cons
 {
     request->base64 = json_is_string(value, "base64");
     return request->base64 || json_is_string(value, "float") ||
-           openai_fail(error, 400, "invalid_value", name, "Invalid '%s': it is \"float\" or \"base64\".", name);
+           openai_fail(error, 400, "invalid_value", name, "Invalid '%s': expected \"float\" or \"base64\".", name);
 }

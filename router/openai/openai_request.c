@@ -179,12 +179,12 @@ static bool check_chat(struct openai_request *request, struct openai_error *erro
     if (request->continue_final_message) {
         if (json_bool(prompt, false)) {
             return openai_fail(error, 400, "invalid_value", "continue_final_message",
-                               "Invalid 'continue_final_message': it can't go together with 'add_generation_prompt'.");
+                               "Invalid 'continue_final_message': it can't be combined with 'add_generation_prompt'.");
         }
         const struct json *messages = json_get(request->context, "messages");
         if (!json_is_string(json_get(json_at(messages, json_count(messages) - 1), "role"), "assistant")) {
             return openai_fail(error, 400, "invalid_value", "continue_final_message",
-                               "Invalid 'continue_final_message': the last message is not the assistant's.");
+                               "Invalid 'continue_final_message': the last message is not an assistant message.");
         }
         request->add_generation_prompt = false;
     }
@@ -197,9 +197,10 @@ static bool check_bound(const struct openai_request *request, struct openai_erro
     const struct openai_format *format = &request->format;
     const bool forced = request->tools.choice >= OPENAI_CHOOSE_REQUIRED;
     if (request->sampling.ignore_eos && (format->kind != PROTO_GRAMMAR_NONE || forced)) {
-        return openai_fail(error, 400, "invalid_value", "ignore_eos",
-                           "Invalid 'ignore_eos': the answer ends where '%s' lets it end.",
-                           forced ? "tool_choice" : format->param);
+        return openai_fail(
+            error, 400, "invalid_value", "ignore_eos",
+            "Invalid 'ignore_eos': it can't be combined with '%s', which decides where the response ends.",
+            forced ? "tool_choice" : format->param);
     }
     return true;
 }
@@ -216,10 +217,11 @@ static bool check_choices(struct openai_request *request, struct openai_error *e
     }
     if (request->best_of > request->n && request->stream) {
         return openai_fail(error, 400, "invalid_value", "best_of",
-                           "Invalid 'best_of': the best of several answers can't be streamed.");
+                           "Invalid 'best_of': the best of several choices can't be streamed.");
     }
     if (openai_request_prompts(request) * request->best_of > OPENAI_CHOICES_MAX) {
-        return openai_fail(error, 400, "invalid_value", "n", "Invalid 'n': %zu answers at once are more than %d.",
+        return openai_fail(error, 400, "invalid_value", "n",
+                           "Invalid 'n': got %zu choices in total, but the maximum is %d.",
                            openai_request_prompts(request) * request->best_of, OPENAI_CHOICES_MAX);
     }
     return true;
@@ -249,7 +251,7 @@ static bool check_whole(struct openai_request *request, struct openai_error *err
     }
     if (request->max_tokens != 0 && request->sampling.min_tokens > request->max_tokens) {
         return openai_fail(error, 400, "invalid_value", "min_tokens",
-                           "Invalid 'min_tokens': %u are more than the %u of 'max_tokens'.",
+                           "Invalid 'min_tokens': %u is greater than 'max_tokens', which is %u.",
                            request->sampling.min_tokens, request->max_tokens);
     }
     if (request->kind == OPENAI_EMBEDDING) {
@@ -259,7 +261,7 @@ static bool check_whole(struct openai_request *request, struct openai_error *err
     }
     if (request->only_scores && !request->echo) {
         return openai_fail(error, 400, "integer_below_min_value", "max_tokens",
-                           "Invalid 'max_tokens': 0 is for scoring a prompt, together with 'echo'.");
+                           "Invalid 'max_tokens': 0 is only allowed with 'echo', to score a prompt.");
     }
     if (request->only_scores) {
         request->max_tokens = 1; /* which nobody gets to see */
@@ -383,7 +385,7 @@ static bool read_format(int *out, const char *(*name_of)(int), int count, const 
             return true;
         }
     }
-    return openai_fail(error, 400, "invalid_value", name, "Invalid '%s': there is no format '%.64s' here.", name,
+    return openai_fail(error, 400, "invalid_value", name, "Invalid '%s': unknown format '%.64s'.", name,
                        json_text(value) != NULL ? json_text(value) : openai_kind_name(value));
 }
 
@@ -518,7 +520,8 @@ static bool read_max_tokens(struct openai_request *request, const char *name, co
     request->only_scores = number == 0;
     if (request->max_tokens != 0 && request->max_tokens != (uint32_t)number) {
         return openai_fail(error, 400, "invalid_value", name,
-                           "Invalid '%s': 'max_tokens' and 'max_completion_tokens' differ; give one of them.", name);
+                           "Invalid '%s': 'max_tokens' and 'max_completion_tokens' differ; use only one of them.",
+                           name);
     }
     request->max_tokens = (uint32_t)number;
     return true;
@@ -539,7 +542,7 @@ static bool read_one_stop(struct openai_request *request, const char *param, con
     struct bytes text = json_string(value);
     if (text.length == 0 || text.length > OPENAI_STOP_BYTES_MAX) {
         return openai_fail(error, 400, "invalid_value", param,
-                           "Invalid '%s': a stop string has 1 to %d bytes, this one has %zu.", param,
+                           "Invalid '%s': a stop string must have 1 to %d bytes, but this one has %zu.", param,
                            OPENAI_STOP_BYTES_MAX, text.length);
     }
     request->stop[request->stop_count++] = text;
@@ -590,7 +593,7 @@ static bool only_false(struct openai_request *request, const char *name, const s
                        struct openai_error *error)
 {
     (void)request;
-    return neutral(json_kind(value) == JSON_FALSE, name, "is not supported with this value (false is)", error);
+    return neutral(json_kind(value) == JSON_FALSE, name, "is only supported with the value false", error);
 }
 
 static bool only_empty(struct openai_request *request, const char *name, const struct json *value,
@@ -608,7 +611,7 @@ static bool only_text_modality(struct openai_request *request, const char *name,
 {
     (void)request;
     bool text = json_kind(value) == JSON_ARRAY && json_count(value) == 1 && json_is_string(json_at(value, 0), "text");
-    return neutral(text, name, "is not supported beyond [\"text\"]", error);
+    return neutral(text, name, "is only supported with the value [\"text\"]", error);
 }
 
 static bool only_no_call(struct openai_request *request, const char *name, const struct json *value,
@@ -665,5 +668,5 @@ static bool only_medium(struct openai_request *request, const char *name, const 
                         struct openai_error *error)
 {
     (void)request;
-    return neutral(json_is_string(value, "medium"), name, "is not supported beyond \"medium\"", error);
+    return neutral(json_is_string(value, "medium"), name, "is only supported with the value \"medium\"", error);
 }

@@ -180,8 +180,8 @@ static bool read_biases(struct openai_sampling *sampling, const char *name, cons
         return openai_wrong_type(error, name, "an object", openai_kind_name(value));
     }
     if (json_count(value) > OPENAI_BIASES_MAX) {
-        return openai_fail(error, 400, "invalid_value", name, "Invalid '%s': %zu tokens are more than %d.", name,
-                           json_count(value), OPENAI_BIASES_MAX);
+        return openai_fail(error, 400, "invalid_value", name, "Invalid '%s': got %zu tokens, but the maximum is %d.",
+                           name, json_count(value), OPENAI_BIASES_MAX);
     }
     sampling->biases = mem_new_array(struct proto_bias, json_count(value));
     void *at = NULL;
@@ -192,7 +192,7 @@ static bool read_biases(struct openai_sampling *sampling, const char *name, cons
         struct proto_bias *into = &sampling->biases[sampling->biases_count++];
         (void)snprintf(param, sizeof(param), "%s.%.*s", name, (int)MIN_OF(key.length, 64U), key.data);
         if (!read_id(key, &into->id)) {
-            return openai_fail(error, 400, "invalid_value", param, "Invalid '%s': the name is no token id.", param);
+            return openai_fail(error, 400, "invalid_value", param, "Invalid '%s': the key is not a token id.", param);
         }
         if (!openai_read_decimal(&into->bias, -100, 100, param, bias, error)) {
             return false;

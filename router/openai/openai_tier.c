@@ -30,7 +30,7 @@ bool openai_read_tier(struct openai_request *request, const char *name, const st
         }
     }
     return openai_fail(error, 400, "invalid_value", name,
-                       "Invalid '%s': it is \"auto\", \"default\", \"flex\" or \"priority\".", name);
+                       "Invalid '%s': expected \"auto\", \"default\", \"flex\" or \"priority\".", name);
 }
 
 bool openai_read_priority(struct openai_request *request, const char *name, const struct json *value,

@@ -27,8 +27,7 @@ bool openai_read_special_tokens(struct openai_request *request, const char *name
         return false;
     }
     if (wanted && request->kind == OPENAI_CHAT) {
-        return openai_unsupported(error, name,
-                                  "is not supported for chats: their template writes what the model wants");
+        return openai_unsupported(error, name, "is not supported for chats: the chat template adds the special tokens");
     }
     request->bare = !wanted;
     return true;
@@ -59,7 +58,7 @@ bool openai_tokens_check(const struct openai_request *request, struct openai_err
 {
     const char *param = openai_request_param(request);
     if (request->prompts_count > 1) {
-        return openai_fail(error, 400, "invalid_value", param, "Invalid '%s': give one at a time, not %zu.", param,
+        return openai_fail(error, 400, "invalid_value", param, "Invalid '%s': send one at a time, not %zu.", param,
                            request->prompts_count);
     }
     if (request->wish == OPENAI_WISH_TEXT && request->prompts[0].ids == NULL) {
@@ -109,9 +108,9 @@ bool openai_tokens_write(const struct openai_request *request, const struct text
         json_write_string(out, buf_bytes(&decoded));
         buf_free(&decoded);
     }
-    return !out->overflow || openai_fail(error, 400, "invalid_value", openai_request_param(request),
-                                         "The answer would have more than %d MiB: send fewer tokens at once.",
-                                         OPENAI_TOKENS_BYTES_MAX >> 20);
+    return !out->overflow ||
+           openai_fail(error, 400, "invalid_value", openai_request_param(request),
+                       "The response would exceed %d MiB: send fewer tokens at once.", OPENAI_TOKENS_BYTES_MAX >> 20);
 }
 
 void openai_tokens_end(const struct openai_request *request, uint64_t context, struct buf *out)

@@ -152,7 +152,7 @@ static bool encode_chat(const struct text_model *text, const struct openai_reque
 {
     if (template_for(text, request) == NULL) {
         return openai_fail(error, 400, "invalid_value", "messages",
-                           "The model can't chat: %.300s. Use /v1/completions.",
+                           "The model does not support chat: %.300s. Use /v1/completions.",
                            text->template_error != NULL ? text->template_error : "it has no chat template");
     }
     struct template_result result = {0};
@@ -160,7 +160,7 @@ static bool encode_chat(const struct text_model *text, const struct openai_reque
     enum status status = render(text, request, wall_s, &result, &why);
     bool ok = status == STATUS_OK;
     if (!ok) {
-        openai_fail(error, 400, "invalid_value", "messages", "The model's chat template refused the messages: %.300s",
+        openai_fail(error, 400, "invalid_value", "messages", "The model's chat template rejected the messages: %.300s",
                     why.text);
     } else {
         status = text_prefix_reuse(text->reuse, buf_bytes(&result.text), result.spans, result.spans_count, out, &why);

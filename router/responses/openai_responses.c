@@ -86,7 +86,7 @@ static bool nothing_kept(struct openai_request *request, const char *name, const
     (void)value;
     (void)chat;
     return openai_unsupported(error, name,
-                              "is not supported: nothing is kept here. Send the whole conversation in 'input'");
+                              "is not supported: responses are not stored. Send the whole conversation in 'input'");
 }
 
 static bool not_in_background(struct openai_request *request, const char *name, const struct json *value,
@@ -95,7 +95,7 @@ static bool not_in_background(struct openai_request *request, const char *name, 
     (void)request;
     (void)chat;
     return json_kind(value) == JSON_FALSE ||
-           openai_unsupported(error, name, "is not supported: nothing is kept here that could be asked for later");
+           openai_unsupported(error, name, "is not supported: responses are not stored for later retrieval");
 }
 
 static bool only_whole(struct openai_request *request, const char *name, const struct json *value, struct json *chat,
@@ -104,7 +104,8 @@ static bool only_whole(struct openai_request *request, const char *name, const s
     (void)request;
     (void)chat;
     return json_is_string(value, "disabled") ||
-           openai_unsupported(error, name, "is not supported beyond \"disabled\": what is too long is refused");
+           openai_unsupported(error, name,
+                              "is only supported with the value \"disabled\": input that is too long is rejected");
 }
 
 /* Whoever wants the likeliest tokens wants to see them, with `include` or without. */

@@ -326,7 +326,7 @@ static void refuse_clear(struct conn1 *conn)
 {
     struct openai_error error;
     (void)openai_fail(&error, 400, "https_required", NULL, "%s",
-                      "This port speaks HTTPS, and the request came over plain HTTP: write https:// in its address.");
+                      "This port serves HTTPS, but the request was plain HTTP: use https:// in the URL.");
     refuse(conn, &error);
 }
 
@@ -486,7 +486,7 @@ static const struct tcp_events conn_events = {
 static void time_out(struct conn1 *conn, const char *what)
 {
     struct openai_error error;
-    (void)openai_fail(&error, 408, "request_timeout", NULL, "The request's %s did not come in time.", what);
+    (void)openai_fail(&error, 408, "request_timeout", NULL, "The request's %s did not arrive in time.", what);
     refuse(conn, &error);
 }
 
@@ -500,8 +500,7 @@ static void check_body(struct conn1 *conn, uint64_t now_us)
         time_out(conn, "body");
         return;
     case BODY_STARVED:
-        openai_unavailable(&error, RETRY_AFTER_S,
-                           "The router has all the request bodies on their way that it can hold.");
+        openai_unavailable(&error, RETRY_AFTER_S, "Too many request bodies are being uploaded at once.");
         error.code = "overloaded";
         refuse(conn, &error);
         return;

@@ -472,11 +472,10 @@ static bool check_body(struct call *call, uint64_t now)
     case BODY_STEADY:
         return false;
     case BODY_SLOW:
-        (void)openai_fail(&error, 408, "request_timeout", NULL, "The request's body did not come in time.");
+        (void)openai_fail(&error, 408, "request_timeout", NULL, "The request's body did not arrive in time.");
         break;
     case BODY_STARVED:
-        openai_unavailable(&error, RETRY_AFTER_S,
-                           "The router has all the request bodies on their way that it can hold.");
+        openai_unavailable(&error, RETRY_AFTER_S, "Too many request bodies are being uploaded at once.");
         error.code = "overloaded";
         break;
     }

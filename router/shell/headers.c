@@ -19,8 +19,7 @@ enum status headers_check_origin(const char *origin, struct error *error)
         return STATUS_OK;
     }
     return error_set(error, STATUS_INVALID,
-                     "--cors-origin is * or an origin as browsers name it, like https://chat.example.com, not '%.200s'",
-                     origin);
+                     "--cors-origin must be * or an origin such as https://chat.example.com, not '%.200s'", origin);
 }
 
 void headers_write(struct buf *out, int64_t wall_s, const char *request_id, const char *origin)

@@ -171,16 +171,17 @@ enum status http_open(struct shell *shell, struct http **out, struct error *erro
     wire_port_init(&http->port, &shell->loop);
     http->open = metrics_gauge(shell->metrics, "shoal_connections", "open HTTP connections", NULL, NULL);
     http->refused = metrics_counter(shell->metrics, "shoal_http_refused_total",
-                                    "requests that are no HTTP, too large or too slow", NULL, NULL);
+                                    "requests rejected as malformed, too large or too slow", NULL, NULL);
     for (enum http2_fault fault = HTTP2_FINE + 1; fault < HTTP2_FAULTS; fault++) {
-        http->faults[fault] = metrics_counter(shell->metrics, "shoal_http2_ended_total",
-                                              "HTTP/2 connections that were ended for what their clients did", "reason",
-                                              http2_fault_name(fault));
+        http->faults[fault] =
+            metrics_counter(shell->metrics, "shoal_http2_ended_total",
+                            "HTTP/2 connections closed for client misbehaviour", "reason", http2_fault_name(fault));
     }
     enum status status = STATUS_OK;
     if (shell->options.tls.certificate != NULL) {
-        http->expires = metrics_gauge(shell->metrics, "shoal_certificate_expires_seconds",
-                                      "when the TLS certificate expires, in seconds since 1970", NULL, NULL);
+        http->expires =
+            metrics_gauge(shell->metrics, "shoal_certificate_expires_seconds",
+                          "expiry time of the TLS certificate, in seconds since the Unix epoch", NULL, NULL);
         status = take_certificate(http, error);
     }
     if (status != STATUS_OK) {

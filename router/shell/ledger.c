@@ -135,7 +135,7 @@ static enum status map_book(int file, const char *path, struct book **out, bool 
 {
     struct stat info;
     if (fstat(file, &info) != 0) {
-        return error_set(error, STATUS_IO, "can't look at %s: %s", path, strerror(errno));
+        return error_set(error, STATUS_IO, "can't stat %s: %s", path, strerror(errno));
     }
     *is_new = info.st_size == 0;
     const int failed = posix_fallocate(file, 0, sizeof(struct book));

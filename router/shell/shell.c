@@ -139,13 +139,13 @@ static void tell_manager(struct shell *shell)
               log_quoted(identity_advice(&shell->identity, MEMBER_ROUTER, advice)));
     }
     if (shell->leaving) {
-        service_tell(&shell->service, false, "drains: %zu requests open", open);
+        service_tell(&shell->service, false, "draining: %zu requests open", open);
     } else if (shell->refused) {
         service_tell(&shell->service, has_view, "%s", identity_advice(&shell->identity, MEMBER_ROUTER, advice));
     } else if (has_view) {
-        service_tell(&shell->service, true, "serves %s: %zu requests open", shell->address, open);
+        service_tell(&shell->service, true, "serving %s: %zu requests open", shell->address, open);
     } else {
-        service_tell(&shell->service, false, "waits for the coordinators' view");
+        service_tell(&shell->service, false, "waiting for the coordinators' view");
     }
 }
 

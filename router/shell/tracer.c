@@ -46,14 +46,14 @@ enum status tracer_check(const char *url, struct error *error)
 {
     const char *fault = url_fault(bytes_of_text(url));
     if (fault == NULL && strpbrk(url, "?#") != NULL) {
-        fault = "has a question mark or a #";
+        fault = "contains a ? or a #";
     } else if (fault == NULL && strlen(url) > URL_MAX) {
         fault = "is too long";
     }
     return fault == NULL
                ? STATUS_OK
                : error_set(error, STATUS_INVALID,
-                           "--traces is a collector's address, like http://127.0.0.1:4318: %.200s %s", url, fault);
+                           "--traces must be a collector URL, such as http://127.0.0.1:4318: %.200s %s", url, fault);
 }
 
 /* Where nothing but a host is named, the path is the standard's. */
@@ -134,7 +134,7 @@ static enum status post(struct tracer *tracer, struct bytes body, size_t count, 
     } else if (status == STATUS_OK) {
         const bool is_busy = head.code == 429 || (head.code >= 502 && head.code <= 504);
         status =
-            error_set(error, is_busy ? STATUS_UNREACHABLE : STATUS_DENIED, "%s answers %u", tracer->url, head.code);
+            error_set(error, is_busy ? STATUS_UNREACHABLE : STATUS_DENIED, "%s returned %u", tracer->url, head.code);
     } else {
         status = STATUS_UNREACHABLE;
     }
@@ -222,8 +222,8 @@ static void *run(void *context)
 
 static struct metric *dropped(struct metrics *metrics, const char *why)
 {
-    return metrics_counter(metrics, "shoal_spans_dropped_total",
-                           "spans that no collector got, by reason: full, unreachable, refused", "why", why);
+    return metrics_counter(metrics, "shoal_spans_dropped_total", "spans dropped, by reason: full, unreachable, refused",
+                           "why", why);
 }
 
 enum status tracer_open(const struct tracer_config *config, struct tracer **out, struct error *error)
@@ -239,7 +239,7 @@ enum status tracer_open(const struct tracer_config *config, struct tracer **out,
     tracer->config = *config;
     tracer->url = whole_url(config->url);
     tracer->sent =
-        metrics_counter(config->metrics, "shoal_spans_sent_total", "spans that the collector took", NULL, NULL);
+        metrics_counter(config->metrics, "shoal_spans_sent_total", "spans accepted by the collector", NULL, NULL);
     tracer->full = dropped(config->metrics, "full");
     tracer->unreachable = dropped(config->metrics, "unreachable");
     tracer->refused = dropped(config->metrics, "refused");

@@ -102,7 +102,7 @@ def test_each_model_does_its_own(fleet, tmp_path, tiny_model):
         fleet.client().chat.completions.create(model="tiny", messages=[{"role": "user", "content": "Hi"}])
     chat = Fleet(tmp_path, tiny_model, engines=1)
     try:
-        with pytest.raises(openai.BadRequestError, match="makes no embeddings. No model here does."):
+        with pytest.raises(openai.BadRequestError, match="does not produce embeddings. No embedding model is served."):
             embed(chat, "x")
     finally:
         chat.stop()

@@ -55,5 +55,5 @@ def test_a_text_longer_than_the_context_is_refused(fleet):
 
 
 def test_it_writes_no_text(fleet):
-    with pytest.raises(openai.BadRequestError, match="makes embeddings, and no text: it is asked at /v1/embeddings"):
+    with pytest.raises(openai.BadRequestError, match="is an embedding model and does not generate text: use /v1/embeddings"):
         fleet.client().chat.completions.create(model="tiny", messages=[{"role": "user", "content": "Hi"}])

@@ -27,7 +27,7 @@ def test_each_program_says_when_it_is_ready(host):
     router, worker, coordinator = host.router, host.worker, host.coordinators[0]
     router.start()
     worker.start()
-    assert "READY=1" not in router.hear("STATUS=waits for the coordinators' view")
+    assert "READY=1" not in router.hear("STATUS=waiting for the coordinators' view")
     assert "READY=1" not in worker.hear("STATUS=waiting for the leader")
     coordinator.start().hear("READY=1")
     router.hear("READY=1")

@@ -157,7 +157,7 @@ def test_shoal_chat_trusts_whom_it_is_told_to(served):
     refused = chat(f"https://127.0.0.1:{port}/v1", **strangers)
     assert refused.returncode == 1 and "self-signed certificate" in refused.stderr and "--ca" in refused.stderr
     refused = chat(f"http://127.0.0.1:{port}/v1")
-    assert refused.returncode == 1 and "write https://" in refused.stderr
+    assert refused.returncode == 1 and "use https://" in refused.stderr
 
 
 def test_a_router_refuses_to_start_without_its_files(served):
@@ -192,7 +192,7 @@ def test_shoal_up_speaks_it(tmp_path, tiny_model, monkeypatch):
         monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
         cluster.shoal("up")  # as before
         refused = cluster.shoal("up", "--tls-cert", "", check=False)
-        assert refused.returncode == 1 and "speaks HTTPS" in refused.stderr
+        assert refused.returncode == 1 and "serves HTTPS" in refused.stderr
         with socket.create_connection(("127.0.0.1", int(cluster.url.rsplit(":", 1)[1].removesuffix("/v1")))) as clear:
             clear.sendall(b"GET / HTTP/1.0\r\n\r\n")
             assert clear.recv(100).startswith(b"HTTP/1.1 400 ")

@@ -146,7 +146,7 @@ static void a_budget_that_is_used_up_is_named(void **state)
     pass(&leader, 200000);
     assert_over(lab, other, 429);
     assert_true(said(lab, other, "The daily budget of tenant `t1` is used up"));
-    assert_true(said(lab, other, "It begins again at 2023-11-15T00:00:00Z."));
+    assert_true(said(lab, other, "It resets at 2023-11-15T00:00:00Z."));
     assert_int_equal(lab_of(lab, other)->retry_after_s, 1700006400 - WALL_S);
     lab->is_anthropic = true;
     const uint64_t message =
@@ -172,7 +172,7 @@ static void what_others_hold_is_waited_for(void **state)
     assert_over(lab, request, 429);
     assert_over(lab, second, 429);
     assert_int_equal(lab_of(lab, request)->retry_after_s, 2);
-    assert_true(said(lab, request, "is reserved by requests under way"));
+    assert_true(said(lab, request, "is reserved by running requests"));
     const uint64_t later = lab_complete(lab, "abcd", "\"max_tokens\":9");
     pass(&leader, 1000000);
     leader.unspent = 0;

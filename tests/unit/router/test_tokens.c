@@ -142,11 +142,11 @@ static void a_successor_says_what_it_lacks(void **state)
 {
     (void)state;
     struct lab *lab = lab_new_stale(1, 1000000);
-    assert_non_null(strstr(router_lacks(lab->router), "no coordinator answers"));
+    assert_non_null(strstr(router_lacks(lab->router), "no coordinator in contact with"));
     lab_contact(lab, 0);
     assert_null(router_lacks(lab->router));
     lab_down(lab, 0);
-    assert_non_null(strstr(router_lacks(lab->router), "replicas don't answer"));
+    assert_non_null(strstr(router_lacks(lab->router), "replicas don't respond"));
     lab_up(lab, 0);
     assert_null(router_lacks(lab->router));
     struct router_event succeeded = {.kind = ROUTER_SUCCEEDED};

@@ -359,7 +359,7 @@ static void models_are_told_in_pages(void **state)
         {"?limit=1&after_id=m", "\"first_id\":\"o\",\"last_id\":\"o\",\"has_more\":false}"},
         {"?limit=1&before_id=o", "\"first_id\":\"m\",\"last_id\":\"m\",\"has_more\":false}"},
         {"?after_id=o", "{\"data\":[],\"first_id\":null,\"last_id\":null,\"has_more\":false}"},
-        {"?limit=0", "'limit' is 1 to 1000"},
+        {"?limit=0", "'limit' must be 1 to 1000"},
         {"?after_id=x", "there is no model 'x'"},
     };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
