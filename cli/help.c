@@ -21,8 +21,12 @@ static void list_commands(const struct command *list, struct buf *out)
 {
     for (const struct command *command = list; command->name != NULL; command++) {
         const char *other = command_other_name(command);
+        const char *heading = command_heading(command);
+        if (heading != NULL) {
+            buf_printf(out, "%s%s:\n", command != list ? "\n" : "", heading);
+        }
         if (command->summary != NULL) {
-            buf_printf(out, "  %-10s  %s%s%s%s\n", command->name, command->summary, other != NULL ? " (also: " : "",
+            buf_printf(out, "  %-11s  %s%s%s%s\n", command->name, command->summary, other != NULL ? " (also: " : "",
                        other != NULL ? other : "", other != NULL ? ")" : "");
         }
     }
@@ -77,7 +81,6 @@ static void write_own_page(FILE *to)
 {
     struct buf text;
     buf_init(&text, OVERVIEW_MAX);
-    buf_append_text(&text, "Commands:\n");
     list_commands(command_all(), &text);
     buf_append_text(
         &text,
@@ -94,6 +97,7 @@ static void write_own_page(FILE *to)
     const struct opts opts = {.usage = "shoal COMMAND [options]",
                               .summary = "Runs and manages clusters that serve large language models.",
                               .details = buf_text(&text),
+                              .examples = "  shoal up\n  shoal chat \"Hello\"",
                               .entries = entries,
                               .entries_count = COUNT_OF(entries)};
     opts_manual(&opts, "shoal", to);

@@ -10,49 +10,58 @@
 #include "cli/help.h"
 
 static const struct command commands[] = {
-    {"up", "start a whole cluster on this machine and wait until it serves", command_up},
-    {"down", "stop it; its state stays", command_down},
-    {"status", "what is served and where, and how busy it is", command_status},
-    {"logs", "what its programs and engines have logged", command_logs},
-    {"env", "its URL and API key, as variables for OpenAI's clients", command_env},
-    {"models", "the models that the cluster serves", command_models},
-    {"model", "add, change and remove the models of a running cluster", NULL},
-    {"tenant", "add and remove tenants: teams with keys of their own", NULL},
-    {"key", "create, rotate and revoke API keys", NULL},
-    {"price", "what the tokens of each model cost", NULL},
-    {"budget", "what a tenant or a key may use in a day, in a month or altogether", NULL},
-    {"limit", "what a tenant or a key may use in a minute, and at once", NULL},
-    {"node", "the machines that serve, and what they cost", NULL},
-    {"coordinator", "who agrees on what the cluster is: add, remove and replace them, let another one lead", NULL},
-    {"member", "who belongs to the cluster: routers, nodes and operators, by their keys", NULL},
-    {"token", "let new hosts join by a token", NULL},
-    {"join", "make this host a member of a cluster", command_join},
-    {"identity", "make a program's key pair on its own host, and print the public half", command_identity},
-    {"cost", "what was used, by whom, and what it costs", command_cost},
-    {"backup", "all that the coordinators know, in a file", command_backup},
-    {"restore", "a stopped cluster gets it back", command_restore},
-    {"export", "models, tenants, keys and prices as a file", command_export},
-    {"plan", "what such a file would change, and which replicas start or move", command_plan},
-    {"apply", "make the cluster as the file says", command_apply},
-    {"history", "who changed what of all this", command_history},
-    {"revert", "make it as it was after one of these changes", command_revert},
-    {"chat", "chat with the cluster's model", command_chat},
-    {"run", "run a model right here, without a cluster", command_run},
-    {"pull", "fetch a model by its name", command_pull},
-    {"rm", "remove a model that was fetched", command_rm},
-    {"show", "what a model is, and what it needs of this machine", command_show},
-    {"tokenize", "a text's token ids", command_tokenize},
-    {"detokenize", "the text of token ids", command_detokenize},
-    {"render", "render a chat template", command_render},
-    {"preflight", "is this machine fit to be a node", command_preflight},
-    {"doctor", "what the preflights of the cluster's nodes found", command_doctor},
-    {"trace", "what a replica's engine does from moment to moment, as a file for Perfetto", command_trace},
-    {"simulate", "how long recorded requests would wait in a fleet of any size", command_simulate},
-    {"completion", "a script for bash, zsh or fish to complete all this", command_completion},
-    {"help", "what a command does, and its options", command_help},
-    {"version", "print the version", command_version},
+    {"up", "Start a cluster on this machine", command_up},
+    {"down", "Stop that cluster, keeping its state", command_down},
+    {"status", "Show models, replicas and their load", command_status},
+    {"chat", "Chat with the cluster's model", command_chat},
+    {"env", "Print the API URL and key as environment variables", command_env},
+    {"run", "Run a model locally, without a cluster", command_run},
+    {"pull", "Download a model", command_pull},
+    {"rm", "Delete a downloaded model", command_rm},
+    {"show", "Show a model's details and memory needs", command_show},
+    {"tokenize", "Convert text to token ids", command_tokenize},
+    {"detokenize", "Convert token ids to text", command_detokenize},
+    {"render", "Render a chat template", command_render},
+    {"models", "List the models being served", command_models},
+    {"model", "Manage the cluster's models", NULL},
+    {"export", "Print the desired state as a fleet file", command_export},
+    {"plan", "Preview the changes in a fleet file", command_plan},
+    {"apply", "Apply a fleet file", command_apply},
+    {"history", "List revisions of the desired state", command_history},
+    {"revert", "Roll back to an earlier revision", command_revert},
+    {"tenant", "Manage tenants", NULL},
+    {"key", "Manage API keys", NULL},
+    {"limit", "Manage rate and concurrency limits", NULL},
+    {"budget", "Manage spending and token budgets", NULL},
+    {"price", "Manage token prices", NULL},
+    {"cost", "Report usage and cost", command_cost},
+    {"node", "Manage worker nodes", NULL},
+    {"coordinator", "Manage Raft voters", NULL},
+    {"member", "Manage cluster members and their keys", NULL},
+    {"token", "Manage join tokens", NULL},
+    {"join", "Join this host to a cluster", command_join},
+    {"identity", "Generate a key pair and print its public key", command_identity},
+    {"backup", "Save the cluster's state to an encrypted backup", command_backup},
+    {"restore", "Restore from a backup", command_restore},
+    {"logs", "Print the logs of programs and engines", command_logs},
+    {"doctor", "Show the nodes' preflight results", command_doctor},
+    {"preflight", "Check whether this machine is suitable as a node", command_preflight},
+    {"trace", "Record an engine timeline for Perfetto", command_trace},
+    {"simulate", "Replay a request trace on a simulated fleet", command_simulate},
+    {"completion", "Print a completion script for bash, zsh or fish", command_completion},
+    {"help", "Show help for a command", command_help},
+    {"version", "Print the version", command_version},
     {"supervise", NULL, command_supervise},
     {NULL, NULL, NULL},
+};
+
+/* In --help, each heading covers the commands from `first` to the next heading. */
+static const struct {
+    const char *first, *heading;
+} headings[] = {
+    {"up", "Get started"},           {"run", "Work with local models"},
+    {"models", "Deploy models"},     {"tenant", "Manage tenants and costs"},
+    {"node", "Operate the cluster"}, {"logs", "Troubleshoot and get help"},
 };
 
 static const struct {
@@ -78,6 +87,16 @@ const struct command *command_group(const struct command *command)
     for (size_t i = 0; i < COUNT_OF(groups); i++) {
         if (command->run == NULL && strcmp(groups[i].name, command->name) == 0) {
             return groups[i].commands;
+        }
+    }
+    return NULL;
+}
+
+const char *command_heading(const struct command *command)
+{
+    for (size_t i = 0; i < COUNT_OF(headings); i++) {
+        if (command == command_find(commands, headings[i].first)) {
+            return headings[i].heading;
         }
     }
     return NULL;
@@ -142,8 +161,8 @@ int command_unknown(const struct command *group, const char *name)
     }
     nearest.word = ours != NULL ? ours : nearest.word;
     if (name[0] == '-') {
-        fprintf(stderr, "%s: the command comes before its options: %s COMMAND %s; `%s` lists them\n", within, within,
-                shown, help);
+        fprintf(stderr, "%s: the command must come before its options: %s COMMAND %s; `%s` lists them\n", within,
+                within, shown, help);
     } else if (nearest.word != NULL) {
         fprintf(stderr, "%s: there is no command %s; did you mean %s?\n", within, shown, nearest.word);
     } else {

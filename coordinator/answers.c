@@ -215,7 +215,7 @@ static struct bytes why_unfit(const struct control_node *heard, struct arena *ar
             return bytes_of_text(text);
         }
     }
-    return bytes_of_text("failed its preflight: shoal doctor says more");
+    return bytes_of_text("failed its preflight: see shoal doctor");
 }
 
 static struct bytes why_twice(const char *host, struct arena *arena)
@@ -223,7 +223,7 @@ static struct bytes why_twice(const char *host, struct arena *arena)
     char *text = room_for(arena, 1, TWIN_TEXT_BYTES);
     if (text != NULL) {
         snprintf(text, TWIN_TEXT_BYTES,
-                 "a machine at %s reports with the same key: a copy? Remove its key file there, and join it anew",
+                 "a machine at %s reports with the same key: a clone? Remove its key file there, and join it again",
                  host);
     }
     return bytes_of_text(text != NULL ? text : "");
@@ -233,7 +233,7 @@ static struct bytes why_held(const struct control_node *heard, uint64_t held_us,
 {
     char *text = room_for(arena, 1, WHY_BYTES);
     if (text != NULL) {
-        snprintf(text, WHY_BYTES, "was down %u times lately: held out of new placements for another %llu s",
+        snprintf(text, WHY_BYTES, "flapping, down %u times recently: held out of new placements for another %llu s",
                  heard->flaps.returns, (unsigned long long)((held_us + 999999) / 1000000));
     }
     return bytes_of_text(text != NULL ? text : "");
@@ -340,7 +340,7 @@ static struct bytes reason_of(const struct control *control, const struct fsm_re
     char *text = replica->state == PROTO_REPLICA_LOST && wait != PLACE_WAITS_NOT ? room_for(arena, 1, WHY_BYTES) : NULL;
     if (text != NULL) {
         snprintf(text, WHY_BYTES, "%.200s; %s", replica->reason,
-                 wait == PLACE_WAITS_FOR_TURN ? "waits for its turn: other lost replicas are loading"
+                 wait == PLACE_WAITS_FOR_TURN ? "queued: other lost replicas are loading"
                                               : "waits for a node that keeps going down and is held out");
     }
     return bytes_of_text(text != NULL ? text : replica->reason);

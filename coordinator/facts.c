@@ -22,7 +22,7 @@ static void count_nodes(const struct fsm *fsm, struct metrics *out)
 {
     static const char *const states[] = {"up", "down", "draining", "cordoned", "resting"};
     for (size_t i = 0; i < COUNT_OF(states); i++) {
-        struct metric *count = metrics_gauge(out, "shoal_nodes", "nodes that the cluster knows", "state", states[i]);
+        struct metric *count = metrics_gauge(out, "shoal_nodes", "nodes known to the cluster", "state", states[i]);
         for (size_t j = 0; j < fsm->nodes.count; j++) {
             metric_add(count, strcmp(state_of(FSM_AT(fsm->nodes, fsm_node, j)), states[i]) == 0);
         }
@@ -36,8 +36,7 @@ static void tell_prices(const struct fsm *fsm, struct metrics *out)
         const struct fsm_node *node = FSM_AT(fsm->nodes, fsm_node, i);
         if (node->price_hour != 0) {
             metric_set(metrics_gauge(out, "shoal_node_hour_price",
-                                     "what an hour of the node costs, in the currency of the prices", "node",
-                                     node->name),
+                                     "hourly price of the node, in the currency of the prices", "node", node->name),
                        (double)node->price_hour / AMOUNTS_PER_UNIT);
         }
     }
@@ -48,7 +47,8 @@ static struct metric *replicas(struct metrics *out, const char *model, enum prot
     static const char *const names[] = {"pending", "starting", "ready", "draining", "failed", "lost"};
     const struct metrics_label labels[] = {{"model", model}, {"state", names[state]}};
     return metrics_series(out, METRIC_GAUGE, "shoal_replicas",
-                          "replicas of each model; pending: no node fits, failed: the engine can't start", labels, 2);
+                          "replicas per model, by state; pending: no node fits, failed: the engine can't start", labels,
+                          2);
 }
 
 /* Budgets that have reached a mark in their present window: few, or many tenants would be many series. */
@@ -66,10 +66,12 @@ static void tell_budgets(const struct fsm *fsm, struct metrics *out)
         while ((window->marks >> mark & 1) == 0) {
             mark--;
         }
-        metric_set(metrics_series(out, METRIC_GAUGE, "shoal_budget_percent",
-                                  "of a budget that are used up in its day or month, once that is 50, 80 or 100",
-                                  labels, 2),
-                   purse_mark_percent(mark));
+        metric_set(
+            metrics_series(
+                out, METRIC_GAUGE, "shoal_budget_percent",
+                "highest alert threshold (50, 80 or 100 percent) that the budget has reached in its current window",
+                labels, 2),
+            purse_mark_percent(mark));
         told++;
     }
 }
@@ -79,9 +81,8 @@ void facts_of_cluster(const struct fsm *fsm, struct metrics *out)
     count_nodes(fsm, out);
     for (size_t i = 0; i < fsm->models.count; i++) {
         const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
-        metric_set(
-            metrics_gauge(out, "shoal_replicas_wanted", "replicas that operators asked for", "model", model->name),
-            (double)model->spec->replicas);
+        metric_set(metrics_gauge(out, "shoal_replicas_wanted", "desired number of replicas", "model", model->name),
+                   (double)model->spec->replicas);
         (void)replicas(out, model->name, PROTO_REPLICA_READY); /* 0 is what one wants to know of */
     }
     for (size_t i = 0; i < fsm->replicas.count; i++) {

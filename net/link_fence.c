@@ -21,7 +21,7 @@ static enum status make_filter(const char *const *admit, size_t count, struct so
     for (size_t i = 0; i < count; i++) {
         struct in_addr address;
         if (inet_pton(AF_INET, admit[i], &address) != 1)
-            return error_set(error, STATUS_INVALID, "'%.60s' is no numeric IPv4 address that could be admitted",
+            return error_set(error, STATUS_INVALID, "'%.60s' is not a numeric IPv4 address, so it can't be admitted",
                              admit[i]);
         out[at++] = (struct sock_filter)BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, ntohl(address.s_addr),
                                                  (unsigned char)(count - i), 0);

@@ -123,9 +123,9 @@ enum status backup_open(const char *path, const uint8_t public_key[CURVE_KEY_BYT
         status = failed(file, "read", error);
     } else if (fread(found, 1, sizeof(found), file->file) != sizeof(found) ||
                memcmp(found, magic, sizeof(found)) != 0 || fread(head, 1, sizeof(head), file->file) != sizeof(head)) {
-        status = error_set(error, STATUS_CORRUPT, "%s is no backup of shoal's", path);
+        status = error_set(error, STATUS_CORRUPT, "%s is not a shoal backup", path);
     } else if (crypto_unseal_begin(&file->seal, public_key, secret_key, head) != STATUS_OK) {
-        status = error_set(error, STATUS_DENIED, "%s was made for another key", path);
+        status = error_set(error, STATUS_DENIED, "%s was encrypted for another key", path);
     }
     if (status != STATUS_OK) {
         backup_close(file);

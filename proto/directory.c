@@ -96,7 +96,7 @@ enum status directory_read(struct directory *directory, const char *path, const 
     enum status status = file_read(path, FILE_BYTES_MAX, &frame, error);
     if (status == STATUS_OK && (proto_decode(buf_bytes(&frame), &arena, &message, error) != STATUS_OK ||
                                 message.opcode != PROTO_KEPT_DIRECTORY)) {
-        status = error_set(error, STATUS_CORRUPT, "%s does not say who the coordinators are", path);
+        status = error_set(error, STATUS_CORRUPT, "%s does not list the coordinators", path);
     }
     if (status == STATUS_OK &&
         bytes_equal(message.any.kept_directory.cluster_id, bytes_of(cluster_id, CLUSTER_ID_BYTES))) {

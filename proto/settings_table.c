@@ -28,7 +28,7 @@ const struct setting settings[] = {
 
     {ROW("pool_tokens", pool_tokens, NUMBER, RESTART), .most = 1000000000,
      .flag = "pool-tokens", .value = "N", .is_in_up = true, .flag_refuses_0 = true,
-     .label = "KV pool", .unit = "tokens", .unset = "the engine's choice",
+     .label = "KV pool", .unit = "tokens", .unset = "chosen by the engine",
      .help = "KV cache size per replica, in tokens"},
     {ROW("context", context_tokens, NUMBER, RESTART), .most = 1000000000,
      .flag = "context", .value = "N", .is_in_up = true, .flag_refuses_0 = true, .unit = "tokens", .unset = "the model's own",
@@ -65,7 +65,7 @@ const struct setting settings[] = {
     {ROW("spread", spread, TEXT, PLACEMENT), .most = 64, .syntax = SETTING_LABEL_KEY, .flag = "spread", .value = "KEY",
      .help = "Spread replicas across the values of this node label, such as rack"},
     {ROW("keep_room", keeps_room, SWITCH, PLACEMENT), .words = SETTING_OFF_ON,
-     .flag = "keep-room", .value = "HOW", .label = "keep room",
+     .flag = "keep-room", .value = "HOW", .label = "N+1 capacity",
      .help = "Reserve N+1 capacity; if any one node fails, its replicas of the model fit on the others"},
 
     {ROW("input", price_input, PRICE, ROUTING), .group = "price",

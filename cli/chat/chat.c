@@ -151,7 +151,7 @@ static const struct opts_entry entries[] = {
     {"ca", 0, OPTS_TEXT, offsetof(struct chat_options, ca), NULL, 0, 0, NULL, "FILE",
      "Also trust these CA certificates (PEM), like $SSL_CERT_FILE"},
     {"model", 'm', OPTS_TEXT, offsetof(struct chat_options, model), NULL, 0, 0, NULL, "NAME",
-     "model to use (default: the cluster's own)"},
+     "Model to use (default: the cluster's own)"},
     {"system", 's', OPTS_TEXT, offsetof(struct chat_options, system), NULL, 0, 0, NULL, "TEXT", "System message"},
     {"temperature", 't', OPTS_REAL, offsetof(struct chat_options, temperature), "0", 0, 2, NULL, "T",
      "Sampling temperature; 0 is greedy"},
@@ -161,7 +161,7 @@ static const struct opts_entry entries[] = {
     {"max-tokens", 'n', OPTS_INT, offsetof(struct chat_options, max_tokens), NULL, 1, 1e6, NULL, "N",
      "Maximum response length (default: what the context allows)"},
     {"seed", 0, OPTS_INT, offsetof(struct chat_options, seed), NULL, 0, 9e15, NULL, "N",
-     "sampling seed, for repeatable responses (default: random)"},
+     "Sampling seed, for repeatable responses (default: random)"},
 };
 
 int command_chat(int argc, char **argv)

@@ -17,7 +17,7 @@
 #include "base/status.h"
 
 /* What every command's --help says of --dir. */
-#define HOME_DIR_HELP "the cluster's state folder (default: $SHOAL_DIR, else ~/.local/state/shoal)"
+#define HOME_DIR_HELP "The cluster's state folder (default: $SHOAL_DIR, else ~/.local/state/shoal)"
 
 enum { HOME_COORDINATORS_MAX = 5, HOME_NODES_MAX = 16, HOME_ROUTERS_MAX = 4 };
 

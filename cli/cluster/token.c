@@ -151,7 +151,7 @@ static int token_create(int argc, char **argv)
          "How long the token is valid: 30m, 1h, 7d"},
         MANAGE_DIR,
         {"output", 'o', OPTS_CHOICE, offsetof(struct manage_options, output), "table", 0, 0, "table|json", "FORMAT",
-         "output format: the token alone, or an object with id and token"},
+         "Output format: the token alone, or an object with id and token"},
         MANAGE_DO_TIMEOUT,
     };
     static const struct opts opts = {

@@ -23,8 +23,8 @@ enum {
 };
 /* What --help says of them, for commands that change something while the cluster runs. */
 #define COMMAND_EXIT_CODES                                                                                             \
-    "Exit codes: 0 done, 1 failed or refused, 2 usage, 4 no coordinator answered, 5 others changed it meanwhile, "     \
-    "6 done, but not confirmed everywhere or not before the deadline."
+    "Exit codes: 0 done, 1 failed or refused, 2 usage, 4 no coordinator responded, 5 conflict with a concurrent "      \
+    "change, 6 done, but not confirmed everywhere or not before the deadline."
 
 struct command {
     const char *name;                  /* NULL: behind the last of a table */
@@ -38,6 +38,8 @@ const struct command *command_group(const struct command *command);
 /* By its name, or the other one that it has; NULL: there is none. */
 const struct command *command_find(const struct command *list, const char *name);
 const char *command_other_name(const struct command *command); /* NULL: it has none */
+/* The heading that stands above it in --help; NULL: none does. */
+const char *command_heading(const struct command *command);
 const struct opts *command_opts(const struct command *command);
 /* Says that there is no such command in the group (NULL: in `shoal`), and which may have been meant; the exit code. */
 int command_unknown(const struct command *group, const char *name);

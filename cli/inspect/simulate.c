@@ -26,7 +26,7 @@ struct simulate_options {
 
 static const struct opts_entry entries[] = {
     {"trace", 0, OPTS_TEXT, offsetof(struct simulate_options, trace), NULL, 0, 0, NULL, "FILE",
-     "request trace: JSON lines or CSV, see below; - is standard input"},
+     "Request trace: JSON lines or CSV, see below; - is standard input"},
     {"speed", 0, OPTS_REAL, offsetof(struct simulate_options, speed), "1", 0.001, 100000, NULL, NULL,
      "Speed-up factor for the trace"},
     {"replicas", 0, OPTS_INT, offsetof(struct simulate_options, replicas), "16", 1, SIM_REPLICAS_MAX, NULL, NULL,
@@ -36,9 +36,9 @@ static const struct opts_entry entries[] = {
     {"policy", 0, OPTS_LIST, offsetof(struct simulate_options, policies), NULL, 0, 0, NULL, "NAME",
      "Routing policy: round-robin, fewest-streams, sglang, dynamo, soonest or shoal (default: all)"},
     {"step-ms", 0, OPTS_REAL, offsetof(struct simulate_options, step_ms), "10", 0, 100000, NULL, NULL,
-     "fixed time per engine step"},
+     "Fixed time per engine step"},
     {"token-us", 0, OPTS_REAL, offsetof(struct simulate_options, token_us), "60", 0.001, 10000000, NULL, NULL,
-     "time per token computed"},
+     "Time per token computed"},
     {"kv-token-ns", 0, OPTS_REAL, offsetof(struct simulate_options, kv_token_ns), "4", 0, 1000000, NULL, NULL,
      "Time per KV token read"},
     {"step-tokens", 0, OPTS_INT, offsetof(struct simulate_options, step_tokens), "2048", 16, 65536, NULL, NULL,
@@ -54,13 +54,13 @@ static const struct opts_entry entries[] = {
     {"hide-prices", 0, OPTS_FLAG, offsetof(struct simulate_options, hides_prices), NULL, 0, 0, NULL, NULL,
      "Hide those costs from the routers, to see what cost-aware routing saves"},
     {"pausing", 0, OPTS_INT, offsetof(struct simulate_options, pausing), "0", 0, SIM_REPLICAS_MAX, NULL, NULL,
-     "number of replicas that stall for 2 s every minute, in turn"},
+     "Number of replicas that stall for 2 s every minute, in turn"},
     {"hedge", 0, OPTS_FLAG, offsetof(struct simulate_options, hedges), NULL, 0, 0, NULL, NULL,
-     "with policy shoal, hedge on a second replica when TTFT is three times the prediction"},
+     "With policy shoal, hedge on a second replica when TTFT is three times the prediction"},
     {"report-ms", 0, OPTS_REAL, offsetof(struct simulate_options, report_ms), "100", 1, 60000, NULL, NULL,
-     "interval between a replica's load reports"},
+     "Interval between a replica's load reports"},
     {"output", 'o', OPTS_CHOICE, offsetof(struct simulate_options, output), "table", 0, 0, "table|json", "FORMAT",
-     "output format; json prints one line per policy"},
+     "Output format; json prints one line per policy"},
 };
 
 static const struct opts opts = {

@@ -57,7 +57,7 @@ static enum status fetch(const char *command, bool quiet, const struct hub_setti
     const enum status status = hub_pull(settings, name, &watch, path, error);
     pull_watch_close();
     if (status == STATUS_CANCELLED)
-        error_set(error, status, "interrupted; the partial download is kept, and the next pull resumes it");
+        error_set(error, status, "interrupted; the next pull resumes the partial download");
     return status;
 }
 

@@ -56,14 +56,15 @@ int command_export(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"schema", 0, OPTS_FLAG, offsetof(struct apply_options, schema), NULL, 0, 0, NULL, NULL,
-         "print the JSON schema of such files instead, for editors"},
+         "Print the JSON schema of fleet files instead, for editors"},
         MANAGE_DIR,
         MANAGE_ASK_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal export [options] > fleet.yaml",
-        .summary = "Prints what the cluster shall serve, to whom and at what price, as a YAML file.",
-        .details = "`shoal apply` takes the file back. Keys are in it by their hashes: it holds no secret.",
+        .summary = "Prints the cluster's desired state as a YAML fleet file: models, tenants, keys and prices.",
+        .details = "`shoal apply` accepts the file. Keys are stored as hashes, so it contains no secrets.",
+        .examples = "  shoal export > fleet.yaml",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     struct apply_options options = {0};
@@ -151,7 +152,7 @@ static enum status list_files(struct manage *manage, struct difference *differen
         status =
             model_files_complete(manage->command, manage->dir, &change->record.model, &difference->files[i], error);
         if (status == STATUS_OK && said.length > 0 && !bytes_equal(said, change->record.model.source)) {
-            status = error_set(error, STATUS_INVALID, "its files are in %s: let `from` say that",
+            status = error_set(error, STATUS_INVALID, "its files are in %s: set `from` to that",
                                difference->files[i].source); /* or the next plan would find a difference */
         }
         if (status != STATUS_OK) {
@@ -239,20 +240,21 @@ static enum status plan(struct manage *manage, struct error *error)
 int command_plan(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
-        PRUNE("as `shoal apply --prune` would do it"),
+        PRUNE("Show what `shoal apply --prune` would do"),
         MANAGE_DIR,
         MANAGE_OUTPUT,
         MANAGE_ASK_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal plan [options] FILE",
-        .summary = "Shows what a file would change: models, tenants, keys, prices; which replicas would start, move or "
-                   "wait, and each node's memory.",
-        .details = "FILE is as `shoal export` prints it; - is standard input. The last line has the index for `shoal "
-                   "apply --check-index`.\n"
+        .summary = "Shows what a fleet file would change: models, tenants, keys and prices, which replicas would "
+                   "start, move or wait, and each node's memory.",
+        .details = "FILE is in the format of `shoal export`; - is standard input. The last line shows the index for "
+                   "`shoal apply --check-index`.\n"
                    "\n"
                    "Exit codes: 0 nothing to change, 3 there are changes, 1 the file can't be applied, 2 usage,\n"
-                   "4 no coordinator answered.",
+                   "4 no coordinator responded.",
+        .examples = "  shoal plan fleet.yaml",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
@@ -297,8 +299,8 @@ static enum status apply_once(struct manage *manage, const struct manifest_guard
     const uint64_t index = status == STATUS_OK ? difference.state->wanted_index : 0;
     if (status == STATUS_OK && options->check_index != 0 && (uint64_t)options->check_index < index) {
         status = error_set(error, STATUS_CONFLICT,
-                           "what is wanted was changed at index %" PRIu64 ", after the %" PRId64
-                           " that you checked: nothing was done; look at `shoal plan` again",
+                           "the desired state changed at index %" PRIu64 ", after the %" PRId64
+                           " that you checked: nothing was done; run `shoal plan` again",
                            index, options->check_index);
     }
     *is_done = status == STATUS_OK && difference.changes.changing == 0;
@@ -329,10 +331,10 @@ static enum status apply(struct manage *manage, struct error *error)
     }
     manifest_guard_free(&guard);
     if (status == STATUS_OK && is_done) {
-        fprintf(stderr, "The cluster is as the file says\n");
+        fprintf(stderr, "The cluster already matches the file\n");
     } else if (status == STATUS_OK && (status = manage_tell_routers(manage, error)) == STATUS_OK &&
                (status = giving_hand_over(manage, giving, error)) == STATUS_OK) {
-        fprintf(stderr, "Done; `shoal status` shows how far the replicas are\n");
+        fprintf(stderr, "Done; `shoal status` shows the replicas' progress\n");
     }
     giving_close(giving);
     return status;
@@ -342,19 +344,21 @@ int command_apply(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"check-index", 0, OPTS_INT, offsetof(struct apply_options, check_index), NULL, 1, 1e15, NULL, "N",
-         "only if nobody has changed anything since `shoal plan` said this index"},
-        PRUNE("also remove what the file does not name; what it does not say of the rest gets its default"),
+         "Only apply if nothing has changed since `shoal plan` printed this index"},
+        PRUNE("Also remove what the file does not list, and reset omitted settings to their defaults"),
         MANAGE_DIR,
         MANAGE_YES,
         MANAGE_TOLD_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal apply [options] FILE",
-        .summary = "Makes the cluster as the file says: all of it, or nothing.",
+        .summary = "Applies a fleet file to the cluster, atomically.",
         .details =
-            "FILE is as `shoal export` prints it, or - for standard input; `shoal plan` shows what would happen.\n"
-            "What it does not name stays as it is. Nothing is done where nothing differs.\n"
+            "FILE is in the format of `shoal export`, or - for standard input; `shoal plan` previews the changes.\n"
+            "Anything that the file omits is unchanged. If nothing differs, nothing is done.\n"
             "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal apply fleet.yaml\n"
+                    "  shoal apply --prune --yes fleet.yaml",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,

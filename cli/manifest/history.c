@@ -34,7 +34,7 @@ static void show_event(const struct manifest_event *event)
            kept->who.length > 0 ? (const char *)kept->who.data : "the cluster");
     manifest_view_changes(&event->changes, stdout);
     if (kept->past.length == 0) {
-        puts("  too much to be remembered");
+        puts("  too large to be recorded");
     } else if (event->changes.changing == 0) { /* a key's hash, of which the history has nothing */
         printf("  %.*s\n", (int)kept->command.length, (const char *)kept->command.data);
     }
@@ -85,16 +85,19 @@ static enum status show(struct manage *manage, struct error *error)
 int command_history(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
-        {"last", 'n', OPTS_INT, offsetof(struct history_options, last), "20", 1, 1000, NULL, "N", "how many"},
+        {"last", 'n', OPTS_INT, offsetof(struct history_options, last), "20", 1, 1000, NULL, "N",
+         "Number of changes to show"},
         MANAGE_DIR,
         MANAGE_OUTPUT,
         MANAGE_ASK_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal history [options]",
-        .summary = "Lists who changed what: models, tenants, keys, budgets, limits and prices, the newest first.",
-        .details = "Each begins with its index: `shoal revert INDEX` makes all as it was after that change.\n"
-                   "The cluster remembers the last 256 changes, or fewer large ones.",
+        .summary = "Lists who changed models, tenants, keys, budgets, limits and prices, newest first.",
+        .details =
+            "Each change begins with its index: `shoal revert INDEX` rolls back to the state after that change.\n"
+            "The cluster keeps the last 256 changes, or fewer if they are large.",
+        .examples = "  shoal history",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     struct history_options options = {0};
@@ -119,7 +122,7 @@ static enum status revert_once(struct manage *manage, const struct manifest_guar
         status = manifest_history_revert(&history, state, options->index, &revert, error);
     }
     if (revert.lost > 0) {
-        fprintf(stderr, "%zu key%s revoked since: nothing brings a key back\n", revert.lost,
+        fprintf(stderr, "%zu key%s revoked since then: revoked keys can't be restored\n", revert.lost,
                 revert.lost == 1 ? " was" : "s were");
     }
     *is_done = status == STATUS_OK && revert.changes.changing == 0;
@@ -144,7 +147,7 @@ static enum status revert_to(struct manage *manage, struct error *error)
     }
     manifest_guard_free(&guard);
     if (status == STATUS_OK && is_done) {
-        fprintf(stderr, "It is as it was then\n");
+        fprintf(stderr, "The cluster already matches that revision\n");
         return STATUS_OK;
     }
     return status == STATUS_OK ? manage_tell_routers(manage, error) : status;
@@ -165,9 +168,10 @@ int command_revert(int argc, char **argv)
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_YES, MANAGE_TOLD_TIMEOUT};
     static const struct opts opts = {
         .usage = "shoal revert [options] INDEX",
-        .summary = "Makes what was changed since as it was after the change at INDEX, by one more change.",
-        .details = "INDEX is as `shoal history` shows it. Keys that were revoked or replaced since stay so.\n"
+        .summary = "Rolls back to revision INDEX. The rollback is recorded as a new change.",
+        .details = "INDEX is shown by `shoal history`. Keys revoked or rotated since then are not restored.\n"
                    "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal revert 42",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
@@ -179,7 +183,7 @@ int command_revert(int argc, char **argv)
         return exit_code;
     }
     if (!read_index(manage.words[0], &options.index)) {
-        fprintf(stderr, "shoal revert: INDEX is a number, as `shoal history` shows it, not %s\n", manage.words[0]);
+        fprintf(stderr, "shoal revert: INDEX must be a number from `shoal history`, not %s\n", manage.words[0]);
         return EXIT_USAGE;
     }
     return manage_perform(&manage, revert_to);

@@ -218,7 +218,7 @@ static enum status read_field(struct manifest *manifest, struct manifest_item *i
         return unknown_field(value->key, item->kind, group, error);
     }
     if (value->kind != YAML_MAP && value->kind != YAML_NULL) {
-        return yaml_fault(value, error, "%s is a map, such as {%s: …}", opens->group, opens->name);
+        return yaml_fault(value, error, "%s must be a map, such as {%s: …}", opens->group, opens->name);
     }
     enum status status = STATUS_OK;
     for (const struct yaml *member = value->children; member != NULL && status == STATUS_OK; member = member->next) {
@@ -242,8 +242,8 @@ static enum status read_item(struct manifest *manifest, size_t position, const s
     const enum manifest_kind kind = manifest->items[position].kind;
     if (map->kind != YAML_MAP && map->kind != YAML_NULL) {
         return kind == MANIFEST_DEFAULTS
-                   ? yaml_fault(map, error, "defaults is a map, such as {budget: …}")
-                   : yaml_fault(map, error, "a %s is a map of what is said of it", manifest_fields(kind)->name);
+                   ? yaml_fault(map, error, "defaults must be a map, such as {budget: …}")
+                   : yaml_fault(map, error, "a %s must be a map of its settings", manifest_fields(kind)->name);
     }
     for (const struct yaml *value = map->children; value != NULL && status == STATUS_OK; value = value->next) {
         if (!is_called(value->key, extra[kind])) {
@@ -251,7 +251,8 @@ static enum status read_item(struct manifest *manifest, size_t position, const s
         } else if (kind == MANIFEST_TENANT) {
             status = read_keys(manifest, manifest->items[position].name, value, error);
         } else if (value->kind != YAML_TEXT || !is_id(value->text)) {
-            status = yaml_fault(value, error, "an id has %d digits, as `shoal key ls` shows it", KEY_ID_BYTES - 1);
+            status =
+                yaml_fault(value, error, "an id must have %d digits, as shown by `shoal key ls`", KEY_ID_BYTES - 1);
         } else {
             manifest->items[position].name = value->text;
         }
@@ -263,7 +264,7 @@ static enum status read_keys(struct manifest *manifest, struct bytes tenant, con
                              struct error *error)
 {
     if (list->kind != YAML_LIST && list->kind != YAML_NULL) {
-        return yaml_fault(list, error, "keys is a list, each with a - before it");
+        return yaml_fault(list, error, "keys must be a list, with a - before each item");
     }
     for (const struct yaml *key = list->children; key != NULL; key = key->next) {
         const size_t position = manifest->count;
@@ -277,7 +278,7 @@ static enum status read_keys(struct manifest *manifest, struct bytes tenant, con
         item = &manifest->items[position];
         const struct bytes hash = item->record.key.hash;
         if (hash.length == 0) {
-            return yaml_fault(key, error, "a key needs its hash: `shoal key hash` makes it of a key");
+            return yaml_fault(key, error, "a key needs its hash: `shoal key hash` computes it");
         }
         if (item->name.length == 0) {
             char id[KEY_ID_BYTES];
@@ -310,12 +311,12 @@ static enum status read_section(struct manifest *manifest, const struct yaml *se
         return read_item(manifest, position, section, error);
     }
     if (section->kind != YAML_MAP && section->kind != YAML_NULL) {
-        return yaml_fault(section, error, "%s is a map of names", manifest_fields(kind)->plural);
+        return yaml_fault(section, error, "%s must be a map of names", manifest_fields(kind)->plural);
     }
     for (const struct yaml *value = section->children; value != NULL; value = value->next) {
         const size_t position = manifest->count, length_max = kind == MANIFEST_MODEL ? MODEL_NAME_MAX : OTHER_NAME_MAX;
         if (value->key->text.length > length_max) {
-            return yaml_fault(value->key, error, "the name of a %s has at most %zu bytes", manifest_fields(kind)->name,
+            return yaml_fault(value->key, error, "a %s name may have at most %zu bytes", manifest_fields(kind)->name,
                               length_max);
         }
         add(manifest, kind, value->key->text)->at = *value->key;
@@ -332,7 +333,7 @@ enum status manifest_read(struct manifest *manifest, struct bytes text, struct e
     const struct yaml *root;
     enum status status = yaml_read(text, &manifest->arena, &root, error);
     if (status == STATUS_OK && root->kind != YAML_MAP && root->kind != YAML_NULL) {
-        status = yaml_fault(root, error, "a fleet's file is a map with models, tenants and nodes");
+        status = yaml_fault(root, error, "a fleet file must be a map with models, tenants and nodes");
     }
     for (const struct yaml *section = status == STATUS_OK ? root->children : NULL;
          section != NULL && status == STATUS_OK; section = section->next) {
@@ -342,7 +343,7 @@ enum status manifest_read(struct manifest *manifest, struct bytes text, struct e
     for (size_t i = 1; i < manifest->count && status == STATUS_OK; i++) { /* only keys can come twice */
         const struct manifest_item *item = &manifest->items[i];
         if (compare_items(item - 1, item) == 0) {
-            status = yaml_fault(&item->at, error, "key %s stands in line %u, too", (const char *)item->name.data,
+            status = yaml_fault(&item->at, error, "key %s also appears on line %u", (const char *)item->name.data,
                                 item[-1].at.line);
         }
     }

@@ -35,8 +35,7 @@ static void put(struct writing *writing, enum proto_opcode opcode, const void *c
         (apply->changes_count == COMMANDS_MAX ||
          writing->out->frames.length + (apply->changes_count + 1) * BESIDES_BYTES > APPLY_BYTES_MAX)) {
         writing->status = error_set(writing->error, STATUS_LIMIT,
-                                    "these are more changes than one command can hold (1 MiB): take a part of the file "
-                                    "first");
+                                    "too many changes for one command (1 MiB): apply part of the file first");
     }
     if (writing->status == STATUS_OK) { /* where it is, is known when the buffer grows no more */
         apply->changes[apply->changes_count++].command.length = frame.length;

@@ -146,7 +146,7 @@ static enum status check_model(const struct manifest_change *change, struct erro
     const uint64_t roles = model->prefill_replicas + model->decode_replicas;
     if (roles > model->replicas) {
         return yaml_fault(&change->wanted->at, error,
-                          "the roles of the model %s need %" PRIu64 " replicas, and it has %" PRIu64,
+                          "the roles of the model %s need %" PRIu64 " replicas, but it has %" PRIu64,
                           (const char *)change->wanted->name.data, roles, model->replicas);
     }
     return STATUS_OK;

@@ -25,37 +25,37 @@ enum { NAME_MAX_BYTES = 96, LABEL_MAX_BYTES = 64, KEY_MODELS_MAX = 256, URL_MAX_
     {.group = "budget", .name = name_, .type = type_, .offset = AT(budgets[kind_]), .most = TOKENS_MOST, .is_plus_one = true, .help = help_}
 #define ALERT_URL \
     {.group = "budget", .name = "alert_url", .type = SETTING_URL, .offset = AT(alert_url), .most = URL_MAX_BYTES, \
-     .help = "who is told when half, four fifths or all of a budget is used; none: as under defaults"}
+     .help = "webhook for alerts at 50, 80 and 100 % of a budget; none: use the one under defaults"}
 #define BUDGETS \
-    BUDGET(PROTO_BUDGET_MONTH, "month", SETTING_MONEY, "money that may be used in a month"), \
-    BUDGET(PROTO_BUDGET_DAY, "day", SETTING_MONEY, "money in a day"), \
-    BUDGET(PROTO_BUDGET_TOTAL, "total", SETTING_MONEY, "money altogether"), \
-    BUDGET(PROTO_BUDGET_MONTH_TOKENS, "tokens_month", SETTING_NUMBER, "tokens in a month, input and output"), \
-    BUDGET(PROTO_BUDGET_DAY_TOKENS, "tokens_day", SETTING_NUMBER, "tokens in a day"), \
-    BUDGET(PROTO_BUDGET_TOTAL_TOKENS, "tokens_total", SETTING_NUMBER, "tokens altogether"), \
+    BUDGET(PROTO_BUDGET_MONTH, "month", SETTING_MONEY, "spending limit per month"), \
+    BUDGET(PROTO_BUDGET_DAY, "day", SETTING_MONEY, "spending limit per day"), \
+    BUDGET(PROTO_BUDGET_TOTAL, "total", SETTING_MONEY, "total spending limit"), \
+    BUDGET(PROTO_BUDGET_MONTH_TOKENS, "tokens_month", SETTING_NUMBER, "token limit per month, input plus output"), \
+    BUDGET(PROTO_BUDGET_DAY_TOKENS, "tokens_day", SETTING_NUMBER, "token limit per day"), \
+    BUDGET(PROTO_BUDGET_TOTAL_TOKENS, "tokens_total", SETTING_NUMBER, "total token limit"), \
     ALERT_URL
 #define LIMIT(kind_, name_, help_) \
     {.group = "limits", .name = name_, .type = SETTING_NUMBER, .offset = AT(limits[kind_]), .most = TOKENS_MOST, .help = help_}
 #define LIMITS \
-    LIMIT(LIMIT_REQUESTS, "requests", "requests in a minute"), \
-    LIMIT(LIMIT_TOKENS, "tokens", "tokens in a minute, input and output"), \
-    LIMIT(LIMIT_STREAMS, "streams", "answers under way at once")
+    LIMIT(LIMIT_REQUESTS, "requests", "requests per minute"), \
+    LIMIT(LIMIT_TOKENS, "tokens", "tokens per minute, input plus output"), \
+    LIMIT(LIMIT_STREAMS, "streams", "concurrent responses")
 
 static const struct setting tenant_fields[] = {BUDGETS, LIMITS};
 static const struct setting key_fields[] = {
-    {.name = "label", .type = SETTING_TEXT, .offset = AT(key.label), .most = LABEL_MAX_BYTES, .help = "what the key is for"},
-    {.name = "hash", .type = SETTING_HASH, .offset = AT(key.hash), .help = "of the key: `shoal key hash` makes it"},
+    {.name = "label", .type = SETTING_TEXT, .offset = AT(key.label), .most = LABEL_MAX_BYTES, .help = "description of the key"},
+    {.name = "hash", .type = SETTING_HASH, .offset = AT(key.hash), .help = "hash of the key, from `shoal key hash`"},
     {.name = "models", .type = SETTING_LIST, .offset = NAMES_AT(key.models), .most = KEY_MODELS_MAX,
-     .help = "the only models that the key may use and see; none: all"},
+     .help = "models that the key may use and see; none: all"},
     {.name = "expires", .type = SETTING_TIME, .offset = AT(key.expires_s), .help = "2027-03-01 or 2027-03-01T09:30:00Z"},
     {.name = "tier", .type = SETTING_CHOICE, .offset = AT(key.tier), .words = "default|flex|priority",
-     .help = "when replicas are busy: priority goes first, flex last and is the first to be refused"},
+     .help = "service tier under load: priority goes first; flex goes last and is shed first"},
     BUDGETS, LIMITS};
 static const struct setting node_fields[] = {
-    {.name = "price", .type = SETTING_HOURLY, .offset = AT(price_hour), .help = "of an hour, with at most four decimals"},
-    {.name = "labels", .type = SETTING_LIST, .offset = NAMES_AT(labels), .most = LABELS_MAX, .syntax = SETTING_LABEL, .help = "such as gpu=h100"},
+    {.name = "price", .type = SETTING_HOURLY, .offset = AT(price_hour), .help = "hourly price, with at most four decimals"},
+    {.name = "labels", .type = SETTING_LIST, .offset = NAMES_AT(labels), .most = LABELS_MAX, .syntax = SETTING_LABEL, .help = "node labels, such as gpu=h100"},
     {.name = "copies", .type = SETTING_NUMBER, .offset = AT(copies), .most = 64,
-     .help = "replicas of one model that it may run; 0: one, or as many as its GPUs have room for"},
+     .help = "maximum replicas of one model on the node; 0: one, or as many as fit on its GPUs"},
 };
 static const struct setting defaults_fields[] = {ALERT_URL};
 /* clang-format on */
@@ -179,24 +179,24 @@ static enum status read_names(const struct setting *field, const struct yaml *va
                               struct manifest_record *record, struct error *error)
 {
     if (value->kind != YAML_LIST || value->count > field->most) {
-        return yaml_fault(value, error, "%s is a list of at most %" PRIu64 " names, such as [a, b]", field->name,
+        return yaml_fault(value, error, "%s must be a list of at most %" PRIu64 " names, such as [a, b]", field->name,
                           field->most);
     }
     struct proto_name *names = arena_alloc_array(arena, value->count + 1, sizeof(*names));
     if (names == NULL) {
-        return error_set(error, STATUS_LIMIT, "the file holds too much");
+        return error_set(error, STATUS_LIMIT, "the file is too large");
     }
     size_t count = 0;
     struct labels labels = {0};
     for (const struct yaml *item = value->children; item != NULL; item = item->next) {
         if (item->kind != YAML_TEXT || item->text.length == 0 || item->text.length > field->item_bytes_max) {
-            return yaml_fault(item, error, "%s holds names of 1 to %" PRIu64 " bytes", field->name,
+            return yaml_fault(item, error, "%s must hold names of 1 to %" PRIu64 " bytes", field->name,
                               field->item_bytes_max);
         }
         const char *fault = field->syntax == SETTING_LABEL ? labels_fault(item->text) : NULL;
         if (fault == NULL && field->syntax == SETTING_LABEL &&
             (!labels_set(&labels, item->text) || labels.count == count)) {
-            fault = "has a key that is there already";
+            fault = "has a duplicate key";
         }
         if (fault != NULL) {
             return yaml_fault(item, error, "%s: '%s' %s", field->name, (const char *)item->text.data, fault);
@@ -212,7 +212,7 @@ static enum status read_word(const struct setting *field, const struct yaml *val
 {
     const int position = setting_word_position(field->words, value->text);
     if (position < 0) {
-        return yaml_fault(value, error, "%s is one of %s, not %s", field->name, field->words,
+        return yaml_fault(value, error, "%s must be one of %s, not %s", field->name, field->words,
                           (const char *)value->text.data);
     }
     if (field->type == SETTING_SWITCH) {
@@ -235,7 +235,7 @@ static enum status read_text(const struct setting *field, const struct yaml *val
         return fault != NULL ? yaml_fault(value, error, "%s %s", field->name, fault)
                : value->text.length <= field->most
                    ? STATUS_OK
-                   : yaml_fault(value, error, "%s has at most %" PRIu64 " bytes", field->name, field->most);
+                   : yaml_fault(value, error, "%s may have at most %" PRIu64 " bytes", field->name, field->most);
     }
     if (field->type == SETTING_TEXT) {
         struct error why;
@@ -250,17 +250,17 @@ static enum status read_text(const struct setting *field, const struct yaml *val
         }
         return value->text.length >= field->least && value->text.length <= field->most
                    ? STATUS_OK
-                   : yaml_fault(value, error, "%s has %" PRIu64 " to %" PRIu64 " bytes", field->name, field->least,
-                                field->most);
+                   : yaml_fault(value, error, "%s must have %" PRIu64 " to %" PRIu64 " bytes", field->name,
+                                field->least, field->most);
     }
     uint8_t *hash = arena_alloc(arena, CRYPTO_HASH_BYTES);
     if (hash == NULL) {
-        return error_set(error, STATUS_LIMIT, "the file holds too much");
+        return error_set(error, STATUS_LIMIT, "the file is too large");
     }
     *(struct bytes *)setting_field(field, record) = bytes_of(hash, CRYPTO_HASH_BYTES);
     return crypto_unhex(hash, CRYPTO_HASH_BYTES, (const char *)value->text.data) == STATUS_OK
                ? STATUS_OK
-               : yaml_fault(value, error, "%s has %d hexadecimal digits; `shoal key hash` makes it of a key",
+               : yaml_fault(value, error, "%s must have %d hexadecimal digits; `shoal key hash` computes it",
                             field->name, 2 * CRYPTO_HASH_BYTES);
 }
 
@@ -273,12 +273,12 @@ static enum status read_number(const struct setting *field, const struct yaml *v
     enum status status = STATUS_OK;
     if (field->type == SETTING_NUMBER) {
         if (!amounts_read_tokens(text, &number) || number < field->least || number > field->most) {
-            return yaml_fault(value, error, "%s is a number from %" PRIu64 " to %" PRIu64 ", not %s", field->name,
+            return yaml_fault(value, error, "%s must be a number from %" PRIu64 " to %" PRIu64 ", not %s", field->name,
                               field->least, field->most, text);
         }
     } else if (field->type == SETTING_TIME) {
         if (!times_parse_point(text, &number)) {
-            return yaml_fault(value, error, "%s is a time such as 2027-03-01 or 2027-03-01T09:30:00Z, not %s",
+            return yaml_fault(value, error, "%s must be a time such as 2027-03-01 or 2027-03-01T09:30:00Z, not %s",
                               field->name, text);
         }
     } else {
@@ -303,7 +303,7 @@ enum status manifest_field_read(const struct setting *field, const struct yaml *
         return read_names(field, value, arena, record, error);
     }
     if (value->kind != YAML_TEXT) {
-        return yaml_fault(value, error, "%s is one value, not a %s", field->name,
+        return yaml_fault(value, error, "%s must be a single value, not a %s", field->name,
                           value->kind == YAML_MAP ? "map" : "list");
     }
     return field->words != NULL     ? read_word(field, value, record, error)

@@ -78,8 +78,8 @@ static enum status check_spent(const struct manifest_guard *guard, const struct 
             const char *name = (const char *)change->present->name.data;
             if (rows[j]->sum.amount > 0 && bytes_equal(rows[j]->names[COST_TENANT], change->present->name)) {
                 status = error_set(error, STATUS_DENIED,
-                                   "the tenant %s would go, and has spent money this month. Nothing was done: "
-                                   "`shoal tenant remove %s` removes it",
+                                   "tenant %s would be removed, but has spent money this month. Nothing was done: use "
+                                   "`shoal tenant remove %s`",
                                    name, name);
             }
         }
@@ -102,7 +102,7 @@ static void add_lower(const struct manifest_guard *guard, const struct manifest_
             limit - 1 < budget->used && strcmp(budget->owner, owner) == 0) {
             const size_t length = strlen(what);
             snprintf(what + length, WHAT_BYTES - length,
-                     "%sOf %s, %s are spent or at hand for routers, which may still spend them: %s is less.",
+                     "%sFor %s, %s is already spent or leased to routers, which may still spend it: %s is less.",
                      length > 0 ? " " : "", owner, budget_amount(budget->kind, budget->used, used),
                      budget_phrase(budget->kind, limit - 1, phrase));
         }
@@ -118,7 +118,7 @@ enum status manifest_guard_ask(struct manage *manage, const struct manifest_guar
         return status;
     }
     if (changes->removing > 0) {
-        snprintf(what, sizeof(what), "These go for good: %s.",
+        snprintf(what, sizeof(what), "These will be permanently removed: %s.",
                  manifest_view_removed(changes, removed, sizeof(removed)));
     }
     for (size_t i = 0; i < changes->count; i++) {

@@ -169,7 +169,7 @@ static enum status check_index(const struct manifest_history *history, const str
 {
     if (index < state->history_from) {
         return error_set(error, STATUS_NOT_FOUND,
-                         "what was at index %" PRIu64 " is not known any more: the history begins at %" PRIu64, index,
+                         "index %" PRIu64 " is no longer in the history, which begins at %" PRIu64, index,
                          state->history_from);
     }
     if (index > state->index) {
@@ -179,7 +179,7 @@ static enum status check_index(const struct manifest_history *history, const str
     for (size_t i = 0; i < history->count && history->events[i].kept->index > index; i++) {
         if (history->events[i].kept->past.length == 0) {
             return error_set(error, STATUS_UNSUPPORTED,
-                             "the change at index %" PRIu64 " was too large to be remembered, and can't be taken back",
+                             "the change at index %" PRIu64 " was too large to be recorded, and can't be reverted",
                              history->events[i].kept->index);
         }
     }

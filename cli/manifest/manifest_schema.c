@@ -76,7 +76,8 @@ static void write_kind(enum manifest_kind kind, struct buf *out)
         write_kind(MANIFEST_KEY, out);
         buf_append_u8(out, '}');
     } else if (kind == MANIFEST_KEY) {
-        buf_append_text(out, ",\n  \"id\": {\"description\": \"of a key that was rotated\", \"type\": \"string\"}");
+        buf_append_text(out, ",\n"
+                             "  \"id\": {\"description\": \"id of a rotated key\", \"type\": \"string\"}");
     }
     buf_append_text(out, kind == MANIFEST_KEY ? "}, \"required\": [\"hash\"]}" : "}}");
 }
@@ -87,7 +88,7 @@ void manifest_schema_print(FILE *to)
     struct buf out;
     buf_init(&out, SCHEMA_BYTES_MAX);
     buf_append_text(&out, "{\"$schema\": \"https://json-schema.org/draft/2020-12/schema\",\n"
-                          " \"title\": \"What a shoal cluster serves, to whom and at what price\",\n"
+                          " \"title\": \"shoal fleet file: models, tenants, keys and prices\",\n"
                           " \"type\": \"object\", \"additionalProperties\": false, \"properties\": {");
     for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
         buf_printf(&out, "%s\n \"%s\": ", i > 0 ? "," : "", manifest_fields(kinds[i])->plural);

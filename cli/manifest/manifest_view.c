@@ -84,7 +84,7 @@ static void view_change(const struct manifest_change *change, FILE *to)
         add_fields(change, change->fields, change->action == MANIFEST_CHANGE, &line);
     }
     if (change->is_moved) {
-        buf_printf(&line, ", was of tenant %.*s", (int)change->present->owner.length,
+        buf_printf(&line, ", moved from tenant %.*s", (int)change->present->owner.length,
                    (const char *)change->present->owner.data);
     }
     print(&line, to);
@@ -97,7 +97,7 @@ static void view_kept(const struct manifest_change *change, FILE *to)
     char name[NAME_BYTES];
     struct buf line;
     buf_init(&line, OUTPUT_MAX);
-    buf_printf(&line, "  stays, not in the file: %s", describe(change, name));
+    buf_printf(&line, "  kept, not in the file: %s", describe(change, name));
     if (change->wanted != NULL || change->present->kind == MANIFEST_NODE) {
         add_fields(change, change->kept, false, &line);
     }
@@ -121,7 +121,8 @@ void manifest_view_changes(const struct manifest_changes *changes, FILE *to)
         if (change->is_rotated) {
             struct buf line;
             buf_init(&line, OUTPUT_MAX);
-            buf_printf(&line, "  %s was rotated since the file was written: it stays as it is", describe(change, name));
+            buf_printf(&line, "  %s was rotated since the file was written: it is left unchanged",
+                       describe(change, name));
             print(&line, to);
             buf_free(&line);
         }
@@ -167,7 +168,7 @@ void manifest_view_forecast(const struct manifest_forecast *forecast, size_t col
     table_print_as(table, &look, to);
     table_free(table);
     if (forecast->lacks_spare[0] != '\0') {
-        fprintf(to, "The other nodes would have no room for the loss of %s\n", forecast->lacks_spare);
+        fprintf(to, "The other nodes would have no spare capacity for the loss of %s\n", forecast->lacks_spare);
     }
 }
 

@@ -46,13 +46,13 @@ static enum status next_event(struct reading *reading)
     }
     const yaml_parser_t *parser = &reading->parser;
     if (parser->error == YAML_MEMORY_ERROR) {
-        return error_set(reading->error, STATUS_NO_MEMORY, "no memory for the file");
+        return error_set(reading->error, STATUS_NO_MEMORY, "not enough memory for the file");
     }
     if (parser->error == YAML_READER_ERROR) {
         return error_set(reading->error, STATUS_INVALID, "byte %zu: %s", parser->problem_offset, parser->problem);
     }
     const struct yaml at = place_of(parser->problem_mark);
-    return yaml_fault(&at, reading->error, "%s%s%s", parser->problem != NULL ? parser->problem : "no YAML",
+    return yaml_fault(&at, reading->error, "%s%s%s", parser->problem != NULL ? parser->problem : "invalid YAML",
                       parser->context != NULL ? ", " : "", parser->context != NULL ? parser->context : "");
 }
 
@@ -62,10 +62,11 @@ static enum status check_plain(const struct reading *reading, const yaml_char_t 
     const struct yaml at = place_of(reading->event.start_mark);
     if (reading->event.type == YAML_ALIAS_EVENT || anchor != NULL) {
         return yaml_fault(&at, reading->error,
-                          "anchors and aliases (& and *) are not taken: write it out, or quote it");
+                          "anchors and aliases (& and *) are not supported: write the value out, or quote it");
     }
-    return tag != NULL ? yaml_fault(&at, reading->error, "tags (!) are not taken: a text that begins so is quoted")
-                       : STATUS_OK;
+    return tag != NULL
+               ? yaml_fault(&at, reading->error, "tags (!) are not supported: quote a string that begins with !")
+               : STATUS_OK;
 }
 
 static enum status take_scalar(struct reading *reading, struct yaml *node)
@@ -74,11 +75,11 @@ static enum status take_scalar(struct reading *reading, struct yaml *node)
     const size_t length = reading->event.data.scalar.length;
     const bool is_plain = reading->event.data.scalar.style == YAML_PLAIN_SCALAR_STYLE;
     if (memchr(text, '\0', length) != NULL) {
-        return yaml_fault(node, reading->error, "a text holds a zero byte");
+        return yaml_fault(node, reading->error, "a string contains a NUL byte");
     }
     const char *copy = arena_strndup(reading->arena, text, length);
     if (copy == NULL) {
-        return error_set(reading->error, STATUS_LIMIT, "the file holds too much");
+        return error_set(reading->error, STATUS_LIMIT, "the file is too large");
     }
     node->kind =
         is_plain && (length == 0 || strcmp(text, "~") == 0 || strcmp(text, "null") == 0) ? YAML_NULL : YAML_TEXT;
@@ -97,16 +98,16 @@ static enum status read_key(struct reading *reading, struct map *known, struct y
     }
     struct yaml *key = *out;
     if ((key->kind != YAML_TEXT && key->kind != YAML_NULL) || key->text.length == 0) {
-        return yaml_fault(key, reading->error, "a key is a text");
+        return yaml_fault(key, reading->error, "a key must be a string");
     }
     const struct yaml *before = map_get(known, key->text);
     if (before != NULL) {
-        return yaml_fault(key, reading->error, "%s stands in line %u already", (const char *)key->text.data,
+        return yaml_fault(key, reading->error, "%s already appears on line %u", (const char *)key->text.data,
                           before->line);
     }
     return map_put(known, key->text, key) == STATUS_OK
                ? STATUS_OK
-               : error_set(reading->error, STATUS_LIMIT, "the file holds too much");
+               : error_set(reading->error, STATUS_LIMIT, "the file is too large");
 }
 
 /* All children of the list or map that has just begun. */
@@ -140,7 +141,7 @@ static enum status read_node(struct reading *reading, unsigned depth, struct yam
     const yaml_event_t *event = &reading->event;
     struct yaml *node = arena_alloc(reading->arena, sizeof(*node));
     if (node == NULL) {
-        return error_set(reading->error, STATUS_LIMIT, "the file holds too much");
+        return error_set(reading->error, STATUS_LIMIT, "the file is too large");
     }
     *node = place_of(event->start_mark);
     *out = node;
@@ -158,7 +159,7 @@ static enum status read_node(struct reading *reading, unsigned depth, struct yam
         return status;
     }
     if (depth >= YAML_DEPTH_MAX) {
-        return yaml_fault(node, reading->error, "a %s does not belong here", is_map ? "map" : "list");
+        return yaml_fault(node, reading->error, "a %s is not allowed here", is_map ? "map" : "list");
     }
     node->kind = is_map ? YAML_MAP : YAML_LIST;
     return read_children(reading, node, depth + 1);
@@ -188,7 +189,7 @@ static enum status read_document(struct reading *reading, struct yaml **out)
     }
     if (status == STATUS_OK && reading->event.type != YAML_STREAM_END_EVENT) {
         const struct yaml at = place_of(reading->event.start_mark);
-        status = yaml_fault(&at, reading->error, "a second document begins here; one is taken");
+        status = yaml_fault(&at, reading->error, "a second document begins here; only one is allowed");
     }
     return status;
 }
@@ -198,10 +199,10 @@ enum status yaml_read(struct bytes text, struct arena *arena, const struct yaml 
     struct reading reading = {.arena = arena, .error = error};
     struct yaml *root = NULL;
     if (text.length > YAML_BYTES_MAX) {
-        return error_set(error, STATUS_LIMIT, "%zu bytes are too many: %d at most", text.length, YAML_BYTES_MAX);
+        return error_set(error, STATUS_LIMIT, "the file has %zu bytes; the maximum is %d", text.length, YAML_BYTES_MAX);
     }
     if (yaml_parser_initialize(&reading.parser) == 0) {
-        return error_set(error, STATUS_NO_MEMORY, "no memory for the file");
+        return error_set(error, STATUS_NO_MEMORY, "not enough memory for the file");
     }
     yaml_parser_set_encoding(&reading.parser, YAML_UTF8_ENCODING);
     yaml_parser_set_input_string(&reading.parser, text.length > 0 ? text.data : (const uint8_t *)"", text.length);

@@ -228,8 +228,8 @@ enum status giving_hand_over(struct manage *manage, struct giving *giving, struc
             }
             if (has_no_node || manage_is_late(manage)) {
                 fprintf(stderr,
-                        "shoal %s: no node has taken the files of %s, which are on this machine alone: `shoal model "
-                        "add` gives them once more\n",
+                        "shoal %s: no node has fetched the files of %s, which exist only on this machine: run `shoal "
+                        "model add` again to upload them\n",
                         manage->command, given->model);
             }
             goes_on = !has_no_node && !manage_is_late(manage) && !state.is_checking;

@@ -29,9 +29,9 @@ struct model_command {
 #define MODEL_DETACH                                                                                                   \
     {                                                                                                                  \
         "detach", 'd', OPTS_FLAG, offsetof(struct model_command, detach), NULL, 0, 0, NULL, NULL,                      \
-            "don't wait until it serves"                                                                               \
+            "Don't wait until the model is serving"                                                                    \
     }
-#define MODEL_SERVES_TIMEOUT MANAGE_TIMEOUT("60", "how long to wait until it serves")
+#define MODEL_SERVES_TIMEOUT MANAGE_TIMEOUT("60", "How long to wait until the model is serving")
 
 static const struct proto_view_model *find_model(const struct proto_wanted *wanted, const char *name)
 {
@@ -77,7 +77,7 @@ static enum status wait_until_served(struct manage *manage, const struct giving 
             return STATUS_OK;
         }
         if (status != STATUS_AGAIN && status != STATUS_OK) {
-            error_prefix(error, "%s is as you want it, but does not serve so yet", name);
+            error_prefix(error, "the settings of %s are saved, but it is not serving with them yet", name);
             return STATUS_TIMEOUT;
         }
         manage_pause(manage);
@@ -103,7 +103,7 @@ static enum status look_at(const struct manage *manage, const char *model, const
         *path = mem_strdup(model);
         model_id_of_path(model, name, MODEL_NAME_MAX + 1);
         if (from == NULL) {
-            fprintf(stderr, "%s is not on this machine: the nodes look for it on theirs\n", model);
+            fprintf(stderr, "%s is not on this machine: the nodes will look for it locally\n", model);
         }
         return STATUS_OK;
     }
@@ -126,7 +126,7 @@ static bool goes_on(struct manage *manage, const struct giving *giving, const st
             : NULL;
     const bool is_same = model != NULL && bytes_equal(model->files, record->files);
     if (is_same) {
-        fprintf(stderr, "there is a model %s already, and no node has its files: they get them now\n", name);
+        fprintf(stderr, "model %s already exists, but no node has its files: uploading them now\n", name);
     }
     mem_free(name);
     return is_same;
@@ -169,12 +169,11 @@ static enum status add(struct manage *manage, struct error *error)
     struct giving *giving = giving_open(manage, &given, 1);
     status = manage_propose(manage, PROTO_CMD_MODEL_PUT, &command, error);
     if (status == STATUS_EXISTS) {
-        status = goes_on(manage, giving, given)
-                     ? STATUS_OK
-                     : error_set(error, status,
-                                 "there is a model %s already: `shoal model set %s` changes it, --name gives this one "
-                                 "another name",
-                                 name, name);
+        status = goes_on(manage, giving, given) ? STATUS_OK
+                                                : error_set(error, status,
+                                                            "model %s already exists: change it with `shoal model set "
+                                                            "%s`, or pass --name to add this one under another name",
+                                                            name, name);
     }
     model_files_free(&files);
     mem_free(path);
@@ -190,18 +189,20 @@ static int model_add(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"name", 0, OPTS_TEXT, offsetof(struct model_command, name), NULL, 0, 0, NULL, "NAME",
-         "what clients call it (default: after its file or folder)"},
+         "Model name for clients (default: derived from its file or folder)"},
         MODEL_DETACH,
         MANAGE_DIR,
         MODEL_SERVES_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal model add [options] MODEL",
-        .summary = "Serves another model beside those that are there, and prints its name.",
-        .details = "MODEL is a .gguf file, a Hugging Face folder or a name, see `shoal pull`. Nodes that don't have it "
-                   "get it\n"
-                   "from here. It may also be a path that only nodes have, or, with --from, that it shall have there.\n"
-                   "\n" COMMAND_EXIT_CODES,
+        .summary = "Adds a model to the cluster, and prints its name.",
+        .details =
+            "MODEL is a .gguf file, a Hugging Face folder or a name, see `shoal pull`. Nodes that lack it fetch it\n"
+            "from this machine. It may also be a path that exists only on the nodes or, with --from, the path to fetch "
+            "it to.\n"
+            "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal model add qwen3-0.6b --name small --replicas 2",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
@@ -240,8 +241,10 @@ static int model_ls(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
     static const struct opts opts = {.usage = "shoal model ls [options]",
-                                     .summary = "Lists the models that the cluster shall serve.",
-                                     .details = "`shoal status` shows their replicas, and why one does not serve.",
+                                     .summary = "Lists the models that the cluster is configured to serve.",
+                                     .details =
+                                         "`shoal status` shows their replicas, and why a replica is not serving.",
+                                     .examples = "  shoal model ls",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct manage_options options = {0};
@@ -252,7 +255,8 @@ static int model_show(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
     static const struct opts opts = {.usage = "shoal model show [options] NAME",
-                                     .summary = "Shows all that was said of one model.",
+                                     .summary = "Shows all settings of a model.",
+                                     .examples = "  shoal model show small",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries),
                                      .positional_min = 1,
@@ -313,13 +317,14 @@ static int model_set(int argc, char **argv)
     static const struct opts_entry entries[] = {MODEL_DETACH, MANAGE_DIR, MODEL_SERVES_TIMEOUT};
     static const struct opts opts = {
         .usage = "shoal model set [options] NAME",
-        .summary = "Changes a model that is served: what the options name, and nothing else.",
+        .summary = "Changes a model's settings. Settings that you omit are unchanged.",
         .details =
-            "Another layout, KV pool, context or KV type starts its engines again; their streams go on in those.\n"
-            "What is named takes the place of what there was; '' takes it away: --alias '', --on '', --spread '', "
-            "--from ''.\n"
-            "Replicas on nodes without the labels of --on move, each once another one serves in its place.\n"
+            "Changing the layout, KV pool, context or KV type restarts the model's engines; open streams resume on the "
+            "new ones.\n"
+            "Each option replaces the previous value, and '' clears it: --alias '', --on '', --spread '', --from ''.\n"
+            "Replicas on nodes without the --on labels move, each once its replacement is serving.\n"
             "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal model set small --replicas 3",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
@@ -332,7 +337,7 @@ static int model_set(int argc, char **argv)
         return exit_code;
     }
     if (!served_is_said(&options.served)) {
-        fprintf(stderr, "shoal model set: say what to change, such as --replicas 3; see --help\n");
+        fprintf(stderr, "shoal model set: nothing to change: pass an option such as --replicas 3; see --help\n");
         return EXIT_USAGE;
     }
     return manage_perform(&manage, change);
@@ -361,8 +366,8 @@ static enum status remove_model(struct manage *manage, struct error *error)
         requests += is_its ? row->requests : 0;
     }
     snprintf(what_goes, sizeof(what_goes),
-             "Model %s goes with %" PRIu64 " ready replica%s and %" PRIu64
-             " open request%s: whoever asks for it gets 404 from then on.",
+             "Model %s will be removed, with %" PRIu64 " ready replica%s and %" PRIu64
+             " open request%s: requests for it will get 404.",
              name, state.ready, state.ready == 1 ? "" : "s", requests, requests == 1 ? "" : "s");
     status = manage_confirm(manage, what_goes, error);
     const struct proto_cmd_model_remove command = {.name = bytes_of_text(name)};
@@ -380,20 +385,21 @@ static enum status remove_model(struct manage *manage, struct error *error)
 static int model_remove(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_YES, MANAGE_TOLD_TIMEOUT};
-    static const struct opts opts = {.usage = "shoal model remove [options] NAME",
-                                     .summary = "Serves a model no more. Its files stay; `shoal rm` removes those that "
-                                                "were fetched.",
-                                     .details = COMMAND_EXIT_CODES,
-                                     .entries = entries,
-                                     .entries_count = COUNT_OF(entries),
-                                     .positional_min = 1,
-                                     .positional_max = 1};
+    static const struct opts opts = {
+        .usage = "shoal model remove [options] NAME",
+        .summary = "Stops serving a model. Its files are kept; `shoal rm` deletes downloaded ones.",
+        .details = COMMAND_EXIT_CODES,
+        .examples = "  shoal model remove small --yes",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
     struct manage_options options = {0};
     return manage_run(&opts, argc, argv, &options, remove_model);
 }
 
 const struct command model_commands[] = {
-    {"add", "serve another model", model_add},        {"ls", "list them", model_ls},
-    {"show", "all that was said of one", model_show}, {"set", "change one", model_set},
-    {"remove", "serve one no more", model_remove},    {NULL, NULL, NULL},
+    {"add", "Add a model to the cluster", model_add}, {"ls", "List nodes", model_ls},
+    {"show", "Show a model's settings", model_show},  {"set", "Change a model's settings", model_set},
+    {"remove", "Stop serving a model", model_remove}, {NULL, NULL, NULL},
 };

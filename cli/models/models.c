@@ -121,16 +121,17 @@ int command_models(int argc, char **argv)
     static const struct opts_entry entries[] = {
         {"dir", 0, OPTS_TEXT, offsetof(struct models_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP},
         {"local", 'l', OPTS_FLAG, offsetof(struct models_options, local), NULL, 0, 0, NULL, NULL,
-         "instead, the models on this disk: family, type, size and last use"},
-        {"names", 0, OPTS_FLAG, offsetof(struct models_options, names), NULL, 0, 0, NULL, NULL,
-         "print their names, and no more"},
+         "List the models on this disk instead: family, type, size and last use"},
+        {"names", 0, OPTS_FLAG, offsetof(struct models_options, names), NULL, 0, 0, NULL, NULL, "Print only the names"},
         {"output", 'o', OPTS_CHOICE, offsetof(struct models_options, output), "table", 0, 0, "table|json", "FORMAT",
-         "how to print"},
+         "Output format"},
         {"timeout", 0, OPTS_REAL, offsetof(struct models_options, timeout_s), "3", 0.1, 600, NULL, "SECONDS",
-         "how long to wait for a leading coordinator"},
+         "How long to wait for a leader"},
     };
     static const struct opts opts = {.usage = "shoal models [options]",
-                                     .summary = "Lists the models of the cluster and how many replicas are ready.",
+                                     .summary = "Lists the cluster's models and how many replicas are ready.",
+                                     .examples = "  shoal models\n"
+                                                 "  shoal models --local",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct models_options options = {0};

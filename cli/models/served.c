@@ -133,7 +133,7 @@ static enum status take_layout(const char *text, struct proto_view_model *record
 {
     unsigned ranks, stages;
     if (!layout_parse(text, &ranks, &stages) || stages > SETTING_STAGES_MAX) {
-        return error_set(error, STATUS_INVALID, "--layout is tp=N, pp=N or tp=N,pp=N: tp up to %d, pp up to %d",
+        return error_set(error, STATUS_INVALID, "--layout must be tp=N, pp=N or tp=N,pp=N: tp up to %d, pp up to %d",
                          LAYOUT_MEMBERS_MAX, SETTING_STAGES_MAX);
     }
     record->ranks = ranks;
@@ -161,8 +161,9 @@ static enum status take_roles(const char *text, struct proto_view_model *record,
     const uint64_t prefill = take_number(&at, "prefill=");
     const uint64_t decode = take_number(&at, at > text ? ",decode=" : "decode=");
     if (at == text || *at != '\0' || prefill > record->replicas || decode > record->replicas - prefill) {
-        return error_set(error, STATUS_INVALID, "--roles is prefill=N,decode=N: %s; there are %" PRIu64 " replicas",
-                         text, record->replicas);
+        return error_set(error, STATUS_INVALID,
+                         "--roles must be prefill=N,decode=N: %s; there are %" PRIu64 " replicas", text,
+                         record->replicas);
     }
     record->prefill_replicas = prefill;
     record->decode_replicas = decode;
@@ -176,7 +177,7 @@ static enum status take_word(const struct setting *setting, const char *text, vo
         struct buf words;
         buf_init(&words, HELP_BYTES);
         write_words(setting->words, &words);
-        (void)error_set(error, STATUS_INVALID, "--%s is %s", setting->flag, buf_text(&words));
+        (void)error_set(error, STATUS_INVALID, "--%s must be %s", setting->flag, buf_text(&words));
         buf_free(&words);
         return STATUS_INVALID;
     }
@@ -203,7 +204,7 @@ static enum status check_text(const struct setting *setting, const char *text, u
     }
     return strlen(text) <= bytes_max
                ? STATUS_OK
-               : error_set(error, STATUS_INVALID, "--%s has at most %" PRIu64 " bytes", setting->flag, bytes_max);
+               : error_set(error, STATUS_INVALID, "--%s may have at most %" PRIu64 " bytes", setting->flag, bytes_max);
 }
 
 /* What was given replaces the whole list; a single '' empties it. A label replaces an earlier one with its key. */
@@ -223,7 +224,7 @@ static enum status take_list(const struct setting *setting, const struct opts_li
             at++;
         }
         if (at == setting->most) {
-            return error_set(error, STATUS_INVALID, "--%s: '%s' is one too many; a model has %" PRIu64 " at most",
+            return error_set(error, STATUS_INVALID, "--%s: '%s' is one too many; a model can have at most %" PRIu64 "",
                              setting->flag, text, setting->most);
         }
         items[at].name = bytes_of_text(text);

@@ -210,15 +210,15 @@ int command_preflight(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"state", 0, OPTS_TEXT, offsetof(struct preflight_options, state), NULL, 0, 0, NULL, "FOLDER",
-         "folder whose disk to benchmark (default ~/.local/state/shoal)"},
+         "Folder whose disk to benchmark (default ~/.local/state/shoal)"},
         {"cache", 0, OPTS_TEXT, offsetof(struct preflight_options, cache), NULL, 0, 0, NULL, "FILE",
          "Cache the result in this file, and reuse it until the machine reboots"},
         {"for", 0, OPTS_CHOICE, offsetof(struct preflight_options, who), "any", 0, 0, "any|node", "ROLE",
          "Intended use: any role, or a worker node without a coordinator"},
         {"serve", 0, OPTS_TEXT, offsetof(struct preflight_options, serve), NULL, 0, 0, NULL, "ADDRESS",
-         "instead, listen on this local address for a link test from another machine"},
+         "Instead, listen on this local address for a link test from another machine"},
         {"peer", 0, OPTS_TEXT, offsetof(struct preflight_options, peer), NULL, 0, 0, NULL, "ADDRESS:PORT/CODE",
-         "instead, test the link to a machine running --serve, using the address it printed"},
+         "Instead, test the link to a machine running --serve, using the address it printed"},
         {"gpus", 0, OPTS_FLAG, offsetof(struct preflight_options, gpus), NULL, 0, 0, NULL, NULL,
          "Instead, test communication between this machine's GPUs (NCCL)"},
         {"output", 'o', OPTS_CHOICE, offsetof(struct preflight_options, output), "table", 0, 0, "table|json", "FORMAT",

@@ -219,7 +219,7 @@ int command_cost(int argc, char **argv)
         {"output", 'o', OPTS_CHOICE, offsetof(struct manage_options, output), "table", 0, 0, "table|json|csv|focus",
          "FORMAT", "Output format; focus is CSV in the FinOps FOCUS 1.2 format"},
         {"currency", 0, OPTS_TEXT, offsetof(struct cost_options, currency), "USD", 0, 0, NULL, "CODE",
-         "currency of the prices; only used in FOCUS output"},
+         "Currency of the prices; only used in FOCUS output"},
         MANAGE_DIR,
         MANAGE_ASK_TIMEOUT,
     };

@@ -16,7 +16,7 @@
 enum { LABEL_MAX = 64, KEY_MODELS_MAX = 256, NAME_BYTES = 97, KEY_TYPED_MIN = 32, KEY_TYPED_MAX = 256 };
 
 #define KEY_TIERS     "default|flex|priority" /* in the order of enum proto_tier */
-#define KEY_TIER_HELP "service tier under load: priority goes first; flex goes last and is shed first"
+#define KEY_TIER_HELP "Service tier under load: priority goes first; flex goes last and is shed first"
 
 struct key_options {
     struct manage_options manage; /* the first, as its rows want it */
@@ -136,7 +136,7 @@ static int key_create(int argc, char **argv)
         {"tier", 0, OPTS_CHOICE, offsetof(struct key_options, tier), "default", 0, 0, KEY_TIERS, "TIER", KEY_TIER_HELP},
         MANAGE_DIR,
         {"output", 'o', OPTS_CHOICE, offsetof(struct manage_options, output), "table", 0, 0, "table|json", "FORMAT",
-         "output format: the key alone, or an object with id and key"},
+         "Output format: the key alone, or an object with id and key"},
         MANAGE_TOLD_TIMEOUT,
     };
     static const struct opts opts = {
@@ -237,7 +237,7 @@ static int key_rotate(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"overlap", 0, OPTS_TEXT, offsetof(struct key_options, overlap), "24h", 0, 0, NULL, "TIME",
-         "how long the current key stays valid; 0s revokes it at once"},
+         "How long the current key stays valid; 0s revokes it at once"},
         MANAGE_DIR,
         {"output", 'o', OPTS_CHOICE, offsetof(struct manage_options, output), "table", 0, 0, "table|json", "FORMAT",
          "Output format: the key alone, or an object with id and key"},

@@ -40,7 +40,7 @@ static void list_found(const struct ending_found *found, struct buf *out)
                               : "");
     }
     if (out->length == 0)
-        buf_append_text(out, found->counts[PROCESS_ENGINE] > 0 ? "what was left of its engines" : "its supervisor");
+        buf_append_text(out, found->counts[PROCESS_ENGINE] > 0 ? "its leftover engines" : "its supervisor");
 }
 
 /* A `shoal up` that comes meanwhile waits for our end, which also frees the lock. Where nobody can lock, it is lost. */
@@ -63,16 +63,16 @@ static enum status take_down(const char *dir, double timeout_s, struct error *er
     if (status != STATUS_OK)
         return status;
     if (found.total == 0 && stat(dir, &info) != 0 && errno != ENOENT)
-        return error_set_errno(error, STATUS_DENIED, errno, "nothing is known of %s", dir);
+        return error_set_errno(error, STATUS_DENIED, errno, "can't access %s", dir);
     if (found.total == 0) {
-        fprintf(stderr, "nothing runs from %s\n", dir);
+        fprintf(stderr, "nothing is running from %s\n", dir);
         return STATUS_OK;
     }
     struct buf what;
     buf_init(&what, 256);
     list_found(&found, &what);
     char *up = home_command(dir, "up");
-    fprintf(stderr, "stopped %s; the state stays in %s, and `%s` goes on from there\n", buf_text(&what), dir, up);
+    fprintf(stderr, "stopped %s; the state is kept in %s, and `%s` starts it again\n", buf_text(&what), dir, up);
     mem_free(up);
     buf_free(&what);
     return STATUS_OK;
@@ -83,10 +83,11 @@ int command_down(int argc, char **argv)
     static const struct opts_entry entries[] = {
         {"dir", 0, OPTS_TEXT, offsetof(struct down_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP},
         {"timeout", 0, OPTS_REAL, offsetof(struct down_options, timeout_s), "20", 1, 600, NULL, "SECONDS",
-         "how long to wait for the end"},
+         "How long to wait for the processes to exit"},
     };
     static const struct opts opts = {.usage = "shoal down [options]",
-                                     .summary = "Stops the cluster that `shoal up` started; its state stays.",
+                                     .summary = "Stops the cluster that `shoal up` started. Its state is kept.",
+                                     .examples = "  shoal down",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct down_options options = {0};

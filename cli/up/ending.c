@@ -77,7 +77,7 @@ static enum status say_what_runs(const struct process *living, size_t count, dou
         buf_printf(&names, "%s%s (process %d)", i > 0 ? ", " : "", name, living[i].pid);
     }
     enum status status = error_set(error, STATUS_TIMEOUT,
-                                   "still running after %.0f s: %s%s; again, with a longer --timeout, it kills them",
+                                   "still running after %.0f s: %s%s; run again with a longer --timeout to kill them",
                                    timeout_s, buf_text(&names), names.overflow ? " and others" : "");
     buf_free(&names);
     return status;
@@ -94,9 +94,10 @@ static size_t drop_denied(struct ending *ending, struct process *living, size_t 
         } else if (error->status != STATUS_DENIED) {
             char name[64];
             process_describe(&living[i], name, sizeof(name));
-            (void)error_set(error, STATUS_DENIED,
-                            "permission denied: %s (process %d) is another user's; run this as that user, or as root",
-                            name, living[i].pid);
+            (void)error_set(
+                error, STATUS_DENIED,
+                "permission denied: %s (process %d) belongs to another user; run this as that user, or as root", name,
+                living[i].pid);
         }
     }
     return kept;

@@ -584,10 +584,10 @@ static enum status supervise(struct supervisor *supervisor, struct error *error)
 int command_supervise(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
-        {"dir", 0, OPTS_TEXT, offsetof(struct supervise_options, dir), NULL, 0, 0, NULL, "FOLDER", "the state folder"},
+        {"dir", 0, OPTS_TEXT, offsetof(struct supervise_options, dir), NULL, 0, 0, NULL, "FOLDER", "The state folder"},
     };
     static const struct opts opts = {.usage = "shoal supervise --dir FOLDER",
-                                     .summary = "Runs and restarts what `shoal up` asked for.",
+                                     .summary = "Runs and restarts the processes of a `shoal up` cluster.",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct supervise_options options = {0};

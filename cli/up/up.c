@@ -81,7 +81,7 @@ static enum status start_supervisor(struct up *up, struct error *error)
     loop_close(&loop);
     while (status == STATUS_OK && home_supervisor(up->dir) == 0) {
         if (proc_start_ticks(pid) == 0 || up_is_late(up)) {
-            status = error_set(error, STATUS_TIMEOUT, "the supervisor does not start; see %s", log_path);
+            status = error_set(error, STATUS_TIMEOUT, "the supervisor failed to start; see %s", log_path);
         }
         up_pause();
     }
@@ -126,10 +126,9 @@ static enum status lock_file(const struct up *up, const char *name, const char *
 static enum status lock_folder(const struct up *up, struct error *error)
 {
     int up_lock, down_lock;
-    enum status status =
-        lock_file(up, "up.lock", "waiting for another shoal up that works on this folder", &up_lock, error);
+    enum status status = lock_file(up, "up.lock", "waiting for another shoal up in this folder", &up_lock, error);
     if (status == STATUS_OK) {
-        status = lock_file(up, "down.lock", "waiting for shoal down, which is at work here", &down_lock, error);
+        status = lock_file(up, "down.lock", "waiting for shoal down to finish", &down_lock, error);
     }
     if (status == STATUS_OK) {
         close(down_lock);
@@ -152,7 +151,7 @@ static enum status end_former(struct up *up, struct error *error)
     if (!up->is_new || !up->lives) {
         return STATUS_OK;
     }
-    up_say(up, "ending a cluster whose folder was removed");
+    up_say(up, "stopping a cluster whose folder was removed");
     up->lives = false;
     enum status status = ending_run(up->dir, END_TIMEOUT_S, &found, error);
     return status == STATUS_DENIED ? STATUS_OK : status; /* another user's, with ports of its own */
@@ -227,35 +226,35 @@ enum { LEADING_ENTRIES = 4 }; /* the model's settings follow --replicas */
 static const struct opts_entry entries[] = {
     {"dir", 0, OPTS_TEXT, offsetof(struct up_options, dir), NULL, 0, 0, NULL, "FOLDER", HOME_DIR_HELP},
     {"model", 'm', OPTS_TEXT, offsetof(struct up_options, model), NULL, 0, 0, NULL, "MODEL",
-     "a .gguf file, a Hugging Face folder or a name, see shoal pull (default: the demo model)"},
+     "A .gguf file, a Hugging Face folder or a name, see shoal pull (default: the demo model)"},
     {"nodes", 0, OPTS_INT, offsetof(struct up_options, nodes), NULL, 1, HOME_NODES_MAX, NULL, "N",
-     "worker nodes (default 2)"},
+     "Worker nodes (default 2)"},
     {"replicas", 0, OPTS_INT, offsetof(struct up_options, replicas), NULL, 1, HOME_NODES_MAX, NULL, "N",
-     "replicas of the model (default: one per node, or per as many nodes as it has stages)"},
+     "Number of replicas (default: one per node, or one per group of nodes with pipeline stages)"},
     {"coordinators", 0, OPTS_INT, offsetof(struct up_options, coordinators), NULL, 1, HOME_COORDINATORS_MAX, NULL, "N",
-     "coordinators (default 3); fixed once the cluster exists"},
+     "Coordinators (default 3); fixed once the cluster exists"},
     {"routers", 0, OPTS_INT, offsetof(struct up_options, routers), NULL, 1, HOME_ROUTERS_MAX, NULL, "N",
-     "routers, on ports one behind the other (default 1)"},
+     "Routers, on consecutive ports (default 1)"},
     {"port", 'p', OPTS_INT, offsetof(struct up_options, port), NULL, 1, 65535, NULL, "PORT",
-     "the first router's port (default 8000, or the next free one)"},
+     "The first router's port (default 8000, or the next free one)"},
     {"tls-cert", 0, OPTS_TEXT, offsetof(struct up_options, tls_cert), NULL, 0, 0, NULL, "FILE",
-     "have the routers speak HTTPS with this certificate (PEM); '' has them speak plain HTTP again"},
+     "Serve HTTPS with this certificate (PEM); '' switches back to plain HTTP"},
     {"tls-key", 0, OPTS_TEXT, offsetof(struct up_options, tls_key), NULL, 0, 0, NULL, "FILE",
-     "the certificate's private key (PEM, unreadable for others)"},
+     "The certificate's private key (PEM, not readable by others)"},
     {"tier-mib", 0, OPTS_INT, offsetof(struct up_options, tier_mib), NULL, 0, 1e9, NULL, "MIB",
-     "of disk, for each engine, that take the KV blocks which its pool evicts (default 0: none)"},
+     "KV offload tier on disk per engine, for blocks evicted from the pool (default 0: none)"},
     {"device", 0, OPTS_TEXT, offsetof(struct up_options, device), NULL, 0, 0, NULL, "WHAT",
-     "cpu or cuda: what computes; each rank takes a CUDA device of its own (default cpu)"},
+     "Compute device, cpu or cuda; each rank gets its own GPU (default cpu)"},
     {"timeout", 0, OPTS_REAL, offsetof(struct up_options, timeout_s), "60", 1, 3600, NULL, "SECONDS",
-     "how long to wait until it serves"},
-    {"quiet", 'q', OPTS_FLAG, offsetof(struct up_options, quiet), NULL, 0, 0, NULL, NULL, "no progress lines"},
+     "How long to wait until the model is serving"},
+    {"quiet", 'q', OPTS_FLAG, offsetof(struct up_options, quiet), NULL, 0, 0, NULL, NULL, "Don't show progress"},
 };
 
 /* What was started goes on trying, and may be looked at. */
 static void say_what_stays(const struct up *up)
 {
     char *logs = home_command(up->dir, "logs"), *down = home_command(up->dir, "down");
-    fprintf(stderr, "The cluster goes on trying. More: %s   stop: %s\n", logs, down);
+    fprintf(stderr, "The cluster keeps trying. More: %s   stop: %s\n", logs, down);
     mem_free(logs);
     mem_free(down);
 }
@@ -263,9 +262,12 @@ static void say_what_stays(const struct up *up)
 int command_up(int argc, char **argv)
 {
     static const struct opts opts = {.usage = "shoal up [options]",
-                                     .summary = "Starts a whole cluster on this machine and waits until it serves.",
-                                     .details = "Run again, it starts what is missing and shows the key again.\n"
-                                                "Exit codes: 0 ok, 1 failed, 2 usage, 4 no coordinator answered.",
+                                     .summary =
+                                         "Starts a complete cluster on this machine and waits until it is serving.",
+                                     .details = "If run again, it starts whatever is missing and shows the key again.\n"
+                                                "Exit codes: 0 ok, 1 failed, 2 usage, 4 no coordinator responded.",
+                                     .examples = "  shoal up\n"
+                                                 "  shoal up --model qwen3-0.6b --nodes 3",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct up_options options = {.replicas = -1, .tier_mib = -1}; /* not said: as the last time */

@@ -35,8 +35,8 @@ static enum status check_disk(const struct up *up, struct error *error)
     const uint64_t there = (uint64_t)disk.f_bavail * disk.f_frsize;
     return there >= needed ? STATUS_OK
                            : error_set(error, STATUS_LIMIT,
-                                       "the disk is full: %s has %.1f MB left, and the cluster needs %.0f MB at its "
-                                       "start; free some, or take another --dir",
+                                       "the disk is full: %s has %.1f MB left, and the cluster needs %.0f MB to start; "
+                                       "free some space, or use another --dir",
                                        up->dir, (double)there / MB, (double)needed / MB);
 }
 
@@ -125,7 +125,7 @@ static enum status check_model(struct up *up, const struct model_desc *desc, str
     up->own_context = asked->context_tokens == 0 && asked->pool_tokens == 0 ? desc->context_tokens : 0;
     config.kv_type = model_facts_kv_type(bytes_of_text(asked->kv_type));
     if (asked->kv_type[0] != '\0' && setting_word_position(SETTING_KV_TYPES, bytes_of_text(asked->kv_type)) < 0) {
-        return error_set(error, STATUS_INVALID, "kv_type in up.json is one of %s", SETTING_KV_TYPES);
+        return error_set(error, STATUS_INVALID, "kv_type in up.json must be one of %s", SETTING_KV_TYPES);
     }
     const enum status estimated = engine_estimate(&config, 0, &needs, error);
     up->replica_bytes = needs.fixed_bytes + needs.pool_bytes - shared_elsewhere(up, &needs);

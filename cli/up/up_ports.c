@@ -33,21 +33,20 @@ static enum status take_http_ports(struct up *up, struct error *error)
     }
     if (!keep && port_look(first) == PORT_DENIED) {
         return error_set(error, STATUS_DENIED,
-                         "permission denied: only root may listen on port %" PRId64 "; take a --port above 1023",
-                         first);
+                         "permission denied: only root may listen on port %" PRId64 "; use a --port above 1023", first);
     }
     asked->port_asked = up->options->port != 0 ? first : asked->port_asked;
     asked->http_port = keep ? first : ports_find(&up->ports, first, asked->routers);
     if (asked->http_port == 0) {
         return error_set(error, STATUS_UNREACHABLE,
-                         "no %" PRId64 " free ports in a row from %" PRId64 " on at 127.0.0.1", asked->routers, first);
+                         "no %" PRId64 " consecutive free ports from %" PRId64 " up on 127.0.0.1", asked->routers,
+                         first);
     }
     if (asked->http_port != first && last == first) {
         fprintf(stderr, "shoal up: port %" PRId64 " is taken, using %" PRId64 "\n", first, asked->http_port);
     } else if (asked->http_port != first) {
-        fprintf(stderr,
-                "shoal up: ports %" PRId64 " to %" PRId64 " are not all free, using those from %" PRId64 " on\n", first,
-                last, asked->http_port);
+        fprintf(stderr, "shoal up: ports %" PRId64 " to %" PRId64 " are not all free, using ports from %" PRId64 "\n",
+                first, last, asked->http_port);
     }
     return STATUS_OK;
 }
@@ -67,7 +66,7 @@ enum status up_take_ports(struct up *up, struct error *error)
             *port = ports_find(&up->ports, next, 1);
         }
         if (*port == 0) {
-            status = error_set(error, STATUS_UNREACHABLE, "no free port from %" PRId64 " on at 127.0.0.1", next);
+            status = error_set(error, STATUS_UNREACHABLE, "no free port from %" PRId64 " up on 127.0.0.1", next);
         }
         next = *port + 1;
     }
@@ -93,7 +92,7 @@ enum status up_check_ports(const struct up *up, bool coordinators, struct error 
                      is_router ? i - HOME_COORDINATORS_MAX + 1 : i + 1);
             const int64_t port = json_integer(json_get(json_get(root, name), "port_taken"), 0);
             if (port != 0) {
-                status = error_set(error, STATUS_BUSY, "another program has port %" PRId64 " of %s %s", port,
+                status = error_set(error, STATUS_BUSY, "another program is using port %" PRId64 " of %s %s", port,
                                    is_router ? "router" : "coordinator", name);
             }
         }

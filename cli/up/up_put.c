@@ -85,7 +85,7 @@ enum status up_put_access(struct up *up, struct error *error)
     const bool is_new = knows_conditions(wanted);
     const bool has_key = up->client.api_key[0] != '\0', is_known = has_key && is_valid(wanted, up->client.api_key);
     if (has_key && !is_known && up->was_logged) {
-        up_say(up, "the API key of client.json was revoked, or its time was over: here is a new one");
+        up_say(up, "the API key in client.json was revoked or has expired: here is a new one");
     }
     if (!is_known) { /* never the same again: it may be known to the wrong people */
         key_secret_draw(up->client.api_key);
@@ -161,9 +161,8 @@ static enum status change_model(struct up *up, const struct proto_view_model *mo
 static enum status take_another(struct up *up, const struct proto_wanted *wanted, struct error *error)
 {
     if (served_is_said(&up->options->served)) {
-        return error_set(
-            error, STATUS_NOT_FOUND,
-            "the model of the last `up` was removed: --model says which one is meant, or `shoal model set`");
+        return error_set(error, STATUS_NOT_FOUND,
+                         "the model of the last `up` was removed: choose one with --model, or use `shoal model set`");
     }
     const struct proto_view_model none = {.replicas = (uint64_t)up->asked.replicas};
     up_keep(&up->asked, wanted->models_count > 0 ? &wanted->models[0] : &none);
@@ -229,7 +228,7 @@ enum status up_make_room(struct up *up, struct error *error)
     char text[320];
     uint64_t requests = 1;
     const uint64_t begin_us = clock_mono_us();
-    snprintf(text, sizeof(text), "%s does not fit beside %s, which goes when its answers are over",
+    snprintf(text, sizeof(text), "%s does not fit alongside %s, which is removed once its responses finish",
              up->asked.model_name, up->former_model);
     up_say(up, text);
     enum status status = STATUS_OK;

@@ -111,13 +111,13 @@ static enum status check_running(const struct up *up, struct error *error)
     } else if (options->tier_mib >= 0 && options->tier_mib != runs->tier_mib) {
         snprintf(what, sizeof(what), "runs with --tier-mib %" PRId64, runs->tier_mib);
     } else if (up_is_other_certificate(up)) {
-        snprintf(what, sizeof(what), "speaks %s", runs->tls_cert[0] != '\0' ? "HTTPS with other files" : "plain HTTP");
+        snprintf(what, sizeof(what), "serves %s", runs->tls_cert[0] != '\0' ? "HTTPS with other files" : "plain HTTP");
     }
     if (what[0] == '\0') {
         return STATUS_OK;
     }
     char *down = home_command(up->dir, "down");
-    (void)error_set(error, STATUS_CONFLICT, "this cluster %s; stop it first (%s), or take another --dir", what, down);
+    (void)error_set(error, STATUS_CONFLICT, "this cluster %s; stop it first (%s), or use another --dir", what, down);
     mem_free(down);
     return STATUS_CONFLICT;
 }
@@ -138,7 +138,7 @@ enum status up_take_shape(struct up *up, struct error *error)
         if (options->coordinators != 0 && options->coordinators != asked->coordinators) {
             return error_set(error, STATUS_CONFLICT,
                              "this cluster has %" PRId64
-                             " coordinators, for good: take another --dir for another number",
+                             " coordinators, which `shoal up` can't change: use another --dir for a different number",
                              asked->coordinators);
         }
         if (up->runs && (status = check_running(up, error)) != STATUS_OK) {
@@ -154,7 +154,7 @@ enum status up_take_shape(struct up *up, struct error *error)
     if (options->device != NULL) {
         const bool is_cuda = strcmp(options->device, "cuda") == 0;
         if (!is_cuda && strcmp(options->device, "cpu") != 0) {
-            return error_set(error, STATUS_INVALID, "--device is cpu or cuda");
+            return error_set(error, STATUS_INVALID, "--device must be cpu or cuda");
         }
         snprintf(asked->device, sizeof(asked->device), "%s", is_cuda ? "cuda" : "");
     }

@@ -32,7 +32,7 @@ static enum status read_options(const struct up_options *options, char certifica
 {
     const bool is_off = options->tls_cert != NULL && options->tls_cert[0] == '\0';
     if (!is_off && (options->tls_cert == NULL || options->tls_key == NULL || options->tls_key[0] == '\0')) {
-        return error_set(error, STATUS_INVALID, "--tls-cert and --tls-key go together");
+        return error_set(error, STATUS_INVALID, "--tls-cert and --tls-key must be given together");
     }
     return take_path(certificate, options->tls_cert) && take_path(key, is_off ? "" : options->tls_key)
                ? STATUS_OK

@@ -33,8 +33,7 @@ enum status up_wait_for_leader(struct up *up, struct error *error)
         }
         if (up_is_late(up)) {
             return error_set(error, status,
-                             "no coordinator leads after %.0f s; %s/logs/c1.log and its neighbours may say "
-                             "why",
+                             "no leader was elected after %.0f s; see %s/logs/c1.log and the other coordinators' logs",
                              up->options->timeout_s, up->dir);
         }
     }
@@ -72,7 +71,7 @@ enum status up_wait_for_replicas(struct up *up, struct error *error)
 {
     struct readiness_watch watch = {0};
     if (up->asked.model_name[0] == '\0') {
-        up_say(up, "no model is served: shoal up --model MODEL, or shoal model add MODEL, brings one");
+        up_say(up, "no model is served: add one with shoal up --model MODEL or shoal model add MODEL");
         return STATUS_OK;
     }
     for (uint64_t shown = UINT64_MAX;;) {
@@ -113,7 +112,7 @@ static bool say_cut_context(const struct up *up, struct bytes answer)
     }
     const int64_t context = json_integer(json_get(model, "max_model_len"), 0);
     if (context > 0 && (uint64_t)context < up->own_context) {
-        fprintf(stderr, "shoal up: the memory holds a context of %" PRId64 " tokens; the model's own is %" PRIu64 "\n",
+        fprintf(stderr, "shoal up: memory limits the context to %" PRId64 " tokens; the model's own is %" PRIu64 "\n",
                 context, up->own_context);
     }
     json_free(model);
@@ -143,7 +142,8 @@ static enum status wait_for_router(struct up *up, const char *address, int64_t n
         }
         if (up_is_late(up)) {
             return error_set(error, STATUS_TIMEOUT,
-                             "router r%" PRId64 " does not answer at %s (last answer %u); see %s/logs/r%" PRId64 ".log",
+                             "router r%" PRId64 " does not respond at %s (last status %u); see %s/logs/r%" PRId64
+                             ".log",
                              number, url, code, up->dir, number);
         }
         up_pause();

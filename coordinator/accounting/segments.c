@@ -212,7 +212,7 @@ static enum status tell_gap(struct segments *segments, uint64_t number, uint64_t
                             struct error *error)
 {
     struct segments_one *one = &segments->list[number - 1];
-    const char *what = one->is_foreign ? "is not what the other coordinators have" : "missing or damaged";
+    const char *what = one->is_foreign ? "differs from the other coordinators' copy" : "missing or damaged";
     if (one->fetched >= bytes || one->fetched - one->checked >= USAGE_BLOCK_BYTES_MAX) {
         one->fetched = one->checked;
     }
@@ -292,7 +292,7 @@ enum status segments_put(struct segments *segments, const struct fsm *fsm, uint6
     struct segments_one *one = number > 0 && number <= fsm->segments_count ? &segments->list[number - 1] : NULL;
     if (one == NULL || offset != one->fetched || data.length == 0 ||
         data.length > fsm->segments[number - 1].bytes - offset) {
-        return error_set(error, STATUS_INVALID, "a part of a usage file that nobody asked for");
+        return error_set(error, STATUS_INVALID, "an unrequested part of a usage file");
     }
     const enum status status = write_at(segments, number, offset, data, error);
     one->fetched += status == STATUS_OK ? data.length : 0;
@@ -303,7 +303,7 @@ enum status segments_block(struct segments *segments, uint64_t number, uint64_t 
                            uint64_t until_hour, struct buf *out, struct usage_block *block, struct error *error)
 {
     if (offset >= segments->list[number - 1].checked) {
-        return complain(segments, number, STATUS_NOT_FOUND, "not checked yet, or damaged; ask again in a moment",
+        return complain(segments, number, STATUS_NOT_FOUND, "not verified yet, or damaged; try again in a moment",
                         error);
     }
     const size_t start = out->length;

@@ -61,7 +61,7 @@ static enum status posix_lock(void *context, const char *folder, int *handle, st
         bool taken = errno == EWOULDBLOCK;
         enum status status = fail(error, "lock", folder, lock_name);
         close(file);
-        return taken ? error_set(error, STATUS_BUSY, "another process uses %s", folder) : status;
+        return taken ? error_set(error, STATUS_BUSY, "another process is using %s", folder) : status;
     }
     *handle = file;
     return STATUS_OK;

@@ -155,7 +155,7 @@ static int fsm_restore(struct raft_fsm *fsm, struct raft_buffer *snapshot)
     enum status status = replog->config.fsm.restore(replog->config.fsm.context, replog->io.restoring_index,
                                                     bytes_of(snapshot->base, snapshot->len));
     if (status != STATUS_OK)
-        replog->config.fatal(replog->config.context, status, "the state machine refuses a snapshot");
+        replog->config.fatal(replog->config.context, status, "the state machine rejected a snapshot");
     raft_free(snapshot->base); /* ours from here on */
     return 0;
 }
@@ -168,8 +168,9 @@ static enum status check_config(const struct replog_config *config, struct error
         return error_set(error, STATUS_INVALID, "a voter needs a raft id and 1 to %d members", REPLOG_MEMBERS_MAX);
     if (config->heartbeat_ms == 0 || config->election_timeout_ms < 2 * config->heartbeat_ms ||
         config->snapshot_threshold == 0)
-        return error_set(error, STATUS_INVALID,
-                         "the election timeout must be twice the heartbeat, and a snapshot be taken sometimes");
+        return error_set(
+            error, STATUS_INVALID,
+            "the election timeout must be at least twice the heartbeat, and the snapshot interval above 0");
     return STATUS_OK;
 }
 
@@ -186,12 +187,12 @@ static enum status encode_members(const struct replog_config *config, struct buf
         rv = raft_configuration_encode(&members, &encoded);
     raft_configuration_close(&members);
     if (rv != 0)
-        return error_set(error, STATUS_INVALID, "the members are no configuration: %s", raft_strerror(rv));
+        return error_set(error, STATUS_INVALID, "the members are not a valid configuration: %s", raft_strerror(rv));
     buf_init(out, encoded.len);
     buf_append(out, encoded.base, encoded.len);
     raft_free(encoded.base);
     const enum status status = rpc_decode_configuration(buf_bytes(out), NULL);
-    return status == STATUS_OK ? status : error_set(error, status, "the members are no configuration");
+    return status == STATUS_OK ? status : error_set(error, status, "the members are not a valid configuration");
 }
 
 /* The first entry of every log of this cluster: its members. */
@@ -260,7 +261,7 @@ enum status replog_replay(const struct replog_config *config, struct error *erro
         return status;
     const uint64_t applied = loaded.has_snapshot ? loaded.snapshot.index : 0;
     if (loaded.has_snapshot && fsm->restore(fsm->context, applied, loaded.snapshot.data) != STATUS_OK)
-        status = error_set(error, STATUS_CORRUPT, "%s: the state machine refuses its snapshot", config->folder);
+        status = error_set(error, STATUS_CORRUPT, "%s: the state machine rejected its snapshot", config->folder);
     for (size_t i = 0; status == STATUS_OK && i < loaded.entries_count; i++) {
         if (loaded.first_index + i > applied && loaded.entries[i].type == RAFT_COMMAND)
             fsm->apply(fsm->context, loaded.first_index + i, loaded.entries[i].data);

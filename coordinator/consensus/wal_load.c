@@ -117,7 +117,7 @@ static enum status check_header(struct loader *loader, size_t number, const stru
     }
     if (header->batch != files->position.batch || header->chain != files->position.chain ||
         header->term != files->term || header->vote != files->vote)
-        return error_set(error, STATUS_CORRUPT, "it does not go on where the segment before it ends");
+        return error_set(error, STATUS_CORRUPT, "it does not continue where the previous segment ends");
     return STATUS_OK;
 }
 
@@ -142,8 +142,8 @@ static enum status read_batches(struct loader *loader, size_t number, struct err
             return STATUS_OK;
         case WAL_READ_DAMAGED:
             return error_set(error, STATUS_CORRUPT,
-                             "the batch at %zu is damaged (it was whole once, so it may have been acknowledged); "
-                             "remove this coordinator and let it join again under a fresh raft id",
+                             "the batch at %zu is damaged (it was intact once, so it may have been acknowledged); "
+                             "remove this coordinator and let it join again under a new raft id",
                              at);
         }
     }

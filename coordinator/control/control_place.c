@@ -450,7 +450,8 @@ enum status control_check_rest(const struct fsm *fsm, const char *node, struct e
         }
     }
     return names[0] == '\0' ? STATUS_OK
-                            : error_set(error, STATUS_LIMIT, "no other replica serves %s while %s rests", names, node);
+                            : error_set(error, STATUS_LIMIT,
+                                        "no other replica would serve %s while %s is in maintenance", names, node);
 }
 
 enum status control_check_remove(const struct control *control, const char *name, bool is_dead, uint64_t now_us,
@@ -459,11 +460,11 @@ enum status control_check_remove(const struct control *control, const char *name
     const struct control_node *heard = control_node(control, name);
     const uint64_t silence_us = is_dead ? control->health.down_after_us : control->health.suspect_after_us;
     if (now_us - control->leading_since_us < silence_us) {
-        return error_set(error, STATUS_UNREACHABLE, "the leader is new: ask again in a moment");
+        return error_set(error, STATUS_UNREACHABLE, "the leader was just elected: try again in a moment");
     }
     if (heard != NULL && now_us - MIN_OF(heard->heard_us, now_us) < silence_us) {
-        return error_set(error, STATUS_BUSY, "%s is there, and would come back at once: stop its shoal-worker first",
-                         name);
+        return error_set(error, STATUS_BUSY,
+                         "%s is still reporting, and would rejoin at once: stop its shoal-worker first", name);
     }
     return STATUS_OK;
 }

@@ -26,8 +26,8 @@ static void set(struct upkeep_obstacle *obstacle, const char *role, const char *
     }
 }
 
-static const char too_old[] = "is too old: start it from this version of shoal, too";
-static const char silent[] = "is silent, and may be too old: start it from this version of shoal, or take it out of "
+static const char too_old[] = "is too old: restart it with this version of shoal";
+static const char silent[] = "is silent, and may be too old: restart it with this version of shoal, or remove it from "
                              "the coordinators' members.json";
 
 static void look_at_coordinators(const struct peers *peers, uint64_t now_us, bool is_new, uint64_t *level,
@@ -36,7 +36,7 @@ static void look_at_coordinators(const struct peers *peers, uint64_t now_us, boo
     for (size_t i = 0; i < peers->count; i++) {
         const struct peers_one *one = &peers->list[i];
         if (one->heard_us == 0 || now_us - one->heard_us > PEERS_SILENT_AFTER_US) {
-            set(obstacle, "coordinator", one->name, "is silent, or too old: start it from this version of shoal",
+            set(obstacle, "coordinator", one->name, "is silent, or too old: restart it with this version of shoal",
                 is_new);
         } else {
             *level = MIN_OF(*level, one->level);
@@ -85,7 +85,7 @@ static void look_for_unheard(const struct fsm *fsm, const struct control *contro
     for (size_t i = 0; i < fsm->nodes.count; i++) {
         const char *name = FSM_AT(fsm->nodes, fsm_node, i)->name;
         if (control_node(control, name) == NULL && is_member(roster, name)) {
-            set(obstacle, "node", name, is_new ? "has not been heard yet" : silent, is_new);
+            set(obstacle, "node", name, is_new ? "has not reported yet" : silent, is_new);
         }
     }
 }
@@ -103,7 +103,7 @@ unsigned upkeep_level(const struct fsm *fsm, const struct control *control, cons
     look_at_others(control, now_us, &level, obstacle);
     look_for_unheard(fsm, control, roster, leading_us < NODES_PATIENCE_US, obstacle);
     if (leading_us < SETTLED_AFTER_US && (fsm->models.count > 0 || fsm->keys.count > 0)) {
-        set(obstacle, "the", "leader", "is new and has not heard everybody yet", true);
+        set(obstacle, "the", "leader", "was just elected and has not heard from every member yet", true);
     }
     return obstacle->text[0] == '\0' ? (unsigned)level : fsm->level;
 }

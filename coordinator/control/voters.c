@@ -79,9 +79,8 @@ enum status voters_check_remove(const struct voters *voters, const struct fsm *f
     if (raft_id == 0 || up > left / 2 || left == 0) {
         return STATUS_OK; /* unknown, or the last one: the state says so */
     }
-    return error_set(
-        error, STATUS_CONFLICT,
-        "without %s, %zu of %zu coordinators would be there, which is no majority: nothing could be changed any "
-        "more. Start one of the silent ones first, or let another one join",
-        name, up, left);
+    return error_set(error, STATUS_CONFLICT,
+                     "without %s, only %zu of %zu coordinators would be up, which is not a quorum: no changes could be "
+                     "made. Start a silent coordinator first, or add another one",
+                     name, up, left);
 }

@@ -56,9 +56,9 @@ static void *run(void *context)
     }
     post->taken = status == STATUS_OK && head.code / 100 == 2;
     if (status == STATUS_INVALID) {
-        (void)error_set(&post->error, status, "that is no address");
+        (void)error_set(&post->error, status, "not a valid URL");
     } else if (status == STATUS_OK && !post->taken) {
-        (void)error_set(&post->error, STATUS_DENIED, "it answers with %u", head.code);
+        (void)error_set(&post->error, STATUS_DENIED, "it returned %u", head.code);
     }
     hub_http_free(http);
     atomic_store(&post->done, true);

@@ -148,7 +148,7 @@ static void rise_above(struct shell *shell)
 {
     if (upkeep_is_outranked(&shell->fsm, shell->outranked_by)) {
         const struct proto_cmd_incarnation command = {.incarnation = next_incarnation(shell->outranked_by)};
-        LOG_W("control", "incarnation_rises", "from=%llu to=%llu detail=\"a member obeys an earlier restore\"",
+        LOG_W("control", "incarnation_rises", "from=%llu to=%llu detail=\"a member still follows an earlier restore\"",
               (unsigned long long)shell->fsm.incarnation, (unsigned long long)command.incarnation);
         propose_upkeep(shell, PROTO_CMD_INCARNATION, &command);
     }

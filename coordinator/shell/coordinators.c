@@ -119,7 +119,7 @@ enum status shell_find_self(struct shell *shell, struct error *error)
 {
     const struct directory_one *own = directory_find(&shell->directory, shell->identity.keys.public_key);
     if (own == NULL || own->awaited) {
-        return error_set(error, STATUS_DENIED, "%s is no coordinator of %s", shell->identity.name,
+        return error_set(error, STATUS_DENIED, "%s is not a coordinator in %s", shell->identity.name,
                          shell->options.members);
     }
     shell->self = add_peer(shell, own)->member;

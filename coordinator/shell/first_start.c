@@ -18,11 +18,11 @@ enum status shell_start_log(struct shell *shell, struct replog_config *config, s
     const bool was_made = file_exists(mark), has_joined = file_exists(claim);
     enum status status = replog_open(config, &shell->replog, error);
     if (status == STATUS_NOT_FOUND && was_made) {
-        status = error_set(
-            error, STATUS_NOT_FOUND,
-            "%s held the log of %s, which is gone and can't be made again: the other coordinators count "
-            "on what was in it. Bring the folder back; or replace %s: `shoal coordinator remove %s`, then let one join",
-            config->folder, shell->identity.name, shell->identity.name, shell->identity.name);
+        status =
+            error_set(error, STATUS_NOT_FOUND,
+                      "%s held the log of %s, which is gone and can't be recreated: the other coordinators rely on its "
+                      "contents. Restore the folder, or replace %s: `shoal coordinator remove %s`, then join a new one",
+                      config->folder, shell->identity.name, shell->identity.name, shell->identity.name);
     } else if (status == STATUS_NOT_FOUND && has_joined) {
         config->joins = true;
         status = replog_open(config, &shell->replog, error);
@@ -32,8 +32,8 @@ enum status shell_start_log(struct shell *shell, struct replog_config *config, s
     } else if (status == STATUS_NOT_FOUND) {
         status = error_set(
             error, STATUS_NOT_FOUND,
-            "%s holds no log. If %s had one, the other coordinators count on what was in it: bring the folder "
-            "back, or `shoal coordinator remove %s`, then let one join. If not, --first-start makes it",
+            "%s holds no log. If %s had one, the other coordinators rely on its contents: restore the folder, or run "
+            "`shoal coordinator remove %s` and join a new one. If not, --first-start creates it",
             config->folder, shell->identity.name, shell->identity.name);
     }
     if (status == STATUS_OK && !was_made) {

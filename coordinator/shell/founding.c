@@ -94,9 +94,9 @@ bool shell_asks_first(struct shell *shell)
     if (founding->asks && !founding->is_told && now_us - founding->began_us >= TELL_AFTER_US) {
         founding->is_told = true;
         LOG_W("shell", "waits_for_others", "detail=%s",
-              is_blank(shell)
-                  ? "\"a new cluster begins when a majority of its coordinators is there\""
-                  : "\"there is a log, and this coordinator has none: the leader has to say whether it had\"");
+              is_blank(shell) ? "\"a new cluster bootstraps once a majority of its coordinators is up\""
+                              : "\"the cluster has a log, but this coordinator has none: waiting for the leader to "
+                                "confirm that it is new\"");
     }
     return founding->asks;
 }
@@ -121,7 +121,7 @@ void shell_hear_word(struct shell_peer *peer, struct bytes frame)
     } else if (status == STATUS_OK && message.opcode == PROTO_SEAT) {
         peer->word = SHELL_WORD_LOG;
         if (bytes_equal(seat->status, bytes_of_text(status_name(STATUS_OK)))) {
-            begin(shell, "the leader knows no other log of it");
+            begin(shell, "the leader knows of no earlier log of this coordinator");
         } else if (!bytes_equal(seat->status, bytes_of_text(status_name(STATUS_UNREACHABLE)))) {
             char detail[ERROR_TEXT_MAX];
             snprintf(detail, sizeof(detail), "%.*s", (int)seat->detail.length, (const char *)seat->detail.data);

@@ -73,7 +73,7 @@ static void replace_state(struct shell *shell)
     fsm_init(&fresh);
     enum status status = fsm_restore(&fresh, buf_bytes(&shell->healing), &error);
     if (status == STATUS_OK && (fresh.index < shell->fsm.index || shell->leading)) {
-        status = error_set(&error, STATUS_CONFLICT, "it is older than ours, or we lead meanwhile");
+        status = error_set(&error, STATUS_CONFLICT, "it is older than ours, or we have become the leader");
     }
     if (status != STATUS_OK) {
         LOG_W("shell", "state_not_replaced", "from=%s detail=%s", shell->healer->name, log_quoted(error.text));

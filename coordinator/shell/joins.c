@@ -39,7 +39,7 @@ void shell_take_rotation(struct shell *shell, const struct member *from, uint64_
         shell_answer_not_leader(shell, channel);
     } else if (shell->fsm.level == 0) {
         shell_tell_joined(shell, channel, join->request, STATUS_UNSUPPORTED,
-                          "keys change when every program is of this release");
+                          "keys can only be rotated once every program runs this release");
     } else if (!fsm_wants_rotation(&shell->fsm, &command, &outcome)) {
         shell_tell_joined(shell, channel, join->request, outcome.status, outcome.detail);
     } else {
@@ -61,7 +61,7 @@ static void take_join(struct shell *shell, const struct bus_peer *peer, const st
         return;
     }
     if (shell_lacks_time(shell)) {
-        shell_tell_joined(shell, peer->channel, join->request, STATUS_UNREACHABLE, "ask again in a moment");
+        shell_tell_joined(shell, peer->channel, join->request, STATUS_UNREACHABLE, "try again in a moment");
         return;
     }
     if (!fsm_wants_join(&shell->fsm, &command, &outcome)) {

@@ -15,28 +15,28 @@
 static const struct opts_entry entries[] = {
     SERVICE_FIRST_ENTRIES(struct shell_options, "coordinator"),
     {"state", 0, OPTS_TEXT, offsetof(struct shell_options, state), NULL, 0, 0, NULL, "FOLDER",
-     "write-ahead log and snapshots"},
+     "State folder for the write-ahead log and snapshots"},
     {"first-start", 0, OPTS_FLAG, offsetof(struct shell_options, first_start), NULL, 0, 0, NULL, NULL,
-     "make this coordinator's log, which begins a new cluster; does nothing once that was done"},
+     "Bootstrap a new cluster by creating this coordinator's log; no effect after the first time"},
     {"restore", 0, OPTS_TEXT, offsetof(struct shell_options, restore), NULL, 0, 0, NULL, "FILE",
-     "make this coordinator's log of a backup, and end; its folder must not have one"},
+     "Create this coordinator's log from a backup, and exit; the state folder must not have a log"},
     {"restore-key", 0, OPTS_TEXT, offsetof(struct shell_options, restore_key), NULL, 0, 0, NULL, "FILE",
-     "the key file that the backup was made for"},
+     "Key file that the backup was encrypted for"},
     {"salvage", 0, OPTS_TEXT, offsetof(struct shell_options, salvage), NULL, 0, 0, NULL, "FILE",
-     "make a backup of this coordinator's folder, and end; for when a majority is lost for good"},
+     "Write a backup from this coordinator's state folder, and exit; for recovery after a permanent loss of quorum"},
     {"salvage-for", 0, OPTS_TEXT, offsetof(struct shell_options, salvage_for), NULL, 0, 0, NULL, "KEY",
-     "the public key of who shall be able to read it"},
+     "Public key to encrypt that backup for"},
     {"listen", 0, OPTS_TEXT, offsetof(struct shell_options, listen), NULL, 0, 0, NULL, "HOST:PORT",
-     "where to listen; by default where the members file says that others reach this coordinator"},
+     "Listen address (default: this coordinator's endpoint in the members file)"},
     SERVICE_METRICS_ENTRY(struct shell_options, "use an address that only operators reach"),
     {"election-ms", 0, OPTS_INT, offsetof(struct shell_options, election_ms), "300", 50, 60000, NULL, "MS",
-     "election timeout"},
+     "Raft election timeout"},
     {"heartbeat-ms", 0, OPTS_INT, offsetof(struct shell_options, heartbeat_ms), "50", 10, 10000, NULL, "MS",
-     "the leader's heartbeats"},
+     "Interval between the leader's heartbeats"},
     {"down-ms", 0, OPTS_INT, offsetof(struct shell_options, down_ms), "3000", 200, 3600000, NULL, "MS",
-     "a node that is silent for so long is down"},
+     "Mark a node as down after this long without a heartbeat"},
     {"snapshot-entries", 0, OPTS_INT, offsetof(struct shell_options, snapshot_entries), "4096", 16, 1000000, NULL, "N",
-     "log entries between snapshots"},
+     "Log entries between snapshots"},
     SERVICE_LAST_ENTRIES(struct shell_options),
 };
 
@@ -45,13 +45,13 @@ static enum status check(const void *taken, struct error *error)
     const struct shell_options *options = taken;
     struct address address;
     if ((options->restore != NULL) != (options->restore_key != NULL)) {
-        return error_set(error, STATUS_INVALID, "--restore and --restore-key belong together");
+        return error_set(error, STATUS_INVALID, "--restore and --restore-key must be given together");
     }
     if ((options->salvage != NULL) != (options->salvage_for != NULL)) {
-        return error_set(error, STATUS_INVALID, "--salvage and --salvage-for belong together");
+        return error_set(error, STATUS_INVALID, "--salvage and --salvage-for must be given together");
     }
     if (options->salvage != NULL && options->restore != NULL) {
-        return error_set(error, STATUS_INVALID, "--salvage comes first, then --restore into another folder");
+        return error_set(error, STATUS_INVALID, "run --salvage first, then --restore into another folder");
     }
     const enum status status =
         options->listen != NULL ? address_read("--listen", options->listen, &address, error) : STATUS_OK;
@@ -60,7 +60,9 @@ static enum status check(const void *taken, struct error *error)
 
 static const struct opts options_table = {
     .usage = "shoal-coordinator --identity FILE --members FILE --state FOLDER [options]",
-    .summary = "One voter of shoal's replicated control plane.",
+    .summary = "A coordinator: one Raft voter of shoal's replicated control plane.",
+    .examples = "  shoal-coordinator --config /etc/shoal/coordinator.conf --check\n"
+                "  shoal-coordinator --identity c1.key --members members.json --state c1",
     .entries = entries,
     .entries_count = sizeof(entries) / sizeof(entries[0]),
     .needed = 3,

@@ -32,13 +32,15 @@ static void tell_voter(struct shell *shell)
         const char *name, *help;
         double value;
     } facts[] = {
-        {"shoal_raft_leading", "1: this coordinator leads", shell->leading},
-        {"shoal_raft_has_leader", "1: it knows who leads", leader != 0},
-        {"shoal_raft_term", "grows with every election", (double)replog_term(shell->replog)},
-        {"shoal_raft_commit_index", "of the log, as far as this voter knows", (double)replog_committed(shell->replog)},
-        {"shoal_raft_applied_index", "… that its state has", (double)replog_applied(shell->replog)},
-        {"shoal_raft_voters", "coordinators of the cluster", (double)shell->peers_count},
-        {"shoal_raft_voters_heard", "… that this one heard in the last 3 s, itself included",
+        {"shoal_raft_leading", "1 if this coordinator is the leader", shell->leading},
+        {"shoal_raft_has_leader", "1 if this coordinator knows of a leader", leader != 0},
+        {"shoal_raft_term", "current Raft term", (double)replog_term(shell->replog)},
+        {"shoal_raft_commit_index", "Raft commit index, as known to this coordinator",
+         (double)replog_committed(shell->replog)},
+        {"shoal_raft_applied_index", "last log index applied to this coordinator's state",
+         (double)replog_applied(shell->replog)},
+        {"shoal_raft_voters", "coordinators in the cluster", (double)shell->peers_count},
+        {"shoal_raft_voters_heard", "coordinators heard from in the last 3 s, including this one",
          voters_heard(shell, loop_now_us(&shell->loop))},
     };
     for (size_t i = 0; i < COUNT_OF(facts); i++) {
@@ -63,7 +65,7 @@ void shell_time_syncs(struct shell *shell, struct replog_config *config)
     shell->metrics = metrics_new();
     shell->sync_seconds =
         metrics_histogram(shell->metrics, "shoal_raft_sync_seconds",
-                          "until the disk has a batch of the log: an acknowledgement waits for it", NULL, NULL);
+                          "time to sync a batch of the log to disk; acknowledgements wait for it", NULL, NULL);
     shell->disk = *disk_posix();
     shell->disk.context = shell;
     shell->disk.sync = timed_sync;

@@ -38,7 +38,7 @@ static void proposed(struct replog_propose *propose, enum status status, uint64_
     struct shell *shell = pending->shell;
     const char *detail = status == STATUS_OK ? ""
                          : status == STATUS_UNREACHABLE
-                             ? "leadership was lost: unknown whether it was applied, ask again"
+                             ? "leadership was lost: the change may or may not have been applied; try again"
                              : "not applied, ask the leader";
     if (status == STATUS_OK) {
         const struct shell_outcome *applied = &shell->outcomes[index % SHELL_OUTCOMES];
@@ -142,7 +142,7 @@ static enum status check_level(struct shell *shell, unsigned level, bool *once, 
 {
     if (shell_lacks_time(shell)) {
         return error_set(error, STATUS_UNREACHABLE,
-                         "the coordinators have not agreed on the time yet: ask again in a moment");
+                         "the coordinators have not agreed on the time yet: try again in a moment");
     }
     if (shell->fsm.level >= 1 && shell->fsm.level >= level) {
         return STATUS_OK;
@@ -152,11 +152,11 @@ static enum status check_level(struct shell *shell, unsigned level, bool *once, 
     const unsigned next =
         upkeep_level(&shell->fsm, &shell->control, &shell->reports, &shell->roster, now_us, &obstacle);
     if ((*once || level > shell->fsm.level) && (obstacle.may_pass || next > shell->fsm.level)) {
-        return error_set(error, STATUS_UNREACHABLE, "the leader is new: ask again in a moment");
+        return error_set(error, STATUS_UNREACHABLE, "the leader was just elected: try again in a moment");
     }
     *once = false;
     if (level > shell->fsm.level) {
-        return error_set(error, STATUS_UNSUPPORTED, "this needs format level %u, and the cluster has %u: %s", level,
+        return error_set(error, STATUS_UNSUPPORTED, "this needs format level %u, but the cluster has %u: %s", level,
                          shell->fsm.level, obstacle.text);
     }
     return STATUS_OK;
@@ -259,7 +259,7 @@ enum status shell_take_proposal(struct shell *shell, const char *who, uint64_t c
     struct error error = {0};
     enum status status = look_at(asked->command, &opcode, &level, &error);
     if (status == STATUS_OK && !operator_may_propose(opcode)) {
-        status = error_set(&error, STATUS_INVALID, "%s is not a command of an operator's", proto_opcode_name(opcode));
+        status = error_set(&error, STATUS_INVALID, "%s is not an operator command", proto_opcode_name(opcode));
     }
     if (status == STATUS_OK) {
         status = check_level(shell, level, &once, &error);

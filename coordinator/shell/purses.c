@@ -94,9 +94,9 @@ enum status shell_check_release(struct shell *shell, struct bytes command, struc
     enum status status = proto_decode(command, &arena, &message, error);
     if (status == STATUS_OK &&
         purses_silent_us(&shell->purses, message.any.cmd_ledger_release.ledger, now_us) < PURSES_SILENT_AFTER_US) {
-        status = error_set(error, STATUS_BUSY, "the ledger is in use: its router was heard a moment ago");
+        status = error_set(error, STATUS_BUSY, "the ledger is in use: its router reported a moment ago");
     } else if (status == STATUS_OK && now_us - shell->purses.leading_since_us < PURSES_SILENT_AFTER_US) {
-        status = error_set(error, STATUS_UNREACHABLE, "the leader is new: ask again in a moment");
+        status = error_set(error, STATUS_UNREACHABLE, "the leader was just elected: try again in a moment");
     }
     arena_free(&arena);
     return status;

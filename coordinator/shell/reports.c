@@ -19,7 +19,7 @@ static void compare_states(struct shell *shell)
     }
     if (index > known) {
         LOG_E("shell", "state_differs",
-              "index=%llu detail=\"a majority of the coordinators has another state, which is taken\"",
+              "index=%llu detail=\"this state differs from the majority's, which replaces it\"",
               (unsigned long long)index);
     }
     if (shell->leading) {

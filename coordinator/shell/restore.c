@@ -18,7 +18,7 @@ static enum status read_state(struct shell *shell, const struct proto_backup *pa
 {
     if (part->offset != shell->backup.length || part->total_bytes > SHELL_STATE_BYTES_MAX ||
         part->data.length > part->total_bytes - part->offset) {
-        return error_set(error, STATUS_CORRUPT, "%s holds no whole state", shell->options.restore);
+        return error_set(error, STATUS_CORRUPT, "%s does not hold a complete state", shell->options.restore);
     }
     buf_append_bytes(&shell->backup, part->data);
     if (shell->backup.length < part->total_bytes) {
@@ -65,7 +65,7 @@ static enum status read_backup(struct shell *shell, struct error *error)
         }
     }
     if (status == STATUS_OK && shell->fsm.index == 0) {
-        status = error_set(error, STATUS_CORRUPT, "%s holds no whole state", shell->options.restore);
+        status = error_set(error, STATUS_CORRUPT, "%s does not hold a complete state", shell->options.restore);
     }
     backup_close(file);
     buf_free(&frame);

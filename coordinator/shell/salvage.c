@@ -73,7 +73,7 @@ static enum status add_usage(struct salvage *salvage, const struct segments *seg
         part.data = buf_bytes(&data);
         status = status == STATUS_OK
                      ? add(salvage, PROTO_USAGE_FILE, &part, data.length, error)
-                     : error_set(error, STATUS_IO, "file %llu of usage can't be read", (unsigned long long)number);
+                     : error_set(error, STATUS_IO, "usage file %llu can't be read", (unsigned long long)number);
     }
     buf_free(&data);
     return status;
@@ -114,7 +114,8 @@ enum status shell_salvage(struct shell *shell, const struct shell_options *optio
     struct replog_config config;
     uint8_t recipient[CURVE_KEY_BYTES];
     if (crypto_z85_decode(recipient, options->salvage_for) != STATUS_OK) {
-        return error_set(error, STATUS_INVALID, "--salvage-for is a public key, as `shoal identity FILE` prints it");
+        return error_set(error, STATUS_INVALID,
+                         "--salvage-for must be a public key, as printed by `shoal identity FILE`");
     }
     fsm_init(&shell->fsm);
     buf_init(&shell->backup, SHELL_STATE_BYTES_MAX);

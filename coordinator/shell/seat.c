@@ -112,12 +112,12 @@ static void ask(struct loop_timer *timer)
     claim->refused_us = is_in || !is_refused ? 0 : claim->refused_us != 0 ? claim->refused_us : now_us;
     if (claim->refused_us != 0 && now_us - claim->refused_us >= REFUSED_MS * 1000) {
         (void)error_set(claim->error, STATUS_DENIED,
-                        "%s is no coordinator of the cluster: `shoal token create --role coordinator` lets one join",
+                        "%s is not a coordinator of the cluster: add it with `shoal token create --role coordinator`",
                         claim->shell->identity.name);
         end(claim, STATUS_DENIED);
     } else if (now_us - claim->began_us >= ANSWER_MS_MAX * 1000) {
         (void)error_set(claim->error, STATUS_UNREACHABLE,
-                        "no leading coordinator answered within %d s: only with their word a new one begins",
+                        "no leader responded within %d s: a new coordinator needs the leader's approval to start",
                         ANSWER_MS_MAX / 1000);
         end(claim, STATUS_UNREACHABLE);
     }

@@ -356,7 +356,7 @@ static void on_hand_on(struct shell *shell, uint64_t channel, const struct proto
             return;
         }
         outcome.status = bytes_of_text(status_name(STATUS_NOT_FOUND));
-        outcome.detail = BYTES_LITERAL("no coordinator of that name has a vote: `shoal coordinator ls` lists them");
+        outcome.detail = BYTES_LITERAL("no voting coordinator has that name: `shoal coordinator ls` lists them");
     }
     shell_send(shell, channel, PROTO_OUTCOME, &outcome);
 }

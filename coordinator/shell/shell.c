@@ -42,15 +42,15 @@ static void tell_manager(struct shell *shell)
 {
     const struct member *leader = shell_coordinator(shell, replog_leader(shell->replog));
     if (is_refused(shell)) {
-        service_tell(&shell->service, false, "is no coordinator any more: it was removed");
+        service_tell(&shell->service, false, "is no longer a coordinator: it was removed");
     } else if (shell->leading) {
         service_tell(&shell->service, true, "leads");
     } else if (leader != NULL && leader != shell->self) {
-        service_tell(&shell->service, true, "follows %s", leader->name);
+        service_tell(&shell->service, true, "following %s", leader->name);
     } else if (shell->founding.asks) {
-        service_tell(&shell->service, true, "asks the others whether it may begin its log");
+        service_tell(&shell->service, true, "waiting for approval to create its log");
     } else {
-        service_tell(&shell->service, true, "waits for a leader");
+        service_tell(&shell->service, true, "waiting for a leader");
     }
 }
 

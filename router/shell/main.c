@@ -15,49 +15,47 @@
 static const struct opts_entry entries[] = {
     SERVICE_FIRST_ENTRIES(struct shell_options, "router"),
     {"state", 0, OPTS_TEXT, offsetof(struct shell_options, state), NULL, 0, 0, NULL, "FOLDER",
-     "where the last view is kept; a router that starts while all coordinators are away serves on it"},
+     "State folder; the cluster view cached there lets the router start while all coordinators are down"},
     {"listen", 0, OPTS_TEXT, offsetof(struct shell_options, listen), "127.0.0.1:8000", 0, 0, NULL, "HOST:PORT",
-     "where clients come; port 0 takes a free one"},
+     "API listen address; port 0 picks a free one"},
     {"advertise", 0, OPTS_TEXT, offsetof(struct shell_options, advertise), NULL, 0, 0, NULL, "URL",
-     "the address that status shows; by default http:// or https://, and --listen"},
+     "URL shown by shoal status (default: --listen with http:// or https://)"},
     SERVICE_METRICS_ENTRY(struct shell_options, "the API address then no longer serves /metrics"),
     {"traces", 0, OPTS_TEXT, offsetof(struct shell_options, traces), NULL, 0, 0, NULL, "URL",
-     "send spans of requests to this collector, http://HOST:4318 (OpenTelemetry's protocol over HTTP)"},
+     "Send request spans to this OpenTelemetry collector, http://HOST:4318 (OTLP over HTTP)"},
     {"trace-share", 0, OPTS_REAL, offsetof(struct shell_options, trace_share), "0.01", 0, 1, NULL, "SHARE",
-     "of so many of the traces that begin here; of others, the caller says whether they are wanted"},
+     "Sampling ratio for new traces; incoming traces follow the caller's decision"},
     {"tls-cert", 0, OPTS_TEXT, offsetof(struct shell_options, tls.certificate), NULL, 0, 0, NULL, "FILE",
-     "speak HTTPS with this certificate (PEM: its own first, then those that lead to a root); SIGHUP reads it again"},
+     "Serve HTTPS with this certificate chain (PEM, leaf first); reloaded on SIGHUP"},
     {"tls-key", 0, OPTS_TEXT, offsetof(struct shell_options, tls.key), NULL, 0, 0, NULL, "FILE",
-     "the certificate's private key (PEM, without a passphrase, unreadable for others)"},
+     "The certificate's private key (PEM, without a passphrase, not readable by others)"},
     {"tls-client-ca", 0, OPTS_TEXT, offsetof(struct shell_options, tls.client_ca), NULL, 0, 0, NULL, "FILE",
-     "let in only clients with a certificate of one of these authorities (PEM)"},
+     "mTLS: require a client certificate signed by one of these CAs (PEM)"},
     {"reuse-port", 0, OPTS_FLAG, offsetof(struct shell_options, reuse_port), NULL, 0, 0, NULL, NULL,
-     "share the port with other router processes of this host (SO_REUSEPORT)"},
+     "Share the port with other router processes on this host (SO_REUSEPORT)"},
     {"requests-max", 0, OPTS_INT, offsetof(struct shell_options, requests_max), "4096", 1, 1000000, NULL, "N",
-     "open requests; beyond it clients get 503 with Retry-After"},
+     "Maximum open requests; beyond it, clients get 503 with Retry-After"},
     {"connections-max", 0, OPTS_INT, offsetof(struct shell_options, connections_max), "10000", 1, 1000000, NULL, "N",
-     "open connections; beyond it they are closed at once"},
+     "Maximum open connections; beyond it, new ones are closed at once"},
     {"body-mib-max", 0, OPTS_INT, offsetof(struct shell_options, body_mib_max), "16", 1, 256, NULL, "MIB",
-     "largest request body; beyond it clients get 413"},
+     "Maximum request body size; beyond it, clients get 413"},
     {"bodies-mib-max", 0, OPTS_INT, offsetof(struct shell_options, bodies_mib_max), "256", 1, 1 << 20, NULL, "MIB",
-     "request bodies on their way in, together; beyond it they are read one after the other"},
+     "Total memory for request bodies being received; beyond it, they are read one at a time"},
     {"answers-mib", 0, OPTS_INT, offsetof(struct shell_options, answers_mib), "64", 0, 1 << 20, NULL, "MIB",
-     "memory for answers of models that keep them (shoal model set --keep-answers-s); 0: none are kept here"},
+     "Response cache size (see shoal model set --keep-answers-s); 0: no caching on this router"},
     {"idle-s", 0, OPTS_INT, offsetof(struct shell_options, idle_s), "120", 1, 86400, NULL, "SECONDS",
-     "how long a connection is kept without a request, and one whose client doesn't read an answer"},
+     "Timeout for idle connections, and for clients that stop reading a response"},
     {"leave-s", 0, OPTS_INT, offsetof(struct shell_options, leave_s), "0", 0, 86400, NULL, "SECONDS",
-     "at SIGTERM, go on taking requests for so long, while /ready says 503: for load balancers that ask it"},
+     "After SIGTERM, keep accepting requests for this long while /ready returns 503, for load balancers"},
     {"drain-s", 0, OPTS_INT, offsetof(struct shell_options, drain_s), "10", 0, 86400, NULL, "SECONDS",
-     "then, how long open requests may take to end"},
+     "After that, how long open requests may take to finish"},
     {"keys-stale-s", 0, OPTS_INT, offsetof(struct shell_options, keys_stale_s), "0", 0, 1000000000, NULL, "SECONDS",
-     "after so long without contact to the coordinators, requests that need a key get 503: it may be revoked; 0: "
-     "never"},
+     "After this long without contact with the coordinators, authenticated requests get 503, since keys may have been "
+     "revoked; 0: never"},
     {"fields", 0, OPTS_CHOICE, offsetof(struct shell_options, fields), "lenient", 0, 0, "lenient|strict", "HOW",
-     "members of a request that nobody knows: lenient passes them over and names them in x-shoal-ignored, strict "
-     "answers "
-     "400"},
+     "Unknown request fields: lenient ignores them and lists them in x-shoal-ignored, strict returns 400"},
     {"cors-origin", 0, OPTS_TEXT, offsetof(struct shell_options, cors_origin), NULL, 0, 0, NULL, "ORIGIN",
-     "let pages of this origin (https://chat.example.com, or * for all) use the API from a browser"},
+     "CORS: allow browser requests from this origin (https://chat.example.com, or * for all)"},
     SERVICE_LAST_ENTRIES(struct shell_options),
 };
 
@@ -67,7 +65,7 @@ static enum status check_tls(const struct shell_options *options, struct error *
     const struct tls_files *tls = &options->tls;
     struct tls_side *side = NULL;
     if ((tls->certificate == NULL) != (tls->key == NULL)) {
-        return error_set(error, STATUS_INVALID, "%s needs %s: a certificate and its key go together",
+        return error_set(error, STATUS_INVALID, "%s needs %s: give both the certificate and its key",
                          tls->key == NULL ? "--tls-cert" : "--tls-key", tls->key == NULL ? "--tls-key" : "--tls-cert");
     }
     if (tls->client_ca != NULL && tls->certificate == NULL) {
@@ -100,7 +98,9 @@ static enum status check(const void *taken, struct error *error)
 
 static const struct opts options_table = {
     .usage = "shoal-router --identity FILE --members FILE --state FOLDER [options]",
-    .summary = "A router of shoal: the OpenAI HTTP API for clients, streams that outlive their engines.",
+    .summary = "A router: serves the OpenAI-compatible HTTP API, and resumes streams when an engine fails.",
+    .examples = "  shoal-router --config /etc/shoal/router.conf --check\n"
+                "  shoal-router --identity r1.key --members members.json --state r1",
     .entries = entries,
     .entries_count = sizeof(entries) / sizeof(entries[0]),
     .needed = 3,

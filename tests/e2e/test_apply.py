@@ -69,10 +69,10 @@ tenants:
 
     wait_for("what the tenant spent", owes)
     refused = ends_with(1, cluster, "apply", before, "--prune", "--yes")  # a bill is not to be lost by a short file
-    assert "the tenant search would go, and has spent money this month" in refused.stderr
+    assert "tenant search would be removed, but has spent money this month" in refused.stderr
     ends_with(0, cluster, "plan", wanted)
     cluster.shoal("tenant remove", "search", "--yes", "--timeout", 60)
-    assert "These go for good: model second" in ends_with(1, cluster, "apply", before, "--prune").stderr
+    assert "These will be permanently removed: model second" in ends_with(1, cluster, "apply", before, "--prune").stderr
     ends_with(0, cluster, "apply", before, "--prune", "--yes")
     assert ends_with(0, cluster, "export").stdout == before.read_text()
     with pytest.raises(openai.AuthenticationError):

@@ -200,13 +200,13 @@ def test_what_can_not_be_read_is_refused(cluster, tmp_path):
         done = cluster.shoal("backup", file, "--verify", "--key", tmp_path / key, check=False)
         return done.returncode, done.stderr
 
-    assert fault("other.key") == (1, f"shoal backup: {file} was made for another key\n")
+    assert fault("other.key") == (1, f"shoal backup: {file} was encrypted for another key\n")
     whole = file.read_bytes()
     file.write_bytes(whole[:-1])
     assert fault() == (1, f"shoal backup: {file} is cut short\n")
     file.write_bytes(whole[:-9] + bytes([whole[-9] ^ 1]) + whole[-8:])
     assert fault() == (1, f"shoal backup: {file} is damaged\n")
     file.write_bytes(b"anything")
-    assert fault() == (1, f"shoal backup: {file} is no backup of shoal's\n")
+    assert fault() == (1, f"shoal backup: {file} is not a shoal backup\n")
     running = cluster.shoal("restore", file, "--key", tmp_path / "backup.key", "--yes", check=False)
     assert (running.returncode, "the cluster is running" in running.stderr) == (1, True)

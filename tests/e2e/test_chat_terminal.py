@@ -114,7 +114,7 @@ def test_ctrl_c_drops_a_line_and_twice_leaves(chat, api):
     chat.press("C-c")
     chat.until(prompts(2))
     chat.press("C-c")
-    chat.until("once more")
+    chat.until("Ctrl-C again")
     chat.press("C-c")
     assert chat.end() == 0
     assert api.bodies == []

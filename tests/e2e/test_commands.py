@@ -108,6 +108,39 @@ def test_an_error_is_broken_between_words(tmp_path):
     assert len(lines) > 1 and max(map(len, lines)) <= 80 and " ".join(lines) == said
 
 
+def listed(*words):
+    """The commands that `shoal WORDS --help` lists."""
+    return re.findall(r"^  ([a-z]+)  +[A-Z]", shoal(*words, "--help").stdout, re.M)
+
+
+def test_the_overview_groups_commands_under_headings():
+    sections = shoal("--help").stdout.split("\n\n")[1:-1]
+    assert 5 <= len(sections) <= 6
+    for section in sections:
+        assert re.fullmatch(r"[A-Z][a-z ]+:(\n  [a-z]+  +[A-Z].*){5,}", section), section
+        assert max(map(len, section.splitlines())) <= 80
+
+
+def test_every_help_ends_with_examples_whose_options_exist():
+    commands = [f"shoal {name}" for name in listed()]
+    commands += [f"shoal {group} {name}" for group in listed() for name in listed(group)]
+    commands += [f"shoal-{name}" for name in ("coordinator", "router", "worker", "engine")]
+    assert {"shoal up", "shoal node", "shoal node drain"} < set(commands)
+    helps = {}
+    for command in commands:
+        program, *words = command.split()
+        helps[command] = subprocess.run([BIN / program, *words, "--help"], capture_output=True, text=True, check=True).stdout
+    for command, text in helps.items():
+        examples = re.search(r"\n\nExamples?:\n((  .*\n)+)\Z", text)
+        assert examples, command
+        for example in examples[1].splitlines():
+            assert command in example and len(example) <= 80, example
+            for call in re.findall(r"shoal[ -][^|)]*", example):
+                called = max((name for name in helps if call.startswith(name)), key=len)
+                for option in re.findall(r" (--?[a-z][a-z-]*)", call):
+                    assert re.search(rf"^ +(-\w, )?{option}[ ,\n]", helps[called], re.M), (example, option)
+
+
 @pytest.mark.parametrize("columns", [80, 120])
 def test_help_fits_the_terminal(tmp_path, columns):
     commands = [line.split()[0] for line in shoal("help").stdout.splitlines() if line.startswith("  ")]
@@ -213,6 +246,6 @@ def test_who_does_not_answer_has_logs(cluster):
     finally:
         os.kill(coordinator, signal.SIGCONT)
     assert done.returncode == 4
-    assert done.stderr == ("shoal status: no leading coordinator answered within 0.5 s: "
+    assert done.stderr == ("shoal status: no leader responded within 0.5 s: "
                            f"`shoal logs --dir '{cluster.folder}'` may say why\n")
     wait_for("a leader again", cluster.leader)

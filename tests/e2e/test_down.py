@@ -43,7 +43,7 @@ def cluster(tmp_path, tiny_model):
 def test_it_says_what_it_did(cluster):
     said = cluster.shoal("down").stderr
     assert "stopped 1 coordinator, 1 router and 1 node" in said and f"shoal up --dir {cluster.folder}" in said
-    assert "nothing runs" in cluster.shoal("down").stderr
+    assert "nothing is running" in cluster.shoal("down").stderr
 
 
 def test_engines_of_killed_agents_are_ended(cluster):
@@ -99,7 +99,7 @@ def test_another_users_cluster_is_named_as_that(cluster):
         done = subprocess.run(command, capture_output=True, text=True, timeout=30, user=NOBODY, group=NOBODY, check=False)
     except PermissionError:
         pytest.skip("another user can't run programs of this folder")
-    assert done.returncode == 1 and "permission denied" in done.stderr and "another user's" in done.stderr
+    assert done.returncode == 1 and "permission denied" in done.stderr and "another user" in done.stderr
     assert all(map(is_alive, pids_of(cluster)))
 
 
@@ -111,5 +111,5 @@ def test_another_users_process_holds_nothing_up(tmp_path):
             subprocess.Popen(guise, stdin=subprocess.PIPE, user=NOBODY, group=NOBODY) as ours:
         done = subprocess.run([BIN / "shoal", "down", "--dir", tmp_path], capture_output=True, text=True, timeout=30,
                               user=NOBODY, group=NOBODY, check=False)
-        assert done.returncode == 1 and f"process {foreign.pid}) is another user's" in done.stderr
+        assert done.returncode == 1 and f"process {foreign.pid}) belongs to another user" in done.stderr
         assert ours.wait(timeout=60) == -signal.SIGTERM and foreign.poll() is None

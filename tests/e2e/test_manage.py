@@ -166,11 +166,11 @@ def test_a_key_sees_what_it_used_through_any_router(cluster):
 def test_refusals_say_what_helps(cluster, tiny_model, tmp_path):
     key_id = next(iter(listed(cluster, "key")))
     before = [cluster.shoal(f"{group} ls", "-o", "json").stdout for group in ("model", "tenant", "key")]
-    assert "there is a model tiny already: `shoal model set tiny` changes it" in refused(cluster, "model add", tiny_model)
+    assert "model tiny already exists: change it with `shoal model set tiny`" in refused(cluster, "model add", tiny_model)
     assert "there is no model tinny; did you mean tiny?" in refused(cluster, "model set", "tinny", "--replicas", 2)
     assert "there is no model other" in refused(cluster, "model show", "other")
-    assert "say what to change" in refused(cluster, "model set", "tiny", code=2)
-    assert "--kv-type is f32, f16, bf16 or int8" in refused(cluster, "model set", "tiny", "--kv-type", "int4")
+    assert "nothing to change" in refused(cluster, "model set", "tiny", code=2)
+    assert "--kv-type must be f32, f16, bf16 or int8" in refused(cluster, "model set", "tiny", "--kv-type", "int4")
     assert str(tmp_path / "no.gguf") in refused(cluster, "model add", tmp_path / "no.gguf")
     assert "tenant default already exists" in refused(cluster, "tenant add", "default")
     assert "can't contain spaces, commas or control characters" in refused(cluster, "tenant add", "a b")
@@ -218,7 +218,7 @@ def test_the_files_of_a_served_model_stay(cluster, tmp_path):
     (["key", "list"], "shoal key: there is no command list; did you mean ls?\n"),
     (["tenant", "frobnicate"], "shoal tenant: there is no command frobnicate; `shoal help tenant` lists them\n"),
     (["tenant", "--dir", "x", "ls"],
-     "shoal tenant: the command comes before its options: shoal tenant COMMAND --dir; `shoal help tenant` lists them\n"),
+     "shoal tenant: the command must come before its options: shoal tenant COMMAND --dir; `shoal help tenant` lists them\n"),
     (["model", "add", "--replcias", "2", "x"], "shoal model add: unknown option --replcias; did you mean --replicas?\n"),
     (["help", "model", "ad"], "shoal model: there is no command ad; did you mean add?\n"),
 ])
@@ -233,7 +233,7 @@ def test_a_group_lists_its_commands():
 
     assert says("help", "model").stdout == says("model", "--help").stdout == says("model").stderr
     assert says("model").returncode == 2
-    assert "  remove      serve one no more (also: rm)\n" in says("help", "model").stdout
+    assert "  remove       Stop serving a model (also: rm)\n" in says("help", "model").stdout
     assert says("help", "model", "add").stdout == says("model", "add", "--help").stdout
 
 
@@ -272,7 +272,7 @@ def test_up_brings_nothing_back(cluster, slow_model):
     cluster.shoal("key revoke", old, "--yes")
     cluster.shoal("model remove", "tiny", "--yes")
     said = cluster.shoal("up").stderr
-    assert "the API key of client.json was revoked" in said
+    assert "the API key in client.json was revoked" in said
     new = json.loads((cluster.folder / "client.json").read_text())
     assert (new["model"], new["api_key"] == old) == ("second", False)
     assert set(listed(cluster, "model")) == {"second"}

@@ -67,7 +67,7 @@ def test_streams_outlive_the_drains_of_both_nodes(cluster):
 def test_a_node_starts_anew_in_its_place(cluster):
     """Its streams go on elsewhere, and it has its replica again when its agent is back."""
     alone = change(cluster, "drain", busy_node(cluster), "--stay", check=False)
-    assert alone.returncode == 1 and "no other replica serves tiny" in alone.stderr, alone.stderr
+    assert alone.returncode == 1 and "no other replica would serve tiny" in alone.stderr, alone.stderr
     cluster.shoal("model set", cluster.model_name, "--replicas", 2, "--timeout", 120)
     requests = list(requests_of(cluster, STREAMS, max_tokens=120))
     expected, before = run(cluster, requests), cluster.engine("n2")
@@ -75,7 +75,7 @@ def test_a_node_starts_anew_in_its_place(cluster):
     async def start_anew(streams, _tasks):
         await until("streams under way", lambda: streams.started > 0)
         done = await asyncio.to_thread(change, cluster, "drain", "n2", "--stay")
-        assert "n2 rests" in done.stderr and nodes(cluster)["n2"]["replicas"] == 1
+        assert "n2 is in maintenance" in done.stderr and nodes(cluster)["n2"]["replicas"] == 1
         cluster.kill(cluster.child("n2"))
         await asyncio.to_thread(await_state, cluster, "n2", "up")
 

@@ -195,7 +195,7 @@ def test_an_interrupted_pull_is_gone_on_with(hub, user, gguf):
                                               if path.stat().st_size == len(gguf) // 2])
         process.send_signal(signal.SIGINT)
         said = process.communicate(timeout=20)[1]
-    assert process.returncode == 1 and "the next pull resumes it" in said
+    assert process.returncode == 1 and "the next pull resumes the partial download" in said
     assert not list(user.cache.rglob("*.gguf"))
     hub.released.set()
     assert open(user.pull("some/tiny"), "rb").read() == gguf
@@ -238,7 +238,7 @@ def test_progress_on_a_terminal(hub, user, gguf):
         terminal.until("tiny-Q8_0.gguf  50 % of")
         assert terminal.screen().count("tiny") == 1
         terminal.press("C-c")
-        terminal.until("the next pull resumes it")
+        terminal.until("the next pull resumes the partial download")
         assert "50 %" not in terminal.screen()
 
 
@@ -358,7 +358,7 @@ def test_rm_leaves_what_others_need(hub, user, folder, gguf):
     for kind in ("Q8_0", "Q4_0", "F16"):
         user.pull(f"some/ggufs:{kind}")
     blobs = user.cache / "models--some--ggufs/blobs"
-    assert user.shoal("rm", "some/ggufs:Q8_0").stdout.endswith("0 bytes more\n") and len(list(blobs.iterdir())) == 2
+    assert user.shoal("rm", "some/ggufs:Q8_0").stdout.endswith("freed 0 bytes\n") and len(list(blobs.iterdir())) == 2
     assert user.shoal("rm", "some/ggufs:Q4_0").returncode == 0 and len(list(blobs.iterdir())) == 1
     assert set(listed(user)) == {"some/tiny", "some/ggufs:F16"}
     assert user.shoal("rm", "some/ggufs:F16").returncode == 0 and not blobs.parent.exists()

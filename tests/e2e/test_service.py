@@ -108,7 +108,7 @@ def test_a_coordinator_keeps_its_command_line(host):
         segment.unlink()
     coordinator.start()
     assert coordinator.process.wait(30) == 1
-    assert "which is gone and can't be made again" in coordinator.log.read_text()
+    assert "which is gone and can't be recreated" in coordinator.log.read_text()
 
 
 @pytest.mark.parametrize("name", ["c1", "r1", "n1"])

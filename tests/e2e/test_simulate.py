@@ -58,7 +58,7 @@ def test_bad_input_is_named_with_its_line(trace, tmp_path):
         (("--trace", packed), "zcat"),
         (("--trace", tmp_path / "none"), os.strerror(2)),
         (("--trace", trace, "--policy", "best"), "--policy best: use round-robin"),
-        (("--trace", trace, "--replicas", 2, "--slow", 3), "the 2 replicas"),
+        (("--trace", trace, "--replicas", 2, "--slow", 3), "exceed the 2 replicas"),
         (("--trace", trace, "--speed", 0), "speed"),
         ((), "trace"),
     ]:

@@ -161,11 +161,11 @@ def test_a_fleets_file_names_the_source(cluster, source, tmp_path):
     cluster.shoal("apply", file, "--timeout", 60)
     wait_for("the model to be ready", lambda: replica(cluster, "folder").get("state") == "ready")
     assert answer(cluster, "folder")
-    assert cluster.shoal("apply", file, "--timeout", 60).stderr == "The cluster is as the file says\n"
+    assert cluster.shoal("apply", file, "--timeout", 60).stderr == "The cluster already matches the file\n"
     assert cluster.shoal("plan", file, "--timeout", 20).returncode == 0
     file.write_text(f"models: {{far: {{path: {NOWHERE}/far.gguf, from: '{source.url}/far.gguf'}}}}")
     refused = cluster.shoal("apply", file, "--timeout", 60, check=False)
-    assert f"its files are in {source.url}: let `from` say that" in refused.stderr
+    assert f"its files are in {source.url}: set `from` to that" in refused.stderr
 
 
 @pytest.fixture

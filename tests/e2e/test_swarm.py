@@ -161,12 +161,12 @@ def test_files_that_nobody_took_are_given_by_the_next_try(nodes, laptop):
     worker = nodes.workers["n1"]
     worker.stop()
     added = nodes.operator.shoal("model add", laptop, "--detach", "--timeout", 3)
-    assert "no node has taken the files of far, which are on this machine alone" in added.stderr
+    assert "no node has fetched the files of far, which exist only on this machine" in added.stderr
     worker.start()
     again = nodes.operator.shoal("model add", laptop, "--timeout", 90)
-    assert "there is a model far already, and no node has its files" in again.stderr
+    assert "model far already exists, but no node has its files" in again.stderr
     refused = nodes.operator.shoal("model add", laptop, "--timeout", 90, check=False)
-    assert "there is a model far already: `shoal model set far` changes it" in refused.stderr
+    assert "model far already exists: change it with `shoal model set far`" in refused.stderr
 
 
 def test_a_dead_source_does_not_matter_where_a_node_has_the_model(nodes, source):

@@ -90,7 +90,7 @@ os.execv(sys.argv[1], sys.argv[1:])
     try:
         said = cluster.shoal("up", "--model", tiny_model, *cluster.options).stderr
         port, _ = json.loads(taken.read_text())
-        assert f"another program has port {port} of coordinator c1" in said
+        assert f"another program is using port {port} of coordinator c1" in said
         assert json.loads((cluster.folder / "up.json").read_text())["coordinator_ports"] != [port]
     finally:
         if taken.exists():

@@ -101,7 +101,7 @@ def test_a_model_without_room_takes_the_formers_place(tmp_path, tiny_model):
             most = ("--pool-tokens", 4_300_000)  # of 384 bytes each: more than half of what there is
             cluster.shoal("up", "--model", tiny_model, *most)
             said = cluster.shoal("up", "--model", other, *most).stderr
-            assert "other does not fit beside tiny, which goes when its answers are over" in said
+            assert "other does not fit alongside tiny, which is removed once its responses finish" in said
             assert cluster.rows("replica").keys() == {"other/1"}
         finally:
             cluster.down()

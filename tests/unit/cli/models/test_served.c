@@ -72,16 +72,16 @@ static void test_refusals_name_the_words(void **state)
     static const struct {
         const char *flags, *said;
     } bad[] = {
-        {"--layout tp=0", "--layout is tp=N"},
+        {"--layout tp=0", "--layout must be tp=N"},
         {"--layout pp=17", "pp up to 16"},
         {"--roles prefill=2,decode=2", "there are 3 replicas"},
-        {"--roles both", "--roles is prefill=N,decode=N"},
-        {"--kv-type int4", "--kv-type is f32, f16, bf16 or int8"},
-        {"--client-specials yes", "--client-specials is text or tokens"},
-        {"--reasoning aloud", "--reasoning is auto, none, think, mistral, seed, minimax, gemma4 or harmony"},
+        {"--roles both", "--roles must be prefill=N,decode=N"},
+        {"--kv-type int4", "--kv-type must be f32, f16, bf16 or int8"},
+        {"--client-specials yes", "--client-specials must be text or tokens"},
+        {"--reasoning aloud", "--reasoning must be auto, none, think, mistral, seed, minimax, gemma4 or harmony"},
         {"--context 0", "--context must be between 1 and"},
         {"--hedge yes", "--hedge must be one of off|on"},
-        {"--alias a,b", "no blanks, commas"},
+        {"--alias a,b", "spaces, commas"},
         {"--on gpu", "--on: 'gpu' is not a label"},
         {"--on a=1 --on b=1 --on c=1 --on d=1 --on e=1 --on f=1 --on g=1 --on h=1 --on i=1", "'i=1' is one too many"},
         {"--spread a=b", "--spread: 'a=b' is not a label's key"}};

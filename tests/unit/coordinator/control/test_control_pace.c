@@ -81,7 +81,7 @@ static void test_a_node_that_flaps_gets_nothing_for_a_while(void **state)
     assert_string_equal(fsm_replica_node(fsm_replica(&cluster.fsm, "m/1")), "n2");
     assert_int_equal(count_in(PROTO_REPLICA_PENDING), 1);
     assert_int_equal(count_told("waits for a node that keeps going down"), 1);
-    assert_int_equal(count_told("was down 3 times lately: held out of new placements for another 2 s"), 1);
+    assert_int_equal(count_told("flapping, down 3 times recently: held out of new placements for another 2 s"), 1);
     assert_false(control_is_settled(&cluster.control, &cluster.fsm));
     little_cluster_await(&cluster, "m/2", PROTO_REPLICA_READY, 3 * (uint64_t)SECOND);
     assert_int_equal(count_told("held out"), 0);
@@ -141,7 +141,7 @@ static void test_lost_replicas_load_a_few_at_a_time(void **state)
 {
     (void)state;
     lose_many(2);
-    assert_int_equal(count_told("node n1 is down; waits for its turn"), MODELS - AT_ONCE);
+    assert_int_equal(count_told("node n1 is down; queued"), MODELS - AT_ONCE);
     for (unsigned i = 0; i < 100; i++) {
         assert_in_range(count_in(PROTO_REPLICA_PLACED), 0, AT_ONCE);
         little_cluster_run(&cluster, LITTLE_STEP_US);
