@@ -82,7 +82,7 @@ static void link_failures(struct stop *stop)
 enum status stop_new(const struct bytes *strings, size_t count, struct stop **out, struct error *error)
 {
     if (count > STOP_STRINGS_MAX)
-        return error_set(error, STATUS_LIMIT, "%zu stop strings are more than %d", count, STOP_STRINGS_MAX);
+        return error_set(error, STATUS_LIMIT, "too many stop strings: %zu, the maximum is %d", count, STOP_STRINGS_MAX);
     size_t total = 0;
     for (size_t i = 0; i < count; i++) {
         if (strings[i].length == 0)

@@ -353,7 +353,7 @@ static bool global_raise(struct render *render, const struct value *self, const 
     if (!value_to_text(render, message, &text))
         return false;
     if (text->length == 0 || text->data[0] == 0)
-        return render_fail(render, TEMPLATE_RAISED, "the template refuses this, and does not say why");
+        return render_fail(render, TEMPLATE_RAISED, "the template raised an exception without a message");
     return render_fail(render, TEMPLATE_RAISED, "%.*s", (int)MIN_OF(text->length, (size_t)ERROR_TEXT_MAX),
                        (const char *)text->data);
 }

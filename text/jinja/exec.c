@@ -98,7 +98,7 @@ static bool assign(struct render *render, const struct target *target, const str
 
 static bool check_output(const struct builder *out)
 {
-    return !out->broken || render_fail(out->render, TEMPLATE_TYPE, "a filter block gave something that is no string");
+    return !out->broken || render_fail(out->render, TEMPLATE_TYPE, "a filter block did not produce a string");
 }
 
 /* Executes `body` in a scope of its own, its output into a text. */
@@ -405,7 +405,7 @@ static bool exec_call_block(struct render *render, const struct node *node)
     if (callee.kind == VALUE_UNDEFINED)
         return render_fail_undefined(render, &callee);
     if (callee.kind != VALUE_CALLABLE || callee.as.callable->kind != CALL_MACRO)
-        return render_fail(render, TEMPLATE_UNSUPPORTED, "a call block calls something that is no macro");
+        return render_fail(render, TEMPLATE_UNSUPPORTED, "a call block calls something that is not a macro");
     return jinja_call_macro(render, callee.as.callable, &args, &caller, &text) && builder_add_value(render->out, &text);
 }
 

@@ -457,7 +457,7 @@ static struct node *parse_attribute(struct parser *parser, struct node *value)
         return index == NULL ? NULL : binary(parser, NODE_ITEM, index->line, value, index);
     }
     if (!parser_at(parser, TOKEN_NAME))
-        return parser_fail(parser, STATUS_INVALID, "a name or a number is expected behind the dot");
+        return parser_fail(parser, STATUS_INVALID, "a name or a number is expected after the dot");
     struct node *node = unary(parser, NODE_ATTRIBUTE, parser->token->line, value);
     if (node != NULL)
         node->text = parser->token->text;
@@ -488,7 +488,7 @@ static bool parse_dotted_name(struct parser *parser, struct bytes *out)
     while (parser_skip(parser, TOKEN_DOT)) {
         struct bytes part = parser->token->text;
         if (!parser_at(parser, TOKEN_NAME))
-            return parser_fail(parser, STATUS_INVALID, "a name is expected behind the dot") != NULL;
+            return parser_fail(parser, STATUS_INVALID, "a name is expected after the dot") != NULL;
         uint8_t *joined = arena_alloc(&parser->out->arena, out->length + part.length + 1);
         if (joined == NULL)
             return parser_fail(parser, STATUS_LIMIT, "the template is too large") != NULL;

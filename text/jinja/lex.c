@@ -249,7 +249,7 @@ static enum status lex_string(struct lexer *lexer)
     while (end < lexer->source.length && lexer->source.data[end] != quote)
         end += lexer->source.data[end] == '\\' ? 2 : 1;
     if (end >= lexer->source.length)
-        return fail(lexer, start, "a string does not end");
+        return fail(lexer, start, "unterminated string");
     struct bytes raw = bytes_of(lexer->source.data + lexer->at, end - lexer->at);
     uint8_t *text = arena_alloc(lexer->arena, raw.length + 4);
     if (text == NULL)
@@ -314,7 +314,7 @@ static enum status lex_operator(struct lexer *lexer, struct brackets *brackets)
         lexer->at += length;
         return balance(lexer, brackets, OPERATORS[i].kind, start);
     }
-    return fail(lexer, lexer->at, "a character that is no part of the language");
+    return fail(lexer, lexer->at, "unexpected character");
 }
 
 /* From behind the opening {{ or {% to behind the closing one. */
@@ -325,7 +325,7 @@ static enum status lex_tag(struct lexer *lexer, bool block)
     for (;;) {
         lexer->at = skip_space(lexer, lexer->at);
         if (lexer->at >= lexer->source.length)
-            return fail(lexer, opened, "a tag does not end");
+            return fail(lexer, opened, "unterminated tag");
         size_t end = brackets.count > 0 ? 0 : tag_end(lexer, lexer->at, block ? "%}" : "}}", block);
         if (end > 0) {
             push(lexer, block ? TOKEN_BLOCK_END : TOKEN_VARIABLE_END, lexer->at, bytes_of(NULL, 0));
@@ -391,7 +391,7 @@ static enum status skip_comment(struct lexer *lexer)
             return STATUS_OK;
         }
     }
-    return fail(lexer, opened, "a comment does not end");
+    return fail(lexer, opened, "unterminated comment");
 }
 
 /* Whether `word` alone stands in the block tag whose inside starts at `at`: where its end sign starts, or 0. */
@@ -426,7 +426,7 @@ static enum status lex_raw(struct lexer *lexer, bool *is_raw)
         lexer->at = end;
         return STATUS_OK;
     }
-    return fail(lexer, opened, "a raw block does not end");
+    return fail(lexer, opened, "unterminated raw block");
 }
 
 static enum status lex_all(struct lexer *lexer)

@@ -90,7 +90,8 @@ static bool filter_first(struct render *render, const struct value *self, const 
     if (!value_iterate(render, self, &items, &count))
         return false;
     if (count == 0)
-        return value_undefined(render, (struct undefined){.name = BYTES_LITERAL("the first item of nothing")}, out);
+        return value_undefined(render, (struct undefined){.name = BYTES_LITERAL("the first item of an empty sequence")},
+                               out);
     *out = items[0];
     return true;
 }
@@ -105,7 +106,8 @@ static bool filter_last(struct render *render, const struct value *self, const s
     if (!value_iterate(render, self, &items, &count))
         return false;
     if (count == 0)
-        return value_undefined(render, (struct undefined){.name = BYTES_LITERAL("the last item of nothing")}, out);
+        return value_undefined(render, (struct undefined){.name = BYTES_LITERAL("the last item of an empty sequence")},
+                               out);
     *out = items[count - 1];
     return true;
 }
@@ -400,7 +402,8 @@ static bool extreme(struct render *render, const struct value *self, const struc
         !follow_all(render, args_get(args, 1, "attribute"), items, count, &keys))
         return false;
     if (count == 0)
-        return value_undefined(render, (struct undefined){.name = BYTES_LITERAL("the extreme of nothing")}, out);
+        return value_undefined(
+            render, (struct undefined){.name = BYTES_LITERAL("the minimum or maximum of an empty sequence")}, out);
     for (size_t i = 0; i < count; i++) {
         struct value key = keys[i];
         int order = wanted;

@@ -189,7 +189,7 @@ static void errors(void **state)
         const char *text;
     } cases[] = {
         {"a\n{{ raise_exception('no ' ~ user) }}", TEMPLATE_RAISED, "no Bob"},
-        {"{{ raise_exception('') }}", TEMPLATE_RAISED, "the template refuses this, and does not say why"},
+        {"{{ raise_exception('') }}", TEMPLATE_RAISED, "the template raised an exception without a message"},
         {"a\n\n{{ missing.x }}", TEMPLATE_UNDEFINED, "line 3: 'missing' is undefined"},
         {"{{ d.zz.y }}", TEMPLATE_UNDEFINED, "line 1: 'dict object' has no attribute 'zz'"},
         {"{{ l[9] + 1 }}", TEMPLATE_UNDEFINED, "line 1: list object has no element 9"},
