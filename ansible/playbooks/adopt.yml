@@ -1,12 +1,12 @@
 ---
 # Takes over a cluster whose programs run under units of somebody else's, host by host, while clients are served: they go on under the
 # package's units, with their keys and all that the coordinators know. Run again, it goes on where it broke off; site comes after it.
-- name: See what runs
+- name: Inspect the running programs
   hosts: coordinators:routers:workers
   become: true
   any_errors_fatal: true
   pre_tasks:
-    - name: Learn what belongs to the programs that run
+    - name: Find the keys and state of the running programs
       shoal.fleet.former:
         name: "{{ item }}"
         state: known
@@ -16,14 +16,14 @@
   roles:
     - role: shoal.fleet.host
 
-- name: Take the coordinators over
+- name: Adopt the coordinators
   hosts: coordinators
   become: true
   gather_facts: false
   serial: 1
   any_errors_fatal: true
   tasks:
-    - name: Stop the former coordinator
+    - name: Stop the old coordinator
       shoal.fleet.former:
         name: coordinator
         state: stopped
@@ -33,7 +33,7 @@
       ansible.builtin.include_role:
         name: shoal.fleet.coordinator
 
-    - name: Wait until all coordinators are heard
+    - name: Wait until all coordinators are up
       ansible.builtin.command: shoal status --output json --timeout 60
       delegate_to: "{{ groups.coordinators[0] }}"
       register: adopt_heard
@@ -44,14 +44,14 @@
       delay: 1
       changed_when: false
 
-- name: Take the routers over
+- name: Adopt the routers
   hosts: routers
   become: true
   gather_facts: false
   serial: 1
   any_errors_fatal: true
   tasks:
-    - name: Stop the former router
+    - name: Stop the old router
       shoal.fleet.former:
         name: router
         state: stopped
@@ -61,14 +61,14 @@
       ansible.builtin.include_role:
         name: shoal.fleet.router
 
-- name: Take the workers over
+- name: Adopt the workers
   hosts: workers
   become: true
   gather_facts: false
   serial: 1
   any_errors_fatal: true
   tasks:
-    - name: Stop the former worker
+    - name: Stop the old worker
       shoal.fleet.former:
         name: worker
         state: stopped
@@ -84,12 +84,12 @@
         state: open
       delegate_to: "{{ groups.coordinators[0] }}"
 
-- name: Give every coordinator an operator's key
+- name: Give every coordinator an operator key
   hosts: coordinators
   become: true
   gather_facts: false
   tasks:
-    - name: Let the operator in
+    - name: Add the operator as a member
       shoal.fleet.member:
         role: operator
         name: "{{ host_member.names.operator }}"

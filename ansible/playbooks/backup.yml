@@ -1,16 +1,16 @@
 ---
 # A sealed backup of what the coordinators know, read back before it is kept, on the control machine.
-- name: Back up what the coordinators know
+- name: Back up the cluster state
   hosts: coordinators
   become: true
   gather_facts: false
   tasks:
-    - name: See who can be reached
+    - name: Find the reachable coordinators
       ansible.builtin.ping:
       ignore_unreachable: true
       register: backup_reached
 
-    - name: Make a backup on the first of them
+    - name: Create a backup on the first one
       ansible.builtin.include_role:
         name: shoal.fleet.backup
       when: inventory_hostname == backup_reachable | first | default(groups.coordinators[0]) and not ansible_check_mode

@@ -1,6 +1,6 @@
 ---
 # What watches the cluster: targets, alert rules and dashboards as the inventory and the installed package have them.
-- name: Watch the cluster
+- name: Set up monitoring
   hosts: "{{ 'monitoring' if groups.monitoring | default([]) else 'all:!all' }}"
   become: true
   gather_facts: false

@@ -1,12 +1,12 @@
 ---
 # Looks whether all hosts are fit for what the inventory wants there, and changes nothing. Ends with a table, and with an error if one
 # of them is not.
-- name: See whether the hosts are fit
+- name: Run preflight checks
   hosts: coordinators:routers:workers
   become: true
   gather_facts: false
   tasks:
-    - name: Look at the host
+    - name: Check the host
       shoal.fleet.preflight:
         ports: >-
           {{ ([coordinator_port | default(7401) | string] if 'coordinators' in group_names else [])
@@ -19,15 +19,15 @@
       ignore_errors: true # the table says it
       register: preflight_host
 
-    - name: Show what was found
+    - name: Show the results
       ansible.builtin.debug:
         msg: "{{ lookup('ansible.builtin.template', 'preflight.j2').splitlines() }}"
       run_once: true
 
-    - name: Say which hosts are unfit
+    - name: Report hosts that failed
       ansible.builtin.assert:
         that: preflight_unfit | length == 0
-        fail_msg: "Not fit: {{ preflight_unfit | sort | join(', ') }}. The lines above say why"
+        fail_msg: "Preflight failed on: {{ preflight_unfit | sort | join(', ') }}. The lines above say why"
         quiet: true
       run_once: true
       vars:

@@ -1,18 +1,18 @@
 ---
 # Takes hosts out of the cluster and shoal off them: --limit h4,h5. With all of its coordinators, the cluster goes: --limit all.
-- name: Take hosts out of the cluster
+- name: Remove hosts from the cluster
   hosts: coordinators:routers:workers
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Leave the others alone
+    - name: Require --limit
       ansible.builtin.assert:
         that: ansible_limit is defined
-        fail_msg: "Say which hosts: --limit h4,h5"
+        fail_msg: "Choose the hosts with --limit, for example --limit h4,h5"
         quiet: true
 
-    - name: Take the host out
+    - name: Remove the host from the cluster
       ansible.builtin.include_role:
         name: shoal.fleet.host
         tasks_from: leave
@@ -23,12 +23,12 @@
         name: shoal.fleet.host
         tasks_from: remove
 
-- name: Stop watching the cluster
+- name: Remove monitoring
   hosts: "{{ 'monitoring' if groups.monitoring | default([]) else 'all:!all' }}"
   become: true
   gather_facts: false
   tasks:
-    - name: Remove what watches the cluster
+    - name: Remove the monitoring services
       ansible.builtin.include_role:
         name: shoal.fleet.monitoring
         tasks_from: remove

@@ -17,12 +17,12 @@
   roles:
     - role: shoal.fleet.coordinator
 
-- name: Bring the model to the hosts that need it
+- name: Distribute the model to the hosts that need it
   hosts: coordinators:routers:workers
   become: true
   gather_facts: false
   tasks:
-    - name: Bring the model
+    - name: Distribute the model
       ansible.builtin.include_role:
         name: shoal.fleet.model
         tasks_from: weights
@@ -49,5 +49,5 @@
   roles:
     - role: shoal.fleet.model
 
-- name: Watch the cluster
+- name: Set up monitoring
   ansible.builtin.import_playbook: monitoring.yml

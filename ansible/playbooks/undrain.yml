@@ -1,18 +1,18 @@
 ---
 # Lets workers take part again that were drained: --limit h4,h5.
-- name: Let workers take part again
+- name: Return workers to service
   hosts: workers
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Leave the others alone
+    - name: Require --limit
       ansible.builtin.assert:
         that: ansible_limit is defined
-        fail_msg: "Say which hosts: --limit h4,h5"
+        fail_msg: "Choose the hosts with --limit, for example --limit h4,h5"
         quiet: true
 
-    - name: Let workers take part again
+    - name: Return workers to service
       ansible.builtin.include_role:
         name: shoal.fleet.host
         tasks_from: drain

@@ -1,7 +1,7 @@
 ---
 # Puts another version in the place of the installed one, host by host, while clients are served. It stops at the first host that
 # does not come back; run again, it goes on there. A host that runs the new version already is left alone.
-- name: See who leads
+- name: Find the leader
   hosts: coordinators:routers:workers
   become: true
   gather_subset: ["!all", network, virtual]
@@ -23,7 +23,7 @@
       changed_when: false
       when: "'coordinators' in group_names"
 
-- name: Upgrade the coordinators that follow
+- name: Upgrade the followers
   hosts: shoal_followers
   become: true
   gather_facts: false
@@ -42,7 +42,7 @@
       shoal.fleet.program:
         name: coordinator
 
-    - name: Wait until all coordinators are heard
+    - name: Wait until all coordinators are up
       ansible.builtin.command: shoal status --output json --timeout 60
       register: upgrade_heard
       until: >-
@@ -53,7 +53,7 @@
       changed_when: false
       check_mode: false
 
-- name: Upgrade the leading coordinator
+- name: Upgrade the leader
   hosts: shoal_leader
   become: true
   gather_facts: false
@@ -99,7 +99,7 @@
         name: shoal.fleet.worker
         tasks_from: upgrade
 
-- name: Take over the new version's unit of the packet filter
+- name: Install the new version's packet filter unit
   hosts: coordinators:routers:workers
   become: true
   gather_facts: false
@@ -109,11 +109,11 @@
         path: /etc/systemd/system/shoal-firewall.service
       register: upgrade_filter
 
-    - name: Renew the unit, and leave the rules as they are
+    - name: Update the unit, keeping the rules
       ansible.builtin.include_role:
         name: shoal.fleet.firewall
         tasks_from: unit
       when: upgrade_filter.stat.exists
 
-- name: Take over the new version's alerts and dashboards
+- name: Install the new version's alerts and dashboards
   ansible.builtin.import_playbook: monitoring.yml

@@ -8,7 +8,7 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.role }} {{ $labels.instance }} does not answer"
+          summary: "{{ $labels.role }} {{ $labels.instance }} does not respond"
 
       - alert: ShoalNothingServed
         expr: max by (model) (shoal_replicas{state="ready"}) == 0 and on (model) max by (model) (shoal_replicas_wanted) > 0
@@ -22,7 +22,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "no router answers: no request is served"
+          summary: "no router responds: no requests are served"
 
       - alert: ShoalReplicasUnreachable
         expr: max(shoal_replicas_serving) == 0 and max(shoal_replicas{state="ready"}) > 0
@@ -45,7 +45,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "no coordinator leads: requests are served, but nothing can be changed or repaired"
+          summary: "no Raft leader: requests are served, but nothing can be changed or repaired"
 
       - alert: ShoalCoordinatorMissing
         expr: >-
@@ -54,20 +54,20 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "all coordinators run, but none hears more than {{ $value }} of them"
+          summary: "all coordinators are running, but none can reach more than {{ $value }} of them"
 
       - alert: ShoalLeaderChanges
         expr: max(increase(shoal_raft_term[15m])) > 5
         labels: {severity: ticket}
         annotations:
-          summary: "the coordinators elect a new leader again and again"
+          summary: "the Raft leader changes frequently"
 
       - alert: ShoalDiskFull
         expr: shoal_disk_free_bytes < 5e9 and shoal_disk_free_bytes / shoal_disk_bytes < 0.05
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "the disk of {{ $labels.instance }} is full but for {{ $value | humanize1024 }}B"
+          summary: "the disk of {{ $labels.instance }} is almost full: free space is {{ $value | humanize1024 }}B"
 
       - alert: ShoalDiskFills
         expr: shoal_disk_free_bytes < 50e9 and shoal_disk_free_bytes / shoal_disk_bytes < 0.15
@@ -81,7 +81,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "the disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a write of the log"
+          summary: "the disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} to sync the Raft log"
 
       - alert: ShoalRouterCutOff
         expr: shoal_contact_age_seconds > 60
@@ -109,14 +109,14 @@ groups:
         expr: sum by (instance) (increase(shoal_engine_restarts_total{why!="replaced"}[15m])) > 3
         labels: {severity: ticket}
         annotations:
-          summary: "engines of {{ $labels.instance }} end again and again"
+          summary: "engines of {{ $labels.instance }} keep restarting"
 
       - alert: ShoalNodeDown
         expr: max(shoal_nodes{state="down"}) > 0 and min(up{job="shoal", role="node"}) == 1
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "all agents run, but the coordinators take {{ $value }} nodes for down"
+          summary: "all agents are running, but the coordinators have marked {{ $value }} nodes as down"
 
       - alert: ShoalNodeUnfit
         expr: shoal_node_checks{level="fail"} > 0
@@ -130,17 +130,17 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "GPU {{ $labels.gpu }} of {{ $labels.instance }} does not answer"
+          summary: "GPU {{ $labels.gpu }} of {{ $labels.instance }} does not respond"
 
       - alert: ShoalClockOff
         expr: abs(shoal_node_clock_offset_seconds) > 1
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "the clock of {{ $labels.instance }} is {{ $value }} s away from the leader's"
+          summary: "the clock of {{ $labels.instance }} is {{ $value }} s off the leader's"
 
       - alert: ShoalCertificateEnds
         expr: shoal_certificate_expires_seconds - time() < 14 * 86400
         labels: {severity: ticket}
         annotations:
-          summary: "the certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"

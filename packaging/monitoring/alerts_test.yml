@@ -43,7 +43,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: ticket, job: shoal, role: router, instance: r1}
-            exp_annotations: {summary: "router r1 does not answer"}
+            exp_annotations: {summary: "router r1 does not respond"}
 
   - name: ShoalNothingServed
     interval: 1m
@@ -71,7 +71,7 @@ tests:
         eval_time: 13m
         exp_alerts:
           - exp_labels: {severity: page}
-            exp_annotations: {summary: "no router answers: no request is served"}
+            exp_annotations: {summary: "no router responds: no requests are served"}
 
   - name: ShoalReplicasUnreachable, once the last router has lost them, and not where ShoalNothingServed pages
     interval: 1m
@@ -114,7 +114,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: page}
-            exp_annotations: {summary: "no coordinator leads: requests are served, but nothing can be changed or repaired"}
+            exp_annotations: {summary: "no Raft leader: requests are served, but nothing can be changed or repaired"}
 
   - name: ShoalNoLeader, without any coordinator
     interval: 1m
@@ -127,7 +127,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: page}
-            exp_annotations: {summary: "no coordinator leads: requests are served, but nothing can be changed or repaired"}
+            exp_annotations: {summary: "no Raft leader: requests are served, but nothing can be changed or repaired"}
 
   - name: ShoalDiskFull
     interval: 1m
@@ -146,7 +146,7 @@ tests:
         eval_time: 40m
         exp_alerts:
           - exp_labels: {severity: page, instance: c1}
-            exp_annotations: {summary: "the disk of c1 is full but for 1GiB"}
+            exp_annotations: {summary: "the disk of c1 is almost full: free space is 1GiB"}
 
   - name: ShoalCoordinatorMissing
     interval: 1m
@@ -160,7 +160,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: ticket}
-            exp_annotations: {summary: "all coordinators run, but none hears more than 2 of them"}
+            exp_annotations: {summary: "all coordinators are running, but none can reach more than 2 of them"}
 
   - name: ShoalLeaderChanges
     interval: 1m
@@ -172,7 +172,7 @@ tests:
         eval_time: 25m
         exp_alerts:
           - exp_labels: {severity: ticket}
-            exp_annotations: {summary: "the coordinators elect a new leader again and again"}
+            exp_annotations: {summary: "the Raft leader changes frequently"}
 
   - name: ShoalLogDiskSlow
     interval: 1m
@@ -186,7 +186,7 @@ tests:
         eval_time: 35m
         exp_alerts:
           - exp_labels: {severity: ticket, instance: c1}
-            exp_annotations: {summary: "the disk of c1 takes 199ms for a write of the log"}
+            exp_annotations: {summary: "the disk of c1 takes 199ms to sync the Raft log"}
 
   - name: ShoalRouterCutOff
     interval: 1m
@@ -237,7 +237,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "engines of n1 end again and again"}
+            exp_annotations: {summary: "engines of n1 keep restarting"}
 
   - name: ShoalNodeDown
     interval: 1m
@@ -250,7 +250,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: ticket}
-            exp_annotations: {summary: "all agents run, but the coordinators take 1 nodes for down"}
+            exp_annotations: {summary: "all agents are running, but the coordinators have marked 1 nodes as down"}
 
   - name: ShoalNodeUnfit
     interval: 1m
@@ -274,7 +274,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1, gpu: "3"}
-            exp_annotations: {summary: "GPU 3 of n1 does not answer"}
+            exp_annotations: {summary: "GPU 3 of n1 does not respond"}
 
   - name: ShoalClockOff
     interval: 1m
@@ -286,7 +286,7 @@ tests:
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "the clock of n1 is 3 s away from the leader's"}
+            exp_annotations: {summary: "the clock of n1 is 3 s off the leader's"}
 
   - name: ShoalCertificateEnds # the tests' clock begins in 1970
     interval: 1m
@@ -298,4 +298,4 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: ticket, instance: r1}
-            exp_annotations: {summary: "the certificate of r1 ends in 13d 23h 46m 40s"}
+            exp_annotations: {summary: "the certificate of r1 expires in 13d 23h 46m 40s"}

@@ -50,39 +50,39 @@ def spread(histogram: str, by: str = "", where: str = "") -> dict[str, str]:
 
 
 FLEET = Dashboard("shoal: the fleet", {
-    "What people see": [
+    "Traffic and latency": [
         Panel("Requests", "reqps", {"{{model}}": rate("shoal_model_requests_total", "model")}),
-        Panel("Answers by HTTP status", "reqps", {"{{code}}": rate("shoal_model_requests_total", "code")}),
-        Panel("Time to the first token", "s", spread("shoal_model_ttft_seconds", "model")),
-        Panel("Time for each further token", "s", spread("shoal_itl_seconds")),
-        Panel("Wait for a replica, p90", "s", {"{{model}}": quantile(0.9, "shoal_queue_seconds", "model")}),
+        Panel("Responses by HTTP status", "reqps", {"{{code}}": rate("shoal_model_requests_total", "code")}),
+        Panel("Time to first token (TTFT)", "s", spread("shoal_model_ttft_seconds", "model")),
+        Panel("Inter-token latency (ITL)", "s", spread("shoal_itl_seconds")),
+        Panel("Queue time, p90", "s", {"{{model}}": quantile(0.9, "shoal_queue_seconds", "model")}),
         Panel("Tokens per second", "short", {"{{type}}": rate("shoal_tokens_total", "type")}),
     ],
     "Replicas": [
         Panel("Replicas", "short", {"{{model}} {{state}}": "max by (model, state) (shoal_replicas)",
                                     "{{model}} wanted": "max by (model) (shoal_replicas_wanted)"}),
-        Panel("Requests open and waiting", "short", {"open": "sum(shoal_open_streams)",
+        Panel("Open and queued requests", "short", {"open": "sum(shoal_open_streams)",
                                                      "waiting for a replica": "sum(shoal_waiting_streams)"}),
         Panel("KV blocks in use", "percentunit",
               {"{{replica}}": "shoal_engine_kv_blocks_used / shoal_engine_kv_blocks"}),
-        Panel("Streams that had to move, per second", "short", {"{{why}}": rate("shoal_resubmissions_total", "why")}),
-        Panel("Restarts of engines in an hour", "short",
+        Panel("Stream resubmissions per second", "short", {"{{why}}": rate("shoal_resubmissions_total", "why")}),
+        Panel("Engine restarts per hour", "short",
               {"{{instance}} {{why}}": "sum by (instance, why) (increase(shoal_engine_restarts_total[1h]))"}),
-        Panel("Tokens per second of each engine", "short", {"{{replica}}": "shoal_engine_tokens_per_second"}),
+        Panel("Tokens per second by engine", "short", {"{{replica}}": "shoal_engine_tokens_per_second"}),
     ],
     "Coordinators": [
-        Panel("Who leads", "short", {"{{instance}}": "shoal_raft_leading"}),
-        Panel("Voters heard", "short", {"{{instance}}": "shoal_raft_voters_heard", "all": "max(shoal_raft_voters)"}),
-        Panel("Log entries still to apply", "short",
+        Panel("Leader", "short", {"{{instance}}": "shoal_raft_leading"}),
+        Panel("Reachable voters", "short", {"{{instance}}": "shoal_raft_voters_heard", "all": "max(shoal_raft_voters)"}),
+        Panel("Raft apply lag", "short",
               {"{{instance}}": "shoal_raft_commit_index - shoal_raft_applied_index"}),
-        Panel("Disk write of the log, p99", "s", {"{{instance}}": quantile(0.99, "shoal_raft_sync_seconds", "instance")}),
+        Panel("Raft log sync time, p99", "s", {"{{instance}}": quantile(0.99, "shoal_raft_sync_seconds", "instance")}),
         Panel("Nodes", "short", {"{{state}}": "max by (state) (shoal_nodes)"}),
-        Panel("Disks: room left", "percentunit", {"{{instance}}": "shoal_disk_free_bytes / shoal_disk_bytes"}),
+        Panel("Free disk space", "percentunit", {"{{instance}}": "shoal_disk_free_bytes / shoal_disk_bytes"}),
     ],
     "Programs": [
-        Panel("Programs that answer", "short", {"{{role}}": 'sum by (role) (up{job="shoal"})'}),
-        Panel("Memory of programs", "bytes", {"{{instance}}": 'process_resident_memory_bytes{job="shoal"}'}),
-        Panel("Cores used by programs", "short",
+        Panel("Programs up", "short", {"{{role}}": 'sum by (role) (up{job="shoal"})'}),
+        Panel("Memory by program", "bytes", {"{{instance}}": 'process_resident_memory_bytes{job="shoal"}'}),
+        Panel("CPU usage by program", "short",
               {"{{instance}}": 'rate(process_cpu_seconds_total{job="shoal"}[$__rate_interval])'}),
         Panel("Versions", "short", {"{{version}}": "count by (version) (shoal_build_info)"}),
     ],
@@ -90,26 +90,26 @@ FLEET = Dashboard("shoal: the fleet", {
 
 OF_MODEL, OF_ITS_REPLICAS = '{model="$model"}', '{replica=~"$model/.*"}'
 MODEL = Dashboard("shoal: a model", {
-    "What people see": [
-        Panel("Answers by HTTP status", "reqps", {"{{code}}": rate("shoal_model_requests_total", "code", OF_MODEL)}),
-        Panel("Time to the first token", "s", spread("shoal_model_ttft_seconds", where=OF_MODEL)),
-        Panel("Wait for a replica", "s", spread("shoal_queue_seconds", where=OF_MODEL)),
+    "Traffic and latency": [
+        Panel("Responses by HTTP status", "reqps", {"{{code}}": rate("shoal_model_requests_total", "code", OF_MODEL)}),
+        Panel("Time to first token (TTFT)", "s", spread("shoal_model_ttft_seconds", where=OF_MODEL)),
+        Panel("Queue time", "s", spread("shoal_queue_seconds", where=OF_MODEL)),
         Panel("Tokens per second", "short", {"{{type}}": rate("shoal_tokens_total", "type", OF_MODEL)}),
-        Panel("Prompt tokens that were cached", "percentunit", {
+        Panel("Prefix cache hit rate", "percentunit", {
             "cached": rate("shoal_tokens_total", where='{model="$model", type="cached"}') + " / "
                       + rate("shoal_tokens_total", where='{model="$model", type="input"}')}),
         Panel("Tokens per second by tenant", "short", {"{{tenant}}": rate("shoal_tokens_total", "tenant", OF_MODEL)}),
     ],
-    "Its replicas": [
+    "Replicas": [
         Panel("Replicas", "short", {"{{state}}": f"max by (state) (shoal_replicas{OF_MODEL})",
                                     "wanted": f"max(shoal_replicas_wanted{OF_MODEL})"}),
-        Panel("Streams that run", "short", {"{{replica}}": f"shoal_engine_streams_running{OF_ITS_REPLICAS}"}),
-        Panel("Streams that wait in the engine", "short",
+        Panel("Running streams", "short", {"{{replica}}": f"shoal_engine_streams_running{OF_ITS_REPLICAS}"}),
+        Panel("Streams queued in the engine", "short",
               {"{{replica}}": f"shoal_engine_streams_waiting{OF_ITS_REPLICAS}"}),
         Panel("Tokens per second", "short", {"{{replica}}": f"shoal_engine_tokens_per_second{OF_ITS_REPLICAS}"}),
         Panel("KV blocks in use", "percentunit", {
             "{{replica}}": f"shoal_engine_kv_blocks_used{OF_ITS_REPLICAS} / shoal_engine_kv_blocks{OF_ITS_REPLICAS}"}),
-        Panel("KV blocks that keep prefixes", "short", {
+        Panel("KV blocks in the prefix cache", "short", {
             "{{replica}}": f"max by (replica) (shoal_replica_blocks_cached{OF_ITS_REPLICAS})",
             "{{replica}}, tier": f"shoal_engine_tier_blocks_used{OF_ITS_REPLICAS}"}),
     ],
@@ -117,27 +117,27 @@ MODEL = Dashboard("shoal: a model", {
 
 OF_NODE = '{instance="$node"}'
 NODE = Dashboard("shoal: a node", {
-    "The machine": [
+    "Machine": [
         Panel("Memory", "bytes", {"all": f"shoal_node_memory_bytes{OF_NODE}", "free": f"shoal_node_memory_free_bytes{OF_NODE}"}),
         Panel("Disk", "bytes", {"all": f"shoal_disk_bytes{OF_NODE}", "free": f"shoal_disk_free_bytes{OF_NODE}"}),
-        Panel("Checks of its preflight", "short", {"{{level}}": f"shoal_node_checks{OF_NODE}"}),
-        Panel("Clock, against the leader's", "s", {"offset": f"shoal_node_clock_offset_seconds{OF_NODE}"}, signed=True),
-        Panel("Since the leader answered", "s", {"contact": f"shoal_node_contact_age_seconds{OF_NODE}"}),
+        Panel("Preflight checks", "short", {"{{level}}": f"shoal_node_checks{OF_NODE}"}),
+        Panel("Clock offset from the leader", "s", {"offset": f"shoal_node_clock_offset_seconds{OF_NODE}"}, signed=True),
+        Panel("Time since the leader responded", "s", {"contact": f"shoal_node_contact_age_seconds{OF_NODE}"}),
     ],
-    "Its engines": [
+    "Engines": [
         Panel("Engines", "short", {"{{state}}": f"shoal_engines{OF_NODE}"}),
-        Panel("Restarts in an hour", "short", {"{{why}}": f"increase(shoal_engine_restarts_total{OF_NODE}[1h])"}),
-        Panel("Streams that run", "short", {"{{replica}}": f"shoal_engine_streams_running{OF_NODE}"}),
+        Panel("Restarts per hour", "short", {"{{why}}": f"increase(shoal_engine_restarts_total{OF_NODE}[1h])"}),
+        Panel("Running streams", "short", {"{{replica}}": f"shoal_engine_streams_running{OF_NODE}"}),
         Panel("Tokens per second", "short", {"{{replica}}": f"shoal_engine_tokens_per_second{OF_NODE}"}),
         Panel("KV blocks in use", "percentunit",
               {"{{replica}}": f"shoal_engine_kv_blocks_used{OF_NODE} / shoal_engine_kv_blocks{OF_NODE}"}),
-        Panel("Tier below the KV pool, in use", "percentunit",
+        Panel("KV offload tier in use", "percentunit",
               {"{{replica}}": f"shoal_engine_tier_blocks_used{OF_NODE} / (shoal_engine_tier_blocks{OF_NODE} > 0)"}),
-        Panel("KV blocks back from the tier, per second", "short",
+        Panel("KV blocks restored from the offload tier, per second", "short",
               {"{{replica}}": f"rate(shoal_engine_tier_fetched_total{OF_NODE}[$__rate_interval])"}),
     ],
-    "Its GPUs": [
-        Panel("Busy", "percentunit", {"{{gpu}}": f"shoal_gpu_busy_ratio{OF_NODE}"}),
+    "GPUs": [
+        Panel("Utilisation", "percentunit", {"{{gpu}}": f"shoal_gpu_busy_ratio{OF_NODE}"}),
         Panel("Memory in use", "percentunit",
               {"{{gpu}}": f"shoal_gpu_memory_used_bytes{OF_NODE} / shoal_gpu_memory_bytes{OF_NODE}"}),
         Panel("Temperature", "celsius", {"{{gpu}}": f"shoal_gpu_temperature_celsius{OF_NODE}"}),
@@ -146,19 +146,19 @@ NODE = Dashboard("shoal: a node", {
 }, ("node", "label_values(shoal_node_cores, instance)"))
 
 COST = Dashboard("shoal: cost by tenant", {
-    "What tenants pay, in the currency of the prices": [
-        Panel("In an hour, by tenant", "short", {"{{tenant}}": "sum by (tenant) (increase(shoal_cost_total[1h]))"}),
-        Panel("In an hour, by model", "short", {"{{model}}": "sum by (model) (increase(shoal_cost_total[1h]))"}),
-        Panel("Budgets used up", "percent", {"{{owner}} {{budget}}": "max by (owner, budget) (shoal_budget_percent)"}),
-        Panel("An hour of all nodes, and what tenants pay for it", "short", {
+    "Spending, in the currency of the prices": [
+        Panel("Cost per hour, by tenant", "short", {"{{tenant}}": "sum by (tenant) (increase(shoal_cost_total[1h]))"}),
+        Panel("Cost per hour, by model", "short", {"{{model}}": "sum by (model) (increase(shoal_cost_total[1h]))"}),
+        Panel("Budget alert thresholds reached", "percent", {"{{owner}} {{budget}}": "max by (owner, budget) (shoal_budget_percent)"}),
+        Panel("Node cost and tenant spending per hour", "short", {
             "nodes": "sum(max by (node) (shoal_node_hour_price))", "tenants": "sum(increase(shoal_cost_total[1h]))"}),
     ],
-    "What they use": [
-        Panel("Input tokens in an hour", "short",
+    "Usage": [
+        Panel("Input tokens per hour", "short",
               {"{{tenant}}": 'sum by (tenant) (increase(shoal_tokens_total{type="input"}[1h]))'}),
-        Panel("Output tokens in an hour", "short",
+        Panel("Output tokens per hour", "short",
               {"{{tenant}}": 'sum by (tenant) (increase(shoal_tokens_total{type="output"}[1h]))'}),
-        Panel("Input that was cached", "percentunit", {
+        Panel("Share of input served from cache", "percentunit", {
             "{{tenant}}": rate("shoal_tokens_total", "tenant", '{type="cached"}') + " / "
                           + rate("shoal_tokens_total", "tenant", '{type="input"}')}),
     ],

@@ -71,7 +71,7 @@ def test_a_lost_replica_wakes_somebody(tmp_path, tiny_model, told):
 
 @pytest.mark.outside
 def test_a_lost_quorum_wakes_somebody(tmp_path, tiny_model, told):
-    alert = ("ShoalNoLeader: no coordinator leads: requests are served, but nothing can be changed or repaired")
+    alert = ("ShoalNoLeader: no Raft leader: requests are served, but nothing can be changed or repaired")
     with watched(tmp_path, tiny_model, told, "--nodes", 1) as cluster:
         with nobody_starts_them_again(cluster):
             cluster.kill(cluster.child("c1"))
@@ -90,4 +90,4 @@ def test_a_full_disk_wakes_somebody(tmp_path, tiny_model, told):
                 filler.write(bytes(1 << 16))
         wait_for("a page", lambda: told.paged(), timeout=120)
         (disk / "filler").unlink()
-        expect(told, "ShoalDiskFull: the disk of c1 is full but for 0B")
+        expect(told, "ShoalDiskFull: the disk of c1 is almost full: free space is 0B")

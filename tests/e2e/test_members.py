@@ -250,7 +250,7 @@ def test_tokens_that_do_not_hold(cluster, tmp_path):
         done = join(text, tmp_path)
         assert done.returncode == 1 and said in done.stderr, done.stderr
     taken = join(whole["token"], tmp_path, "--name", "r1")
-    assert taken.returncode == 1 and "router/r1 already exists" in taken.stderr, taken.stderr
+    assert taken.returncode == 1 and "there is a router/r1 already" in taken.stderr, taken.stderr
 
     expired = create(cluster, "--role", "router", "--ttl", "1s")
     wait_for("it to expire", lambda: "has expired" in join(expired["token"], tmp_path, "--name", "r1").stderr)

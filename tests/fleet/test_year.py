@@ -23,7 +23,7 @@ def machines(tmp_path_factory, slow_model):  # noqa: F811
 
 def test_preflight_names_what_is_unfit_and_changes_nothing(machines):
     said = machines.play("preflight", fails=True)
-    assert re.search(r"h3 has [12]\.", said) and "preflight_disk_gib" in said and "Not fit: h1, h2, h3" in said
+    assert re.search(r"h3 has [12]\.", said) and "preflight_disk_gib" in said and "Preflight failed on: h1, h2, h3" in said
     assert not any(machines.play("preflight", "-e", "preflight_disk_gib=0").values())
     assert machines.contents() == machines.bare
 
@@ -166,6 +166,6 @@ def test_a_machine_leaves_nothing_and_joins_without_a_look_at_the_others(machine
 
 
 def test_the_cluster_goes_only_when_all_hosts_are_named(machines):
-    assert "Say which hosts" in machines.play("remove", fails=True)
+    assert "Choose the hosts with --limit" in machines.play("remove", fails=True)
     machines.remove_all()
     assert machines.contents() == machines.bare

@@ -30,7 +30,7 @@ def ask(module: Any, *words: str, data: str | None = None, accept: tuple[int, ..
     """A shoal command's exit code and output; the module fails with what the command said when it is none of `accept`."""
     code, output, said = module.run_command(["shoal", *words], data=data, environ_update={"HOME": "/root"})
     if code not in accept:
-        module.fail_json(msg=said.strip() or output.strip() or f"shoal {words[0]} ended with {code}", rc=code)
+        module.fail_json(msg=said.strip() or output.strip() or f"shoal {words[0]} exited with status {code}", rc=code)
     return code, output
 
 

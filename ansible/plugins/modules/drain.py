@@ -11,23 +11,23 @@ from ansible_collections.shoal.fleet.plugins.module_utils.programs import LEADER
 
 DOCUMENTATION = """
 module: drain
-short_description: Take nodes out of service, and back
+short_description: Drain nodes, or return them to service
 description:
   - Runs on a host that has an operator's key. Replicas get a substitute elsewhere first. Where there is no room for one, they end,
     unless a model would have no ready replica left.
 options:
   nodes:
-    description: What the cluster calls them.
+    description: Node names.
     type: list
     elements: str
     required: true
   state:
-    description: C(open) waits until what is placed again serves.
+    description: C(open) waits until the replicas that are placed again are serving.
     type: str
     choices: [drained, open]
     default: drained
   deadline:
-    description: When all has to be gone, as C(shoal node drain) takes it.
+    description: Drain deadline, in the format of C(shoal node drain).
     type: str
     default: 10m
   wait:
@@ -43,7 +43,7 @@ EXAMPLES = """
 """
 RETURN = """
 nodes:
-  description: Those that were not so before.
+  description: The nodes whose state changed.
   returned: always
   type: list
   elements: str
@@ -69,7 +69,7 @@ def drain(module: AnsibleModule, now: Any, nodes: list[str]) -> None:
             last = last_replicas(now, set(nodes))
             if last:
                 ask(module, "node", "undrain", node, accept=(0, 1))
-                module.fail_json(msg=f"no node has room for what {', '.join(nodes)} would lose: the last ready replica of "
+                module.fail_json(msg=f"no node has room for the replicas of {', '.join(nodes)}, including the last ready replica of "
                                      f"{', '.join(sorted(last))}. Nothing was done to {node}")
             command.append("--accept-loss")
             ask(module, *command, "--detach")

@@ -14,12 +14,12 @@ from ansible_collections.shoal.fleet.plugins.module_utils.programs import ETC, O
 
 DOCUMENTATION = """
 module: former
-short_description: Take over a program that was set up by hand
+short_description: Adopt a program that was set up by hand
 description:
   - What belongs to the program is read off the command line of its process. The originals stay where they are.
 options:
   name:
-    description: Which program.
+    description: The program.
     type: str
     choices: [coordinator, router, worker]
     required: true
@@ -31,17 +31,17 @@ options:
     choices: [known, stopped]
     required: true
   called:
-    description: What the cluster has to call it.
+    description: Its expected member name.
     type: str
     required: true
   port:
-    description: Where a coordinator has to listen.
+    description: The expected endpoint of a coordinator.
     type: int
     default: 0
 author: the authors of shoal
 """
 EXAMPLES = """
-- name: Stop the former router
+- name: Stop the old router
   shoal.fleet.former:
     name: router
     state: stopped
@@ -49,7 +49,7 @@ EXAMPLES = """
 """
 RETURN = """
 unit:
-  description: The former unit; empty where there is none, or where it was taken over before.
+  description: The old systemd unit; empty if there is none, or if it was already adopted.
   returned: always
   type: str
 """
@@ -79,7 +79,7 @@ class Former:
             if f"shoal-{self.name}.service" in units:
                 continue
             if not units:
-                self.module.fail_json(msg=f"shoal-{self.name} (pid {pid}) runs without a unit of systemd: nothing would keep it from starting again")
+                self.module.fail_json(msg=f"shoal-{self.name} (pid {pid}) is not running under a systemd unit, so it can't be kept from starting again")
             paths = {}
             for option in ("identity", "members", "state"):  # --option VALUE or --option=VALUE
                 at = next(number for number, word in enumerate(words) if word.split("=", 1)[0] == f"--{option}")
@@ -96,7 +96,7 @@ class Former:
         if os.path.exists(target):
             with open(source, encoding="utf-8") as one, open(target, encoding="utf-8") as other:
                 if json.load(one)[what] != json.load(other)[what]:
-                    self.module.fail_json(msg=f"{target} is there already, and differs from {source}: this host has been set up for another cluster")
+                    self.module.fail_json(msg=f"{target} already exists, and differs from {source}: this host has been set up for another cluster")
             return
         os.makedirs(os.path.dirname(target), mode=0o700 if target.startswith(OPERATOR) else 0o755, exist_ok=True)
         shutil.copyfile(source, target + ".new")
@@ -107,12 +107,12 @@ class Former:
         with open(found["identity"], encoding="utf-8") as file:
             called = json.load(file)["name"]
         if called != self.module.params["called"]:
-            self.module.fail_json(msg=f"the cluster calls this host's {self.name} {called}: say so in the inventory, with host_names: "
+            self.module.fail_json(msg=f"the cluster calls this host's {self.name} {called}: set that in the inventory with host_names: "
                                       f"{{{self.name}: {called}}}")
         with open(found["members"], encoding="utf-8") as file:
             endpoint = next((one["endpoint"] for one in json.load(file)["coordinators"] if one["name"] == called), "")
         if self.name == "coordinator" and self.module.params["port"] not in (0, int(endpoint.rsplit(":", 1)[-1] or 0)):
-            self.module.fail_json(msg=f"the others reach this host's coordinator at {endpoint}: say so in the inventory, with coordinator_port")
+            self.module.fail_json(msg=f"the others reach this host's coordinator at {endpoint}: set that in the inventory with coordinator_port")
         self.lay(found["identity"], f"{ETC}/{self.name}.key", 0o600)
         self.lay(found["members"], f"{ETC}/members.json", 0o644, "cluster_id")
         operator = os.path.join(os.path.dirname(found["members"]), "operator.key")
@@ -127,7 +127,7 @@ class Former:
         for words in (["disable", "--quiet"], ["stop"], ["kill", "--signal=KILL"]):
             code, _, said = self.module.run_command(["systemctl", *words, found["unit"]])
             if code != 0 and words[0] == "stop":
-                self.module.fail_json(msg=f"{found['unit']} does not stop: {said.strip()}")
+                self.module.fail_json(msg=f"{found['unit']} failed to stop: {said.strip()}")
         if self.name == "coordinator" and not os.path.exists(f"{LOG}/first-start"):
             shutil.rmtree(LOG, ignore_errors=True)
             shutil.copytree(found["state"], LOG)

@@ -11,12 +11,12 @@ from ansible.module_utils.basic import AnsibleModule
 
 DOCUMENTATION = """
 module: gpus
-short_description: See which GPUs of NVIDIA's a host has
+short_description: Detect a host's NVIDIA GPUs
 description:
   - Changes nothing.
 options:
   sysfs:
-    description: Where the kernel shows its devices.
+    description: Path under which the kernel lists its devices.
     type: path
     default: /sys
 author: the authors of shoal
@@ -27,15 +27,15 @@ EXAMPLES = """
 """
 RETURN = """
 count:
-  description: How many GPUs there are.
+  description: Number of GPUs.
   returned: always
   type: int
 switches:
-  description: How many NVSwitches join them.
+  description: Number of NVSwitches.
   returned: always
   type: int
 driver:
-  description: The version of the driver that runs; empty without one.
+  description: Version of the running driver; empty if there is none.
   returned: always
   type: str
 """

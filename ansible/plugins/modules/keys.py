@@ -11,20 +11,20 @@ from ansible_collections.shoal.fleet.plugins.module_utils.programs import ask_js
 
 DOCUMENTATION = """
 module: keys
-short_description: Make the key pairs of a host's programs
+short_description: Generate key pairs for a host's programs
 description:
   - Makes those that are missing. The secret halves never leave the host.
 options:
   name:
-    description: What the cluster calls this host.
+    description: Member name of this host.
     type: str
     required: true
   names:
-    description: What it calls single programs, where that differs.
+    description: Member names of individual programs, if they differ.
     type: dict
     default: {}
   programs:
-    description: Whose keys they are.
+    description: The programs that need keys.
     type: list
     elements: str
     choices: [coordinator, router, worker, operator]
@@ -32,14 +32,14 @@ options:
 author: the authors of shoal
 """
 EXAMPLES = """
-- name: Make a router's key
+- name: Generate a router's key
   shoal.fleet.keys:
     name: h1
     programs: [router]
 """
 RETURN = """
 public:
-  description: The public keys by program; empty for a key that check mode did not make.
+  description: The public keys by program; empty for a key that check mode did not generate.
   returned: always
   type: dict
 """

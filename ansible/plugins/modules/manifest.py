@@ -12,20 +12,20 @@ from ansible_collections.shoal.fleet.plugins.module_utils.programs import LEADER
 
 DOCUMENTATION = """
 module: manifest
-short_description: Make models, tenants, budgets and prices as a file says
+short_description: Apply a fleet file of models, tenants, budgets and prices
 description:
   - Runs on a host that has an operator's key. What the file does not say stays as it is.
 options:
   content:
-    description: The file's text, as C(shoal export) prints it.
+    description: The file's contents, in the format of C(shoal export).
     type: raw
     required: true
   prune:
-    description: Also remove models, tenants and keys that the file does not name.
+    description: Also remove models, tenants and keys that the file does not list.
     type: bool
     default: false
   wait:
-    description: How many seconds to wait until all replicas answer that have room; 0 does not wait.
+    description: Seconds to wait until all replicas that fit are serving; 0 does not wait.
     type: int
     default: 0
 author: the authors of shoal
@@ -39,7 +39,7 @@ EXAMPLES = """
 """
 RETURN = """
 changes:
-  description: What differed, as C(shoal plan -o json) has it.
+  description: The changes, in the format of C(shoal plan -o json).
   returned: always
   type: list
   elements: dict

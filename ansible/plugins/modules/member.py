@@ -9,34 +9,34 @@ from ansible_collections.shoal.fleet.plugins.module_utils.programs import LEADER
 
 DOCUMENTATION = """
 module: member
-short_description: Let a program or an operator into the cluster, or take it out
+short_description: Add or remove a cluster member
 description:
   - Runs on a host that has an operator's key. Nothing restarts.
 options:
   role:
-    description: What it may do.
+    description: The member's role.
     type: str
     choices: [router, node, coordinator, operator]
     required: true
   name:
-    description: What the cluster calls it.
+    description: The member's name.
     type: str
     required: true
   key:
-    description: Its public key. A member of that name with another key was installed again, and what it had is given up.
+    description: Its public key. An existing member with this name and another key counts as reinstalled, and is replaced.
     type: str
   endpoint:
-    description: Where everybody else reaches a coordinator, as HOST:PORT.
+    description: Address at which other members reach a coordinator, as HOST:PORT.
     type: str
   state:
-    description: Whether it is to be a member.
+    description: Whether it should be a member.
     type: str
     choices: [present, absent]
     default: present
 author: the authors of shoal
 """
 EXAMPLES = """
-- name: Let a node in
+- name: Add a node
   shoal.fleet.member:
     role: node
     name: h4

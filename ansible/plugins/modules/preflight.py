@@ -14,12 +14,12 @@ from ansible.module_utils.basic import AnsibleModule
 
 DOCUMENTATION = """
 module: preflight
-short_description: See whether a host is fit to be one of the cluster's
+short_description: Check whether a host is suitable for the cluster
 description:
   - Looks at the release, rights, clock, ports, disk and memory, and asks C(shoal preflight) where shoal is installed.
 options:
   ports:
-    description: Where shoal's programs will listen, as ports and ranges. Those that they have already count as free.
+    description: Ports and port ranges that shoal's programs will listen on. Ports that they already use count as free.
     type: list
     elements: str
     default: []
@@ -28,28 +28,28 @@ options:
     type: float
     required: true
   disk_gib:
-    description: How much room C(/var/lib) has to have.
+    description: Required free space in C(/var/lib).
     type: float
     default: 10
   memory_gib:
-    description: How much memory the host has to have.
+    description: Required memory.
     type: float
     default: 2
 author: the authors of shoal
 """
 EXAMPLES = """
-- name: Look at the host
+- name: Check the host
   shoal.fleet.preflight:
     ports: ["7401", "7500-7599"]
     now: "{{ now().timestamp() }}"
 """
 RETURN = """
 found:
-  description: What was seen, by what was looked at.
+  description: The results, by check.
   returned: always
   type: dict
 unfit:
-  description: What has to change, a sentence each; none, the host is fit.
+  description: The problems, one sentence each; empty if the host passed.
   returned: always
   type: list
   elements: str
@@ -74,9 +74,9 @@ class Host:
         release = f"{fields.get('ID')} {fields.get('VERSION_ID')}"
         self.note("release", release, release in RELEASES, f"runs {release}: the package is for {', '.join(RELEASES)}")
         machine = platform.machine()
-        self.note("cpu", f"{os.cpu_count()} {machine}", machine == "x86_64", f"has a CPU of the kind {machine}: the package is for x86_64")
+        self.note("cpu", f"{os.cpu_count()} {machine}", machine == "x86_64", f"has the architecture {machine}: the package is for x86_64")
         self.note("systemd", "runs", os.path.isdir("/run/systemd/system"), "was not started by systemd, which runs shoal's programs")
-        self.note("root", "yes", os.geteuid() == 0, "lets its user do nothing as root: --ask-become-pass, or sudo without a password")
+        self.note("root", "yes", os.geteuid() == 0, "does not let its user become root: use --ask-become-pass, or passwordless sudo")
 
     def look_at_clock(self) -> None:
         ahead = time.time() - self.module.params["now"]

@@ -25,21 +25,21 @@ description:
     package, is started again; a router hands its clients over to its successor.
 options:
   name:
-    description: Which program.
+    description: The program.
     type: str
     choices: [coordinator, router, worker]
     required: true
   state:
-    description: C(stopped) also ends the engines of a worker.
+    description: C(stopped) also stops a worker's engines.
     type: str
     choices: [started, stopped]
     default: started
   engines:
-    description: Whether a worker counts as outdated, too, when its engines are from an older package.
+    description: Whether a worker also counts as outdated when its engines are from an older package.
     type: bool
     default: false
   timeout:
-    description: How many seconds it may take to be ready.
+    description: Seconds to wait until it is ready.
     type: int
     default: 180
 author: the authors of shoal
@@ -125,7 +125,7 @@ class Program:
             if state["ActiveState"] == "active" and state[differs] != before[differs]:
                 return
             if state["ActiveState"] != "active" and state["ExecMainStatus"] == USAGE and state["ExecMainCode"] == "1":
-                self.fail("its settings are refused")
+                self.fail("its settings are invalid")
             if time.monotonic() > deadline:
                 why = f"; it says: {state['StatusText']}" if state["StatusText"] else ""
                 self.fail(f"not {what} after {self.module.params['timeout']} s{why}")
@@ -139,9 +139,9 @@ class Program:
     def start(self, state: dict[str, str]) -> None:
         first = self.name == "coordinator" and not os.path.exists(FIRST_START) and self.is_founder()
         if first and state["UnitFileState"] == "enabled":
-            self.fail(f"it ran before, but its state is gone ({FIRST_START} is missing). What it had promised to the other "
-                      "coordinators is lost, so it must not begin again as the same one. Remove its key (/etc/shoal/coordinator.key): then "
-                      "site lets it join as a new one")
+            self.fail(f"it ran before, but its state is gone ({FIRST_START} is missing). The data that it had acknowledged to the other "
+                      "coordinators is lost, so it must not restart under the same identity. Remove its key (/etc/shoal/coordinator.key): then "
+                      "site joins it as a new coordinator")
         if first:
             self.begin_log(state)
         self.control("restart", "--no-block", self.unit)

@@ -15,18 +15,18 @@ description:
   - What is there already stays as it is, and nobody is asked for a newer one.
 options:
   model:
-    description: A name as C(shoal pull) takes it, such as C(Qwen/Qwen3-0.6B), or a path on the host.
+    description: A name that C(shoal pull) accepts, such as C(Qwen/Qwen3-0.6B), or a path on the host.
     type: str
     required: true
   folder:
-    description: Where models are kept.
+    description: Folder for models.
     type: path
     required: true
   endpoint:
     description: A mirror of Hugging Face.
     type: str
   token:
-    description: For models that Hugging Face does not give to everyone.
+    description: Hugging Face token, for gated or private models.
     type: str
 author: the authors of shoal
 """

@@ -1,27 +1,27 @@
 ---
 argument_specs:
   main:
-    short_description: A sealed backup of what the coordinators know
+    short_description: An encrypted backup of the cluster state
     options: &options
       backup_folder:
         type: str
         default: backups
-        description: Where backups are on the control machine; a folder beside the inventory, or a path.
+        description: Backup folder on the control machine, as a name next to the inventory or as a path.
       backup_keep:
         type: int
         default: 30
-        description: How many stay there, the newest; at least one.
+        description: Number of most recent backups to keep; at least one.
       backup_key:
         type: str
         default: backup.key
-        description: The key that opens them, beside the inventory, or a path. The first backup makes it.
+        description: Key file that decrypts the backups, next to the inventory or as a path. The first backup generates it.
       backup_file:
         type: str
-        description: Which backup C(shoal.fleet.restore) takes, by its name in the folder, or a path; the newest.
+        description: The backup that C(shoal.fleet.restore) uses, as a name in the folder or as a path. Defaults to the newest.
       backup_confirmed:
         type: bool
         default: false
-        description: Whether what has changed since that backup may be lost.
+        description: Confirms that changes made since that backup may be lost.
   restore:
-    short_description: The coordinators get the state of a backup
+    short_description: Restore the coordinators from a backup
     options: *options

@@ -1,7 +1,7 @@
 ---
 galaxy_info:
   author: the authors of shoal
-  description: Sealed backups of what the coordinators know, and their return
+  description: Encrypted backup and restore of the cluster state
   license: Apache-2.0
   min_ansible_version: "2.14"
   platforms:

@@ -1,16 +1,16 @@
 ---
-- name: Make a folder in memory for the key
+- name: Create an in-memory folder for the key
   ansible.builtin.tempfile:
     state: directory
     path: /run
     prefix: shoal-backup.
   register: backup_place
 
-- name: Make a backup and bring it here
+- name: Create a backup and fetch it
   vars:
     backup_host_key: "{{ backup_place.path }}/backup.key"
   block:
-    - name: Lay the key there
+    - name: Copy the key there
       ansible.builtin.copy:
         src: "{{ backup_key_path }}"
         dest: "{{ backup_host_key }}"
@@ -18,7 +18,7 @@
       diff: false
       when: backup_key_path is exists
 
-    - name: Read its public half, or make it
+    - name: Read its public key, or generate the pair
       ansible.builtin.command: "shoal identity {{ backup_host_key }} --name backup --output json"
       register: backup_public
       changed_when: false
@@ -43,22 +43,22 @@
         ansible_connection: local
         ansible_python_interpreter: "{{ ansible_playbook_python }}"
 
-    - name: Make the backup
+    - name: Create the backup
       ansible.builtin.command:
         argv: [shoal, backup, "{{ backup_copy }}", "--for={{ (backup_public.stdout | from_json)['key'] }}"]
       changed_when: true
 
-    - name: Read all of it
+    - name: Verify the backup
       ansible.builtin.command: "shoal backup {{ backup_copy }} --verify --key {{ backup_host_key }}"
       changed_when: false
 
-    - name: Bring it to the control machine
+    - name: Fetch it to the control machine
       ansible.builtin.fetch:
         src: "{{ backup_copy }}"
         dest: "{{ backup_folder_path }}/{{ now(utc=true).strftime('%Y-%m-%dT%H%M%SZ') }}.backup"
         flat: true
   always:
-    - name: Leave nothing behind
+    - name: Remove temporary files
       ansible.builtin.file:
         path: "{{ item }}"
         state: absent

@@ -1,50 +1,50 @@
 ---
-- name: Refuse what is no backup
+- name: Check that the backup and its key exist
   ansible.builtin.assert:
     that: backup_file != '' and backup_file_path is file and backup_key_path is file
-    fail_msg: "It takes a backup and its key: {{ backup_file_path }} and {{ backup_key_path }}. Others: -e backup_file=FILE -e backup_key=FILE"
+    fail_msg: "A backup and its key are required: {{ backup_file_path }} and {{ backup_key_path }}. To use others: -e backup_file=FILE -e backup_key=FILE"
     quiet: true
 
-- name: Refuse to begin without all coordinators
+- name: Require all coordinators
   ansible.builtin.assert:
     that: groups.coordinators | difference(ansible_play_hosts) | length == 0
-    fail_msg: "All coordinators take the backup, or none. Missing: {{ groups.coordinators | difference(ansible_play_hosts) | join(', ') }}"
+    fail_msg: "The backup must be restored on all coordinators at once. Missing: {{ groups.coordinators | difference(ansible_play_hosts) | join(', ') }}"
     quiet: true
 
-- name: Ask for consent
+- name: Require confirmation
   ansible.builtin.assert:
     that: backup_confirmed | bool
-    fail_msg: "The cluster would go on with {{ backup_file_path }}, and forget what has changed since. If that may be lost: -e backup_confirmed=true"
+    fail_msg: "Restoring {{ backup_file_path }} discards all changes made since. To confirm: -e backup_confirmed=true"
     quiet: true
 
-- name: Make a folder in memory for the key
+- name: Create an in-memory folder for the key
   ansible.builtin.tempfile:
     state: directory
     path: /run
     prefix: shoal-backup.
   register: backup_place # nothing in check mode, nor after it
 
-- name: Take the backup
+- name: Restore the backup
   when: not ansible_check_mode
   vars:
     backup_host_key: "{{ backup_place.path }}/backup.key"
     backup_state: /var/lib/shoal/coordinator
   block:
-    - name: Lay the key there
+    - name: Copy the key there
       ansible.builtin.copy:
         src: "{{ backup_key_path }}"
         dest: "{{ backup_host_key }}"
         mode: "0600"
       diff: false
 
-    - name: Lay the backup there
+    - name: Copy the backup there
       ansible.builtin.copy:
         src: "{{ backup_file_path }}"
         dest: "{{ backup_copy }}"
         mode: "0600"
       diff: false
 
-    - name: Read all of it
+    - name: Verify the backup
       ansible.builtin.command: "shoal backup {{ backup_copy }} --verify --key {{ backup_host_key }}"
       changed_when: false
 
@@ -53,18 +53,18 @@
         name: shoal-coordinator
         state: stopped
 
-    - name: Set its state aside
+    - name: Move its state aside
       ansible.builtin.command: "mv {{ backup_state }} {{ backup_state }}.before-{{ now().strftime('%s') }}"
       args:
         removes: "{{ backup_state }}"
 
-    - name: Make room for another
+    - name: Create an empty state folder
       ansible.builtin.file:
         path: "{{ backup_state }}"
         state: directory
         mode: "0700"
 
-    - name: Make its state of the backup
+    - name: Create its state from the backup
       ansible.builtin.command: >-
         shoal-coordinator --identity /etc/shoal/coordinator.key --members /etc/shoal/members.json --state {{ backup_state }}
         --restore {{ backup_copy }} --restore-key {{ backup_host_key }}
@@ -77,7 +77,7 @@
         group: shoal
         recurse: true
   always:
-    - name: Leave nothing behind
+    - name: Remove temporary files
       ansible.builtin.file:
         path: "{{ item }}"
         state: absent
@@ -90,6 +90,6 @@
     state: started
   when: not ansible_check_mode
 
-- name: Wait until one leads
+- name: Wait for a leader
   ansible.builtin.command: shoal status --output json --timeout 60
   changed_when: false

@@ -6,7 +6,7 @@ argument_specs:
       coordinator_port:
         type: int
         default: 7401
-        description: Where it listens.
+        description: Listen port.
       coordinator_options:
         type: dict
         default: {}

@@ -6,14 +6,14 @@
   register: coordinator_found
   failed_when: false
 
-- name: Say where the other hosts reach this coordinator
+- name: Record this coordinator's endpoint
   ansible.builtin.set_fact:
     coordinator_endpoint: "tcp://{{ host_member.address }}:{{ coordinator_port }}"
 
-- name: Begin a cluster only with all of its coordinators
+- name: Require all coordinators to bootstrap a cluster
   ansible.builtin.assert:
     that: coordinator_known != '' or coordinator_missing | length == 0
-    fail_msg: "There is no cluster yet, and it begins with all its coordinators. These could not be set up: {{ coordinator_missing | join(', ') }}"
+    fail_msg: "There is no cluster yet, and bootstrapping one needs all its coordinators. These could not be set up: {{ coordinator_missing | join(', ') }}"
     quiet: true
 
 - name: Write the cluster's members file
@@ -22,7 +22,7 @@
     dest: /etc/shoal/members.json
     mode: "0644"
 
-- name: Let one join that is new, or was lost
+- name: Join a new or replaced coordinator
   shoal.fleet.member:
     role: "{{ item }}"
     name: "{{ host_member.names[item] }}"

@@ -8,5 +8,5 @@ firewall_interface: ""
 # Who may use the API: addresses and networks; nobody named: everyone.
 firewall_clients: []
 
-# Who may read metrics, besides the group monitoring.
+# Addresses and networks that may read metrics, in addition to the group monitoring.
 firewall_scrapers: []

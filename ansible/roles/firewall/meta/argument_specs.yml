@@ -10,14 +10,14 @@ argument_specs:
       firewall_interface:
         type: str
         default: ""
-        description: The only network interface on which members reach those ports; it has the C(host_address). None named means any.
+        description: The only network interface on which members reach those ports; it must have the C(host_address). If unset, any interface.
       firewall_clients:
         type: list
         elements: str
         default: []
-        description: Who may use the API, as addresses and networks; nobody named means everyone.
+        description: Addresses and networks that may use the API; if empty, everyone.
       firewall_scrapers:
         type: list
         elements: str
         default: []
-        description: Who may read metrics, besides the group C(monitoring).
+        description: Addresses and networks that may read metrics, in addition to the group C(monitoring).

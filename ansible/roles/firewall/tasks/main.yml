@@ -1,24 +1,24 @@
 ---
-- name: Learn the addresses of all hosts
+- name: Gather the addresses of all hosts
   ansible.builtin.include_role:
     name: shoal.fleet.host
     tasks_from: addresses
   vars:
     host_others: "{{ firewall_hosts }}"
 
-- name: Say why the filter stays as it is
+- name: Report why the filter is unchanged
   ansible.builtin.debug:
-    msg: "The filter names every host, and stays as it is: {{ firewall_unseen | join(', ') }} can't be reached"
+    msg: "The filter lists every host, so it is left unchanged: {{ firewall_unseen | join(', ') }} can't be reached"
   when: firewall_unseen | length > 0
 
-- name: Filter what comes to the ports of shoal
+- name: Filter traffic to shoal's ports
   when: firewall_unseen | length == 0
   block:
     - name: Install nftables
       ansible.builtin.apt:
         name: nftables
 
-    - name: See which ports Open MPI may get
+    - name: Read the port range that Open MPI may use
       ansible.builtin.command: cat /proc/sys/net/ipv4/ip_local_port_range
       register: firewall_random
       changed_when: false
@@ -36,7 +36,7 @@
     - name: Write the unit
       ansible.builtin.import_tasks: unit.yml
 
-    - name: Switch the filter on
+    - name: Enable the filter
       ansible.builtin.systemd:
         name: shoal-firewall
         state: "{{ 'reloaded' if firewall_rules is changed else 'started' }}"

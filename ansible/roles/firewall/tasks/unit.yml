@@ -6,7 +6,7 @@
     mode: "0644"
   register: firewall_unit
 
-- name: Have systemd read it # noqa: no-handler
+- name: Reload systemd # noqa: no-handler
   ansible.builtin.systemd:
     daemon_reload: true
   when: firewall_unit is changed

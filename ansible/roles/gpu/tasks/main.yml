@@ -3,6 +3,6 @@
   shoal.fleet.gpus:
   register: gpu_found
 
-- name: Make them ready
+- name: Prepare the GPUs
   ansible.builtin.include_tasks: ready.yml
   when: gpu_found.count > 0

@@ -1,5 +1,5 @@
 ---
-- name: Install what was named
+- name: Install the configured packages
   ansible.builtin.apt:
     name: "{{ gpu_packages }}"
     update_cache: true
@@ -16,21 +16,21 @@
   failed_when: false # the next look says it
   when: gpu_found.driver == '' and gpu_driver != ''
 
-- name: See which driver runs
+- name: Check the running driver
   shoal.fleet.gpus:
   register: gpu_ready
 
-- name: Say what is missing
+- name: Fail if the driver does not run
   ansible.builtin.assert:
     that: gpu_ready.driver != '' or gpu_driver == '' or ansible_check_mode
     fail_msg: >-
       {{ gpu_driver }} is installed, but does not run: {{ gpu_loaded.stderr | default('') }}. Another driver may have the GPUs until
-      the host starts again
+      the host reboots
     quiet: true
 
-- name: Say that its GPUs can't be used
+- name: Warn that the GPUs can't be used
   ansible.builtin.debug:
-    msg: "{{ inventory_hostname }} has {{ gpu_found.count }} GPUs without a driver: gpu_driver names its package"
+    msg: "{{ inventory_hostname }} has {{ gpu_found.count }} GPUs without a driver: set gpu_driver to the driver's package"
   when: gpu_ready.driver == ''
 
 - name: Look for the driver's services and shoal's module
@@ -42,7 +42,7 @@
     - /usr/bin/shoal-cuda.so
   register: gpu_files
 
-- name: Keep the driver awake, and run the NVSwitches
+- name: Start the persistence daemon and the fabric manager
   ansible.builtin.systemd:
     name: "{{ item.item | basename }}"
     state: started
@@ -52,19 +52,19 @@
     label: "{{ item.item | basename }}"
   when: gpu_ready.driver != ''
 
-- name: See whether they were tried together with this driver
+- name: Check whether the GPUs were tested with this driver
   ansible.builtin.stat:
     path: "{{ gpu_mark }}"
   register: gpu_tried
 
-- name: Try them together
+- name: Test communication between the GPUs
   when: gpu_found.count > 1 and gpu_ready.driver != '' and gpu_files.results[2].stat.exists and not gpu_tried.stat.exists
   block:
-    - name: Try them together # before an engine has them
+    - name: Test communication between the GPUs # before an engine has them
       ansible.builtin.command: shoal preflight --gpus
       changed_when: false
 
-    - name: Remember that
+    - name: Record the test
       ansible.builtin.file:
         path: "{{ gpu_mark }}"
         state: touch

@@ -2,7 +2,7 @@
 # What the cluster calls this host.
 host_name: "{{ inventory_hostname }}"
 
-# What it calls single programs of this host, where that differs, such as {worker: n1}.
+# Member names of individual programs on this host, if they differ, such as {worker: n1}.
 host_names: {}
 
 # Where the other hosts reach it.
@@ -14,7 +14,7 @@ host_package: "{{ host_packages | first | default('shoal') }}"
 # The package of the same version with the module for GPUs, which workers that have some get: a file, a URL, or a name likewise.
 host_module: "{{ query('ansible.builtin.fileglob', (inventory_dir | default('.', true)) ~ '/shoal-cuda_*.deb') | first | default('') }}"
 
-# Whether another version of the package takes the place of the installed one; shoal.fleet.upgrade does that host by host.
+# Whether to replace the installed package with another version; shoal.fleet.upgrade does that host by host.
 host_upgrade: false
 
 # Which keys shoal.fleet.rotate leaves as they are: those younger than that.

@@ -5,31 +5,31 @@ argument_specs:
     options:
       host_name:
         type: str
-        description: What the cluster calls this host; its name in the inventory.
+        description: Member name of this host. Defaults to its inventory name.
       host_names:
         type: dict
         default: {}
-        description: "What it calls single programs of this host, where that differs, such as C({worker: n1})."
+        description: "Member names of individual programs on this host, if they differ, such as C({worker: n1})."
       host_address:
         type: str
-        description: Where the other hosts reach it; the address of its default route.
+        description: Address at which other hosts reach it. Defaults to the address of its default route.
       host_package:
         type: str
-        description: A file on the control machine, a URL, or a package that apt knows; the C(shoal_*.deb) beside the inventory.
+        description: A file on the control machine, a URL, or an apt package name. Defaults to the C(shoal_*.deb) next to the inventory.
       host_module:
         type: str
         description: >-
-          The package with the module for GPUs, of the same version, which workers that have some get; the C(shoal-cuda_*.deb) beside
+          The CUDA module's package, of the same version, for workers with GPUs. Defaults to the C(shoal-cuda_*.deb) next to
           the inventory.
       host_upgrade:
         type: bool
         default: false
         description: >-
-          Whether another version of the package takes the place of the installed one; C(shoal.fleet.upgrade) does that host by host.
+          Whether to replace the installed package with another version; C(shoal.fleet.upgrade) does that host by host.
       host_key_age:
         type: str
         default: 1h
-        description: Keys younger than that stay when C(shoal.fleet.rotate) replaces them, such as C(90d).
+        description: C(shoal.fleet.rotate) only rotates keys older than this, such as C(90d).
   addresses:
     short_description: The addresses of hosts that this run leaves out
     options:
@@ -39,21 +39,21 @@ argument_specs:
         required: true
         description: Hosts of the inventory.
   drain:
-    short_description: A worker out of service, or back
+    short_description: Drain a worker, or return it to service
     options:
       host_drain:
         type: str
         required: true
         choices: [drained, open]
-        description: Which of the two.
+        description: The desired state.
   rotate:
-    short_description: Another key for one program
+    short_description: Rotate one program's key
     options:
       host_program:
         type: str
         required: true
         choices: [router, worker]
-        description: Which one.
+        description: The program.
   program:
     short_description: Settings, membership and start of one program
     options:
@@ -61,7 +61,7 @@ argument_specs:
         type: str
         required: true
         choices: [coordinator, router, worker]
-        description: Which one.
+        description: The program.
       host_options:
         type: dict
         required: true

@@ -1,5 +1,5 @@
 ---
-- name: Take the worker out of service, or back
+- name: Drain the worker, or return it to service
   shoal.fleet.drain:
     nodes: ["{{ host_called.worker }}"]
     state: "{{ host_drain }}"

@@ -1,6 +1,6 @@
 ---
 # The cluster forgets a host, while it serves on.
-- name: Move what its worker has to others
+- name: Drain its worker
   ansible.builtin.include_tasks: drain.yml
   vars:
     host_drain: drained
@@ -12,7 +12,7 @@
     state: stopped
   loop: [worker, router]
 
-- name: Forget them
+- name: Remove them from the cluster's members
   shoal.fleet.member:
     role: "{{ 'node' if item == 'worker' else item }}"
     name: "{{ host_called[item] }}"
@@ -20,7 +20,7 @@
   loop: [worker, router]
   delegate_to: "{{ groups.coordinators[0] }}"
 
-- name: Let the other coordinators go on without it
+- name: Remove its coordinator from the voters
   shoal.fleet.member:
     role: "{{ item }}"
     name: "{{ host_called[item] }}"

@@ -21,21 +21,21 @@
     name: systemd-timesyncd
   when: "'CanNTP=no' in host_clock.stdout_lines"
 
-- name: Switch the time service on
+- name: Enable the time service
   ansible.builtin.command: timedatectl set-ntp true
   changed_when: true
   when:
     - "'NTP=no' in host_clock.stdout_lines"
     - "'container' not in ansible_facts.virtualization_tech_guest" # whose clock is that of its machine
 
-- name: Make the keys of its programs
+- name: Generate the keys of its programs
   shoal.fleet.keys:
     name: "{{ host_name }}"
     names: "{{ host_names }}"
     programs: "{{ host_programs }}"
   register: host_keys
 
-- name: Remember what the other hosts have to know
+- name: Record the host's names, address and public keys
   ansible.builtin.set_fact:
     host_member:
       names: "{{ host_called }}"

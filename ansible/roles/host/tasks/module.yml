@@ -1,6 +1,6 @@
 ---
 # Two packages that need the same version of each other come together. apt's module takes one file at a time.
-- name: Copy the module for GPUs
+- name: Copy the CUDA module
   ansible.builtin.copy:
     src: "{{ host_module }}"
     dest: /var/cache/shoal-cuda.deb

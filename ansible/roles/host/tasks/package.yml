@@ -1,9 +1,9 @@
 ---
 # Installs the package, or puts it in the place of another version. That starts and restarts nothing.
-- name: Refuse to choose between packages
+- name: Require an unambiguous package
   ansible.builtin.assert:
     that: host_packages | length < 2 or host_package != host_packages | first
-    fail_msg: "There are several packages beside the inventory: say which one with host_package. {{ host_packages | join(', ') }}"
+    fail_msg: "There are several packages next to the inventory: choose one with host_package. {{ host_packages | join(', ') }}"
     quiet: true
 
 - name: Copy the package
@@ -18,7 +18,7 @@
   shoal.fleet.gpus:
   register: host_gpus
 
-- name: Install the package with the module for GPUs
+- name: Install the package with the CUDA module
   ansible.builtin.include_tasks: module.yml
   when: host_has_module
 

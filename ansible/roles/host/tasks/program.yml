@@ -24,7 +24,7 @@
       shoal-{{ host_program }} --config %s --identity /etc/shoal/{{ host_program }}.key --members /etc/shoal/members.json
       --state /var/lib/shoal/{{ host_program }} --check
 
-- name: Let the program into the cluster
+- name: Add the program as a member
   shoal.fleet.member:
     role: "{{ 'node' if host_program == 'worker' else host_program }}"
     name: "{{ host_member.names[host_program] }}"

@@ -11,14 +11,14 @@
     path: /etc/systemd/system/shoal-firewall.service
   register: host_filter
 
-- name: Switch its packet filter off
+- name: Disable its packet filter
   ansible.builtin.systemd:
     name: shoal-firewall
     state: stopped
     enabled: false
   when: host_filter.stat.exists
 
-- name: Remove the package and what was stored
+- name: Remove the package and its data
   ansible.builtin.apt:
     name: [shoal-cuda, shoal]
     state: absent
@@ -36,7 +36,7 @@
     - /var/cache/shoal-cuda.deb
     - ~root/.local/state/shoal
 
-- name: Remove the folders around them, if nobody else uses them
+- name: Remove their parent folders if empty
   ansible.builtin.command: rmdir --parents --ignore-fail-on-non-empty ~root/.local/state
   args:
     removes: ~root/.local/state

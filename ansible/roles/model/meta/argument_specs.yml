@@ -7,26 +7,26 @@ argument_specs:
         type: str
         required: true
         description: >-
-          A file or folder, beside the inventory or on the hosts, or a name that C(shoal pull) takes, such as C(qwen3-8b) or
+          A file or folder, next to the inventory or on the hosts, or a name that C(shoal pull) accepts, such as C(qwen3-8b) or
           C(Qwen/Qwen3-8B).
       model_name:
         type: str
-        description: What clients call it; after its file, folder or repository.
+        description: Model name for clients. By default it is derived from the file, folder or repository.
       model_replicas:
         type: int
-        description: How many replicas there are; one on each worker. Where there is a fleet's file, that says it.
+        description: Number of replicas. Defaults to one per worker. A fleet file takes precedence.
       model_fleet:
         type: str
         description: >-
-          Models, tenants, budgets and prices as C(shoal export) prints them, applied after that; C(fleet.yaml) beside the inventory.
+          Models, tenants, budgets and prices in the format of C(shoal export), applied afterwards. Defaults to C(fleet.yaml) next to the inventory.
       model_folder:
         type: path
         default: /var/lib/shoal/models
-        description: Where models are kept on workers, and on the one coordinator that lists their files.
+        description: Folder for models on workers, and on the one coordinator that lists their files.
       model_wait:
         type: int
         default: 600
-        description: How many seconds every model may take until it answers.
+        description: Seconds to wait until every model is serving.
       model_endpoint:
         type: str
         default: ""
@@ -35,7 +35,7 @@ argument_specs:
         type: str
         default: ""
         no_log: true
-        description: For models that Hugging Face does not give to everyone.
+        description: Hugging Face token, for gated or private models.
   weights:
     short_description: The model's files on the hosts that need them
     options: *options

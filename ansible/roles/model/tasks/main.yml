@@ -10,7 +10,7 @@
     model_record: >-
       {{ {'path': model_paths | first} | combine({'replicas': model_replicas | int} if model_fleet == '' else {}) }}
 
-- name: Apply the fleet's file
+- name: Apply the fleet file
   shoal.fleet.manifest:
     content: "{{ lookup('ansible.builtin.file', model_fleet) }}"
     wait: "{{ model_wait }}"

@@ -1,7 +1,7 @@
 ---
 # On workers, and on the coordinator that lists its files for the cluster: by that list routers fetch the tokenizer's part from workers.
 # A path on the hosts may have no list, so routers must have it, and the coordinator need not.
-- name: Bring the model
+- name: Distribute the model
   when: "'workers' in group_names or ('routers' in group_names if model_is_on_hosts else inventory_hostname == model_lister)"
   block:
     - name: Copy the model
@@ -21,6 +21,6 @@
       when: model_source is not exists
       register: model_fetched
 
-    - name: Remember where it is
+    - name: Record its path
       ansible.builtin.set_fact:
         model_path: "{{ model_fetched.path | default(model_folder ~ '/' ~ model_source | basename) }}"

@@ -1,5 +1,5 @@
 ---
-# Whether the host gets only the files, for a Prometheus, an Alertmanager and a Grafana that somebody else has set up.
+# Only write the files, for an existing Prometheus, Alertmanager and Grafana.
 monitoring_files_only: false
 
 # Where they are.

@@ -1,21 +1,21 @@
 ---
 argument_specs:
   main:
-    short_description: Prometheus and Alertmanager, which watch the cluster
+    short_description: Prometheus and Alertmanager, which monitor the cluster
     options: &options
       monitoring_files_only:
         type: bool
         default: false
         description: >-
-          Whether the host gets only the files, for a Prometheus, an Alertmanager and a Grafana that somebody else has set up.
+          Only write the files, for an existing Prometheus, Alertmanager and Grafana.
       monitoring_folder:
         type: path
         default: /etc/prometheus/shoal
-        description: Where targets, alert rules, settings and dashboards are.
+        description: Folder for targets, alert rules, settings and dashboards.
       monitoring_days:
         type: int
         default: 90
-        description: How many days Prometheus keeps what it has read.
+        description: Prometheus retention, in days.
       monitoring_pagerduty_key:
         type: str
         default: ""
@@ -28,13 +28,13 @@ argument_specs:
         default: {}
         no_log: true
         description: >-
-          Who else hears of what can't wait: a receiver in Alertmanager's terms, such as
+          An additional receiver for urgent alerts, in Alertmanager's format, such as
           C({webhook_configs: [{url: "https://tickets.example.com/alerts"}]}).
       monitoring_tickets:
         type: dict
         default: {}
         no_log: true
-        description: Who hears of the rest, in the same form.
+        description: Receiver for all other alerts, in the same form.
   remove:
-    short_description: Everything that C(main) has set up is taken away
+    short_description: Remove everything that C(main) has set up
     options: *options

@@ -1,7 +1,7 @@
 ---
 galaxy_info:
   author: the authors of shoal
-  description: Prometheus and Alertmanager, which watch the cluster
+  description: Prometheus and Alertmanager, which monitor the cluster
   license: Apache-2.0
   min_ansible_version: "2.14"
   platforms:

@@ -1,5 +1,5 @@
 ---
-- name: Make the folder for dashboards
+- name: Create the dashboards folder
   ansible.builtin.file:
     path: "{{ monitoring_folder }}/dashboards"
     state: directory
@@ -11,7 +11,7 @@
     dest: "{{ monitoring_folder }}/metrics.json"
     mode: "0644"
 
-- name: Write settings, rules and dashboards as the package has them
+- name: Write the package's settings, rules and dashboards
   ansible.builtin.template:
     src: shipped.j2
     dest: "{{ monitoring_folder }}/{{ 'dashboards/' if item.item.endswith('.json') else '' }}{{ item.item }}"
@@ -34,7 +34,7 @@
     path: "{{ monitoring_key_file }}"
   register: monitoring_key
 
-- name: Write who hears of alerts
+- name: Write the alert receivers
   ansible.builtin.template:
     src: alertmanager.yml.j2
     dest: "{{ monitoring_folder }}/alertmanager.yml"
@@ -42,7 +42,7 @@
     mode: "0640"
   no_log: true # receivers may have passwords
 
-- name: Check who hears of alerts
+- name: Validate the alert receivers
   ansible.builtin.command: "amtool check-config {{ monitoring_folder }}/alertmanager.yml"
   changed_when: false
   when: not monitoring_files_only | bool
@@ -55,7 +55,7 @@
     - /lib/systemd/system/grafana-server.service
   register: monitoring_grafana
 
-- name: Show Grafana the dashboards
+- name: Provision the dashboards in Grafana
   ansible.builtin.template:
     src: "grafana-{{ item }}.yaml.j2"
     dest: "/etc/grafana/provisioning/{{ item }}/shoal.yaml"

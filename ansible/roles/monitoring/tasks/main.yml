@@ -1,5 +1,5 @@
 ---
-- name: Look for a Prometheus that is there already
+- name: Look for an existing Prometheus
   ansible.builtin.stat:
     path: "{{ item }}"
   loop:
@@ -7,7 +7,7 @@
     - /etc/systemd/system/prometheus.service.d/shoal.conf
   register: monitoring_found
 
-- name: Leave somebody else's Prometheus alone
+- name: Refuse to overwrite an existing Prometheus
   ansible.builtin.assert:
     that: monitoring_files_only | bool or not monitoring_found.results[0].stat.exists or monitoring_found.results[1].stat.exists
     fail_msg: >-
@@ -15,7 +15,7 @@
       and finds all it needs in {{ monitoring_folder }}
     quiet: true
 
-- name: Learn where all programs are
+- name: Gather the addresses of all programs
   ansible.builtin.include_role:
     name: shoal.fleet.host
     tasks_from: addresses
@@ -23,7 +23,7 @@
   vars:
     host_others: "{{ monitoring_members }}"
 
-- name: Read what the cluster's package has for monitoring
+- name: Read the package's monitoring files
   ansible.builtin.slurp:
     src: "/usr/share/shoal/monitoring/{{ item }}"
   loop: [prometheus.yml, alerts.yml, alertmanager.yml, fleet.json, model.json, node.json, cost.json]
@@ -33,17 +33,17 @@
   register: monitoring_shipped
   failed_when: monitoring_shipped is failed and not ansible_check_mode
 
-- name: Watch the cluster
+- name: Set up monitoring
   when: monitoring_shipped.results | selectattr('content', 'undefined') | list | length == 0 # a check of a cluster that is not there yet
   block:
     - name: Install Prometheus and Alertmanager
       ansible.builtin.include_tasks: programs.yml
       when: not monitoring_files_only | bool
 
-    - name: Write what they and Grafana read
+    - name: Write the configuration
       ansible.builtin.include_tasks: files.yml
 
-    - name: Have them read it
+    - name: Reload the services
       ansible.builtin.systemd:
         name: "{{ item }}"
         state: reloaded

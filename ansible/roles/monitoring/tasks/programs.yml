@@ -1,13 +1,13 @@
 ---
 # Their settings come first: from its first moment, neither listens where others reach it.
-- name: Make the folders of their units' settings
+- name: Create the units' drop-in folders
   ansible.builtin.file:
     path: "/etc/systemd/system/{{ item }}.service.d"
     state: directory
     mode: "0755"
   loop: [prometheus, prometheus-alertmanager]
 
-- name: Say how they run
+- name: Write the units' drop-ins
   ansible.builtin.template:
     src: "{{ item }}.conf.j2"
     dest: "/etc/systemd/system/{{ item }}.service.d/shoal.conf"

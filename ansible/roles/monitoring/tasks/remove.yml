@@ -1,10 +1,10 @@
 ---
-- name: See whether Prometheus is here for shoal alone
+- name: Check whether Prometheus was installed for shoal
   ansible.builtin.stat:
     path: /etc/systemd/system/prometheus.service.d/shoal.conf
   register: monitoring_own
 
-- name: Remove what it read
+- name: Remove its configuration
   ansible.builtin.file:
     path: "{{ item }}"
     state: absent
@@ -16,14 +16,14 @@
     - /etc/systemd/system/prometheus.service.d/shoal.conf
     - /etc/systemd/system/prometheus-alertmanager.service.d/shoal.conf
 
-- name: Remove Prometheus, Alertmanager and what they stored
+- name: Remove Prometheus, Alertmanager and their data
   ansible.builtin.apt:
     name: [prometheus, prometheus-alertmanager]
     state: absent
     purge: true
   when: monitoring_own.stat.exists
 
-- name: Remove the folders of their units' settings, if nobody else uses them
+- name: Remove the units' drop-in folders if empty
   ansible.builtin.command: "rmdir --ignore-fail-on-non-empty /etc/systemd/system/{{ item }}.service.d"
   args:
     removes: "/etc/systemd/system/{{ item }}.service.d"

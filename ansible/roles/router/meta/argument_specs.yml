@@ -6,7 +6,7 @@ argument_specs:
       router_port:
         type: int
         default: 8000
-        description: Where clients come.
+        description: API listen port.
       router_options:
         type: dict
         default: {}

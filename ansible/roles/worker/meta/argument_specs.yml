@@ -6,7 +6,7 @@ argument_specs:
       worker_ports:
         type: str
         default: 7500-7599
-        description: Engines listen on these, two for each, four for each stage of a chain, and some to spare.
+        description: Port range for engines. Allow two per engine, four per pipeline stage, and some to spare.
       worker_options:
         type: dict
         default: {}

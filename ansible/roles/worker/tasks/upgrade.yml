@@ -1,6 +1,6 @@
 ---
 # Empties a worker, runs its new programs, and lets it take part again. Workers that were out of service before stay so.
-- name: See whether its programs are older than the package
+- name: Check whether its programs are older than the package
   shoal.fleet.program:
     name: worker
     engines: true
@@ -8,7 +8,7 @@
   register: worker_outdated
   changed_when: false
 
-- name: See whether an earlier upgrade broke off
+- name: Check for an interrupted upgrade
   ansible.builtin.stat:
     path: /var/lib/shoal/upgrading
   register: worker_begun
@@ -16,7 +16,7 @@
 - name: Upgrade the worker
   when: worker_outdated.done != '' or worker_begun.stat.exists
   block:
-    - name: See whether it is in service
+    - name: Check whether it is in service
       shoal.fleet.drain:
         nodes: ["{{ host_member.names.worker }}"]
       delegate_to: "{{ groups.coordinators[0] }}"
@@ -24,14 +24,14 @@
       register: worker_serves
       changed_when: false
 
-    - name: Remember that it has to come back
+    - name: Record that it must return to service
       ansible.builtin.file:
         path: /var/lib/shoal/upgrading
         state: touch
         mode: "0644"
       when: worker_serves.nodes | length > 0
 
-    - name: Move what it has to others
+    - name: Drain it
       shoal.fleet.drain:
         nodes: ["{{ host_member.names.worker }}"]
       delegate_to: "{{ groups.coordinators[0] }}"
@@ -41,14 +41,14 @@
       shoal.fleet.program:
         name: worker
 
-    - name: Let it take part again
+    - name: Return it to service
       shoal.fleet.drain:
         nodes: ["{{ host_member.names.worker }}"]
         state: open
       delegate_to: "{{ groups.coordinators[0] }}"
       when: worker_serves.nodes | length > 0 or worker_begun.stat.exists
 
-    - name: Forget the upgrade
+    - name: Mark the upgrade as finished
       ansible.builtin.file:
         path: /var/lib/shoal/upgrading
         state: absent
