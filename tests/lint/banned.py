@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Enforces what the style forbids: banned functions, impure cores, machine paths, files without an opening paragraph,
-and files and functions that are too long.
+files and functions that are too long, and a few slips of English in what users read.
 
 Run as `banned.py [root]`; one line per finding, exit status 1 when there are any.
 """
@@ -62,6 +62,11 @@ ENGINE_THREAD = ("engine-thread", call("pthread_create", "thrd_create"),
 MACHINE_PATHS = re.compile("(?<![\\w.$}])/" + "(?:work|root|home)" + "/|/tmp/" + "(?:whl|model)\\b")
 REGISTRIES = re.compile("(?:py" + "pi|deb\\.deb" + "ian)\\.org|python" + "hosted|registry\\.n" + "pmjs")
 UNFINISHED = re.compile("\\b(?:TO" + "DO|FIX" + "ME)\\b")
+
+# In messages and docs; comments and tests are left alone.
+SLIPS = re.compile(r"\b(?P<there>there\s+)?(?:(?:is|are)\s+no(?![\w-])(?P<rest>\s+(?:longer|\w+\s+than)\b)?|anew\b)", re.I)
+# The state machine's texts are part of the replicated state and its hash, so they can't change.
+FROZEN_TEXTS = ("coordinator/state/",)
 
 OPENINGS = [
     (re.compile(r".*\.(c|h|cu|cuh)$"), re.compile(r"\s*/\*(?:(?!\*/).){12,}\*/", re.S)),
@@ -126,11 +131,28 @@ def check_text(path, text):
         yield 1, "file-length", f"{text.count(chr(10))} lines; {FILE_LINES_MAX} are the most"
 
 
+def check_english(path, text):
+    """Fine are "there is no X", "is no longer" and "is no larger than"."""
+    if TESTS.match(path) or path.startswith(FROZEN_TEXTS):
+        return
+    if tree.is_c(path) or path.endswith(".def"):
+        text = tree.only_strings(text)
+    elif not path.endswith(".md"):
+        if not path.startswith(("ansible/", "packaging/", "tools/")):
+            return
+        text = re.sub(r"(?m)(^|\s)#.*", r"\1", text)
+    for match in SLIPS.finditer(text):
+        if not match["there"] and not match["rest"]:
+            better = '"again"' if match[0].lower() == "anew" else '"is not a" or "are not"'
+            yield line_at(text, match.start()), "plain-english", f'write {better}, not "{" ".join(match[0].split())}"'
+
+
 WHOLE_FILE_RULES = {"opening", "file-length", "header-guard"}
 
 
 def check_file(path, text):
     yield from check_text(path, text)
+    yield from check_english(path, text)
     if tree.is_c(path):
         yield from check_code(path, text)
         yield from check_functions(text)

@@ -61,6 +61,11 @@ BAD = [
     ("machine-path", "tools/run", "#!/bin/sh\n# run: runs.\nexec /" + "root/x\n", []),
     ("registry-host", "tools/run", "#!/bin/sh\n# run: runs.\ncurl https://" + HOST + "\n", []),
     ("unfinished", "docs/a.md", "TO" + "DO: write this\n", []),
+    ("plain-english", "base/a.c", OPENING + 'const char *a = "%s is no backup";\n', []),
+    ("plain-english", "base/a.c", OPENING + 'const char *a = "the tools are "\n    "no JSON";\n', []),
+    ("plain-english", "proto/a.def", 'FIELD(1, a, "it is\\nno more")\n', []),
+    ("plain-english", "docs/a.md", "Start it anew.\n", []),
+    ("plain-english", "ansible/a.yml", "- name: Refuse what is no backup\n", []),
     ("opening", "base/a.c", '#include "base/a.h"\n' + "int x;\n" * 20, ["base/a.h"]),
     ("opening", "tests/e2e/a.py", "import os\n" * 20, []),
     ("opening", "tools/run", "#!/bin/sh\n" + "true\n" * 20, []),
@@ -71,6 +76,10 @@ BAD = [
 ]
 
 GOOD = [
+    ("base/a.c", OPENING + '/* It is no file. */\nconst char *a = "there "\n    "is no file", *b = "it is", *c = " no";\n', []),
+    ("docs/a.md", "There are no keys. It is no longer used, is no larger than 1 MiB, and is not a file.\n", []),
+    ("coordinator/state/a.c", OPENING + 'const char *a = "%s is no member any more";\n', []),
+    ("ansible/a.yml", "# It starts anew.\n- name: Start it again\n", []),
     ("base/json_jansson.h", OPENING + "#ifndef SHOAL_BASE_JSON_JANSSON_H\n#define SHOAL_BASE_JSON_JANSSON_H\n"
      "#include <jansson.h>\n#endif\n", []),
     ("coordinator/consensus/io.c", OPENING + "#include <raft.h>\n", []),
@@ -128,7 +137,7 @@ def rules_in_sources():
         with open(os.path.join(folder, name), encoding="utf-8") as file:
             text += file.read()
     return set(re.findall(r'"((?:include|banned|core|engine|machine|registry|file|function|header)-[a-z-]+|opening|'
-                          r'unfinished|sleep-in-test)"', text))
+                          r'unfinished|plain-english|sleep-in-test)"', text))
 
 
 def main():

@@ -53,6 +53,17 @@ def without_comments_and_strings(text):
     return _C_TOKEN.sub(blank, text)
 
 
+def only_strings(text):
+    """The same lines, with nothing but what stands in their strings; adjacent strings read as one."""
+    kept, end = [], 0
+    for match in _C_TOKEN.finditer(text):
+        if match.group(0)[0] == '"':
+            between = text[end:match.start()]
+            kept += [";" if between.strip() else "", "\n" * between.count("\n"), match.group(0)[1:-1].replace("\\n", " ")]
+            end = match.end()
+    return "".join(kept)
+
+
 def is_allowed(lines, line, rule, whole_file=False):
     first, last = (0, WHOLE_FILE_LINES) if whole_file else (max(0, line - 1 - LINES_ABOVE), line)
     mark = re.compile(r"lint: allow " + re.escape(rule) + r": \S+")
