@@ -283,7 +283,7 @@ static void what_cannot_be_is_refused(void **state)
     streams[0].count = PROMPT + 1; /* "produced" what no object begins with */
     streams[0].ids[PROMPT] = 70;
     assert_int_equal(bind_source(&streams[0], GRAMMAR_JSON_OBJECT, "", "", PROMPT, &binding, &error), STATUS_INVALID);
-    assert_non_null(strstr(error.text, "does not fit"));
+    assert_non_null(strstr(error.text, "does not match its grammar"));
     begin(&streams[0], 1);
     binding = bound(&streams[0], GRAMMAR_JSON_OBJECT, "", "");
     streams[0].max_tokens = 1u << 30;
