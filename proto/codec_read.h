@@ -1,7 +1,7 @@
 /* codec_read: one msgpack item at a time from a bounded cursor (https://github.com/msgpack/msgpack spec, 2013 edition).
  *
  * Reads every encoding of every type, allocates nothing, and believes no length that the bytes left cannot hold: an
- * array of n items needs n more bytes at least, a map of n pairs 2n. Inside proto/ only. Pure. */
+ * array of n items needs n more bytes at least, a map of n pairs 2n. Pure. */
 #ifndef SHOAL_PROTO_CODEC_READ_H
 #define SHOAL_PROTO_CODEC_READ_H
 

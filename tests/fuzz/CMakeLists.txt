@@ -12,6 +12,7 @@ set(inputs_coordinator_cluster 0) # draws seeds of its own; unit.coordinator.rep
 set(inputs_grammar_regex 23000)
 set(inputs_grammar_schema 150000)
 set(inputs_links_wire 400000)
+set(inputs_mirror_events 100000)
 set(inputs_model_gguf 26000)
 set(inputs_model_safetensors 17000)
 set(inputs_model_sentencepiece 130000)

@@ -39,6 +39,7 @@ ROOMS = {
     "worker/engine/group": {"base", "worker/engine/threads"},
     "worker/engine/compute": {"base", "model", "worker/engine/threads", "worker/engine/group"},
     "worker/engine": {"base", "model", "sched", "grammar"} | ENGINE,
+    "worker/engine/mirror": {"base", "proto", "sched"},
     "worker/engine/links": {"base", "net", "sched"} | ENGINE,
     "worker/engine/shell": {"base", "proto", "net", "sched", "worker/engine/links"} | ENGINE,
     "sim": {"base", "proto", "sched", "coordinator", "coordinator/consensus", "router", "worker/agent"} | ENGINE,

@@ -1,0 +1,320 @@
+/* mirror: see mirror.h. Three maps: salt → tenant, the server's hash → its block, our hash → how many have it. */
+#include "worker/engine/mirror/mirror.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/list.h"
+#include "base/map.h"
+#include "base/mem.h"
+#include "worker/engine/mirror/kv_batch.h"
+
+struct tenant {
+    struct list recent;
+    char salt[MIRROR_SALT_BYTES];
+    uint8_t cache_key[32];
+};
+
+/* One of the server's blocks. */
+struct theirs {
+    uint64_t copies;
+    uint8_t cache_key[32]; /* for its children, whose events may have no salt */
+    size_t count;
+    uint8_t hashes[][PREFIX_HASH_BYTES];
+};
+
+/* 16 tokens, as routers know them. */
+struct ours {
+    struct list recent; /* a guess only */
+    uint32_t holders;   /* blocks of the server that have it; a guess has 1 */
+    uint8_t hash[PREFIX_HASH_BYTES];
+};
+
+struct mirror {
+    uint8_t cache_salt[32];
+    struct map tenants, theirs, ours;
+    struct list recent_tenants, recent_guesses; /* the oldest first */
+    size_t held, held_max;                      /* the sum of all holders */
+    size_t block_tokens;                        /* of the server, as last seen */
+    struct kv_event *changes;
+    size_t changes_count, changes_capacity;
+};
+
+static const uint8_t no_parent[PREFIX_HASH_BYTES];
+
+struct mirror *mirror_new(const uint8_t cache_salt[32], size_t blocks_max)
+{
+    struct mirror *mirror = mem_new(struct mirror);
+    memcpy(mirror->cache_salt, cache_salt, sizeof(mirror->cache_salt));
+    map_init(&mirror->tenants, MIRROR_TENANTS_MAX);
+    map_init(&mirror->theirs, blocks_max);
+    map_init(&mirror->ours, blocks_max);
+    list_init(&mirror->recent_tenants);
+    list_init(&mirror->recent_guesses);
+    mirror->held_max = blocks_max;
+    mirror->block_tokens = PREFIX_BLOCK_TOKENS;
+    return mirror;
+}
+
+/* The map stays usable. */
+static void empty(struct map *map)
+{
+    void *value;
+    for (size_t at = 0; map_next(map, &at, NULL, &value);)
+        mem_free(value);
+    map_free(map);
+}
+
+void mirror_free(struct mirror *mirror)
+{
+    if (mirror == NULL)
+        return;
+    empty(&mirror->tenants);
+    empty(&mirror->theirs);
+    empty(&mirror->ours);
+    mem_free(mirror->changes);
+    mem_free(mirror);
+}
+
+static void touch(struct list *recent, struct list *node)
+{
+    list_remove(node);
+    list_push_back(recent, node);
+}
+
+void mirror_salt(struct mirror *mirror, const uint8_t cache_key[32], char out[MIRROR_SALT_BYTES])
+{
+    uint8_t digest[CRYPTO_HASH_BYTES];
+    crypto_blake2b(digest, bytes_of(cache_key, 32), &BYTES_LITERAL("shoal cache salt 1"), 1);
+    crypto_hex(out, digest, MIRROR_SALT_BYTES / 2);
+    struct tenant *tenant = map_get(&mirror->tenants, bytes_of_text(out));
+    if (tenant == NULL) {
+        if (mirror->tenants.count == MIRROR_TENANTS_MAX) {
+            tenant = LIST_ENTRY(mirror->recent_tenants.next, struct tenant, recent);
+            (void)map_remove(&mirror->tenants, bytes_of_text(tenant->salt));
+        } else {
+            tenant = mem_new(struct tenant);
+            list_init(&tenant->recent);
+        }
+        memcpy(tenant->salt, out, sizeof(tenant->salt));
+        memcpy(tenant->cache_key, cache_key, sizeof(tenant->cache_key));
+        CHECK(map_put(&mirror->tenants, bytes_of_text(out), tenant) == STATUS_OK);
+    }
+    touch(&mirror->recent_tenants, &tenant->recent);
+}
+
+/* ---- our hashes */
+
+static struct ours *find(const struct mirror *mirror, const uint8_t hash[PREFIX_HASH_BYTES])
+{
+    return map_get(&mirror->ours, bytes_of(hash, PREFIX_HASH_BYTES));
+}
+
+static void add_change(struct mirror *mirror, const uint8_t hash[PREFIX_HASH_BYTES], bool stored)
+{
+    if (mirror->changes_count == mirror->changes_capacity) {
+        mirror->changes_capacity = MAX_OF(2 * mirror->changes_capacity, (size_t)16);
+        mirror->changes = mem_realloc_array(mirror->changes, mirror->changes_capacity, sizeof(*mirror->changes));
+    }
+    struct kv_event *change = &mirror->changes[mirror->changes_count++];
+    *change = (struct kv_event){.stored = stored, .block = KV_NONE, .parent_block = KV_NONE};
+    memcpy(change->hash, hash, PREFIX_HASH_BYTES);
+}
+
+static struct ours *hold(struct mirror *mirror, const uint8_t hash[PREFIX_HASH_BYTES])
+{
+    struct ours *block = find(mirror, hash);
+    if (block == NULL) {
+        block = mem_new(struct ours);
+        list_init(&block->recent);
+        memcpy(block->hash, hash, PREFIX_HASH_BYTES);
+        CHECK(map_put(&mirror->ours, bytes_of(hash, PREFIX_HASH_BYTES), block) == STATUS_OK);
+        add_change(mirror, hash, true);
+    }
+    block->holders++;
+    mirror->held++;
+    return block;
+}
+
+static void release(struct mirror *mirror, struct ours *block)
+{
+    mirror->held--;
+    if (--block->holders > 0)
+        return;
+    add_change(mirror, block->hash, false);
+    (void)map_remove(&mirror->ours, bytes_of(block->hash, PREFIX_HASH_BYTES));
+    list_remove(&block->recent);
+    mem_free(block);
+}
+
+size_t mirror_cached_tokens(const struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids,
+                            size_t ids_count)
+{
+    uint8_t hash[PREFIX_HASH_BYTES] = {0};
+    size_t tokens = 0;
+    for (; tokens + PREFIX_BLOCK_TOKENS < ids_count; tokens += PREFIX_BLOCK_TOKENS) {
+        prefix_hash_next(hash, hash, cache_key, mirror->cache_salt, ids + tokens);
+        if (find(mirror, hash) == NULL)
+            break;
+    }
+    return tokens - tokens % mirror->block_tokens;
+}
+
+void mirror_clear(struct mirror *mirror)
+{
+    void *block;
+    for (size_t at = 0; map_next(&mirror->ours, &at, NULL, &block);)
+        add_change(mirror, ((const struct ours *)block)->hash, false);
+    empty(&mirror->theirs);
+    empty(&mirror->ours);
+    list_init(&mirror->recent_guesses);
+    mirror->held = 0;
+}
+
+/* ---- the server's events */
+
+struct name {
+    uint64_t group, hash;
+};
+
+static struct bytes key_of(const struct name *name)
+{
+    return bytes_of(name, sizeof(*name));
+}
+
+/* Takes the ids of one block from the event. NULL: there is no room. */
+static struct theirs *store_block(struct mirror *mirror, struct kv_batch_event *event, const uint8_t cache_key[32],
+                                  const uint8_t *parent)
+{
+    const struct name name = {event->group, kv_batch_number(&event->hashes)};
+    struct theirs *block = map_get(&mirror->theirs, key_of(&name));
+    if (block != NULL) {
+        for (uint64_t i = 0; i < event->block_tokens; i++)
+            (void)kv_batch_number(&event->ids);
+        block->copies++;
+        return block;
+    }
+    const size_t count = event->block_tokens / PREFIX_BLOCK_TOKENS;
+    if (count > mirror->held_max - mirror->held)
+        return NULL;
+    block = mem_alloc(sizeof(*block) + count * PREFIX_HASH_BYTES);
+    block->copies = 1;
+    block->count = count;
+    memcpy(block->cache_key, cache_key, sizeof(block->cache_key));
+    for (size_t i = 0; i < count; i++) {
+        uint32_t ids[PREFIX_BLOCK_TOKENS];
+        for (size_t j = 0; j < PREFIX_BLOCK_TOKENS; j++)
+            ids[j] = (uint32_t)kv_batch_number(&event->ids);
+        prefix_hash_next(block->hashes[i], parent, cache_key, mirror->cache_salt, ids);
+        parent = hold(mirror, block->hashes[i])->hash;
+    }
+    CHECK(map_put(&mirror->theirs, key_of(&name), block) == STATUS_OK);
+    return block;
+}
+
+static enum status store_blocks(struct mirror *mirror, struct kv_batch_event *event, struct error *error)
+{
+    if (event->block_tokens == 0 || event->block_tokens % PREFIX_BLOCK_TOKENS != 0)
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "The server's KV blocks have %llu tokens. Prefix routing needs a multiple of %d.",
+                         (unsigned long long)event->block_tokens, PREFIX_BLOCK_TOKENS);
+    const struct theirs *block = NULL;
+    if (event->has_parent) {
+        block = map_get(&mirror->theirs, key_of(&(struct name){event->group, event->parent}));
+    } else if (event->hashes.left > 0) {
+        const struct tenant *tenant = map_get(&mirror->tenants, event->salt);
+        if (tenant != NULL)
+            block = store_block(mirror, event, tenant->cache_key, no_parent);
+    }
+    if (block != NULL)
+        mirror->block_tokens = event->block_tokens;
+    while (block != NULL && event->hashes.left > 0)
+        block = store_block(mirror, event, block->cache_key, block->hashes[block->count - 1]);
+    return STATUS_OK;
+}
+
+static void remove_blocks(struct mirror *mirror, struct kv_batch_event *event)
+{
+    while (event->hashes.left > 0) {
+        const struct name name = {event->group, kv_batch_number(&event->hashes)};
+        struct theirs *block = map_get(&mirror->theirs, key_of(&name));
+        if (block == NULL || --block->copies > 0)
+            continue;
+        for (size_t i = block->count; i-- > 0;)
+            release(mirror, find(mirror, block->hashes[i]));
+        mem_free(map_remove(&mirror->theirs, key_of(&name)));
+    }
+}
+
+static enum status apply_next(struct mirror *mirror, struct kv_batch_list *events, struct error *error)
+{
+    struct kv_batch_event event;
+    const enum status status = kv_batch_next(events, &event, error);
+    if (status != STATUS_OK)
+        return status;
+    if (event.type == KV_BATCH_STORED)
+        return store_blocks(mirror, &event, error);
+    if (event.type == KV_BATCH_REMOVED)
+        remove_blocks(mirror, &event);
+    else if (event.type == KV_BATCH_CLEARED)
+        mirror_clear(mirror);
+    return STATUS_OK;
+}
+
+enum status mirror_apply(struct mirror *mirror, struct bytes batch, struct error *error)
+{
+    struct kv_batch_list events;
+    enum status status = kv_batch_open(batch, &events, error);
+    while (status == STATUS_OK && events.left > 0)
+        status = apply_next(mirror, &events, error);
+    if (status != STATUS_OK)
+        mirror_clear(mirror); /* what can't be read may have been a removal */
+    return status;
+}
+
+/* ---- guesses */
+
+void mirror_guess(struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids, size_t ids_count)
+{
+    /* Each block goes in front of its parent, so that the oldest one never has children, as routers expect. */
+    struct list *newer = &mirror->recent_guesses;
+    uint8_t hash[PREFIX_HASH_BYTES] = {0};
+    for (size_t i = 0; i < MIN_OF(ids_count / PREFIX_BLOCK_TOKENS, mirror->held_max); i++) {
+        prefix_hash_next(hash, hash, cache_key, mirror->cache_salt, ids + i * PREFIX_BLOCK_TOKENS);
+        struct ours *block = find(mirror, hash);
+        if (block == NULL && mirror->held == mirror->held_max)
+            release(mirror, LIST_ENTRY(mirror->recent_guesses.next, struct ours, recent));
+        if (block == NULL)
+            block = hold(mirror, hash);
+        list_remove(&block->recent);
+        list_insert_before(newer, &block->recent);
+        newer = &block->recent;
+    }
+}
+
+/* ---- what routers are told */
+
+struct kv_event *mirror_take_changes(struct mirror *mirror, size_t *count)
+{
+    struct kv_event *changes = mirror->changes;
+    *count = mirror->changes_count;
+    mirror->changes = NULL;
+    mirror->changes_count = mirror->changes_capacity = 0;
+    return changes;
+}
+
+uint8_t (*mirror_snapshot(const struct mirror *mirror, size_t *count))[PREFIX_HASH_BYTES]
+{
+    uint8_t(*hashes)[PREFIX_HASH_BYTES] = mem_alloc_array(mirror->ours.count, PREFIX_HASH_BYTES);
+    void *block;
+    *count = 0;
+    for (size_t at = 0; map_next(&mirror->ours, &at, NULL, &block);)
+        memcpy(hashes[(*count)++], ((const struct ours *)block)->hash, PREFIX_HASH_BYTES);
+    return hashes;
+}
+
+size_t mirror_blocks(const struct mirror *mirror)
+{
+    return mirror->ours.count;
+}
