@@ -282,6 +282,13 @@ static enum status check_values(const struct opts *opts, int argc, char **argv, 
     return error_set(error, status, "%s", found.text);
 }
 
+static void empty_lists(const struct opts *opts, void *into)
+{
+    for (size_t i = 0; i < opts->entries_count; i++)
+        if (opts->entries[i].kind == OPTS_LIST)
+            ((struct opts_list *)field_of(into, &opts->entries[i]))->count = 0;
+}
+
 /* `text` gets what is read of the configuration file; values point into it. */
 static enum status parse(const struct opts *opts, int argc, char **argv, void *into, size_t *positional_count,
                          struct buf *text, struct error *error)
@@ -291,6 +298,7 @@ static enum status parse(const struct opts *opts, int argc, char **argv, void *i
     enum status status = take_arguments(opts, argc, argv, into, positional_count, error);
     if (status == STATUS_OK && opts->has_config && config_of(opts, into)->path != NULL) {
         const char *path = config_of(opts, into)->path;
+        empty_lists(opts, into);
         status = opts_file_read(opts, path, into, text, lines, error);
         if (status == STATUS_OK) /* again, over what the file says */
             status = take_arguments(opts, argc, argv, into, positional_count, error);

@@ -6,7 +6,8 @@
  * point into argv, the table or the configuration file, which stays in memory.
  *
  * A table with OPTS_CONFIG_ENTRIES takes --config FILE, with the same names as keys (opts_file.h), and --check. The
- * command line wins over the file, the file over the defaults. */
+ * command line wins over the file, the file over the defaults. The key of an OPTS_LIST may be repeated, and the command
+ * line's items follow the file's. */
 #ifndef SHOAL_BASE_OPTS_H
 #define SHOAL_BASE_OPTS_H
 
@@ -70,7 +71,7 @@ struct opts {
     size_t entries_count;
     size_t needed; /* the first so many entries, all of them texts, must be given */
     size_t positional_min, positional_max;
-    bool has_config; /* its entries end with OPTS_CONFIG_ENTRIES; none is an OPTS_LIST, and there are no positionals */
+    bool has_config; /* its entries end with OPTS_CONFIG_ENTRIES, and there are no positionals */
     /* What the table can't say about the values. Its errors begin with the option at fault: "--listen …". */
     enum status (*check)(const void *options, struct error *error);
 };

@@ -84,7 +84,7 @@ static enum status take_line(const struct opts *opts, char *line, unsigned numbe
         at++;
     if (at == keys_count(opts))
         return unknown_key(opts, key, error);
-    if (lines[at] != 0)
+    if (lines[at] != 0 && opts->entries[at].kind != OPTS_LIST)
         return error_set(error, STATUS_INVALID, "%s is already set on line %u", key, lines[at]);
     lines[at] = number;
     const enum status status = take_value(key, &value, error);

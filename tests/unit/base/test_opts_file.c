@@ -22,6 +22,7 @@ struct settings {
     double ratio;
     bool first_start;
     int level;
+    struct opts_list extras;
     struct opts_config config;
 };
 
@@ -32,6 +33,7 @@ static const struct opts_entry entries[] = {
     {"ratio", 0, OPTS_REAL, offsetof(struct settings, ratio), "0.5", 0, 1, NULL, "SHARE", "how much"},
     {"first-start", 0, OPTS_FLAG, offsetof(struct settings, first_start), NULL, 0, 0, NULL, NULL, "once"},
     {"log-level", 0, OPTS_CHOICE, offsetof(struct settings, level), "info", 0, 0, "debug|info|warn", "LEVEL", "says"},
+    {"extra", 0, OPTS_LIST, offsetof(struct settings, extras), NULL, 0, 0, NULL, "WORD", "more"},
     OPTS_CONFIG_ENTRIES(struct settings, config),
 };
 
@@ -180,6 +182,15 @@ static void a_choice_is_read_again(void **state)
     assert_int_equal(level, 1);
 }
 
+static void a_list_has_the_files_items_and_then_the_others(void **state)
+{
+    (void)state;
+    assert_int_equal(parse("extra = a\nname = n\nextra = b\n", "--extra=c"), STATUS_OK);
+    assert_int_equal(settings.extras.count, 3);
+    assert_string_equal(settings.extras.items[0], "a");
+    assert_string_equal(settings.extras.items[2], "c");
+}
+
 static int make_file(void **state)
 {
     (void)state;
@@ -196,9 +207,13 @@ static int remove_file(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_command_line_wins),      cmocka_unit_test(a_line_has_many_spellings),
-        cmocka_unit_test(any_editor_saves_it),        cmocka_unit_test(mistakes_name_their_line),
-        cmocka_unit_test(what_is_no_text_is_refused), cmocka_unit_test(a_choice_is_read_again),
+        cmocka_unit_test(the_command_line_wins),
+        cmocka_unit_test(a_line_has_many_spellings),
+        cmocka_unit_test(any_editor_saves_it),
+        cmocka_unit_test(mistakes_name_their_line),
+        cmocka_unit_test(what_is_no_text_is_refused),
+        cmocka_unit_test(a_choice_is_read_again),
+        cmocka_unit_test(a_list_has_the_files_items_and_then_the_others),
     };
     return cmocka_run_group_tests_name("base.opts_file", tests, make_file, remove_file);
 }
