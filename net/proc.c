@@ -58,8 +58,7 @@ static bool overridden(const char *variable, const char *const *added)
     return false;
 }
 
-/* Ours with `added` on top; the strings are borrowed. */
-static char **merge_environment(const char *const *added)
+char **proc_environment(const char *const *added)
 {
     size_t ours = 0, more = 0, count = 0;
     while (environ[ours] != NULL) {
@@ -86,7 +85,7 @@ static enum status spawn(struct loop *loop, const struct proc_config *config, in
     uv_stdio_container_t stdio[3] = {{.flags = UV_IGNORE}, {.flags = UV_INHERIT_FD}, {.flags = UV_INHERIT_FD}};
     stdio[1].data.fd = log_fd >= 0 ? log_fd : STDOUT_FILENO;
     stdio[2].data.fd = log_fd >= 0 ? log_fd : STDERR_FILENO;
-    char **environment = merge_environment(config->env);
+    char **environment = proc_environment(config->env);
     uv_process_options_t options = {
         .exit_cb = child_exited,
         .file = config->argv[0],

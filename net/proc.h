@@ -32,6 +32,8 @@ struct proc_config {
 /* Fills *proc; `context` and `exited` must be set before. */
 MUST_CHECK enum status proc_start(struct loop *loop, const struct proc_config *config, struct proc *proc,
                                   struct error *error);
+/* Our environment with `added` on top. The caller frees the array; the strings are borrowed. */
+char **proc_environment(const char *const *added);
 /* Forgets a running child without touching it: `exited` is not called, the struct may be freed. */
 void proc_detach(struct proc *proc);
 /* kill(2) on a process that may not be ours (adopted): only if its start time is still `start_ticks`,

@@ -1,0 +1,33 @@
+/* net/child: a child process that must not outlive its parent, with its output line by line.
+ *
+ * Unlike net/proc's children, it gets SIGKILL when the thread that started it ends. It stays in our session but leads a
+ * process group of its own, and when it exits, the rest of that group is killed. Loop's thread only. */
+#ifndef SHOAL_NET_CHILD_H
+#define SHOAL_NET_CHILD_H
+
+#include "base/bytes.h"
+#include "base/status.h"
+#include "net/loop.h"
+
+enum { CHILD_LINE_BYTES_MAX = 4096 }; /* a longer line comes in parts */
+
+struct child;
+
+struct child_config {
+    char *const *argv; /* NULL-terminated; argv[0] is a path, or is looked for on PATH */
+    char *const *env;  /* "NAME=value" added to ours; NULL-terminated */
+    int nice;          /* added to ours */
+    void *context;
+    /* Neither may close the child. A line is from stdout or stderr, is not empty, and ends at \n or \r. */
+    void (*line)(void *context, struct bytes line);
+    void (*exited)(void *context, int exit_status, int signal_number); /* after its last line */
+};
+
+MUST_CHECK enum status child_start(struct loop *loop, const struct child_config *config, struct child **out,
+                                   struct error *error);
+int child_pid(const struct child *child);                 /* 0: it has exited */
+void child_signal(const struct child *child, int number); /* to its group, unless it has exited */
+/* Kills the group if it still runs. No callback comes after it; NULL is fine. */
+void child_close(struct child *child);
+
+#endif

@@ -1,0 +1,32 @@
+/* net/http1_client: one HTTP/1.1 request on a connection of its own, with the answer's body handed on as it arrives.
+ *
+ * Closing the call closes the connection, which is how a streaming server learns that nobody listens any more. The client
+ * keeps nothing of a body, and a head has at most 80 KiB. It has no timeout, no TLS and no name resolution. Callbacks never
+ * run before http1_call_open has returned, and may close the call. Loop's thread only. */
+#ifndef SHOAL_NET_HTTP1_CLIENT_H
+#define SHOAL_NET_HTTP1_CLIENT_H
+
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "base/status.h"
+#include "net/loop.h"
+
+struct http1_call;
+
+struct http1_call_config {
+    const char *address; /* the path of a Unix socket, or an IPv4 address */
+    uint16_t port;       /* 0: a Unix socket */
+    const char *path;
+    struct bytes body; /* JSON to POST, which is copied; empty: GET */
+    void *context;
+    void (*received)(void *context, unsigned status, struct bytes data);
+    /* The last callback; the call is still the caller's to close. `error` is NULL after a whole answer. Else it is
+     * STATUS_UNREACHABLE (no connection), STATUS_CLOSED (cut short) or STATUS_CORRUPT (not HTTP). */
+    void (*ended)(void *context, unsigned status, const struct error *error);
+};
+
+struct http1_call *http1_call_open(struct loop *loop, const struct http1_call_config *config);
+void http1_call_close(struct http1_call *call); /* no callback comes after it */
+
+#endif
