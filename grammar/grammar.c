@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "grammar/builder.h"
+#include "grammar/gbnf.h"
 #include "grammar/lock.h"
 #include "grammar/machine.h"
 #include "grammar/mask.h"
@@ -235,4 +236,16 @@ bool grammar_finished(struct grammar_state *state)
     bool finished = at->accepts && at->items_count == 0;
     lock_give(&state->grammar->lock);
     return finished;
+}
+
+enum status grammar_write_rest(struct grammar_state *state, const char *token_open, const char *token_close,
+                               struct buf *out)
+{
+    struct grammar *grammar = state->grammar;
+    CHECK(state->at != ENDED);
+    lock_take(&grammar->lock);
+    const enum status status = gbnf_write(machine_stacks(grammar->machine), machine_at(grammar->machine, state->at),
+                                          token_open, token_close, out);
+    lock_give(&grammar->lock);
+    return status;
 }

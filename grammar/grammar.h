@@ -23,6 +23,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/buf.h"
 #include "base/bytes.h"
 #include "base/status.h"
 #include "model/vocab.h"
@@ -122,5 +123,9 @@ size_t grammar_mask(struct grammar_state *state, uint32_t *bits);
 bool grammar_allows(struct grammar_state *state, uint32_t id);
 bool grammar_accepting(struct grammar_state *state); /* the bytes so far are a whole document */
 bool grammar_finished(struct grammar_state *state);  /* … and nothing but EOS can follow, or EOS came */
+
+/* Appends what may still follow as GBNF, for another project's sampler: see grammar/gbnf.h. The state has not ended. */
+MUST_CHECK enum status grammar_write_rest(struct grammar_state *state, const char *token_open, const char *token_close,
+                                          struct buf *out);
 
 #endif

@@ -86,6 +86,11 @@ struct machine_state *machine_at(const struct machine *machine, uint32_t state)
     return machine->states[state];
 }
 
+const struct stacks *machine_stacks(const struct machine *machine)
+{
+    return &machine->stacks;
+}
+
 /* ---- closures ---- */
 
 static uint64_t hash_item(struct machine_item item)

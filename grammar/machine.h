@@ -41,6 +41,7 @@ struct machine_state {
 };
 
 struct machine;
+struct stacks;
 
 struct machine *machine_new(const struct program *program, uint32_t margin, size_t bytes_max);
 void machine_free(struct machine *machine);
@@ -58,6 +59,7 @@ uint32_t machine_next(struct machine *machine, uint32_t state, uint32_t byte_cla
 /* The table of transitions of a state, some of them MACHINE_UNKNOWN. */
 uint32_t *machine_table(struct machine *machine, uint32_t state);
 struct machine_state *machine_at(const struct machine *machine, uint32_t state);
+const struct stacks *machine_stacks(const struct machine *machine); /* that its items name */
 
 void machine_pin(struct machine *machine, uint32_t state);
 void machine_unpin(struct machine *machine, uint32_t state);

@@ -1,0 +1,25 @@
+/* grammar/gbnf: writes what may follow a state of the machine as a grammar in GBNF.
+ *
+ * Other projects' servers constrain their sampling by GBNF, and always start at its root. Writing the automaton keeps
+ * shoal's own reading of schemas on every engine, and writing it from any state lets a stream resume inside a document.
+ *
+ * The rule pN is the way from place N to the END of its frame. The rule sN is what stack N has left to do. GBNF has
+ * characters where the program has bytes, so the bytes of each UTF-8 character are gathered into ranges of code points.
+ *
+ * The text allows more than the machine does in two ways: nesting is unlimited, and a bound of a repetition above
+ * GBNF_REPEAT_MAX is left out. U+0000, which ends a text in C, is written as U+0001. So callers check each id. Pure. */
+#ifndef SHOAL_GRAMMAR_GBNF_H
+#define SHOAL_GRAMMAR_GBNF_H
+
+#include "base/buf.h"
+#include "base/status.h"
+#include "grammar/machine.h"
+
+enum { GBNF_REPEAT_MAX = 500 }; /* llama.cpp writes a repetition out, and refuses a long one */
+
+/* A special token is written as its id between token_open and token_close. STATUS_AGAIN: the state is inside a
+ * character. STATUS_LIMIT: `out` is full. */
+MUST_CHECK enum status gbnf_write(const struct stacks *stacks, const struct machine_state *state,
+                                  const char *token_open, const char *token_close, struct buf *out);
+
+#endif
