@@ -1,0 +1,1 @@
+shoal_room(kinds LIBS shoal_base)

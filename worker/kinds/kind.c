@@ -1,0 +1,190 @@
+/* worker/kinds/kind.c: the table, versions, and the messages that all kinds write alike. See kind.h. */
+#include "worker/kinds/kind.h"
+
+#include <ctype.h>
+#include <math.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "worker/kinds/parts.h"
+
+enum { WORD_BYTES_MAX = 1 << 20, MESSAGE_BYTES_MAX = 300 };
+
+static const struct kind *const kinds[] = {&kind_vllm, &kind_llama};
+
+const struct kind *kind_at(size_t index)
+{
+    return index < COUNT_OF(kinds) ? kinds[index] : NULL;
+}
+
+const struct kind *kind_find(struct bytes name)
+{
+    for (size_t i = 0; i < COUNT_OF(kinds); i++) {
+        if (bytes_equal(name, bytes_of_text(kinds[i]->name))) {
+            return kinds[i];
+        }
+    }
+    return NULL;
+}
+
+/* ---- versions ---- */
+
+bool kind_find_version(const struct kind *kind, struct bytes output, char version[KIND_VERSION_MAX])
+{
+    const struct bytes prefix = bytes_of_text(kind->version_prefix);
+    bool found = false;
+    for (size_t at = 0; at + prefix.length < output.length; at++) { /* the last one: warnings come first */
+        const struct bytes line = bytes_of(output.data + at, output.length - at);
+        if ((at == 0 || output.data[at - 1] == '\n') && bytes_starts_with(line, prefix) &&
+            isdigit(line.data[prefix.length])) {
+            parts_read_version(bytes_of(line.data + prefix.length, line.length - prefix.length), version);
+            found = true;
+        }
+    }
+    return found;
+}
+
+/* Takes a number and the dot after it from the front of a version; 0 when there are no more. */
+static unsigned long long next_number(const char **version)
+{
+    if (!isdigit((unsigned char)**version)) {
+        return 0;
+    }
+    char *end;
+    const unsigned long long number = strtoull(*version, &end, 10);
+    *version = end + (*end == '.');
+    return number;
+}
+
+static int compare_versions(const char *one, const char *other)
+{
+    while (isdigit((unsigned char)*one) || isdigit((unsigned char)*other)) {
+        const unsigned long long a = next_number(&one);
+        const unsigned long long b = next_number(&other);
+        if (a != b) {
+            return a < b ? -1 : 1;
+        }
+    }
+    return 0;
+}
+
+enum status kind_check_version(const struct kind *kind, const char *version, struct error *error)
+{
+    if (!isdigit((unsigned char)version[0])) {
+        return error_set(error, STATUS_UNSUPPORTED, "%s reports an unknown version '%s'; install %s or later",
+                         kind->name, version, kind->version_min);
+    }
+    if (compare_versions(version, kind->version_min) < 0 && compare_versions(version, kind->version_unnumbered) > 0) {
+        return error_set(error, STATUS_UNSUPPORTED, "%s %s is too old; install %s or later", kind->name, version,
+                         kind->version_min);
+    }
+    return STATUS_OK;
+}
+
+/* ---- command lines ---- */
+
+void kind_words_add(struct kind_words *words, const char *format, ...)
+{
+    struct buf word;
+    va_list values;
+    CHECK(words->count < KIND_WORDS_MAX);
+    buf_init(&word, WORD_BYTES_MAX);
+    va_start(values, format);
+    buf_vprintf(&word, format, values);
+    va_end(values);
+    words->list[words->count++] = mem_strdup(buf_text(&word));
+    buf_free(&word);
+}
+
+void kind_words_split(struct kind_words *words, const char *text)
+{
+    while (*text != '\0') {
+        const size_t length = strcspn(text, " ");
+        kind_words_add(words, "%.*s", (int)length, text);
+        text += length + (text[length] == ' ');
+    }
+}
+
+void kind_words_free(struct kind_words *words)
+{
+    for (size_t i = 0; i < words->count; i++) {
+        mem_free(words->list[i]);
+    }
+    *words = (struct kind_words){0};
+}
+
+/* ---- messages ---- */
+
+void kind_write_embed(const struct kind_request *request, struct buf *body)
+{
+    buf_append_text(body, "{\"input\":");
+    parts_write_ids(body, request->ids, request->ids_count);
+    buf_printf(body, ",\"encoding_format\":\"float\",\"cache_salt\":\"%s\"}", request->cache_salt);
+}
+
+const struct json *kind_read_embed(const struct json *answer)
+{
+    const struct json *vector = json_get(json_at(json_get(answer, "data"), 0), "embedding");
+    return json_kind(vector) == JSON_ARRAY ? vector : NULL;
+}
+
+enum status kind_read_error(const struct json *answer, struct error *error)
+{
+    const struct json *found = json_get(answer, "error");
+    if (json_kind(found) == JSON_NULL) {
+        return STATUS_OK;
+    }
+    const int64_t code = json_integer(json_get(found, "code"), 500);
+    const struct bytes message = json_string(json_kind(found) == JSON_STRING ? found : json_get(found, "message"));
+    size_t length = MIN_OF(message.length, (size_t)MESSAGE_BYTES_MAX);
+    while (length > 0 && length < message.length && (message.data[length] & 0xc0) == 0x80) {
+        length--;
+    }
+    enum status status = STATUS_IO;
+    if (code == 400 || code == 413 || code == 422) {
+        status = STATUS_INVALID;
+    } else if (code == 429 || code == 503) {
+        status = STATUS_FULL;
+    }
+    return error_set(error, status, "%.*s", (int)length, length > 0 ? (const char *)message.data : "");
+}
+
+/* Puts the entry at `at`. JSON has no −infinity, so servers write null or a very small number for it. */
+static bool read_score(const struct kind *kind, const struct json *entry, struct kind_scores *out, uint32_t at)
+{
+    const int64_t id = json_integer(json_get(entry, kind->scores_id), -1);
+    const double logprob = json_number(json_get(entry, "logprob"), -INFINITY);
+    out->ids[at] = (uint32_t)id;
+    out->logprobs[at] = logprob > -9999 ? (float)MIN_OF(logprob, 0.0) : -INFINITY;
+    return id >= 0 && id <= UINT32_MAX;
+}
+
+/* Moves the last of `count` scores forward among the likeliest, which a server may list in any order. */
+static void sort_in(struct kind_scores *scores, uint32_t count)
+{
+    for (uint32_t at = count - 1; at > 1 && scores->logprobs[at] > scores->logprobs[at - 1]; at--) {
+        const uint32_t id = scores->ids[at];
+        const float logprob = scores->logprobs[at];
+        scores->ids[at] = scores->ids[at - 1];
+        scores->logprobs[at] = scores->logprobs[at - 1];
+        scores->ids[at - 1] = id;
+        scores->logprobs[at - 1] = logprob;
+    }
+}
+
+enum status kind_read_scores(const struct kind *kind, const struct json *entry, uint32_t count, struct kind_scores *out,
+                             struct error *error)
+{
+    const struct json *top = json_get(entry, "top_logprobs");
+    const uint32_t given = (uint32_t)MIN_OF(json_count(top) + 1, (size_t)KIND_SCORES_MAX);
+    bool is_sound = read_score(kind, entry, out, 0);
+    for (uint32_t at = 1; at < given && is_sound; at++) {
+        is_sound = read_score(kind, json_at(top, at - 1), out, at);
+        sort_in(out, at + 1);
+    }
+    out->count = MIN_OF(given, count);
+    return is_sound ? STATUS_OK : error_set(error, STATUS_CORRUPT, "a log-probability has no token id");
+}

@@ -1,0 +1,167 @@
+/* worker/kinds/kind: the inference servers that shoal can run as engines, one row and one file for each kind.
+ *
+ * A row says how to start its server, how to write a request for it, and how to read what it answers. It decides nothing
+ * about streams: worker/engine/proxy does that for all kinds alike. shoal's own engine has no row.
+ *
+ * Pure. Readers take whatever a server may send, and return STATUS_CORRUPT with a reason if it makes no sense. */
+#ifndef SHOAL_WORKER_KINDS_KIND_H
+#define SHOAL_WORKER_KINDS_KIND_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/buf.h"
+#include "base/bytes.h"
+#include "base/json.h"
+#include "base/status.h"
+
+#define KIND_OWN "shoal" /* what --engine calls our own engine */
+
+enum { KIND_VERSION_MAX = 48, KIND_WORDS_MAX = 192, KIND_SCORES_MAX = 21 };
+
+/* What a server does by itself. The proxy makes up for what is missing, or refuses the request. */
+enum kind_feature {
+    KIND_CACHE_SALT = 1,       /* keeps tenants' prefix caches apart */
+    KIND_KV_EVENTS = 2,        /* publishes the blocks that it stores and removes */
+    KIND_MIN_TOKENS = 4,       /* holds back end ids */
+    KIND_PROMPT_PENALTIES = 8, /* presence and frequency penalties count the prompt, so they survive a resubmission */
+};
+
+/* ---- starting a server ---- */
+
+struct kind_launch {
+    const char *program;
+    const char *model_path;
+    const char *socket_path;                       /* where it is to listen */
+    const char *events_endpoint, *replay_endpoint; /* ipc://…, for KIND_KV_EVENTS */
+    unsigned ranks;                                /* tensor parallelism; at least 1 */
+    unsigned threads;                              /* 0: the server's default, as for the next two */
+    uint32_t context_tokens;
+    uint64_t pool_tokens;
+    uint32_t model_context_tokens; /* as the model's files say; 0: they don't */
+    bool embeds;                   /* the model makes embeddings instead of text */
+    bool caches;                   /* it may reuse prefixes */
+    const char *const *arguments;  /* the operator's: "--flag", "--flag=value" or "value" */
+    size_t arguments_count;
+};
+
+/* Arguments or environment variables. Owns them; `list` ends with NULL. */
+struct kind_words {
+    char *list[KIND_WORDS_MAX + 1];
+    size_t count;
+};
+
+/* What a server says about itself. Each reader fills what its answer has, and leaves the rest. */
+struct kind_facts {
+    char version[KIND_VERSION_MAX];
+    uint32_t context_tokens; /* prompt and output that one request may have */
+    uint64_t pool_tokens;
+    uint32_t slots;    /* requests that it takes at once; 0: it has a queue that knows priorities */
+    uint64_t progress; /* changes whenever it computes, and only then */
+};
+
+/* ---- one request ---- */
+
+struct kind_bias {
+    uint32_t id;
+    float bias;
+};
+
+/* All values are within the row's ranges, and all ids within the vocabulary. */
+struct kind_request {
+    const uint32_t *ids;
+    uint32_t ids_count;
+    uint32_t max_tokens, min_tokens; /* of this request */
+    float temperature, top_p, min_p;
+    uint32_t top_k; /* 0: off */
+    uint64_t seed;  /* any 64 bits; the writer fits them */
+    float presence, frequency, repetition;
+    const struct kind_bias *biases; /* each id once */
+    uint32_t biases_count;
+    const uint32_t *stop_ids; /* a server may ignore them */
+    uint32_t stop_ids_count;
+    bool ignore_eos;
+    uint32_t scores; /* 0: no log-probabilities; else 1 + how many of the likeliest */
+    uint8_t priority;
+    struct bytes grammar;   /* GBNF; empty: none */
+    const char *cache_salt; /* the tenant's */
+    bool caches;            /* as in struct kind_launch */
+    bool unstreamed;        /* answer in one piece, with every id; asked only of a server that has dropped ids */
+};
+
+enum kind_end { KIND_GOES_ON, KIND_STOPPED, KIND_LENGTH };
+
+struct kind_scores {
+    uint32_t count;                /* 0: none */
+    uint32_t ids[KIND_SCORES_MAX]; /* the drawn one, then the likeliest */
+    float logprobs[KIND_SCORES_MAX];
+};
+
+/* One server-sent event, or an unstreamed answer. It points into the JSON that was read. */
+struct kind_event {
+    const struct json *ids;    /* an array; NULL: none */
+    const struct json *scores; /* an array with an entry for each id, for kind_read_scores; NULL: none */
+    uint32_t made;             /* ids that the request has made, these included; 0: not told */
+    struct bytes text;         /* of these ids and of those that were dropped before them */
+    bool tells_cached;
+    uint32_t cached_tokens;
+    enum kind_end end;
+};
+
+/* ---- the table ---- */
+
+struct kind {
+    const char *name;               /* as in --engine */
+    const char *program;            /* looked for on PATH; `PROGRAM --version` prints what kind_find_version reads */
+    const char *version_prefix;     /* what stands before the version in that output, at the start of a line */
+    const char *version_min;        /* the oldest that shoal was tested with */
+    const char *version_unnumbered; /* at most this is what a build without the project's history calls itself */
+    const char *const *allowed_arguments; /* tuning flags that nodes accept by default; ends with NULL */
+    unsigned features;                    /* enum kind_feature */
+    float temperature_max, penalty_max;
+    const char *token_open, *token_close; /* around the id of a special token in its GBNF */
+    const char *scores_id;                /* the key of a token's id in its log-probabilities */
+
+    void (*command)(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment);
+
+    /* GET; it answers 200 once the model is loaded. */
+    const char *about_path;
+    enum status (*read_about)(const struct json *answer, struct kind_facts *facts, struct error *error);
+    /* POST /tokenize, without special tokens. The answer has the ids in "tokens". */
+    void (*write_tokenize)(struct bytes text, struct buf *body);
+    void (*read_tokenize)(const struct json *answer, struct kind_facts *facts); /* NULL: it tells nothing else */
+    /* GET /metrics */
+    enum status (*read_load)(struct bytes metrics, struct kind_facts *facts, struct error *error);
+    /* POST; it answers with server-sent events. */
+    const char *generate_path;
+    void (*write_request)(const struct kind_request *request, struct buf *body);
+    enum status (*read_event)(const struct json *event, struct kind_event *out, struct error *error);
+};
+
+const struct kind *kind_find(struct bytes name); /* NULL: there is none, as for KIND_OWN */
+const struct kind *kind_at(size_t index);        /* NULL after the last */
+
+/* Finds the version in what `PROGRAM --version` wrote to stdout and stderr. False: it has none. */
+bool kind_find_version(const struct kind *kind, struct bytes output, char version[KIND_VERSION_MAX]);
+/* STATUS_UNSUPPORTED: it is older than version_min, or is not a version. Unnumbered builds pass. */
+MUST_CHECK enum status kind_check_version(const struct kind *kind, const char *version, struct error *error);
+
+void kind_words_add(struct kind_words *words, const char *format, ...) PRINTF_LIKE(2, 3);
+/* Adds the words of a text that has spaces between them. */
+void kind_words_split(struct kind_words *words, const char *text);
+void kind_words_free(struct kind_words *words);
+
+/* Every kind takes embeddings as OpenAI's API does. The reader returns the array of numbers; NULL: there is none. */
+#define KIND_EMBED_PATH "/v1/embeddings"
+void kind_write_embed(const struct kind_request *request, struct buf *body);
+const struct json *kind_read_embed(const struct json *answer);
+
+/* An answer or event of the form {"error": {"code", "message"}}. STATUS_OK: it is not one. STATUS_INVALID: the request is
+ * at fault. STATUS_FULL: the server is overloaded. STATUS_IO: the server is at fault. */
+MUST_CHECK enum status kind_read_error(const struct json *answer, struct error *error);
+/* An entry of kind_event's scores. Takes at most `count`, the drawn id included. */
+MUST_CHECK enum status kind_read_scores(const struct kind *kind, const struct json *entry, uint32_t count,
+                                        struct kind_scores *out, struct error *error);
+
+#endif

@@ -1,0 +1,207 @@
+/* worker/kinds/llama.c: llama.cpp's llama-server, through /completion.
+ *
+ * Its memory is divided into slots of one context each, so that no request can run out of it. It has no stop ids, no
+ * min_tokens, no priorities and no cache salt. It sends no event for an id that ends inside a UTF-8 character; the count
+ * and the text of the next event show what is missing. */
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "worker/kinds/parts.h"
+
+enum {
+    SLOTS_DEFAULT = 4,
+    SLOTS_MAX = 256,
+    CONTEXT_DEFAULT_TOKENS = 16384, /* every slot has the memory for a whole context from the start */
+    PENALTY_WINDOW_TOKENS = 64
+};
+
+static const char *const allowed_arguments[] = {
+    "-b",     "--batch-size",    "-c",        "--ctx-size",     "-cram",       "--cache-ram",
+    "-ctk",   "--cache-type-k",  "-ctv",      "--cache-type-v", "-cmoe",       "--cpu-moe",
+    "-fa",    "--flash-attn",    "-ncmoe",    "--n-cpu-moe",    "-ngl",        "--gpu-layers",
+    "-np",    "--parallel",      "-sm",       "--split-mode",   "-t",          "--threads",
+    "-tb",    "--threads-batch", "-ts",       "--tensor-split", "-ub",         "--ubatch-size",
+    "--fit",  "--mlock",         "--no-mmap", "--n-gpu-layers", "--no-warmup", "--numa",
+    "--poll", "--swa-full",      NULL,
+};
+
+static void add_number(struct kind_words *arguments, const char *flag, uint64_t value)
+{
+    kind_words_add(arguments, "%s", flag);
+    kind_words_add(arguments, "%" PRIu64, value);
+}
+
+/* It doesn't take --flag=value. */
+static void add_argument(struct kind_words *arguments, const char *argument)
+{
+    const char *equals = argument[0] == '-' ? strchr(argument, '=') : NULL;
+    if (equals != NULL) {
+        kind_words_add(arguments, "%.*s", (int)(equals - argument), argument);
+    }
+    kind_words_add(arguments, "%s", equals != NULL ? equals + 1 : argument);
+}
+
+static uint64_t slot_tokens(const struct kind_launch *launch)
+{
+    uint64_t tokens = launch->context_tokens;
+    if (tokens == 0) {
+        const uint64_t own = launch->model_context_tokens > 0 ? launch->model_context_tokens : UINT32_MAX;
+        tokens = MIN_OF(own, (uint64_t)CONTEXT_DEFAULT_TOKENS);
+    }
+    return launch->pool_tokens > 0 ? MIN_OF(tokens, launch->pool_tokens) : tokens;
+}
+
+static void command(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment)
+{
+    const uint64_t tokens = slot_tokens(launch);
+    const uint64_t slots =
+        launch->pool_tokens > 0 ? MIN_OF(launch->pool_tokens / tokens, (uint64_t)SLOTS_MAX) : SLOTS_DEFAULT;
+    (void)environment;
+    kind_words_add(arguments, "%s", launch->program);
+    kind_words_add(arguments, "--model");
+    kind_words_add(arguments, "%s", launch->model_path);
+    kind_words_add(arguments, "--host"); /* a name that ends with .sock is a Unix socket */
+    kind_words_add(arguments, "%s", launch->socket_path);
+    kind_words_split(arguments, "--offline --no-ui --no-slots --metrics");
+    add_number(arguments, "--parallel", slots);
+    add_number(arguments, "--ctx-size", slots * tokens);
+    if (launch->threads > 0) {
+        add_number(arguments, "--threads", launch->threads);
+    }
+    if (!launch->caches) {
+        kind_words_split(arguments, "--no-cache-prompt --cache-ram 0");
+    }
+    if (launch->embeds) { /* a text must fit one step */
+        kind_words_add(arguments, "--embeddings");
+        add_number(arguments, "--batch-size", tokens);
+        add_number(arguments, "--ubatch-size", tokens);
+    }
+    for (size_t i = 0; i < launch->arguments_count; i++) {
+        add_argument(arguments, launch->arguments[i]);
+    }
+}
+
+static enum status read_about(const struct json *answer, struct kind_facts *facts, struct error *error)
+{
+    const struct bytes build = json_string(json_get(answer, "build_info")); /* b9222-3c585b3 */
+    facts->context_tokens = parts_read_count(json_get(json_get(answer, "default_generation_settings"), "n_ctx"));
+    facts->slots = parts_read_count(json_get(answer, "total_slots"));
+    facts->pool_tokens = (uint64_t)facts->slots * facts->context_tokens;
+    if (build.length == 0 || facts->pool_tokens == 0) {
+        return error_set(error, STATUS_CORRUPT, "it has no build_info, n_ctx or total_slots");
+    }
+    const size_t skipped = build.data[0] == 'b';
+    parts_read_version(bytes_of(build.data + skipped, build.length - skipped), facts->version);
+    return STATUS_OK;
+}
+
+static void write_tokenize(struct bytes text, struct buf *body)
+{
+    buf_append_text(body, "{\"add_special\":false,\"content\":");
+    json_write_string(body, text);
+    buf_append_u8(body, '}');
+}
+
+static enum status read_load(struct bytes metrics, struct kind_facts *facts, struct error *error)
+{
+    double steps;
+    if (!parts_read_metric(metrics, "llamacpp:n_decode_total", &steps)) {
+        return error_set(error, STATUS_CORRUPT, "it has no count of steps");
+    }
+    facts->progress = hash_xx64(&steps, sizeof(steps), 0);
+    return STATUS_OK;
+}
+
+/* Its defaults aren't neutral, and it applies the temperature last, so everything is said. All three penalties look at one
+ * window of prompt and output: the whole text is right for repetition, but would let a long prompt dominate the others. */
+static void write_sampling(const struct kind_request *request, struct buf *body)
+{
+    const bool counts_output = request->presence != 0 || request->frequency != 0;
+    const uint32_t whole_text = request->repetition != 1 ? request->ids_count + request->max_tokens : 0;
+    /* Its random numbers follow the draws of one request; a resubmission must not repeat the first ones. */
+    const uint64_t seed = hash_xx64(&request->ids_count, sizeof(request->ids_count), request->seed) >> 33;
+    buf_append_text(body, ",\"samplers\":[\"penalties\",\"temperature\",\"top_k\",\"top_p\",\"min_p\"]");
+    parts_write_number(body, "seed", (double)seed);
+    parts_write_number(body, "temperature", (double)request->temperature);
+    parts_write_number(body, "top_k", request->top_k);
+    parts_write_number(body, "top_p", (double)request->top_p);
+    parts_write_number(body, "min_p", (double)request->min_p);
+    parts_write_number(body, "presence_penalty", (double)request->presence);
+    parts_write_number(body, "frequency_penalty", (double)request->frequency);
+    parts_write_number(body, "repeat_penalty", (double)request->repetition);
+    parts_write_number(body, "repeat_last_n", counts_output ? PENALTY_WINDOW_TOKENS : whole_text);
+    buf_append_text(body, ",\"logit_bias\":[");
+    for (uint32_t i = 0; i < request->biases_count; i++) {
+        buf_printf(body, "%s[%" PRIu32 ",", i > 0 ? "," : "", request->biases[i].id);
+        json_write_number(body, (double)request->biases[i].bias);
+        buf_append_u8(body, ']');
+    }
+    buf_append_u8(body, ']');
+}
+
+static void write_request(const struct kind_request *request, struct buf *body)
+{
+    buf_append_text(body, "{\"return_tokens\":true,\"prompt\":");
+    parts_write_ids(body, request->ids, request->ids_count);
+    parts_write_bool(body, "stream", !request->unstreamed);
+    parts_write_bool(body, "return_progress", !request->unstreamed);
+    parts_write_bool(body, "cache_prompt", request->caches);
+    parts_write_bool(body, "ignore_eos", request->ignore_eos);
+    parts_write_number(body, "n_predict", request->max_tokens);
+    parts_write_number(body, "n_probs", request->scores > 0 ? MAX_OF(request->scores - 1, 1U) : 0);
+    write_sampling(request, body);
+    if (request->grammar.length > 0) {
+        buf_append_text(body, ",\"grammar\":");
+        json_write_string(body, request->grammar);
+    }
+    /* Else the last event repeats the prompt as text. */
+    buf_append_text(body, ",\"response_fields\":[\"tokens\",\"tokens_predicted\",\"stop\",\"stop_type\","
+                          "\"completion_probabilities\"]}");
+}
+
+static enum status read_event(const struct json *event, struct kind_event *out, struct error *error)
+{
+    const struct json *stop = json_get(event, "stop");
+    const struct json *progress = json_get(event, "prompt_progress");
+    if (json_kind(stop) != JSON_TRUE && json_kind(stop) != JSON_FALSE) {
+        return error_set(error, STATUS_CORRUPT, "an event doesn't say whether it is the last");
+    }
+    if (progress != NULL) { /* its tokens_predicted is left over from the slot's previous request */
+        *out =
+            (struct kind_event){.tells_cached = true, .cached_tokens = parts_read_count(json_get(progress, "cache"))};
+        return STATUS_OK;
+    }
+    *out = (struct kind_event){.ids = json_get(event, "tokens"),
+                               .scores = json_get(event, "completion_probabilities"),
+                               .made = parts_read_count(json_get(event, "tokens_predicted")),
+                               .text = json_string(json_get(event, "content"))};
+    if (json_kind(stop) == JSON_TRUE) {
+        out->end = json_is_string(json_get(event, "stop_type"), "limit") ? KIND_LENGTH : KIND_STOPPED;
+    }
+    return STATUS_OK;
+}
+
+const struct kind kind_llama = {
+    .name = "llama.cpp",
+    .program = "llama-server",
+    .version_prefix = "version: ",
+    .version_min = "9222",
+    .version_unnumbered = "1",
+    .allowed_arguments = allowed_arguments,
+    .features = KIND_PROMPT_PENALTIES,
+    .temperature_max = 100,
+    .penalty_max = 100,
+    .token_open = "<[",
+    .token_close = "]>",
+    .scores_id = "id",
+    .command = command,
+    .about_path = "/props",
+    .read_about = read_about,
+    .write_tokenize = write_tokenize,
+    .read_load = read_load,
+    .generate_path = "/completion",
+    .write_request = write_request,
+    .read_event = read_event,
+};

@@ -1,0 +1,186 @@
+/* worker/kinds/vllm.c: vLLM, through its endpoint that takes and returns token ids.
+ *
+ * It answers a bad request with status 200 and an error event. It tells the cached tokens only after the last id, which
+ * is too late for billing; they come from its KV events instead. */
+#include <inttypes.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "worker/kinds/parts.h"
+
+static const char *const allowed_arguments[] = {
+    "--async-scheduling",
+    "--attention-backend",
+    "--block-size",
+    "--cpu-offload-gb",
+    "--disable-custom-all-reduce",
+    "--dtype",
+    "--enable-chunked-prefill",
+    "--enable-expert-parallel",
+    "--enable-prefix-caching",
+    "--enforce-eager",
+    "--gpu-memory-utilization",
+    "--kv-cache-dtype",
+    "--kv-cache-memory-bytes",
+    "--language-model-only",
+    "--long-prefill-token-threshold",
+    "--max-model-len",
+    "--max-num-batched-tokens",
+    "--max-num-seqs",
+    "--no-async-scheduling",
+    "--no-enable-chunked-prefill",
+    "--no-enable-prefix-caching",
+    "--quantization",
+    NULL,
+};
+
+static void command(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment)
+{
+    kind_words_split(environment, "VLLM_NO_USAGE_STATS=1 DO_NOT_TRACK=1 HF_HUB_DISABLE_TELEMETRY=1 HF_HUB_OFFLINE=1");
+    kind_words_split(environment, "VLLM_HOST_IP=127.0.0.1 GLOO_SOCKET_IFNAME=lo"); /* where its own processes meet */
+    kind_words_add(arguments, "%s", launch->program);
+    kind_words_add(arguments, "serve");
+    kind_words_add(arguments, "%s", launch->model_path);
+    kind_words_add(arguments, "--uds=%s", launch->socket_path);
+    kind_words_add(arguments, "--tensor-parallel-size=%u", launch->ranks);
+    kind_words_add(arguments, "--disable-uvicorn-access-log");
+    if (launch->context_tokens > 0) {
+        kind_words_add(arguments, "--max-model-len=%" PRIu32, launch->context_tokens);
+    }
+    if (!launch->embeds) {
+        struct buf events;
+        buf_init(&events, JSON_LENGTH_MAX);
+        buf_append_text(&events, "{\"enable_kv_cache_events\":true,\"endpoint\":");
+        json_write_text(&events, launch->events_endpoint);
+        buf_append_text(&events, ",\"replay_endpoint\":");
+        json_write_text(&events, launch->replay_endpoint);
+        kind_words_split(arguments, "--enable-scale-out --generation-config=vllm --scheduling-policy=priority");
+        kind_words_add(arguments, "--kv-events-config");
+        kind_words_add(arguments, "%s}", buf_text(&events));
+        buf_free(&events);
+    }
+    for (size_t i = 0; i < launch->arguments_count; i++) {
+        kind_words_add(arguments, "%s", launch->arguments[i]);
+    }
+}
+
+static enum status read_about(const struct json *answer, struct kind_facts *facts, struct error *error)
+{
+    if (json_text(json_get(answer, "version")) == NULL) {
+        return error_set(error, STATUS_CORRUPT, "it has no version");
+    }
+    parts_read_version(json_string(json_get(answer, "version")), facts->version);
+    return STATUS_OK;
+}
+
+static void write_tokenize(struct bytes text, struct buf *body)
+{
+    buf_append_text(body, "{\"add_special_tokens\":false,\"prompt\":");
+    json_write_string(body, text);
+    buf_append_u8(body, '}');
+}
+
+static void read_tokenize(const struct json *answer, struct kind_facts *facts)
+{
+    facts->context_tokens = parts_read_count(json_get(answer, "max_model_len"));
+}
+
+/* The counters stand still while a long prompt is computed in chunks, but the cache fills. */
+static enum status read_load(struct bytes metrics, struct kind_facts *facts, struct error *error)
+{
+    double signs[2];
+    if (!parts_read_metric(metrics, "vllm:iteration_tokens_total_count", &signs[0]) ||
+        !parts_read_metric(metrics, "vllm:kv_cache_usage_perc", &signs[1])) {
+        return error_set(error, STATUS_CORRUPT, "it has no count of steps or no cache usage");
+    }
+    facts->progress = hash_xx64(signs, sizeof(signs), 0);
+    facts->pool_tokens = parts_read_label(metrics, "vllm:cache_config_info", "kv_cache_size_tokens");
+    return STATUS_OK;
+}
+
+static void write_sampling(const struct kind_request *request, struct buf *body)
+{
+    buf_printf(body, "{\"detokenize\":false,\"seed\":%" PRIu64, request->seed >> 1); /* 2^63 or more ends the server */
+    parts_write_number(body, "max_tokens", request->max_tokens);
+    parts_write_number(body, "min_tokens", request->min_tokens);
+    parts_write_number(body, "temperature", (double)request->temperature);
+    parts_write_number(body, "top_k", request->top_k);
+    parts_write_number(body, "top_p", (double)request->top_p);
+    parts_write_number(body, "min_p", (double)request->min_p);
+    parts_write_number(body, "presence_penalty", (double)request->presence);
+    parts_write_number(body, "frequency_penalty", (double)request->frequency);
+    parts_write_number(body, "repetition_penalty", (double)request->repetition);
+    parts_write_bool(body, "ignore_eos", request->ignore_eos);
+    buf_append_text(body, ",\"stop_token_ids\":");
+    parts_write_ids(body, request->stop_ids, request->stop_ids_count);
+    if (request->scores > 0) {
+        parts_write_number(body, "logprobs", request->scores - 1);
+    }
+    for (uint32_t i = 0; i < request->biases_count; i++) {
+        buf_printf(body, "%s\"%" PRIu32 "\":", i == 0 ? ",\"logit_bias\":{" : ",", request->biases[i].id);
+        json_write_number(body, (double)request->biases[i].bias);
+    }
+    buf_append_text(body, request->biases_count > 0 ? "}" : "");
+    if (request->grammar.length > 0) {
+        buf_append_text(body, ",\"structured_outputs\":{\"grammar\":");
+        json_write_string(body, request->grammar);
+        buf_append_u8(body, '}');
+    }
+    buf_append_u8(body, '}');
+}
+
+static void write_request(const struct kind_request *request, struct buf *body)
+{
+    buf_append_text(body, "{\"stream\":true,\"token_ids\":");
+    parts_write_ids(body, request->ids, request->ids_count);
+    parts_write_number(body, "priority", request->priority);
+    buf_printf(body, ",\"cache_salt\":\"%s\",\"sampling_params\":", request->cache_salt);
+    write_sampling(request, body);
+    buf_append_u8(body, '}');
+}
+
+static enum status read_event(const struct json *event, struct kind_event *out, struct error *error)
+{
+    const struct json *choices = json_get(event, "choices");
+    const struct json *choice = json_at(choices, 0);
+    const struct json *reason = json_get(choice, "finish_reason");
+    if (json_kind(choices) != JSON_ARRAY) {
+        return error_set(error, STATUS_CORRUPT, "an event has no choices");
+    }
+    *out = (struct kind_event){.ids = json_get(choice, "token_ids"),
+                               .scores = json_get(json_get(choice, "logprobs"), "content")};
+    if (json_is_string(reason, "stop")) {
+        out->end = KIND_STOPPED;
+    } else if (json_is_string(reason, "length")) {
+        out->end = KIND_LENGTH;
+    } else if (json_kind(reason) != JSON_NULL) {
+        char word[KIND_VERSION_MAX];
+        parts_read_version(json_string(reason), word);
+        return error_set(error, STATUS_IO, "it ended the request with the reason '%s'", word);
+    }
+    return STATUS_OK;
+}
+
+const struct kind kind_vllm = {
+    .name = "vllm",
+    .program = "vllm",
+    .version_prefix = "",
+    .version_min = "0.35.0",
+    .version_unnumbered = "0.1",
+    .allowed_arguments = allowed_arguments,
+    .features = KIND_CACHE_SALT | KIND_KV_EVENTS | KIND_MIN_TOKENS,
+    .temperature_max = 2,
+    .penalty_max = 2,
+    .token_open = "Token(",
+    .token_close = ")",
+    .scores_id = "token_id",
+    .command = command,
+    .about_path = "/version",
+    .read_about = read_about,
+    .write_tokenize = write_tokenize,
+    .read_tokenize = read_tokenize,
+    .read_load = read_load,
+    .generate_path = "/inference/v1/generate",
+    .write_request = write_request,
+    .read_event = read_event,
+};
