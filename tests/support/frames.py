@@ -10,6 +10,8 @@ READY = 2  # replica_state
 
 
 def pack(value) -> bytes:
+    if value is None:
+        return b"\xc0"
     if value is True or value is False:
         return b"\xc3" if value else b"\xc2"
     if isinstance(value, int):

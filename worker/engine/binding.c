@@ -207,3 +207,8 @@ enum status binding_advance(struct binding *binding, uint32_t id)
     }
     UNREACHABLE();
 }
+
+struct grammar_state *binding_state(struct binding *binding)
+{
+    return binding->phase == BOUND ? &binding->state : NULL;
+}

@@ -42,5 +42,7 @@ void binding_free(struct binding *binding); /* NULL is fine */
 const uint32_t *binding_mask(struct binding *binding);
 /* INVALID: the mask did not have it. */
 MUST_CHECK enum status binding_advance(struct binding *binding, uint32_t id);
+/* Where it stands in its grammar; NULL: it isn't BOUND. */
+struct grammar_state *binding_state(struct binding *binding);
 
 #endif

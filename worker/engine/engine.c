@@ -79,7 +79,7 @@ void engine_free_shaped(struct engine_shaped *shaped)
     mem_free(shaped);
 }
 
-enum status engine_submit(struct engine *engine, const struct engine_request *request, struct error *error)
+enum status engine_check_request(const struct engine_request *request, struct error *error)
 {
     enum status status = check_sampling(&request->sampling, error);
     if (status == STATUS_OK && request->scores > 1 + PLAN_TOP_MAX)
@@ -88,6 +88,12 @@ enum status engine_submit(struct engine *engine, const struct engine_request *re
         status = check_rules(&request->rules, error);
     if (status == STATUS_OK)
         status = check_binding(request, error);
+    return status;
+}
+
+enum status engine_submit(struct engine *engine, const struct engine_request *request, struct error *error)
+{
+    enum status status = engine_check_request(request, error);
     if (status == STATUS_OK)
         status = engine_vectors_check(engine, request, error);
     if (status != STATUS_OK)

@@ -101,6 +101,8 @@ void engine_cache_salt(const struct decoder_info *decoder, uint8_t out[32]);
 /* Where bindings for this engine's streams are made, by any thread; lives as long as the engine. */
 struct grammar_maker *engine_grammars(const struct engine *engine);
 
+/* What engine_submit checks about sampling, whatever the model. */
+MUST_CHECK enum status engine_check_request(const struct engine_request *request, struct error *error);
 /* INVALID or LIMIT: final (prompt + max_tokens above context or pool, ids out of the vocabulary…). FULL: another
  * engine could. The request is copied. */
 MUST_CHECK enum status engine_submit(struct engine *engine, const struct engine_request *request, struct error *error);

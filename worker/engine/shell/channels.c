@@ -229,7 +229,10 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
                                       .block_tokens = shell->info.block_tokens,
                                       .cache_salt = bytes_of(shell->info.cache_salt, 32),
                                       .submits_end = credits_tell(&router->credits),
-                                      .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS};
+                                      .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS,
+                                      .lacks = shell->kind != NULL ? PROTO_FEATURE_PROMPT_SCORES : 0,
+                                      .engine = text_of(shell->kind != NULL ? shell->kind->name : ""),
+                                      .stall_ms = (uint64_t)shell->options.stall_s * 1000};
     snprintf(router->name, sizeof(router->name), "%.*s", (int)attach->router.length, (const char *)attach->router.data);
     if (!router->attached)
         LOG_I("engine", "router_attached", "router=%s channel=%" PRIu64, router->name, router->channel);
@@ -626,12 +629,26 @@ void shell_take_step(struct shell *shell, const struct report *report)
         share_places(shell);
 }
 
+static void tell_fault(struct shell *shell, const struct shell_stream *stream, const char *detail)
+{
+    const struct proto_finished finished = {.epoch = (uint64_t)shell->options.epoch,
+                                            .stream = stream->stream,
+                                            .attempt = stream->attempt,
+                                            .reason = PROTO_FINISH_FAULT,
+                                            .detail = text_of(detail)};
+    LOG_W("engine", "stream_fault", "handle=%" PRIu64 " detail=%s", stream->handle, log_quoted(detail));
+    if (stream->router != NULL)
+        (void)shell_tell(shell, stream->router, PROTO_FINISHED, &finished);
+}
+
 void shell_take_refusal(struct shell *shell, const struct report *report)
 {
     struct shell_stream *stream = map_get_u64(&shell->streams, report->handle);
     if (stream == NULL)
         return;
-    if (stream->router != NULL)
+    if (report->kind == REPORT_FAULT)
+        tell_fault(shell, stream, report->error.text);
+    else if (stream->router != NULL)
         shell_refuse(shell, stream->router, stream->stream, stream->attempt, report->error.status, report->error.text);
     forget_stream(shell, stream);
     share_places(shell);

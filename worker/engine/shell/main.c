@@ -2,6 +2,7 @@
  * (shoal-worker), with --ranks by mpirun. */
 #include <stddef.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "base/file.h"
@@ -76,6 +77,16 @@ static const struct opts_entry entries[] = {
      "CPU)"},
     {"needs", 0, OPTS_TEXT, offsetof(struct shell_options, needs), NULL, 0, 0, NULL, "FILE",
      "Write this engine's memory requirements to this file as JSON, and exit"},
+    {"engine", 0, OPTS_TEXT, offsetof(struct shell_options, engine), KIND_OWN, 0, 0, NULL, "KIND",
+     "Engine kind: shoal, or a server to start as a child (vllm, llama.cpp), which needs --job"},
+    {"engine-program", 0, OPTS_TEXT, offsetof(struct shell_options, engine_program), NULL, 0, 0, NULL, "PATH",
+     "Program of that server (default: its usual name, on PATH)"},
+    {"engine-arg", 0, OPTS_LIST, offsetof(struct shell_options, engine_args), NULL, 0, 0, NULL, "ARG",
+     "Extra argument for the server"},
+    {"shared-cache", 0, OPTS_FLAG, offsetof(struct shell_options, shared_cache), NULL, 0, 0, NULL, NULL,
+     "Turn on the prefix cache of a server that can't keep tenants apart"},
+    {"stall-s", 0, OPTS_INT, offsetof(struct shell_options, stall_s), "0", 0, 86400, NULL, "SECONDS",
+     "Time without progress after which a busy engine counts as hung; 0: 10, or 60 for a server"},
     SERVICE_LAST_ENTRIES(struct shell_options),
 };
 
@@ -89,8 +100,29 @@ static const struct opts options_table = {
     .has_config = true,
 };
 
+static bool is_foreign(const struct shell_options *options)
+{
+    return strcmp(options->engine, KIND_OWN) != 0;
+}
+
+/* The server starts its own ranks. */
+static enum status check_foreign(const struct shell_options *options, struct error *error)
+{
+    if (kind_find(bytes_of_text(options->engine)) == NULL)
+        return error_set(error, STATUS_INVALID, "unknown --engine '%s'; --help lists the kinds", options->engine);
+    if (options->job == NULL)
+        return error_set(error, STATUS_INVALID, "--engine %s needs --job, where the server listens", options->engine);
+    if (options->stages > 1 || options->stage > 0 || options->needs != NULL)
+        return error_set(error, STATUS_INVALID, "--engine %s doesn't support --stages or --needs", options->engine);
+    return STATUS_OK;
+}
+
 static enum status check(const struct shell_options *options, unsigned *rank, struct error *error)
 {
+    if (is_foreign(options))
+        return check_foreign(options, error);
+    if (options->engine_program != NULL || options->engine_args.count > 0)
+        return error_set(error, STATUS_INVALID, "--engine-program and --engine-arg need --engine with another kind");
     if (options->ranks > 1 && options->job == NULL)
         return error_set(error, STATUS_INVALID, "--ranks needs --job, where the ranks meet");
     if (options->stage >= options->stages)
@@ -119,7 +151,7 @@ int main(int argc, char **argv)
     (void)file_raise_open_max();
     if (options.needs != NULL)
         return needs_write(&options);
-    if (options.ranks > 1)
+    if (options.ranks > 1 && !is_foreign(&options))
         crew_die_with_launcher();
     if (rank > 0)
         return follower_run(&options, rank);

@@ -50,7 +50,7 @@ static void push(struct runner *runner, struct report *report)
     loop_wake_send(runner->wake);
 }
 
-static struct report *report_new(enum report_kind kind)
+struct report *report_new(enum report_kind kind)
 {
     struct report *report = mem_new(struct report);
     report->kind = kind;
@@ -622,27 +622,6 @@ static void engine_thread(void *argument)
     serve(runner);
 }
 
-enum status runner_start(struct runner *runner, const char *model_path, const struct engine_config *config,
-                         const struct runner_link *link, const struct chain_config *chain, int nice,
-                         struct loop_wake *wake, struct error *error)
-{
-    *runner = (struct runner){.model_path = model_path, .link = *link, .nice = nice, .config = *config, .wake = wake};
-    struct chain_config place = *chain;
-    place.listening = on_listening;
-    place.lost = on_chain_lost;
-    place.reported = on_pulls;
-    place.context = runner;
-    chain_init(&runner->chain, &place);
-    runner->config.progress = &runner->chain.progress;
-    runner->config.evicted = on_evicted;
-    runner->config.evicted_context = runner;
-    list_init(&runner->put_aside);
-    ring_init(&runner->commands, COMMANDS_MAX);
-    ring_init(&runner->reports, REPORTS_MAX);
-    CHECK(pthread_mutex_init(&runner->mutex, NULL) == 0 && pthread_cond_init(&runner->changed, NULL) == 0);
-    return pool_thread_start(engine_thread, runner, &runner->thread, error);
-}
-
 static void signal_change(struct runner *runner)
 {
     pthread_mutex_lock(&runner->mutex);
@@ -650,7 +629,7 @@ static void signal_change(struct runner *runner)
     pthread_mutex_unlock(&runner->mutex);
 }
 
-enum status runner_send(struct runner *runner, struct command *command)
+static enum status send_command(struct runner *runner, struct command *command)
 {
     enum status status = ring_push(&runner->commands, command);
     if (status == STATUS_OK)
@@ -658,7 +637,7 @@ enum status runner_send(struct runner *runner, struct command *command)
     return status;
 }
 
-struct report *runner_receive(struct runner *runner)
+static struct report *receive_report(struct runner *runner)
 {
     struct report *report = ring_pop(&runner->reports);
     if (report != NULL)
@@ -666,7 +645,7 @@ struct report *runner_receive(struct runner *runner)
     return report;
 }
 
-void runner_join(struct runner *runner)
+static void join(struct runner *runner)
 {
     pool_thread_join(runner->thread);
     pulls_stop(runner->pulls); /* writes to the pool until then */
@@ -684,4 +663,27 @@ void runner_join(struct runner *runner)
     ring_free(&runner->reports);
     pthread_cond_destroy(&runner->changed);
     pthread_mutex_destroy(&runner->mutex);
+}
+
+enum status runner_start(struct runner *runner, const char *model_path, const struct engine_config *config,
+                         const struct runner_link *link, const struct chain_config *chain, int nice,
+                         struct loop_wake *wake, struct error *error)
+{
+    static const struct runner_ops ops = {.send = send_command, .receive = receive_report, .join = join};
+    *runner = (struct runner){.model_path = model_path, .link = *link, .nice = nice, .config = *config, .wake = wake};
+    runner->ops = &ops;
+    struct chain_config place = *chain;
+    place.listening = on_listening;
+    place.lost = on_chain_lost;
+    place.reported = on_pulls;
+    place.context = runner;
+    chain_init(&runner->chain, &place);
+    runner->config.progress = &runner->chain.progress;
+    runner->config.evicted = on_evicted;
+    runner->config.evicted_context = runner;
+    list_init(&runner->put_aside);
+    ring_init(&runner->commands, COMMANDS_MAX);
+    ring_init(&runner->reports, REPORTS_MAX);
+    CHECK(pthread_mutex_init(&runner->mutex, NULL) == 0 && pthread_cond_init(&runner->changed, NULL) == 0);
+    return pool_thread_start(engine_thread, runner, &runner->thread, error);
 }

@@ -9,7 +9,9 @@
  *
  * Elements are allocated by who pushes and freed by who pops. A full command ring is back-pressure for the routers
  * (STATUS_FULL); a full report ring makes the engine's thread wait for the loop. While the engine has nothing to do its
- * thread sleeps. The engine itself is touched by its own thread only. */
+ * thread sleeps. The engine itself is touched by its own thread only.
+ *
+ * foreign.h is a second runner, which takes the same commands and makes the same reports. */
 #ifndef SHOAL_WORKER_ENGINE_SHELL_RUNNER_H
 #define SHOAL_WORKER_ENGINE_SHELL_RUNNER_H
 
@@ -58,6 +60,7 @@ enum report_kind {
     REPORT_STEP,
     REPORT_LEAVING,
     REPORT_REFUSED,
+    REPORT_FAULT, /* one stream can't go on here */
     REPORT_SNAPSHOT,
     REPORT_ENDED
 };
@@ -74,9 +77,9 @@ struct report {
     double pull_token_s;            /* READY, STEP: a token's share of a pull from a sibling; 0: there are none */
     const struct model_desc *desc;  /* READY: the engine's, like the next */
     struct grammar_maker *grammars; /* READY */
-    struct error error;             /* FAILED, REFUSED */
+    struct error error;             /* FAILED, REFUSED, FAULT */
     unsigned stage;                 /* LEAVING: which other stage was told to stop */
-    uint64_t handle;                /* REFUSED; SNAPSHOT: whose channel */
+    uint64_t handle;                /* REFUSED, FAULT; SNAPSHOT: whose channel */
     struct batch_event *events;     /* STEP */
     size_t events_count;
     uint64_t *begun_us;          /* [events_count]: when the engine began with the event's stream */
@@ -90,6 +93,7 @@ struct report {
     uint8_t (*hashes)[16]; /* SNAPSHOT */
     size_t hashes_count;
 };
+struct report *report_new(enum report_kind kind);
 void report_free(struct report *report);
 
 /* What the link thread is to be; host NULL: there is none. */
@@ -102,7 +106,18 @@ struct runner_link {
     uint64_t epoch, incarnation;
 };
 
+struct runner;
+struct foreign;
+
+struct runner_ops {
+    enum status (*send)(struct runner *runner, struct command *command);
+    struct report *(*receive)(struct runner *runner);
+    void (*join)(struct runner *runner);
+};
+
 struct runner {
+    const struct runner_ops *ops;
+    struct foreign *foreign; /* the second runner's state; of the rest it has only an empty chain */
     const char *model_path;
     struct runner_link link;
     struct chain chain;          /* the other ranks and stages */
@@ -131,11 +146,23 @@ struct runner {
 MUST_CHECK enum status runner_start(struct runner *runner, const char *model_path, const struct engine_config *config,
                                     const struct runner_link *link, const struct chain_config *chain, int nice,
                                     struct loop_wake *wake, struct error *error);
+
 /* Loop's thread. STATUS_FULL: the command stays the caller's; else it is taken. */
-MUST_CHECK enum status runner_send(struct runner *runner, struct command *command);
+MUST_CHECK static inline enum status runner_send(struct runner *runner, struct command *command)
+{
+    return runner->ops->send(runner, command);
+}
+
 /* Loop's thread. NULL: none. */
-struct report *runner_receive(struct runner *runner);
+static inline struct report *runner_receive(struct runner *runner)
+{
+    return runner->ops->receive(runner);
+}
+
 /* After REPORT_ENDED or REPORT_FAILED came: waits for the thread's end and frees everything. */
-void runner_join(struct runner *runner);
+static inline void runner_join(struct runner *runner)
+{
+    runner->ops->join(runner);
+}
 
 #endif

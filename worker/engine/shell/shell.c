@@ -14,6 +14,7 @@
 #include "base/json.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "worker/engine/shell/foreign.h"
 
 enum {
     LOAD_MS = 100,
@@ -71,7 +72,8 @@ static void write_job_file(const struct shell *shell)
 static size_t report_ranks(struct shell *shell, struct proto_rank_report *out)
 {
     struct crew_report ranks[CREW_RANKS_MAX];
-    const size_t count = shell->runner_over ? 0 : chain_report(&shell->runner.chain, ranks, CREW_RANKS_MAX);
+    const size_t count =
+        shell->runner_over || shell->kind != NULL ? 0 : chain_report(&shell->runner.chain, ranks, CREW_RANKS_MAX);
     for (size_t i = 0; i < count; i++)
         out[i] = (struct proto_rank_report){.rank = ranks[i].rank,
                                             .pid = (uint64_t)ranks[i].pid,
@@ -370,6 +372,7 @@ static void take_report(struct shell *shell, const struct report *report)
         stop_with(shell, report->stage);
         break;
     case REPORT_REFUSED:
+    case REPORT_FAULT:
         shell_take_refusal(shell, report);
         break;
     case REPORT_SNAPSHOT:
@@ -449,6 +452,10 @@ static char *tier_path(const struct shell_options *options)
 static enum status start_engine(struct shell *shell, struct error *error)
 {
     const struct shell_options *options = &shell->options;
+    if (shell->kind != NULL) {
+        foreign_start(shell);
+        return STATUS_OK;
+    }
     shell->tier_path = tier_path(options);
     const struct engine_config config = {.cpu_path = options->cpu,
                                          .device = options->device,
@@ -494,7 +501,9 @@ static enum status read_files(struct shell *shell, struct error *error)
 
 enum status shell_open(struct shell *shell, const struct shell_options *options, struct error *error)
 {
-    *shell = (struct shell){.options = *options};
+    *shell = (struct shell){.options = *options, .kind = kind_find(bytes_of_text(options->engine))};
+    if (shell->kind != NULL && options->stall_s == 0)
+        shell->options.stall_s = FOREIGN_STALL_S_DEFAULT;
     if (crypto_init() != STATUS_OK)
         return error_set(error, STATUS_IO, "the cryptography library failed to initialise");
     crypto_random(&shell->incarnation, sizeof(shell->incarnation));
@@ -551,7 +560,8 @@ int shell_run(struct shell *shell)
 void shell_close(struct shell *shell)
 {
     shell_finish_binds(shell);
-    if (shell->runner_over) /* else its thread is stuck, or computes for nobody: it ends with the process */
+    if (shell->runner_over ||
+        shell->kind != NULL) /* else its thread is stuck, or computes for nobody: it ends with the process */
         runner_join(&shell->runner);
     loop_timer_close(&shell->load_timer);
     loop_timer_close(&shell->end_timer);

@@ -24,12 +24,15 @@
 #include "sched/credits.h"
 #include "sched/keep.h"
 #include "worker/engine/shell/runner.h"
+#include "worker/kinds/kind.h"
 
 struct shell_options {
     const char *identity, *members, *agent_endpoint, *listen, *job, *replica, *model, *model_name, *cpu, *device,
-        *pool_file, *link_host, *link_devices, *siblings, *tier_file, *needs;
+        *pool_file, *link_host, *link_devices, *siblings, *tier_file, *needs, *engine, *engine_program;
     int64_t epoch, link_port, ranks, stage, stages, threads, nice, pool_tokens, context, streams, step_tokens, step_ms,
-        tier_mib;
+        tier_mib, stall_s;
+    struct opts_list engine_args;
+    bool shared_cache;
     int kv_type, log_level; /* indices of their choices */
     struct opts_config config;
     struct service_origin origin;
@@ -66,6 +69,7 @@ struct shell_done {
 
 struct shell {
     struct shell_options options;
+    const struct kind *kind; /* of the foreign server that computes; NULL: our own engine does */
     struct identity identity;
     struct members members;
     struct loop loop;
@@ -175,7 +179,7 @@ void shell_send_loads(struct shell *shell);
 void shell_drop_late(struct shell *shell); /* streams for which nobody waits any more */
 void shell_cancel_all(struct shell *shell);
 void shell_take_step(struct shell *shell, const struct report *report);
-void shell_take_refusal(struct shell *shell, const struct report *report);
+void shell_take_refusal(struct shell *shell, const struct report *report); /* or fault */
 void shell_take_snapshot(struct shell *shell, const struct report *report);
 void shell_forget_routers(struct shell *shell);
 

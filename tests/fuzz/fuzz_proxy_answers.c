@@ -1,0 +1,60 @@
+/* Fuzzes what a foreign server answers, to a question at the start or to a stream. Whatever comes, a stream gets ids of the
+ * vocabulary at consecutive positions, no more than it asked for, and one end. The first byte chooses the kind (bit 0), a
+ * grammar (bit 1) and how many questions are answered properly (the rest); a zero byte ends one call's answer. */
+#include <stddef.h>
+#include <stdint.h>
+
+#include "tests/support/proxy_lab.h"
+
+enum { MAX_TOKENS = 16, ANSWERS_MAX = 32 };
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void check_results(struct lab *lab)
+{
+    uint32_t made = 0;
+    unsigned ends = 0;
+    for (struct proxy_result *result; (result = proxy_result(lab->proxy)) != NULL; proxy_result_free(result)) {
+        CHECK(ends == 0);
+        if (result->event.kind == BATCH_FINISHED) {
+            ends++;
+            CHECK(result->event.completion_tokens >= made && result->event.completion_tokens <= MAX_TOKENS);
+            continue;
+        }
+        CHECK(result->event.position == 3 + made++ && result->event.id < LAB_IDS && result->scores.count <= 3);
+    }
+    CHECK(ends == 1);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    if (size == 0) {
+        return 0;
+    }
+    struct lab lab;
+    lab_open(&lab, data[0] & 1 ? "vllm" : "llama.cpp");
+    lab_start(&lab, MIN_OF(data[0] >> 2, 4));
+    const bool serves = proxy_phase(lab.proxy) == PROXY_SERVING;
+    if (serves) {
+        struct engine_request request = lab_request(1, MAX_TOKENS);
+        request.scores = 3;
+        request.rules.min_tokens = 2;
+        if (data[0] & 2) {
+            lab_bind(&request, "[a-c]{2,4}d", "");
+        }
+        proxy_submit(lab.proxy, &request, lab.now_us);
+    }
+    for (size_t at = 1, answers = 0; at < size && answers < ANSWERS_MAX; answers++) {
+        const size_t length = strnlen((const char *)data + at, size - at);
+        const uint64_t call = lab.call;
+        lab_send(&lab, call, 200, bytes_of(data + at, length / 2));
+        lab_end(&lab, call, 200, bytes_of(data + at + length / 2, length - length / 2));
+        at += length + 1;
+    }
+    if (serves) {
+        proxy_cancel(lab.proxy, 1, lab.now_us);
+        check_results(&lab);
+    }
+    lab_close(&lab);
+    return 0;
+}

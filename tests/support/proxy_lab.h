@@ -1,0 +1,165 @@
+/* proxy_lab: worker/engine/proxy on virtual time, with the test as its server. For the unit test and the fuzz target.
+ *
+ * The vocabulary is as large as that of the recorded exchanges, and has their tokens for a crab emoji. The ASCII
+ * character c is the id LAB_ASCII + c. */
+#ifndef SHOAL_TESTS_SUPPORT_PROXY_LAB_H
+#define SHOAL_TESTS_SUPPORT_PROXY_LAB_H
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/mem.h"
+#include "worker/engine/proxy/proxy.h"
+
+enum {
+    LAB_IDS = 49152,
+    LAB_ASCII = 1000,
+    LAB_EOS = 2,
+    LAB_CONTEXT = 4096,
+    LAB_CALLS_MAX = 256,
+    LAB_STALL_US = 5000000
+};
+
+struct lab {
+    struct target target;
+    struct proxy *proxy;
+    uint64_t now_us;
+    uint64_t call; /* the newest */
+    const char *path;
+    struct json *body; /* of the newest call; NULL: it has none */
+    bool is_open[LAB_CALLS_MAX];
+};
+
+static inline struct model_desc *lab_desc(void)
+{
+    static struct vocab_token tokens[LAB_IDS];
+    static struct vocab vocab = {tokens, LAB_IDS};
+    static struct model_desc desc = {.vocab = &vocab, .vocab_size = LAB_IDS, .eos_ids = {LAB_EOS}, .eos_count = 1};
+    static uint8_t ascii[128];
+    for (uint8_t c = 1; c < sizeof(ascii); c++) {
+        ascii[c] = c;
+        tokens[LAB_ASCII + c].bytes = bytes_of(&ascii[c], 1);
+    }
+    tokens[LAB_EOS].kind = VOCAB_CONTROL;
+    tokens[15107].bytes = BYTES_LITERAL(" \xf0\x9f");
+    tokens[10813].bytes = BYTES_LITERAL("\xf0\x9f");
+    tokens[116].bytes = BYTES_LITERAL("\xa6");
+    tokens[218].bytes = BYTES_LITERAL("\x80");
+    return &desc;
+}
+
+static inline void lab_opened(void *context, uint64_t call, const char *path, struct bytes body)
+{
+    struct lab *lab = context;
+    CHECK(call < LAB_CALLS_MAX);
+    json_free(lab->body);
+    lab->body = NULL;
+    CHECK(body.length == 0 || json_parse(body, &lab->body, NULL) == STATUS_OK);
+    lab->call = call;
+    lab->path = path;
+    lab->is_open[call] = true;
+}
+
+static inline void lab_closed(void *context, uint64_t call)
+{
+    struct lab *lab = context;
+    CHECK(lab->is_open[call]);
+    lab->is_open[call] = false;
+}
+
+static inline void lab_pass(struct lab *lab, uint64_t time_us)
+{
+    for (const uint64_t end_us = lab->now_us + time_us; lab->now_us < end_us;) {
+        lab->now_us += 100000;
+        proxy_tick(lab->proxy, lab->now_us);
+    }
+}
+
+static inline void lab_send(struct lab *lab, uint64_t call, unsigned status, struct bytes part)
+{
+    if (lab->is_open[call] && part.length > 0) {
+        proxy_received(lab->proxy, call, status, part, lab->now_us);
+    }
+}
+
+/* The rest of a call's answer. */
+static inline void lab_end(struct lab *lab, uint64_t call, unsigned status, struct bytes part)
+{
+    lab_send(lab, call, status, part);
+    if (lab->is_open[call]) {
+        proxy_ended(lab->proxy, call, status, NULL, lab->now_us);
+    }
+}
+
+static inline void lab_answer(struct lab *lab, const char *text)
+{
+    lab_end(lab, lab->call, 200, bytes_of_text(text));
+}
+
+/* Up to the first question. */
+static inline void lab_open(struct lab *lab, const char *kind)
+{
+    static uint32_t probe[] = {LAB_ASCII + 'a'};
+    static struct pieces pieces;
+    if (pieces.vocab == NULL) {
+        CHECK(crypto_init() == STATUS_OK);
+        pieces_init(&pieces, lab_desc()->vocab);
+    }
+    *lab = (struct lab){.target = {.kind = kind_find(bytes_of_text(kind)),
+                                   .desc = lab_desc(),
+                                   .caches = strcmp(kind, "vllm") == 0,
+                                   .ids_end = LAB_IDS,
+                                   .probe = {.data = probe, .count = 1},
+                                   .pieces = pieces}};
+    lab->proxy = proxy_new(&(struct proxy_config){
+        .target = &lab->target, .stall_us = LAB_STALL_US, .context = lab, .open = lab_opened, .close = lab_closed});
+    lab_pass(lab, 300000);
+}
+
+/* Gives good answers to that many questions, the warm-up being the fourth. Each has the fields of both kinds. */
+static inline void lab_start(struct lab *lab, unsigned questions)
+{
+    static const char *const answers[] = {
+        "{\"version\":\"0.35.0\",\"build_info\":\"b9222-0\",\"total_slots\":2,"
+        "\"default_generation_settings\":{\"n_ctx\":4096}}",
+        "{\"tokens\":[1097],\"max_model_len\":4096}",
+        "vllm:iteration_tokens_total_count 1\nvllm:kv_cache_usage_perc 0\nllamacpp:n_decode_total 1\n",
+        "{\"choices\":[{\"token_ids\":[5]}],\"tokens\":[5],\"stop\":false,\"data\":[{\"embedding\":[1,0]}]}"};
+    for (unsigned i = 0; i < questions; i++) {
+        lab_answer(lab, answers[i]);
+    }
+}
+
+static inline void lab_close(struct lab *lab)
+{
+    proxy_free(lab->proxy);
+    json_free(lab->body);
+    CHECK(memchr(lab->is_open, true, sizeof(lab->is_open)) == NULL);
+}
+
+/* Greedy, with a prompt of three ids. */
+static inline struct engine_request lab_request(uint64_t handle, uint32_t max_tokens)
+{
+    static const uint32_t prompt[] = {7, 8, 9};
+    return (struct engine_request){
+        .stream = {.handle = handle, .ids = prompt, .ids_count = 3, .prompt_tokens = 3, .max_tokens = max_tokens},
+        .sampling = {.top_p = 1}};
+}
+
+/* Binds the request's output to a pattern, after the trigger if that isn't empty. */
+static inline void lab_bind(struct engine_request *request, const char *pattern, const char *trigger)
+{
+    static struct grammar_maker *maker;
+    maker = maker != NULL ? maker : grammar_maker_new(lab_desc(), 4);
+    const struct binding_request wanted = {.kind = GRAMMAR_REGEX,
+                                           .source = bytes_of_text(pattern),
+                                           .trigger = bytes_of_text(trigger),
+                                           .ids = request->stream.ids,
+                                           .ids_count = request->stream.ids_count,
+                                           .from = request->stream.prompt_tokens};
+    struct error error;
+    CHECK(binding_new(maker, lab_desc(), &wanted, &request->binding, &error) == STATUS_OK);
+}
+
+#endif

@@ -1,0 +1,125 @@
+/* The rows of the table of kinds: versions, command lines, and metrics as the real servers wrote them. test_proxy.c has
+ * their requests and events. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "base/check.h"
+#include "base/file.h"
+#include "worker/kinds/kind.h"
+
+enum { TEXT_MAX = 1 << 16 };
+
+static const struct kind *kind_of(const char *name)
+{
+    return kind_find(bytes_of_text(name));
+}
+
+static void versions_are_found_and_judged(void **state)
+{
+    static const struct {
+        const char *kind, *output, *version;
+        enum status status;
+    } cases[] = {
+        {"vllm", "2 warnings\nINFO platform cpu\n0.35.0\n", "0.35.0", STATUS_OK},
+        {"vllm", "0.100.1rc1+cu130", "0.100.1rc1+cu130", STATUS_OK},
+        {"vllm", "0.9.2\n", "0.9.2", STATUS_UNSUPPORTED},
+        {"vllm", "0.1.dev1+g12345\n", "0.1.dev1+g12345", STATUS_OK},
+        {"llama.cpp", "version: 10001 (abc)\nbuilt with GNU 14\n", "10001-abc", STATUS_OK},
+        {"llama.cpp", "load_backend: cpu\nversion: 1 (3c585b3)\n", "1-3c585b3", STATUS_OK},
+        {"llama.cpp", "version: 4000 (abc)\n", "4000-abc", STATUS_UNSUPPORTED},
+    };
+    char version[KIND_VERSION_MAX];
+    (void)state;
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        assert_true(kind_find_version(kind_of(cases[i].kind), bytes_of_text(cases[i].output), version));
+        assert_string_equal(version, cases[i].version);
+        assert_int_equal(kind_check_version(kind_of(cases[i].kind), version, NULL), cases[i].status);
+    }
+    assert_false(kind_find_version(kind_of("llama.cpp"), BYTES_LITERAL("usage: 1\nversion: "), version));
+    assert_null(kind_of(KIND_OWN));
+}
+
+/* Whether the environment and the command line, with | after each word, have that part. */
+static bool command_has(const char *kind, const struct kind_launch *launch, const char *part)
+{
+    struct kind_words words[2] = {0};
+    struct buf text;
+    buf_init(&text, TEXT_MAX);
+    kind_of(kind)->command(launch, &words[1], &words[0]);
+    for (size_t i = 0; i < COUNT_OF(words); i++) {
+        for (size_t k = 0; k < words[i].count; k++) {
+            buf_printf(&text, "%s|", words[i].list[k]);
+        }
+        kind_words_free(&words[i]);
+    }
+    const bool has = strstr(buf_text(&text), part) != NULL;
+    buf_free(&text);
+    return has;
+}
+
+static void command_lines_follow_the_launch(void **state)
+{
+    static const char *const arguments[] = {"--tensor-split=1,2", "--numa", "a=b"};
+    struct kind_launch launch = {.program = "server",
+                                 .model_path = "a model",
+                                 .socket_path = "job/server.sock",
+                                 .events_endpoint = "ipc://job/\"events",
+                                 .replay_endpoint = "ipc://job/replay",
+                                 .ranks = 2,
+                                 .model_context_tokens = 131072,
+                                 .arguments = arguments,
+                                 .arguments_count = COUNT_OF(arguments)};
+    (void)state;
+    assert_true(command_has("vllm", &launch, "VLLM_NO_USAGE_STATS=1|"));
+    assert_true(command_has("vllm", &launch, "|serve|a model|--uds=job/server.sock|--tensor-parallel-size=2|"));
+    assert_true(command_has("vllm", &launch, "\"endpoint\":\"ipc://job/\\\"events\""));
+    assert_true(command_has("llama.cpp", &launch, "|--parallel|4|--ctx-size|65536|--no-cache-prompt|--cache-ram|0|"));
+    assert_true(command_has("llama.cpp", &launch, "|--tensor-split|1,2|--numa|a=b|"));
+    launch.caches = true;
+    launch.context_tokens = 1024;
+    launch.pool_tokens = 8200;
+    assert_true(command_has("llama.cpp", &launch, "|--parallel|8|--ctx-size|8192|--tensor-split|"));
+    assert_true(command_has("vllm", &launch, "|--max-model-len=1024|"));
+}
+
+static void progress_changes_with_the_step_counter(void **state)
+{
+    static const struct {
+        const char *kind, *file, *counter;
+        uint64_t pool_tokens;
+    } cases[] = {
+        {"vllm", "tests/unit/worker/exchanges/vllm-metrics.txt", "} 151.0", 576},
+        {"llama.cpp", "tests/unit/worker/exchanges/llama-metrics.txt", "n_decode_total 1159", 0},
+    };
+    (void)state;
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct kind_facts before = {0};
+        struct kind_facts after = {0};
+        struct buf text;
+        buf_init(&text, TEXT_MAX);
+        assert_int_equal(file_read(cases[i].file, TEXT_MAX, &text, NULL), STATUS_OK);
+        assert_int_equal(kind_of(cases[i].kind)->read_load(buf_bytes(&text), &before, NULL), STATUS_OK);
+        assert_int_equal(before.pool_tokens, cases[i].pool_tokens);
+        *strchr(strstr(buf_text(&text), cases[i].counter), '5') = '6';
+        assert_int_equal(kind_of(cases[i].kind)->read_load(buf_bytes(&text), &after, NULL), STATUS_OK);
+        assert_int_not_equal(after.progress, before.progress);
+        buf_free(&text);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(versions_are_found_and_judged),
+        cmocka_unit_test(command_lines_follow_the_launch),
+        cmocka_unit_test(progress_changes_with_the_step_counter),
+    };
+    return cmocka_run_group_tests_name("worker.kinds", tests, NULL, NULL);
+}

@@ -1,0 +1,32 @@
+/* worker/engine/proxy/answer: the body of a server's answer as JSON values, however it is cut into parts.
+ *
+ * A body is one JSON object, or server-sent events with one line of data each. At most ANSWER_BYTES_MAX may come
+ * before the next value. Pure. */
+#ifndef SHOAL_WORKER_ENGINE_PROXY_ANSWER_H
+#define SHOAL_WORKER_ENGINE_PROXY_ANSWER_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#include "base/buf.h"
+#include "base/json.h"
+#include "base/status.h"
+
+enum { ANSWER_BYTES_MAX = 1 << 20 };
+
+struct answer {
+    struct buf text;
+    size_t line;    /* where the next line begins in it */
+    size_t scanned; /* that line has no end before here */
+    size_t skipped; /* bytes of lines without a value, since the last value */
+    bool has_events;
+};
+
+void answer_init(struct answer *answer);
+void answer_free(struct answer *answer); /* it is empty then, and may be used again */
+void answer_add(struct answer *answer, struct bytes part);
+/* The next value, which the caller frees. has_ended: no more will be added. STATUS_AGAIN: there is none. STATUS_CORRUPT:
+ * it is malformed or too long. */
+MUST_CHECK enum status answer_next(struct answer *answer, bool has_ended, struct json **out, struct error *error);
+
+#endif

@@ -1,0 +1,69 @@
+/* worker/engine/proxy/pieces.c: see pieces.h. */
+#include "worker/engine/proxy/pieces.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "text/unicode/utf8.h"
+
+enum { LOOKUPS_MAX = 1 << 14 }; /* of one search */
+
+struct search {
+    const struct pieces *pieces;
+    struct bytes text;
+    size_t end; /* where the last id begins */
+    unsigned lookups;
+};
+
+void pieces_init(struct pieces *pieces, const struct vocab *vocab)
+{
+    *pieces = (struct pieces){.vocab = vocab};
+    map_init(&pieces->tokens, vocab->count + 1);
+    for (size_t id = 0; id < vocab->count; id++) {
+        struct vocab_token *token = &vocab->tokens[id];
+        if (!utf8_valid(token->bytes)) {
+            CHECK(map_put(&pieces->tokens, token->bytes, token) == STATUS_OK);
+            pieces->length_max = MAX_OF(pieces->length_max, token->bytes.length);
+        }
+    }
+}
+
+void pieces_free(struct pieces *pieces)
+{
+    map_free(&pieces->tokens);
+}
+
+/* Cuts the text from `from` on into `count` tokens, trying the longest first. */
+static bool cut(struct search *search, size_t from, uint32_t count, uint32_t *out)
+{
+    if (count == 0) {
+        return from == search->end;
+    }
+    for (size_t to = MIN_OF(search->end, from + search->pieces->length_max); to > from; to--) {
+        const bool is_inside = (search->text.data[to] & 0xc0) == 0x80;
+        if (!is_inside || search->lookups++ >= LOOKUPS_MAX) {
+            continue;
+        }
+        const struct vocab_token *token =
+            map_get(&search->pieces->tokens, bytes_of(search->text.data + from, to - from));
+        if (token != NULL && cut(search, to, count - 1, out + 1)) {
+            *out = (uint32_t)(token - search->pieces->vocab->tokens);
+            return true;
+        }
+    }
+    return false;
+}
+
+bool pieces_find(const struct pieces *pieces, struct bytes text, uint32_t last_id, uint32_t count,
+                 uint32_t out[PIECES_MAX])
+{
+    const struct vocab_token *last = vocab_token(pieces->vocab, last_id);
+    if (last == NULL || last->bytes.length == 0 || last->bytes.length > text.length || count > PIECES_MAX) {
+        return false;
+    }
+    struct search search = {.pieces = pieces, .text = text, .end = text.length - last->bytes.length};
+    const struct bytes replacement = BYTES_LITERAL("\xef\xbf\xbd"); /* which stands for bytes that are lost */
+    return memmem(text.data, text.length, replacement.data, replacement.length) == NULL &&
+           bytes_equal(bytes_of(text.data + search.end, last->bytes.length), last->bytes) &&
+           cut(&search, 0, count, out);
+}

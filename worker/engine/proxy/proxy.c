@@ -1,0 +1,605 @@
+/* worker/engine/proxy/proxy.c: see proxy.h. */
+#include "worker/engine/proxy/proxy.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/mem.h"
+#include "worker/engine/proxy/answer.h"
+
+enum {
+    STREAMS_MAX = 1 << 17,
+    BODY_BYTES_MAX = 64 << 20,
+    ASK_EVERY_US = 250000, /* while it loads, and while no id comes */
+    /* When a server dies, its connections break first. Waiting for the news makes that one failure of the replica, and
+     * not a fault of each request. */
+    FAULT_DELAY_US = 250000,
+    TICK_MAX_US = 1000000, /* a longer pause is ours, and doesn't count against the server */
+    HTTP_OK = 200,
+    HTTP_UNAVAILABLE = 503
+};
+
+static const uint64_t CANARY = 0; /* the handle of our own request for one token */
+static const struct cost_model COST_PRIOR = {.base_s = 0.01, .token_s = 1e-4, .kv_token_s = 1e-8};
+
+/* A stream, in one of the proxy's three lists. */
+struct entry {
+    struct list node;
+    struct proxy_stream stream;
+    uint64_t call; /* 0: none is open */
+    struct answer answer;
+    bool had_no_queue;  /* no other prompt was being computed when it was sent */
+    uint32_t first_end; /* the number of its ids after the first event that had some; 0: there was none */
+    uint64_t since_us;  /* of that event, or of its fault */
+    struct error fault;
+};
+
+struct proxy {
+    struct proxy_config config;
+    struct target *target;
+    enum proxy_phase phase;
+    struct error failure;
+    struct engine_info info;
+    struct mirror *mirror;
+    uint64_t now_us, ticked_us;
+    uint64_t calls;                     /* the last number */
+    struct map by_handle, by_call;      /* entries */
+    struct list waiting, sent, faulted; /* entries */
+    struct list results, canary_results;
+    struct buf body; /* of the request that is being written */
+    /* The question to the target. */
+    enum target_question question;
+    uint64_t question_call, answered_us;
+    struct buf reply;
+    /* Progress. */
+    uint64_t step, stalled_us;
+    struct cost cost;
+};
+
+struct proxy *proxy_new(const struct proxy_config *config)
+{
+    struct proxy *proxy = mem_new(struct proxy);
+    *proxy = (struct proxy){.config = *config, .target = config->target};
+    map_init(&proxy->by_handle, STREAMS_MAX);
+    map_init(&proxy->by_call, STREAMS_MAX);
+    list_init(&proxy->waiting);
+    list_init(&proxy->sent);
+    list_init(&proxy->faulted);
+    list_init(&proxy->results);
+    list_init(&proxy->canary_results);
+    buf_init(&proxy->body, BODY_BYTES_MAX);
+    buf_init(&proxy->reply, ANSWER_BYTES_MAX);
+    cost_init(&proxy->cost, COST_PRIOR);
+    return proxy;
+}
+
+static void note_progress(struct proxy *proxy)
+{
+    proxy->step++;
+    proxy->stalled_us = 0;
+}
+
+static uint64_t open_call(struct proxy *proxy, const char *path)
+{
+    CHECK(!proxy->body.overflow); /* a context's ids and a grammar are far less */
+    proxy->config.open(proxy->config.context, ++proxy->calls, path, buf_bytes(&proxy->body));
+    buf_clear(&proxy->body);
+    return proxy->calls;
+}
+
+/* ---- streams ---- */
+
+static struct entry *entry_of(struct list *node)
+{
+    return LIST_ENTRY(node, struct entry, node);
+}
+
+static void close_call(struct proxy *proxy, struct entry *entry)
+{
+    if (entry->call != 0) {
+        CHECK(map_remove_u64(&proxy->by_call, entry->call) == entry);
+        proxy->config.close(proxy->config.context, entry->call);
+    }
+    entry->call = 0;
+    answer_free(&entry->answer);
+}
+
+static void forget(struct proxy *proxy, struct entry *entry)
+{
+    close_call(proxy, entry);
+    list_remove(&entry->node);
+    CHECK(map_remove_u64(&proxy->by_handle, entry->stream.request.stream.handle) == entry);
+    proxy_stream_free(&entry->stream);
+    mem_free(entry);
+}
+
+static void enqueue(struct proxy *proxy, const struct engine_request *request, struct list *results)
+{
+    struct entry *entry = mem_new(struct entry);
+    proxy_stream_init(&entry->stream, proxy->target, request, results);
+    answer_init(&entry->answer);
+    list_push_back(&proxy->waiting, &entry->node);
+    CHECK(map_put_u64(&proxy->by_handle, request->stream.handle, entry) == STATUS_OK);
+}
+
+static void send_canary(struct proxy *proxy)
+{
+    const struct ids *probe = &proxy->target->probe;
+    const uint32_t count = (uint32_t)MIN_OF(probe->count, (size_t)proxy->info.context_tokens - 1);
+    const struct engine_request request = {
+        .stream = {.handle = CANARY, .ids = probe->data, .ids_count = count, .prompt_tokens = count, .max_tokens = 1},
+        .sampling = {.top_p = 1}};
+    if (map_get_u64(&proxy->by_handle, CANARY) == NULL) {
+        enqueue(proxy, &request, &proxy->canary_results);
+    }
+}
+
+static void report_error(struct proxy *proxy, struct entry *entry, const struct error *error)
+{
+    proxy_stream_finish(&entry->stream, BATCH_FINISH_CANCELLED)->error = mem_dup(error, sizeof(*error));
+    forget(proxy, entry);
+}
+
+static void fail_stream(struct proxy *proxy, struct entry *entry, const struct error *error)
+{
+    (void)error_set(&entry->fault, error->status, "%s: %.400s", proxy->target->kind->name, error->text);
+    if (proxy_is_refusal(error)) {
+        report_error(proxy, entry, &entry->fault);
+        return;
+    }
+    close_call(proxy, entry);
+    list_remove(&entry->node);
+    list_push_back(&proxy->faulted, &entry->node);
+    entry->since_us = proxy->now_us;
+}
+
+/* A server without events is thought to keep what it has computed. */
+static void guess_cached(struct proxy *proxy, const struct entry *entry)
+{
+    const struct target *target = proxy->target;
+    const struct batch_request *known = &entry->stream.request.stream;
+    if (target->caches && !(target->kind->features & KIND_KV_EVENTS) && !target_embeds(target) &&
+        known->handle != CANARY) {
+        mirror_guess(proxy->mirror, known->cache_key, known->ids, known->ids_count - 1);
+    }
+}
+
+/* The time to the first id counts as one step that computed the prompt. */
+static void note_first_ids(struct proxy *proxy, struct entry *entry)
+{
+    const struct proxy_stream *stream = &entry->stream;
+    const uint64_t tokens = stream->call.from - stream->cached_tokens;
+    entry->first_end = stream->request.stream.ids_count;
+    entry->since_us = proxy->now_us;
+    if (entry->had_no_queue && proxy->phase == PROXY_SERVING) {
+        cost_observe(&proxy->cost, tokens, cost_kv_tokens(stream->cached_tokens, tokens),
+                     (double)(proxy->now_us - stream->begun_us) / 1e6);
+    }
+    guess_cached(proxy, entry);
+}
+
+/* The mean time between its ids counts as one step of all that run. */
+static void note_last_id(struct proxy *proxy, const struct entry *entry)
+{
+    const uint32_t steps = entry->first_end > 0 ? entry->stream.request.stream.ids_count - entry->first_end : 0;
+    if (steps > 0) {
+        struct engine_load load;
+        proxy_load(proxy, &load);
+        cost_observe(&proxy->cost, load.batch.running, load.batch.decode_kv_tokens,
+                     (double)(proxy->now_us - entry->since_us) / 1e6 / steps);
+        guess_cached(proxy, entry);
+    }
+}
+
+/* Does what the stream wants next. The entry may be gone afterwards. */
+static void follow(struct proxy *proxy, struct entry *entry, enum proxy_next next, struct error *error)
+{
+    if (next == PROXY_CALL) {
+        char salt[MIRROR_SALT_BYTES];
+        close_call(proxy, entry);
+        mirror_salt(proxy->mirror, entry->stream.request.stream.cache_key, salt);
+        next = proxy_stream_call(&entry->stream, salt, &proxy->body, error);
+    }
+    if (next == PROXY_DONE) {
+        note_last_id(proxy, entry);
+        forget(proxy, entry);
+    } else if (next == PROXY_FAILED) {
+        fail_stream(proxy, entry, error);
+    } else if (entry->call == 0) {
+        const struct target *target = proxy->target;
+        entry->call = open_call(proxy, target_embeds(target) ? KIND_EMBED_PATH : target->kind->generate_path);
+        CHECK(map_put_u64(&proxy->by_call, entry->call, entry) == STATUS_OK);
+    }
+}
+
+static uint32_t running_of_tenant(const struct proxy *proxy, const uint8_t cache_key[32])
+{
+    uint32_t count = 0;
+    LIST_FOR_EACH (node, &proxy->sent) {
+        count += memcmp(entry_of(node)->stream.request.stream.cache_key, cache_key, 32) == 0;
+    }
+    return count;
+}
+
+static struct entry *next_in_line(const struct proxy *proxy)
+{
+    struct entry *best = NULL;
+    uint64_t best_rank = UINT64_MAX;
+    LIST_FOR_EACH (node, &proxy->waiting) {
+        const struct batch_request *known = &entry_of(node)->stream.request.stream;
+        const uint64_t rank = (uint64_t)known->priority << 32 | running_of_tenant(proxy, known->cache_key);
+        if (rank < best_rank) {
+            best = entry_of(node);
+            best_rank = rank;
+        }
+    }
+    return best;
+}
+
+static void send_waiting(struct proxy *proxy)
+{
+    const uint32_t slots = proxy->target->facts.slots;
+    while (!list_empty(&proxy->waiting) && (slots == 0 || proxy->by_call.count < slots)) {
+        struct entry *entry = next_in_line(proxy);
+        const struct batch_request *known = &entry->stream.request.stream;
+        struct error error = {0};
+        entry->had_no_queue = true;
+        LIST_FOR_EACH (node, &proxy->sent) {
+            entry->had_no_queue = entry->had_no_queue && entry_of(node)->first_end > 0;
+        }
+        list_remove(&entry->node);
+        list_push_back(&proxy->sent, &entry->node);
+        entry->stream.begun_us = proxy->now_us;
+        if (proxy->target->kind->features & KIND_KV_EVENTS) {
+            entry->stream.cached_tokens =
+                (uint32_t)mirror_cached_tokens(proxy->mirror, known->cache_key, known->ids, known->ids_count);
+        }
+        follow(proxy, entry, PROXY_CALL, &error);
+    }
+}
+
+/* Takes what is complete of the answer. */
+static enum proxy_next read_answer(struct proxy *proxy, struct entry *entry, bool has_ended, struct error *error)
+{
+    const struct proxy_stream *stream = &entry->stream;
+    const uint32_t had = stream->request.stream.ids_count;
+    enum proxy_next next = PROXY_READ;
+    enum status status = STATUS_OK;
+    struct json *value;
+    while (next == PROXY_READ && (status = answer_next(&entry->answer, has_ended, &value, error)) == STATUS_OK) {
+        next = proxy_stream_hear(&entry->stream, value, error);
+        json_free(value);
+    }
+    if (stream->request.stream.ids_count > had) {
+        note_progress(proxy);
+        if (entry->first_end == 0) {
+            note_first_ids(proxy, entry);
+        }
+    }
+    return status == STATUS_OK || status == STATUS_AGAIN ? next : PROXY_FAILED;
+}
+
+static void end_answer(struct proxy *proxy, struct entry *entry, unsigned status, const struct error *broken)
+{
+    struct error error = {0};
+    enum proxy_next next = broken == NULL ? read_answer(proxy, entry, true, &error) : PROXY_FAILED;
+    if (broken != NULL) {
+        error = *broken;
+    } else if (status != HTTP_OK && (next == PROXY_READ || error.status == STATUS_CORRUPT)) {
+        (void)error_set(&error, STATUS_IO, "it answered with status %u", status);
+    } else if (next == PROXY_READ) {
+        (void)error_set(&error, STATUS_CLOSED, "its answer ended before the stream did");
+    }
+    follow(proxy, entry, next == PROXY_READ ? PROXY_FAILED : next, &error);
+}
+
+/* ---- the server ---- */
+
+static void break_down(struct proxy *proxy, const struct error *error)
+{
+    proxy->phase = PROXY_BROKEN;
+    proxy->failure = *error;
+}
+
+static void begin_warming(struct proxy *proxy)
+{
+    struct kind_facts *facts = &proxy->target->facts;
+    const struct kind *kind = proxy->target->kind;
+    if (proxy->config.context_tokens > 0) {
+        facts->context_tokens = MIN_OF(facts->context_tokens, proxy->config.context_tokens);
+    }
+    facts->context_tokens = MIN_OF(MAX_OF(facts->context_tokens, 2U), (uint32_t)PROXY_CONTEXT_MAX);
+    proxy->info = (struct engine_info){.context_tokens = facts->context_tokens,
+                                       .pool_tokens = MAX_OF(facts->pool_tokens, (uint64_t)facts->context_tokens),
+                                       .block_tokens = KV_BLOCK_TOKENS,
+                                       .vocab_size = proxy->target->ids_end,
+                                       .weights = "foreign"};
+    uint8_t settings[8];
+    store_u64le(settings, proxy->config.settings_hash);
+    const struct bytes parts[] = {bytes_of(proxy->target->desc->hash, sizeof(proxy->target->desc->hash)),
+                                  bytes_of(settings, sizeof(settings)), bytes_of_text(kind->name),
+                                  bytes_of_text(facts->version)};
+    crypto_blake2b(proxy->info.cache_salt, (struct bytes){0}, parts, COUNT_OF(parts));
+    proxy->info.class_id = load_u64le(proxy->info.cache_salt) | 1; /* 0 means any */
+    snprintf(proxy->info.cpu_path, sizeof(proxy->info.cpu_path), "%s", kind->name);
+    const uint64_t blocks = kind->features & KIND_KV_EVENTS ? UINT64_MAX : proxy->info.pool_tokens / KV_BLOCK_TOKENS;
+    proxy->mirror = mirror_new(proxy->info.cache_salt, MIN_OF(MAX_OF(blocks, 1U), (uint64_t)MIRROR_BLOCKS_MAX));
+    proxy->phase = PROXY_WARMING;
+    send_canary(proxy);
+}
+
+static void ask(struct proxy *proxy)
+{
+    buf_clear(&proxy->reply);
+    proxy->question_call = open_call(proxy, target_ask(proxy->target, proxy->question, &proxy->body));
+}
+
+static enum status read_reply(struct proxy *proxy, unsigned status, const struct error *broken, struct error *error)
+{
+    enum status result = STATUS_CORRUPT;
+    if (broken != NULL) {
+        (void)error_set(error, result, "%s", broken->text);
+    } else if (status != HTTP_OK) {
+        (void)error_set(error, result, "it has status %u", status);
+    } else if (proxy->reply.overflow) {
+        (void)error_set(error, result, "it is longer than %d KiB", ANSWER_BYTES_MAX >> 10);
+    } else {
+        result = target_hear(proxy->target, proxy->question, buf_bytes(&proxy->reply), error);
+    }
+    if (result == STATUS_CORRUPT) {
+        error_prefix(error, "%s may be of an unknown version; its answer to %s can't be used",
+                     proxy->target->kind->name, target_ask(proxy->target, proxy->question, &proxy->body));
+        buf_clear(&proxy->body);
+    }
+    return result;
+}
+
+static void end_question(struct proxy *proxy, unsigned status, const struct error *broken)
+{
+    struct error error = {0};
+    const uint64_t progress = proxy->target->facts.progress;
+    /* A server that is about to exit is asked again, too: its output will say more than a broken connection. */
+    const bool is_early = broken != NULL ? broken->status != STATUS_CORRUPT : status == HTTP_UNAVAILABLE;
+    const enum status result = is_early ? STATUS_AGAIN : read_reply(proxy, status, broken, &error);
+    proxy->config.close(proxy->config.context, proxy->question_call);
+    proxy->question_call = 0;
+    proxy->answered_us = proxy->now_us;
+    if (proxy->target->facts.progress != progress) {
+        note_progress(proxy);
+    }
+    if (proxy->phase != PROXY_ASKING || is_early) {
+        return;
+    }
+    if (result != STATUS_OK) {
+        break_down(proxy, &error);
+    } else if (proxy->question == TARGET_LOAD) {
+        begin_warming(proxy);
+    } else {
+        proxy->question++;
+        ask(proxy);
+    }
+}
+
+static void take_canary(struct proxy *proxy, const struct proxy_result *result)
+{
+    struct error error = {0};
+    if (result->error != NULL && (result->error->status != STATUS_FULL || proxy->phase == PROXY_WARMING)) {
+        (void)error_set(&error, STATUS_IO, "a request for one token failed: %.400s", result->error->text);
+        break_down(proxy, &error);
+    } else if (result->event.kind == BATCH_FINISHED && proxy->phase == PROXY_WARMING) {
+        proxy->target->vector_length = result->vector_length;
+        proxy->info.vector_length = result->vector_length;
+        proxy->phase = PROXY_SERVING;
+    }
+}
+
+/* After everything that happens. */
+static void settle(struct proxy *proxy)
+{
+    send_waiting(proxy);
+    LIST_FOR_EACH (node, &proxy->canary_results) {
+        take_canary(proxy, LIST_ENTRY(node, struct proxy_result, node));
+        proxy_result_free(LIST_ENTRY(node, struct proxy_result, node));
+    }
+}
+
+static void watch_progress(struct proxy *proxy, uint64_t passed_us)
+{
+    struct error error = {0};
+    proxy->stalled_us += proxy->by_call.count > 0 ? passed_us : 0; /* it adds up over streams that gave up */
+    if (proxy->stalled_us >= proxy->config.stall_us) {
+        (void)error_set(&error, STATUS_TIMEOUT,
+                        "%s hangs: no progress for %" PRIu64 " s; if a step can take that long, raise --stall-s",
+                        proxy->target->kind->name, proxy->config.stall_us / 1000000);
+        break_down(proxy, &error);
+    }
+}
+
+/* ---- what happens ---- */
+
+void proxy_tick(struct proxy *proxy, uint64_t now_us)
+{
+    const uint64_t passed_us = MIN_OF(now_us - proxy->ticked_us, (uint64_t)TICK_MAX_US);
+    proxy->now_us = now_us;
+    proxy->ticked_us = now_us;
+    LIST_FOR_EACH (node, &proxy->faulted) {
+        struct entry *entry = entry_of(node);
+        const bool is_canary = entry->stream.request.stream.handle == CANARY;
+        if (now_us - entry->since_us >= FAULT_DELAY_US) {
+            report_error(proxy, entry, &entry->fault);
+            if (!is_canary) {
+                send_canary(proxy);
+            }
+        }
+    }
+    if (proxy->phase == PROXY_SERVING) {
+        watch_progress(proxy, passed_us);
+    }
+    const bool wonders =
+        proxy->phase == PROXY_ASKING || (proxy->by_call.count > 0 && proxy->stalled_us >= ASK_EVERY_US);
+    if (wonders && proxy->question_call == 0 && now_us - proxy->answered_us >= ASK_EVERY_US) {
+        ask(proxy);
+    }
+    settle(proxy);
+}
+
+void proxy_received(struct proxy *proxy, uint64_t call, unsigned status, struct bytes part, uint64_t now_us)
+{
+    struct entry *entry = map_get_u64(&proxy->by_call, call);
+    struct error error = {0};
+    proxy->now_us = now_us;
+    if (entry != NULL) {
+        answer_add(&entry->answer, part);
+        follow(proxy, entry, read_answer(proxy, entry, false, &error), &error);
+    } else {
+        CHECK(call == proxy->question_call);
+        buf_append_bytes(&proxy->reply, part);
+        if (proxy->reply.overflow) {
+            end_question(proxy, status, NULL);
+        }
+    }
+    settle(proxy);
+}
+
+void proxy_ended(struct proxy *proxy, uint64_t call, unsigned status, const struct error *broken, uint64_t now_us)
+{
+    struct entry *entry = map_get_u64(&proxy->by_call, call);
+    proxy->now_us = now_us;
+    if (entry != NULL) {
+        end_answer(proxy, entry, status, broken);
+    } else {
+        CHECK(call == proxy->question_call);
+        end_question(proxy, status, broken);
+    }
+    settle(proxy);
+}
+
+void proxy_submit(struct proxy *proxy, const struct engine_request *request, uint64_t now_us)
+{
+    struct error error = {0};
+    CHECK(proxy->mirror != NULL && request->stream.handle != CANARY);
+    proxy->now_us = now_us;
+    if (proxy_stream_check(proxy->target, request, &error) == STATUS_OK) {
+        enqueue(proxy, request, &proxy->results);
+        settle(proxy);
+        return;
+    }
+    struct proxy_result *result = mem_new(struct proxy_result);
+    result->event = (struct batch_event){.kind = BATCH_FINISHED, .handle = request->stream.handle};
+    result->error = mem_dup(&error, sizeof(error));
+    list_push_back(&proxy->results, &result->node);
+    binding_free(request->binding);
+}
+
+void proxy_cancel(struct proxy *proxy, uint64_t handle, uint64_t now_us)
+{
+    struct entry *entry = map_get_u64(&proxy->by_handle, handle);
+    proxy->now_us = now_us;
+    if (entry != NULL) {
+        (void)proxy_stream_finish(&entry->stream, BATCH_FINISH_CANCELLED);
+        follow(proxy, entry, PROXY_DONE, NULL);
+        settle(proxy);
+    }
+}
+
+/* ---- what comes of it ---- */
+
+enum proxy_phase proxy_phase(const struct proxy *proxy)
+{
+    return proxy->phase;
+}
+
+const struct error *proxy_failure(const struct proxy *proxy)
+{
+    return &proxy->failure;
+}
+
+const struct engine_info *proxy_info(const struct proxy *proxy)
+{
+    return &proxy->info;
+}
+
+struct mirror *proxy_mirror(const struct proxy *proxy)
+{
+    return proxy->mirror;
+}
+
+struct proxy_result *proxy_result(const struct proxy *proxy)
+{
+    return list_empty(&proxy->results) ? NULL : LIST_ENTRY(proxy->results.next, struct proxy_result, node);
+}
+
+size_t proxy_results_before_error(const struct proxy *proxy, size_t count_max)
+{
+    size_t count = 0;
+    LIST_FOR_EACH (node, &proxy->results) {
+        if (count == count_max || LIST_ENTRY(node, struct proxy_result, node)->error != NULL) {
+            break;
+        }
+        count++;
+    }
+    return count;
+}
+
+static void count_prompt(const struct proxy_stream *stream, struct batch_load *load)
+{
+    const uint32_t tokens = stream->request.stream.ids_count - stream->cached_tokens;
+    load->queued_tokens += tokens;
+    load->queued_kv_tokens += cost_kv_tokens(stream->cached_tokens, tokens);
+    load->queued_by_size[batch_size_of(tokens)] += tokens;
+}
+
+/* From what was sent and what came back: a server's own metrics are older, and too costly to read every 100 ms. */
+void proxy_load(const struct proxy *proxy, struct engine_load *out)
+{
+    struct batch_load *load = &out->batch;
+    uint64_t blocks = 0;
+    *out = (struct engine_load){.step = proxy->step, .cost = proxy->cost.model};
+    LIST_FOR_EACH (node, &proxy->sent) {
+        const struct entry *entry = entry_of(node);
+        const uint32_t tokens = entry->stream.request.stream.ids_count;
+        load->running++;
+        blocks += tokens / KV_BLOCK_TOKENS + 1;
+        if (entry->first_end > 0) {
+            load->decode_kv_tokens += tokens;
+        } else {
+            count_prompt(&entry->stream, load);
+        }
+    }
+    LIST_FOR_EACH (node, &proxy->waiting) {
+        count_prompt(&entry_of(node)->stream, load);
+    }
+    load->waiting = (uint32_t)proxy->by_handle.count - load->running;
+    load->blocks_total = (uint32_t)MIN_OF(proxy->info.pool_tokens / KV_BLOCK_TOKENS + 1, (uint64_t)UINT32_MAX);
+    load->blocks_used = (uint32_t)MIN_OF(blocks, (uint64_t)load->blocks_total);
+    const size_t known = proxy->mirror != NULL ? MIN_OF(mirror_blocks(proxy->mirror), (size_t)load->blocks_total) : 0;
+    load->blocks_cached = (uint32_t)(known - MIN_OF(known, (size_t)load->blocks_used));
+}
+
+void proxy_free(struct proxy *proxy)
+{
+    if (proxy == NULL) {
+        return;
+    }
+    struct list *const lists[] = {&proxy->waiting, &proxy->sent, &proxy->faulted};
+    for (size_t i = 0; i < COUNT_OF(lists); i++) {
+        LIST_FOR_EACH (node, lists[i]) {
+            forget(proxy, entry_of(node));
+        }
+    }
+    LIST_FOR_EACH (node, &proxy->results) {
+        proxy_result_free(LIST_ENTRY(node, struct proxy_result, node));
+    }
+    if (proxy->question_call != 0) {
+        proxy->config.close(proxy->config.context, proxy->question_call);
+    }
+    mirror_free(proxy->mirror);
+    map_free(&proxy->by_handle);
+    map_free(&proxy->by_call);
+    buf_free(&proxy->body);
+    buf_free(&proxy->reply);
+    mem_free(proxy);
+}

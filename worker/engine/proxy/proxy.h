@@ -1,0 +1,60 @@
+/* worker/engine/proxy/proxy: a foreign inference server as an engine: streams in, HTTP calls out, and back.
+ *
+ *   ASKING ──three answers──▶ WARMING ──one token──▶ SERVING
+ *      └────────────────────────┴──────────────────────┴──▶ BROKEN
+ *
+ * Loading and warming up take as long as they take. A server that serves is judged by progress, never by its health
+ * endpoint: if streams wait for stall_us without an id or a change of its counters, it has hung. After a fault of one
+ * stream, a request for one token shows whether the fault is the whole server's.
+ *
+ * Streams beyond the server's slots wait here, the most important first, then those of the tenant that runs fewest.
+ * Memory is bounded by the streams that the caller admits. Pure; one thread. */
+#ifndef SHOAL_WORKER_ENGINE_PROXY_PROXY_H
+#define SHOAL_WORKER_ENGINE_PROXY_PROXY_H
+
+#include "worker/engine/mirror/mirror.h"
+#include "worker/engine/proxy/proxy_stream.h"
+
+enum { PROXY_CONTEXT_MAX = 1 << 20 }; /* the ids of one submit */
+
+enum proxy_phase { PROXY_ASKING, PROXY_WARMING, PROXY_SERVING, PROXY_BROKEN };
+
+struct proxy;
+
+struct proxy_config {
+    struct target *target;   /* must outlive the proxy */
+    uint64_t settings_hash;  /* of whatever else decides the server's numbers: devices, ranks, arguments */
+    uint32_t context_tokens; /* at most; 0: the server's */
+    uint64_t stall_us;
+    /* An HTTP request, by a number that is never used again; without a body it is a GET. Each is closed once, also
+     * after proxy_ended. Neither function may call the proxy. */
+    void *context;
+    void (*open)(void *context, uint64_t call, const char *path, struct bytes body);
+    void (*close)(void *context, uint64_t call);
+};
+
+struct proxy *proxy_new(const struct proxy_config *config);
+void proxy_free(struct proxy *proxy); /* closes the calls; NULL is fine */
+
+/* ---- what happens ---- */
+
+void proxy_tick(struct proxy *proxy, uint64_t now_us); /* every 50 to 100 ms, from the server's start on */
+void proxy_received(struct proxy *proxy, uint64_t call, unsigned status, struct bytes part, uint64_t now_us);
+/* `broken` is NULL after a whole answer. */
+void proxy_ended(struct proxy *proxy, uint64_t call, unsigned status, const struct error *broken, uint64_t now_us);
+/* While SERVING. Copies the request and takes its binding. A refusal is a result. The handle is not 0. */
+void proxy_submit(struct proxy *proxy, const struct engine_request *request, uint64_t now_us);
+void proxy_cancel(struct proxy *proxy, uint64_t handle, uint64_t now_us); /* unknown: ignored */
+
+/* ---- what comes of it ---- */
+
+enum proxy_phase proxy_phase(const struct proxy *proxy);
+const struct error *proxy_failure(const struct proxy *proxy);    /* BROKEN */
+const struct engine_info *proxy_info(const struct proxy *proxy); /* SERVING */
+struct mirror *proxy_mirror(const struct proxy *proxy);          /* NULL while ASKING */
+/* The oldest result, until proxy_result_free; NULL: none. */
+struct proxy_result *proxy_result(const struct proxy *proxy);
+size_t proxy_results_before_error(const struct proxy *proxy, size_t count_max);
+void proxy_load(const struct proxy *proxy, struct engine_load *out);
+
+#endif

@@ -1,0 +1,296 @@
+/* worker/engine/proxy/proxy_stream.c: what the server's events mean for a stream. See proxy_stream.h. */
+#include "worker/engine/proxy/proxy_stream.h"
+
+#include <math.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+
+enum {
+    MISFITS_MAX = 64,        /* each costs a call, and a prefill where nothing is cached */
+    EMPTY_EVENTS_MAX = 1024, /* of one call, besides one for each token of its prompt */
+    VECTOR_LENGTH_MAX = 65536
+};
+
+void proxy_result_free(struct proxy_result *result)
+{
+    list_remove(&result->node);
+    mem_free(result->vector);
+    mem_free(result->error);
+    mem_free(result);
+}
+
+bool proxy_is_refusal(const struct error *error)
+{
+    const enum status status = error->status;
+    return status == STATUS_INVALID || status == STATUS_LIMIT || status == STATUS_UNSUPPORTED || status == STATUS_FULL;
+}
+
+static void *copy_of(const void *items, size_t count, size_t size)
+{
+    return count > 0 ? mem_dup(items, count * size) : NULL;
+}
+
+void proxy_stream_init(struct proxy_stream *stream, const struct target *target, const struct engine_request *request,
+                       struct list *results)
+{
+    const struct batch_request *known = &request->stream;
+    *stream = (struct proxy_stream){.target = target, .results = results, .request = *request};
+    stream->ids = mem_new_array(uint32_t, (size_t)known->prompt_tokens + known->max_tokens);
+    memcpy(stream->ids, known->ids, known->ids_count * sizeof(*known->ids));
+    stream->request.stream.ids = stream->ids;
+    stream->request.stream.stop_ids = copy_of(known->stop_ids, known->stop_ids_count, sizeof(*known->stop_ids));
+    stream->request.rules.biases =
+        copy_of(request->rules.biases, request->rules.biases_count, sizeof(*request->rules.biases));
+}
+
+void proxy_stream_free(struct proxy_stream *stream)
+{
+    binding_free(stream->request.binding);
+    mem_free(stream->ids);
+    mem_free((void *)stream->request.stream.stop_ids);
+    mem_free((void *)stream->request.rules.biases);
+}
+
+uint32_t proxy_stream_made(const struct proxy_stream *stream)
+{
+    return stream->request.stream.ids_count - stream->request.stream.prompt_tokens;
+}
+
+static uint32_t made_by_call(const struct proxy_stream *stream)
+{
+    return stream->request.stream.ids_count - stream->call.from;
+}
+
+/* ---- results ---- */
+
+static struct proxy_result *add_result(struct proxy_stream *stream, enum batch_event_kind kind)
+{
+    struct proxy_result *result = mem_new(struct proxy_result);
+    result->event = (struct batch_event){
+        .kind = kind, .handle = stream->request.stream.handle, .cached_tokens = stream->cached_tokens};
+    result->begun_us = stream->begun_us;
+    list_push_back(stream->results, &result->node);
+    return result;
+}
+
+static struct proxy_result *add_token(struct proxy_stream *stream, uint32_t id)
+{
+    struct proxy_result *result = add_result(stream, BATCH_TOKEN);
+    const bool is_first = stream->calls == 1 && made_by_call(stream) == 0;
+    result->computed_tokens = is_first ? stream->call.from - stream->cached_tokens : 1;
+    result->event.position = stream->request.stream.ids_count;
+    result->event.id = id;
+    stream->ids[stream->request.stream.ids_count++] = id;
+    return result;
+}
+
+struct proxy_result *proxy_stream_finish(struct proxy_stream *stream, enum batch_finish finish)
+{
+    struct proxy_result *result = add_result(stream, BATCH_FINISHED);
+    result->event.finish = finish;
+    result->event.completion_tokens = proxy_stream_made(stream);
+    return result;
+}
+
+static bool contains(const uint32_t *ids, size_t count, uint32_t id)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (ids[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool proxy_stream_finish_if_over(struct proxy_stream *stream)
+{
+    const struct batch_request *known = &stream->request.stream;
+    const struct model_desc *desc = stream->target->desc;
+    const uint32_t made = proxy_stream_made(stream);
+    const uint32_t last = known->ids[known->ids_count - 1];
+    const bool stops = made > 0 && (contains(known->stop_ids, known->stop_ids_count, last) ||
+                                    (!known->ignore_eos && contains(desc->eos_ids, desc->eos_count, last)));
+    if (stops || made == known->max_tokens) {
+        (void)proxy_stream_finish(stream, stops ? BATCH_FINISH_STOP : BATCH_FINISH_LENGTH);
+        return true;
+    }
+    return false;
+}
+
+static enum proxy_next corrupt(struct error *error, const char *what)
+{
+    (void)error_set(error, STATUS_CORRUPT, "%s", what);
+    return PROXY_FAILED;
+}
+
+/* ---- ids ---- */
+
+/* Advances the binding, if it allows the id. */
+static bool fits(struct binding *binding, uint32_t id)
+{
+    const uint32_t *mask = binding_state(binding) == NULL ? binding_mask(binding) : NULL; /* cheap until it is bound */
+    return (mask == NULL || (mask[id / 32] >> id % 32 & 1) != 0) && binding_advance(binding, id) == STATUS_OK;
+}
+
+/* The next call has the grammar as of this position. If this one began here, it had that already, so the id is banned. */
+static enum proxy_next reject(struct proxy_stream *stream, uint32_t id, struct error *error)
+{
+    if (made_by_call(stream) > 0) {
+        stream->bans_count = 0;
+    } else if (stream->bans_count < PROXY_BANS_MAX && !contains(stream->bans, stream->bans_count, id)) {
+        stream->bans[stream->bans_count++] = id;
+    } else {
+        stream->misfits = MISFITS_MAX;
+    }
+    return ++stream->misfits <= MISFITS_MAX ? PROXY_CALL : corrupt(error, "its output doesn't follow the grammar");
+}
+
+/* `scores` is NULL where the server told none. */
+static enum proxy_next take_id(struct proxy_stream *stream, int64_t id, const struct kind_scores *scores,
+                               struct error *error)
+{
+    if (id < 0 || id >= stream->target->ids_end) {
+        return corrupt(error, "it sent an id outside the vocabulary");
+    }
+    if (stream->request.binding != NULL && !fits(stream->request.binding, (uint32_t)id)) {
+        return reject(stream, (uint32_t)id, error);
+    }
+    struct proxy_result *result = add_token(stream, (uint32_t)id);
+    for (uint32_t i = 0; scores != NULL && i < scores->count; i++) {
+        result->scores.ids[result->scores.count] = scores->ids[i];
+        result->scores.logprobs[result->scores.count] = scores->logprobs[i];
+        result->scores.count += scores->ids[i] < stream->target->ids_end;
+    }
+    if (proxy_stream_finish_if_over(stream)) {
+        return PROXY_DONE;
+    }
+    const bool may_end = stream->call.suppresses_ends && proxy_stream_made(stream) >= stream->request.rules.min_tokens;
+    return may_end ? PROXY_CALL : PROXY_READ;
+}
+
+/* An id that ends inside a character may have no scores, so they are matched by id. */
+static enum proxy_next take_ids(struct proxy_stream *stream, const struct kind_event *event, struct error *error)
+{
+    enum proxy_next next = PROXY_READ;
+    size_t scored = 0;
+    for (size_t i = 0; i < json_count(event->ids) && next == PROXY_READ; i++) {
+        const int64_t id = json_integer(json_at(event->ids, i), -1);
+        const struct json *entry = stream->request.scores > 0 ? json_at(event->scores, scored) : NULL;
+        struct kind_scores scores;
+        if (entry != NULL &&
+            kind_read_scores(stream->target->kind, entry, stream->request.scores, &scores, error) != STATUS_OK) {
+            return PROXY_FAILED;
+        }
+        const bool has_scores = entry != NULL && scores.ids[0] == id;
+        scored += has_scores;
+        next = take_id(stream, id, has_scores ? &scores : NULL, error);
+    }
+    return next;
+}
+
+/* The server has made `missing` ids before those of the event, and not sent them. */
+static enum proxy_next take_dropped(struct proxy_stream *stream, const struct kind_event *event, uint32_t missing,
+                                    struct error *error)
+{
+    const size_t count = json_count(event->ids);
+    const uint32_t max_tokens = stream->request.stream.max_tokens;
+    uint32_t ids[PIECES_MAX];
+    if (stream->call.unstreamed) {
+        return corrupt(error, "it left ids out of a whole answer");
+    }
+    if (count == 0 && proxy_stream_made(stream) + missing == max_tokens) { /* half a character is only counted */
+        proxy_stream_finish(stream, BATCH_FINISH_LENGTH)->event.completion_tokens = max_tokens;
+        return PROXY_DONE;
+    }
+    const uint32_t last = (uint32_t)json_integer(json_at(event->ids, 0), -1);
+    if (count != 1 || !pieces_find(&stream->target->pieces, event->text, last, missing, ids)) {
+        stream->dropped = missing + (uint32_t)count;
+        return PROXY_CALL;
+    }
+    enum proxy_next next = PROXY_READ;
+    for (uint32_t i = 0; i < missing && next == PROXY_READ; i++) {
+        next = take_id(stream, ids[i], NULL, error);
+    }
+    return next;
+}
+
+/* The call is over, but by our rules the stream isn't. */
+static enum proxy_next take_end(struct proxy_stream *stream, enum kind_end end, struct error *error)
+{
+    const bool is_bound = stream->request.binding != NULL && binding_state(stream->request.binding) != NULL;
+    if (made_by_call(stream) == 0) {
+        return corrupt(error, "it ended its answer without an id");
+    }
+    if (end == KIND_LENGTH ? made_by_call(stream) >= stream->call.max_tokens : is_bound) {
+        return PROXY_CALL;
+    }
+    /* Its context is full, or it knows an end id that the model's files don't name. */
+    (void)proxy_stream_finish(stream, end == KIND_LENGTH ? BATCH_FINISH_LENGTH : BATCH_FINISH_STOP);
+    return PROXY_DONE;
+}
+
+static enum proxy_next take_event(struct proxy_stream *stream, const struct kind_event *event, struct error *error)
+{
+    const size_t count = json_count(event->ids);
+    const uint64_t seen = (uint64_t)made_by_call(stream) + count;
+    if (json_kind(event->ids) != JSON_ARRAY && json_kind(event->ids) != JSON_NULL) {
+        return corrupt(error, "its ids are not an array");
+    }
+    if (event->made > 0 && (event->made < seen || event->made > stream->call.max_tokens)) {
+        return corrupt(error, "its count of ids doesn't match the ids that it sent");
+    }
+    if (count == 0 && ++stream->call.empty_events > stream->call.from + EMPTY_EVENTS_MAX) {
+        return corrupt(error, "it keeps sending events without ids");
+    }
+    if (event->tells_cached && stream->calls == 1) {
+        stream->cached_tokens = MIN_OF(event->cached_tokens, stream->call.from);
+    }
+    enum proxy_next next = PROXY_READ;
+    if (event->made > seen) {
+        next = take_dropped(stream, event, event->made - (uint32_t)seen, error);
+    }
+    if (next == PROXY_READ) {
+        next = take_ids(stream, event, error);
+    }
+    return next == PROXY_READ && event->end != KIND_GOES_ON ? take_end(stream, event->end, error) : next;
+}
+
+/* As in our own engine, one token stands for the vector. */
+static enum proxy_next take_vector(struct proxy_stream *stream, const struct json *numbers, struct error *error)
+{
+    const size_t count = json_count(numbers);
+    double squares = 0;
+    for (size_t i = 0; i < count; i++) {
+        const double number = json_number(json_at(numbers, i), (double)NAN);
+        squares += number * number;
+    }
+    const uint32_t expected = stream->target->vector_length;
+    if (!isnormal(squares) || count > VECTOR_LENGTH_MAX || (expected > 0 && count != expected)) {
+        return corrupt(error, "its answer has no valid embedding");
+    }
+    (void)add_token(stream, 0);
+    struct proxy_result *result = proxy_stream_finish(stream, BATCH_FINISH_LENGTH);
+    result->vector = mem_new_array(float, count);
+    result->vector_length = (uint32_t)count;
+    for (size_t i = 0; i < count; i++) {
+        result->vector[i] = (float)(json_number(json_at(numbers, i), 0) / sqrt(squares));
+    }
+    return PROXY_DONE;
+}
+
+enum proxy_next proxy_stream_hear(struct proxy_stream *stream, const struct json *value, struct error *error)
+{
+    struct kind_event event;
+    if (kind_read_error(value, error) != STATUS_OK) {
+        return PROXY_FAILED;
+    }
+    if (target_embeds(stream->target)) {
+        return take_vector(stream, kind_read_embed(value), error);
+    }
+    if (stream->target->kind->read_event(value, &event, error) != STATUS_OK) {
+        return PROXY_FAILED;
+    }
+    return take_event(stream, &event, error);
+}

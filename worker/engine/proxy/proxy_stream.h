@@ -1,0 +1,85 @@
+/* worker/engine/proxy/proxy_stream: one stream on a foreign server: what to ask for next, and what the events mean.
+ *
+ * A stream is served by one HTTP request, a call, or by several in turn. Each call sends all ids so far as its prompt, as
+ * after a failover, so the same code makes up for whatever a server lacks:
+ *
+ *   the call                        is replaced when                       by one that
+ *   suppresses the end ids          min_tokens are made                    doesn't
+ *   has no grammar, or a loose one  an id doesn't fit the binding          has the grammar of what is left
+ *   has dropped ids                 their text doesn't tell which          gets them without streaming
+ *
+ * An id is handed on only after it was checked against the vocabulary, max_tokens and the binding. The stream ends by the
+ * same rules as in our own engine, whether or not the server would go on. Pure. */
+#ifndef SHOAL_WORKER_ENGINE_PROXY_PROXY_STREAM_H
+#define SHOAL_WORKER_ENGINE_PROXY_PROXY_STREAM_H
+
+#include "base/list.h"
+#include "worker/engine/engine.h"
+#include "worker/engine/proxy/target.h"
+
+enum { PROXY_BANS_MAX = 8 };
+
+/* What happened to a stream. */
+struct proxy_result {
+    struct list node;
+    struct batch_event event;
+    uint64_t begun_us;         /* TOKEN: when the stream was first sent */
+    uint32_t computed_tokens;  /* TOKEN: for it, the prompt included */
+    struct plan_scores scores; /* TOKEN */
+    float *vector;             /* FINISHED: an embedding of length 1; NULL: none */
+    uint32_t vector_length;
+    struct error *error; /* FINISHED; NULL: event.finish says how */
+};
+void proxy_result_free(struct proxy_result *result); /* takes it out of its list */
+/* The request is at fault, or the server has no room for it (STATUS_FULL). False: the server could not go on. */
+bool proxy_is_refusal(const struct error *error);
+
+enum proxy_next {
+    PROXY_READ,   /* the call's next event */
+    PROXY_CALL,   /* close the call, and begin another */
+    PROXY_DONE,   /* the FINISHED result is there */
+    PROXY_FAILED, /* the error says why; there is no result for that yet */
+};
+
+struct proxy_call {
+    uint32_t from; /* ids in its prompt */
+    uint32_t max_tokens;
+    uint32_t empty_events;
+    bool suppresses_ends, unstreamed;
+};
+
+struct proxy_stream {
+    const struct target *target;
+    struct list *results;          /* where it puts them */
+    struct engine_request request; /* owns its binding and arrays; `ids` grows */
+    uint32_t *ids;
+    uint32_t cached_tokens;
+    uint64_t begun_us;
+    uint32_t calls;
+    uint32_t misfits;              /* ids that the binding didn't allow */
+    uint32_t bans[PROXY_BANS_MAX]; /* those that a call began with */
+    uint32_t bans_count;
+    uint32_t dropped; /* ids that the next call is to get without streaming */
+    struct proxy_call call;
+};
+
+/* Refuses what our own engine would, and what the server can't do or might not survive. */
+MUST_CHECK enum status proxy_stream_check(const struct target *target, const struct engine_request *request,
+                                          struct error *error);
+/* Copies a request that was checked, and takes its binding. */
+void proxy_stream_init(struct proxy_stream *stream, const struct target *target, const struct engine_request *request,
+                       struct list *results);
+void proxy_stream_free(struct proxy_stream *stream);
+
+/* Begins a call. With PROXY_READ, `body` has the request. */
+enum proxy_next proxy_stream_call(struct proxy_stream *stream, const char *cache_salt, struct buf *body,
+                                  struct error *error);
+/* Takes one JSON value of the call's answer. */
+enum proxy_next proxy_stream_hear(struct proxy_stream *stream, const struct json *value, struct error *error);
+/* Adds the FINISHED result if its last id ends it. */
+bool proxy_stream_finish_if_over(struct proxy_stream *stream);
+/* Adds the FINISHED result. */
+struct proxy_result *proxy_stream_finish(struct proxy_stream *stream, enum batch_finish finish);
+uint32_t proxy_stream_made(const struct proxy_stream *stream); /* ids after the original prompt */
+
+#endif

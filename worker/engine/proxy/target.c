@@ -1,0 +1,110 @@
+/* worker/engine/proxy/target.c: see target.h. */
+#include "worker/engine/proxy/target.h"
+
+#include "base/check.h"
+
+#define PROBE_TEXT "Each replica reads 1234 words at a na\xc3\xafve caf\xc3\xa9."
+
+enum { PROBE_IDS_MAX = 256, PROBE_BYTES_MAX = 4096 };
+
+enum status target_open(struct target *target, const struct kind *kind, const struct model_desc *desc,
+                        bool shares_cache, struct error *error)
+{
+    struct tokenizer *tokenizer;
+    *target = (struct target){.kind = kind, .desc = desc, .caches = shares_cache || (kind->features & KIND_CACHE_SALT)};
+    ids_init(&target->probe, PROBE_IDS_MAX);
+    enum status status = tokenizer_new(desc, &tokenizer, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    target->ids_end = (uint32_t)MAX_OF(desc->vocab_size, desc->vocab->count);
+    pieces_init(&target->pieces, desc->vocab);
+    status =
+        tokenizer_encode(tokenizer, BYTES_LITERAL(PROBE_TEXT), TOKENIZER_SPECIALS_NONE, NULL, 0, &target->probe, error);
+    tokenizer_free(tokenizer);
+    return status;
+}
+
+void target_close(struct target *target)
+{
+    ids_free(&target->probe);
+    pieces_free(&target->pieces);
+}
+
+bool target_embeds(const struct target *target)
+{
+    return target->desc->pooling != MODEL_POOLING_NONE;
+}
+
+const char *target_ask(const struct target *target, enum target_question question, struct buf *body)
+{
+    if (question == TARGET_TOKENIZE) {
+        target->kind->write_tokenize(BYTES_LITERAL(PROBE_TEXT), body);
+        return "/tokenize";
+    }
+    return question == TARGET_ABOUT ? target->kind->about_path : "/metrics";
+}
+
+/* Appends the token's bytes without spaces, since tokenizers differ in whether they put one in front. */
+static void spell(const struct vocab *vocab, int64_t id, struct buf *out)
+{
+    const struct vocab_token *token = id >= 0 && id <= UINT32_MAX ? vocab_token(vocab, (uint32_t)id) : NULL;
+    const struct bytes text = token != NULL ? token->bytes : BYTES_LITERAL("?");
+    for (size_t i = 0; i < text.length; i++) {
+        buf_append(out, text.data + i, text.data[i] != ' ');
+    }
+}
+
+/* The server never tokenizes a prompt, so it may cut the text elsewhere as long as its ids spell the same. */
+static enum status compare_ids(const struct target *target, const struct json *theirs, struct error *error)
+{
+    struct buf ours_spelled;
+    struct buf theirs_spelled;
+    buf_init(&ours_spelled, PROBE_BYTES_MAX);
+    buf_init(&theirs_spelled, PROBE_BYTES_MAX);
+    for (size_t i = 0; i < target->probe.count; i++) {
+        spell(target->desc->vocab, target->probe.data[i], &ours_spelled);
+    }
+    for (size_t i = 0; i < json_count(theirs); i++) {
+        spell(target->desc->vocab, json_integer(json_at(theirs, i), -1), &theirs_spelled);
+    }
+    const bool agree = bytes_equal(buf_bytes(&ours_spelled), buf_bytes(&theirs_spelled));
+    buf_free(&ours_spelled);
+    buf_free(&theirs_spelled);
+    return agree ? STATUS_OK
+                 : error_set(error, STATUS_CONFLICT,
+                             "%s has another vocabulary than the model's tokenizer, so its output would be garbled; "
+                             "check that the weights and the tokenizer belong together",
+                             target->kind->name);
+}
+
+static enum status hear_json(struct target *target, enum target_question question, const struct json *answer,
+                             struct error *error)
+{
+    const struct kind *kind = target->kind;
+    if (question == TARGET_ABOUT) {
+        const enum status status = kind->read_about(answer, &target->facts, error);
+        return status == STATUS_OK ? kind_check_version(kind, target->facts.version, error) : status;
+    }
+    if (kind->read_tokenize != NULL) {
+        kind->read_tokenize(answer, &target->facts);
+    }
+    if (json_kind(json_get(answer, "tokens")) != JSON_ARRAY || target->facts.context_tokens == 0) {
+        return error_set(error, STATUS_CORRUPT, "it has no tokens or no context length");
+    }
+    return compare_ids(target, json_get(answer, "tokens"), error);
+}
+
+enum status target_hear(struct target *target, enum target_question question, struct bytes body, struct error *error)
+{
+    if (question == TARGET_LOAD) {
+        return target->kind->read_load(body, &target->facts, error);
+    }
+    struct json *answer;
+    if (json_parse(body, &answer, error) != STATUS_OK) {
+        return error_set(error, STATUS_CORRUPT, "it is not JSON");
+    }
+    const enum status status = hear_json(target, question, answer, error);
+    json_free(answer);
+    return status;
+}

@@ -1,0 +1,42 @@
+/* worker/engine/proxy/target: the server behind the proxy: its kind, its model, and what it says about itself.
+ *
+ * Three questions are asked in order at the start. The last one is repeated to see whether the server computes. Pure. */
+#ifndef SHOAL_WORKER_ENGINE_PROXY_TARGET_H
+#define SHOAL_WORKER_ENGINE_PROXY_TARGET_H
+
+#include "model/desc.h"
+#include "text/tokenizer/tokenizer.h"
+#include "worker/engine/proxy/pieces.h"
+#include "worker/kinds/kind.h"
+
+enum target_question {
+    TARGET_ABOUT,    /* has it loaded the model, and is its version one that works? */
+    TARGET_TOKENIZE, /* do ids mean the same to it as to routers? */
+    TARGET_LOAD
+};
+
+struct target {
+    const struct kind *kind;
+    const struct model_desc *desc;
+    bool caches;      /* it may reuse prefixes */
+    uint32_t ids_end; /* no id is as large */
+    struct ids probe; /* of a fixed text, by our tokenizer */
+    struct pieces pieces;
+    struct kind_facts facts;
+    uint32_t vector_length; /* of its first embedding; 0: there was none */
+};
+
+/* Builds the model's tokenizer, which takes up to a second. `desc` must outlive the target. shares_cache: tenants may
+ * share a cache that has no salt. Close it after a failure, too. */
+MUST_CHECK enum status target_open(struct target *target, const struct kind *kind, const struct model_desc *desc,
+                                   bool shares_cache, struct error *error);
+void target_close(struct target *target);
+bool target_embeds(const struct target *target);
+
+/* Returns the path; `body` stays empty for a GET. */
+const char *target_ask(const struct target *target, enum target_question question, struct buf *body);
+/* Takes the body of an answer with status 200. The error says why the server can't be used. */
+MUST_CHECK enum status target_hear(struct target *target, enum target_question question, struct bytes body,
+                                   struct error *error);
+
+#endif

@@ -1,0 +1,477 @@
+/* worker/engine/shell/foreign.c: see foreign.h. Reports are made when the shell asks for one, so everything that came
+ * in one turn of the loop goes to a router in one message. */
+#include "worker/engine/shell/foreign.h"
+
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "grammar/maker.h"
+#include "net/bus_feed.h"
+#include "net/child.h"
+#include "net/http1_client.h"
+#include "net/proc.h"
+#include "worker/engine/proxy/last_line.h"
+#include "worker/engine/proxy/proxy.h"
+#include "worker/engine/shell/foreign_launch.h"
+
+enum {
+    TICK_MS = 50,
+    STOP_GRACE_US = 2000000, /* between SIGTERM and SIGKILL */
+    CALLS_MAX = 1 << 18,
+    GRAMMARS_MAX = 32,
+    STEP_EVENTS_MAX = 2048, /* a message to a router takes twice as many */
+    COMMAND_BYTES_MAX = 4096
+};
+
+enum foreign_phase { OPENING, RUNNING, STOPPING, OVER };
+
+struct foreign {
+    struct shell *shell;
+    enum foreign_phase phase;
+    /* Made on one of libuv's threads. */
+    uv_work_t opening;
+    bool is_opening;
+    struct error open_failure;
+    struct model_desc *desc;
+    struct target target;
+    /* The server. */
+    struct foreign_launch launch;
+    struct child *child;
+    struct last_line last_line;
+    struct map calls; /* by the proxy's number */
+    struct bus_feed *feed;
+    bool feed_refused;
+    uint64_t kill_at_us;
+    struct loop_timer timer;
+    struct proxy *proxy;
+    struct grammar_maker *grammars; /* NULL until READY was reported */
+    /* What the shell is still to hear. */
+    bool has_news;
+    uint64_t handle_last, stepped_us;
+    bool was_busy;
+    struct list snapshots; /* commands */
+    struct report *last_report;
+};
+
+struct call {
+    struct foreign *foreign;
+    uint64_t number;
+    struct http1_call *http;
+};
+
+static uint64_t now_us(const struct foreign *foreign)
+{
+    return loop_now_us(&foreign->shell->loop);
+}
+
+static void wake_shell(struct foreign *foreign)
+{
+    foreign->has_news = true;
+    loop_wake_send(&foreign->shell->wake);
+}
+
+/* `error` is NULL where it ends as it was told to. */
+static void end(struct foreign *foreign, const struct error *error)
+{
+    if (foreign->phase == OVER) {
+        return;
+    }
+    foreign->phase = OVER;
+    foreign->last_report = report_new(error != NULL ? REPORT_FAILED : REPORT_ENDED);
+    foreign->last_report->error = error != NULL ? *error : (struct error){0};
+    loop_timer_stop(&foreign->timer);
+    if (foreign->child != NULL) {
+        child_signal(foreign->child, SIGKILL);
+    }
+    wake_shell(foreign);
+}
+
+static void fail_quoting(struct foreign *foreign, const struct error *error)
+{
+    const char *line = last_line_text(&foreign->last_line, now_us(foreign));
+    struct error quoting;
+    (void)error_set(&quoting, error->status, "%s%s%s", error->text, line[0] != '\0' ? "; its log says: " : "", line);
+    end(foreign, &quoting);
+}
+
+/* ---- the proxy's calls ---- */
+
+static void on_received(void *context, unsigned status, struct bytes part)
+{
+    const struct call *call = context;
+    wake_shell(call->foreign);
+    proxy_received(call->foreign->proxy, call->number, status, part, now_us(call->foreign));
+}
+
+static void on_ended(void *context, unsigned status, const struct error *error)
+{
+    const struct call *call = context;
+    wake_shell(call->foreign);
+    proxy_ended(call->foreign->proxy, call->number, status, error, now_us(call->foreign));
+}
+
+static void open_call(void *context, uint64_t number, const char *path, struct bytes body)
+{
+    struct foreign *foreign = context;
+    struct call *call = mem_new(struct call);
+    const struct http1_call_config config = {.address = foreign->launch.socket_path,
+                                             .path = path,
+                                             .body = body,
+                                             .context = call,
+                                             .received = on_received,
+                                             .ended = on_ended};
+    *call = (struct call){foreign, number, http1_call_open(&foreign->shell->loop, &config)};
+    CHECK(map_put_u64(&foreign->calls, number, call) == STATUS_OK); /* it holds more than there are streams */
+}
+
+static void close_call(void *context, uint64_t number)
+{
+    struct foreign *foreign = context;
+    struct call *call = map_remove_u64(&foreign->calls, number);
+    http1_call_close(call->http);
+    mem_free(call);
+}
+
+/* ---- KV events ---- */
+
+static void on_kv_events(void *context, struct bytes batch)
+{
+    struct foreign *foreign = context;
+    struct error error = {0};
+    struct mirror *mirror = proxy_mirror(foreign->proxy); /* before there is one, nothing of ours is cached */
+    if (mirror != NULL && mirror_apply(mirror, batch, &error) != STATUS_OK && !foreign->feed_refused) {
+        LOG_W("engine", "kv_events_refused", "detail=%s", log_quoted(error.text));
+        foreign->feed_refused = true;
+    }
+    wake_shell(foreign);
+}
+
+static void on_kv_events_lost(void *context)
+{
+    struct foreign *foreign = context;
+    LOG_W("engine", "kv_events_lost", "replica=%s", foreign->shell->options.replica);
+    if (proxy_mirror(foreign->proxy) != NULL) {
+        mirror_clear(proxy_mirror(foreign->proxy));
+    }
+    wake_shell(foreign);
+}
+
+/* Without them it serves all the same, and routers know of no prefix here. */
+static void follow_kv_events(struct foreign *foreign)
+{
+    const struct bus_feed_config config = {.endpoint = foreign->launch.events_endpoint,
+                                           .replay_endpoint = foreign->launch.replay_endpoint,
+                                           .context = foreign,
+                                           .received = on_kv_events,
+                                           .lost = on_kv_events_lost};
+    struct error error = {0};
+    if ((foreign->target.kind->features & KIND_KV_EVENTS) && !target_embeds(&foreign->target) &&
+        bus_feed_open(foreign->shell->bus, &config, &foreign->feed, &error) != STATUS_OK) {
+        LOG_W("engine", "no_kv_events", "detail=%s", log_quoted(error.text));
+    }
+}
+
+/* ---- the server's process ---- */
+
+static void on_line(void *context, struct bytes line)
+{
+    struct foreign *foreign = context;
+    last_line_hear(&foreign->last_line, line, now_us(foreign));
+    fprintf(stderr, "%s: %.*s\n", foreign->target.kind->name, (int)line.length, (const char *)line.data);
+}
+
+static void on_exited(void *context, int exit_status, int signal_number)
+{
+    struct foreign *foreign = context;
+    const char *name = foreign->target.kind->name;
+    struct error error = {0};
+    if (foreign->phase == STOPPING) {
+        end(foreign, NULL);
+        return;
+    }
+    if (signal_number != 0) {
+        (void)error_set(&error, STATUS_CLOSED, "%s was killed by signal %d (%s)", name, signal_number,
+                        strsignal(signal_number));
+    } else {
+        (void)error_set(&error, STATUS_CLOSED, "%s exited with status %d", name, exit_status);
+    }
+    fail_quoting(foreign, &error);
+}
+
+static void on_tick(struct loop_timer *timer)
+{
+    struct foreign *foreign = timer->context;
+    struct error error = {0};
+    if (foreign->phase == STOPPING) {
+        child_signal(foreign->child, now_us(foreign) >= foreign->kill_at_us ? SIGKILL : SIGCONT);
+    } else if (proc_state(child_pid(foreign->child)) == 'T') {
+        (void)error_set(&error, STATUS_TIMEOUT, "%s was stopped by a signal", foreign->target.kind->name);
+        end(foreign, &error);
+    } else {
+        proxy_tick(foreign->proxy, now_us(foreign));
+        wake_shell(foreign);
+    }
+}
+
+static void log_start(const struct foreign *foreign)
+{
+    struct buf command;
+    buf_init(&command, COMMAND_BYTES_MAX);
+    for (size_t i = 0; i < foreign->launch.arguments.count; i++) {
+        buf_printf(&command, "%s%s", i > 0 ? " " : "", foreign->launch.arguments.list[i]);
+    }
+    LOG_I("engine", "server_started", "engine=%s server_pid=%d command=%s", foreign->target.kind->name,
+          child_pid(foreign->child), log_quoted(buf_text(&command)));
+    buf_free(&command);
+}
+
+static enum status start_server(struct foreign *foreign, struct error *error)
+{
+    const struct shell_options *options = &foreign->shell->options;
+    const struct child_config child = {.argv = foreign->launch.arguments.list,
+                                       .env = foreign->launch.environment.list,
+                                       .nice = (int)options->nice,
+                                       .context = foreign,
+                                       .line = on_line,
+                                       .exited = on_exited};
+    enum status status = foreign_launch_make(&foreign->launch, options, &foreign->target, error);
+    if (status == STATUS_OK) {
+        status = child_start(&foreign->shell->loop, &child, &foreign->child, error);
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    log_start(foreign);
+    foreign->proxy = proxy_new(&(struct proxy_config){.target = &foreign->target,
+                                                      .settings_hash = foreign->launch.settings_hash,
+                                                      .context_tokens = (uint32_t)options->context,
+                                                      .stall_us = (uint64_t)options->stall_s * 1000000,
+                                                      .context = foreign,
+                                                      .open = open_call,
+                                                      .close = close_call});
+    follow_kv_events(foreign);
+    foreign->phase = RUNNING;
+    loop_timer_start(&foreign->timer, TICK_MS, TICK_MS);
+    return STATUS_OK;
+}
+
+static void open_model(uv_work_t *work)
+{
+    struct foreign *foreign = work->data;
+    const struct shell *shell = foreign->shell;
+    struct error error = {0};
+    if (model_open(shell->options.model, &(struct model_options){.vocab_only = true}, &foreign->desc, &error) !=
+            STATUS_OK ||
+        target_open(&foreign->target, shell->kind, foreign->desc, shell->options.shared_cache, &error) != STATUS_OK) {
+        foreign->open_failure = error;
+    }
+}
+
+static void on_model_opened(uv_work_t *work, int uv_status)
+{
+    struct foreign *foreign = work->data;
+    CHECK(uv_status == 0); /* nobody cancels work */
+    foreign->is_opening = false;
+    if (foreign->phase == OPENING &&
+        (foreign->open_failure.status != STATUS_OK || start_server(foreign, &foreign->open_failure) != STATUS_OK)) {
+        end(foreign, &foreign->open_failure);
+    }
+}
+
+static void stop(struct foreign *foreign)
+{
+    if (foreign->phase == OPENING) {
+        end(foreign, NULL);
+    } else if (foreign->phase == RUNNING) {
+        foreign->phase = STOPPING;
+        foreign->kill_at_us = now_us(foreign) + STOP_GRACE_US;
+        child_signal(foreign->child, SIGTERM);
+    }
+}
+
+/* ---- commands ---- */
+
+static enum status send_command(struct runner *runner, struct command *command)
+{
+    struct foreign *foreign = runner->foreign;
+    wake_shell(foreign);
+    switch (command->kind) {
+    case COMMAND_SUBMIT:
+        foreign->handle_last = MAX_OF(foreign->handle_last, command->handle);
+        proxy_submit(foreign->proxy, &command->request, now_us(foreign));
+        command->request.binding = NULL;
+        break;
+    case COMMAND_CANCEL:
+        proxy_cancel(foreign->proxy, command->handle, now_us(foreign));
+        break;
+    case COMMAND_FETCH: /* its blocks don't travel */
+        break;
+    case COMMAND_SNAPSHOT:
+        list_push_back(&foreign->snapshots, &command->node);
+        return STATUS_OK;
+    case COMMAND_STOP:
+        stop(foreign);
+        break;
+    }
+    command_free(command);
+    return STATUS_OK;
+}
+
+/* ---- reports ---- */
+
+static struct report *report_ready(struct foreign *foreign)
+{
+    struct report *report = report_new(REPORT_READY);
+    LOG_I("engine", "server_ready", "engine=%s version=%s prefix_cache=%s", foreign->target.kind->name,
+          foreign->target.facts.version, foreign->target.caches ? "on" : "off");
+    foreign->last_line = (struct last_line){0}; /* it has got over whatever it complained of */
+    foreign->grammars = grammar_maker_new(foreign->desc, GRAMMARS_MAX);
+    report->info = *proxy_info(foreign->proxy);
+    report->desc = foreign->desc;
+    report->grammars = foreign->grammars;
+    proxy_load(foreign->proxy, &report->load);
+    return report;
+}
+
+static void add_vector(struct report *report, const struct proxy_result *result)
+{
+    const size_t bytes = 4 * (size_t)result->vector_length;
+    const size_t at = report->embedded_count++;
+    report->embedded = mem_realloc_array(report->embedded, at + 1, sizeof(*report->embedded));
+    report->vectors = mem_realloc_array(report->vectors, at + 1, bytes);
+    report->embedded[at] = result->event.handle;
+    for (size_t i = 0; i < result->vector_length; i++) {
+        uint32_t bits;
+        memcpy(&bits, &result->vector[i], sizeof(bits));
+        store_u32le(report->vectors + at * bytes + 4 * i, bits);
+    }
+}
+
+static void add_result(struct report *report, const struct proxy_result *result)
+{
+    report->begun_us[report->events_count] = result->begun_us;
+    report->events[report->events_count++] = result->event;
+    report->computed_tokens += result->computed_tokens;
+    if (result->scores.count > 0) {
+        report->scores = mem_realloc_array(report->scores, report->scores_count + 1, sizeof(*report->scores));
+        report->scores[report->scores_count++] = (struct engine_score){
+            .handle = result->event.handle, .position = result->event.position, .scores = result->scores};
+    }
+    if (result->vector != NULL) {
+        add_vector(report, result);
+    }
+}
+
+/* The results up to the next failure of a stream, with the load and the changes of the cache. */
+static struct report *report_step(struct foreign *foreign)
+{
+    struct report *report = report_new(REPORT_STEP);
+    const size_t count = proxy_results_before_error(foreign->proxy, STEP_EVENTS_MAX);
+    report->events = mem_new_array(struct batch_event, count);
+    report->begun_us = mem_new_array(uint64_t, count);
+    for (size_t i = 0; i < count; i++) {
+        add_result(report, proxy_result(foreign->proxy));
+        proxy_result_free(proxy_result(foreign->proxy));
+    }
+    report->kv_events = mirror_take_changes(proxy_mirror(foreign->proxy), &report->kv_events_count);
+    report->handle_last = foreign->handle_last;
+    proxy_load(foreign->proxy, &report->load);
+    report->busy_us = foreign->was_busy ? now_us(foreign) - foreign->stepped_us : 0;
+    foreign->stepped_us = now_us(foreign);
+    foreign->was_busy = report->load.batch.running > 0;
+    foreign->has_news = false;
+    return report;
+}
+
+static struct report *report_error(struct proxy_result *result)
+{
+    struct report *report = report_new(proxy_is_refusal(result->error) ? REPORT_REFUSED : REPORT_FAULT);
+    report->handle = result->event.handle;
+    report->error = *result->error;
+    proxy_result_free(result);
+    return report;
+}
+
+static struct report *report_snapshot(struct foreign *foreign, struct command *command)
+{
+    struct report *report = report_new(REPORT_SNAPSHOT);
+    report->handle = command->handle;
+    report->hashes = mirror_snapshot(proxy_mirror(foreign->proxy), &report->hashes_count);
+    list_remove(&command->node);
+    command_free(command);
+    return report;
+}
+
+/* While it serves. A snapshot comes after the changes that it has in it. */
+static struct report *next_report(struct foreign *foreign)
+{
+    struct proxy_result *result = proxy_result(foreign->proxy);
+    struct list *snapshot = list_first(&foreign->snapshots);
+    if (result != NULL && result->error != NULL) {
+        return report_error(result);
+    }
+    if (result != NULL || foreign->has_news) {
+        return report_step(foreign);
+    }
+    return snapshot != NULL ? report_snapshot(foreign, LIST_ENTRY(snapshot, struct command, node)) : NULL;
+}
+
+static struct report *receive_report(struct runner *runner)
+{
+    struct foreign *foreign = runner->foreign;
+    if (foreign->phase == RUNNING && proxy_phase(foreign->proxy) == PROXY_BROKEN) {
+        fail_quoting(foreign, proxy_failure(foreign->proxy));
+    }
+    if (foreign->phase == RUNNING && proxy_phase(foreign->proxy) == PROXY_SERVING && foreign->grammars == NULL) {
+        return report_ready(foreign);
+    }
+    struct report *report = foreign->grammars != NULL ? next_report(foreign) : NULL;
+    if (report == NULL) {
+        report = foreign->last_report;
+        foreign->last_report = NULL;
+    }
+    return report;
+}
+
+static void join(struct runner *runner)
+{
+    struct foreign *foreign = runner->foreign;
+    end(foreign, NULL);
+    while (foreign->is_opening) {
+        (void)uv_run(&foreign->shell->loop.uv, UV_RUN_ONCE);
+    }
+    LIST_FOR_EACH (node, &foreign->snapshots) {
+        command_free(LIST_ENTRY(node, struct command, node));
+    }
+    if (foreign->last_report != NULL) {
+        report_free(foreign->last_report);
+    }
+    bus_feed_close(foreign->feed);
+    proxy_free(foreign->proxy);
+    child_close(foreign->child);
+    foreign_launch_free(&foreign->launch);
+    grammar_maker_free(foreign->grammars);
+    target_close(&foreign->target);
+    model_close(foreign->desc);
+    map_free(&foreign->calls);
+    chain_close(&runner->chain);
+    loop_timer_close(&foreign->timer);
+    loop_release(&foreign->shell->loop, foreign, mem_free);
+}
+
+void foreign_start(struct shell *shell)
+{
+    static const struct runner_ops ops = {.send = send_command, .receive = receive_report, .join = join};
+    struct foreign *foreign = mem_new(struct foreign);
+    *foreign = (struct foreign){.shell = shell, .opening = {.data = foreign}, .is_opening = true};
+    map_init(&foreign->calls, CALLS_MAX);
+    list_init(&foreign->snapshots);
+    loop_timer_init(&shell->loop, &foreign->timer, foreign, on_tick);
+    shell->runner = (struct runner){.ops = &ops, .foreign = foreign};
+    chain_init(&shell->runner.chain, &(struct chain_config){0}); /* of one stage, which has nobody to tell anything */
+    CHECK(uv_queue_work(&shell->loop.uv, &foreign->opening, open_model, on_model_opened) == 0);
+}

@@ -1,0 +1,132 @@
+/* worker/engine/shell/foreign_launch.c: see foreign_launch.h. */
+#include "worker/engine/shell/foreign_launch.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+
+enum { FOLDER_BYTES_MAX = 90, DEVICES_BYTES_MAX = 4096, DEVICE_MAX = 1023 }; /* a socket's path has 107 bytes at most */
+
+static enum status name_sockets(struct foreign_launch *launch, const char *job, struct error *error)
+{
+    static const char scheme[] = "ipc://";
+    char folder[FOLDER_BYTES_MAX];
+    if ((size_t)snprintf(folder, sizeof(folder), "%s", job) >= sizeof(folder)) {
+        launch->folder_fd = open(job, O_PATH | O_DIRECTORY | O_CLOEXEC);
+        if (launch->folder_fd < 0) {
+            return error_set_errno(error, STATUS_IO, errno, "can't open %s", job);
+        }
+        snprintf(folder, sizeof(folder), "/proc/%d/fd/%d", (int)getpid(), launch->folder_fd);
+    }
+    snprintf(launch->socket_path, sizeof(launch->socket_path), "%s/server.sock", folder);
+    snprintf(launch->events_endpoint, sizeof(launch->events_endpoint), "%s%s/events", scheme, folder);
+    snprintf(launch->replay_endpoint, sizeof(launch->replay_endpoint), "%s%s/replay", scheme, folder);
+    (void)unlink(launch->socket_path); /* ZeroMQ does this for the other two */
+    return STATUS_OK;
+}
+
+/* Our device numbers count the devices that we see. False: there are not so many. */
+static bool add_device(struct buf *devices, unsigned long number)
+{
+    const char *visible = getenv("CUDA_VISIBLE_DEVICES");
+    buf_append_text(devices, devices->length > 0 ? "," : "");
+    if (visible == NULL) {
+        buf_printf(devices, "%lu", number);
+        return true;
+    }
+    for (; number > 0 && *visible != '\0'; visible++) {
+        number -= *visible == ',';
+    }
+    buf_append(devices, visible, strcspn(visible, ","));
+    return *visible != '\0';
+}
+
+/* "cuda", "cuda:N" (and those after it, one for each rank) or "cuda:N,M". */
+static bool read_devices(const char *device, unsigned ranks, struct buf *devices)
+{
+    const char *at = strcmp(device, "cuda") == 0 ? "cuda:0" : device;
+    unsigned long number = 0;
+    unsigned count = 0;
+    if (strncmp(at, "cuda:", strlen("cuda:")) != 0) {
+        return false;
+    }
+    for (at += strlen("cuda"); *at != '\0'; count++) {
+        char *end;
+        number = strtoul(at + 1, &end, 10);
+        if (end == at + 1 || (*end != ',' && *end != '\0') || number > DEVICE_MAX || !add_device(devices, number)) {
+            return false;
+        }
+        at = end;
+    }
+    for (unsigned rank = 1; count == 1 && rank < ranks; rank++) {
+        if (!add_device(devices, number + rank)) {
+            return false;
+        }
+    }
+    return count == 1 || count == ranks;
+}
+
+/* Without --device the server sees no GPU: placement may have given them to others. */
+static enum status show_devices(struct foreign_launch *launch, const struct shell_options *options, struct error *error)
+{
+    struct buf devices;
+    buf_init(&devices, DEVICES_BYTES_MAX);
+    const bool is_valid = options->device == NULL || read_devices(options->device, (unsigned)options->ranks, &devices);
+    kind_words_add(&launch->environment, "CUDA_VISIBLE_DEVICES=%s", buf_text(&devices));
+    buf_free(&devices);
+    return is_valid ? STATUS_OK
+                    : error_set(error, STATUS_INVALID, "--device %s doesn't name a visible device for each of %d ranks",
+                                options->device, (int)options->ranks);
+}
+
+static uint64_t hash_settings(const struct shell_options *options)
+{
+    const int64_t layout[] = {options->ranks, options->device != NULL};
+    uint64_t hash = hash_xx64(layout, sizeof(layout), 0);
+    for (size_t i = 0; i < options->engine_args.count; i++) {
+        hash = hash_xx64(options->engine_args.items[i], strlen(options->engine_args.items[i]), hash);
+    }
+    return hash;
+}
+
+enum status foreign_launch_make(struct foreign_launch *launch, const struct shell_options *options,
+                                const struct target *target, struct error *error)
+{
+    const enum status status = name_sockets(launch, options->job, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    const struct kind_launch wanted = {
+        .program = options->engine_program != NULL ? options->engine_program : target->kind->program,
+        .model_path = options->model,
+        .socket_path = launch->socket_path,
+        .events_endpoint = launch->events_endpoint,
+        .replay_endpoint = launch->replay_endpoint,
+        .ranks = (unsigned)options->ranks,
+        .threads = (unsigned)options->threads,
+        .context_tokens = (uint32_t)options->context,
+        .pool_tokens = (uint64_t)options->pool_tokens,
+        .model_context_tokens = (uint32_t)MIN_OF(target->desc->context_tokens, (size_t)UINT32_MAX),
+        .embeds = target_embeds(target),
+        .caches = target->caches,
+        .arguments = options->engine_args.items,
+        .arguments_count = options->engine_args.count};
+    target->kind->command(&wanted, &launch->arguments, &launch->environment);
+    launch->settings_hash = hash_settings(options);
+    return show_devices(launch, options, error);
+}
+
+void foreign_launch_free(struct foreign_launch *launch)
+{
+    if (launch->folder_fd > 0) {
+        close(launch->folder_fd);
+    }
+    kind_words_free(&launch->arguments);
+    kind_words_free(&launch->environment);
+}

@@ -1,0 +1,22 @@
+/* worker/engine/shell/foreign_launch: from the engine's options to the command line of a foreign server. */
+#ifndef SHOAL_WORKER_ENGINE_SHELL_FOREIGN_LAUNCH_H
+#define SHOAL_WORKER_ENGINE_SHELL_FOREIGN_LAUNCH_H
+
+#include "worker/engine/proxy/target.h"
+#include "worker/engine/shell/shell.h"
+
+enum { FOREIGN_PATH_BYTES = 128 };
+
+struct foreign_launch {
+    int folder_fd; /* stands for a job's folder whose name is too long for a socket; 0: it isn't */
+    char socket_path[FOREIGN_PATH_BYTES], events_endpoint[FOREIGN_PATH_BYTES], replay_endpoint[FOREIGN_PATH_BYTES];
+    struct kind_words arguments, environment;
+    uint64_t settings_hash; /* equal on replicas that should compute the same numbers */
+};
+
+/* Also removes the sockets that an earlier server left. Free it after a failure, too. */
+MUST_CHECK enum status foreign_launch_make(struct foreign_launch *launch, const struct shell_options *options,
+                                           const struct target *target, struct error *error);
+void foreign_launch_free(struct foreign_launch *launch);
+
+#endif
