@@ -1,0 +1,302 @@
+"""A stand-in for vLLM or llama-server that has their traps, and no model.
+
+    program = scripted_server.install(folder, "vllm")      # for --engine-path vllm=PROGRAM
+    scripted_server.script(folder, step_s=0.01)            # read again for every request
+
+Whatever the prompt, it recites TEXT with one token for each byte, and goes on from wherever the prompt ends in it, so a
+resumed stream equals the undisturbed one. Under a grammar it draws at random by its seed, so a resumed one doesn't. The
+model's files only give it a byte-level vocabulary. It appends each request to requests.jsonl in the folder.
+
+As the real ones do:
+- vLLM exits at a seed of 63 bits or more, and refuses with status 200. Its worker process outlives it, and /health is
+  fine while that is stopped. It tells cached tokens only at the end, and publishes KV events.
+- llama-server sends no event for an id that ends inside a character, ignores stop ids and min_tokens, lets everybody use
+  its cache, and takes no --flag=value.
+
+The script's keys: step_s (between tokens); version; shift (added to the ids of /tokenize); crash (a line to die with at
+the start); faults ({name of a fault: how many requests of several tokens get it}, counted by each server).
+"""
+
+import asyncio
+import ctypes
+import itertools
+import json
+import os
+import random
+import signal
+import struct
+import sys
+import time
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).parent))
+import frames  # noqa: E402
+import gbnf  # noqa: E402
+
+TEXT = "~" + " ".join(f"{n}🐟" for n in range(1, 13)) + "."
+EOS, BLOCK, CONTEXT = 2, 16, 2048
+PROGRAMS = {"vllm": "vllm", "llama.cpp": "llama-server"}
+FAULTS = {"cut": b'data: {"tok', "malformed": b"data: {nonsense}\n\n", "endless": b"data: " + b"x" * 4096}
+
+
+def install(folder, kind):
+    program = Path(folder) / PROGRAMS[kind]
+    program.write_text(f'#!/bin/sh\nexec "{sys.executable}" -S "{Path(__file__).resolve()}" {kind} "{folder}" "$@"\n')
+    program.chmod(0o755)
+    return program
+
+
+def script(folder, **keys):
+    (Path(folder) / "script.new").write_text(json.dumps(keys))
+    (Path(folder) / "script.new").rename(Path(folder) / "script.json")
+
+
+def requests(folder):
+    return [json.loads(line) for line in (Path(folder) / "requests.jsonl").read_text().splitlines()]
+
+
+def byte_ids(model):
+    """The id of each byte, in a .gguf file or a folder."""
+    if model.is_dir():
+        ids = json.loads((model / "tokenizer.json").read_text())["model"]["vocab"]
+    else:
+        with model.open("rb") as file:
+            data = file.read(4 << 20)
+        at, ids = data.index(b"tokenizer.ggml.tokens") + len("tokenizer.ggml.tokens") + 16, {}
+        for id_ in range(struct.unpack_from("<Q", data, at - 8)[0]):
+            length, = struct.unpack_from("<Q", data, at)
+            ids[data[at + 8:at + 8 + length].decode()], at = id_, at + 8 + length
+    others = itertools.count(256)
+    return [ids.get(chr(byte if 32 < byte < 127 or byte > 160 and byte != 173 else next(others))) for byte in range(256)]
+
+
+class Server:
+    """What both kinds share. A subclass has `version` and `routes`."""
+
+    def __init__(self, folder, model):
+        self.folder, self.ids = folder, byte_ids(Path(model))
+        self.bytes = {id_: bytes([byte]) for byte, id_ in enumerate(self.ids)}
+        self.steps, self.blocks, self.faults = 0, set(), {}
+
+    @staticmethod
+    def script_of(folder):
+        return json.loads((folder / "script.json").read_text()) if (folder / "script.json").exists() else {}
+
+    @property
+    def script(self):
+        return self.script_of(self.folder)
+
+    def recite(self, prompt, biases):
+        said = b"".join(self.bytes.get(id_, b"?") for id_ in prompt)
+        at = len(said) - said.rindex(b"~") if b"~" in said else 0
+        yield from (self.ids[byte] for byte in TEXT.encode()[at:])
+        while True:
+            yield EOS if biases.get(EOS, 0) > -100 else self.ids[ord(".")]
+
+    def draw(self, grammar, seed):
+        follower, rng = gbnf.Follower(grammar), random.Random(seed)
+        while (character := follower.draw(rng)) is not None:
+            yield from (self.ids[byte] for byte in character.encode())
+        yield EOS
+
+    async def compute(self, prompt, count, biases, grammar, seed):
+        step_s = self.script.get("step_s", 0)
+        for id_ in itertools.islice(self.draw(grammar, seed) if grammar else self.recite(prompt, biases), count):
+            if step_s:
+                await self.wait(step_s)
+            self.steps += 1
+            yield id_
+
+    async def wait(self, seconds):
+        await asyncio.sleep(seconds)
+
+    def use_cache(self, salt, prompt):
+        """How many tokens were cached, and the keys of all blocks."""
+        keys = [hash((salt, *prompt[:end])) % 2**64 for end in range(BLOCK, len(prompt) + 1, BLOCK)]
+        hits = len(list(itertools.takewhile(self.blocks.__contains__, keys[:(len(prompt) - 1) // BLOCK])))
+        self.blocks.update(keys)
+        return hits * BLOCK, keys
+
+    def tokenize(self, text):
+        return [self.ids[byte] + self.script.get("shift", 0) for byte in text.encode()]
+
+    def embed(self, body):
+        return 200, {"data": [{"embedding": [3.0 * len(body["input"]), 4.0 * len(body["input"]), 0.0]}]}
+
+    def next_fault(self, body):
+        if body.get("n_predict", body.get("sampling_params", {}).get("max_tokens")) == 1:
+            return None
+        for name, times in self.script.get("faults", {}).items():
+            if self.faults.get(name, 0) < times:
+                self.faults[name] = self.faults.get(name, 0) + 1
+                return name
+        return None
+
+    async def stream(self, events, fault, writer):
+        def send(data):
+            writer.write(b"%x\r\n%s\r\n" % (len(data), data))
+
+        writer.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n")
+        for number in itertools.count():
+            event = await anext(events, None)
+            if fault and number >= 3:
+                send(FAULTS[fault])
+                if fault != "endless":
+                    return
+            elif event is None:
+                return send(b"")
+            else:
+                send(b"data: %s\n\n" % (event if isinstance(event, bytes) else json.dumps(event).encode()))
+            await writer.drain()
+
+    async def answer(self, reader, writer):
+        try:
+            first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().lower().splitlines()
+            length = sum(int(line.split()[1]) for line in lines if line.startswith("content-length:"))
+            path, body = first.split()[1], json.loads(await reader.readexactly(length) or "{}")
+            if body:
+                with (self.folder / "requests.jsonl").open("a") as log:
+                    log.write(json.dumps({"path": path, **body}) + "\n")
+            status, answer = self.routes().get(path, lambda _: (404, {"detail": "Not Found"}))(body)
+            if hasattr(answer, "asend"):
+                return await self.stream(answer, self.next_fault(body), writer)
+            answer = await answer if asyncio.iscoroutine(answer) else answer
+            data = (answer if isinstance(answer, str) else json.dumps(answer)).encode()
+            writer.write(b"HTTP/1.1 %d Status\r\nContent-Length: %d\r\n\r\n%s" % (status, len(data), data))
+        except (ConnectionError, asyncio.IncompleteReadError):
+            pass
+        finally:
+            writer.close()
+
+    async def serve(self, path):
+        async with await asyncio.start_unix_server(self.answer, path) as server:
+            print(f"listening; devices [{os.environ['CUDA_VISIBLE_DEVICES']}]", flush=True)
+            await server.serve_forever()
+
+
+class Vllm(Server):
+    version = "0.35.0"
+
+    def __init__(self, folder, arguments):
+        super().__init__(folder, arguments[1])
+        assert os.environ["VLLM_NO_USAGE_STATS"] == "1"
+        self.socket = next(word for word in arguments if word.startswith("--uds=")).removeprefix("--uds=")
+        self.worker = os.fork()
+        while self.worker == 0:
+            signal.pause()
+        self.sequence, self.zmq = itertools.count(), ctypes.CDLL("libzmq.so.5")
+        self.zmq.zmq_ctx_new.restype = self.zmq.zmq_socket.restype = ctypes.c_void_p
+        self.publisher = ctypes.c_void_p(self.zmq.zmq_socket(ctypes.c_void_p(self.zmq.zmq_ctx_new()), 1))
+        if "--kv-events-config" in arguments:
+            endpoint = json.loads(arguments[arguments.index("--kv-events-config") + 1])["endpoint"]
+            assert self.zmq.zmq_bind(self.publisher, endpoint.encode()) == 0
+
+    def routes(self):
+        return {"/health": lambda _: (200, ""),
+                "/version": lambda _: (200, {"version": self.script.get("version", self.version)}),
+                "/tokenize": lambda body: (200, {"tokens": self.tokenize(body["prompt"]), "max_model_len": CONTEXT}),
+                "/metrics": lambda _: (200, f'vllm:iteration_tokens_total_count{{engine="0"}} {self.steps}\n'
+                                            'vllm:kv_cache_usage_perc{engine="0"} 0.0\n'
+                                            'vllm:cache_config_info{kv_cache_size_tokens="65536"} 1.0\n'),
+                "/v1/embeddings": self.embed,
+                "/inference/v1/generate": lambda body: (200, self.generate(body, **body["sampling_params"]))}
+
+    async def wait(self, seconds):
+        await asyncio.sleep(seconds)
+        while Path(f"/proc/{self.worker}/stat").read_text().rsplit(") ", 1)[1][0] == "T":
+            await asyncio.sleep(0.05)
+
+    def publish(self, salt, prompt, keys):
+        event = {"type": "BlockStored", "block_hashes": keys, "parent_block_hash": None, "block_size": BLOCK,
+                 "token_ids": prompt[:BLOCK * len(keys)], "medium": "GPU", "extra_keys": [[salt], *[None] * len(keys[1:])]}
+        parts = [b"", struct.pack(">Q", next(self.sequence)), frames.pack([time.time(), [event], 0])]
+        for part in parts:
+            self.zmq.zmq_send(self.publisher, part, ctypes.c_size_t(len(part)), 0 if part is parts[-1] else 2)
+
+    async def generate(self, body, max_tokens, min_tokens, seed, stop_token_ids, ignore_eos, **more):
+        prompt = body["token_ids"]
+        if seed >= 2**63:
+            print("OverflowError: Python int too large to convert to C long", flush=True)
+            os._exit(1)
+        if more["temperature"] > 2 or abs(more["presence_penalty"]) > 2 or len(prompt) + max_tokens > CONTEXT:
+            yield {"error": {"message": "a value is out of range", "code": 400}}
+            return
+        cached, keys = self.use_cache(body["cache_salt"], prompt)
+        if BLOCK * len(keys) > cached:
+            self.publish(body["cache_salt"], prompt, keys)
+        biases = {int(id_): bias for id_, bias in more.get("logit_bias", {}).items()} | ({EOS: -100} if ignore_eos else {})
+        made, grammar = 0, more.get("structured_outputs", {}).get("grammar")
+        async for id_ in self.compute(prompt, max_tokens, biases, grammar, seed + len(prompt)):
+            id_, made = id_ if id_ not in stop_token_ids or made >= min_tokens else self.ids[ord(".")], made + 1
+            reason = "stop" if id_ in stop_token_ids else "length" if made == max_tokens else None
+            score = {"token_id": id_, "logprob": -0.5}
+            scores = {"content": [{**score, "top_logprobs": [score]}]} if "logprobs" in more else None
+            yield {"choices": [{"token_ids": [id_], "finish_reason": reason, "logprobs": scores}]}
+            if reason:
+                break
+        yield {"choices": [], "usage": {"prompt_tokens_details": {"cached_tokens": cached}}}
+        yield b"[DONE]"
+
+
+class Llama(Server):
+    version = "9222"
+
+    def __init__(self, folder, arguments):
+        for word in arguments:
+            if word.startswith("--") and "=" in word:
+                sys.exit(f"error: invalid argument: {word}")
+        values = dict(itertools.pairwise(arguments))
+        super().__init__(folder, values["--model"])
+        self.socket, self.slots = values["--host"], int(values["--parallel"])
+        self.context = int(values["--ctx-size"]) // self.slots
+
+    def routes(self):
+        return {"/health": lambda _: (200, {"status": "ok"}),
+                "/props": lambda _: (200, {"build_info": f"b{self.script.get('version', self.version)}-0abc",
+                                           "total_slots": self.slots, "default_generation_settings": {"n_ctx": self.context}}),
+                "/tokenize": lambda body: (200, {"tokens": self.tokenize(body["content"])}),
+                "/metrics": lambda _: (200, f"llamacpp:n_decode_total {self.steps}\n"),
+                "/v1/embeddings": self.embed,
+                "/completion": self.complete}
+
+    def complete(self, body):
+        if len(body["prompt"]) >= self.context or body["seed"] >= 2**31:
+            return 400, {"error": {"code": 400, "message": "a value is out of range"}}
+        return 200, self.generate(body) if body["stream"] else self.last_of(self.generate(body))
+
+    @staticmethod
+    async def last_of(events):
+        return [event async for event in events][-1]
+
+    async def generate(self, body):
+        prompt, made, text = body["prompt"], [], b""
+        cached = self.use_cache("", prompt)[0] if body["cache_prompt"] else 0
+        yield {"tokens": [], "stop": False, "tokens_predicted": 7, "prompt_progress": {"cache": cached}}
+        biases = dict(body["logit_bias"]) | ({EOS: -100} if body["ignore_eos"] else {})
+        async for id_ in self.compute(prompt, body["n_predict"], biases, body.get("grammar"), body["seed"]):
+            made, text = [*made, id_], text + self.bytes.get(id_, b"")
+            if not any(len(text) >= back and text[-back] >= lead for back, lead in ((1, 0xC0), (2, 0xE0), (3, 0xF0))):
+                score = {"id": id_, "logprob": -0.5}
+                scores = {"completion_probabilities": [{**score, "top_logprobs": [score]}]} if body["n_probs"] else {}
+                yield {"content": text.decode(errors="replace"), "tokens": [id_], "stop": False,
+                       "tokens_predicted": len(made), **scores}
+                text = b""
+            if id_ == EOS:
+                break
+        yield {"tokens": [] if body["stream"] else made, "stop": True, "tokens_predicted": len(made),
+               "stop_type": "eos" if made[-1] == EOS else "limit"}
+
+
+def main(kind, folder, *arguments):
+    folder, server = Path(folder), Vllm if kind == "vllm" else Llama
+    if arguments == ("--version",):
+        print(server.version if server is Vllm else f"version: {server.version} (0abc)")
+    elif "crash" in server.script_of(folder):
+        sys.exit(f"{server.script_of(folder)['crash']}\nRuntimeError: initialization failed. See root cause above.\nexiting")
+    else:
+        server = server(folder, arguments)
+        asyncio.run(server.serve(server.socket))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
