@@ -41,6 +41,7 @@ def options(roff: str) -> str:
 
 
 def blocks(page: str) -> list[str]:
-    """The synopsis, the description and the options."""
+    """The synopsis, the description, the options and the examples."""
     parts = sections(page)
-    return [code(unescape(parts["SYNOPSIS"])), *description(parts["DESCRIPTION"]), options(parts["OPTIONS"])]
+    examples = ["Examples:", *description(parts["EXAMPLES"])] if "EXAMPLES" in parts else []
+    return [code(unescape(parts["SYNOPSIS"])), *description(parts["DESCRIPTION"]), options(parts["OPTIONS"]), *examples]
