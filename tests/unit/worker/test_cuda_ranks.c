@@ -37,7 +37,7 @@ static void what_is_missing_is_named(void **state)
     fake_cuda = (struct fake_cuda){.devices = 2, .allocations_max = 3};
     cuda_exam(&exam);
     assert_false(exam.worked);
-    assert_string_equal(exam.error, "device 1: no memory: out of memory");
+    assert_string_equal(exam.error, "device 1: allocating memory: out of memory");
     assert_int_equal(fake_cuda.allocated, 0);
 }
 

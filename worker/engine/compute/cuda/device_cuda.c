@@ -19,7 +19,7 @@ static void *take(struct device *device, size_t count, size_t size)
     void *memory = NULL;
     CHECK(device->memory_count < COUNT_OF(device->memory));
     if (device->ranks.error[0] != '\0' ||
-        !cuda_ranks_cuda(&device->ranks, cudaMalloc(&memory, MAX_OF(count * size, (size_t)ALIGN)), "out of memory"))
+        !cuda_ranks_cuda(&device->ranks, cudaMalloc(&memory, MAX_OF(count * size, (size_t)ALIGN)), "allocating memory"))
         return NULL;
     device->memory[device->memory_count++] = memory;
     (void)cuda_ranks_cuda(&device->ranks, cudaMemset(memory, 0, count * size), "its memory can't be cleared");

@@ -141,7 +141,7 @@ static bool prepare(struct member *member, int device)
     member->host = malloc(floats * sizeof(float));
     return cuda_ranks_prepare(&member->ranks, device, floats) &&
            cuda_ranks_cuda(&member->ranks, cudaMalloc((void **)&member->data, floats * sizeof(float)),
-                           "out of memory") &&
+                           "allocating memory") &&
            cuda_ranks_cuda(&member->ranks, member->host != NULL ? cudaSuccess : cudaErrorMemoryAllocation,
                            "out of host memory");
 }

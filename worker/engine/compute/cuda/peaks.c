@@ -71,7 +71,7 @@ __attribute__((visibility("default"))) void cuda_peaks(unsigned device, struct c
                         "its processors");
     const size_t bytes = (available / 16 < copied_bytes_max ? available / 16 : copied_bytes_max) / 4096 * 4096;
     const size_t blocks = (size_t)processors * BLOCKS_PER_SM;
-    good = good && cuda_ranks_cuda(&ranks, cudaMalloc((void **)&memory, 2 * bytes), "out of memory") &&
+    good = good && cuda_ranks_cuda(&ranks, cudaMalloc((void **)&memory, 2 * bytes), "allocating memory") &&
            cuda_ranks_cuda(&ranks, cudaMemset(memory, 0, 2 * bytes), "its memory can't be cleared");
     if (good) {
         out->bytes_per_s = bandwidth(&ranks, memory, bytes);

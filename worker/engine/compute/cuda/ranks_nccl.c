@@ -28,7 +28,7 @@ bool cuda_ranks_prepare(struct cuda_ranks *ranks, int device, size_t area_max)
     return cuda_ranks_cuda(ranks, cudaSetDevice(device), "can't be used") &&
            cuda_ranks_cuda(ranks, cudaStreamCreate(&ranks->stream), "can't create a stream") &&
            (area_max == 0 ||
-            cuda_ranks_cuda(ranks, cudaMalloc((void **)&ranks->packed, area_max * sizeof(float)), "out of memory"));
+            cuda_ranks_cuda(ranks, cudaMalloc((void **)&ranks->packed, area_max * sizeof(float)), "allocating memory"));
 }
 
 bool cuda_ranks_join(struct cuda_ranks *ranks, ncclUniqueId id, unsigned rank, unsigned count)
