@@ -274,6 +274,12 @@ static void take_models(struct router *router)
     LIST_FOR_EACH (node, &router->models) {
         struct model_words *model = LIST_ENTRY(node, struct model_words, node);
         if (!model->in_view) {
+            if (model->state == WORDS_LOADING) { /* requests that wait for it are refused */
+                model->state = WORDS_FAILED;
+                mem_free(model->why);
+                model->why = mem_strdup("the model was removed");
+                gates_retry_tokenizer(router, model->name);
+            }
             counts_model_gone(router, model->name);
             drop_words(router, model);
         }

@@ -104,12 +104,27 @@ static void only_its_own_gate_lets_a_waiting_request_go_on(void **state)
     lab_free(lab);
 }
 
+static void a_request_does_not_wait_for_the_tokenizer_of_a_model_that_is_gone(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(1);
+    lab->has_other = lab->hold_text = true;
+    lab_view(lab, 1, PROTO_REPLICA_READY);
+    const uint64_t request = lab_request(lab, "POST", "/v1/completions", "sk-1", "{\"model\":\"o\",\"prompt\":\"a\"}");
+    assert_true(waits_at(lab, request, GATE_TOKENIZER));
+    lab->has_other = false;
+    lab_view(lab, 1, PROTO_REPLICA_READY);
+    assert_over(lab, request, 503);
+    lab_free(lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_request_waits_at_one_gate_after_the_other),
         cmocka_unit_test(the_first_gate_that_refuses_is_the_one_that_answers),
         cmocka_unit_test(only_its_own_gate_lets_a_waiting_request_go_on),
+        cmocka_unit_test(a_request_does_not_wait_for_the_tokenizer_of_a_model_that_is_gone),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
