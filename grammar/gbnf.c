@@ -6,11 +6,13 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/map.h"
 #include "base/mem.h"
 #include "grammar/stacks.h"
 
 enum {
     SPANS_MAX = 1 << 16,
+    UNBOUNDED = GBNF_REPEAT_MAX + 1,
     /* Splits that are written into the rule of the first one. Two turn the body of a JSON string into [class]*, which
      * servers compile many times faster than a cycle of rules. */
     SPLITS_INLINED = 2
@@ -21,23 +23,25 @@ struct span {
     uint32_t first, last, to;
 };
 
-/* Places or stacks that were referred to, in that order. */
-struct agenda {
-    bool *listed;
-    uint32_t *numbers;
-    uint32_t count;
+struct name {
+    uint32_t number;  /* of a place, or of a stack */
+    uint16_t letter;  /* 'p', 's' or 'l'; 0: no rule */
+    uint8_t min, max; /* 'l': iterations that are left */
 };
 
 struct writer {
     const struct program *program;
     const char *token_open, *token_close;
     struct buf *out;
-    struct agenda places, stacks;
+    struct map named;
+    struct name *names; /* in the order in which they were first referred to */
+    size_t names_capacity;
     enum status status;
     /* Of the rule that is being written: */
     struct span *spans;
     size_t spans_count, spans_capacity;
     size_t alternatives;
+    struct name next; /* follows each alternative of a loop's body */
 };
 
 static bool is_live(const struct writer *writer, uint32_t place)
@@ -45,27 +49,63 @@ static bool is_live(const struct writer *writer, uint32_t place)
     return writer->program->places[place].height != PROGRAM_UNREACHABLE;
 }
 
-static void refer(struct writer *writer, struct agenda *agenda, char letter, uint32_t number)
+static void write_name(struct buf *out, struct name name)
 {
-    buf_printf(writer->out, " %c%" PRIu32, letter, number);
-    if (!agenda->listed[number]) {
-        agenda->listed[number] = true;
-        agenda->numbers[agenda->count++] = number;
+    buf_printf(out, "%c%" PRIu32, name.letter, name.number);
+    if (name.letter == 'l') {
+        buf_printf(out, "-%u-%u", name.min, name.max);
     }
+}
+
+static void refer(struct writer *writer, struct name name)
+{
+    const struct bytes key = bytes_of(&name, sizeof(name));
+    if (name.letter == 0) {
+        return;
+    }
+    buf_append_u8(writer->out, ' ');
+    write_name(writer->out, name);
+    if (map_get(&writer->named, key) != NULL) {
+        return;
+    }
+    if (writer->named.count == writer->names_capacity) {
+        writer->names_capacity = MAX_OF(2 * writer->names_capacity, (size_t)32);
+        writer->names = mem_realloc_array(writer->names, writer->names_capacity, sizeof(*writer->names));
+    }
+    writer->names[writer->named.count] = name;
+    CHECK(map_put(&writer->named, key, writer) == STATUS_OK);
+}
+
+static struct name place_name(const struct writer *writer, uint32_t place)
+{
+    return (struct name){.number = place, .letter = writer->program->places[place].kind != PLACE_END ? 'p' : 0};
 }
 
 static void refer_to_place(struct writer *writer, uint32_t place)
 {
-    if (writer->program->places[place].kind != PLACE_END) {
-        refer(writer, &writer->places, 'p', place);
-    }
+    refer(writer, place_name(writer, place));
 }
 
 static void refer_to_stack(struct writer *writer, uint32_t stack)
 {
-    if (stack != 0) {
-        refer(writer, &writer->stacks, 's', stack);
+    refer(writer, (struct name){.number = stack, .letter = stack != 0 ? 's' : 0});
+}
+
+/* So many iterations of a loop, and what follows it. */
+static struct name loop_name(const struct writer *writer, uint32_t place, uint32_t min, uint32_t max)
+{
+    const struct place *loop = &writer->program->places[place];
+    if (max == 0 || !is_live(writer, loop->at)) {
+        return place_name(writer, loop->to);
     }
+    return (struct name){place, 'l', (uint8_t)MIN_OF(min, (uint32_t)GBNF_REPEAT_MAX),
+                         (uint8_t)MIN_OF(max, (uint32_t)UNBOUNDED)};
+}
+
+static void refer_to_loop(struct writer *writer, uint32_t place, uint32_t done)
+{
+    const struct loop *loop = &writer->program->loops[writer->program->places[place].count];
+    refer(writer, loop_name(writer, place, loop->min - MIN_OF(done, loop->min), loop->max - done));
 }
 
 static void begin_alternative(struct writer *writer)
@@ -215,22 +255,6 @@ static bool is_class(const struct place *place)
     return place->kind == PLACE_EDGES || place->kind == PLACE_SET || (place->kind == PLACE_BYTE && !is_literal(place));
 }
 
-/* The rest of a loop of which `done` iterations are over, and what follows it. */
-static void write_loop(struct writer *writer, const struct place *place, uint32_t done)
-{
-    const struct loop *loop = &writer->program->loops[place->count];
-    const uint32_t min = MIN_OF(loop->min - MIN_OF(done, loop->min), (uint32_t)GBNF_REPEAT_MAX);
-    if (loop->max > done && is_live(writer, place->at)) {
-        refer(writer, &writer->places, 'p', place->at);
-        buf_printf(writer->out, "{%" PRIu32 ",", min);
-        if (loop->max - done <= GBNF_REPEAT_MAX) {
-            buf_printf(writer->out, "%" PRIu32, loop->max - done);
-        }
-        buf_append_u8(writer->out, '}');
-    }
-    refer_to_place(writer, place->to);
-}
-
 static void write_sequence(struct writer *writer, uint32_t number)
 {
     const struct place *places = writer->program->places;
@@ -249,7 +273,7 @@ static void write_sequence(struct writer *writer, uint32_t number)
         refer_to_place(writer, place->at);
         refer_to_place(writer, place->to);
     } else if (place->kind == PLACE_LOOP) {
-        write_loop(writer, place, 0);
+        refer_to_loop(writer, number, 0);
     } else {
         refer_to_place(writer, number);
     }
@@ -272,50 +296,71 @@ static void visit(struct writer *writer, uint32_t number, unsigned splits, bool 
         begin_alternative(writer);
         const size_t from = writer->out->length;
         write_sequence(writer, number);
+        refer(writer, writer->next);
         end_alternative(writer, from);
     }
 }
 
-static void write_place(struct writer *writer, uint32_t number)
+/* Whether the rule begins again after a character that leads to this place. */
+static bool leads_back(const struct writer *writer, struct name rule, uint32_t to)
 {
+    if (rule.letter == 'p') {
+        return to == rule.number;
+    }
+    return writer->program->places[to].kind == PLACE_END && rule.min == 0 && rule.max == UNBOUNDED;
+}
+
+/* The rule of a place, or that of a loop: its body with the next iteration after each alternative, or what follows. */
+static void write_choice(struct writer *writer, struct name rule)
+{
+    const struct place *place = &writer->program->places[rule.number];
+    const bool is_loop = rule.letter == 'l';
+    const uint32_t start = is_loop ? place->at : rule.number;
+    writer->next = (struct name){0};
+    if (is_loop) {
+        writer->next = loop_name(writer, rule.number, rule.min - (rule.min > 0), rule.max - (rule.max != UNBOUNDED));
+    }
     writer->spans_count = 0;
-    writer->alternatives = 0;
-    visit(writer, number, SPLITS_INLINED, true);
+    visit(writer, start, SPLITS_INLINED, true);
     if (writer->spans_count > 0) {
         qsort(writer->spans, writer->spans_count, sizeof(*writer->spans), by_place_and_code);
     }
-    size_t own = 0; /* the first span that leads back here */
-    while (own < writer->spans_count && writer->spans[own].to != number) {
+    size_t own = 0;
+    while (own < writer->spans_count && !leads_back(writer, rule, writer->spans[own].to)) {
         own++;
     }
-    const bool loops = own < writer->spans_count;
-    buf_printf(writer->out, "p%" PRIu32 " ::=", number);
-    const size_t after_own = loops ? write_class(writer, own) : own;
-    buf_append_text(writer->out, loops ? "* (" : "");
+    const bool has_star = own < writer->spans_count;
+    const size_t after_own = has_star ? write_class(writer, own) : own;
+    buf_append_text(writer->out, has_star ? "* (" : "");
     for (size_t at = own == 0 ? after_own : 0; at < writer->spans_count; at = at == own ? after_own : at) {
         const uint32_t to = writer->spans[at].to;
         begin_alternative(writer);
         at = write_class(writer, at);
         refer_to_place(writer, to);
+        refer(writer, writer->next);
     }
-    visit(writer, number, SPLITS_INLINED, false);
-    buf_append_text(writer->out, loops ? " )\n" : "\n");
+    visit(writer, start, SPLITS_INLINED, false);
+    if (is_loop && rule.min == 0) {
+        begin_alternative(writer);
+        const size_t from = writer->out->length;
+        refer_to_place(writer, place->to);
+        end_alternative(writer, from);
+    }
+    buf_append_text(writer->out, has_star ? " )" : "");
     if (writer->alternatives == 0 && writer->status == STATUS_OK) {
         writer->status = STATUS_AGAIN; /* no character begins here */
     }
 }
 
-static void write_stack(struct writer *writer, uint32_t number, const struct stack *stack)
+static void write_stack(struct writer *writer, const struct stack *stack)
 {
-    writer->alternatives = 0;
-    buf_printf(writer->out, "s%" PRIu32 " ::=", number);
     for (uint32_t i = 0; i < stack->count; i++) {
         const struct frame *frame = &stack->frames[i];
         begin_alternative(writer);
         const size_t from = writer->out->length;
         if (frame->to != STACK_BOTTOM) {
             if (frame->count > 0) {
-                write_loop(writer, &writer->program->places[frame->to], frame->count);
+                refer_to_loop(writer, frame->to, frame->count);
             } else {
                 refer_to_place(writer, frame->to);
             }
@@ -323,7 +368,6 @@ static void write_stack(struct writer *writer, uint32_t number, const struct sta
         }
         end_alternative(writer, from);
     }
-    buf_append_u8(writer->out, '\n');
 }
 
 static void write_root(struct writer *writer, const struct machine_state *state)
@@ -341,35 +385,27 @@ static void write_root(struct writer *writer, const struct machine_state *state)
     buf_append_u8(writer->out, '\n');
 }
 
-static struct agenda agenda_new(uint32_t count)
-{
-    return (struct agenda){.listed = mem_new_array(bool, count), .numbers = mem_new_array(uint32_t, count)};
-}
-
-static void agenda_free(struct agenda *agenda)
-{
-    mem_free(agenda->listed);
-    mem_free(agenda->numbers);
-}
-
 enum status gbnf_write(const struct stacks *stacks, const struct machine_state *state, const char *token_open,
                        const char *token_close, struct buf *out)
 {
-    struct writer writer = {.program = stacks->program,
-                            .token_open = token_open,
-                            .token_close = token_close,
-                            .out = out,
-                            .places = agenda_new(stacks->program->places_count),
-                            .stacks = agenda_new(stacks->count)};
+    struct writer writer = {
+        .program = stacks->program, .token_open = token_open, .token_close = token_close, .out = out};
+    map_init(&writer.named, SIZE_MAX); /* `out` is full long before */
     write_root(&writer, state);
-    for (uint32_t i = 0; i < writer.stacks.count && !out->overflow; i++) {
-        write_stack(&writer, writer.stacks.numbers[i], stacks->all[writer.stacks.numbers[i]]);
+    for (size_t i = 0; i < writer.named.count && !out->overflow && writer.status == STATUS_OK; i++) {
+        const struct name rule = writer.names[i];
+        writer.alternatives = 0;
+        write_name(out, rule);
+        buf_append_text(out, " ::=");
+        if (rule.letter == 's') {
+            write_stack(&writer, stacks->all[rule.number]);
+        } else {
+            write_choice(&writer, rule);
+        }
+        buf_append_u8(out, '\n');
     }
-    for (uint32_t i = 0; i < writer.places.count && !out->overflow && writer.status == STATUS_OK; i++) {
-        write_place(&writer, writer.places.numbers[i]);
-    }
-    agenda_free(&writer.places);
-    agenda_free(&writer.stacks);
+    map_free(&writer.named);
+    mem_free(writer.names);
     mem_free(writer.spans);
     return out->overflow ? STATUS_LIMIT : writer.status;
 }

@@ -6,7 +6,7 @@ stack means that the text may end. Independent of grammar/ on purpose.
 
 import re
 
-WORD = re.compile(r'"[^"]*"|\[[^]]*]|\{\d+,\d*}|[a-z0-9]+|[()|*]')
+WORD = re.compile(r'"[^"]*"|\[[^]]*]|[a-z0-9-]+|[()|*]')
 CHARACTER = re.compile(r"\\u....|\\U........|.")
 
 
@@ -31,9 +31,8 @@ def alternatives(words):
             options[-1] += [("class", ((code, code),)) for code in codes(word[1:-1])]
         elif word[0] == "[":
             options[-1].append(("class", ranges(word[1:-1])))
-        elif word[0] in "*{":
-            least, most = word[1:-1].split(",") if word != "*" else ("0", "")
-            options[-1].append(("repeat", options[-1].pop(), int(least), int(most) if most else None))
+        elif word == "*":
+            options[-1].append(("star", options[-1].pop()))
         else:
             options[-1].append(("rule", word))
     return ("choice", tuple(map(tuple, options)))
@@ -54,9 +53,8 @@ class Follower:
                     stacks.append((self.rules[name], *stack[1:]))
                 case ("choice", options):
                     stacks += [(*option, *stack[1:]) for option in options]
-                case ("repeat", body, least, most):
-                    stacks += [stack[1:]] if least == 0 else []
-                    stacks += [(body, ("repeat", body, max(least - 1, 0), most and most - 1), *stack[1:])] if most != 0 else []
+                case ("star", body):
+                    stacks += [stack[1:], (body, *stack)]
                 case _:
                     closed.add(stack)
         return closed

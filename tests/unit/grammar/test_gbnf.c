@@ -28,8 +28,8 @@ static const struct {
      "\"🐟\",\"[^-]\"]}},\"required\":[\"b\"],\"additionalProperties\":false}"},
     {GRAMMAR_JSON_SCHEMA, "{\"type\":\"array\",\"minItems\":2,\"maxItems\":30,\"items\":{\"anyOf\":[{\"$ref\":\"#\"},"
                           "{\"type\":\"number\"},{\"type\":\"string\",\"format\":\"date\"}]}}"},
-    {GRAMMAR_REGEX, "(ab|[à-ࠅ]{2,}|[😀-🙏]x?){3,60}[^a\\x00\\x01]*"},
-    {GRAMMAR_REGEX, "\\p{Script=Greek}{1,3}(a{20,}|a{3,70}b)"},
+    {GRAMMAR_REGEX, "(ab|[à-ࠅ]{2,}|[😀-🙏]x?){3,30}[^a\\x00\\x01]*"},
+    {GRAMMAR_REGEX, "\\p{Script=Greek}{1,3}(a{20,}|[ab]{3,32}b)"},
     {GRAMMAR_CHOICE, "[\"e\",\"é\",\"è\",\"\\\\\\\"\",\"ee\"]"},
     {GRAMMAR_EBNF, "root ::= (\"(\" root \")\" | \"(\" root \"]\" | \"x\"){1,25}"},
 };
@@ -113,8 +113,9 @@ static void it_is_written_as_servers_need_it(void **unused)
 {
     (void)unused;
     assert_written(GRAMMAR_JSON_SCHEMA, "{\"type\":\"string\"}", "", "\\U0010ffff]* (");
-    assert_written(GRAMMAR_REGEX, "a{0,502}", "", "{0,}");
-    assert_written(GRAMMAR_REGEX, "a{0,502}", "a", "{0,500}");
+    assert_written(GRAMMAR_JSON_SCHEMA, "{\"type\":\"string\",\"maxLength\":33}", "", "\\U0010ffff]* (");
+    assert_written(GRAMMAR_JSON_SCHEMA, "{\"type\":\"string\",\"maxLength\":33}", "\"", "-0-32 ::= [");
+    assert_written(GRAMMAR_REGEX, "[ab]{900}", "", "-32-33 ::= [a-b] l");
     assert_written(GRAMMAR_REGEX, "a\\x00", "", "\"a\\u0001\"");
     assert_written(GRAMMAR_TOOLS, "{\"form\":\"hermes\",\"tools\":[{\"name\":\"f\"}],\"open\":257}", "",
                    "::= <[257]> p");

@@ -8,7 +8,7 @@
 #include "base/mem.h"
 
 enum {
-    MISFITS_MAX = 64,        /* each costs a call, and a prefill where nothing is cached */
+    MISFITS_MAX = 256,       /* each costs a call, and a prefill where nothing is cached */
     EMPTY_EVENTS_MAX = 1024, /* of one call, besides one for each token of its prompt */
     VECTOR_LENGTH_MAX = 65536
 };
