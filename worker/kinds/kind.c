@@ -179,12 +179,12 @@ enum status kind_read_scores(const struct kind *kind, const struct json *entry, 
                              struct error *error)
 {
     const struct json *top = json_get(entry, "top_logprobs");
-    const uint32_t given = (uint32_t)MIN_OF(json_count(top) + 1, (size_t)KIND_SCORES_MAX);
+    const uint32_t given = (uint32_t)MIN_OF(json_count(top) + 1, COUNT_OF(out->ids));
     bool is_sound = read_score(kind, entry, out, 0);
     for (uint32_t at = 1; at < given && is_sound; at++) {
         is_sound = read_score(kind, json_at(top, at - 1), out, at);
         sort_in(out, at + 1);
     }
-    out->count = MIN_OF(given, count);
+    out->count = MIN_OF(given, MIN_OF(count, (uint32_t)KIND_SCORES_MAX));
     return is_sound ? STATUS_OK : error_set(error, STATUS_CORRUPT, "a log-probability has no token id");
 }

@@ -93,9 +93,10 @@ struct kind_request {
 enum kind_end { KIND_GOES_ON, KIND_STOPPED, KIND_LENGTH };
 
 struct kind_scores {
-    uint32_t count;                /* 0: none */
-    uint32_t ids[KIND_SCORES_MAX]; /* the drawn one, then the likeliest */
-    float logprobs[KIND_SCORES_MAX];
+    uint32_t count; /* at most KIND_SCORES_MAX */
+    /* The drawn one, then the likeliest. vLLM lists the drawn one among these even if it isn't, so one more is sorted. */
+    uint32_t ids[KIND_SCORES_MAX + 1];
+    float logprobs[KIND_SCORES_MAX + 1];
 };
 
 /* One server-sent event, or an unstreamed answer. It points into the JSON that was read. */

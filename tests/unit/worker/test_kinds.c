@@ -114,12 +114,32 @@ static void progress_changes_with_the_step_counter(void **state)
     }
 }
 
+static void the_drawn_id_takes_no_place_of_the_likeliest(void **state)
+{
+    struct kind_scores scores;
+    struct json *entry;
+    struct buf text;
+    (void)state;
+    buf_init(&text, TEXT_MAX);
+    buf_append_text(&text, "{\"token_id\":99,\"logprob\":-99,\"top_logprobs\":[{\"token_id\":99,\"logprob\":-99}");
+    for (int rank = 1; rank < KIND_SCORES_MAX; rank++) {
+        buf_printf(&text, ",{\"token_id\":%d,\"logprob\":-%d}", rank, rank);
+    }
+    buf_append_text(&text, "]}");
+    assert_int_equal(json_parse(buf_bytes(&text), &entry, NULL), STATUS_OK);
+    assert_int_equal(kind_read_scores(kind_of("vllm"), entry, KIND_SCORES_MAX, &scores, NULL), STATUS_OK);
+    assert_true(scores.count == KIND_SCORES_MAX && scores.ids[0] == 99 && scores.ids[1] == 1 && scores.ids[20] == 20);
+    json_free(entry);
+    buf_free(&text);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(versions_are_found_and_judged),
         cmocka_unit_test(command_lines_follow_the_launch),
         cmocka_unit_test(progress_changes_with_the_step_counter),
+        cmocka_unit_test(the_drawn_id_takes_no_place_of_the_likeliest),
     };
     return cmocka_run_group_tests_name("worker.kinds", tests, NULL, NULL);
 }
