@@ -164,8 +164,9 @@ def workers(count: int) -> list[str]:
     return []
 
 
-def pytest(results: Results, preset: str, words: Sequence[str], environment: dict[str, str] | None = None) -> None:
-    junit = fresh(ROOT / "build" / preset / "pytest.xml")
+def pytest(results: Results, preset: str, words: Sequence[str], environment: dict[str, str] | None = None,
+           name: str = "pytest") -> None:
+    junit = fresh(ROOT / "build" / preset / f"{name}.xml")
     status = run([sys.executable, "-m", "pytest", "-q", "-ra", "-p", "no:cacheprovider", "--junit-xml", str(junit),
                   "-o", "junit_family=xunit1", *words],
                  environment={"SHOAL_BIN": str(ROOT / "build" / preset / "bin"), **(environment or {})})
@@ -194,7 +195,7 @@ def asan_e2e(results: Results, shard: Shard) -> None:
 
 def fleet(results: Results, *paths: str) -> None:
     """Not isolated: the hosts' packages come from the network. Several hosts share this machine, hence the patience."""
-    pytest(results, "release", ["--timeout=600", *paths], {"SHOAL_TEST_PATIENCE": "4"})
+    pytest(results, "release", ["--timeout=600", *paths], {"SHOAL_TEST_PATIENCE": "4"}, "fleet")
 
 
 def debian13(results: Results, *options: str) -> None:
@@ -221,7 +222,6 @@ RELEASE, ASAN = "release build", "asan build"
 PARTS = {
     "unit": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-LE", "long")),
     "e2e": Part([RELEASE], lambda results, shard: e2e(results, shard, "release", "-m", "not long")),
-    "lint": Part([RELEASE, "ruff", "mypy", "clang-tidy on changes"], lambda results, _: results.passed.append("lint")),
     "long-e2e": Part([RELEASE], lambda results, shard: e2e(results, shard, "release", "--timeout=600", "-m", "long")),
     "fleet": Part([RELEASE, "root of hosts", "older releases"],
                   lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
@@ -232,6 +232,8 @@ PARTS = {
     "tsan": Part(["tsan build"], lambda results, shard: ctest(
         results, shard, "tsan", "-R", rf"^unit\.({'|'.join(TSAN_ROOMS)})\.", "-E", ONE_THREAD, "-LE", "long")),
     "debian13": Part(["root of Debian 13"], lambda results, _: debian13(results)),
+    # Last, so that clang-tidy has run in the background by then.
+    "lint": Part([RELEASE, "ruff", "mypy", "clang-tidy on changes"], lambda results, _: results.passed.append("lint")),
     "tidy": Part([RELEASE, "clang-tidy"], lambda results, _: results.passed.append("tidy")),
 }
 # What CI has time for of a part whose tests can't be divided by count.

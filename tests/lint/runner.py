@@ -140,7 +140,7 @@ class Counting(unittest.TestCase):
 class Choosing(unittest.TestCase):
     def test_each_preset_is_built_once(self):
         self.assertEqual(of_run("unit,e2e,asan,fleet,fuzz"), (
-            ["ctest", "pytest", "pytest", "asan:ctest", "asan:pytest", "asan:ctest"], [], {"release": 1, "asan": 1}))
+            ["ctest", "pytest", "fleet", "asan:ctest", "asan:pytest", "asan:ctest"], [], {"release": 1, "asan": 1}))
 
     def test_a_failed_job_stops_only_the_parts_that_need_it(self):
         self.assertEqual(of_run("e2e,asan,fuzz", "build/asan"), (["pytest"], ["asan build"], {"release": 1, "asan": 1}))
