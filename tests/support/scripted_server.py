@@ -11,7 +11,7 @@ As the real ones do:
 - vLLM exits at a seed of 63 bits or more, and refuses with status 200. Its worker process outlives it, and /health is
   fine while that is stopped. It tells cached tokens only at the end, and publishes KV events.
 - llama-server sends no event for an id that ends inside a character, ignores stop ids and min_tokens, lets everybody use
-  its cache, and takes no --flag=value.
+  its cache, takes no --flag=value, and fails on output that isn't UTF-8 unless it is given a chat parser.
 
 The script's keys: step_s (between tokens); version; shift (added to the ids of /tokenize); crash (a line to die with at
 the start); faults ({name of a fault: how many requests of several tokens get it}, counted by each server).
@@ -276,6 +276,9 @@ class Llama(Server):
         async for id_ in self.compute(prompt, body["n_predict"], biases, body.get("grammar"), body["seed"]):
             made, text = [*made, id_], text + self.bytes.get(id_, b"")
             if not any(len(text) >= back and text[-back] >= lead for back, lead in ((1, 0xC0), (2, 0xE0), (3, 0xF0))):
+                if "\ufffd" in text.decode(errors="replace") and "chat_parser" not in body:
+                    yield {"error": {"code": 500, "message": "Failed to parse input"}}
+                    return
                 score = {"id": id_, "logprob": -0.5}
                 scores = {"completion_probabilities": [{**score, "top_logprobs": [score]}]} if body["n_probs"] else {}
                 yield {"content": text.decode(errors="replace"), "tokens": [id_], "stop": False,

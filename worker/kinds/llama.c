@@ -156,6 +156,9 @@ static void write_request(const struct kind_request *request, struct buf *body)
         buf_append_text(body, ",\"grammar\":");
         json_write_string(body, request->grammar);
     }
+    /* It parses all output as a chat message, and fails the request if that isn't valid UTF-8. This parser reads nothing. */
+    buf_append_text(body, ",\"chat_parser\":");
+    json_write_text(body, "{\"parsers\":[{\"type\":\"epsilon\"}],\"rules\":{},\"root\":0}");
     /* Else the last event repeats the prompt as text. */
     buf_append_text(body, ",\"response_fields\":[\"tokens\",\"tokens_predicted\",\"stop\",\"stop_type\","
                           "\"completion_probabilities\"]}");
