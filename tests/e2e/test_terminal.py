@@ -5,7 +5,7 @@ import pytest
 from tests.e2e.cluster import NotYet
 from tests.e2e.terminal import Terminal
 
-ECHO = ["sh", "-c", r"printf '\033[?2004hready\n'; stty -icanon -echo; head -c 20 | cat -v; exit 3"]
+ECHO = ["sh", "-c", r"stty -icanon -echo; printf '\033[?2004hready\n'; head -c 20 | cat -v; exit 3"]
 
 
 @pytest.mark.parametrize("columns", [80, 120])
