@@ -54,6 +54,8 @@ static enum status read_sizes(const struct json *config, bool required, struct m
         if (json_get(config, name) == NULL && other != NULL && json_get(config, other) != NULL)
             name = other;
         enum status status = read_size(config, name, otherwise, &size, error);
+        if (status != STATUS_OK && !required)
+            continue; /* other families have a list here, with a size for each layer */
         if (status != STATUS_OK)
             return status;
         if (size == 0 && size_keys[i].required && required && json_kind(json_get(config, name)) == JSON_NULL)
@@ -293,6 +295,8 @@ enum status config_read(const struct json *whole, const struct model_options *op
         status = encoder_config(config, desc, error);
     if (status == STATUS_OK)
         status = read_rope(config, desc, error);
+    if (options->vocab_only)
+        status = STATUS_OK; /* another engine may know arithmetic that ours doesn't */
     if (status == STATUS_OK)
         status = read_eos(first_of(json_get(whole, "eos_token_id"), json_get(config, "eos_token_id")), desc, error);
     desc->bos_id = id_of(first_of(json_get(whole, "bos_token_id"), json_get(config, "bos_token_id")));

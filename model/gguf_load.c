@@ -60,6 +60,8 @@ static enum status load_sizes(const struct gguf *gguf, bool required, struct mod
         uint64_t number;
         if (value == NULL && !(size_keys[i].required && required))
             continue;
+        if (!required && !gguf_unsigned(value, &number))
+            continue; /* other families have an array here, with a size for each layer */
         if (!gguf_unsigned(value, &number))
             return error_set(error, value == NULL ? STATUS_INVALID : STATUS_UNSUPPORTED, "metadata %s.%s %s",
                              desc->architecture, size_keys[i].name,

@@ -446,6 +446,24 @@ static void values_are_decoded(void **state)
     assert_int_equal(gguf_string(NULL).length, 0);
 }
 
+static void the_vocabulary_opens_with_sizes_and_types_of_other_engines(void **state)
+{
+    (void)state;
+    void *copy;
+    struct buf file;
+    struct model_desc *desc;
+    struct error error = {0};
+    buf_init(&file, 1 << 22);
+    make_gguf(
+        &(struct gguf_recipe){.type = MADE_IQ4_NL, .text_key = "llama.attention.head_count_kv", .text_value = "varies"},
+        &file);
+    assert_int_equal(open_gguf_bytes(buf_bytes(&file), true, &desc, &copy, &error), STATUS_OK);
+    assert_int_equal(desc->context_tokens, MADE_CONTEXT);
+    assert_int_equal(desc->vocab_size, MADE_VOCAB);
+    drop(desc, copy);
+    buf_free(&file);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -465,6 +483,7 @@ int main(void)
         cmocka_unit_test(every_flip_is_survived),
         cmocka_unit_test(every_lack_of_memory_is_survived),
         cmocka_unit_test(values_are_decoded),
+        cmocka_unit_test(the_vocabulary_opens_with_sizes_and_types_of_other_engines),
     };
     return cmocka_run_group_tests_name("model.gguf", tests, NULL, NULL);
 }

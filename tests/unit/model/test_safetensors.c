@@ -497,6 +497,28 @@ static void missing_parts(void **state)
     folder_drop(&empty);
 }
 
+static void the_vocabulary_opens_whatever_the_arithmetic_is(void **state)
+{
+    (void)state;
+    struct folder other;
+    struct model_desc *desc;
+    struct error error = {0};
+    folder_make(&other);
+    folder_write(&other, "tokenizer.json", bytes_of_text(made_tokenizer));
+    folder_write(&other, "config.json",
+                 BYTES_LITERAL(
+                     "{\"quantization_config\": {\"quant_method\": \"fp8\"}, \"text_config\": {\"model_type\": \"new\","
+                     "\"intermediate_size\": [8, 16], \"rope_scaling\": {\"rope_type\": \"longrope\"},"
+                     "\"max_position_embeddings\": 4096, \"eos_token_id\": [3, 4]}}"));
+    assert_int_not_equal(model_open(other.path, NULL, &desc, &error), STATUS_OK);
+    assert_int_equal(model_open(other.path, &(struct model_options){.vocab_only = true}, &desc, &error), STATUS_OK);
+    assert_int_equal(desc->context_tokens, 4096);
+    assert_int_equal(desc->eos_ids[0], 3);
+    assert_int_equal(desc->eos_ids[1], 4);
+    model_close(desc);
+    folder_drop(&other);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -514,6 +536,7 @@ int main(void)
         cmocka_unit_test(damage_is_survived),
         cmocka_unit_test(overlapping_tensors),
         cmocka_unit_test(missing_parts),
+        cmocka_unit_test(the_vocabulary_opens_whatever_the_arithmetic_is),
     };
     return cmocka_run_group_tests_name("model.safetensors", tests, set_up, tear_down);
 }
