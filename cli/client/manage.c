@@ -19,6 +19,7 @@ enum {
     PROGRESS_US = 1000000, /* what takes longer says what it waits for */
     ABSENT_US = 2000000,   /* a new leader has heard of every router by then that is in contact */
     AGREED_US = 4000000,
+    COMMAND_ARENA_BYTES = 64 << 20,
     NAMES_BYTES = 400,
     NAME_BYTES = 129
 };
@@ -91,13 +92,22 @@ enum status manage_status(struct manage *manage, const struct proto_status **out
 enum status manage_propose(struct manage *manage, enum proto_opcode opcode, const void *command, struct error *error)
 {
     const uint64_t begin_us = clock_mono_us();
-    enum status status;
-    /* A cluster that has just started first agrees on a format that has this command. */
-    while ((status = operator_propose(manage->channel, opcode, command, manage_ms_left(manage), error)) ==
-               STATUS_UNSUPPORTED &&
-           clock_mono_us() - begin_us < AGREED_US && !manage_is_late(manage)) {
-        manage_pause(manage);
+    struct buf frame; /* a copy: the command may point into the last answer, which the first attempt replaces */
+    struct arena arena;
+    struct proto_message copy;
+    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    arena_init(&arena, COMMAND_ARENA_BYTES);
+    enum status status = proto_encode(&frame, opcode, command, error);
+    if (status == STATUS_OK && (status = proto_decode(buf_bytes(&frame), &arena, &copy, error)) == STATUS_OK) {
+        /* A cluster that has just started first agrees on a format that has this command. */
+        while ((status = operator_propose(manage->channel, opcode, &copy.any, manage_ms_left(manage), error)) ==
+                   STATUS_UNSUPPORTED &&
+               clock_mono_us() - begin_us < AGREED_US && !manage_is_late(manage)) {
+            manage_pause(manage);
+        }
     }
+    arena_free(&arena);
+    buf_free(&frame);
     if (status == STATUS_UNREACHABLE) {
         error_prefix(error, "it is not known whether the change was applied");
     }
