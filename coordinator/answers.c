@@ -17,7 +17,7 @@ enum {
     STATE_BYTES = 32
 };
 
-enum { TWIN_TEXT_BYTES = 300, WHY_BYTES = 300, SIBLINGS_MAX = 64, CHECK_FAILED = 2 };
+enum { TWIN_TEXT_BYTES = 300, WHY_BYTES = 300, SIBLINGS_MAX = 64, CHECK_FAILED = 2, LONG_LOADING_S = 10 };
 
 /* Arrays of the answer; they live until it is encoded. NULL: it would be too long. */
 static void *room_for(struct arena *arena, size_t count, size_t size)
@@ -95,6 +95,11 @@ static void add_assignments(const struct fsm *fsm, const struct fsm_replica *rep
             .session_token = token_of(replica, arena),
             .source = model->spec->source,
             .files = model->spec->files,
+            .engine = model->spec->engine,
+            .engine_args = model->spec->engine_args,
+            .engine_args_count = model->spec->engine_args_count,
+            .shares_cache = model->spec->shares_cache,
+            .stall_s = model->spec->stall_s,
             .peers = stages_of(replica, arena),
         };
         assignment->peers_count = assignment->peers != NULL ? replica->stages_count : 0;
@@ -291,6 +296,18 @@ static void add_files(struct proto_status_row *row, const struct control_engine 
     }
 }
 
+/* A start that takes minutes must not look like one that hangs. */
+static void add_loading(struct proto_status_row *row, const struct control_engine *engine, struct arena *arena)
+{
+    const bool is_long = engine != NULL && engine->loading_s >= LONG_LOADING_S && row->reason.length == 0;
+    char *text = is_long ? room_for(arena, 1, WHY_BYTES) : NULL;
+    if (text != NULL) {
+        snprintf(text, WHY_BYTES, "loading for %u:%02u min; `shoal logs` has the engine's output",
+                 (unsigned)(engine->loading_s / 60), (unsigned)(engine->loading_s % 60));
+        row->reason = bytes_of_text(text);
+    }
+}
+
 /* "tp 2, pp 2, prefill": what is not the plain case. */
 static struct bytes describe(const struct fsm *fsm, const struct fsm_replica *replica, struct arena *arena)
 {
@@ -362,6 +379,7 @@ static void add_replicas(struct proto_status *status, const struct fsm *fsm, con
         const struct control_engine *head = replica->stages_count > 0 ? control_engine(control, replica, 0) : NULL;
         add_load(row, head);
         add_files(row, head, arena);
+        add_loading(row, head, arena);
         add_stages(status, control, replica, arena);
     }
 }
@@ -428,6 +446,11 @@ static struct proto_inventory inventory_of(const struct control_node *heard, str
     for (size_t i = 0; inventory.devices != NULL && i < heard->devices_count; i++) {
         inventory.devices[inventory.devices_count++] = (struct proto_device){
             .kind = bytes_of_text(heard->devices[i].kind), .memory_bytes = heard->devices[i].memory_bytes};
+    }
+    inventory.kinds = room_for(arena, heard->kinds_count, sizeof(*inventory.kinds));
+    for (size_t i = 0; inventory.kinds != NULL && i < heard->kinds_count; i++) {
+        inventory.kinds[inventory.kinds_count++] = (struct proto_engine_kind){
+            .name = bytes_of_text(heard->kinds[i].name), .version = bytes_of_text(heard->kinds[i].version)};
     }
     inventory.checks = room_for(arena, heard->checks_count, sizeof(*inventory.checks));
     for (size_t i = 0; inventory.checks != NULL && i < heard->checks_count; i++) {

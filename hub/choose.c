@@ -34,13 +34,23 @@ static const char *const known[] = {
     "model.safetensors.index.json",
 };
 
+/* What other inference servers read besides. Where a folder can be listed, they get all files with the endings below. */
+static const char *const known_to_others[] = {
+    "preprocessor_config.json", "processor_config.json", "video_preprocessor_config.json",
+    "chat_template.json",       "hf_quant_config.json",  "quantize_config.json",
+};
+static const char *const endings_of_others[] = {".json", ".py", ".model", ".tiktoken", ".jinja"};
+
 /* By which a GGUF is chosen when nobody says which. */
 static const char *const preferred[] = {"Q4_K_M", "Q4_K_XL", "Q4_K_S", "Q4_1", "Q4_0", "Q5_K_M", "Q5_K_S", "Q5_1",
                                         "Q5_0",   "Q6_K",    "Q8_0",   "BF16", "F16",  "FP16",   "F32"};
 
-const char *hub_known_file(size_t index)
+const char *hub_known_file(size_t index, bool is_foreign)
 {
-    return index < COUNT_OF(known) ? known[index] : NULL;
+    if (index < COUNT_OF(known))
+        return known[index];
+    index -= COUNT_OF(known);
+    return is_foreign && index < COUNT_OF(known_to_others) ? known_to_others[index] : NULL;
 }
 
 void hub_choice_free(struct hub_choice *choice)
@@ -234,12 +244,12 @@ static enum status add(struct hub_choice *out, const struct hub_file *file, stru
 }
 
 /* One GGUF with its parts. */
-static enum status take_gguf(const struct hub_files *files, const struct hub_file *first, struct hub_choice *out,
-                             struct error *error)
+static enum status take_gguf(const struct hub_files *files, const struct hub_file *first, bool is_foreign,
+                             struct hub_choice *out, struct error *error)
 {
     char type[HUB_TAG_MAX], path[HUB_PATH_MAX];
     hub_gguf_type(first->path, type);
-    if (!hub_gguf_runs(type))
+    if (!is_foreign && !hub_gguf_runs(type))
         return error_set(error, STATUS_UNSUPPORTED, "%.200s: shoal doesn't support weights of type %s", first->path,
                          type);
     snprintf(out->opens, sizeof out->opens, "%s", first->path);
@@ -262,9 +272,9 @@ static enum status choose_gguf(const struct hub_files *files, const struct hub_n
         found = best_gguf(files, folder, preferred[i]);
     if (found == NULL && name->tag[0] == '\0' && any != NULL) {
         hub_gguf_type(any->path, type);
-        found = hub_gguf_runs(type) ? any : NULL;
+        found = name->is_foreign || hub_gguf_runs(type) ? any : NULL;
     }
-    return found != NULL ? take_gguf(files, found, out, error) : no_gguf(files, name, folder, error);
+    return found != NULL ? take_gguf(files, found, name->is_foreign, out, error) : no_gguf(files, name, folder, error);
 }
 
 void hub_choice_path(const struct hub_choice *choice, const char *name, char out[HUB_PATH_MAX])
@@ -274,7 +284,22 @@ void hub_choice_path(const struct hub_choice *choice, const char *name, char out
         out[0] = '\0'; /* no file has this name */
 }
 
-static enum status choose_folder(const struct hub_files *files, struct hub_choice *out, struct error *error)
+/* Whether the file lies directly in the chosen folder, and is of a kind that another server may read. */
+static bool is_for_others(const struct hub_choice *choice, const char *path)
+{
+    const char *slash = strrchr(path, '/'), *ending = strrchr(path, '.');
+    const size_t folder_length = slash != NULL ? (size_t)(slash - path) : 0;
+    if (ending == NULL || folder_length != strlen(choice->opens) || !is_below(path, choice->opens) ||
+        strstr(path + folder_length, ".index.") != NULL)
+        return false;
+    size_t i = 0;
+    while (i < COUNT_OF(endings_of_others) && strcmp(ending, endings_of_others[i]) != 0)
+        i++;
+    return i < COUNT_OF(endings_of_others);
+}
+
+static enum status choose_folder(const struct hub_files *files, bool is_foreign, struct hub_choice *out,
+                                 struct error *error)
 {
     char path[HUB_PATH_MAX];
     enum status status = STATUS_OK;
@@ -285,6 +310,11 @@ static enum status choose_folder(const struct hub_files *files, struct hub_choic
         const struct hub_file *file = hub_files_find(files, path);
         const bool is_index = strstr(known[i], ".index.") != NULL;
         if (file != NULL && (!is_index || out->sharded))
+            status = add(out, file, error);
+    }
+    for (size_t i = 0; is_foreign && i < files->count && status == STATUS_OK; i++) {
+        const struct hub_file *file = &files->list[i];
+        if (is_for_others(out, file->path) && hub_files_find(&out->files, file->path) == NULL)
             status = add(out, file, error);
     }
     return status;
@@ -319,7 +349,7 @@ static enum status choose(const struct hub_files *files, const struct hub_name *
     if (is_gguf(name->path)) {
         if (hub_gguf_part(name->path, 1, first))
             named = hub_files_find(files, first);
-        return named != NULL ? take_gguf(files, named, out, error)
+        return named != NULL ? take_gguf(files, named, name->is_foreign, out, error)
                              : error_set(error, STATUS_NOT_FOUND, "%s has no %.200s", name->repo, name->path);
     }
     snprintf(out->opens, sizeof out->opens, "%s", name->path);
@@ -329,7 +359,7 @@ static enum status choose(const struct hub_files *files, const struct hub_name *
     }
     const bool has_weights = has(files, out, "model.safetensors") || has(files, out, "model.safetensors.index.json");
     if (name->tag[0] == '\0' && has_weights && has(files, out, "config.json"))
-        return choose_folder(files, out, error);
+        return choose_folder(files, name->is_foreign, out, error);
     char folder[HUB_PATH_MAX];
     snprintf(folder, sizeof folder, "%s", out->opens);
     if (name->tag[0] != '\0' || best_gguf(files, folder, NULL) != NULL)

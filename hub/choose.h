@@ -1,7 +1,8 @@
 /* hub/choose: which files of a repository, or of a folder, make a model that shoal runs.
  *
  * That is config.json with tokenizer, template and one set of safetensors, or one GGUF with all its parts. Where there are
- * GGUFs of many types, the name's tag says which, or else the usual choice of 4 bits. Pure. */
+ * GGUFs of many types, the name's tag says which, or else the usual choice of 4 bits. For another inference server any
+ * type will do, and a folder's other configuration and code come along. Pure. */
 #ifndef SHOAL_HUB_CHOOSE_H
 #define SHOAL_HUB_CHOOSE_H
 
@@ -31,7 +32,7 @@ void hub_choice_free(struct hub_choice *choice);
 void hub_choice_path(const struct hub_choice *choice, const char *name, char out[HUB_PATH_MAX]);
 
 /* The files that may lie in a folder with safetensors; NULL at the end. */
-const char *hub_known_file(size_t index);
+const char *hub_known_file(size_t index, bool is_foreign);
 /* The type of weights in a GGUF's name: Q4_K_M; "": it says none. */
 void hub_gguf_type(const char *path, char out[HUB_TAG_MAX]);
 /* Whether shoal runs such a type; true where that can't be told. */

@@ -19,6 +19,7 @@ struct hub_name {
     char tag[HUB_TAG_MAX];           /* the type of GGUF that is wanted; "": shoal chooses */
     char address[HUB_ADDRESS_MAX];
     const char *sha256; /* that the one file must have; NULL: what its source says */
+    bool is_foreign;    /* set by the caller: another inference server will run it, and may know what shoal doesn't */
 };
 
 /* NOT_FOUND: this is a path, or a word that is in no list, and the error is about no name. INVALID: it is meant as a name

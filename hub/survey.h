@@ -1,4 +1,5 @@
-/* hub/survey: makes the list of a model's files (hub/listing): those that shoal reads, with their digests. */
+/* hub/survey: makes the list of a model's files (hub/listing): those that shoal reads, or with `is_foreign` those that another
+ * inference server may read, with their digests. */
 #ifndef SHOAL_HUB_SURVEY_H
 #define SHOAL_HUB_SURVEY_H
 
@@ -10,10 +11,11 @@
 
 /* Of a .gguf, with its parts, or of a Hugging Face folder. Appends to `out`, whose maximum should be that of a listing;
  * LIMIT: the model has more files. */
-MUST_CHECK enum status hub_survey(const char *path, struct hub_sums *sums, const struct hub_watch *watch,
-                                  struct buf *out, struct error *error);
+MUST_CHECK enum status hub_survey(const char *path, bool is_foreign, struct hub_sums *sums,
+                                  const struct hub_watch *watch, struct buf *out, struct error *error);
 /* Of what lies below an http address: `gguf`, or, with NULL, a folder's files. */
-MUST_CHECK enum status hub_survey_address(const char *url, const char *gguf, const struct hub_settings *settings,
-                                          const struct hub_watch *watch, struct buf *out, struct error *error);
+MUST_CHECK enum status hub_survey_address(const char *url, const char *gguf, bool is_foreign,
+                                          const struct hub_settings *settings, const struct hub_watch *watch,
+                                          struct buf *out, struct error *error);
 
 #endif

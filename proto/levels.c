@@ -6,6 +6,8 @@
 #include "base/check.h"
 #include "proto/table.h"
 
+enum { CHANGE_ARENA_BYTES = 1 << 20 };
+
 struct entry {
     unsigned level;
     const char *name; /* of a command, or of a record that commands hold */
@@ -108,7 +110,20 @@ static const struct entry entries[] = {
     {1, "view_model", 30}, /* keep_answers_s */
     {1, "view_model", 31}, /* hedges */
     {1, "view_model", 40}, /* weight */
+    /* other inference servers as engines */
+    {2, "view_model", 41}, /* engine */
+    {2, "view_model", 42}, /* engine_args */
+    {2, "view_model", 43}, /* memory_mib */
+    {2, "view_model", 44}, /* shares_cache */
+    {2, "view_model", 45}, /* stall_s */
 };
+
+const char *proto_level_version(unsigned level)
+{
+    static const char *const versions[PROTO_LEVEL] = {"0.2.0", PROTO_LEVEL_VERSION};
+    CHECK(level >= 1 && level <= PROTO_LEVEL);
+    return versions[level - 1];
+}
 
 unsigned proto_level_of_field(const char *name, unsigned tag)
 {
@@ -143,9 +158,25 @@ static unsigned level_of_record(const struct proto_table *table, const void *obj
     return level;
 }
 
-unsigned proto_level_of(const struct proto_message *command)
+static unsigned level_of_command(const struct proto_message *command)
 {
     const struct proto_table *table = proto_table_of_opcode(command->opcode);
     CHECK(table != NULL);
     return MAX_OF(proto_level_of_field(table->name, 0), level_of_record(table, &command->any));
+}
+
+unsigned proto_level_of(const struct proto_message *command)
+{
+    unsigned level = level_of_command(command);
+    for (size_t i = 0; command->opcode == PROTO_CMD_APPLY && i < command->any.cmd_apply.changes_count; i++) {
+        struct arena arena;
+        struct proto_message change;
+        struct error error;
+        arena_init(&arena, CHANGE_ARENA_BYTES);
+        if (proto_decode(command->any.cmd_apply.changes[i].command, &arena, &change, &error) == STATUS_OK) {
+            level = MAX_OF(level, level_of_command(&change)); /* the state machine refuses the others at any level */
+        }
+        arena_free(&arena);
+    }
+    return level;
 }

@@ -15,6 +15,8 @@ struct items {
     size_t count;
 };
 
+_Static_assert(sizeof(struct proto_argument) == sizeof(struct proto_name), "all lists have the same items");
+
 static struct bytes text_at(const void *record, size_t offset)
 {
     return *(const struct bytes *)((const char *)record + offset);
@@ -146,6 +148,65 @@ int setting_word_position(const char *words, struct bytes word)
 }
 
 /* ---- whole records ----------------------------------------------------------------------------------------------- */
+
+bool settings_are_foreign(const struct proto_view_model *model)
+{
+    return model->engine.length > 0;
+}
+
+uint64_t settings_memory_bytes(const struct proto_view_model *model)
+{
+    return settings_are_foreign(model) ? model->memory_mib << 20 : model->memory_bytes;
+}
+
+size_t settings_arguments_bytes(const struct proto_argument *arguments, size_t count)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < count; i++) {
+        bytes += arguments[i].name.length + 1;
+    }
+    return bytes;
+}
+
+/* The first setting that only other servers have; NULL: none is set. */
+static const char *needs_foreign(const struct proto_view_model *model)
+{
+    return model->engine_args_count > 0 ? "engine arguments (--engine-arg)"
+           : model->memory_mib > 0      ? "declared memory (--memory-mib)"
+           : model->shares_cache        ? "a shared cache (--shared-cache)"
+                                        : NULL;
+}
+
+/* The first that only shoal's own engine has. */
+static const char *needs_own(const struct proto_view_model *model)
+{
+    const bool has_kv_type =
+        model->kv_type.length > 0 && !bytes_equal(model->kv_type, BYTES_LITERAL(SETTING_KV_TYPE_DEFAULT));
+    return model->stages > 1 ? "pipeline stages (--layout pp) yet; use tp within one node"
+           : model->prefill_replicas + model->decode_replicas > 0 ? "prefill and decode roles (--roles) yet"
+           : has_kv_type ? "a KV type (--kv-type); pass the server's own flag with --engine-arg"
+                         : NULL;
+}
+
+enum status settings_check_engine(const struct proto_view_model *model, struct error *error)
+{
+    if (!settings_are_foreign(model)) {
+        return needs_foreign(model) == NULL
+                   ? STATUS_OK
+                   : error_set(error, STATUS_INVALID,
+                               "engine shoal does not take %s; remove that, or choose another --engine",
+                               needs_foreign(model));
+    }
+    if (needs_own(model) != NULL) {
+        return error_set(error, STATUS_INVALID, "engine %.*s does not support %s", (int)model->engine.length,
+                         (const char *)model->engine.data, needs_own(model));
+    }
+    const size_t bytes = settings_arguments_bytes(model->engine_args, model->engine_args_count);
+    return bytes <= SETTING_ARGUMENTS_BYTES_MAX
+               ? STATUS_OK
+               : error_set(error, STATUS_INVALID, "the engine's arguments take %zu bytes together; the limit is %d",
+                           bytes, SETTING_ARGUMENTS_BYTES_MAX);
+}
 
 static const struct proto_table *model_table(void)
 {

@@ -18,8 +18,11 @@
 #define SETTING_KV_TYPES        "f32|f16|bf16|int8"
 #define SETTING_KV_TYPE_DEFAULT "f16"
 #define SETTING_OFF_ON          "off|on"
+/* shoal's own engine, then the rows of worker/kinds. */
+#define SETTING_ENGINES "shoal|vllm|llama.cpp"
 
 enum { SETTINGS_MAX = 64, SETTING_STAGES_MAX = 16, SETTING_ALIASES_MAX = 16 };
+enum { SETTING_ARGUMENTS_MAX = 64, SETTING_ARGUMENTS_BYTES_MAX = 4096 }; /* together, with a zero after each */
 
 enum setting_type {
     SETTING_NUMBER, /* uint64_t */
@@ -110,6 +113,14 @@ int setting_word_position(const char *words, struct bytes word);
 
 /* ---- whole records ---- */
 
+/* Whether another inference server runs the model, and not shoal's own engine. */
+bool settings_are_foreign(const struct proto_view_model *model);
+/* What placement counts for one replica: declared for another server, else as the nodes reckoned it. */
+uint64_t settings_memory_bytes(const struct proto_view_model *model);
+size_t settings_arguments_bytes(const struct proto_argument *arguments, size_t count); /* with a zero after each */
+/* STATUS_INVALID: a setting doesn't go with the model's engine; the error names both. For operators' tools. The state
+ * machine doesn't ask, so that a release can allow more without a new format level. */
+MUST_CHECK enum status settings_check_engine(const struct proto_view_model *model, struct error *error);
 /* The enum setting_effect bits of all that differs, the list of files included. */
 unsigned settings_effects(const struct proto_view_model *before, const struct proto_view_model *after);
 /* In every field, whether it is a setting or not. */

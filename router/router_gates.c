@@ -20,6 +20,7 @@ static gate_check *const gates[GATE_COUNT] = {
     [GATE_OVERLOAD] = overload_gate,
     [GATE_TOKENIZER] = prepare_gate_tokenizer,
     [GATE_ENCODE] = prepare_gate_encode,
+    [GATE_FEATURES] = prepare_gate_features,
     [GATE_LIMITS] = limits_gate,
     [GATE_BUDGETS] = money_gate,
 };

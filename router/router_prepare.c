@@ -280,3 +280,49 @@ enum gate_verdict prepare_gate_encode(struct router *router, struct request *req
     action->wall_s = request->wall_s;
     return GATE_WAIT;
 }
+
+/* The first field of the request that needs one of these features; NULL: none does. */
+static const char *field_that_needs(const struct request *request, uint64_t features)
+{
+    const struct openai_request *asked = &request->asked;
+    const struct openai_sampling *sampling = &asked->sampling;
+    const struct {
+        enum proto_feature feature;
+        bool is_needed;
+        const char *field;
+    } needs[] = {
+        {PROTO_FEATURE_SCORES, asked->scores > 0, "logprobs"},
+        {PROTO_FEATURE_SCORES, asked->best_of > asked->n, "best_of"},
+        {PROTO_FEATURE_PROMPT_SCORES, asked->echo && asked->scores > 0, "echo"},
+        {PROTO_FEATURE_MIN_TOKENS, sampling->min_tokens > 0, "min_tokens"},
+        {PROTO_FEATURE_BIASES, sampling->biases_count > 0, "logit_bias"},
+        {PROTO_FEATURE_PENALTIES, sampling->presence_penalty != 0, "presence_penalty"},
+        {PROTO_FEATURE_PENALTIES, sampling->frequency_penalty != 0, "frequency_penalty"},
+        {PROTO_FEATURE_PENALTIES, sampling->repetition_penalty != 1, "repetition_penalty"},
+        {PROTO_FEATURE_GRAMMARS, asked->format.kind != PROTO_GRAMMAR_NONE, asked->format.param},
+        {PROTO_FEATURE_GRAMMARS, request->bound.kind != PROTO_GRAMMAR_NONE, "tools"},
+        {PROTO_FEATURE_EMBEDDINGS, asked->kind == OPENAI_EMBEDDING, "input"},
+        {PROTO_FEATURE_IGNORE_EOS, sampling->ignore_eos, "ignore_eos"},
+    };
+    for (size_t i = 0; i < COUNT_OF(needs); i++) {
+        if (needs[i].is_needed && (features & needs[i].feature) != 0) {
+            return needs[i].field;
+        }
+    }
+    return NULL;
+}
+
+/* A request that comes before any replica has said hello passes, and the engine refuses it. */
+enum gate_verdict prepare_gate_features(struct router *router, struct request *request, struct openai_error *error)
+{
+    const char *engine;
+    const uint64_t lacks = fleet_lacks(&router->fleet, request->model, &engine);
+    const char *field = lacks != 0 ? field_that_needs(request, lacks) : NULL;
+    if (field == NULL) {
+        return GATE_PASS;
+    }
+    openai_fail(error, 400, "unsupported_parameter", field,
+                "Unsupported parameter: the model `%s` runs on the engine %s, which does not support this use of '%s'.",
+                request->model, engine, field);
+    return GATE_REFUSE;
+}

@@ -12,6 +12,8 @@
  * A node with devices gives each rank one of its own, with enough memory, and may run as many replicas of a model as it has
  * devices for. One without runs one, unless it is told to run more; each then has a core for each of its ranks.
  *
+ * A model that another inference server runs goes only to nodes that have that kind. What is placed stays if the node loses it.
+ *
  * Where a model `keeps_room`, others must not take what its replicas on any one node would need if that node were lost: a new
  * replica, of whichever model, that would do so is pending. The room is there for replicas that lost their place or have to go,
  * and the model's first one is placed in any case.
@@ -43,7 +45,9 @@ enum {
     PLACE_REASON_MAX = 480,
     PLACE_NODE_REPLICAS_MAX = 64,
     PLACE_STAGES_MAX = 16,
-    PLACE_DEVICES_MAX = 16
+    PLACE_DEVICES_MAX = 16,
+    PLACE_KINDS_MAX = 8,
+    PLACE_KIND_BYTES = 17
 };
 
 /* The share of a node's memory that replicas may take; the rest is the system's, the agent's and the page cache's. Agents
@@ -67,6 +71,7 @@ struct place_node {
     uint32_t copies;              /* replicas of one model that it may run; 0: one, or as many as its devices hold */
     const uint64_t *device_bytes; /* memory of each of its devices that replicas may take; 0: nothing runs there */
     uint32_t devices_count;       /* PLACE_DEVICES_MAX at most; 0: it has none, or they are not known */
+    const char *kinds[PLACE_KINDS_MAX]; /* of other inference servers that it has; NULL after the last */
 };
 
 /* A model's files on a node. One that seems to lack the room is still taken where there is no other: they may lie there
@@ -88,6 +93,7 @@ struct place_model {
     const char *spread;      /* key of a label: replicas differ in it as far as they can; NULL or "": none */
     const uint8_t *files;    /* enum place_files for each of the nodes; NULL: they are everywhere, or nobody knows */
     bool keeps_room;         /* for the loss of any one node */
+    const char *kind;        /* of engine that its nodes must have; NULL or "": shoal's own, which all have */
 };
 
 struct place_replica {

@@ -7,7 +7,7 @@
 
 /* Why nodes were passed over. */
 struct place_lacks {
-    size_t usable, taken, full, unlabelled, engaged, held;
+    size_t usable, taken, full, unlabelled, unequipped, engaged, held;
     uint64_t largest_free;
     unsigned devices; /* the most that a node with enough memory has free */
 };
@@ -16,6 +16,15 @@ bool place_has_labels(const struct place_node *node, const struct place_model *m
 {
     static const struct labels none;
     return model->on == NULL || labels_have(node->labels != NULL ? node->labels : &none, model->on);
+}
+
+bool place_has_kind(const struct place_node *node, const struct place_model *model)
+{
+    bool has = model->kind == NULL || model->kind[0] == '\0';
+    for (size_t i = 0; !has && i < PLACE_KINDS_MAX && node->kinds[i] != NULL; i++) {
+        has = strcmp(node->kinds[i], model->kind) == 0;
+    }
+    return has;
 }
 
 static bool is_spread(const struct place_model *model)
@@ -155,6 +164,10 @@ static bool choose_node(const struct place_run *run, const struct place_model *m
             lacks->unlabelled++;
             continue;
         }
+        if (!place_has_kind(node, model)) {
+            lacks->unequipped++;
+            continue;
+        }
         lacks->usable++;
         if (!may_run_another(run, model, i)) {
             lacks->taken++;
@@ -209,6 +222,13 @@ static void say_why(const struct place_model *model, uint32_t stage, const struc
     }
     if (lacks->held > 0) {
         snprintf(reason, PLACE_REASON_MAX + 1, "%swaits for a node that keeps going down and is held out", which);
+    } else if (lacks->usable == lacks->taken && lacks->unequipped > 0) {
+        snprintf(reason, PLACE_REASON_MAX + 1,
+                 "no %snode has the engine %s; install it on a node's PATH, or give the agent --engine-path %s=PROGRAM",
+                 lacks->taken > 0        ? "further "
+                 : lacks->unlabelled > 0 ? "matching "
+                                         : "",
+                 model->kind, model->kind);
     } else if (lacks->usable == 0 && lacks->unlabelled > 0) {
         say_labels(model, lacks->unlabelled, reason);
     } else if (lacks->usable == 0) {

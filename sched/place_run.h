@@ -108,6 +108,7 @@ static inline uint64_t place_stage_bytes(const struct place_model *model)
 
 /* place_nodes.c */
 bool place_has_labels(const struct place_node *node, const struct place_model *model);
+bool place_has_kind(const struct place_node *node, const struct place_model *model);
 uint64_t place_free_bytes(const struct place_run *run, size_t node);
 /* Replicas of one model that the node may run. */
 uint32_t place_copies_max(const struct place_node *node);

@@ -87,7 +87,7 @@ static double openness(const struct place_run *run, const struct stage *stage, u
     const uint64_t free_bytes = place_free_bytes(run, to), bytes = place_stage_bytes(model);
     const uint32_t copies = run->spare->copies[to], copies_max = place_copies_max(node), ranks = place_ranks(model);
     if (to == stage->node || !node->usable || node->down || free_bytes < bytes || copies >= copies_max ||
-        use->slots >= PLACE_NODE_REPLICAS_MAX || !place_has_labels(node, model)) {
+        use->slots >= PLACE_NODE_REPLICAS_MAX || !place_has_labels(node, model) || !place_has_kind(node, model)) {
         return 0;
     }
     const struct load *load = &run->spare->loads[stage->node];

@@ -144,6 +144,23 @@ static void take_text(char *to, size_t to_size, const struct json *value)
     snprintf(to, to_size, "%s", text != NULL ? text : "");
 }
 
+static void take_list(struct home_list *to, const struct json *list)
+{
+    for (to->count = 0; to->count < json_count(list) && to->count < HOME_LIST_MAX; to->count++) {
+        take_text(to->items[to->count], HOME_ITEM_BYTES, json_at(list, to->count));
+    }
+}
+
+static void write_list(struct buf *text, const char *key, const struct home_list *list)
+{
+    buf_printf(text, ", \"%s\": [", key);
+    for (size_t i = 0; i < list->count; i++) {
+        buf_append_text(text, i > 0 ? ", " : "");
+        json_write_text(text, list->items[i]);
+    }
+    buf_append_u8(text, ']');
+}
+
 enum status home_up_read(const char *dir, struct home_up *out, struct error *error)
 {
     struct json *root = NULL;
@@ -168,6 +185,9 @@ enum status home_up_read(const char *dir, struct home_up *out, struct error *err
     take_text(up.model_path, sizeof(up.model_path), json_get(root, "model_path"));
     take_text(up.model_name, sizeof(up.model_name), json_get(root, "model_name"));
     take_text(up.kv_type, sizeof(up.kv_type), json_get(root, "kv_type"));
+    take_text(up.engine, sizeof(up.engine), json_get(root, "engine"));
+    take_list(&up.engine_paths, json_get(root, "engine_paths"));
+    take_list(&up.engine_allows, json_get(root, "engine_allows"));
     take_text(up.tls_cert, sizeof(up.tls_cert), json_get(root, "tls_cert"));
     take_text(up.tls_key, sizeof(up.tls_key), json_get(root, "tls_key"));
     take_text(up.device, sizeof(up.device), json_get(root, "device"));
@@ -200,6 +220,10 @@ enum status home_up_write(const char *dir, const struct home_up *up, struct erro
     json_write_text(&text, up->model_name);
     buf_append_text(&text, ", \"kv_type\": ");
     json_write_text(&text, up->kv_type);
+    buf_append_text(&text, ", \"engine\": ");
+    json_write_text(&text, up->engine);
+    write_list(&text, "engine_paths", &up->engine_paths);
+    write_list(&text, "engine_allows", &up->engine_allows);
     buf_append_text(&text, ", \"tls_cert\": ");
     json_write_text(&text, up->tls_cert);
     buf_append_text(&text, ", \"tls_key\": ");

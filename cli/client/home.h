@@ -12,6 +12,7 @@
 #define SHOAL_CLI_CLIENT_HOME_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 #include "base/status.h"
@@ -21,13 +22,23 @@
 
 enum { HOME_COORDINATORS_MAX = 5, HOME_NODES_MAX = 16, HOME_ROUTERS_MAX = 4 };
 
+enum { HOME_LIST_MAX = 16, HOME_ITEM_BYTES = 1024 };
+
+/* The values of an option that may be repeated. */
+struct home_list {
+    char items[HOME_LIST_MAX][HOME_ITEM_BYTES];
+    size_t count;
+};
+
 struct home_up {
     char model_path[4096];
     char model_name[97];
     char kv_type[9];
-    char tls_cert[4096], tls_key[4096];         /* of the routers; "": they speak plain HTTP */
-    char device[9];                             /* cuda; "": the CPU */
-    char tool_format[17], reasoning_format[17]; /* "": as the model's template has it */
+    char engine[17];                              /* "": shoal's own */
+    struct home_list engine_paths, engine_allows; /* for the agents */
+    char tls_cert[4096], tls_key[4096];           /* of the routers; "": they speak plain HTTP */
+    char device[9];                               /* cuda; "": the CPU */
+    char tool_format[17], reasoning_format[17];   /* "": as the model's template has it */
     bool client_specials;
     bool is_logged; /* the coordinators had this model once: where they have it no more, it was removed */
     int64_t coordinators, nodes, routers, replicas;

@@ -18,6 +18,7 @@
 #include "net/identity.h"
 #include "net/loop.h"
 #include "proto/directory.h"
+#include "proto/levels.h"
 
 enum {
     OPERATOR_LOOK_MS = 10,      /* between two looks at whom to ask */
@@ -637,7 +638,8 @@ enum status operator_propose(struct operator_channel *channel, enum proto_opcode
         const struct proto_propose question = {.client = channel->client_id,
                                                .sequence = ++channel->sequence,
                                                .command = buf_bytes(&encoded),
-                                               .seen_index = channel->seen_index};
+                                               .seen_index = channel->seen_index,
+                                               .level = PROTO_LEVEL};
         status = ask(channel, PROTO_PROPOSE, &question, PROTO_OUTCOME, timeout_ms, error);
     }
     buf_free(&encoded);

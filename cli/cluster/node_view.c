@@ -11,7 +11,7 @@
 #include "cli/common/money.h"
 #include "cli/common/table.h"
 
-enum { OUTPUT_MAX = 16 << 20, TEXT_BYTES = 129, NUMBER_BYTES = 24, COLUMNS = 9 };
+enum { OUTPUT_MAX = 16 << 20, TEXT_BYTES = 129, NUMBER_BYTES = 24, FIXED_COLUMNS = 7, COLUMNS = 10 };
 
 /* A leader that has not heard a node yet doesn't know what it has. */
 static void write_size(struct buf *out, const char *key, uint64_t size)
@@ -66,7 +66,27 @@ static void write_json(struct buf *out, const struct proto_node_report *node)
         json_member_text(out, "kind", device->kind);
         buf_printf(out, ", \"memory_bytes\": %" PRIu64 "}", device->memory_bytes);
     }
+    buf_append_text(out, "], \"engines\": [");
+    for (size_t i = 0; i < node->inventory.kinds_count; i++) {
+        buf_append_text(out, i > 0 ? ", {" : "{");
+        json_member_text(out, "kind", node->inventory.kinds[i].name);
+        buf_append_text(out, ", ");
+        json_member_text(out, "version", node->inventory.kinds[i].version);
+        buf_append_u8(out, '}');
+    }
     buf_append_text(out, "]}");
+}
+
+/* "vllm 0.35.0, llama.cpp 9222": the servers that it has besides shoal's own engine. */
+static void describe_engines(const struct proto_inventory *inventory, struct buf *out)
+{
+    for (size_t i = 0; i < inventory->kinds_count; i++) {
+        buf_append_text(out, i > 0 ? ", " : "");
+        buf_append_bytes(out, inventory->kinds[i].name);
+        buf_append_text(out, inventory->kinds[i].version.length > 0 ? " " : "");
+        buf_append_bytes(out, inventory->kinds[i].version);
+    }
+    buf_append_text(out, inventory->kinds_count == 0 ? "-" : "");
 }
 
 /* "2 of 4 NVIDIA H100"; of different ones, the first's kind. */
@@ -86,7 +106,7 @@ static void describe_devices(const struct proto_node_report *node, char out[TEXT
 }
 
 /* Columns that are empty for all nodes are left out. */
-static void add_node(struct table *table, const struct proto_node_report *node, bool with_devices)
+static void add_node(struct table *table, const struct proto_node_report *node, bool with_devices, bool with_engines)
 {
     char devices[TEXT_BYTES];
     char name[TEXT_BYTES], state[TEXT_BYTES], host[TEXT_BYTES];
@@ -102,7 +122,8 @@ static void add_node(struct table *table, const struct proto_node_report *node, 
     if (node->price_hour > 0) {
         (void)money_write(node->price_hour, 4, price);
     }
-    struct buf labels;
+    struct buf labels, engines;
+    buf_init(&engines, OUTPUT_MAX);
     buf_init(&labels, OUTPUT_MAX);
     for (size_t i = 0; i < node->labels_count; i++) {
         buf_append_text(&labels, i > 0 ? " " : "");
@@ -110,13 +131,18 @@ static void add_node(struct table *table, const struct proto_node_report *node, 
     }
     describe_devices(node, devices);
     const char *cells[COLUMNS] = {name, state, host, cores, memory, replicas, price};
-    size_t count = COLUMNS - 2;
+    size_t count = FIXED_COLUMNS;
     if (with_devices) {
         cells[count++] = devices;
+    }
+    if (with_engines) {
+        describe_engines(&node->inventory, &engines);
+        cells[count++] = buf_text(&engines);
     }
     cells[count] = labels.length > 0 ? buf_text(&labels) : "";
     table_add(table, cells);
     buf_free(&labels);
+    buf_free(&engines);
 }
 
 const struct proto_node_report *node_view_find(const struct proto_nodes *nodes, const char *name)
@@ -142,19 +168,26 @@ void node_view_list(const struct proto_nodes *nodes, bool as_json, size_t column
         buf_free(&out);
         return;
     }
-    const char *head[COLUMNS] = {"NODE",     "STATE",      "HOST", "CORES", "MEMORY",
-                                 "REPLICAS", "PRICE/HOUR", "GPUS", "LABELS"};
-    bool any_labels = false, any_devices = false;
+    const char *head[COLUMNS] = {"NODE", "STATE", "HOST", "CORES", "MEMORY", "REPLICAS", "PRICE/HOUR"};
+    bool any_labels = false, any_devices = false, any_engines = false;
     for (size_t i = 0; i < nodes->nodes_count; i++) {
         any_labels = any_labels || nodes->nodes[i].labels_count > 0;
         any_devices = any_devices || nodes->nodes[i].inventory.devices_count > 0;
+        any_engines = any_engines || nodes->nodes[i].inventory.kinds_count > 0;
     }
-    head[COLUMNS - 2] = any_devices ? head[COLUMNS - 2] : head[COLUMNS - 1];
-    struct table *table = table_new((size_t)COLUMNS - !any_labels - !any_devices);
+    size_t count = FIXED_COLUMNS;
+    if (any_devices) {
+        head[count++] = "GPUS";
+    }
+    if (any_engines) {
+        head[count++] = "ENGINES";
+    }
+    head[count] = "LABELS";
+    struct table *table = table_new(count + any_labels);
     table->is_number[3] = table->is_number[4] = table->is_number[5] = table->is_number[6] = true;
     table_add(table, head);
     for (size_t i = 0; i < nodes->nodes_count; i++) {
-        add_node(table, &nodes->nodes[i], any_devices);
+        add_node(table, &nodes->nodes[i], any_devices, any_engines);
     }
     const struct table_look look = {.width = columns, .all_give_way = true};
     table_print_as(table, &look, to);

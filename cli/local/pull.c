@@ -61,8 +61,13 @@ static enum status fetch(const char *command, bool quiet, const struct hub_setti
     return status;
 }
 
-/* With `fresh`, what is here is compared with the hub's. */
-static enum status take(const char *command, const char *model, bool fresh, bool quiet, char **path,
+enum take_how {
+    TAKE_PRESENT, /* what is here will do */
+    TAKE_FRESH,   /* what is here is compared with the hub's */
+    TAKE_FOREIGN  /* likewise, for another inference server: an earlier download may lack files that only it reads */
+};
+
+static enum status take(const char *command, const char *model, enum take_how how, bool quiet, char **path,
                         struct error *error)
 {
     struct hub_settings settings = {0};
@@ -72,8 +77,9 @@ static enum status take(const char *command, const char *model, bool fresh, bool
         status = pull_settings(&settings, error);
     if (status != STATUS_OK)
         return status;
+    name.is_foreign = how == TAKE_FOREIGN;
     *path = listed_file(&settings, model);
-    if (*path == NULL && (fresh || hub_pull_find(&settings, &name, path, error) != STATUS_OK))
+    if (*path == NULL && (how != TAKE_PRESENT || hub_pull_find(&settings, &name, path, error) != STATUS_OK))
         status = fetch(command, quiet, &settings, &name, path, error);
     hub_settings_free(&settings);
     return status;
@@ -117,15 +123,20 @@ static enum status take_path(const char *model, char **path, struct error *error
     return status;
 }
 
-enum status pull_model(const char *command, const char *model, char **path, struct error *error)
+static enum status take_any(const char *command, const char *model, enum take_how how, char **path, struct error *error)
 {
     if (is_path(model))
         return take_path(model, path, error);
-    const enum status status = take(command, model, false, false, path, error);
+    const enum status status = take(command, model, how, false, path, error);
     const bool is_doubtful = status != STATUS_OK && status != STATUS_CANCELLED && status != STATUS_UNSUPPORTED;
     if (is_doubtful && strstr(model, "://") == NULL)
         error_prefix(error, "no file here is called %.200s, and as a model name", model);
     return status;
+}
+
+enum status pull_model(const char *command, const char *model, char **path, struct error *error)
+{
+    return take_any(command, model, TAKE_PRESENT, path, error);
 }
 
 enum status pull_present_model(const char *model, char **path, struct error *error)
@@ -163,12 +174,13 @@ static char *absolute(const char *path)
     return joined;
 }
 
-enum status pull_served_model(const char *command, const char *model, char **path, struct error *error)
+enum status pull_served_model(const char *command, const char *model, bool is_foreign, char **path, struct error *error)
 {
     const char *file;
     char *found = NULL;
-    const enum status status = model != NULL ? pull_model(command, model, &found, error)
-                                             : take(command, hub_name_listed(0, &file), false, false, &found, error);
+    const enum status status = model != NULL
+                                   ? take_any(command, model, is_foreign ? TAKE_FOREIGN : TAKE_PRESENT, &found, error)
+                                   : take(command, hub_name_listed(0, &file), TAKE_PRESENT, false, &found, error);
     if (status != STATUS_OK) {
         if (model == NULL)
             error_prefix(error, "no model: pass --model, since the demo model can't be downloaded");
@@ -217,7 +229,7 @@ int command_pull(int argc, char **argv)
     const enum status status =
         file_exists(positional[0])
             ? error_set(&error, STATUS_EXISTS, "%s is a local path: pass it directly to any command", positional[0])
-            : take("pull", positional[0], true, options.quiet, &path, &error);
+            : take("pull", positional[0], TAKE_FRESH, options.quiet, &path, &error);
     if (status == STATUS_NOT_FOUND && is_path(positional[0]))
         (void)check_word(positional[0], &error);
     if (status != STATUS_OK)

@@ -14,8 +14,10 @@
 MUST_CHECK enum status pull_model(const char *command, const char *model, char **path, struct error *error);
 /* The same for commands that only look at a model: they fetch nothing. */
 MUST_CHECK enum status pull_present_model(const char *model, char **path, struct error *error);
-/* The same for a cluster: absolute, since other processes open it, and it must be there. NULL: the demo model. */
-MUST_CHECK enum status pull_served_model(const char *command, const char *model, char **path, struct error *error);
+/* The same for a cluster: absolute, since other processes open it, and it must be there. NULL: the demo model.
+ * `is_foreign`: as in struct hub_name. */
+MUST_CHECK enum status pull_served_model(const char *command, const char *model, bool is_foreign, char **path,
+                                         struct error *error);
 
 /* What the environment says about the hub; the caller's: hub_settings_free. */
 MUST_CHECK enum status pull_settings(struct hub_settings *out, struct error *error);

@@ -149,7 +149,11 @@ static enum status check_model(const struct manifest_change *change, struct erro
                           "the roles of the model %s need %" PRIu64 " replicas, but it has %" PRIu64,
                           (const char *)change->wanted->name.data, roles, model->replicas);
     }
-    return STATUS_OK;
+    struct error why;
+    return settings_check_engine(model, &why) == STATUS_OK
+               ? STATUS_OK
+               : yaml_fault(&change->wanted->at, error, "model %s: %s", (const char *)change->wanted->name.data,
+                            why.text);
 }
 
 static enum status check(const struct manifest *present, const struct manifest *wanted,

@@ -9,6 +9,7 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "proto/files.h"
+#include "proto/settings.h"
 #include "sched/labels.h"
 #include "sched/place.h"
 
@@ -125,7 +126,8 @@ static struct place_model place_model_of(struct world *world, struct bytes name,
     const char *copied = copy(world->arena, name);
     return (struct place_model){.name = copied,
                                 .replicas = (uint32_t)model->replicas,
-                                .memory_bytes = model->memory_bytes,
+                                .memory_bytes = settings_memory_bytes(model),
+                                .kind = copy(world->arena, model->engine),
                                 .ranks = (uint32_t)model->ranks,
                                 .stages = (uint32_t)model->stages,
                                 .files = take_cargo(world, copied, model),
@@ -177,6 +179,10 @@ static void take_nodes(struct world *world, const struct proto_fleet *state, con
                                 .copies = (uint32_t)(change != NULL ? change->record.copies : node->copies),
                                 .device_bytes = device_bytes_of(world->arena, node),
                                 .devices_count = (uint32_t)MIN_OF(node->devices_count, (size_t)PLACE_DEVICES_MAX)};
+        const struct manifest_disk *disk = disk_of(world->disks, world->nodes[i].name);
+        for (size_t kind = 0; disk != NULL && kind < PLACE_KINDS_MAX && disk->kinds[kind][0] != '\0'; kind++) {
+            world->nodes[i].kinds[kind] = disk->kinds[kind];
+        }
     }
 }
 
@@ -405,6 +411,10 @@ void manifest_disks_take(struct manifest_disks *disks, const struct proto_nodes 
         buf_init(&disk->missing, node->inventory.models_missing.length);
         buf_append_bytes(&disk->lists, node->inventory.models);
         buf_append_bytes(&disk->missing, node->inventory.models_missing);
+        for (size_t kind = 0; kind < MIN_OF(node->inventory.kinds_count, (size_t)PLACE_KINDS_MAX); kind++) {
+            const struct bytes name = node->inventory.kinds[kind].name;
+            snprintf(disk->kinds[kind], PLACE_KIND_BYTES, "%.*s", (int)name.length, (const char *)name.data);
+        }
     }
 }
 

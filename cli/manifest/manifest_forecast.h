@@ -4,14 +4,16 @@
 #define SHOAL_CLI_MANIFEST_MANIFEST_FORECAST_H
 
 #include "cli/manifest/manifest_changes.h"
+#include "sched/place.h"
 
 enum manifest_fate { MANIFEST_STARTS, MANIFEST_MOVES, MANIFEST_RESTARTS, MANIFEST_STOPS, MANIFEST_WAITS };
 
-/* What the leader knows of the nodes' disks: models' files that they have, and room for others. */
+/* What the leader knows of the nodes' disks: models' files that they have, room for others, and inference servers. */
 struct manifest_disk {
     char name[65];
     uint64_t free_bytes;
-    struct buf lists, missing; /* 16 bytes for each list of files, as in an inventory */
+    struct buf lists, missing;                     /* 16 bytes for each list of files, as in an inventory */
+    char kinds[PLACE_KINDS_MAX][PLACE_KIND_BYTES]; /* "" after the last */
 };
 
 struct manifest_disks {

@@ -7,6 +7,7 @@
 #include "base/file.h"
 #include "cli/local/model_facts.h"
 #include "model/desc.h"
+#include "proto/settings.h"
 #include "worker/engine/engine.h"
 
 enum { PATH_BYTES = 4097, STREAMS = 64, STEP_TOKENS = 512 }; /* as engines have them that nobody told otherwise */
@@ -37,7 +38,7 @@ static uint64_t reckon(const struct proto_fleet *state, const struct proto_view_
     uint64_t largest = 0;
     struct model_desc *desc = NULL;
     snprintf(path, sizeof(path), "%.*s", (int)model->path.length, (const char *)model->path.data);
-    if (!file_exists(path) || model_open(path, &whole, &desc, NULL) != STATUS_OK) {
+    if (settings_are_foreign(model) || !file_exists(path) || model_open(path, &whole, &desc, NULL) != STATUS_OK) {
         return 0;
     }
     config.desc = desc;

@@ -24,6 +24,7 @@ struct model_command {
     struct served_options served;
     const char *name;
     bool detach;
+    bool has_timeout;
 };
 
 #define MODEL_DETACH                                                                                                   \
@@ -31,7 +32,7 @@ struct model_command {
         "detach", 'd', OPTS_FLAG, offsetof(struct model_command, detach), NULL, 0, 0, NULL, NULL,                      \
             "Don't wait until the model is serving"                                                                    \
     }
-#define MODEL_SERVES_TIMEOUT MANAGE_TIMEOUT("60", "How long to wait until the model is serving")
+#define MODEL_SERVES_TIMEOUT MANAGE_TIMEOUT(NULL, "How long to wait until the model is serving" SERVED_TIMEOUT_DEFAULTS)
 
 static const struct proto_view_model *find_model(const struct proto_wanted *wanted, const char *name)
 {
@@ -85,19 +86,22 @@ static enum status wait_until_served(struct manage *manage, const struct giving 
 }
 
 static enum status wait_for_all(struct manage *manage, const struct model_command *options, struct giving *giving,
-                                const char *name, uint64_t replicas, struct error *error)
+                                const char *name, uint64_t replicas, bool is_foreign, struct error *error)
 {
     const enum status status = manage_tell_routers(manage, error);
+    if (is_foreign && !options->has_timeout) {
+        manage->deadline_us += (uint64_t)(SERVED_FOREIGN_TIMEOUT_S - SERVED_TIMEOUT_S) * 1000000;
+    }
     return status != STATUS_OK ? status
            : options->detach   ? giving_hand_over(manage, giving, error)
                                : wait_until_served(manage, giving, name, replicas, error);
 }
 
 /* The model's whole path, and the name that it gets by itself. *path: mem_free. */
-static enum status look_at(const struct manage *manage, const char *model, const char *from, char **path,
-                           char name[MODEL_NAME_MAX + 1], struct error *error)
+static enum status look_at(const struct manage *manage, const char *model, const char *from, bool is_foreign,
+                           char **path, char name[MODEL_NAME_MAX + 1], struct error *error)
 {
-    static const struct model_options whole = {0};
+    const struct model_options how = {.vocab_only = is_foreign};
     struct model_desc *desc = NULL;
     if (model[0] == '/' && !file_exists(model) && (from != NULL || model_files_are_elsewhere(manage->dir))) {
         *path = mem_strdup(model);
@@ -107,8 +111,8 @@ static enum status look_at(const struct manage *manage, const char *model, const
         }
         return STATUS_OK;
     }
-    enum status status = pull_served_model("model add", model, path, error);
-    if (status == STATUS_OK && (status = model_open(*path, &whole, &desc, error)) == STATUS_OK) {
+    enum status status = pull_served_model("model add", model, is_foreign, path, error);
+    if (status == STATUS_OK && (status = model_open(*path, &how, &desc, error)) == STATUS_OK) {
         snprintf(name, MODEL_NAME_MAX + 1, "%s", desc->id);
         model_close(desc);
     }
@@ -147,8 +151,10 @@ static enum status add(struct manage *manage, struct error *error)
         status = manage_check_name("model", options->name, MODEL_NAME_MAX, error);
     }
     const uint64_t begin_us = clock_mono_us();
+    const bool is_foreign = settings_are_foreign(&command.model);
     struct model_files files = {0};
-    if (status != STATUS_OK || (status = look_at(manage, manage->words[0], from, &path, name, error)) != STATUS_OK) {
+    if (status != STATUS_OK ||
+        (status = look_at(manage, manage->words[0], from, is_foreign, &path, name, error)) != STATUS_OK) {
         mem_free(path);
         return status;
     }
@@ -177,12 +183,19 @@ static enum status add(struct manage *manage, struct error *error)
     }
     model_files_free(&files);
     mem_free(path);
-    if (status == STATUS_OK &&
-        (status = wait_for_all(manage, options, giving, name, command.model.replicas, error)) == STATUS_OK) {
+    if (status == STATUS_OK && (status = wait_for_all(manage, options, giving, name, command.model.replicas, is_foreign,
+                                                      error)) == STATUS_OK) {
         printf("%s\n", name);
     }
     giving_close(giving);
     return status;
+}
+
+static int perform(struct manage *manage, struct model_command *options, manage_act *act)
+{
+    options->has_timeout = options->manage.timeout_s > 0;
+    options->manage.timeout_s = options->has_timeout ? options->manage.timeout_s : SERVED_TIMEOUT_S;
+    return manage_perform(manage, act);
 }
 
 static int model_add(int argc, char **argv)
@@ -208,7 +221,12 @@ static int model_add(int argc, char **argv)
         .positional_min = 1,
         .positional_max = 1};
     struct model_command options = {0};
-    return manage_run(served_opts(&opts, 1, false, &options, &options.served), argc, argv, &options, add);
+    struct manage manage;
+    int exit_code;
+    return manage_parse(&manage, served_opts(&opts, 1, false, &options, &options.served), argc, argv, &options,
+                        &exit_code)
+               ? perform(&manage, &options, add)
+               : exit_code;
 }
 
 /* Shows all models, or the one that was named. */
@@ -272,8 +290,9 @@ static enum status change_source(struct manage *manage, const char *from, struct
     char *path = mem_strndup((const char *)model->path.data, model->path.length);
     const uint64_t begin_us = clock_mono_us();
     const bool is_listed = model->files.length > 0 || from[0] == '\0';
-    const enum status status = is_listed ? model_files_source(path, from, files, error)
-                                         : model_files_find("model set", path, from, files, error);
+    const enum status status =
+        is_listed ? model_files_source(path, from, files, error)
+                  : model_files_find("model set", path, from, settings_are_foreign(model), files, error);
     manage->deadline_us += clock_mono_us() - begin_us;
     model_files_put(files, model);
     mem_free(path);
@@ -287,6 +306,7 @@ static enum status change(struct manage *manage, struct error *error)
     const struct model_command *options = (const void *)manage->options;
     const char *name = manage->words[0], *from = options->served.values[served_row("from")].text;
     uint64_t replicas;
+    bool is_foreign;
     enum status status;
     do {
         const struct proto_wanted *wanted;
@@ -304,12 +324,13 @@ static enum status change(struct manage *manage, struct error *error)
             status = change_source(manage, from, &files, &command.model, error);
         }
         replicas = command.model.replicas;
+        is_foreign = settings_are_foreign(&command.model);
         if (status == STATUS_OK) {
             status = manage_propose(manage, PROTO_CMD_MODEL_PUT, &command, error);
         }
         model_files_free(&files);
     } while (status == STATUS_CONFLICT && !manage_is_late(manage));
-    return status == STATUS_OK ? wait_for_all(manage, options, NULL, name, replicas, error) : status;
+    return status == STATUS_OK ? wait_for_all(manage, options, NULL, name, replicas, is_foreign, error) : status;
 }
 
 static int model_set(int argc, char **argv)
@@ -319,7 +340,8 @@ static int model_set(int argc, char **argv)
         .usage = "shoal model set [options] NAME",
         .summary = "Changes a model's settings. Settings that you omit are unchanged.",
         .details =
-            "Changing the layout, KV pool, context or KV type restarts the model's engines; open streams resume on the "
+            "Changing the engine, layout, KV pool, context or KV type restarts the model's engines; open streams "
+            "resume on the "
             "new ones.\n"
             "Each option replaces the previous value, and '' clears it: --alias '', --on '', --spread '', --from ''.\n"
             "Replicas on nodes without the --on labels move, each once its replacement is serving.\n"
@@ -340,7 +362,7 @@ static int model_set(int argc, char **argv)
         fprintf(stderr, "shoal model set: nothing to change: pass an option such as --replicas 3; see --help\n");
         return EXIT_USAGE;
     }
-    return manage_perform(&manage, change);
+    return perform(&manage, &options, change);
 }
 
 static enum status remove_model(struct manage *manage, struct error *error)

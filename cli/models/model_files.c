@@ -13,6 +13,7 @@
 #include "hub/origin.h"
 #include "hub/supply.h"
 #include "hub/survey.h"
+#include "proto/settings.h"
 
 static const char *name_of(const char *path)
 {
@@ -49,11 +50,11 @@ enum status model_files_source(const char *path, const char *from, struct model_
     return status;
 }
 
-static enum status survey(const char *command, const char *path, const struct model_files *files, struct buf *out,
-                          struct error *error)
+static enum status survey(const char *command, const char *path, bool is_foreign, const struct model_files *files,
+                          struct buf *out, struct error *error)
 {
     struct hub_sums sums;
-    struct hub_settings settings = {0};
+    struct hub_settings hub = {0};
     const struct hub_watch watch = pull_watch_open(command, false);
     char *remembered = home_cache("sums");
     char *place = file_exists(path) ? mem_strdup(path)
@@ -62,11 +63,12 @@ static enum status survey(const char *command, const char *path, const struct mo
     hub_sums_open(remembered, &sums);
     enum status status;
     if (strstr(place, "://") == NULL) {
-        status = hub_survey(place, &sums, &watch, out, error);
-    } else if ((status = pull_settings(&settings, error)) == STATUS_OK) {
-        status = hub_survey_address(files->source, is_file(path) ? name_of(path) : NULL, &settings, &watch, out, error);
+        status = hub_survey(place, is_foreign, &sums, &watch, out, error);
+    } else if ((status = pull_settings(&hub, error)) == STATUS_OK) {
+        status = hub_survey_address(files->source, is_file(path) ? name_of(path) : NULL, is_foreign, &hub, &watch, out,
+                                    error);
     }
-    hub_settings_free(&settings);
+    hub_settings_free(&hub);
     hub_sums_close(&sums);
     pull_watch_close();
     mem_free(place);
@@ -74,13 +76,13 @@ static enum status survey(const char *command, const char *path, const struct mo
     return status;
 }
 
-enum status model_files_find(const char *command, const char *path, const char *from, struct model_files *out,
-                             struct error *error)
+enum status model_files_find(const char *command, const char *path, const char *from, bool is_foreign,
+                             struct model_files *out, struct error *error)
 {
     *out = (struct model_files){0};
     buf_init(&out->list, HUB_LISTING_BYTES_MAX);
     const enum status status = model_files_source(path, from, out, error);
-    return status == STATUS_OK ? survey(command, path, out, &out->list, error) : status;
+    return status == STATUS_OK ? survey(command, path, is_foreign, out, &out->list, error) : status;
 }
 
 bool model_files_are_elsewhere(const char *dir)
@@ -94,9 +96,9 @@ bool model_files_are_elsewhere(const char *dir)
 
 static char *origin_of(const char *path)
 {
-    struct hub_settings settings = {0};
-    char *origin = pull_settings(&settings, NULL) == STATUS_OK ? hub_origin_of(&settings, path) : NULL;
-    hub_settings_free(&settings);
+    struct hub_settings hub = {0};
+    char *origin = pull_settings(&hub, NULL) == STATUS_OK ? hub_origin_of(&hub, path) : NULL;
+    hub_settings_free(&hub);
     return origin;
 }
 
@@ -113,7 +115,7 @@ enum status model_files_complete(const char *command, const char *dir, struct pr
     }
     enum status status = STATUS_OK;
     if (record->files.length == 0 && (from != NULL || (elsewhere && file_exists(path)))) {
-        status = model_files_find(command, path, from, out, error);
+        status = model_files_find(command, path, from, settings_are_foreign(record), out, error);
         model_files_put(out, record);
     }
     mem_free(from);

@@ -17,7 +17,7 @@ struct model_files {
 /* The list of the model at `path`: of the files here, or, where there are none, of those at the source. `from`: NULL or ""
  * for none; what people write, such as the file's own address. Shows its progress on behalf of `command`. To be freed in
  * any case. */
-MUST_CHECK enum status model_files_find(const char *command, const char *path, const char *from,
+MUST_CHECK enum status model_files_find(const char *command, const char *path, const char *from, bool is_foreign,
                                         struct model_files *out, struct error *error);
 /* Only the source, for files that are listed already. */
 MUST_CHECK enum status model_files_source(const char *path, const char *from, struct model_files *out,

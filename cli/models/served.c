@@ -278,7 +278,7 @@ enum status served_apply(const struct served_options *options, struct served_lis
     if ((settings_effects(&before, record) & SETTING_RESTARTS_ENGINES) != 0) {
         record->memory_bytes = 0; /* the nodes reckon it: what was pending for want of memory may fit */
     }
-    return status;
+    return status == STATUS_OK ? settings_check_engine(record, error) : status;
 }
 
 bool served_is_said(const struct served_options *options)

@@ -11,6 +11,10 @@
 #include "base/status.h"
 #include "proto/settings.h"
 
+/* How long commands wait until a model serves, without --timeout. Other inference servers load for minutes. */
+enum { SERVED_TIMEOUT_S = 60, SERVED_FOREIGN_TIMEOUT_S = 1800 };
+#define SERVED_TIMEOUT_DEFAULTS " (default: 60, or 1800 with another --engine)"
+
 /* What one flag was given, by the kind of its option. Not given: NULL, -1, -1, empty. */
 struct served_value {
     const char *text;
@@ -36,7 +40,8 @@ const struct opts *served_opts(const struct opts *own, size_t leading, bool is_u
 /* The row that has this flag. */
 size_t served_row(const char *flag);
 
-/* Puts what was given into the record; the rest of it stays. Its texts may then point into the command line. */
+/* Puts what was given into the record; the rest of it stays. Its texts may then point into the command line.
+ * STATUS_INVALID also if the result doesn't go with the model's engine. */
 MUST_CHECK enum status served_apply(const struct served_options *options, struct served_lists *lists,
                                     struct proto_view_model *record, struct error *error);
 /* Whether any flag was given. */

@@ -36,7 +36,7 @@
 
 enum {
     CHILDREN_MAX = HOME_COORDINATORS_MAX + HOME_NODES_MAX + HOME_ROUTERS_MAX,
-    CHILD_ARGS_MAX = 40 + HOSTS_WORDS_MAX,
+    CHILD_ARGS_MAX = 40 + 4 * HOME_LIST_MAX + HOSTS_WORDS_MAX,
     TICK_MS = 50,
     TARGETS_EVERY_US = 1000000,
     BACKOFF_FIRST_US = 100000,
@@ -288,6 +288,15 @@ static size_t add_shares(const struct child *child, const char *address, struct 
     return at;
 }
 
+static size_t add_list(const char *option, const struct home_list *list, struct child_command *command, size_t at)
+{
+    for (size_t i = 0; i < list->count; i++) {
+        command->argv[at++] = option;
+        command->argv[at++] = list->items[i];
+    }
+    return at;
+}
+
 static void build_command(const struct child *child, struct child_command *command)
 {
     static const char *const programs[] = {"shoal-coordinator", "shoal-router", "shoal-worker"};
@@ -331,6 +340,8 @@ static void build_command(const struct child *child, struct child_command *comma
         }
     } else {
         at = add_shares(child, address, command, at);
+        at = add_list("--engine-path", &supervisor->up.engine_paths, command, at);
+        at = add_list("--engine-allow", &supervisor->up.engine_allows, command, at);
         command->argv[at++] = "--on-term";
         command->argv[at++] = "stop";
     }

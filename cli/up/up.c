@@ -21,6 +21,7 @@
 #include "cli/up/up_keys.h"
 #include "net/loop.h"
 #include "net/proc.h"
+#include "worker/kinds/policy.h"
 
 enum { POLL_MS = 50, ANSWER_MIN_MS = 500, TRIES = 4 };
 
@@ -245,8 +246,12 @@ static const struct opts_entry entries[] = {
      "KV offload tier on disk per engine, for blocks evicted from the pool (default 0: none)"},
     {"device", 0, OPTS_TEXT, offsetof(struct up_options, device), NULL, 0, 0, NULL, "WHAT",
      "Compute device, cpu or cuda; each rank gets its own GPU (default cpu)"},
-    {"timeout", 0, OPTS_REAL, offsetof(struct up_options, timeout_s), "60", 1, 3600, NULL, "SECONDS",
-     "How long to wait until the model is serving"},
+    {"engine-path", 0, OPTS_LIST, offsetof(struct up_options, engine_paths), NULL, 0, 0, NULL, "KIND=PROGRAM",
+     POLICY_PATH_HELP},
+    {"engine-allow", 0, OPTS_LIST, offsetof(struct up_options, engine_allows), NULL, 0, 0, NULL, "KIND=FLAG",
+     POLICY_ALLOW_HELP},
+    {"timeout", 0, OPTS_REAL, offsetof(struct up_options, timeout_s), NULL, 1, 3600, NULL, "SECONDS",
+     "How long to wait until the model is serving" SERVED_TIMEOUT_DEFAULTS},
     {"quiet", 'q', OPTS_FLAG, offsetof(struct up_options, quiet), NULL, 0, 0, NULL, NULL, "Don't show progress"},
 };
 
@@ -279,6 +284,8 @@ int command_up(int argc, char **argv)
         return exit_code;
     }
     options.served.values[served_row("replicas")].number = options.replicas;
+    options.has_timeout = options.timeout_s > 0;
+    options.timeout_s = options.has_timeout ? options.timeout_s : SERVED_TIMEOUT_S;
     struct up up = {.options = &options, .dir = home_folder(options.dir)};
     struct error error = {0};
     up.deadline_us = clock_mono_us() + (uint64_t)(options.timeout_s * 1e6);

@@ -121,7 +121,6 @@ static enum status check_model(struct up *up, const struct model_desc *desc, str
     struct engine_needs needs = {0};
     struct engine_config config = {
         .desc = desc, .context_tokens = (uint32_t)asked->context_tokens, .pool_tokens = (uint64_t)asked->pool_tokens};
-    snprintf(asked->model_name, sizeof(asked->model_name), "%s", desc->id);
     up->own_context = asked->context_tokens == 0 && asked->pool_tokens == 0 ? desc->context_tokens : 0;
     config.kv_type = model_facts_kv_type(bytes_of_text(asked->kv_type));
     if (asked->kv_type[0] != '\0' && setting_word_position(SETTING_KV_TYPES, bytes_of_text(asked->kv_type)) < 0) {
@@ -136,7 +135,7 @@ static enum status check_model(struct up *up, const struct model_desc *desc, str
 
 enum status up_check_fit(struct up *up, struct error *error)
 {
-    static const struct model_options whole = {0};
+    const struct model_options how = {.vocab_only = up->asked.engine[0] != '\0'}; /* another server judges the rest */
     struct model_desc *desc = NULL;
     enum status status = check_disk(up, error);
     if (status == STATUS_OK && !up->runs) {
@@ -145,14 +144,15 @@ enum status up_check_fit(struct up *up, struct error *error)
     if (status != STATUS_OK || up->asked.model_path[0] == '\0') { /* its model was removed */
         return status;
     }
-    status = model_open(up->asked.model_path, &whole, &desc, error);
+    status = model_open(up->asked.model_path, &how, &desc, error);
     if (status != STATUS_OK && up->runs && up->options->model == NULL) {
         up->replica_bytes = 0; /* engines have it open; its file may be gone */
         return STATUS_OK;
     }
     if (status == STATUS_OK) {
         up->embeds = desc->pooling != MODEL_POOLING_NONE;
-        status = check_model(up, desc, error);
+        snprintf(up->asked.model_name, sizeof(up->asked.model_name), "%s", desc->id);
+        status = how.vocab_only ? STATUS_OK : check_model(up, desc, error);
         model_close(desc);
     }
     return status;

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "cli/local/pull.h"
 #include "cli/up/up.h"
+#include "worker/kinds/policy.h"
 
 enum status up_take_model(struct up *up, struct error *error)
 {
@@ -19,7 +20,7 @@ enum status up_take_model(struct up *up, struct error *error)
         return STATUS_OK;
     }
     const uint64_t begin_us = clock_mono_us();
-    enum status status = pull_served_model("up", up->options->model, &path, error);
+    enum status status = pull_served_model("up", up->options->model, asked->engine[0] != '\0', &path, error);
     if (status != STATUS_OK) {
         return status;
     }
@@ -44,6 +45,7 @@ struct proto_view_model up_record(const struct home_up *asked)
                                      .pool_tokens = (uint64_t)asked->pool_tokens,
                                      .context_tokens = (uint64_t)asked->context_tokens,
                                      .kv_type = bytes_of_text(asked->kv_type),
+                                     .engine = bytes_of_text(asked->engine),
                                      .client_specials = asked->client_specials,
                                      .tool_format = bytes_of_text(asked->tool_format),
                                      .reasoning_format = bytes_of_text(asked->reasoning_format)};
@@ -60,6 +62,7 @@ void up_keep(struct home_up *asked, const struct proto_view_model *record)
     take_text(kept.model_name, sizeof(kept.model_name), record->name);
     take_text(kept.model_path, sizeof(kept.model_path), record->path);
     take_text(kept.kv_type, sizeof(kept.kv_type), record->kv_type);
+    take_text(kept.engine, sizeof(kept.engine), record->engine);
     take_text(kept.tool_format, sizeof(kept.tool_format), record->tool_format);
     take_text(kept.reasoning_format, sizeof(kept.reasoning_format), record->reasoning_format);
     kept.replicas = (int64_t)record->replicas;
@@ -95,6 +98,50 @@ static enum status take_served(struct up *up, struct error *error)
     return status;
 }
 
+/* A single '' stands for none. */
+static struct opts_list items_of(const struct opts_list *given)
+{
+    return given->count == 1 && given->items[0][0] == '\0' ? (struct opts_list){0} : *given;
+}
+
+static bool is_other_list(const struct opts_list *given, const struct home_list *kept)
+{
+    const struct opts_list list = items_of(given);
+    bool differs = list.count != kept->count;
+    for (size_t i = 0; !differs && i < list.count; i++) {
+        differs = strcmp(list.items[i], kept->items[i]) != 0;
+    }
+    return given->count > 0 && differs;
+}
+
+static enum status take_list(const char *option, const struct opts_list *given, struct home_list *kept,
+                             struct error *error)
+{
+    const struct opts_list list = items_of(given);
+    kept->count = given->count > 0 ? list.count : kept->count;
+    for (size_t i = 0; i < list.count; i++) {
+        if (i == HOME_LIST_MAX || strlen(list.items[i]) >= HOME_ITEM_BYTES) {
+            return error_set(error, STATUS_INVALID, "%s takes at most %d values of at most %d bytes", option,
+                             HOME_LIST_MAX, HOME_ITEM_BYTES - 1);
+        }
+        snprintf(kept->items[i], HOME_ITEM_BYTES, "%s", list.items[i]);
+    }
+    return STATUS_OK;
+}
+
+/* The agents' settings about other inference servers. */
+static enum status take_policy(struct up *up, struct error *error)
+{
+    const struct up_options *options = up->options;
+    const struct opts_list paths = items_of(&options->engine_paths), allows = items_of(&options->engine_allows);
+    enum status status = policy_check_options(&paths, &allows, error);
+    if (status == STATUS_OK) {
+        status = take_list("--engine-path", &options->engine_paths, &up->asked.engine_paths, error);
+    }
+    return status == STATUS_OK ? take_list("--engine-allow", &options->engine_allows, &up->asked.engine_allows, error)
+                               : status;
+}
+
 /* What only a new supervisor would give its programs. */
 static enum status check_running(const struct up *up, struct error *error)
 {
@@ -110,6 +157,9 @@ static enum status check_running(const struct up *up, struct error *error)
         snprintf(what, sizeof(what), "computes on %s", runs->device[0] != '\0' ? runs->device : "cpu");
     } else if (options->tier_mib >= 0 && options->tier_mib != runs->tier_mib) {
         snprintf(what, sizeof(what), "runs with --tier-mib %" PRId64, runs->tier_mib);
+    } else if (is_other_list(&options->engine_paths, &runs->engine_paths) ||
+               is_other_list(&options->engine_allows, &runs->engine_allows)) {
+        snprintf(what, sizeof(what), "runs with another --engine-path or --engine-allow");
     } else if (up_is_other_certificate(up)) {
         snprintf(what, sizeof(what), "serves %s", runs->tls_cert[0] != '\0' ? "HTTPS with other files" : "plain HTTP");
     }
@@ -158,6 +208,9 @@ enum status up_take_shape(struct up *up, struct error *error)
         }
         snprintf(asked->device, sizeof(asked->device), "%s", is_cuda ? "cuda" : "");
     }
-    const enum status status = up_take_certificate(up, error);
+    enum status status = up_take_certificate(up, error);
+    if (status == STATUS_OK) {
+        status = take_policy(up, error);
+    }
     return status == STATUS_OK ? take_served(up, error) : status;
 }

@@ -74,6 +74,9 @@ enum status up_wait_for_replicas(struct up *up, struct error *error)
         up_say(up, "no model is served: add one with shoal up --model MODEL or shoal model add MODEL");
         return STATUS_OK;
     }
+    if (up->asked.engine[0] != '\0' && !up->options->has_timeout) {
+        up->deadline_us += (uint64_t)(SERVED_FOREIGN_TIMEOUT_S - SERVED_TIMEOUT_S) * 1000000;
+    }
     for (uint64_t shown = UINT64_MAX;;) {
         const struct proto_status *answer;
         enum status status = operator_status(up->channel, up_ms_left(up), &answer, error);

@@ -104,6 +104,7 @@ static void take_engine(struct control_engine *engine, const struct proto_engine
     engine->files_bytes = report->files_bytes;
     engine->lacks_files = report->lacks_files;
     engine->devices = report->devices;
+    engine->loading_s = report->loading_s;
 }
 
 /* Whether the models' numbers have to be looked at again. */
@@ -125,6 +126,20 @@ static void take_lists(struct control_lists *to, struct bytes from)
     if (from.length > 0) {
         memcpy(to->ids, from.data, from.length);
     }
+}
+
+/* True: the node has other kinds than before. */
+static bool take_kinds(struct control_node *node, const struct proto_inventory *inventory)
+{
+    const size_t count = MIN_OF(inventory->kinds_count, (size_t)PLACE_KINDS_MAX);
+    bool differ = node->kinds_count != count;
+    for (size_t i = 0; i < count; i++) {
+        differ = differ || !bytes_equal(bytes_of_text(node->kinds[i].name), inventory->kinds[i].name);
+        FSM_SET(node->kinds[i].name, inventory->kinds[i].name);
+        FSM_SET(node->kinds[i].version, inventory->kinds[i].version);
+    }
+    node->kinds_count = count;
+    return differ;
 }
 
 static void take_inventory(struct control_node *node, const struct proto_inventory *inventory)
@@ -203,6 +218,9 @@ void control_heartbeat(struct control *control, const struct proto_heartbeat *he
     }
     node->incarnation = heartbeat->incarnation;
     take_inventory(node, &heartbeat->inventory);
+    if (take_kinds(node, &heartbeat->inventory)) { /* placement may decide otherwise in the same state */
+        control->placed_index = control->idle_index = 0;
+    }
     node->gives_files = heartbeat->giver.link.length > 0;
     node->assign_index = heartbeat->assign_index;
     node->level = heartbeat->level;

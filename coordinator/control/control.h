@@ -14,7 +14,8 @@
  * stage, the replica goes to nodes that have it, or is pending with both numbers. What is ready stays, whatever the
  * numbers say: it has proved that it fits.
  *
- * Likewise where a node can't have the model's files, and another one may.
+ * Likewise where a node can't have the model's files, and another one may. Which other inference servers a node has is soft
+ * state: a model that needs one goes only to nodes that this leader has heard to have it.
  *
  * What a draining node has goes when its substitute has been ready for a while: routers have found it then, and given it
  * prefixes that many prompts have in common (control_place).
@@ -41,6 +42,7 @@ struct control_engine {
     uint64_t class_id, context_tokens, pool_tokens;
     uint64_t running, waiting, blocks_total, blocks_used;
     double tokens_per_s;
+    uint64_t loading_s;
     char kernels[17];
     char reason[481];
     enum proto_engine_fault fault;
@@ -58,6 +60,11 @@ struct control_engine {
 struct control_lists {
     uint8_t ids[1024];
     size_t bytes;
+};
+
+/* An inference server that a node has. */
+struct control_kind {
+    char name[PLACE_KIND_BYTES], version[48];
 };
 
 /* A row of a node's preflight. */
@@ -82,7 +89,9 @@ struct control_node {
     uint64_t models_free_bytes;                  /* room for models' files */
     struct control_lists models, models_missing; /* that it has whole; that it lately could not have */
     bool gives_files;                            /* to other nodes */
-    struct control_check *checks;                /* the last that it told */
+    struct control_kind kinds[PLACE_KINDS_MAX];
+    size_t kinds_count;
+    struct control_check *checks; /* the last that it told */
     size_t checks_count;
     uint64_t sequence; /* of the last heartbeat */
     uint64_t heard_us;

@@ -11,6 +11,7 @@
 #include "coordinator/control/control.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/levels.h"
+#include "proto/settings.h"
 #include "sched/place.h"
 
 enum { WARM_US = 2000000, JOIN_US = 30000000, NAMES_BYTES = 160, LIST_ID_BYTES = PROTO_FILES_ID_BYTES / 2 };
@@ -225,6 +226,9 @@ static void question_make(struct question *question, const struct control *contr
                                 .copies = (uint32_t)node->copies,
                                 .device_bytes = &question->device_bytes[i * FSM_DEVICES_MAX],
                                 .devices_count = (uint32_t)node->devices_count};
+        for (size_t kind = 0; heard[i] != NULL && kind < heard[i]->kinds_count; kind++) {
+            question->nodes[i].kinds[kind] = heard[i]->kinds[kind].name;
+        }
         for (size_t device = 0; device < node->devices_count; device++) {
             question->device_bytes[i * FSM_DEVICES_MAX + device] = place_share(node->devices[device].memory_bytes);
         }
@@ -233,7 +237,8 @@ static void question_make(struct question *question, const struct control *contr
         const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
         question->models[i] = (struct place_model){.name = model->name,
                                                    .replicas = (uint32_t)model->spec->replicas,
-                                                   .memory_bytes = model->spec->memory_bytes,
+                                                   .memory_bytes = settings_memory_bytes(model->spec),
+                                                   .kind = (const char *)model->spec->engine.data,
                                                    .ranks = (uint32_t)model->spec->ranks,
                                                    .stages = (uint32_t)model->spec->stages,
                                                    .on = &model->on,

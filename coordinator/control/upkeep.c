@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "coordinator/state/fsm_table.h"
 #include "proto/levels.h"
 
 enum {
@@ -12,6 +13,7 @@ enum {
     PATIENCE_US = 3000000,        /* who is silent for so long at the beginning may stay so */
     NODES_PATIENCE_US = 15000000, /* agents that were started with the coordinators have spoken by then */
     IN_CONTACT_US = 3000000,
+    COMMAND_ARENA_BYTES = 64 << 20,
     HOUR_S = 3600,
     HOUR_LATE_S = 10,
     INCARNATION_DRAWN_BITS = 20,
@@ -27,10 +29,17 @@ static void set(struct upkeep_obstacle *obstacle, const char *role, const char *
 }
 
 static const char too_old[] = "is too old: restart it with this version of shoal";
-static const char silent[] = "is silent, and may be too old: restart it with this version of shoal, or remove it from "
-                             "the coordinators' members.json";
 
-static void look_at_coordinators(const struct peers *peers, uint64_t now_us, bool is_new, uint64_t *level,
+/* At level 0 no command removes a member, and the members file is the only way to give one up. */
+static const char *silent(uint64_t level)
+{
+    return level == 1
+               ? "is silent, and may be too old: restart it with this version of shoal, or remove it from "
+                 "the coordinators' members.json"
+               : "is silent, and may be too old: restart it with this version of shoal, or use `shoal member remove`";
+}
+
+static void look_at_coordinators(const struct peers *peers, uint64_t now_us, bool is_new, uint64_t level,
                                  struct upkeep_obstacle *obstacle)
 {
     for (size_t i = 0; i < peers->count; i++) {
@@ -38,31 +47,27 @@ static void look_at_coordinators(const struct peers *peers, uint64_t now_us, boo
         if (one->heard_us == 0 || now_us - one->heard_us > PEERS_SILENT_AFTER_US) {
             set(obstacle, "coordinator", one->name, "is silent, or too old: restart it with this version of shoal",
                 is_new);
-        } else {
-            *level = MIN_OF(*level, one->level);
-            if (one->level < PROTO_LEVEL) {
-                set(obstacle, "coordinator", one->name, too_old, false);
-            }
+        } else if (one->level < level) {
+            set(obstacle, "coordinator", one->name, too_old, false);
         }
     }
 }
 
 /* One that was last heard as too old counts while it is silent, too: it may come back as it was. */
-static void look_at_others(const struct control *control, uint64_t now_us, uint64_t *level,
+static void look_at_others(const struct control *control, uint64_t now_us, uint64_t level,
                            struct upkeep_obstacle *obstacle)
 {
     for (size_t i = 0; i < control->routers.count; i++) {
         const struct control_router *router = FSM_AT(control->routers, control_router, i);
-        if (router->level < PROTO_LEVEL) {
-            *level = MIN_OF(*level, router->level);
-            set(obstacle, "router", router->name, now_us - router->heard_us < IN_CONTACT_US ? too_old : silent, false);
+        if (router->level < level) {
+            set(obstacle, "router", router->name, now_us - router->heard_us < IN_CONTACT_US ? too_old : silent(level),
+                false);
         }
     }
     for (size_t i = 0; i < control->nodes.count; i++) {
         const struct control_node *node = FSM_AT(control->nodes, control_node, i);
-        if (node->level < PROTO_LEVEL) {
-            *level = MIN_OF(*level, node->level);
-            set(obstacle, "node", node->name, now_us - node->heard_us < IN_CONTACT_US ? too_old : silent, false);
+        if (node->level < level) {
+            set(obstacle, "node", node->name, now_us - node->heard_us < IN_CONTACT_US ? too_old : silent(level), false);
         }
     }
 }
@@ -78,14 +83,14 @@ static bool is_member(const struct roster *roster, const char *node)
 }
 
 /* What a former leader has heard is lost, so a node of the state counts as too old until it says otherwise. Only while it is
- * a member: at level 0 no command removes a node, and the members file is the only way to give one up. */
+ * a member. */
 static void look_for_unheard(const struct fsm *fsm, const struct control *control, const struct roster *roster,
-                             bool is_new, struct upkeep_obstacle *obstacle)
+                             bool is_new, uint64_t level, struct upkeep_obstacle *obstacle)
 {
     for (size_t i = 0; i < fsm->nodes.count; i++) {
         const char *name = FSM_AT(fsm->nodes, fsm_node, i)->name;
         if (control_node(control, name) == NULL && is_member(roster, name)) {
-            set(obstacle, "node", name, is_new ? "has not reported yet" : silent, is_new);
+            set(obstacle, "node", name, is_new ? "has not reported yet" : silent(level), is_new);
         }
     }
 }
@@ -94,18 +99,61 @@ unsigned upkeep_level(const struct fsm *fsm, const struct control *control, cons
                       const struct roster *roster, uint64_t now_us, struct upkeep_obstacle *obstacle)
 {
     const uint64_t leading_us = now_us - control->leading_since_us;
-    uint64_t level = PROTO_LEVEL;
+    unsigned level = fsm->level;
     *obstacle = (struct upkeep_obstacle){0};
-    if (fsm->level >= PROTO_LEVEL) {
-        return fsm->level;
+    for (; level < PROTO_LEVEL; level++) {
+        look_at_coordinators(peers, now_us, leading_us < PATIENCE_US, level + 1, obstacle);
+        look_at_others(control, now_us, level + 1, obstacle);
+        look_for_unheard(fsm, control, roster, leading_us < NODES_PATIENCE_US, level + 1, obstacle);
+        if (leading_us < SETTLED_AFTER_US && (fsm->models.count > 0 || fsm->keys.count > 0)) {
+            set(obstacle, "the", "leader", "was just elected and has not heard from every member yet", true);
+        }
+        if (obstacle->text[0] != '\0') {
+            break;
+        }
     }
-    look_at_coordinators(peers, now_us, leading_us < PATIENCE_US, &level, obstacle);
-    look_at_others(control, now_us, &level, obstacle);
-    look_for_unheard(fsm, control, roster, leading_us < NODES_PATIENCE_US, obstacle);
-    if (leading_us < SETTLED_AFTER_US && (fsm->models.count > 0 || fsm->keys.count > 0)) {
-        set(obstacle, "the", "leader", "was just elected and has not heard from every member yet", true);
+    return level;
+}
+
+static enum status check_model_put(const struct fsm *fsm, const struct proto_message *command, uint64_t known,
+                                   struct error *error)
+{
+    char name[FSM_NAME_MAX + 1] = "";
+    if (command->opcode == PROTO_CMD_MODEL_PUT) {
+        fsm_text_set(name, sizeof(name), command->any.cmd_model_put.model.name);
     }
-    return obstacle->text[0] == '\0' ? (unsigned)level : fsm->level;
+    const struct fsm_model *model = fsm_model(fsm, name);
+    const unsigned level = model != NULL ? proto_level_of(&(struct proto_message){
+                                               .opcode = PROTO_CMD_MODEL_PUT, .any.cmd_model_put.model = *model->spec})
+                                         : 0;
+    return level <= MAX_OF(known, (uint64_t)1)
+               ? STATUS_OK
+               : error_set(error, STATUS_INVALID,
+                           "model %s has settings that this shoal would drop; change it with shoal %s or newer", name,
+                           proto_level_version(level));
+}
+
+enum status upkeep_check_operator(const struct fsm *fsm, struct bytes command, uint64_t known, struct error *error)
+{
+    struct arena arena;
+    struct proto_message message, change;
+    if (known >= fsm->level) {
+        return STATUS_OK;
+    }
+    arena_init(&arena, COMMAND_ARENA_BYTES);
+    enum status status = proto_decode(command, &arena, &message, error);
+    if (status == STATUS_OK) {
+        status = check_model_put(fsm, &message, known, error);
+    }
+    const struct proto_cmd_apply *apply = &message.any.cmd_apply;
+    for (size_t i = 0; status == STATUS_OK && message.opcode == PROTO_CMD_APPLY && i < apply->changes_count; i++) {
+        status = proto_decode(apply->changes[i].command, &arena, &change, error);
+        if (status == STATUS_OK) {
+            status = check_model_put(fsm, &change, known, error);
+        }
+    }
+    arena_free(&arena);
+    return status;
 }
 
 const struct fsm_key *upkeep_expired_key(const struct fsm *fsm, uint64_t time_s, size_t *position)

@@ -14,10 +14,15 @@ struct upkeep_obstacle {
     bool may_pass;             /* somebody has not been heard by this leader, who leads only since a moment ago */
 };
 
-/* The level that may be proposed now; the state's own when there is nothing to raise, or an obstacle. All coordinators
- * have to be heard, and all nodes of the state that are members; no router or agent may have been too old when last heard. */
+/* The highest level that may be proposed now, and what keeps it from the next one; the state's own when there is nothing
+ * to raise. All coordinators have to be heard, and all nodes of the state that are members; no router or agent may have been too old when last heard. */
 unsigned upkeep_level(const struct fsm *fsm, const struct control *control, const struct peers *peers,
                       const struct roster *roster, uint64_t now_us, struct upkeep_obstacle *obstacle);
+
+/* An operator's program reads a model, changes it and proposes it whole, without the settings that it doesn't know.
+ * STATUS_INVALID: the command would take such settings away. `known`: the level of the operator's program. */
+MUST_CHECK enum status upkeep_check_operator(const struct fsm *fsm, struct bytes command, uint64_t known,
+                                             struct error *error);
 
 /* The first key that has expired at that time (peers_time_s), at or after `position`; NULL: none. */
 const struct fsm_key *upkeep_expired_key(const struct fsm *fsm, uint64_t time_s, size_t *position);

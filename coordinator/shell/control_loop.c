@@ -162,7 +162,7 @@ static void step_upkeep(struct shell *shell)
     const unsigned level =
         upkeep_level(fsm, &shell->control, &shell->reports, &shell->roster, loop_now_us(&shell->loop), &obstacle);
     if (level > fsm->level) {
-        const struct proto_cmd_level command = {.level = level, .version = BYTES_LITERAL(PROTO_LEVEL_VERSION)};
+        const struct proto_cmd_level command = {.level = level, .version = bytes_of_text(proto_level_version(level))};
         LOG_I("control", "level_rises", "from=%u to=%u", fsm->level, level);
         propose_upkeep(shell, PROTO_CMD_LEVEL, &command);
     }

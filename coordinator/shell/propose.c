@@ -264,6 +264,9 @@ enum status shell_take_proposal(struct shell *shell, const char *who, uint64_t c
     if (status == STATUS_OK) {
         status = check_level(shell, level, &once, &error);
     }
+    if (status == STATUS_OK) {
+        status = upkeep_check_operator(&shell->fsm, asked->command, asked->level, &error);
+    }
     if (status == STATUS_OK && opcode == PROTO_CMD_LEDGER_RELEASE) {
         status = shell_check_release(shell, asked->command, &error);
     }

@@ -18,7 +18,8 @@ static struct proto_view_model normalised(const struct proto_view_model *from)
 
 static size_t texts_bytes(const struct proto_view_model *spec)
 {
-    return spec->path.length + spec->source.length + spec->files.length;
+    return spec->path.length + spec->source.length + spec->files.length +
+           settings_arguments_bytes(spec->engine_args, spec->engine_args_count);
 }
 
 /* Nothing is known of the stages' processes any more. */
@@ -189,6 +190,11 @@ void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd
     if (roles > from->replicas) {
         fsm_refuse(outcome, STATUS_INVALID, "more roles (%llu) than replicas (%llu)", (unsigned long long)roles,
                    (unsigned long long)from->replicas);
+        return;
+    }
+    if (settings_arguments_bytes(from->engine_args, from->engine_args_count) > SETTING_ARGUMENTS_BYTES_MAX) {
+        fsm_refuse(outcome, STATUS_LIMIT, "the engine's arguments take more than %d bytes",
+                   SETTING_ARGUMENTS_BYTES_MAX);
         return;
     }
     struct labels on;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/format.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "sched/fair.h"
@@ -243,7 +244,6 @@ static void ask_snapshot(struct replica *replica, uint64_t now_us, struct router
 void fleet_hello(struct fleet *fleet, struct replica *replica, const struct proto_hello *hello, uint64_t now_us,
                  const struct fleet_lost *lost, struct router_actions *actions)
 {
-    (void)fleet;
     if (replica->state < REPLICA_ATTACHING) {
         return;
     }
@@ -260,6 +260,10 @@ void fleet_hello(struct fleet *fleet, struct replica *replica, const struct prot
     }
     replica->class_id = hello->class_id;
     replica->features = hello->features;
+    replica->lacks = hello->lacks;
+    (void)format_into(replica->engine, sizeof(replica->engine), "%.*s", (int)hello->engine.length,
+                      hello->engine.length > 0 ? (const char *)hello->engine.data : "");
+    replica->stall_us = hello->stall_ms != 0 ? hello->stall_ms * 1000 : fleet->config.stall_us;
     replica->capacity_tokens = MIN_OF(hello->context_tokens, hello->pool_tokens);
     replica->incarnation = hello->incarnation;
     memcpy(replica->cache_salt, hello->cache_salt.data, sizeof(replica->cache_salt));
@@ -314,6 +318,7 @@ static void take_report(struct replica *replica, const struct proto_load *load)
 void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto_load *load, uint64_t now_us,
                 struct router_actions *actions)
 {
+    (void)fleet;
     if (replica->state < REPLICA_SERVING || load->epoch != replica->epoch ||
         load->incarnation != replica->incarnation) {
         return;
@@ -334,7 +339,7 @@ void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto
         replica->step = load->step;
         replica->step_us = now_us;
     }
-    if (replica->state == REPLICA_SILENT && now_us - replica->step_us < fleet->config.stall_us) {
+    if (replica->state == REPLICA_SILENT && now_us - replica->step_us < replica->stall_us) {
         replica->stalled = false;
         move(replica, REPLICA_SERVING);
     }
@@ -375,7 +380,7 @@ static void fall_silent(struct replica *replica, const char *why)
 
 static bool is_given_up(const struct fleet *fleet, const struct replica *replica, uint64_t now_us)
 {
-    const uint64_t since_us = replica->stalled ? replica->step_us + fleet->config.stall_us : replica->heard_us;
+    const uint64_t since_us = replica->stalled ? replica->step_us + replica->stall_us : replica->heard_us;
     return now_us >= since_us + GIVEN_UP_FACTOR * fleet->config.silence_us;
 }
 
@@ -421,7 +426,7 @@ static void tick_replica(struct fleet *fleet, struct replica *replica, uint64_t 
     case REPLICA_SERVING:
         if (now_us - replica->heard_us >= fleet->config.silence_us) {
             fall_silent(replica, "silent");
-        } else if (now_us - replica->step_us >= fleet->config.stall_us) {
+        } else if (now_us - replica->step_us >= replica->stall_us) {
             replica->stalled = true;
             fall_silent(replica, "stalled");
         } else if (!replica->held.fresh && now_us - replica->asked_us >= SNAPSHOT_AGAIN_US) {
@@ -487,6 +492,20 @@ bool fleet_takes(const struct fleet *fleet, const char *model, uint64_t leaves)
         }
     }
     return false;
+}
+
+uint64_t fleet_lacks(const struct fleet *fleet, const char *model, const char **engine)
+{
+    uint64_t lacks = UINT64_MAX;
+    *engine = NULL;
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (replica->state >= REPLICA_SERVING && strcmp(replica->model, model) == 0) {
+            lacks &= replica->lacks;
+            *engine = replica->engine;
+        }
+    }
+    return *engine != NULL ? lacks : 0;
 }
 
 uint64_t fleet_capacity(const struct fleet *fleet, const char *model)

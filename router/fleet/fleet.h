@@ -50,6 +50,9 @@ struct replica {
     uint64_t incarnation;
     uint8_t cache_salt[32];
     uint64_t features; /* bits of enum proto_feature */
+    uint64_t lacks;    /* likewise: what its kind of engine can't do at all */
+    char engine[17];   /* that kind, for error messages only */
+    uint64_t stall_us; /* without a step though streams run: it is stuck */
     bool draining;
     /* From load. */
     struct route_load load;
@@ -84,7 +87,7 @@ struct fleet_config {
     const char *router; /* name */
     uint64_t incarnation;
     uint64_t silence_us;
-    uint64_t stall_us;
+    uint64_t stall_us; /* of replicas that tell none of their own */
     size_t blocks_max; /* known per replica */
     uint64_t tie_seed; /* what chooses among equal replicas, with the stream; 0: their names */
 };
@@ -177,6 +180,9 @@ void fleet_release(struct fleet *fleet, const void *alone);
 /* The suspect for whom one of the model's replicas is reserved; NULL: none. */
 const void *fleet_suspect(const struct fleet *fleet, const char *model);
 
+/* The bits of enum proto_feature that all of the model's replicas lack, and then the name of their engine. 0 while none has
+ * said hello. */
+uint64_t fleet_lacks(const struct fleet *fleet, const char *model, const char **engine);
 /* The largest capacity among the model's replicas; 0: not known. */
 uint64_t fleet_capacity(const struct fleet *fleet, const char *model);
 /* Has a replica of the model a place that is not kept for a suspect, or among the last ones that it leaves to others? */

@@ -155,6 +155,9 @@ bool stream_fit(struct stream *stream, const struct fleet *fleet, struct openai_
     if (capacity == 0) {
         capacity = request->words->desc->context_tokens;
     }
+    if (capacity == 0) { /* a family whose files we can't read this from: only its engine can tell */
+        return openai_unavailable(error, 1, "The model `%s` has no replica that is ready.", request->model);
+    }
     const bool embeds = request->asked.kind == OPENAI_EMBEDDING; /* nothing follows the prompt */
     const uint64_t wanted = embeds ? 0 : request->asked.max_tokens;
     const struct dialect *dialect = request->answer.dialect;

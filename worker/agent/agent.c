@@ -8,6 +8,9 @@
 #include "base/crypto.h"
 #include "base/mem.h"
 #include "proto/levels.h"
+#include "proto/settings.h"
+
+_Static_assert((int)AGENT_ARGUMENTS_BYTES == (int)SETTING_ARGUMENTS_BYTES_MAX, "a job holds what a model may have");
 
 static void set_text(char *to, size_t to_size, struct bytes text)
 {
@@ -80,7 +83,7 @@ static bool jobs_equal(const struct agent_job *a, const struct agent_job *b)
     return a->epoch == b->epoch && strcmp(a->path, b->path) == 0 && strcmp(a->model, b->model) == 0 &&
            a->pool_tokens == b->pool_tokens && a->context_tokens == b->context_tokens &&
            strcmp(a->kv_type, b->kv_type) == 0 && a->ranks == b->ranks && a->stage == b->stage &&
-           a->stages == b->stages;
+           a->stages == b->stages && agent_runs_alike(a, b);
 }
 
 /* The back-off grows with every failure in a row and starts anew when an engine was ready for settled_after. */
@@ -131,6 +134,7 @@ static void start(const struct agent *agent, struct agent_engine *engine, uint64
     agent_next_job(agent, engine, &engine->running);
     engine->epoch_highest = MAX_OF(engine->epoch_highest, engine->job.epoch);
     engine->heard_us = engine->ready_us = 0;
+    engine->started_us = now_us;
     engine->adopted = engine->measured = engine->lacks_room = false;
     engine->supply.ready = false; /* the next one looks again */
     engine->spent = engine->job.stages > 1;
@@ -224,7 +228,7 @@ static void prepare(const struct agent *agent, struct agent_engine *engine, uint
         act(actions, AGENT_SUPPLY, engine);
         return;
     }
-    if (agent->config.memory_bytes == 0 || engine->proven) {
+    if (agent->config.memory_bytes == 0 || engine->proven || agent_job_is_foreign(&engine->job)) {
         start(agent, engine, now_us, actions);
         return;
     }
@@ -369,15 +373,6 @@ void agent_fence(struct agent_engine *engine, const char *why, uint64_t now_us, 
     fence(engine, now_us, actions);
 }
 
-void agent_name_job(struct agent_job *job)
-{
-    if (job->stages > 1) {
-        snprintf(job->name, sizeof(job->name), "%s.s%u", job->replica, (unsigned)job->stage);
-    } else {
-        snprintf(job->name, sizeof(job->name), "%s", job->replica);
-    }
-}
-
 static void take_job(struct agent_job *job, const struct proto_assignment *from)
 {
     *job = (struct agent_job){.epoch = from->epoch,
@@ -386,6 +381,8 @@ static void take_job(struct agent_job *job, const struct proto_assignment *from)
                               .threads = from->threads,
                               .ranks = MAX_OF(from->ranks, (uint64_t)1),
                               .devices = from->devices,
+                              .shares_cache = from->shares_cache,
+                              .stall_s = from->stall_s,
                               .stage = from->stage,
                               .stages = MAX_OF(from->stages, (uint64_t)1)};
     set_text(job->replica, sizeof(job->replica), from->replica);
@@ -394,6 +391,10 @@ static void take_job(struct agent_job *job, const struct proto_assignment *from)
     set_text(job->source, sizeof(job->source), from->source);
     proto_files_id(from->files, job->files);
     set_text(job->kv_type, sizeof(job->kv_type), from->kv_type);
+    set_text(job->kind, sizeof(job->kind), from->engine);
+    for (size_t i = 0; i < from->engine_args_count; i++) {
+        CHECK(agent_job_add_argument(job, from->engine_args[i].name)); /* assign_is_sound has counted them */
+    }
     job->has_session = from->session_token.length == sizeof(job->session);
     if (job->has_session) {
         memcpy(job->session, from->session_token.data, sizeof(job->session));
@@ -439,7 +440,8 @@ static bool assign_is_sound(const struct agent *agent, const struct proto_assign
 {
     for (size_t i = 0; i < assign->assignments_count; i++) {
         const struct proto_assignment *one = &assign->assignments[i];
-        if (one->replica.length == 0 || one->path.length == 0 || one->stage >= MAX_OF(one->stages, (uint64_t)1)) {
+        if (one->replica.length == 0 || one->path.length == 0 || one->stage >= MAX_OF(one->stages, (uint64_t)1) ||
+            settings_arguments_bytes(one->engine_args, one->engine_args_count) > SETTING_ARGUMENTS_BYTES_MAX) {
             return false;
         }
     }
@@ -504,6 +506,12 @@ void agent_start_failed(struct agent *agent, struct agent_engine *engine, const 
     put_off(agent, engine, why, now_us);
 }
 
+void agent_lacks_kind(struct agent *agent, struct agent_engine *engine, const char *why, uint64_t now_us)
+{
+    agent_start_failed(agent, engine, why, now_us);
+    engine->lacks_room = true;
+}
+
 const char *agent_end_name(enum agent_end end)
 {
     static const char *const names[] = {"replaced", "fenced", "signal", "exited"};
@@ -547,6 +555,13 @@ static void note_exit(const struct agent *agent, struct agent_engine *engine, in
     note_reason(engine, signal_number != 0 ? PROTO_FAULT_OWN : PROTO_FAULT_UNKNOWN, why);
 }
 
+/* A server that fails after minutes of loading shows its reason for a while, before the next minutes hide it. */
+static uint64_t pause_after_loading_us(const struct agent *agent, const struct agent_engine *engine, uint64_t now_us)
+{
+    const bool never_served = agent_job_is_foreign(&engine->running) && engine->ready_us == 0 && !engine->adopted;
+    return never_served ? MIN_OF(elapsed_us(now_us, engine->started_us), agent->config.backoff_max_us) : 0;
+}
+
 void agent_exited(struct agent *agent, int pid, int exit_status, int signal_number, uint64_t now_us,
                   struct agent_actions *actions)
 {
@@ -571,6 +586,9 @@ void agent_exited(struct agent *agent, int pid, int exit_status, int signal_numb
     bool lived = engine->ready_us != 0 && elapsed_us(now_us, engine->ready_us) >= agent->config.settled_after_us;
     engine->failures = on_purpose || lived ? 0 : engine->failures + 1;
     engine->retry_us = now_us + (on_purpose ? 0 : lived ? agent->config.backoff_first_us : backoff_us(agent, engine));
+    if (!on_purpose) {
+        engine->retry_us = MAX_OF(engine->retry_us, now_us + pause_after_loading_us(agent, engine, now_us));
+    }
     engine->pid = 0;
     engine->start_ticks = 0;
     bool failed = engine->report.state == PROTO_ENGINE_FAILED || engine->heard_us == 0 || engine->spent;
@@ -585,7 +603,7 @@ enum status agent_report(struct agent *agent, const struct proto_engine_state *s
 {
     struct agent_engine *engine = find_engine(agent, state->report.replica, state->report.stage);
     if (engine == NULL || engine->pid == 0 || engine->running.epoch != state->report.epoch ||
-        (engine->running.ranks <= 1 && state->report.pid != (uint64_t)engine->pid) ||
+        (!agent_job_has_launcher(&engine->running) && state->report.pid != (uint64_t)engine->pid) ||
         state->session_token.length != AGENT_TOKEN_BYTES ||
         !crypto_equal(state->session_token.data, engine->token, AGENT_TOKEN_BYTES)) {
         return STATUS_DENIED;
@@ -626,6 +644,8 @@ static void fill_report(const struct agent *agent, const struct agent_engine *en
     out->pid = (uint64_t)engine->pid;
     agent_tell_needs(engine, out);
     out->devices = agent_devices_of(agent, engine);
+    const bool loads = engine->phase == AGENT_LIVE && engine->report.state <= PROTO_ENGINE_LOADING;
+    out->loading_s = loads ? elapsed_us(engine->heard_us, engine->phase_us) / 1000000 : 0;
     out->files_step = engine->phase == AGENT_SUPPLYING ? engine->supply.step : PROTO_FILES_REST;
     out->lacks_files = engine->lacks_files;
     out->files_done = engine->supply.done;

@@ -14,6 +14,9 @@
  * the first of them, and the job is gone when all are. A stage of a chain (a replica with several stages) is started
  * once in an epoch: when it ends, it says so, and waits for the epoch in which all stages start again together.
  *
+ * A job may run another inference server (`kind`): then it is one engine process, whatever its ranks, with that server and all
+ * its children under it. Nothing is reckoned for it, and it may load for as long as it keeps reporting.
+ *
  * Processes are watched (agent_watch): a rank that is stopped, gone, or without progress for max(1 s, 8 × predicted)
  * although it could have computed, is named with what it last did, and its job fenced. The receiver fences: an entry
  * starts a new engine only after the old process was seen to be gone (reaped, or, if adopted, vanished), and only with
@@ -35,7 +38,7 @@
 #include "proto/files.h"
 #include "proto/proto.h"
 
-enum { AGENT_RANKS_MAX = 64, AGENT_JOB_NAME_MAX = 140 };
+enum { AGENT_RANKS_MAX = 64, AGENT_JOB_NAME_MAX = 140, AGENT_ARGUMENTS_BYTES = 4096 };
 enum { AGENT_ENGINES_MAX = 64, AGENT_ACTIONS_MAX = 3 * AGENT_ENGINES_MAX + 1, AGENT_TOKEN_BYTES = 32 };
 
 enum agent_phase {
@@ -69,6 +72,11 @@ struct agent_job {
     char opens[4097];                 /* where they were found; "": at `path` */
     uint64_t pool_tokens, context_tokens, threads;
     char kv_type[9];
+    char kind[17];                         /* of another inference server; "": shoal's own engine */
+    char arguments[AGENT_ARGUMENTS_BYTES]; /* for that server, with a zero after each */
+    size_t arguments_bytes;
+    bool shares_cache;
+    uint64_t stall_s;
     uint64_t ranks, stage, stages;      /* 1, 0, 1 in the simplest case */
     uint64_t device;                    /* the first one of its ranks, where devices compute, */
     uint64_t devices;                   /* and all of them, a bit for each of the node's; 0: those behind that one */
@@ -123,6 +131,7 @@ struct agent_engine {
     uint64_t epoch_highest;
     uint64_t heard_us, ready_us, phase_us; /* last report, first one that said ready (0: none), phase begun */
     uint64_t retry_us;                     /* WAITING: not before */
+    uint64_t started_us;                   /* of the process; 0: an earlier agent started it */
     unsigned failures;                     /* in a row, for the back-off */
     bool adopted;
     bool spent; /* a chain's stage that was started in its job's epoch already */
@@ -204,6 +213,13 @@ MUST_CHECK enum status agent_assign(struct agent *agent, const struct proto_assi
 void agent_started(struct agent *agent, struct agent_engine *engine, int pid, uint64_t start_ticks, uint64_t now_us,
                    struct agent_actions *actions);
 void agent_start_failed(struct agent *agent, struct agent_engine *engine, const char *why, uint64_t now_us);
+/* The same, because this node lacks the program of the job's kind: the coordinators look for another node. */
+void agent_lacks_kind(struct agent *agent, struct agent_engine *engine, const char *why, uint64_t now_us);
+bool agent_job_is_foreign(const struct agent_job *job);
+/* Whether its first process is a launcher, with a process for each rank. */
+bool agent_job_has_launcher(const struct agent_job *job);
+/* False: there is no room for it, and nothing was added. */
+bool agent_job_add_argument(struct agent_job *job, struct bytes argument);
 /* The job that the engine would be started with at this moment, with its threads and devices. */
 void agent_next_job(const struct agent *agent, const struct agent_engine *engine, struct agent_job *job);
 /* Why there are no files for an engine. */
@@ -245,7 +261,9 @@ const struct agent_engine *agent_who_has_devices(const struct agent *agent, cons
 /* Of the node's, those that the engine's ranks have. */
 uint64_t agent_devices_of(const struct agent *agent, const struct agent_engine *engine);
 void agent_fence(struct agent_engine *engine, const char *why, uint64_t now_us, struct agent_actions *actions);
+/* agent_job.c */
 void agent_name_job(struct agent_job *job);
+bool agent_runs_alike(const struct agent_job *a, const struct agent_job *b);
 /* agent_room.c */
 enum agent_room {
     AGENT_HAS_ROOM,

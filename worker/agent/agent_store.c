@@ -28,6 +28,15 @@ static void save_job(struct buf *out, const char *name, const struct agent_job *
                ",\"ranks\":%" PRIu64 ",\"stage\":%" PRIu64 ",\"stages\":%" PRIu64 ",\"device\":%" PRIu64
                ",\"devices\":%" PRIu64,
                job->ranks, job->stage, job->stages, job->device, job->devices);
+    buf_append_text(out, ",\"kind\":");
+    json_write_text(out, job->kind);
+    buf_printf(out, ",\"shares_cache\":%s,\"stall_s\":%" PRIu64 ",\"arguments\":[",
+               job->shares_cache ? "true" : "false", job->stall_s);
+    for (size_t at = 0; at < job->arguments_bytes; at += strlen(job->arguments + at) + 1) {
+        buf_append_text(out, at > 0 ? "," : "");
+        json_write_text(out, job->arguments + at);
+    }
+    buf_append_u8(out, ']');
     if (job->has_session) {
         char session[2 * AGENT_TOKEN_BYTES + 1];
         crypto_hex(session, job->session, AGENT_TOKEN_BYTES);
@@ -83,6 +92,14 @@ static bool load_job(struct agent_job *job, const struct json *from)
     job->stages = (uint64_t)json_integer(json_get(from, "stages"), 1);
     job->device = (uint64_t)json_integer(json_get(from, "device"), 0);
     job->devices = (uint64_t)json_integer(json_get(from, "devices"), 0);
+    job->shares_cache = json_bool(json_get(from, "shares_cache"), false);
+    job->stall_s = (uint64_t)json_integer(json_get(from, "stall_s"), 0);
+    const struct json *arguments = json_get(from, "arguments");
+    for (size_t i = 0; i < json_count(arguments); i++) {
+        if (!agent_job_add_argument(job, json_string(json_at(arguments, i)))) {
+            return false;
+        }
+    }
     const char *session = json_text(json_get(from, "session"));
     job->has_session = session != NULL && crypto_unhex(job->session, AGENT_TOKEN_BYTES, session) == STATUS_OK;
     if (!load_text(job->replica, sizeof(job->replica), json_get(from, "replica")) ||
@@ -90,6 +107,7 @@ static bool load_job(struct agent_job *job, const struct json *from)
         !load_text(job->path, sizeof(job->path), json_get(from, "path")) ||
         !load_text(job->source, sizeof(job->source), json_get(from, "source")) ||
         !load_text(job->files, sizeof(job->files), json_get(from, "files")) ||
+        !load_text(job->kind, sizeof(job->kind), json_get(from, "kind")) ||
         !load_text(job->kv_type, sizeof(job->kv_type), json_get(from, "kv_type"))) {
         return false;
     }

@@ -171,12 +171,12 @@ void agent_watch(struct agent *agent, struct agent_engine *engine, const struct 
         if (processes[i].state != 'T') {
             continue;
         }
-        bool launcher = engine->running.ranks > 1 && processes[i].pid == engine->pid;
+        bool launcher = agent_job_has_launcher(&engine->running) && processes[i].pid == engine->pid;
         describe(agent, engine, rank, launcher ? "its launcher is stopped" : "stopped", now_us, why, sizeof(why));
         agent_fence(engine, why, now_us, actions);
         return;
     }
-    for (size_t i = 0; i < engine->ranks_count && engine->running.ranks > 1; i++) {
+    for (size_t i = 0; i < engine->ranks_count && agent_job_has_launcher(&engine->running); i++) {
         const struct agent_process *process = process_of(processes, count, engine->ranks[i].pid);
         if (process != NULL) {
             engine->ranks[i].gone_us = 0;

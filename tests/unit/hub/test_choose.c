@@ -176,10 +176,39 @@ static void lists_of_the_hub(void **state)
     hub_files_free(&files);
 }
 
+static void another_server_gets_any_type_and_all_configuration(void **state)
+{
+    (void)state;
+    static const char *const folder[] = {"README.md",         "config.json",
+                                         "tokenizer.json",    "model.safetensors",
+                                         "modeling_x.py",     "preprocessor_config.json",
+                                         "pytorch_model.bin", "pytorch_model.bin.index.json",
+                                         "onnx/config.json",  NULL};
+    static const char *const ggufs[] = {"m-IQ4_XS.gguf", NULL};
+    const struct hub_name name = {.repo = "a/b", .is_foreign = true};
+    struct hub_files files = files_of(folder);
+    struct hub_choice choice;
+    assert_int_equal(hub_choose(&files, &name, &choice, NULL), STATUS_OK);
+    assert_int_equal(choice.files.count, 5);
+    assert_non_null(hub_files_find(&choice.files, "modeling_x.py"));
+    assert_non_null(hub_files_find(&choice.files, "preprocessor_config.json"));
+    hub_choice_free(&choice);
+    hub_files_free(&files);
+    expect(folder, "", "", "", "config.json tokenizer.json model.safetensors");
+    files = files_of(ggufs);
+    assert_int_equal(hub_choose(&files, &name, &choice, NULL), STATUS_OK);
+    assert_string_equal(choice.opens, "m-IQ4_XS.gguf");
+    hub_choice_free(&choice);
+    hub_files_free(&files);
+    expect(ggufs, "", "", "IQ4_XS", status_name(STATUS_UNSUPPORTED));
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(folders_of_safetensors), cmocka_unit_test(ggufs),
-                                       cmocka_unit_test(types_in_names), cmocka_unit_test(shards),
-                                       cmocka_unit_test(lists_of_the_hub)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(folders_of_safetensors), cmocka_unit_test(ggufs),
+        cmocka_unit_test(types_in_names),         cmocka_unit_test(shards),
+        cmocka_unit_test(lists_of_the_hub),       cmocka_unit_test(another_server_gets_any_type_and_all_configuration),
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -86,11 +86,49 @@ static void test_the_level_follows_from_what_is_set(void **state)
     assert_int_equal(proto_level_of(&cluster), 0);
 }
 
+static struct bytes encoded(struct buf *frame, const struct proto_message *message)
+{
+    struct error error;
+    buf_init(frame, 1 << 16);
+    assert_int_equal(proto_encode(frame, message->opcode, &message->any, &error), STATUS_OK);
+    return buf_bytes(frame);
+}
+
+/* Release 0.2.0 knows view_model up to tag 40. */
+static void test_what_0_2_0_cannot_read_has_level_2(void **state)
+{
+    (void)state;
+    const struct proto_table *model = proto_table_of_opcode(PROTO_CMD_MODEL_PUT)->fields[0].record();
+    for (size_t i = 0; i < model->fields_count; i++) {
+        assert_int_equal(proto_level_of_field("view_model", model->fields[i].tag) >= 2, model->fields[i].tag > 40);
+    }
+    assert_string_equal(proto_level_version(1), "0.2.0");
+    assert_string_equal(proto_level_version(PROTO_LEVEL), PROTO_LEVEL_VERSION);
+}
+
+static void test_a_fleet_file_has_the_level_of_its_changes(void **state)
+{
+    (void)state;
+    struct buf frame;
+    struct proto_message put = {.opcode = PROTO_CMD_MODEL_PUT, .any.cmd_model_put.model.name = BYTES_LITERAL("m")};
+    struct proto_change changes[2] = {{BYTES_LITERAL("garbage")}, {encoded(&frame, &put)}};
+    const struct proto_message all = {.opcode = PROTO_CMD_APPLY,
+                                      .any.cmd_apply = {.changes = changes, .changes_count = 2}};
+    assert_int_equal(proto_level_of(&all), 1);
+    buf_free(&frame);
+    put.any.cmd_model_put.model.engine = BYTES_LITERAL("vllm");
+    changes[1].command = encoded(&frame, &put);
+    assert_int_equal(proto_level_of(&all), 2);
+    buf_free(&frame);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_everything_new_has_a_level),
         cmocka_unit_test(test_the_level_follows_from_what_is_set),
+        cmocka_unit_test(test_what_0_2_0_cannot_read_has_level_2),
+        cmocka_unit_test(test_a_fleet_file_has_the_level_of_its_changes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

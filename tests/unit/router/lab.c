@@ -371,7 +371,7 @@ void lab_load(struct lab *lab, size_t engine, bool draining)
     struct lab_engine *it = &lab->engines[engine];
     const struct proto_load load = {.epoch = it->epoch,
                                     .incarnation = it->incarnation,
-                                    .step = ++it->step,
+                                    .step = it->stands_still ? it->step : ++it->step,
                                     .running = it->running,
                                     .step_token_s = 1e-3,
                                     .blocks_total = it->blocks,
@@ -413,6 +413,9 @@ void lab_up(struct lab *lab, size_t engine)
                                       .block_tokens = 16,
                                       .cache_salt = bytes_of(lab->other_weights ? other_salt : engine_salt, 32),
                                       .submits_end = it->submits_end,
+                                      .lacks = lab->lacks,
+                                      .engine = bytes_of_text(lab->lacks != 0 ? "other" : ""),
+                                      .stall_ms = lab->stall_ms,
                                       .features = (lab->old_engines ? 0U : PROTO_FEATURE_RULES) |
                                                   (lab->keeps ? PROTO_FEATURE_KEEPS | PROTO_FEATURE_SCORES : 0U)};
     lab_frame(lab, engine, PROTO_HELLO, &hello);

@@ -52,6 +52,7 @@ struct lab_engine {
     uint64_t epoch;
     uint64_t incarnation;
     uint64_t step;
+    bool stands_still; /* its loads tell the same step */
     uint64_t running;
     uint64_t kv_sequence;
     uint64_t blocks;            /* of its pool, as its loads say */
@@ -99,7 +100,8 @@ struct lab {
     bool old_engines;                  /* of the first release: they know no rules */
     bool keeps;                        /* engines that come keep streams for other routers */
     bool other_weights;                /* engines that come have others than those before */
-    const char *last_event_id;         /* of clients; NULL: none */
+    uint64_t lacks, stall_ms;  /* as engines that come say in their hello; with lacks they are of the kind "other" */
+    const char *last_event_id; /* of clients; NULL: none */
     bool wants_event_ids;
     const char *cache_control; /* of clients; NULL: none */
     /* With the next lab_view: */

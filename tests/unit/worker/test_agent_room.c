@@ -275,6 +275,71 @@ static void test_the_next_agent_knows_the_needs(void **state)
     agent_free(&agent);
 }
 
+static struct proto_assignment foreign(const char *replica, uint64_t epoch)
+{
+    static struct proto_argument arguments[] = {{BYTES_LITERAL("--a")}, {BYTES_LITERAL("{\"b\": 1}")}};
+    struct proto_assignment one = assignment(replica, epoch);
+    one.engine = BYTES_LITERAL("vllm");
+    one.engine_args = arguments;
+    one.engine_args_count = 2;
+    one.shares_cache = true;
+    one.stall_s = 90;
+    one.ranks = 2;
+    return one;
+}
+
+static void test_another_server_starts_unreckoned_and_loads_as_long_as_it_takes(void **state)
+{
+    (void)state;
+    struct proto_assignment one = foreign("m/1", 5);
+    make();
+    assign(5, &one, 1, SECOND);
+    assert_int_equal(count_of(AGENT_RECKON), 0);
+    assert_int_equal(count_of(AGENT_START), 1);
+    assert_false(agent_job_has_launcher(&engine_of("m/1")->running));
+    agent_started(&agent, engine_of("m/1"), 100, 1, SECOND, &actions);
+    uint64_t now_us = SECOND;
+    for (; now_us <= (uint64_t)1201 * SECOND; now_us += SECOND) {
+        report("m/1", PROTO_ENGINE_LOADING, now_us);
+        tick(now_us);
+        assert_int_equal(actions.count, 0);
+    }
+    assert_int_equal(said_of("m/1").loading_s, 1200);
+    report("m/1", PROTO_ENGINE_FAILED, now_us);
+    agent_exited(&agent, 100, 1, 0, now_us, &actions);
+    tick(now_us + 29 * SECOND); /* time for people to see why */
+    assert_int_equal(said_of("m/1").state, PROTO_ENGINE_FAILED);
+    assert_int_equal(said_of("m/1").loading_s, 0);
+    tick(now_us + 30 * SECOND);
+    assert_int_equal(count_of(AGENT_START), 1);
+    agent_lacks_kind(&agent, engine_of("m/1"), "not installed", now_us + 30 * SECOND);
+    assert_true(said_of("m/1").lacks_room); /* so it moves */
+    agent_free(&agent);
+}
+
+static void test_the_next_agent_adopts_another_server_with_its_arguments(void **state)
+{
+    (void)state;
+    struct proto_assignment one = foreign("m/1", 5);
+    struct buf text;
+    struct error error;
+    make();
+    assign(5, &one, 1, SECOND);
+    agent_started(&agent, engine_of("m/1"), 100, 1000, SECOND, &actions);
+    buf_init(&text, 1 << 16);
+    agent_save(&agent, &text);
+    agent_free(&agent);
+    make();
+    assert_int_equal(agent_load(&agent, buf_bytes(&text), SECOND, lives, &error), STATUS_OK);
+    assign(5, &one, 1, SECOND);
+    assert_int_equal(count_of(AGENT_STOP) + count_of(AGENT_KILL) + count_of(AGENT_START), 0);
+    one.engine_args_count = 1;
+    assign(6, &one, 1, SECOND);
+    assert_int_equal(count_of(AGENT_STOP), 1);
+    buf_free(&text);
+    agent_free(&agent);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -286,6 +351,8 @@ int main(void)
         cmocka_unit_test(test_what_was_ready_starts_again_at_once),
         cmocka_unit_test(test_an_answer_about_other_settings_is_dropped),
         cmocka_unit_test(test_the_next_agent_knows_the_needs),
+        cmocka_unit_test(test_another_server_starts_unreckoned_and_loads_as_long_as_it_takes),
+        cmocka_unit_test(test_the_next_agent_adopts_another_server_with_its_arguments),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }

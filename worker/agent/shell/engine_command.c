@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -61,14 +62,26 @@ static void name_devices(const struct shell *shell, const struct agent_job *runn
     }
 }
 
+static void add_server(struct engine_command *command, const struct shell *shell, const struct agent_job *running)
+{
+    add_text(command, "--engine", running->kind);
+    add_text(command, "--engine-program", shell_program_of(shell, running->kind));
+    for (size_t at = 0; at < running->arguments_bytes; at += strlen(running->arguments + at) + 1) {
+        add_text(command, "--engine-arg", running->arguments + at);
+    }
+    if (running->shares_cache) {
+        add(command, "--shared-cache");
+    }
+}
+
 void engine_command_build(struct shell *shell, const struct agent_job *running, const char *job, uint16_t port,
                           const char *needs, struct engine_command *command)
 {
     snprintf(command->listen, sizeof(command->listen), "tcp://%s:%u", shell->options.host, port);
     snprintf(command->launcher, sizeof(command->launcher), "%s/mpi", job);
-    if (needs == NULL && running->ranks > 1 && shell->options.mpirun != NULL) {
+    if (needs == NULL && agent_job_has_launcher(running) && shell->options.mpirun != NULL) {
         add_mpirun(command, shell, running->ranks);
-    } else if (needs == NULL && running->ranks > 1) {
+    } else if (needs == NULL && agent_job_has_launcher(running)) {
         add(command, shell->options.self);
         add_number(command, "launch", running->ranks);
     }
@@ -103,7 +116,12 @@ void engine_command_build(struct shell *shell, const struct agent_job *running, 
         add_number(command, "--stage", running->stage);
         add_number(command, "--stages", running->stages);
     }
-    if (shell_pool_path(shell, running->name, command->pool_file, sizeof(command->pool_file))) {
+    if (running->stall_s > 0) {
+        add_number(command, "--stall-s", running->stall_s);
+    }
+    if (agent_job_is_foreign(running)) {
+        add_server(command, shell, running);
+    } else if (shell_pool_path(shell, running->name, command->pool_file, sizeof(command->pool_file))) {
         add_text(command, "--pool-file", command->pool_file);
     }
     if (needs != NULL) {

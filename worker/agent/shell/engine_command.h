@@ -2,9 +2,10 @@
 #ifndef SHOAL_WORKER_AGENT_SHELL_ENGINE_COMMAND_H
 #define SHOAL_WORKER_AGENT_SHELL_ENGINE_COMMAND_H
 
+#include "proto/settings.h"
 #include "worker/agent/shell/shell.h"
 
-enum { ENGINE_ARGS_MAX = 76, ENGINE_NUMBERS_MAX = 13 };
+enum { ENGINE_ARGS_MAX = 84 + 2 * SETTING_ARGUMENTS_MAX, ENGINE_NUMBERS_MAX = 14 };
 
 struct engine_command {
     const char *argv[ENGINE_ARGS_MAX];

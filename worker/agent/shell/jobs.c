@@ -3,7 +3,9 @@
  * A job of one rank is one process. A job of several is a launcher (mpirun) and a process per rank; Open MPI puts each
  * rank into a session of its own, so neither session nor group tells whose a process is. Its command line does: every
  * process of a job has `--job FOLDER` in it. We are the sub-reaper of what we start: ranks whose launcher was killed
- * become our children, are killed here, and reaped, so that no job leaves an orphan or a zombie behind. */
+ * become our children, are killed here, and reaped, so that no job leaves an orphan or a zombie behind.
+ *
+ * The processes of another inference server have no such mark. They are found by the job's scope (scope.h). */
 #include <dirent.h>
 #include <signal.h>
 #include <stdio.h>
@@ -88,6 +90,7 @@ size_t shell_job_kill(struct shell *shell, const char *name)
         enum status status = proc_kill(pids[i], proc_start_ticks(pids[i]), SIGKILL);
         LOG_D("agent", "job_killed", "job=%s pid=%d status=%s", name, pids[i], status_name(status));
     }
+    count += scope_kill(job);
     mem_free(job);
     return count;
 }
@@ -103,11 +106,12 @@ bool shell_job_is_over(struct shell *shell, struct shell_engine *job)
     return over;
 }
 
-/* The launcher's own files, which it leaves behind when it is killed. */
+/* The job's scope, and the launcher's own files, which it leaves behind when it is killed. */
 void shell_job_clean(struct shell *shell, const char *name)
 {
     char *job = shell_job_folder(shell, name);
     char *launcher = file_join(job, "mpi");
+    scope_close(job);
     struct error error = {0};
     if (file_exists(launcher) && file_remove_tree(launcher, &error) != STATUS_OK) {
         LOG_W("agent", "job_folder_not_cleaned", "detail=%s", log_quoted(error.text));
@@ -123,7 +127,7 @@ static size_t watched_pids(struct shell *shell, const struct agent_engine *engin
 {
     size_t count = 0;
     pids[count++] = engine->pid;
-    if (engine->running.ranks <= 1) {
+    if (!agent_job_has_launcher(&engine->running)) {
         return count;
     }
     if (now_us - slot->scanned_us >= SCAN_EVERY_US) {

@@ -34,6 +34,10 @@ static const struct opts_entry entries[] = {
      "Port range for engines (up to four each) and for seeding model files (one); default: any free ports"},
     {"engine", 0, OPTS_TEXT, offsetof(struct shell_options, engine), NULL, 0, 0, NULL, "PATH",
      "Engine executable (default: shoal-engine next to this program)"},
+    {"engine-path", 0, OPTS_LIST, offsetof(struct shell_options, engine_paths), NULL, 0, 0, NULL, "KIND=PROGRAM",
+     POLICY_PATH_HELP},
+    {"engine-allow", 0, OPTS_LIST, offsetof(struct shell_options, engine_allows), NULL, 0, 0, NULL, "KIND=FLAG",
+     POLICY_ALLOW_HELP},
     {"mpirun", 0, OPTS_TEXT, offsetof(struct shell_options, mpirun), NULL, 0, 0, NULL, "PATH",
      "Start multi-rank engines with this Open MPI launcher, which listens on every interface (default: the agent "
      "starts the ranks)"},
@@ -67,7 +71,8 @@ static const struct opts_entry entries[] = {
 static enum status check(const void *taken, struct error *error)
 {
     const struct shell_options *options = taken;
-    return options->metrics != NULL ? scrape_check(options->metrics, error) : STATUS_OK;
+    const enum status status = policy_check_options(&options->engine_paths, &options->engine_allows, error);
+    return status == STATUS_OK && options->metrics != NULL ? scrape_check(options->metrics, error) : status;
 }
 
 static const struct opts options_table = {

@@ -194,6 +194,7 @@ void shell_send_heartbeat(struct shell *shell)
     struct proto_engine_report reports[AGENT_ENGINES_MAX];
     struct proto_check checks[EXAM_CHECKS_MAX];
     struct proto_device devices[SHELL_DEVICES_MAX];
+    struct proto_engine_kind kinds[SHELL_KINDS_MAX];
     struct proto_heartbeat heartbeat;
     if (shell->coordinators_count == 0 || shell->stopping) {
         return;
@@ -212,6 +213,7 @@ void shell_send_heartbeat(struct shell *shell)
     };
     shell_examine_tell(shell, checks, &heartbeat.inventory);
     shell_devices_tell(shell, devices, &heartbeat.inventory);
+    shell_programs_tell(shell, kinds, &heartbeat.inventory);
     shell_supply_tell(shell, &heartbeat.inventory);
     shell_give_tell(shell, &heartbeat.giver);
     heartbeat.engines_key = bytes_of(shell->engines_identity.keys.public_key, CURVE_KEY_BYTES);

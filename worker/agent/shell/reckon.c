@@ -132,7 +132,7 @@ static void measure(const struct shell *shell, struct agent_engine *engine)
     int pids[JOB_PIDS_MAX] = {engine->pid};
     size_t count = 1;
     uint64_t own_bytes = 0;
-    if (engine->running.ranks > 1) {
+    if (agent_job_has_launcher(&engine->running)) {
         char *job = shell_job_folder(shell, engine->running.name);
         count = shell_job_pids(job, pids, JOB_PIDS_MAX);
         mem_free(job);

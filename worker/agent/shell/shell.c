@@ -69,6 +69,7 @@ static void tick_due(struct loop_timer *timer)
     shell_give_tick(shell);
     shell_examine_tick(shell);
     shell_devices_tick(shell);
+    shell_programs_tick(shell);
     tell_manager(shell);
     shell_reckon_tick(shell);
     if (shell->stopping && (shell->agent.engines_count == 0 || now_us - shell->stopping_since_us >= STOP_MAX_US)) {
@@ -228,6 +229,8 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
     shell_open_metrics(shell);
     shell_examine(shell);
     shell_seek_devices(shell);
+    shell_programs_tick(shell);
+    shell_end_leftovers(shell);
     shell_open_hours(shell);
     loop_timer_init(&shell->loop, &shell->heartbeat_timer, shell, heartbeat_due);
     loop_timer_init(&shell->loop, &shell->tick_timer, shell, tick_due);
@@ -261,6 +264,7 @@ void shell_close(struct shell *shell)
     }
     shell_examine_end(shell);
     shell_devices_end(shell);
+    shell_programs_end(shell);
     shell_close_supplies(shell);
     loop_timer_close(&shell->heartbeat_timer);
     loop_timer_close(&shell->tick_timer);

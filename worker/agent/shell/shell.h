@@ -26,13 +26,16 @@
 #include "worker/agent/hours.h"
 #include "worker/agent/inventory.h"
 #include "worker/agent/shell/gpus.h"
+#include "worker/agent/shell/scope.h"
+#include "worker/kinds/policy.h"
 
 enum {
     SHELL_COORDINATORS_MAX = 16,
     SHELL_TERM_LEAVE = 0,
     SHELL_TERM_STOP = 1,
     SHELL_DEVICE_CPU = 0,
-    SHELL_DEVICES_MAX = 16
+    SHELL_DEVICES_MAX = 16,
+    SHELL_KINDS_MAX = 8
 };
 
 struct shell_options {
@@ -42,9 +45,10 @@ struct shell_options {
     const char *host;
     const char *listen;
     const char *engine;
-    const char *mpirun; /* NULL: we launch */
-    const char *self;   /* our program */
-    const char *shoal;  /* the program whose preflight examines the node */
+    struct opts_list engine_paths, engine_allows; /* as policy.h reads them */
+    const char *mpirun;                           /* NULL: we launch */
+    const char *self;                             /* our program */
+    const char *shoal;                            /* the program whose preflight examines the node */
     const char *preflight_cache;
     const char *ports;   /* NULL: engines take any */
     const char *metrics; /* host:port; NULL: nowhere */
@@ -76,7 +80,8 @@ struct shell_engine {
     struct shell *shell;
     char name[AGENT_JOB_NAME_MAX]; /* of the job; "": free */
     struct proc proc;
-    bool is_group;        /* a launcher and its ranks */
+    bool is_group;        /* a launcher and its ranks, or an engine with another server */
+    bool is_leftover;     /* `ending`: what an earlier agent's job has left, whose devices the core takes for free */
     bool ending;          /* the launcher has ended, ranks may live on */
     unsigned empty_looks; /* how often in a row nothing of it was found */
     int exit_status, signal_number;
@@ -111,6 +116,17 @@ struct shell_devices {
         uint64_t memory_bytes;
     } list[SHELL_DEVICES_MAX];
     size_t count;
+};
+
+/* The program of another inference server. */
+struct shell_program {
+    struct shell *shell;
+    const struct kind *kind;
+    char path[4096];
+    uint64_t stamp; /* of the file, since another one may be another version; 0: it is not installed */
+    char version[KIND_VERSION_MAX];
+    struct proc proc; /* running: it is asked for that */
+    uint64_t asked_us;
 };
 
 /* The memory file of a job's KV pool. */
@@ -177,6 +193,8 @@ struct shell {
     uint32_t ports_next;     /* where the next look begins */
     struct shell_examination examination;
     struct shell_devices devices;
+    struct shell_program programs[SHELL_KINDS_MAX]; /* by the rows of worker/kinds */
+    uint64_t programs_sought_us;
     struct clock_probe clock;
     struct hours hours;
     struct metrics *metrics;
@@ -202,6 +220,8 @@ void shell_perform(struct shell *shell, struct agent_actions *actions);
 struct shell_engine *shell_engine_of(struct shell *shell, const char *name, bool make);
 /* Goes on with jobs whose launcher has ended, until nothing of them is left. */
 void shell_end_jobs(struct shell *shell);
+/* Ends the servers of engines that died while no agent ran. */
+void shell_end_leftovers(struct shell *shell);
 /* Notices adopted engines that are gone: nobody sends us their SIGCHLD. */
 void shell_poll_adopted(struct shell *shell);
 
@@ -211,6 +231,13 @@ void shell_devices_tick(struct shell *shell);
 void shell_devices_end(struct shell *shell);
 /* `list`: [SHELL_DEVICES_MAX], for the inventory. */
 void shell_devices_tell(const struct shell *shell, struct proto_device *list, struct proto_inventory *inventory);
+
+/* programs.c: which other inference servers are installed, and their versions; looked up again every few seconds. */
+void shell_programs_tick(struct shell *shell);
+void shell_programs_end(struct shell *shell);
+/* `list`: [SHELL_KINDS_MAX], for the inventory. */
+void shell_programs_tell(const struct shell *shell, struct proto_engine_kind *list, struct proto_inventory *inventory);
+const char *shell_program_of(const struct shell *shell, const char *kind); /* NULL: it is not installed */
 
 /* supply.c: the models' files: checked before an engine starts, and fetched where they are missing. */
 void shell_open_supplies(struct shell *shell);

@@ -13,8 +13,10 @@
 #include "cli/models/served.h"
 #include "proto/table.h"
 #include "sched/labels.h"
+#include "sched/place.h"
 #include "text/chat/reasoning.h"
 #include "text/chat/toolcall.h"
+#include "worker/kinds/kind.h"
 
 static const struct proto_view_model model = {.replicas = 3,
                                               .ranks = 2,
@@ -186,13 +188,57 @@ static void test_the_table_agrees_with_other_rooms(void **state)
     assert_int_equal(settings[served_row("kv-type")].otherwise, DECODER_KV_F16);
 }
 
+static void test_settings_must_go_with_the_engine(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *flags, *said; /* NULL: it is taken */
+    } rows[] = {
+        {"--engine vllm --layout tp=2 --engine-arg --max-num-seqs --engine-arg=64 --memory-mib 9 --kv-type f16", NULL},
+        {"--engine shoal --stall-s 30", NULL},
+        {"--engine vllm --layout tp=2,pp=2", "engine vllm does not support pipeline stages"},
+        {"--engine llama.cpp --roles prefill=1", "engine llama.cpp does not support prefill and decode roles"},
+        {"--engine vllm --kv-type int8", "--kv-type"},
+        {"--engine-arg=--enforce-eager", "engine shoal does not take engine arguments"},
+        {"--shared-cache on", "--shared-cache"},
+        {"--memory-mib 5", "--memory-mib"},
+        {"--engine tgi", "shoal, vllm or llama.cpp"},
+    };
+    for (size_t i = 0; i < COUNT_OF(rows); i++) {
+        struct proto_view_model record = {.replicas = 2};
+        struct error error = {0};
+        assert_int_equal(give(rows[i].flags, &record, &error), rows[i].said != NULL ? STATUS_INVALID : STATUS_OK);
+        if (rows[i].said != NULL && strstr(error.text, rows[i].said) == NULL) {
+            fail_msg("\"%s\" does not say \"%s\"", error.text, rows[i].said);
+        }
+    }
+}
+
+static void test_the_engines_are_our_own_and_the_kinds(void **state)
+{
+    (void)state;
+    size_t count = 0;
+    assert_int_equal(setting_word_position(SETTING_ENGINES, BYTES_LITERAL(KIND_OWN)), 0);
+    for (; kind_at(count) != NULL; count++) {
+        if (setting_word_position(SETTING_ENGINES, bytes_of_text(kind_at(count)->name)) < 0) {
+            fail_msg("SETTING_ENGINES in proto/settings.h lacks %s", kind_at(count)->name);
+        }
+    }
+    assert_int_equal(setting_word_at(SETTING_ENGINES, 1 + count).length, 0);
+    assert_true(count <= PLACE_KINDS_MAX);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_only_what_is_said_changes),
-                                       cmocka_unit_test(test_refusals_name_the_words),
-                                       cmocka_unit_test(test_a_list_is_replaced_whole),
-                                       cmocka_unit_test(test_the_default_kv_type_is_stored_as_given),
-                                       cmocka_unit_test(test_every_field_of_a_model_has_one_row_that_fits),
-                                       cmocka_unit_test(test_the_table_agrees_with_other_rooms)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_only_what_is_said_changes),
+        cmocka_unit_test(test_refusals_name_the_words),
+        cmocka_unit_test(test_a_list_is_replaced_whole),
+        cmocka_unit_test(test_the_default_kv_type_is_stored_as_given),
+        cmocka_unit_test(test_every_field_of_a_model_has_one_row_that_fits),
+        cmocka_unit_test(test_the_table_agrees_with_other_rooms),
+        cmocka_unit_test(test_settings_must_go_with_the_engine),
+        cmocka_unit_test(test_the_engines_are_our_own_and_the_kinds),
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -206,6 +206,9 @@ static void heartbeat(struct little_cluster *cluster, struct little_node *node)
     struct agent_actions actions = {0};
     agent_heartbeat(&node->agent, reports, &message);
     message.inventory.cores = 2;
+    struct proto_engine_kind kind = {.name = bytes_of_text(node->kind != NULL ? node->kind : "")};
+    message.inventory.kinds = &kind;
+    message.inventory.kinds_count = node->kind != NULL;
     message.inventory.fitness = node->fitness;
     message.inventory.memory_bytes = node->memory_bytes;
     message.inventory.models_free_bytes = 1 << 30;

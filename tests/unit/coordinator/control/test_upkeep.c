@@ -278,6 +278,57 @@ static void test_only_a_restored_cluster_goes_above_what_it_hears(void **state)
     fsm_free(&fsm);
 }
 
+/* Beside programs of 0.2.0 the cluster has all that 0.2.0 has, and no more. */
+static void test_the_level_rises_as_far_as_the_oldest_program_knows(void **state)
+{
+    (void)state;
+    struct scene scene;
+    struct upkeep_obstacle obstacle;
+    set_scene(&scene);
+    hear_router(&scene, 1);
+    assert_int_equal(level_of(&scene, &obstacle), 1);
+    assert_non_null(strstr(obstacle.text, "router r1 is too old"));
+    scene.fsm.level = 1;
+    hear_router(&scene, PROTO_LEVEL);
+    control_forget_node(&scene.control, "n1");
+    hear_node(&scene, 1);
+    assert_int_equal(level_of(&scene, &obstacle), 1);
+    hear_node(&scene, PROTO_LEVEL);
+    hear(&scene.peers, 1, 1, 1);
+    assert_int_equal(level_of(&scene, &obstacle), 1);
+    hear(&scene.peers, 1, 1, PROTO_LEVEL);
+    assert_int_equal(level_of(&scene, &obstacle), PROTO_LEVEL);
+    clear_scene(&scene);
+}
+
+static void test_an_old_operator_does_not_drop_settings(void **state)
+{
+    (void)state;
+    struct fsm fsm;
+    struct error error;
+    struct buf frame, all;
+    struct proto_cmd_model_put put = {
+        .model = {.name = BYTES_LITERAL("m"), .path = BYTES_LITERAL("/m"), .replicas = 1}};
+    start(&fsm);
+    buf_init(&frame, 1024);
+    buf_init(&all, 1024);
+    assert_int_equal(proto_encode(&frame, PROTO_CMD_MODEL_PUT, &put, &error), STATUS_OK);
+    struct proto_change change = {buf_bytes(&frame)};
+    const struct proto_cmd_apply changes = {.changes = &change, .changes_count = 1};
+    assert_int_equal(proto_encode(&all, PROTO_CMD_APPLY, &changes, &error), STATUS_OK);
+    assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
+    assert_int_equal(upkeep_check_operator(&fsm, buf_bytes(&frame), 0, &error), STATUS_OK);
+    put.model.engine = BYTES_LITERAL("vllm");
+    assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
+    assert_int_equal(upkeep_check_operator(&fsm, buf_bytes(&frame), PROTO_LEVEL, &error), STATUS_OK);
+    assert_int_equal(upkeep_check_operator(&fsm, buf_bytes(&frame), 0, &error), STATUS_INVALID);
+    assert_int_equal(upkeep_check_operator(&fsm, buf_bytes(&all), 0, &error), STATUS_INVALID);
+    assert_non_null(strstr(error.text, "0.3.0"));
+    buf_free(&frame);
+    buf_free(&all);
+    fsm_free(&fsm);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -290,6 +341,8 @@ int main(void)
         cmocka_unit_test(test_another_leader_waits_for_a_node_until_it_is_back_or_no_member),
         cmocka_unit_test(test_the_hour_is_told_once),
         cmocka_unit_test(test_only_a_restored_cluster_goes_above_what_it_hears),
+        cmocka_unit_test(test_the_level_rises_as_far_as_the_oldest_program_knows),
+        cmocka_unit_test(test_an_old_operator_does_not_drop_settings),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }

@@ -1,0 +1,94 @@
+"""What surrounds another inference server: its settings, the nodes' say in them, and the end of all of a job's processes.
+
+The server is the scripted vLLM, whose worker process outlives it as the real one's does. The model is of a family that
+shoal's own engine refuses.
+"""
+
+import json
+import os
+import signal
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.e2e.cluster import Cluster, is_alive, wait_for
+from tests.support import scripted_server
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory, tiny_model):
+    folder = tmp_path_factory.mktemp("engine-settings")
+    model = folder / "novel.gguf"
+    model.write_bytes(tiny_model.read_bytes().replace(b"llama", b"novel"))
+    cluster = Cluster(folder / "state", model, "--nodes", 1, "--coordinators", 1, "--engine", "vllm",
+                      "--engine-path", f"vllm={scripted_server.install(folder, 'vllm')}",
+                      "--engine-path", f"llama.cpp={folder}/missing", "--engine-arg=--max-num-seqs=8")
+    yield cluster.up()
+    job = processes_of(cluster.engine("n1"))
+    cluster.down()
+    assert not [pid for pid in job if is_alive(pid)]
+
+
+def processes_of(engine):
+    def session_of(pid):
+        try:
+            return os.getsid(pid)
+        except ProcessLookupError:
+            return None
+
+    return [int(path.name) for path in Path("/proc").glob("[0-9]*") if engine and session_of(int(path.name)) == engine]
+
+
+def refusal(cluster, *options):
+    done = cluster.shoal("model add", cluster.model, "--name", "other", *options, check=False)
+    cluster.shoal("model remove", "other", "--yes", check=False)
+    assert done.returncode != 0
+    return done.stderr
+
+
+def test_nodes_show_their_engines_and_the_fleet_file_has_the_settings(cluster, tmp_path):
+    def engines():
+        return json.loads(cluster.shoal("node ls", "-o", "json").stdout)[0]["engines"]
+
+    wait_for("the version", lambda: engines()[0]["version"])
+    assert [engine["kind"] for engine in engines()] == ["vllm"]
+    assert f"vllm {engines()[0]['version']}" in cluster.shoal("node ls").stdout
+    file = tmp_path / "fleet.yml"
+    file.write_text(cluster.shoal("export").stdout)
+    fleet = yaml.safe_load(file.read_text())
+    assert (fleet["models"]["novel"]["engine"], fleet["models"]["novel"]["engine_args"]) == ("vllm", ["--max-num-seqs=8"])
+    cluster.shoal("plan", file)  # ends with 3 if there are changes
+
+    fleet["models"]["second"] = {"path": str(cluster.model), "engine": "vllm"}
+    fleet["models"]["third"] = {"path": str(cluster.model), "engine": "llama.cpp"}
+    file.write_text(yaml.safe_dump(fleet))
+    plan = " ".join(cluster.shoal("plan", file, check=False).stdout.split())
+    assert "no node has the engine llama.cpp" in plan and "no node has the engine vllm" not in plan
+    fleet["models"]["second"]["layout"] = {"pp": 2}
+    file.write_text(yaml.safe_dump(fleet))
+    assert "engine vllm does not support pipeline stages" in cluster.shoal("plan", file, check=False).stderr
+
+
+def test_what_cannot_run_says_why(cluster):
+    assert "architecture novel" in refusal(cluster)
+    assert "no node has the engine llama.cpp" in refusal(cluster, "--engine", "llama.cpp")
+    assert "--engine-allow vllm=--trust-remote-code" in refusal(cluster, "--engine", "vllm", "--engine-arg=--trust-remote-code")
+    assert "--engine-path" in cluster.shoal("up", "--engine-path", "vllm=/elsewhere", check=False).stderr
+
+
+@pytest.mark.parametrize("agent_dies", [False, True])
+def test_a_job_ends_whole_before_the_next_one_starts(cluster, agent_dies):
+    cluster.ready(1)
+    engine = cluster.engine("n1")
+    job = processes_of(engine)
+    assert len(job) >= 3  # the engine, the server and its worker
+    if agent_dies:
+        agent = cluster.child("n1")
+        cluster.kill(agent, signal.SIGSTOP)  # it doesn't see the engine die
+    cluster.kill(engine)
+    if agent_dies:
+        cluster.kill(agent)
+    wait_for("another engine", lambda: cluster.engine("n1") not in (None, engine))
+    assert not [pid for pid in job if is_alive(pid)]
+    wait_for("its server", lambda: len(processes_of(cluster.engine("n1"))) >= 3)

@@ -1,0 +1,113 @@
+/* Promises about models that another inference server runs: they go only to nodes that have it, wait with the reason where
+ * none does, reach the agent with their settings, and outlive a snapshot. */
+#include <string.h>
+
+#include "proto/settings.h"
+#include "tests/unit/coordinator/commands.h"
+#include "tests/unit/coordinator/control/little_cluster.h"
+
+enum { SECOND = 1000000 };
+
+static struct little_cluster cluster;
+
+static struct proto_cmd_model_put model_in(const char *engine, uint64_t replicas)
+{
+    static struct proto_argument arguments[] = {{BYTES_LITERAL("--dtype=half")}};
+    return (struct proto_cmd_model_put){.model = {.name = BYTES_LITERAL("m"),
+                                                  .path = BYTES_LITERAL("/m"),
+                                                  .replicas = replicas,
+                                                  .engine = bytes_of_text(engine),
+                                                  .engine_args = arguments,
+                                                  .engine_args_count = 1,
+                                                  .shares_cache = true,
+                                                  .stall_s = 90}};
+}
+
+static void assert_pending(const char *replica, const char *reason)
+{
+    const struct fsm_replica *found = fsm_replica(&cluster.fsm, replica);
+    assert_int_equal(found->state, PROTO_REPLICA_PENDING);
+    if (strstr(found->reason, reason) == NULL) {
+        fail_msg("\"%s\" does not say \"%s\"", found->reason, reason);
+    }
+}
+
+static void test_a_model_waits_for_a_node_that_has_its_engine(void **state)
+{
+    (void)state;
+    struct proto_cmd_model_put put = model_in("vllm", 2);
+    little_cluster_open(&cluster, 3);
+    cluster.nodes[0].kind = "llama.cpp";
+    assert_int_equal(apply(&cluster.fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
+    little_cluster_run(&cluster, 2 * SECOND);
+    assert_pending("m/1", "no node has the engine vllm");
+
+    cluster.nodes[2].kind = "vllm"; /* installed while its agent runs */
+    little_cluster_await(&cluster, "m/1", PROTO_REPLICA_READY, 2 * SECOND);
+    assert_pending("m/2", "no further node has the engine vllm");
+    const struct agent_job *job = &cluster.nodes[2].agent.engines[0]->running;
+    assert_string_equal(job->kind, "vllm");
+    assert_string_equal(job->arguments, "--dtype=half");
+    assert_true(job->shares_cache && job->stall_s == 90);
+
+    little_cluster_new_leader(&cluster); /* who knows no node's kinds at first */
+    little_cluster_run(&cluster, 2 * SECOND);
+    assert_int_equal(cluster.starts, 1);
+
+    put = model_in("llama.cpp", 1);
+    assert_int_equal(apply(&cluster.fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
+    little_cluster_run(&cluster, 2 * SECOND);
+    assert_true(fsm_replica_is_on(fsm_replica(&cluster.fsm, "m/1"), cluster.nodes[0].name));
+    assert_int_equal(little_cluster_processes(&cluster, "m/1"), 1);
+    little_cluster_close(&cluster);
+}
+
+static void test_declared_memory_counts(void **state)
+{
+    (void)state;
+    struct proto_cmd_model_put put = model_in("vllm", 1);
+    little_cluster_open(&cluster, 1);
+    cluster.nodes[0].kind = "vllm";
+    put.model.memory_mib = 1000000;
+    assert_int_equal(apply(&cluster.fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
+    little_cluster_run(&cluster, 2 * SECOND);
+    assert_pending("m/1", "needs 1000000 MiB");
+    put.model.memory_mib = 0;
+    put.model.memory_bytes = UINT64_MAX / 2; /* what our own engine took doesn't count */
+    assert_int_equal(apply(&cluster.fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
+    little_cluster_await(&cluster, "m/1", PROTO_REPLICA_READY, 2 * SECOND);
+    little_cluster_close(&cluster);
+}
+
+static void test_the_settings_need_level_2_and_outlive_a_snapshot(void **state)
+{
+    (void)state;
+    struct fsm fsm, restored;
+    struct buf snapshot;
+    struct error error;
+    const struct proto_cmd_model_put put = model_in("vllm", 1);
+    fsm_init(&fsm);
+    fsm_init(&restored);
+    assert_int_equal(apply(&fsm, PROTO_CMD_LEVEL, &(struct proto_cmd_level){.level = 1}), STATUS_OK);
+    assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_UNSUPPORTED);
+    assert_int_equal(apply(&fsm, PROTO_CMD_LEVEL, &(struct proto_cmd_level){.level = 2}), STATUS_OK);
+    assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
+    buf_init(&snapshot, 1 << 20);
+    assert_int_equal(fsm_snapshot(&fsm, &snapshot, &error), STATUS_OK);
+    assert_int_equal(fsm_restore(&restored, buf_bytes(&snapshot), &error), STATUS_OK);
+    assert_int_equal(fsm_model(&restored, "m")->spec->engine_args_count, 1);
+    assert_true(settings_equal(fsm_model(&fsm, "m")->spec, fsm_model(&restored, "m")->spec));
+    buf_free(&snapshot);
+    fsm_free(&fsm);
+    fsm_free(&restored);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_model_waits_for_a_node_that_has_its_engine),
+        cmocka_unit_test(test_declared_memory_counts),
+        cmocka_unit_test(test_the_settings_need_level_2_and_outlive_a_snapshot),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,42 @@
+/* worker/agent/agent_job.c: a job's name, its processes, and the server that it runs. */
+#include <stdio.h>
+#include <string.h>
+
+#include "worker/agent/agent.h"
+
+void agent_name_job(struct agent_job *job)
+{
+    if (job->stages > 1) {
+        snprintf(job->name, sizeof(job->name), "%s.s%u", job->replica, (unsigned)job->stage);
+    } else {
+        snprintf(job->name, sizeof(job->name), "%s", job->replica);
+    }
+}
+
+bool agent_job_is_foreign(const struct agent_job *job)
+{
+    return job->kind[0] != '\0';
+}
+
+bool agent_job_has_launcher(const struct agent_job *job)
+{
+    return job->ranks > 1 && !agent_job_is_foreign(job);
+}
+
+bool agent_job_add_argument(struct agent_job *job, struct bytes argument)
+{
+    if (argument.length >= sizeof(job->arguments) - job->arguments_bytes) {
+        return false;
+    }
+    snprintf(job->arguments + job->arguments_bytes, argument.length + 1, "%.*s", (int)argument.length,
+             argument.length > 0 ? (const char *)argument.data : "");
+    job->arguments_bytes += argument.length + 1;
+    return true;
+}
+
+/* Whether both run in the same kind of server, with the same settings of it. */
+bool agent_runs_alike(const struct agent_job *a, const struct agent_job *b)
+{
+    return strcmp(a->kind, b->kind) == 0 && a->shares_cache == b->shares_cache && a->stall_s == b->stall_s &&
+           bytes_equal(bytes_of(a->arguments, a->arguments_bytes), bytes_of(b->arguments, b->arguments_bytes));
+}

@@ -1,0 +1,160 @@
+/* worker/agent/shell/programs.c: which other inference servers this node has.
+ *
+ * A kind counts from the moment its program is found. Its version follows when `PROGRAM --version` has answered, which takes
+ * vLLM many seconds, and is only shown to people: the engine asks the running server, and refuses one that is too old. */
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/file.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "worker/agent/shell/shell.h"
+
+enum { SEEK_EVERY_US = 2000000, PATIENCE_US = 300000000, OUTPUT_MAX = 1 << 20 };
+
+/* Changes with the file; 0: it is not a program. */
+static uint64_t stamp_of(const char *path)
+{
+    struct stat info;
+    const bool runs = stat(path, &info) == 0 && S_ISREG(info.st_mode) && access(path, X_OK) == 0;
+    return runs ? (info.st_ino ^ ((uint64_t)info.st_mtime << 32)) | 1 : 0;
+}
+
+/* As a shell would, but only in absolute folders. Returns the stamp of what it found. */
+static uint64_t find(const char *program, char *path, size_t path_size)
+{
+    if (program[0] == '/') {
+        snprintf(path, path_size, "%s", program);
+        return stamp_of(path);
+    }
+    uint64_t stamp = 0;
+    for (const char *folder = getenv("PATH"); folder != NULL && *folder != '\0' && stamp == 0;) {
+        const size_t length = strcspn(folder, ":");
+        snprintf(path, path_size, "%.*s/%s", (int)length, folder, program);
+        stamp = folder[0] == '/' ? stamp_of(path) : 0;
+        folder += length + (folder[length] == ':');
+    }
+    return stamp;
+}
+
+static char *output_path(const struct shell_program *program)
+{
+    char name[64];
+    snprintf(name, sizeof(name), "%s-version.log", program->kind->name);
+    return file_join(program->shell->options.state, name);
+}
+
+static void answered(struct proc *proc, int exit_status, int signal_number)
+{
+    struct shell_program *program = proc->context;
+    struct buf output;
+    char *path = output_path(program);
+    buf_init(&output, OUTPUT_MAX);
+    if (file_read(path, OUTPUT_MAX, &output, &(struct error){0}) == STATUS_OK &&
+        kind_find_version(program->kind, buf_bytes(&output), program->version)) {
+        LOG_I("agent", "engine_version", "kind=%s version=%s", program->kind->name, log_quoted(program->version));
+    } else {
+        program->version[0] = '\0';
+        LOG_W("agent", "engine_version_unknown", "kind=%s status=%d signal=%d output=%s", program->kind->name,
+              exit_status, signal_number, log_quoted(path));
+    }
+    buf_free(&output);
+    mem_free(path);
+}
+
+static void ask_version(struct shell_program *program, uint64_t now_us)
+{
+    struct error error = {0};
+    char *output = output_path(program);
+    const char *const argv[] = {program->path, "--version", NULL};
+    const char *const environment[] = {"VLLM_NO_USAGE_STATS=1", "DO_NOT_TRACK=1", NULL};
+    const struct proc_config config = {
+        .argv = argv, .env = environment, .log_path = output, .new_session = true, .nice = 10};
+    (void)unlink(output);
+    program->proc = (struct proc){.context = program, .exited = answered};
+    program->asked_us = now_us;
+    if (proc_start(&program->shell->loop, &config, &program->proc, &error) != STATUS_OK) {
+        LOG_W("agent", "engine_version_unknown", "kind=%s detail=%s", program->kind->name, log_quoted(error.text));
+    }
+    mem_free(output);
+}
+
+/* With its children: the program may be a script. */
+static void end_child(const struct shell_program *program)
+{
+    (void)kill(-program->proc.pid, SIGKILL);
+}
+
+static void seek(struct shell_program *program, uint64_t now_us)
+{
+    const char *wanted = policy_program(&program->shell->options.engine_paths, program->kind);
+    const bool is_first = program->shell->programs_sought_us == 0;
+    const uint64_t stamp = find(wanted, program->path, sizeof(program->path));
+    if (stamp == 0 && (program->stamp != 0 || (is_first && wanted[0] == '/'))) {
+        LOG_W("agent", "engine_missing", "kind=%s program=%s", program->kind->name, log_quoted(wanted));
+    } else if (stamp != program->stamp) {
+        LOG_I("agent", "engine_found", "kind=%s program=%s", program->kind->name, log_quoted(program->path));
+        program->version[0] = '\0';
+        ask_version(program, now_us);
+    }
+    program->stamp = stamp;
+}
+
+void shell_programs_tick(struct shell *shell)
+{
+    const uint64_t now_us = loop_now_us(&shell->loop);
+    if (shell->options.stop_engines ||
+        (shell->programs_sought_us != 0 && now_us - shell->programs_sought_us < SEEK_EVERY_US)) {
+        return;
+    }
+    for (size_t i = 0; kind_at(i) != NULL; i++) {
+        CHECK(i < COUNT_OF(shell->programs));
+        struct shell_program *program = &shell->programs[i];
+        program->shell = shell;
+        program->kind = kind_at(i);
+        if (program->proc.pid == 0) {
+            seek(program, now_us);
+        } else if (now_us - program->asked_us > PATIENCE_US) {
+            end_child(program);
+        }
+    }
+    shell->programs_sought_us = now_us;
+}
+
+void shell_programs_end(struct shell *shell)
+{
+    for (size_t i = 0; i < COUNT_OF(shell->programs); i++) {
+        if (shell->programs[i].proc.pid != 0) {
+            end_child(&shell->programs[i]);
+            proc_detach(&shell->programs[i].proc);
+        }
+    }
+}
+
+void shell_programs_tell(const struct shell *shell, struct proto_engine_kind *list, struct proto_inventory *inventory)
+{
+    inventory->kinds = list;
+    for (size_t i = 0; i < COUNT_OF(shell->programs); i++) {
+        const struct shell_program *program = &shell->programs[i];
+        if (program->stamp != 0) {
+            list[inventory->kinds_count++] = (struct proto_engine_kind){.name = bytes_of_text(program->kind->name),
+                                                                        .version = bytes_of_text(program->version)};
+        }
+    }
+}
+
+const char *shell_program_of(const struct shell *shell, const char *kind)
+{
+    for (size_t i = 0; i < COUNT_OF(shell->programs); i++) {
+        const struct shell_program *program = &shell->programs[i];
+        if (program->stamp != 0 && strcmp(program->kind->name, kind) == 0) {
+            return program->path;
+        }
+    }
+    return NULL;
+}

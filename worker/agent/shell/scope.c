@@ -1,0 +1,192 @@
+/* worker/agent/shell/scope.c: see scope.h. */
+#include "worker/agent/shell/scope.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/buf.h"
+#include "base/file.h"
+#include "base/json.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "net/proc.h"
+
+enum { TEXT_MAX = 1 << 20, PATH_BYTES = 4096 };
+
+static const char file_name[] = "scope.json";
+
+/* Empty if it can't be read. The caller frees it. */
+static struct buf read_text(const char *folder, const char *name)
+{
+    struct buf text;
+    char *path = file_join(folder, name);
+    buf_init(&text, TEXT_MAX);
+    if (file_read(path, TEXT_MAX, &text, &(struct error){0}) != STATUS_OK) {
+        buf_clear(&text);
+    }
+    mem_free(path);
+    return text;
+}
+
+static struct buf read_boot(void)
+{
+    return read_text("/proc/sys/kernel/random", "boot_id");
+}
+
+/* Writes to one of the kernel's files in a cgroup. */
+static bool tell(const char *cgroup, const char *name, int number)
+{
+    char *path = file_join(cgroup, name);
+    const int file = open(path, O_WRONLY | O_CLOEXEC);
+    const bool told = file >= 0 && dprintf(file, "%d\n", number) > 0;
+    if (file >= 0) {
+        close(file);
+    }
+    mem_free(path);
+    return told;
+}
+
+/* Moves the leader into a new cgroup below ours. False: there is no unified hierarchy there, or we may not. */
+static bool enter_cgroup(const char *cgroups, int leader, char path[PATH_BYTES])
+{
+    struct buf text = read_text("/proc/self", "cgroup");
+    const char *lines = buf_text(&text), *own = strncmp(lines, "0::", 3) == 0 ? lines : strstr(lines, "\n0::");
+    own = own != NULL ? strchr(own, '/') : NULL;
+    const int length = own != NULL ? snprintf(path, PATH_BYTES, "%s%.*s", cgroups, (int)strcspn(own, "\n"), own) : 0;
+    buf_free(&text);
+    if (length <= 0 || length > PATH_BYTES - 32) {
+        return false;
+    }
+    snprintf(path + length, PATH_BYTES - (size_t)length, "/cgroup.procs");
+    if (access(path, W_OK) != 0) {
+        return false;
+    }
+    snprintf(path + length, PATH_BYTES - (size_t)length, "/shoal-job-%d", leader);
+    if ((mkdir(path, 0755) == 0 || errno == EEXIST) && tell(path, "cgroup.procs", leader)) {
+        return true;
+    }
+    (void)rmdir(path);
+    return false;
+}
+
+enum status scope_open(const char *job, int leader, const char *cgroups, struct error *error)
+{
+    char cgroup[PATH_BYTES];
+    struct buf text, boot = read_boot();
+    const bool has_cgroup = enter_cgroup(cgroups, leader, cgroup);
+    LOG_I("agent", "job_scope", "pid=%d cgroup=%s", leader, log_quoted(has_cgroup ? cgroup : "none"));
+    buf_init(&text, TEXT_MAX);
+    buf_printf(&text, "{\"session\": %d, \"start_ticks\": %" PRIu64 ", \"boot\": ", leader, proc_start_ticks(leader));
+    json_write_string(&text, buf_bytes(&boot));
+    buf_append_text(&text, ", \"cgroup\": ");
+    json_write_text(&text, has_cgroup ? cgroup : "");
+    buf_append_text(&text, "}\n");
+    char *path = file_join(job, file_name);
+    const enum status status = file_write_atomic(path, buf_bytes(&text), 0600, error);
+    mem_free(path);
+    buf_free(&text);
+    buf_free(&boot);
+    return status;
+}
+
+/* NULL: there is none, or it is of an earlier boot. */
+static struct json *read_scope(const char *job)
+{
+    struct json *scope = NULL;
+    struct buf text = read_text(job, file_name), boot = read_boot();
+    if (text.length > 0 && json_parse(buf_bytes(&text), &scope, &(struct error){0}) == STATUS_OK &&
+        !bytes_equal(json_string(json_get(scope, "boot")), buf_bytes(&boot))) {
+        json_free(scope);
+        scope = NULL;
+    }
+    buf_free(&text);
+    buf_free(&boot);
+    return scope;
+}
+
+/* NULL: it has none. */
+static const char *cgroup_of(const struct json *scope)
+{
+    const char *cgroup = json_text(json_get(scope, "cgroup"));
+    return cgroup != NULL && cgroup[0] == '/' ? cgroup : NULL;
+}
+
+/* A process holds its devices until its last thread has gone, which may be long after the first one became a zombie. */
+static bool kill_if_alive(int pid)
+{
+    char path[64];
+    struct stat threads; /* the folder has two links, and one for each thread */
+    snprintf(path, sizeof(path), "/proc/%d/task", pid);
+    const bool is_alive = proc_start_ticks(pid) != 0 || (stat(path, &threads) == 0 && threads.st_nlink > 3);
+    if (is_alive) {
+        (void)kill(pid, SIGKILL);
+    }
+    return is_alive;
+}
+
+static size_t kill_cgroup(const char *cgroup)
+{
+    size_t count = 0;
+    struct buf pids = read_text(cgroup, "cgroup.procs");
+    (void)tell(cgroup, "cgroup.kill", 1); /* since Linux 5.14; it also catches what is being forked */
+    char *end;
+    for (const char *at = buf_text(&pids);; at = end) {
+        const long pid = strtol(at, &end, 10);
+        if (end == at) {
+            break;
+        }
+        count += pid > 1 && pid <= INT32_MAX && kill_if_alive((int)pid);
+    }
+    buf_free(&pids);
+    return count;
+}
+
+/* The kernel gives no process the id of a session that still has members. So if another process has the leader's id, the
+ * session is over. */
+static size_t kill_session(int64_t session, uint64_t start_ticks)
+{
+    const uint64_t now_ticks = session > 1 && session <= INT32_MAX ? proc_start_ticks((int)session) : 0;
+    if (session <= 1 || session == getsid(0) || (now_ticks != 0 && now_ticks != start_ticks)) {
+        return 0;
+    }
+    size_t count = 0;
+    DIR *processes = opendir("/proc");
+    for (const struct dirent *entry; processes != NULL && (entry = readdir(processes)) != NULL;) {
+        const int pid = (int)strtol(entry->d_name, NULL, 10);
+        count += pid > 1 && getsid(pid) == session && kill_if_alive(pid);
+    }
+    if (processes != NULL) {
+        (void)closedir(processes);
+    }
+    return count;
+}
+
+size_t scope_kill(const char *job)
+{
+    struct json *scope = read_scope(job);
+    const size_t count = (cgroup_of(scope) != NULL ? kill_cgroup(cgroup_of(scope)) : 0) +
+                         kill_session(json_integer(json_get(scope, "session"), 0),
+                                      (uint64_t)json_integer(json_get(scope, "start_ticks"), 0));
+    json_free(scope);
+    return count;
+}
+
+void scope_close(const char *job)
+{
+    struct json *scope = read_scope(job);
+    char *path = file_join(job, file_name);
+    if (cgroup_of(scope) != NULL && rmdir(cgroup_of(scope)) != 0) {
+        LOG_D("agent", "cgroup_not_removed", "path=%s errno=%m", log_quoted(cgroup_of(scope)));
+    }
+    (void)unlink(path);
+    mem_free(path);
+    json_free(scope);
+}
