@@ -331,6 +331,7 @@ static struct report *report_ready(struct foreign *foreign)
     foreign->last_line = (struct last_line){0}; /* it has got over whatever it complained of */
     foreign->grammars = grammar_maker_new(foreign->desc, GRAMMARS_MAX);
     report->info = *proxy_info(foreign->proxy);
+    report->slots = foreign->target.facts.slots;
     report->desc = foreign->desc;
     report->grammars = foreign->grammars;
     proxy_load(foreign->proxy, &report->load);

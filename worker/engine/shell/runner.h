@@ -69,6 +69,7 @@ struct report {
     enum report_kind kind;
     struct engine_info info;        /* READY */
     uint16_t link_port;             /* READY: where siblings come for blocks; 0: nowhere */
+    uint32_t slots;                 /* READY: streams that can run at once; 0: as many as it was told */
     struct engine_load load;        /* READY, STEP */
     struct tier_use tier;           /* likewise */
     uint64_t busy_us;               /* STEP: that it took; 0: there was nothing to compute */
