@@ -5,7 +5,7 @@
 
 Whatever the prompt, it recites TEXT with one token for each byte, and goes on from wherever the prompt ends in it, so a
 resumed stream equals the undisturbed one. Under a grammar it draws at random by its seed, so a resumed one doesn't. The
-model's files only give it a byte-level vocabulary. It appends each request to requests.jsonl in the folder.
+model's files only give it a byte-level vocabulary.
 
 As the real ones do:
 - vLLM exits at a seed of 63 bits or more, and refuses with status 200. Its worker process outlives it, and /health is
@@ -13,8 +13,9 @@ As the real ones do:
 - llama-server sends no event for an id that ends inside a character, ignores stop ids and min_tokens, lets everybody use
   its cache, takes no --flag=value, and fails on output that isn't UTF-8 unless it is given a chat parser.
 
-The script's keys: step_s (between tokens); version; shift (added to the ids of /tokenize); crash (a line to die with at
-the start); faults ({name of a fault: how many requests of several tokens get it}, counted by each server).
+The script's keys: step_s (between tokens, but for the first `quick` ones); version; shift (added to the ids of /tokenize);
+crash (a line to die with at the start); faults ({name of a fault: how many requests of several tokens get it}, counted by
+each server).
 """
 
 import asyncio
@@ -49,10 +50,6 @@ def install(folder, kind):
 def script(folder, **keys):
     (Path(folder) / "script.new").write_text(json.dumps(keys))
     (Path(folder) / "script.new").rename(Path(folder) / "script.json")
-
-
-def requests(folder):
-    return [json.loads(line) for line in (Path(folder) / "requests.jsonl").read_text().splitlines()]
 
 
 def byte_ids(model):
@@ -100,9 +97,10 @@ class Server:
         yield EOS
 
     async def compute(self, prompt, count, biases, grammar, seed):
-        step_s = self.script.get("step_s", 0)
-        for id_ in itertools.islice(self.draw(grammar, seed) if grammar else self.recite(prompt, biases), count):
-            if step_s:
+        step_s, quick = self.script.get("step_s", 0), self.script.get("quick", 0)
+        ids = self.draw(grammar, seed) if grammar else self.recite(prompt, biases)
+        for made, id_ in enumerate(itertools.islice(ids, count)):
+            if step_s and made >= quick:
                 await self.wait(step_s)
             self.steps += 1
             yield id_
@@ -154,9 +152,6 @@ class Server:
             first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().lower().splitlines()
             length = sum(int(line.split()[1]) for line in lines if line.startswith("content-length:"))
             path, body = first.split()[1], json.loads(await reader.readexactly(length) or "{}")
-            if body:
-                with (self.folder / "requests.jsonl").open("a") as log:
-                    log.write(json.dumps({"path": path, **body}) + "\n")
             status, answer = self.routes().get(path, lambda _: (404, {"detail": "Not Found"}))(body)
             if hasattr(answer, "asend"):
                 return await self.stream(answer, self.next_fault(body), writer)
