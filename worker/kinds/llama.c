@@ -4,6 +4,7 @@
  * min_tokens, no priorities and no cache salt. It sends no event for an id that ends inside a UTF-8 character; the count
  * and the text of the next event show what is missing. */
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -27,10 +28,28 @@ static const char *const allowed_arguments[] = {
     "--poll", "--swa-full",      NULL,
 };
 
-static void add_number(struct kind_words *arguments, const char *flag, uint64_t value)
+/* The value that the operator gave a flag, by either of its names; NULL: none. */
+static const char *given(const struct kind_launch *launch, const char *flag, const char *short_flag)
 {
-    kind_words_add(arguments, "%s", flag);
-    kind_words_add(arguments, "%" PRIu64, value);
+    for (size_t i = 0; i < launch->arguments_count; i++) {
+        const char *argument = launch->arguments[i];
+        const struct bytes name = bytes_of(argument, strcspn(argument, "="));
+        if (bytes_equal(name, bytes_of_text(flag)) || bytes_equal(name, bytes_of_text(short_flag))) {
+            const char *next = i + 1 < launch->arguments_count ? launch->arguments[i + 1] : "";
+            return argument[name.length] == '=' ? argument + name.length + 1 : next;
+        }
+    }
+    return NULL;
+}
+
+/* It warns of a flag that is there twice. */
+static void add_default(const struct kind_launch *launch, struct kind_words *arguments, const char *flag,
+                        const char *short_flag, uint64_t value)
+{
+    if (given(launch, flag, short_flag) == NULL) {
+        kind_words_add(arguments, "%s", flag);
+        kind_words_add(arguments, "%" PRIu64, value);
+    }
 }
 
 /* It doesn't take --flag=value. */
@@ -53,11 +72,18 @@ static uint64_t slot_tokens(const struct kind_launch *launch)
     return launch->pool_tokens > 0 ? MIN_OF(tokens, launch->pool_tokens) : tokens;
 }
 
+static uint64_t slots_of(const struct kind_launch *launch, uint64_t tokens)
+{
+    const char *parallel = given(launch, "--parallel", "-np");
+    const long wanted = parallel != NULL ? strtol(parallel, NULL, 10) : 0;
+    const uint64_t fitting = launch->pool_tokens > 0 ? launch->pool_tokens / tokens : SLOTS_DEFAULT;
+    return MIN_OF(wanted > 0 ? (uint64_t)wanted : fitting, (uint64_t)SLOTS_MAX);
+}
+
 static void command(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment)
 {
     const uint64_t tokens = slot_tokens(launch);
-    const uint64_t slots =
-        launch->pool_tokens > 0 ? MIN_OF(launch->pool_tokens / tokens, (uint64_t)SLOTS_MAX) : SLOTS_DEFAULT;
+    const uint64_t slots = slots_of(launch, tokens);
     (void)environment;
     kind_words_add(arguments, "%s", launch->program);
     kind_words_add(arguments, "--model");
@@ -65,18 +91,19 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
     kind_words_add(arguments, "--host"); /* a name that ends with .sock is a Unix socket */
     kind_words_add(arguments, "%s", launch->socket_path);
     kind_words_split(arguments, "--offline --no-ui --no-slots --metrics");
-    add_number(arguments, "--parallel", slots);
-    add_number(arguments, "--ctx-size", slots * tokens);
+    add_default(launch, arguments, "--parallel", "-np", slots);
+    add_default(launch, arguments, "--ctx-size", "-c", slots * tokens);
     if (launch->threads > 0) {
-        add_number(arguments, "--threads", launch->threads);
+        add_default(launch, arguments, "--threads", "-t", launch->threads);
     }
     if (!launch->caches) {
-        kind_words_split(arguments, "--no-cache-prompt --cache-ram 0");
+        kind_words_add(arguments, "--no-cache-prompt");
+        add_default(launch, arguments, "--cache-ram", "-cram", 0);
     }
     if (launch->embeds) { /* a text must fit one step */
         kind_words_add(arguments, "--embeddings");
-        add_number(arguments, "--batch-size", tokens);
-        add_number(arguments, "--ubatch-size", tokens);
+        add_default(launch, arguments, "--batch-size", "-b", tokens);
+        add_default(launch, arguments, "--ubatch-size", "-ub", tokens);
     }
     for (size_t i = 0; i < launch->arguments_count; i++) {
         add_argument(arguments, launch->arguments[i]);

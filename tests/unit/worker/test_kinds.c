@@ -87,6 +87,9 @@ static void command_lines_follow_the_launch(void **state)
     launch.pool_tokens = 8200;
     assert_true(command_has("llama.cpp", &launch, "|--parallel|8|--ctx-size|8192|--tensor-split|"));
     assert_true(command_has("vllm", &launch, "|--max-model-len=1024|"));
+    launch.arguments = (const char *[]){"-np", "3", "--threads=1"};
+    launch.threads = 8;
+    assert_true(command_has("llama.cpp", &launch, "|--metrics|--ctx-size|3072|-np|3|--threads|1|"));
 }
 
 static void progress_changes_with_the_step_counter(void **state)

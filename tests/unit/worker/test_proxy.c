@@ -192,7 +192,7 @@ static void seeds_fit_each_kind(void **state)
         request.sampling.seed = UINT64_MAX - i;
         serve(i % 2 ? "vllm" : "llama.cpp");
         submit(request);
-        assert_true(strtoull(asked("seed"), NULL, 10) < (i % 2 ? UINT64_C(1) << 63 : UINT64_C(1) << 31));
+        assert_true(strtod(asked("seed"), NULL) < (i % 2 ? 0x1p63 : 0x1p31));
         lab_close(&lab);
     }
 }
