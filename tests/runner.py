@@ -182,6 +182,12 @@ def e2e(results: Results, shard: Shard, preset: str, *words: str, environment: d
     pytest(results, preset, [*words, *workers(E2E_WORKERS), *shard.of(files_of("tests/e2e"))], environment)
 
 
+def long_e2e(results: Results, shard: Shard) -> None:
+    e2e(results, shard, "release", "--timeout=600", "-m", "long and not alone")
+    if shard.number == 1:
+        pytest(results, "release", ["--timeout=600", "-m", "alone", "tests/e2e"])
+
+
 def asan_e2e(results: Results, shard: Shard) -> None:
     """Only on the tiny models: the real one takes minutes for a sentence. A report of any process is a failure."""
     reports = ROOT / "build/asan/reports"
@@ -222,7 +228,7 @@ RELEASE, ASAN = "release build", "asan build"
 PARTS = {
     "unit": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-LE", "long")),
     "e2e": Part([RELEASE], lambda results, shard: e2e(results, shard, "release", "-m", "not long")),
-    "long-e2e": Part([RELEASE], lambda results, shard: e2e(results, shard, "release", "--timeout=600", "-m", "long")),
+    "long-e2e": Part([RELEASE], long_e2e),
     "fleet": Part([RELEASE, "root of hosts", "older releases"],
                   lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
     "simulations": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-L", "long")),

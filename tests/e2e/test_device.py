@@ -43,6 +43,7 @@ def ask(cluster, text):
 
 
 @pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.parametrize("layout", ["tp=1", "tp=2", "tp=2,pp=2"])
 def test_a_cluster_on_devices(tmp_path, tiny_model, layout):
     """Ranks as processes with a device each. A killed engine's successor finds the prefixes that the devices computed."""
@@ -74,6 +75,7 @@ def engines(cluster, node):
 
 
 @pytest.mark.long
+@pytest.mark.alone
 def test_replicas_share_a_machine_and_no_device(tmp_path, tiny_model, monkeypatch):
     """Four devices, two replicas of two ranks. One loses its engine; the other goes on, and the lost one gets its own back."""
     monkeypatch.setenv("FAKE_CUDA_DEVICES", "4")
