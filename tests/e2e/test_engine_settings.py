@@ -6,14 +6,16 @@ shoal's own engine refuses.
 
 import json
 import os
+import re
 import signal
 from pathlib import Path
 
 import pytest
 import yaml
 
-from tests.e2e.cluster import Cluster, is_alive, wait_for
+from tests.e2e.cluster import BIN, Cluster, is_alive, wait_for
 from tests.support import scripted_server
+from tests.support.tiny_model import TinyModel
 
 
 @pytest.fixture(scope="module")
@@ -92,3 +94,24 @@ def test_a_job_ends_whole_before_the_next_one_starts(cluster, agent_dies):
     wait_for("another engine", lambda: cluster.engine("n1") not in (None, engine))
     assert not [pid for pid in job if is_alive(pid)]
     wait_for("its server", lambda: len(processes_of(cluster.engine("n1"))) >= 3)
+
+
+def test_replicas_get_whole_devices_and_all_files_that_a_server_reads(tmp_path, tiny_model, monkeypatch):
+    """The devices are the stand-ins of test_device."""
+    if not (BIN.parent / "modules/shoal-cuda.so").exists():
+        pytest.skip("no CUDA headers here, so the module's stand-in was not built")
+    monkeypatch.setenv("SHOAL_MODULES", str(BIN.parent / "modules"))
+    monkeypatch.setenv("FAKE_CUDA_DEVICES", "4")
+    source = tmp_path / "source"
+    TinyModel().write_hf(source)
+    (source / "preprocessor_config.json").write_text("{}")
+    cluster = Cluster(tmp_path / "state", tiny_model, "--nodes", 1, "--coordinators", 1, "--device", "cuda", "--layout", "tp=2",
+                      "--engine", "vllm", "--engine-path", f"vllm={scripted_server.install(tmp_path, 'vllm')}").up()
+    try:
+        cluster.shoal("model add", tmp_path / "nowhere/second", "--from", source, "--engine", "vllm", "--layout", "tp=2")
+        logs = "".join(path.read_text() for path in cluster.folder.glob("n1/jobs/*/engine.log"))
+        assert sorted(re.findall(r"listening; devices \[(.*?)\]", logs)) == ["0,1", "2,3"]
+        assert list(cluster.folder.glob("n1/models/**/preprocessor_config.json"))
+        assert "needs 1 free device" in refusal(cluster, "--engine", "vllm")
+    finally:
+        cluster.down()
