@@ -33,8 +33,10 @@ LIMITS = {
         "FSM_STAGES_MAX": "Pipeline stages of all replicas",
         "FSM_REPLICA_STAGES_MAX": "Pipeline stages per replica",
         "SETTING_ALIASES_MAX": "Aliases per model",
+        "SETTING_ARGUMENTS_MAX": "Engine arguments per model",
+        "SETTING_ARGUMENTS_BYTES_MAX": "Size of a model's engine arguments",
         "HUB_LISTING_BYTES_MAX": "Size of a model's file list, about 120 bytes per file",
-        "FSM_MODEL_TEXTS_MAX": "Size of the paths, sources and file lists of all models",
+        "FSM_MODEL_TEXTS_MAX": "Size of the paths, sources, file lists and engine arguments of all models",
         "JINJA_SOURCE_MAX": "Size of a chat template",
     },
     "Tenants": {

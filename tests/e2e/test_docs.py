@@ -23,6 +23,8 @@ ELSEWHERE = {
     "tools/deps": "tools/test does",
     "tools/reference": "test_generated_pages_are_current does",
     "shoal up --layout": "test_group_chain runs clusters of these layouts",
+    "shoal up --engine": "tests/engines does with the real servers, and test_engine_settings with stand-ins for GPUs",
+    "shoal model add Qwen/Qwen3-30B-A3B": "likewise",
     "shoal up --nodes 3 --roles": "test_roles does",
     "chaos/lab": "test_lab does, where there are namespaces",
     "chaos/fleet": "tests/fleet does, on hosts that boot",
@@ -53,6 +55,7 @@ SEARCHES = {
     "quorum": "members", "rate limit": "rate-limits", "budget": "budgets", "prefix cache": "caching",
     "response cache": "caching", "TTFT": "sizing", "load shedding": "rate-limits", "mTLS": "tls",
     "rolling upgrade": "upgrade", "backup": "backup", "tensor parallel": "parallelism", "disaggregation": "parallelism",
+    "vLLM": "engines",
 }
 GUIDE_WORDS_MAX = 2000
 GUIDES = sorted((ROOT / "docs/guides").glob("*.md"))

@@ -79,6 +79,41 @@ static void test_declared_memory_counts(void **state)
     little_cluster_close(&cluster);
 }
 
+static void test_status_tells_of_long_loading(void **state)
+{
+    (void)state;
+    const struct proto_cmd_model_put put = model_in("vllm", 1);
+    struct proto_message message;
+    struct buf frame;
+    struct arena arena;
+    struct error error;
+    little_cluster_open(&cluster, 1);
+    cluster.nodes[0].kind = "vllm";
+    assert_int_equal(apply(&cluster.fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
+    little_cluster_await(&cluster, "m/1", PROTO_REPLICA_PLACED, 2 * SECOND);
+    struct proto_engine_report report = {.replica = BYTES_LITERAL("m/1"),
+                                         .epoch = fsm_replica(&cluster.fsm, "m/1")->epoch,
+                                         .state = PROTO_ENGINE_LOADING,
+                                         .loading_s = 125};
+    const struct proto_heartbeat heartbeat = {.node = bytes_of_text(cluster.nodes[0].name),
+                                              .incarnation = UINT64_MAX,
+                                              .engines = &report,
+                                              .engines_count = 1};
+    control_heartbeat(&cluster.control, &heartbeat, "key", cluster.now_us);
+    buf_init(&frame, 1 << 20);
+    arena_init(&arena, 1 << 20);
+    assert_int_equal(answer_status(&cluster.fsm, &cluster.control, &(struct answer_leader){.name = "c1"}, 1,
+                                   cluster.now_us, &frame, &error),
+                     STATUS_OK);
+    assert_int_equal(proto_decode(buf_bytes(&frame), &arena, &message, &error), STATUS_OK);
+    const struct proto_status_row *row = &message.any.status.rows[message.any.status.rows_count - 1];
+    assert_true(bytes_equal(row->state, BYTES_LITERAL("starting")));
+    assert_true(bytes_starts_with(row->reason, BYTES_LITERAL("loading for 2:05 min")));
+    arena_free(&arena);
+    buf_free(&frame);
+    little_cluster_close(&cluster);
+}
+
 static void test_the_settings_need_level_2_and_outlive_a_snapshot(void **state)
 {
     (void)state;
@@ -107,6 +142,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_model_waits_for_a_node_that_has_its_engine),
         cmocka_unit_test(test_declared_memory_counts),
+        cmocka_unit_test(test_status_tells_of_long_loading),
         cmocka_unit_test(test_the_settings_need_level_2_and_outlive_a_snapshot),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
