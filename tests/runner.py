@@ -93,6 +93,7 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "older releases": lambda _: [["sh", "-c", "tests/older || true"]],
     "release 0.2.0": lambda _: [["sh", "-c", "tests/older 0.2.0 || true"]],
     "root of Debian 13": lambda _: [["sh", "-c", "tests/debian 13 --prepare || true"]],
+    "real servers": lambda _: [["sh", "-c", "tools/fetch-engine llama.cpp; tools/fetch-engine vllm || true"]],
 }
 
 
@@ -204,6 +205,11 @@ def fleet(results: Results, *paths: str) -> None:
     pytest(results, "release", ["--timeout=600", *paths], {"SHOAL_TEST_PATIENCE": "4"}, "fleet")
 
 
+def engines(results: Results, *paths: str) -> None:
+    """A test may start vLLM several times, and each start takes minutes."""
+    pytest(results, "release", ["--timeout=3600", *paths], {"SHOAL_TEST_PATIENCE": "2"})
+
+
 def debian13(results: Results, *options: str) -> None:
     status = run(["tests/debian", "13", *options])
     folder = ROOT / "build/debian13"
@@ -231,6 +237,7 @@ PARTS = {
     "long-e2e": Part([RELEASE], long_e2e),
     "fleet": Part([RELEASE, "root of hosts", "older releases"],
                   lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
+    "engines": Part([RELEASE, "real servers"], lambda results, _: engines(results, "tests/engines")),
     "simulations": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-L", "long")),
     "asan-unit": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "unit", "-LE", "long")),
     "asan-e2e": Part([ASAN], asan_e2e),
@@ -322,7 +329,7 @@ def parse_paths(words: Sequence[str]) -> tuple[list[str], list[str]]:
             raise ValueError(f"{file} is not a file or folder in this checkout")
         path = place.relative_to(ROOT)
         path = Path(TESTS_OF.get(path.parts[0], path))
-        if path.parts[:2] in (("tests", "e2e"), ("tests", "fleet")):
+        if path.parts[:2] in (("tests", "e2e"), ("tests", "fleet"), ("tests", "engines")):
             files.append(f"{path}{colons}{test}")
         elif found := ["lint"] if path.parts[:2] == ("tests", "lint") else unit_tests_of(path):
             names += found
@@ -350,9 +357,10 @@ def run_paths(names: list[str], files: list[str], results: Results, seconds: dic
             count = E2E_WORKERS if "tests/e2e" in of_e2e else min(E2E_WORKERS, len(of_e2e))
             marks = [] if any("::" in file for file in of_e2e) else ["-m", "not long"]
             pytest(results, "release", [*marks, *workers(count), *of_e2e])
-    if of_fleet := [file for file in files if file not in of_e2e]:
-        with timed(seconds, "fleet"):
-            fleet(results, *of_fleet)
+    for name, work in (("fleet", fleet), ("engines", engines)):
+        if chosen := [file for file in files if file.startswith(f"tests/{name}")]:
+            with timed(seconds, name):
+                work(results, *chosen)
 
 
 def main() -> int:

@@ -1,0 +1,223 @@
+"""The real llama-server and the real vLLM as engines: what clients get, what a death costs, and whose cache is used.
+
+Each kind's tests share one cluster, since vLLM takes minutes to start. `-k llama` or `-k vllm` runs one kind.
+"""
+
+import json
+import random
+import signal
+from concurrent.futures import ThreadPoolExecutor
+
+import jsonschema
+import pytest
+
+from tests.e2e.cluster import NotYet, is_alive, wait_for
+from tests.engines.servers import ANSWER_S, KINDS, NODES, Servers
+
+CAPITAL = [{"role": "user", "content": "What is the capital of France?"}]
+WEATHER = [{"role": "user", "content": "What is the weather in Paris?"}]
+PLACE = {"type": "object", "required": ["city", "days"], "additionalProperties": False,
+         "properties": {"city": {"enum": ["Paris", "Zürich"]}, "days": {"type": "integer", "minimum": 1, "maximum": 9}}}
+STREAMS, STREAM_TOKENS = 3, 12
+PREFIX_TOKENS = 128
+
+
+@pytest.fixture(scope="module", params=KINDS)
+def started(request, tmp_path_factory):
+    with Servers(tmp_path_factory.mktemp("real"), request.param) as servers:
+        yield servers
+
+
+@pytest.fixture
+def servers(started):
+    started.serving()
+    return started
+
+
+# ---- the official clients
+
+def chat(servers, messages, **fields):
+    """Streamed; the client puts the answer together."""
+    with servers.openai.chat.completions.stream(model=servers.model_name, messages=messages, temperature=0, max_tokens=60,
+                                                stream_options={"include_usage": True}, **fields) as stream:
+        return servers.note(stream.get_final_completion()).choices[0]
+
+
+def message(servers, messages, **fields):
+    return servers.note(servers.anthropic.messages.create(model=servers.model_name, messages=messages, max_tokens=60,
+                                                          extra_body={"temperature": 0}, **fields))
+
+
+def test_chats(servers):
+    choice = chat(servers, CAPITAL)
+    assert "Paris" in choice.message.content and choice.finish_reason == "stop"
+    answer = message(servers, CAPITAL)
+    assert "Paris" in answer.content[0].text and answer.stop_reason == "end_turn"
+
+
+def test_tool_calls(servers):
+    choice = chat(servers, WEATHER, tool_choice="required", parallel_tool_calls=False,
+                  tools=[{"type": "function", "function": {"name": "weather", "parameters": PLACE, "strict": True}}])
+    call, = choice.message.tool_calls
+    assert (call.function.name, choice.finish_reason) == ("weather", "tool_calls")
+    jsonschema.validate(json.loads(call.function.arguments), PLACE)
+    answer = message(servers, WEATHER, tools=[{"name": "weather", "input_schema": PLACE}],
+                     tool_choice={"type": "tool", "name": "weather"})
+    assert (answer.content[-1].name, answer.stop_reason) == ("weather", "tool_use")
+    jsonschema.validate(answer.content[-1].input, PLACE)
+
+
+def by_schema(servers, schema):
+    choice = chat(servers, WEATHER, response_format={"type": "json_schema", "json_schema": {"name": "a", "schema": schema}})
+    return json.loads(choice.message.content)
+
+
+def test_json_by_schema(servers):
+    jsonschema.validate(by_schema(servers, PLACE), PLACE)
+    answer = message(servers, WEATHER, output_config={"format": {"type": "json_schema", "schema": PLACE}})
+    jsonschema.validate(json.loads(answer.content[0].text), PLACE)
+
+
+def test_characters_of_several_ids_come_whole(servers):
+    """llama-server sends no event for an id that ends inside a character."""
+    assert by_schema(servers, {"const": "🐟🐠 swim 🦈"}) == "🐟🐠 swim 🦈"
+
+
+def test_no_seed_ends_a_server(servers):
+    """vLLM dies of one that does not fit 63 bits, and without one routers draw 64."""
+    before = [servers.processes(node) for node in NODES]
+    for seed in [-1, 2**63 - 1, *[None] * 6]:
+        servers.note(servers.openai.completions.create(model=servers.model_name, prompt="Once", max_tokens=1, seed=seed))
+    assert [servers.processes(node) for node in NODES] == before
+
+
+# ---- caches
+
+def cached_tokens(servers, client, prefix, last):
+    answer = client.completions.create(model=servers.model_name, prompt=[*prefix, last, last], max_tokens=4, temperature=0,
+                                       extra_body={"ignore_eos": True})
+    return servers.note(answer).usage.prompt_tokens_details.cached_tokens
+
+
+def prefix_of(seed):
+    return random.Random(seed).sample(range(1000, 20000), PREFIX_TOKENS)
+
+
+def hits(servers):
+    """What vLLM itself has counted: the cached tokens that clients are told come from its events."""
+    return sum(servers.of_server("vllm:prefix_cache_hits_total", node) for node in NODES)
+
+
+def assert_prefixes_are_found(servers):
+    """Both replicas have some, so that always choosing the same one does not pass."""
+    def blocks():
+        return [servers.of_replica("shoal_replica_blocks_cached", node) for node in NODES]
+
+    before, prefixes = blocks(), [prefix_of(seed) for seed in range(4)]
+    with ThreadPoolExecutor(len(prefixes)) as pool:
+        assert list(pool.map(lambda prefix: cached_tokens(servers, servers.openai, prefix, 100), prefixes)) == [0] * 4
+    wait_for("the router to hear of all blocks", lambda: sum(blocks()) - sum(before) >= 4 * PREFIX_TOKENS // 16)
+    assert all(now > then for now, then in zip(blocks(), before)), "one replica got all prompts"
+    assert [cached_tokens(servers, servers.openai, prefix, 200) for prefix in prefixes] == [PREFIX_TOKENS] * 4
+
+
+def test_a_prompt_goes_where_its_prefix_is(servers, tmp_path_factory):
+    if servers.name == "vllm":
+        before = hits(servers)
+        assert_prefixes_are_found(servers)
+        wait_for("vLLM to count the same", lambda: hits(servers) - before == 4 * PREFIX_TOKENS)
+    else:  # it has no salt, so its cache is off unless tenants may share it
+        with Servers(tmp_path_factory.mktemp("shared"), servers.name, "--shared-cache", "on") as shared:
+            shared.serving()
+            assert_prefixes_are_found(shared)
+
+
+def test_another_tenant_gets_no_cached_token(servers):
+    """Each replica has computed the prefix for the first tenant, so it does not matter where the second is sent."""
+    def computed(node):
+        return servers.of_server("vllm:prompt_tokens_total" if servers.name == "vllm" else "llamacpp:prompt_tokens_total",
+                                 node)
+
+    def is_everywhere():
+        with ThreadPoolExecutor(STREAMS) as pool:
+            list(pool.map(lambda last: cached_tokens(servers, servers.openai, prefix, last), range(100, 100 + STREAMS)))
+        return all(computed(node) >= before[node] + PREFIX_TOKENS for node in NODES)
+
+    servers.shoal("tenant add", "other")
+    key = servers.shoal("key create", "--tenant", "other").stdout.strip()
+    prefix, before = prefix_of("tenants"), {node: computed(node) for node in NODES}
+    wait_for("the prefix on both replicas", is_everywhere)
+    hits_before = hits(servers)
+    assert cached_tokens(servers, servers.openai.with_options(api_key=key), prefix, 100) == 0
+    assert hits(servers) == hits_before
+
+
+# ---- deaths
+
+def words_of(servers):
+    """{id: word} of STREAM_TOKENS ids that are whole words."""
+    pieces = ((id_, servers.openai.post(servers.url.removesuffix("/v1") + "/detokenize", cast_to=object,
+                                        body={"model": servers.model_name, "tokens": [id_]})["prompt"])
+              for id_ in range(5000, 5000 + 4 * STREAM_TOKENS))
+    words = [(id_, piece[1:]) for id_, piece in pieces if piece[0] == " " and piece[1:].isalpha()]
+    return dict(words[:STREAM_TOKENS])
+
+
+def say_each_once(servers, words, seed):
+    """After a failover the text may differ from the undisturbed one, so it can't be compared. But the bias allows only
+    these words, and the penalty each only once: whatever their order, a lost or a doubled id shows."""
+    *chunks, last = servers.openai.completions.create(
+        model=servers.model_name, prompt=[100 + seed], max_tokens=len(words), temperature=seed % 2, seed=seed, stream=True,
+        stream_options={"include_usage": True}, logit_bias=dict.fromkeys(words, 100), extra_body={"repetition_penalty": 4})
+    assert servers.note(last).usage.completion_tokens == len(words)
+    assert sorted("".join(chunk.choices[0].text for chunk in chunks).split()) == sorted(words.values())
+
+
+def survive(servers, words, node, choose, number):
+    """Sends a signal to one of a node's processes under streams. False: they were over before it came."""
+    servers.serving()
+    processes, before = servers.processes(node), servers.metric("shoal_streams_resumed_total")
+    with ThreadPoolExecutor(STREAMS) as pool:
+        streams = [pool.submit(say_each_once, servers, words, seed) for seed in range(STREAMS)]
+        wait_for(f"a stream on {node}", lambda: servers.of_replica("shoal_replica_own_begun", node) > 0
+                 or all(stream.done() for stream in streams), ANSWER_S)
+        servers.kill(choose(processes), number)
+        for stream in streams:
+            stream.result()
+    wait_for(f"the next engine on {node}", lambda: servers.engine(node) not in (None, processes[0]), ANSWER_S)
+    assert [pid for pid in processes if is_alive(pid)] == [], "the next engine started beside these"
+    return servers.metric("shoal_streams_resumed_total") > before
+
+
+# The last process computes: llama-server itself, or vLLM's worker, which its /health knows nothing of.
+VICTIMS = [lambda processes: processes[1], lambda processes: processes[0], lambda processes: processes[-1]]
+
+
+def test_kills_lose_or_double_no_id_and_leave_no_process(servers):
+    words, kills = words_of(servers), 0
+    for attempt in range(2 * servers.kind.kills):
+        kills += survive(servers, words, NODES[attempt % 2], VICTIMS[kills % len(VICTIMS)], signal.SIGKILL)
+        if kills == servers.kind.kills:
+            return
+    pytest.fail(f"only {kills} kills met a stream")
+
+
+def test_a_freeze_loses_or_doubles_no_id_and_leaves_no_process(servers):
+    words = words_of(servers)
+    assert any(survive(servers, words, node, VICTIMS[-1], signal.SIGSTOP) for node in NODES)
+
+
+def test_cost_is_the_sum_of_usage(started):
+    """Of all the tests before it, kills included."""
+    names = ("input_tokens", "cached_tokens", "output_tokens")
+
+    def charged():
+        rows = json.loads(started.shoal("cost", "-o", "json", "--since", "1d").stdout)["rows"]
+        return [sum(row[name] for row in rows) for name in ("requests", *names)]
+
+    chat(started, CAPITAL)
+    expected = [len(started.used), *map(sum, zip(*started.used))]
+    try:
+        wait_for("the usage of every answer", lambda: charged() == expected)
+    except NotYet:
+        assert charged() == expected
