@@ -206,8 +206,8 @@ def fleet(results: Results, *paths: str) -> None:
 
 
 def engines(results: Results, *paths: str) -> None:
-    """A test may start vLLM several times, and each start takes minutes."""
-    pytest(results, "release", ["--timeout=3600", *paths], {"SHOAL_TEST_PATIENCE": "2"})
+    """A test may start vLLM several times, and each start takes over a minute."""
+    pytest(results, "release", ["--timeout=900", *paths], {"SHOAL_TEST_PATIENCE": "2"})
 
 
 def debian13(results: Results, *options: str) -> None:
