@@ -121,8 +121,8 @@ static inline void lab_open(struct lab *lab, const char *kind)
 static inline void lab_start(struct lab *lab, unsigned questions)
 {
     static const char *const answers[] = {
-        "{\"version\":\"0.35.0\",\"build_info\":\"b9222-0\",\"total_slots\":2,"
-        "\"default_generation_settings\":{\"n_ctx\":4096}}",
+        ("{\"version\":\"0.35.0\",\"build_info\":\"b9222-0\",\"total_slots\":2,"
+         "\"default_generation_settings\":{\"n_ctx\":4096}}"),
         "{\"tokens\":[1097],\"max_model_len\":4096}",
         "vllm:iteration_tokens_total_count 1\nvllm:kv_cache_usage_perc 0\nllamacpp:n_decode_total 1\n",
         "{\"choices\":[{\"token_ids\":[5]}],\"tokens\":[5],\"stop\":false,\"data\":[{\"embedding\":[1,0]}]}"};
