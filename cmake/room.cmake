@@ -45,7 +45,10 @@ endmacro()
 function(shoal_unit_test room name)
     cmake_parse_arguments(ARG "" "TIMEOUT" "LIBS;SOURCES;LABELS" ${ARGN})
     if(NOT ARG_TIMEOUT)
-        set(ARG_TIMEOUT 240) # ends what hangs; a busy machine and a sanitizer are no hang
+        set(ARG_TIMEOUT 240) # ends what hangs, even on a busy machine
+    endif()
+    if(SHOAL_SANITIZE)
+        math(EXPR ARG_TIMEOUT "2 * ${ARG_TIMEOUT}")
     endif()
     shoal_pkg(CMOCKA cmocka)
     set(target test_${room}_${name})
