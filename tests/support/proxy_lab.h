@@ -37,8 +37,8 @@ static inline struct model_desc *lab_desc(void)
     static struct vocab vocab = {tokens, LAB_IDS};
     static struct model_desc desc = {.vocab = &vocab, .vocab_size = LAB_IDS, .eos_ids = {LAB_EOS}, .eos_count = 1};
     static uint8_t ascii[128];
-    for (uint8_t c = 1; c < sizeof(ascii); c++) {
-        ascii[c] = c;
+    for (size_t c = 1; c < sizeof(ascii); c++) {
+        ascii[c] = (uint8_t)c;
         tokens[LAB_ASCII + c].bytes = bytes_of(&ascii[c], 1);
     }
     tokens[LAB_EOS].kind = VOCAB_CONTROL;
