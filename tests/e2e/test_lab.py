@@ -156,6 +156,7 @@ def cluster(tmp_path, tmp_path_factory):
 
 
 @pytest.mark.long
+@pytest.mark.alone  # on a busy machine, many streams end while the cut is being made
 def test_a_node_behind_a_dead_switch(cluster):
     """Its streams go on elsewhere with the same text, its replica is lost, and it comes back."""
     cluster.ready(2)
