@@ -2,6 +2,7 @@
 #include "base/value.h"
 
 #include <ctype.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <time.h>
@@ -192,5 +193,29 @@ bool value_time(const char *text, struct value_time *out)
         return false;
     }
     *out = time;
+    return true;
+}
+
+bool value_seconds(const char *text, double *out)
+{
+    static const struct {
+        const char *name;
+        double seconds;
+    } units[] = {{"ms", 1e-3}, {"s", 1}, {"m", 60}, {"h", 3600}, {"d", 86400}};
+    double sum = 0;
+    for (const char *at = strcmp(text, "0") == 0 ? "" : text; *at != '\0';) {
+        char *end;
+        const double number = strtod(at, &end);
+        size_t unit = 0;
+        while (unit < COUNT_OF(units) && strncmp(end, units[unit].name, strlen(units[unit].name)) != 0)
+            unit++;
+        if (end == at || end != at + strspn(at, "0123456789.") || unit == COUNT_OF(units))
+            return false;
+        sum += number * units[unit].seconds;
+        at = end + strlen(units[unit].name);
+    }
+    if (text[0] == '\0' || sum > 100.0 * 365 * 86400)
+        return false;
+    *out = sum;
     return true;
 }

@@ -22,6 +22,8 @@ bool value_count(const char *text, uint64_t *out);
 bool value_count_of(const char *name, const char *text, uint64_t *out);
 /* value_count, which "/min" may follow. */
 bool value_per_minute(const char *text, uint64_t *out);
+/* A length of time up to a hundred years: numbers, each with ms, s, m, h or d after it: "50ms", "1.5s", "1h30m"; or "0". */
+bool value_seconds(const char *text, double *out);
 
 struct value_time {
     int64_t seconds; /* since 1970; in UTC where the text has no zone */
