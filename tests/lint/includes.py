@@ -50,14 +50,17 @@ ROOMS = {
     "worker/engine/shell": {"base", "proto", "net", "fabric", "sched", "grammar", "worker/kinds", "worker/engine/links",
                             "worker/engine/proxy"} | ENGINE,
     "sim": {"base", "proto", "sched", "coordinator", "coordinator/consensus", "router", "worker/agent"} | ENGINE,
-    "cli": {"base", "model", "hub", "grammar", "proto", "net", "fabric", "sched", "sim", "router", "worker/kinds"} | TEXT | ENGINE,
+    "bench": {"base", "sim"},
+    "bench/shell": {"base", "net", "sim", "bench"},
+    "cli": {"base", "bench", "bench/shell", "model", "hub", "grammar", "proto", "net", "fabric", "sched", "sim", "router",
+            "worker/kinds"} | TEXT | ENGINE,
 }
 # The router's API dialects besides OpenAI's. Only their table, router/dialects, may include them.
 DIALECTS = ["responses", "anthropic"]
 # Room -> its folders, lowest first. A folder may include what its room may, and the folders before it. The room's own files
 # come last, or where the list has a ".". A folder with a row in ROOMS is a room, not a layer.
 LAYERS = {
-    "cli": "common client local chat run tenants models cluster inspect preflight manifest up".split(),
+    "cli": "common client local chat bench run tenants models cluster inspect preflight manifest up".split(),
     "coordinator": "state control accounting".split(),
     "router": ["openai", *DIALECTS, "dialects", "fleet", "accounting", "request"],
 }
