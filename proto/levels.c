@@ -116,6 +116,16 @@ static const struct entry entries[] = {
     {2, "view_tenant", 9}, /* grace_tokens */
     {2, "view_key", 14},   /* grace_money */
     {2, "view_key", 15},   /* grace_tokens */
+    /* routing by quality, fallbacks, and tenants' targets */
+    {2, "cmd_model_demote", 0},
+    {2, "cmd_tenant_target", 0},
+    {2, "view_model", 120}, /* fallback_model */
+    {2, "view_model", 121}, /* quality_aliases */
+    {2, "view_model", 122}, /* demoted */
+    {2, "view_model", 123}, /* demoted_until_s */
+    {2, "view_model", 124}, /* demoted_reason */
+    {2, "view_tenant", 20}, /* ttft_ms */
+    {2, "view_tenant", 21}, /* takes_fallback */
     /* other inference servers as engines */
     {2, "view_model", 41}, /* engine */
     {2, "view_model", 42}, /* engine_args */

@@ -135,9 +135,9 @@ static double percent_of(const struct gate_finding *finding, enum gate_side side
 void gate_describe(const struct gate_finding *finding, char *out, size_t out_size)
 {
     CHECK(finding->signal < SIGNAL_COUNT);
-    (void)format_into(
-        out, out_size, "%s: %" PRIu64 " of %" PRIu64 " (%.1f %%), against %" PRIu64 " of %" PRIu64 " (%.1f %%)",
-        signals[finding->signal].words, finding->events[SIDE_CANDIDATE], finding->requests[SIDE_CANDIDATE],
-        percent_of(finding, SIDE_CANDIDATE), finding->events[SIDE_OTHERS], finding->requests[SIDE_OTHERS],
-        percent_of(finding, SIDE_OTHERS));
+    (void)format_into(out, out_size,
+                      "%s: %" PRIu64 " of %" PRIu64 " (%.1f %%), against %" PRIu64 " of %" PRIu64 " (%.1f %%)",
+                      signals[finding->signal].words, finding->events[SIDE_CANDIDATE],
+                      finding->requests[SIDE_CANDIDATE], percent_of(finding, SIDE_CANDIDATE),
+                      finding->events[SIDE_OTHERS], finding->requests[SIDE_OTHERS], percent_of(finding, SIDE_OTHERS));
 }

@@ -56,6 +56,7 @@ void control_free(struct control *control)
     fsm_table_free(&control->trials);
     fsm_table_free(&control->recoveries);
     fsm_table_free(&control->waits);
+    signals_free(&control->signals);
 }
 
 void control_lead(struct control *control, bool leading, uint64_t now_us)
@@ -70,6 +71,7 @@ void control_lead(struct control *control, bool leading, uint64_t now_us)
     fsm_table_free(&control->trials);
     fsm_table_free(&control->recoveries);
     fsm_table_free(&control->waits);
+    signals_free(&control->signals);
     control->idle_index = control->placed_index = control->needs_index = 0;
 }
 

@@ -30,6 +30,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "coordinator/control/signals.h"
 #include "coordinator/state/fsm.h"
 #include "proto/proto.h"
 #include "sched/health.h"
@@ -188,6 +189,7 @@ struct control {
     struct fsm_table trials;     /* struct control_trial */
     struct fsm_table recoveries; /* struct control_recovery */
     struct fsm_table waits;      /* struct control_wait */
+    struct signals signals;
 };
 
 struct control_command {
@@ -203,6 +205,7 @@ struct control_command {
         struct proto_cmd_model_withdraw cmd_model_withdraw;
         struct proto_cmd_replica_state cmd_replica_state;
         struct proto_cmd_model_memory cmd_model_memory;
+        struct proto_cmd_model_demote cmd_model_demote;
     } any;
     struct proto_view_stage stages[FSM_REPLICA_STAGES_MAX]; /* cmd_place's and cmd_replica_state's */
     struct proto_device devices[FSM_DEVICES_MAX];           /* cmd_node's */

@@ -381,6 +381,19 @@ static void on_limit_ask(struct shell *shell, const struct member *from, uint64_
     }
 }
 
+static void on_signals(struct shell *shell, const struct member *from, uint64_t channel,
+                       const struct proto_signals_report *report)
+{
+    if (!bytes_equal(report->router, bytes_of_text(from->name))) {
+        GARBAGE_DROP(GARBAGE_MESSAGE, "shell", "signals_refused", "from=%s reason=name_differs", from->name);
+    } else if (shell->leading) {
+        signals_take(&shell->control.signals, report, loop_now_us(&shell->loop));
+        shell_send(shell, channel, PROTO_SIGNALS_TAKEN, &(struct proto_signals_taken){.number = report->number});
+    } else {
+        shell_answer_not_leader(shell, channel);
+    }
+}
+
 static void on_propose(struct shell *shell, const struct member *from, uint64_t channel,
                        const struct proto_propose *propose)
 {
@@ -466,6 +479,8 @@ static void dispatch(struct shell *shell, const struct member *from, uint64_t ch
         on_budgets(shell, from, channel, message);
     } else if (from->role == MEMBER_ROUTER && message->opcode == PROTO_LIMIT_ASK) {
         on_limit_ask(shell, from, channel, &message->any.limit_ask);
+    } else if (from->role == MEMBER_ROUTER && message->opcode == PROTO_SIGNALS_REPORT) {
+        on_signals(shell, from, channel, &message->any.signals_report);
     } else if (from->role == MEMBER_OPERATOR && message->opcode == PROTO_STATUS_ASK) {
         on_status_ask(shell, channel, &message->any.status_ask);
     } else if (from->role == MEMBER_OPERATOR && message->opcode == PROTO_NODES_ASK) {

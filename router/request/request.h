@@ -30,6 +30,7 @@
 #include "router/request/event_ids.h"
 #include "router/request/gate.h"
 #include "router/request/shared_state.h"
+#include "router/request/signals_state.h"
 
 struct stream;
 struct spans;
@@ -69,6 +70,7 @@ struct request {
     bool hedges; /* its model's entry says that its streams may be sent twice */
     struct admission admission;
     struct request_shared shared;
+    struct request_signals signals;
     uint64_t seed;
     uint8_t tenant_secret[32];
     uint8_t key_hash[32]; /* whose models it may use */
