@@ -154,6 +154,24 @@ static const struct entry entries[] = {
     {2, "view_replica", 30},    /* version */
     {2, "view_replica", 31},    /* retired_index */
     {2, "view_replica", 32},    /* weights */
+    /* replicas that follow the load */
+    {2, "cmd_model_scale", 0},
+    {2, "cmd_sizes", 0},
+    {2, "view_model", 70}, /* replicas_min */
+    {2, "view_model", 71}, /* replicas_max */
+    {2, "view_model", 72}, /* ttft_ms */
+    {2, "view_model", 73}, /* idle_s */
+    {2, "view_model", 74}, /* priority */
+    {2, "view_model", 75}, /* shrink_after_s */
+    {2, "view_model", 76}, /* scaled_prefill */
+    {2, "view_model", 77}, /* scaled_decode */
+    {2, "view_model", 78}, /* headroom_permille */
+    {2, "view_model", 79}, /* start_ms */
+    {2, "view_model", 80}, /* scaled_s */
+    {2, "view_model", 81}, /* scaled_reason */
+    {2, "usage_row", 13},  /* sized_s */
+    {2, "usage_row", 14},  /* replica_s */
+    {2, "usage_row", 15},  /* replicas_peak */
 };
 
 const char *proto_level_version(unsigned level)

@@ -160,9 +160,37 @@ bool settings_are_attached(const struct proto_view_model *model)
     return model->urls_count > 0;
 }
 
+bool settings_scale(const struct proto_view_model *model)
+{
+    return model->replicas_max > 0;
+}
+
+uint64_t settings_replicas_min(const struct proto_view_model *model)
+{
+    return settings_scale(model) ? model->replicas_min : model->replicas;
+}
+
+uint64_t settings_replicas_max(const struct proto_view_model *model)
+{
+    return settings_scale(model) ? model->replicas_max : model->replicas;
+}
+
+uint64_t settings_replicas_floor(const struct proto_view_model *model)
+{
+    const uint64_t roles = model->prefill_replicas + model->decode_replicas;
+    return MAX_OF(MAX_OF(settings_replicas_min(model), roles), (uint64_t)1);
+}
+
+uint64_t settings_ttft_ms(const struct proto_view_model *model)
+{
+    return model->ttft_ms > 0 ? model->ttft_ms : SETTING_TTFT_MS;
+}
+
 void settings_imply(struct proto_view_model *model, bool says_replicas)
 {
-    if (settings_are_attached(model) && !says_replicas) {
+    if (settings_scale(model)) {
+        model->replicas = MIN_OF(settings_replicas_floor(model), model->replicas_max);
+    } else if (settings_are_attached(model) && !says_replicas) {
         model->replicas = model->urls_count;
     }
 }
@@ -209,11 +237,9 @@ static const char *needs_starting(const struct proto_view_model *model)
     const struct {
         bool is_set;
         const char *flag;
-    } flags[] = {{model->engine_args_count > 0, "--engine-arg"},
-                 {model->ranks > 1 || model->stages > 1, "--layout"},
-                 {model->memory_mib > 0, "--memory-mib"},
-                 {model->pool_tokens > 0, "--pool-tokens"},
-                 {model->keeps_room, "--keep-room"}};
+    } flags[] = {{model->engine_args_count > 0, "--engine-arg"},      {settings_scale(model), "a range of replicas"},
+                 {model->ranks > 1 || model->stages > 1, "--layout"}, {model->memory_mib > 0, "--memory-mib"},
+                 {model->pool_tokens > 0, "--pool-tokens"},           {model->keeps_room, "--keep-room"}};
     for (size_t i = 0; i < COUNT_OF(flags); i++) {
         if (flags[i].is_set) {
             return flags[i].flag;
@@ -254,6 +280,10 @@ static enum status check_attached(const struct proto_view_model *model, struct e
 
 enum status settings_check_engine(const struct proto_view_model *model, struct error *error)
 {
+    if (model->replicas_min > model->replicas_max) {
+        return error_set(error, STATUS_INVALID, "replicas_min is %" PRIu64 ", so replicas_max must be at least that",
+                         model->replicas_min);
+    }
     if (model->served_name.length > 0 && !settings_are_attached(model)) {
         return error_set(error, STATUS_INVALID, "--served-name needs --url; for the name that clients use, see --name");
     }
@@ -332,6 +362,26 @@ void settings_copy_state(struct proto_view_model *to, const struct proto_view_mo
     to->withdrawn = from->withdrawn;
     to->withdrawn_index = from->withdrawn_index;
     to->withdrawn_reason = from->withdrawn_reason;
+    settings_copy_scale(to, from);
+}
+
+void settings_copy_scale(struct proto_view_model *to, const struct proto_view_model *from)
+{
+    static const struct proto_view_model none;
+    if (!settings_scale(to)) {
+        from = &none;
+    } else {
+        to->replicas = MIN_OF(MAX_OF(from->replicas, settings_replicas_floor(to)), to->replicas_max);
+    }
+    const bool is_same = to->replicas == from->replicas;
+    const bool has_same_roles = is_same && settings_scale(from) && to->prefill_replicas == from->prefill_replicas &&
+                                to->decode_replicas == from->decode_replicas;
+    to->scaled_prefill = has_same_roles ? from->scaled_prefill : 0;
+    to->scaled_decode = has_same_roles ? from->scaled_decode : 0;
+    to->headroom_permille = from->headroom_permille;
+    to->start_ms = from->start_ms;
+    to->scaled_s = is_same ? from->scaled_s : 0;
+    to->scaled_reason = is_same ? from->scaled_reason : none.scaled_reason;
 }
 
 bool settings_equal(const struct proto_view_model *a, const struct proto_view_model *b)

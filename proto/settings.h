@@ -25,6 +25,7 @@
 
 enum { SETTINGS_MAX = 64, SETTING_STAGES_MAX = 16, SETTING_ALIASES_MAX = 16, SETTING_URLS_MAX = 64 };
 enum { SETTING_ARGUMENTS_MAX = 64, SETTING_ARGUMENTS_BYTES_MAX = 4096 }; /* together, with a zero after each */
+enum { SETTING_TTFT_MS = 2000, SETTING_SHRINK_AFTER_S = 300, SETTING_IDLE_S = 1800 }; /* what 0 stands for */
 
 enum setting_type {
     SETTING_NUMBER, /* uint64_t */
@@ -75,7 +76,8 @@ struct setting {
 
     const char *flag;  /* of `shoal model add` and `set`; NULL: none. The group's name: one flag for the whole group */
     const char *value; /* what --help calls its value */
-    bool is_in_up;     /* `shoal up` has the flag, too */
+    uint64_t flag_unit_us; /* not 0: the flag takes a duration, which is stored in this unit */
+    bool is_in_up;         /* `shoal up` has the flag, too */
     bool flag_refuses_0;   /* only a fleet file can reset it */
     bool flag_is_verbatim; /* the flag stores the default word as it is, not as empty */
 
@@ -119,8 +121,16 @@ int setting_word_position(const char *words, struct bytes word);
 bool settings_are_foreign(const struct proto_view_model *model);
 /* Whether others run its servers, so that shoal needs only the tokenizer and takes no devices. */
 bool settings_are_attached(const struct proto_view_model *model);
-/* Sets what follows from other settings: an attached model has one replica per URL. `says_replicas`: they were given in the
- * same change and stay, for settings_check_engine to compare. */
+/* Whether it has a range of replicas. Then `replicas` is no setting: the state machine writes it with each scaling step. */
+bool settings_scale(const struct proto_view_model *model);
+/* Its range; both are `replicas` for a fixed size. */
+uint64_t settings_replicas_min(const struct proto_view_model *model);
+uint64_t settings_replicas_max(const struct proto_view_model *model);
+/* The fewest replicas that it has while it runs: its minimum, one for each role, and at least one. */
+uint64_t settings_replicas_floor(const struct proto_view_model *model);
+uint64_t settings_ttft_ms(const struct proto_view_model *model);
+/* Sets what follows from other settings: an attached model has one replica per URL, and a model with a range begins at its
+ * floor. `says_replicas`: they were given in the same change and stay, for settings_check_engine to compare. */
 void settings_imply(struct proto_view_model *model, bool says_replicas);
 /* What placement counts for one replica: declared for another server, else as the nodes reckoned it. */
 uint64_t settings_memory_bytes(const struct proto_view_model *model);
@@ -133,8 +143,12 @@ unsigned settings_effects(const struct proto_view_model *before, const struct pr
 /* Whether the two have other weights or another tokenizer, as far as their records show, or run in other kinds of server: a
  * stream that began with the one can't go on with the other. */
 bool settings_change_weights(const struct proto_view_model *before, const struct proto_view_model *after);
-/* Copies the fields that only the state machine writes: changed_index, and those about versions. `from` NULL clears them. */
+/* Copies the fields that only the state machine writes: changed_index, and those about versions and scaling. `from`
+ * NULL clears them. */
 void settings_copy_state(struct proto_view_model *to, const struct proto_view_model *from);
+/* The part of that which belongs to the model and not to one of its versions. A model with a range keeps the size that
+ * `from` has, as far as its own range and roles allow. */
+void settings_copy_scale(struct proto_view_model *to, const struct proto_view_model *from);
 /* In every field, whether it is a setting or not. */
 bool settings_equal(const struct proto_view_model *a, const struct proto_view_model *b);
 /* A deep copy in one allocation, for mem_free. Its texts are zero-terminated. */

@@ -33,12 +33,23 @@ static void price_cached_input(const struct manifest_item *wanted, bool had_pric
     }
 }
 
+/* A number of replicas without a range is a fixed size. */
+static void settle_replicas(const struct manifest_item *wanted, struct proto_view_model *model)
+{
+    const struct proto_view_model *said = &wanted->record.model;
+    const bool says_replicas = is_said(wanted, &said->replicas);
+    if ((says_replicas || is_said(wanted, &said->replicas_max)) && said->replicas_max == 0 && said->replicas_min == 0) {
+        model->replicas_min = model->replicas_max = 0;
+    }
+    settings_imply(model, says_replicas);
+}
+
 /* What follows from the rest of the file is no news: one replica per URL, and the price of other input for cached input. */
 static bool is_implied(const struct setting *field, const struct manifest_change *change)
 {
     const struct proto_view_model *model = &change->record.model;
-    if (field->effect == SETTING_SCALE && field->type == SETTING_NUMBER) { /* the replicas */
-        return settings_are_attached(model);
+    if (field->offset == offsetof(struct manifest_record, model.replicas)) {
+        return settings_are_attached(model) || settings_scale(model);
     }
     return field->type == SETTING_PRICE && field->offset == offsetof(struct manifest_record, model.price_cached) &&
            change->wanted != NULL && is_said(change->wanted, &change->wanted->record.model.price_input) &&
@@ -70,7 +81,7 @@ static void settle(const struct manifest_item *present, const struct manifest_it
     }
     if (kind == MANIFEST_MODEL && wanted != NULL) {
         price_cached_input(wanted, present != NULL && !prune && has_price(&present->record), &change->record);
-        settings_imply(&change->record.model, is_said(wanted, &wanted->record.model.replicas));
+        settle_replicas(wanted, &change->record.model);
         const struct proto_view_model *before = &(present != NULL ? present : wanted)->record.model,
                                       *after = &wanted->record.model;
         const bool is_moved = !bytes_equal(change->record.model.path, before->path);
@@ -153,10 +164,10 @@ static enum status check_model(const struct manifest_change *change, struct erro
                           (const char *)change->wanted->name.data);
     }
     const uint64_t roles = model->prefill_replicas + model->decode_replicas;
-    if (roles > model->replicas) {
+    if (roles > settings_replicas_max(model)) {
         return yaml_fault(&change->wanted->at, error,
                           "the roles of the model %s need %" PRIu64 " replicas, but it has %" PRIu64,
-                          (const char *)change->wanted->name.data, roles, model->replicas);
+                          (const char *)change->wanted->name.data, roles, settings_replicas_max(model));
     }
     struct error why;
     return settings_check_engine(model, &why) == STATUS_OK

@@ -7,6 +7,8 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/mem.h"
+#include "base/value.h"
 #include "cli/client/manage.h"
 #include "cli/common/layout.h"
 #include "sched/labels.h"
@@ -29,10 +31,16 @@ static bool is_for_group(const struct setting *setting)
     return setting->group != NULL && strcmp(setting->group, setting->flag) == 0;
 }
 
+static bool is_replicas(const struct setting *setting)
+{
+    return setting->offset == offsetof(struct proto_view_model, replicas);
+}
+
 static enum opts_kind kind_of(const struct setting *setting)
 {
+    const bool is_plain = !is_for_group(setting) && !is_replicas(setting) && setting->flag_unit_us == 0;
     return setting->type == SETTING_LIST                                           ? OPTS_LIST
-           : setting->type == SETTING_NUMBER && !is_for_group(setting)             ? OPTS_INT
+           : setting->type == SETTING_NUMBER && is_plain                           ? OPTS_INT
            : setting->words != NULL && strcmp(setting->words, SETTING_OFF_ON) == 0 ? OPTS_CHOICE
                                                                                    : OPTS_TEXT;
 }
@@ -160,13 +168,47 @@ static enum status take_roles(const char *text, struct proto_view_model *record,
     const char *at = text;
     const uint64_t prefill = take_number(&at, "prefill=");
     const uint64_t decode = take_number(&at, at > text ? ",decode=" : "decode=");
-    if (at == text || *at != '\0' || prefill > record->replicas || decode > record->replicas - prefill) {
+    const uint64_t replicas = settings_replicas_max(record);
+    if (at == text || *at != '\0' || prefill > replicas || decode > replicas - prefill) {
         return error_set(error, STATUS_INVALID,
-                         "--roles must be prefill=N,decode=N: %s; there are %" PRIu64 " replicas", text,
-                         record->replicas);
+                         "--roles must be prefill=N,decode=N: %s; there are %" PRIu64 " replicas", text, replicas);
     }
     record->prefill_replicas = prefill;
     record->decode_replicas = decode;
+    return STATUS_OK;
+}
+
+/* "3", or a range: "0..8". */
+static enum status take_replicas(const struct setting *setting, const char *text, struct proto_view_model *record,
+                                 struct error *error)
+{
+    const char *dots = strstr(text, "..");
+    char *first = mem_strndup(text, dots != NULL ? (size_t)(dots - text) : 0);
+    uint64_t least = 0, most = 0;
+    const bool is_read =
+        (dots == NULL || value_count(first, &least)) && value_count(dots != NULL ? dots + 2 : text, &most);
+    mem_free(first);
+    if (!is_read || most < setting->least || most > setting->most || least > most) {
+        return error_set(error, STATUS_INVALID,
+                         "--replicas must be a number from %" PRIu64 " to %" PRIu64
+                         ", or a range from the fewest to the most such as 0..8, not '%s'",
+                         setting->least, setting->most, text);
+    }
+    record->replicas = most;
+    record->replicas_min = least;
+    record->replicas_max = dots != NULL ? most : 0;
+    return STATUS_OK;
+}
+
+static enum status take_duration(const struct setting *setting, const char *text, uint64_t *field, struct error *error)
+{
+    double seconds;
+    const uint64_t us = value_seconds(text, &seconds) ? (uint64_t)(seconds * 1e6 + 0.5) : 0;
+    if (us == 0 || us % setting->flag_unit_us != 0 || us / setting->flag_unit_us > setting->most) {
+        return error_set(error, STATUS_INVALID, "--%s must be a time such as %s, from 1 to %" PRIu64 " %s, not '%s'",
+                         setting->flag, setting->unset, setting->most, setting->unit, text);
+    }
+    *field = us / setting->flag_unit_us;
     return STATUS_OK;
 }
 
@@ -245,6 +287,9 @@ static enum status take(const struct setting *setting, const struct served_value
     void *field = setting_field(setting, record);
     if (value->number >= 0) {
         *(uint64_t *)field = (uint64_t)value->number;
+        if (is_replicas(setting)) { /* of `shoal up` */
+            record->replicas_min = record->replicas_max = 0;
+        }
         return STATUS_OK;
     }
     if (value->choice >= 0) {
@@ -253,6 +298,12 @@ static enum status take(const struct setting *setting, const struct served_value
     }
     if (value->text == NULL) {
         return take_list(setting, &value->list, items, record, error);
+    }
+    if (is_replicas(setting)) {
+        return take_replicas(setting, value->text, record, error);
+    }
+    if (setting->flag_unit_us != 0) {
+        return take_duration(setting, value->text, field, error);
     }
     if (is_for_group(setting)) {
         CHECK(setting->effect == SETTING_RELAYOUT || setting->effect == SETTING_ROLES);

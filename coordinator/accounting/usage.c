@@ -41,8 +41,9 @@ static bool is_asked_for(const struct page *page, const struct proto_usage_row *
 {
     const bool is_new =
         page->serial == 0 || (distance(page, serial) != 0 && distance(page, serial) < USAGE_SERIALS / 2);
-    return is_new && (row->node.length > 0) == page->ask->nodes && row->hour >= page->ask->from_hour &&
-           row->hour < until_hour(page) && (page->ask->key.length == 0 || bytes_equal(page->ask->key, row->key));
+    return is_new && (row->node.length > 0) == page->ask->nodes && (row->sized_s > 0) == page->ask->sizes &&
+           row->hour >= page->ask->from_hour && row->hour < until_hour(page) &&
+           (page->ask->key.length == 0 || bytes_equal(page->ask->key, row->key));
 }
 
 static uint64_t cursor(const struct page *page)

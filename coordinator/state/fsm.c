@@ -120,6 +120,9 @@ static void apply_money(struct fsm *fsm, const struct proto_message *message, st
     case PROTO_CMD_USAGE:
         fsm_apply_usage(fsm, &any->cmd_usage, outcome);
         break;
+    case PROTO_CMD_SIZES:
+        fsm_apply_sizes(fsm, &any->cmd_sizes, outcome);
+        break;
     case PROTO_CMD_HOUR:
         fsm_apply_hour(fsm, &any->cmd_hour, outcome);
         break;
@@ -266,6 +269,9 @@ static void apply_message(struct fsm *fsm, const struct proto_message *message, 
         break;
     case PROTO_CMD_MODEL_MEMORY:
         fsm_apply_model_memory(fsm, &any->cmd_model_memory, outcome);
+        break;
+    case PROTO_CMD_MODEL_SCALE:
+        fsm_apply_model_scale(fsm, &any->cmd_model_scale, outcome);
         break;
     case PROTO_CMD_TENANT_PUT:
         fsm_apply_tenant_put(fsm, &any->cmd_tenant_put, wall_s, outcome);

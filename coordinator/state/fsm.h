@@ -216,7 +216,10 @@ struct fsm_usage {
     uint64_t serial; /* grows with each row that is made: askers page by it */
     uint64_t requests, input_tokens, cached_tokens, output_tokens, amount;
     uint64_t node_us;
+    uint64_t sized_s, replica_s, replicas_peak; /* of a model that scales; such a row has the tenant FSM_SIZES */
 };
+
+#define FSM_SIZES "*" /* is not a tenant's name */
 
 /* A file of rows whose hours are closed: segments.h. They are numbered from 1, and every coordinator has the same. */
 struct fsm_segment {

@@ -249,9 +249,13 @@ void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd
         return;
     }
     const uint64_t roles = from->prefill_replicas + from->decode_replicas;
-    if (roles > from->replicas) {
+    if (roles > settings_replicas_max(from)) {
         fsm_refuse(outcome, STATUS_INVALID, "more roles (%llu) than replicas (%llu)", (unsigned long long)roles,
-                   (unsigned long long)from->replicas);
+                   (unsigned long long)settings_replicas_max(from));
+        return;
+    }
+    if (from->replicas_min > from->replicas_max) {
+        fsm_refuse(outcome, STATUS_INVALID, "replicas_min is above replicas_max");
         return;
     }
     if (settings_arguments_bytes(from->engine_args, from->engine_args_count) > SETTING_ARGUMENTS_BYTES_MAX) {
@@ -295,6 +299,35 @@ void fsm_apply_model_memory(struct fsm *fsm, const struct proto_cmd_model_memory
     } else if (fsm_take(&model->spec->memory_bytes, command->memory_bytes)) {
         fsm_touch(fsm);
     }
+}
+
+void fsm_apply_model_scale(struct fsm *fsm, const struct proto_cmd_model_scale *command, struct fsm_outcome *outcome)
+{
+    char name[FSM_NAME_MAX + 1];
+    struct fsm_model *model = fsm_name_of(command->name, name) ? fsm_table_find(&fsm->models, name) : NULL;
+    if (model == NULL || !settings_scale(model->spec) || model->spec->changed_index != command->expected_index) {
+        fsm_refuse(outcome, STATUS_CONFLICT, "the model was changed or removed meanwhile");
+        return;
+    }
+    struct proto_view_model after = *model->spec;
+    const uint64_t roles =
+        MAX_OF(command->prefill, after.prefill_replicas) + MAX_OF(command->decode, after.decode_replicas);
+    if (command->replicas < MAX_OF(settings_replicas_floor(&after), roles) || command->replicas > after.replicas_max) {
+        fsm_refuse(outcome, STATUS_INVALID, "that size is outside the range of %s", name);
+        return;
+    }
+    after.replicas = command->replicas;
+    after.scaled_prefill = command->prefill;
+    after.scaled_decode = command->decode;
+    after.headroom_permille = command->headroom_permille;
+    after.start_ms = command->start_ms;
+    if (command->reason.length > 0) {
+        after.scaled_s = command->time_s;
+        after.scaled_reason = command->reason;
+    }
+    fsm_model_set(model, &after, &model->on);
+    fsm_deal_roles(fsm, name, false);
+    fsm_touch(fsm);
 }
 
 /* A model's replicas go with it, so that none is ever routed to without its model. */

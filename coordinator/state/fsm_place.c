@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "coordinator/state/fsm_rules.h"
+#include "proto/settings.h"
 
 bool fsm_replica_is_on(const struct fsm_replica *replica, const char *node)
 {
@@ -103,7 +104,15 @@ void fsm_deal_roles(struct fsm *fsm, const char *name, bool anew)
     if (model == NULL || model->spec->prefill_replicas + model->spec->decode_replicas == 0) {
         return;
     }
-    const uint64_t wanted[] = {0, model->spec->prefill_replicas, model->spec->decode_replicas};
+    const uint64_t wanted[] = {0, MAX_OF(model->spec->prefill_replicas, model->spec->scaled_prefill),
+                               MAX_OF(model->spec->decode_replicas, model->spec->scaled_decode)};
+    for (enum proto_replica_role role = PROTO_ROLE_PREFILL; settings_scale(model->spec) && role <= PROTO_ROLE_DECODE;
+         role++) {
+        struct fsm_replica *first;
+        while (count_role(fsm, model, role, &first) > wanted[role]) { /* a scaling step wants fewer */
+            first->role = PROTO_ROLE_BOTH;
+        }
+    }
     for (enum proto_replica_role role = PROTO_ROLE_PREFILL; role <= PROTO_ROLE_DECODE; role++) {
         struct fsm_replica *first, *free_one;
         for (uint64_t count = count_role(fsm, model, role, &first); count < wanted[role]; count++) {

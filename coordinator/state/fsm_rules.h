@@ -244,6 +244,8 @@ void fsm_version_amend(struct fsm *fsm, const struct fsm_model *model, const str
 void fsm_formers_sweep(struct fsm *fsm); /* removes those that nothing needs */
 bool fsm_former_take(struct fsm *fsm,
                      const struct proto_view_model *from); /* from a snapshot; false: no state has it */
+void fsm_apply_model_scale(struct fsm *fsm, const struct proto_cmd_model_scale *command, struct fsm_outcome *outcome);
+void fsm_apply_sizes(struct fsm *fsm, const struct proto_cmd_sizes *command, struct fsm_outcome *outcome);
 void fsm_apply_model_promote(struct fsm *fsm, const struct proto_cmd_model_promote *command,
                              struct fsm_outcome *outcome);
 void fsm_apply_model_withdraw(struct fsm *fsm, const struct proto_cmd_model_withdraw *command,

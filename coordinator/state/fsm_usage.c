@@ -162,7 +162,10 @@ struct proto_usage_row fsm_usage_row(const struct fsm_usage *usage)
                                     .output_tokens = usage->output_tokens,
                                     .amount = usage->amount,
                                     .node = bytes_of_text(usage->node),
-                                    .node_us = usage->node_us};
+                                    .node_us = usage->node_us,
+                                    .sized_s = usage->sized_s,
+                                    .replica_s = usage->replica_s,
+                                    .replicas_peak = usage->replicas_peak};
 }
 
 bool fsm_usage_take(struct fsm *fsm, const struct proto_kept_usage *from)
@@ -180,6 +183,9 @@ bool fsm_usage_take(struct fsm *fsm, const struct proto_kept_usage *from)
     usage.output_tokens = from->row.output_tokens;
     usage.amount = from->row.amount;
     usage.node_us = from->row.node_us;
+    usage.sized_s = from->row.sized_s;
+    usage.replica_s = from->row.replica_s;
+    usage.replicas_peak = from->row.replicas_peak;
     (void)insert(fsm, position, &usage);
     return true;
 }
@@ -279,5 +285,26 @@ void fsm_apply_usage(struct fsm *fsm, const struct proto_cmd_usage *command, str
     ledger->number = command->number;
     for (size_t i = 0; i < command->rows_count; i++) {
         count(fsm, &command->rows[i]);
+    }
+}
+
+/* Sizes are nobody's bill, so a full table drops them and has no coarser row for them. */
+void fsm_apply_sizes(struct fsm *fsm, const struct proto_cmd_sizes *command, struct fsm_outcome *outcome)
+{
+    if (fsm->hour == 0) {
+        fsm_refuse(outcome, STATUS_BUSY, "the cluster does not know the hour yet");
+        return;
+    }
+    for (size_t i = 0; i < command->rows_count && fsm->usage_count < FSM_USAGE_MAX; i++) {
+        const struct proto_usage_row *from = &command->rows[i];
+        struct fsm_usage sought = {.hour = fsm->hour, .tenant = FSM_SIZES};
+        FSM_SET(sought.model, from->model);
+        if (from->sized_s > 0) {
+            struct fsm_usage *row = row_for(fsm, &sought);
+            add(&row->amount, from->amount);
+            add(&row->sized_s, from->sized_s);
+            add(&row->replica_s, from->replica_s);
+            row->replicas_peak = MAX_OF(row->replicas_peak, from->replicas_peak);
+        }
     }
 }

@@ -184,6 +184,11 @@ void fsm_version_amend(struct fsm *fsm, const struct fsm_model *model, const str
         }
     }
     amended.replicas = MAX_OF(amended.replicas, amended.prefill_replicas + amended.decode_replicas);
+    if (settings_scale(&amended)) {
+        amended.replicas_max = MAX_OF(amended.replicas_max, settings_replicas_floor(&amended));
+    } else {
+        amended.replicas_min = 0;
+    }
     CHECK(fsm_labels_read(amended.on, amended.on_count, &on, &(struct fsm_outcome){0})); /* both were read before */
     fsm_model_set(fallback, &amended, &on);
 }
@@ -225,6 +230,7 @@ void fsm_apply_model_withdraw(struct fsm *fsm, const struct proto_cmd_model_with
     back.withdrawn = command->version;
     back.withdrawn_index = fsm->index;
     back.withdrawn_reason = command->reason;
+    settings_copy_scale(&back, model->spec);
     if (!fsm_names_are_free(fsm, model->name, &back, &(struct fsm_outcome){0})) { /* another model has taken an alias */
         back.aliases = model->spec->aliases;
         back.aliases_count = model->spec->aliases_count;
