@@ -28,6 +28,25 @@ struct regex_scratch {
     pcre2_jit_stack *stack;
 };
 
+/* `source` is what PCRE2 gets; `pattern` is what errors name. */
+static enum status compile_source(struct bytes source, struct bytes pattern, uint32_t flags, struct regex **out,
+                                  struct error *error)
+{
+    int code = 0;
+    PCRE2_SIZE where = 0;
+    pcre2_code *compiled = pcre2_compile(source.length == 0 ? (PCRE2_SPTR) "" : source.data, source.length,
+                                         PCRE2_UTF | PCRE2_UCP | PCRE2_NEVER_BACKSLASH_C | flags, &code, &where, NULL);
+    if (compiled == NULL) {
+        char why[160];
+        pcre2_get_error_message(code, (PCRE2_UCHAR *)why, sizeof why);
+        return error_set(error, STATUS_INVALID, "the regex \"%.*s\" does not compile: %s",
+                         (int)MIN_OF(pattern.length, (size_t)200), (const char *)pattern.data, why);
+    }
+    *out = mem_new(struct regex);
+    (*out)->code = compiled;
+    return STATUS_OK;
+}
+
 static enum status compile(struct bytes pattern, struct regex **out, struct error *error)
 {
     if (pattern.length > PATTERN_MAX)
@@ -35,27 +54,17 @@ static enum status compile(struct bytes pattern, struct regex **out, struct erro
     struct buf translated;
     buf_init(&translated, PATTERN_MAX * 64);
     enum status status = regex_translate(pattern, &translated, error);
-    if (status != STATUS_OK) {
-        buf_free(&translated);
-        return status;
-    }
-    int code = 0;
-    PCRE2_SIZE where = 0;
-    pcre2_code *compiled =
-        pcre2_compile((PCRE2_SPTR)buf_text(&translated), translated.length,
-                      PCRE2_UTF | PCRE2_UCP | PCRE2_MULTILINE | PCRE2_NEVER_BACKSLASH_C, &code, &where, NULL);
+    if (status == STATUS_OK)
+        status = compile_source(buf_bytes(&translated), pattern, PCRE2_MULTILINE, out, error);
     buf_free(&translated);
-    if (compiled == NULL) {
-        char why[160];
-        pcre2_get_error_message(code, (PCRE2_UCHAR *)why, sizeof why);
-        return error_set(error, STATUS_INVALID, "the regex \"%.*s\" does not compile: %s",
-                         (int)MIN_OF(pattern.length, (size_t)200), (const char *)pattern.data, why);
-    }
-    struct regex *regex = mem_new(struct regex);
-    regex->code = compiled;
-    regex->jit = pcre2_jit_compile(compiled, PCRE2_JIT_COMPLETE) == 0;
-    *out = regex;
-    return STATUS_OK;
+    if (status == STATUS_OK)
+        (*out)->jit = pcre2_jit_compile((*out)->code, PCRE2_JIT_COMPLETE) == 0;
+    return status;
+}
+
+enum status regex_compile_pcre(struct bytes pattern, struct regex **out, struct error *error)
+{
+    return compile_source(pattern, pattern, 0, out, error);
 }
 
 enum status regex_compile(struct bytes pattern, struct regex **out, struct error *error)
@@ -132,4 +141,14 @@ enum status regex_find(const struct regex *regex, struct regex_scratch *scratch,
     *begin = pair[0];
     *end = pair[1];
     return STATUS_OK;
+}
+
+enum status regex_search(const struct regex *regex, struct bytes text)
+{
+    struct regex_scratch *scratch = regex_scratch_new();
+    size_t begin = 0, end = 0;
+    pcre2_set_heap_limit(scratch->context, JIT_STACK_MAX >> 10);
+    const enum status status = regex_find(regex, scratch, text, 0, &begin, &end, NULL);
+    regex_scratch_free(scratch);
+    return status;
 }

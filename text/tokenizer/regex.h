@@ -21,6 +21,8 @@ struct regex_scratch;
 MUST_CHECK enum status regex_compile(struct bytes pattern, struct regex **out, struct error *error);
 /* The same without the scanners of text/tokenizer/pretok_fast: what they are tested against. */
 MUST_CHECK enum status regex_compile_plain(struct bytes pattern, struct regex **out, struct error *error);
+/* A user's pattern, in PCRE's own syntax. It is interpreted, since it is matched only a few times. */
+MUST_CHECK enum status regex_compile_pcre(struct bytes pattern, struct regex **out, struct error *error);
 void regex_free(struct regex *regex);
 /* Its scanner, which cuts many pieces at a time; NULL: it has none. */
 const struct pretok_fast *regex_scanner(const struct regex *regex);
@@ -32,5 +34,7 @@ void regex_scratch_free(struct regex_scratch *scratch);
  * STATUS_LIMIT: the match needs more stack or steps than it may have. */
 MUST_CHECK enum status regex_find(const struct regex *regex, struct regex_scratch *scratch, struct bytes text,
                                   size_t from, size_t *begin, size_t *end, struct error *error);
+/* Whether it matches anywhere: regex_find with a scratch of its own. */
+MUST_CHECK enum status regex_search(const struct regex *regex, struct bytes text);
 
 #endif

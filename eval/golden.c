@@ -1,0 +1,440 @@
+/* golden: see golden.h. A row of CSV becomes the JSON line that says the same, so both forms are checked by one code. */
+#include "eval/golden.h"
+
+#include <ctype.h>
+#include <stdio.h>
+
+#include "base/check.h"
+#include "base/input.h"
+#include "base/mem.h"
+#include "base/nearest.h"
+#include "base/records.h"
+#include "base/tabular.h"
+#include "base/value.h"
+#include "eval/checks.h"
+#include "text/unicode/utf8.h"
+
+/* ---- a case's fields ---- */
+
+enum shape { ANY, TEXT, SWITCH, NUMBER, WHOLE, COUNT, LIST, OBJECT };
+
+static const char *const SHAPES[] = {
+    [TEXT] = "a text",          [SWITCH] = "true or false",         [NUMBER] = "a number",
+    [WHOLE] = "a whole number", [COUNT] = "a whole number above 0", [LIST] = "a list",
+    [OBJECT] = "an object",
+};
+
+/* All but the checks. Any other is refused, because a mistyped "must" would weaken the gate unnoticed. */
+static const struct field {
+    const char *name;
+    enum shape shape;
+    bool is_sent; /* as it is, in the request */
+} FIELDS[] = {
+    {"messages", LIST, true},
+    {"prompt", TEXT, false},
+    {"system", TEXT, false},
+    {"must", SWITCH, false},
+    {"max_tokens", COUNT, true},
+    {"max_completion_tokens", COUNT, true},
+    {"temperature", NUMBER, true},
+    {"top_p", NUMBER, true},
+    {"top_k", WHOLE, true},
+    {"min_p", NUMBER, true},
+    {"seed", WHOLE, true},
+    {"stop", ANY, true},
+    {"presence_penalty", NUMBER, true},
+    {"frequency_penalty", NUMBER, true},
+    {"repetition_penalty", NUMBER, true},
+    {"logit_bias", OBJECT, true},
+    {"tools", LIST, true},
+    {"tool_choice", ANY, true},
+    {"parallel_tool_calls", SWITCH, true},
+    {"response_format", OBJECT, true},
+    {"reasoning_effort", TEXT, true},
+    {"chat_template_kwargs", OBJECT, true},
+    /* For people, or left over from a recorded request: */
+    {"id", ANY, false},
+    {"name", ANY, false},
+    {"note", ANY, false},
+    {"metadata", ANY, false},
+    {"model", TEXT, false},
+    {"stream", SWITCH, false},
+};
+
+static bool has(const struct json *root, const char *name)
+{
+    return json_kind(json_get(root, name)) != JSON_NULL;
+}
+
+static bool has_shape(enum shape shape, const struct json *value)
+{
+    switch (shape) {
+    case TEXT:
+        return json_kind(value) == JSON_STRING;
+    case SWITCH:
+        return json_kind(value) == JSON_TRUE || json_kind(value) == JSON_FALSE;
+    case NUMBER:
+        return json_is_number(value);
+    case WHOLE:
+        return json_is_integer(value);
+    case COUNT:
+        return json_integer(value, 0) > 0;
+    case LIST:
+        return json_kind(value) == JSON_ARRAY;
+    case OBJECT:
+        return json_kind(value) == JSON_OBJECT;
+    default:
+        return true;
+    }
+}
+
+static enum status check_field(const char *name, const struct json *value, struct error *error)
+{
+    struct nearest nearest = nearest_begin(name, strlen(name));
+    for (size_t i = 0; checks_name(i) != NULL; i++) {
+        if (strcmp(name, checks_name(i)) == 0) {
+            return STATUS_OK;
+        }
+        nearest_offer(&nearest, checks_name(i));
+    }
+    for (const struct field *field = FIELDS; field < FIELDS + COUNT_OF(FIELDS); field++) {
+        if (strcmp(name, field->name) == 0) {
+            return json_kind(value) == JSON_NULL || has_shape(field->shape, value)
+                       ? STATUS_OK
+                       : error_set(error, STATUS_INVALID, "%s: expected %s", name, SHAPES[field->shape]);
+        }
+        nearest_offer(&nearest, field->name);
+    }
+    if (nearest.word != NULL) {
+        return error_set(error, STATUS_INVALID, "unknown field \"%.40s\"; did you mean \"%s\"?", name, nearest.word);
+    }
+    return error_set(
+        error, STATUS_INVALID,
+        "unknown field \"%.40s\"; the checks are contains, not_contains, pattern, schema, call and number, "
+        "and data of your own goes under \"metadata\"",
+        name);
+}
+
+static enum status check_messages(const struct json *messages, struct error *error)
+{
+    for (size_t i = 0; i < json_count(messages); i++) {
+        const struct json *message = json_at(messages, i), *content = json_get(message, "content");
+        const char *role = json_text(json_get(message, "role"));
+        if (role == NULL || value_choice("system|developer|user|assistant|tool", role) < 0) {
+            return error_set(error, STATUS_INVALID,
+                             "messages[%zu]: expected a \"role\": system, developer, user, assistant or tool", i);
+        }
+        if (!has_shape(TEXT, content) && !has_shape(LIST, content) && !has(message, "tool_calls")) {
+            return error_set(error, STATUS_INVALID, "messages[%zu]: expected a text as \"content\"", i);
+        }
+    }
+    return STATUS_OK;
+}
+
+static enum status check_case(const struct json *root, struct error *error)
+{
+    if (json_kind(root) != JSON_OBJECT) {
+        return error_set(error, STATUS_INVALID, "expected an object, such as {\"prompt\": \"…\", \"contains\": \"…\"}");
+    }
+    struct bytes name;
+    const struct json *value = NULL;
+    for (void *at = NULL; json_next(root, &at, &name, &value);) {
+        if (check_field((const char *)name.data, value, error) != STATUS_OK) {
+            return STATUS_INVALID;
+        }
+    }
+    if (has(root, "messages") && (has(root, "prompt") || has(root, "system"))) {
+        return error_set(error, STATUS_INVALID,
+                         "a case with \"messages\" cannot have a \"prompt\" or \"system\" as well");
+    }
+    if (json_count(json_get(root, "messages")) == 0 && json_string(json_get(root, "prompt")).length == 0) {
+        return error_set(error, STATUS_INVALID, "the case asks nothing; add \"messages\" or a \"prompt\"");
+    }
+    return check_messages(json_get(root, "messages"), error);
+}
+
+/* Takes `root`, whether it succeeds or not. */
+static enum status add_case(struct golden_set *set, struct json *root, size_t line, struct error *error)
+{
+    struct golden_case item = {.line = line, .must = json_bool(json_get(root, "must"), false), .root = root};
+    enum status status = set->count < GOLDEN_CASES_MAX
+                             ? check_case(root, error)
+                             : error_set(error, STATUS_LIMIT, "a set may have at most %d cases", GOLDEN_CASES_MAX);
+    if (status == STATUS_OK) {
+        status = checks_new(root, &item.checks, error);
+    }
+    if (status != STATUS_OK) {
+        json_free(root);
+        return status;
+    }
+    if ((set->count & (set->count - 1)) == 0) {
+        set->cases = mem_realloc_array(set->cases, MAX_OF(2 * set->count, (size_t)1), sizeof(item));
+    }
+    set->cases[set->count++] = item;
+    return STATUS_OK;
+}
+
+/* ---- JSON lines ---- */
+
+static enum status read_lines(struct bytes text, struct golden_set *set, struct error *error)
+{
+    struct records records;
+    records_init(&records, GOLDEN_BYTES_MAX);
+    uint8_t *room = records_room(&records, text.length);
+    CHECK(room != NULL);
+    memcpy(room, text.data, text.length);
+    enum status status = records_took(&records, text.length, error);
+    if (status == STATUS_OK) {
+        status = records_took(&records, 0, error);
+    }
+    for (struct bytes record; status == STATUS_OK && records_next(&records, &record) == STATUS_OK;) {
+        struct json *root = NULL;
+        if ((status = records_json(&records, record, &root, error)) != STATUS_OK) {
+            records_place(&records, error);
+        } else if ((status = add_case(set, root, records.line, error)) != STATUS_OK) {
+            error_prefix(error, "line %zu", (size_t)records.line);
+        }
+    }
+    records_free(&records);
+    return status;
+}
+
+/* ---- CSV ---- */
+
+enum cell { CELL_TEXT, CELL_NUMBER, CELL_COUNT, CELL_SWITCH, CELL_JSON, CELL_CALL /* a name, false or JSON */ };
+
+/* A table needs one of the first two. */
+static const struct {
+    const char *name;
+    enum cell cell;
+} COLUMNS[] = {
+    {"prompt", CELL_TEXT},       {"messages", CELL_JSON},        {"id", CELL_TEXT},
+    {"system", CELL_TEXT},       {"max_tokens", CELL_COUNT},     {"temperature", CELL_NUMBER},
+    {"tools", CELL_JSON},        {"response_format", CELL_JSON}, {"contains", CELL_TEXT},
+    {"not_contains", CELL_TEXT}, {"pattern", CELL_TEXT},         {"schema", CELL_JSON},
+    {"call", CELL_CALL},         {"number", CELL_NUMBER},        {"tolerance", CELL_NUMBER},
+    {"must", CELL_SWITCH},
+};
+
+static enum status read_cell(const struct tabular *table, size_t column, struct json **out, struct error *error)
+{
+    const char *text = tabular_text(table, column), *name = COLUMNS[column].name;
+    const enum cell cell = COLUMNS[column].cell;
+    bool is_on = false;
+    const bool is_switch = value_switch(text, &is_on);
+    char spelled[32];
+    if (cell == CELL_SWITCH || (cell == CELL_CALL && is_switch)) {
+        *out = is_switch ? json_new_bool(is_on) : NULL;
+        return is_switch ? STATUS_OK
+                         : error_set(error, STATUS_INVALID, "%s: expected true or false, not \"%.40s\"", name, text);
+    }
+    if (cell == CELL_TEXT || (cell == CELL_CALL && text[0] != '{')) {
+        *out = json_new_text(bytes_of_text(text));
+        return STATUS_OK;
+    }
+    if (cell == CELL_NUMBER || cell == CELL_COUNT) {
+        double number = 0;
+        if (tabular_number(table, column, &number, error) != STATUS_OK) {
+            return STATUS_INVALID;
+        }
+        (void)snprintf(spelled, sizeof(spelled), "%.17g", number);
+        text = spelled;
+    }
+    const enum status status = input_json(bytes_of_text(text), out, error);
+    if (status != STATUS_OK) {
+        error_prefix(error, "the cell under %s", name);
+    }
+    return status;
+}
+
+static enum status read_row(const struct tabular *table, struct golden_set *set, struct error *error)
+{
+    struct json *root = json_new_object();
+    for (size_t column = 0; column < COUNT_OF(COLUMNS); column++) {
+        struct json *value = NULL;
+        if (tabular_text(table, column)[0] == '\0') {
+            continue;
+        }
+        if (read_cell(table, column, &value, error) != STATUS_OK) {
+            json_free(root);
+            return STATUS_INVALID;
+        }
+        json_put(root, bytes_of_text(COLUMNS[column].name), value);
+    }
+    return add_case(set, root, table->line, error);
+}
+
+/* NOT_FOUND: no header has the column `required`. */
+static enum status read_table(struct bytes text, size_t required, struct golden_set *set, struct error *error)
+{
+    struct tabular_column columns[COUNT_OF(COLUMNS)];
+    for (size_t i = 0; i < COUNT_OF(COLUMNS); i++) {
+        const enum cell cell = COLUMNS[i].cell;
+        const enum tabular_kind kind = cell == CELL_NUMBER  ? TABULAR_NUMBER
+                                       : cell == CELL_COUNT ? TABULAR_COUNT
+                                                            : TABULAR_TEXT;
+        columns[i] = (struct tabular_column){COLUMNS[i].name, kind, i != required};
+    }
+    struct tabular table;
+    enum status status = tabular_open(&table, text, columns, COUNT_OF(columns), error);
+    while (status == STATUS_OK && (status = tabular_next(&table, error)) == STATUS_OK) {
+        status = read_row(&table, set, error);
+    }
+    if (status != STATUS_CLOSED) {
+        error_prefix(error, "line %zu", table.line);
+    }
+    tabular_close(&table);
+    return status == STATUS_CLOSED ? STATUS_OK : status;
+}
+
+/* ---- the set ---- */
+
+static enum status read_text(struct bytes text, struct golden_set *set, struct error *error)
+{
+    size_t first = 0;
+    while (first < text.length && isspace(text.data[first])) {
+        first++;
+    }
+    if (first == text.length) {
+        return STATUS_OK;
+    }
+    if (text.data[first] == '{' || text.data[first] == '[') {
+        return read_lines(text, set, error);
+    }
+    enum status status = read_table(text, 0, set, error);
+    if (status == STATUS_NOT_FOUND && (status = read_table(text, 1, set, error)) == STATUS_NOT_FOUND) {
+        return error_set(
+            error, STATUS_INVALID,
+            "line 1: expected a JSON object, or the header of a CSV file with a column \"prompt\" or \"messages\"");
+    }
+    return status;
+}
+
+enum status golden_read(struct bytes file, struct golden_set *out, struct error *error)
+{
+    struct golden_set set = {0};
+    struct buf text;
+    buf_init(&text, GOLDEN_BYTES_MAX);
+    buf_append_bytes(&text, file);
+    enum status status = text.overflow
+                             ? error_set(error, STATUS_LIMIT, "a set may have at most %d MiB", GOLDEN_BYTES_MAX >> 20)
+                             : input_decode(&text, error);
+    if (status == STATUS_OK) {
+        status = read_text(buf_bytes(&text), &set, error);
+    }
+    buf_free(&text);
+    if (status == STATUS_OK && set.count == 0) {
+        status = error_set(error, STATUS_INVALID, "the set has no cases");
+    }
+    if (status != STATUS_OK) {
+        golden_free(&set);
+        return status;
+    }
+    *out = set;
+    return STATUS_OK;
+}
+
+void golden_free(struct golden_set *set)
+{
+    for (size_t i = 0; i < set->count; i++) {
+        checks_free(set->cases[i].checks);
+        json_free(set->cases[i].root);
+    }
+    mem_free(set->cases);
+    *set = (struct golden_set){0};
+}
+
+/* ---- requests and responses ---- */
+
+static void write_prompt(const struct json *root, bool is_chat, struct buf *out)
+{
+    buf_append_text(out, is_chat ? ",\"messages\":[" : ",\"prompt\":");
+    if (has(root, "system")) {
+        buf_append_text(out, "{\"role\":\"system\",\"content\":");
+        json_write_value(out, json_get(root, "system"));
+        buf_append_text(out, "},");
+    }
+    buf_append_text(out, is_chat ? "{\"role\":\"user\",\"content\":" : "");
+    json_write_value(out, json_get(root, "prompt"));
+    buf_append_text(out, is_chat ? "}]" : "");
+}
+
+const char *golden_request(const struct golden_case *item, const char *model, bool has_template, struct buf *out)
+{
+    const struct json *root = item->root;
+    const bool is_chat = has_template || has(root, "messages") || has(root, "system") || has(root, "tools");
+    buf_append_text(out, "{\"model\":");
+    json_write_text(out, model);
+    if (has(root, "prompt")) {
+        write_prompt(root, is_chat, out);
+    }
+    for (const struct field *field = FIELDS; field < FIELDS + COUNT_OF(FIELDS); field++) {
+        if (field->is_sent && has(root, field->name)) {
+            buf_printf(out, ",\"%s\":", field->name);
+            json_write_value(out, json_get(root, field->name));
+        }
+    }
+    if (!has(root, "max_tokens") && !has(root, "max_completion_tokens")) {
+        buf_printf(out, ",\"max_tokens\":%d", GOLDEN_TOKENS_DEFAULT);
+    }
+    if (!has(root, "temperature")) {
+        buf_append_text(out, ",\"temperature\":0");
+    } else if (!has(root, "seed")) {
+        buf_append_text(out, ",\"seed\":1"); /* both sides draw the same random numbers */
+    }
+    buf_append_u8(out, '}');
+    return is_chat ? "/v1/chat/completions" : "/v1/completions";
+}
+
+static struct checks_answer answer_of(const struct json *response)
+{
+    const struct json *choice = json_at(json_get(response, "choices"), 0), *message = json_get(choice, "message");
+    const struct json *text = message != NULL ? json_get(message, "content") : json_get(choice, "text");
+    return (struct checks_answer){.text = json_string(text), .calls = json_get(message, "tool_calls")};
+}
+
+bool golden_judge(const struct golden_case *item, const struct json *response, char why[GOLDEN_WHY_BYTES])
+{
+    const struct checks_answer answer = answer_of(response);
+    const char *refusal = json_text(json_get(json_get(response, "error"), "message"));
+    struct error fault = {0};
+    why[0] = '\0';
+    if (json_at(json_get(response, "choices"), 0) == NULL) {
+        error_set(&fault, STATUS_INVALID, "no answer%s%s", refusal != NULL ? ": " : "", refusal != NULL ? refusal : "");
+    } else if (checks_run(item->checks, &answer, &fault) == STATUS_OK) {
+        return true;
+    }
+    size_t length = MIN_OF(strlen(fault.text), (size_t)GOLDEN_WHY_BYTES - 1);
+    while (!utf8_valid(bytes_of(fault.text, length))) {
+        length--;
+    }
+    memcpy(why, fault.text, length);
+    why[length] = '\0';
+    return false;
+}
+
+void golden_question(const struct golden_case *item, struct buf *out)
+{
+    const struct json *messages = json_get(item->root, "messages");
+    const struct json *content = json_count(messages) > 0
+                                     ? json_get(json_at(messages, json_count(messages) - 1), "content")
+                                     : json_get(item->root, "prompt");
+    buf_append_bytes(out, json_string(content));
+    for (size_t i = 0; i < json_count(content); i++) {
+        buf_append_bytes(out, json_string(json_get(json_at(content, i), "text")));
+    }
+}
+
+void golden_answer(const struct json *response, struct buf *out)
+{
+    const struct checks_answer answer = answer_of(response);
+    buf_append_bytes(out, answer.text);
+    for (size_t i = 0; i < json_count(answer.calls); i++) {
+        const struct json *function = json_get(json_at(answer.calls, i), "function");
+        buf_append_text(out, i > 0 || answer.text.length > 0 ? " " : "");
+        buf_append_bytes(out, json_string(json_get(function, "name")));
+        buf_append_u8(out, '(');
+        buf_append_bytes(out, json_string(json_get(function, "arguments")));
+        buf_append_u8(out, ')');
+    }
+}

@@ -1,0 +1,6 @@
+file(GLOB eval_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
+foreach(path ${eval_tests})
+    get_filename_component(name ${path} NAME_WE)
+    string(REPLACE "test_" "" name ${name})
+    shoal_unit_test(eval ${name} LIBS shoal_eval)
+endforeach()
