@@ -25,6 +25,7 @@ ROOMS = {
     "text/jinja": {"base", "text/unicode"},
     "text/chat": {"base", "text/unicode", "text/tokenizer", "text/jinja"},
     "grammar": {"base", "model"},
+    "eval": {"base", "text/unicode", "text/tokenizer"},
     "proto": {"base"},
     "sched": {"base"},
     "net": {"base"},
@@ -34,7 +35,7 @@ ROOMS = {
     "coordinator": {"base", "proto", "sched"},
     "coordinator/consensus": {"base", "proto", "sched"},
     "coordinator/shell": {"base", "proto", "net", "hub", "coordinator", "coordinator/consensus"},
-    "router": {"base", "proto", "sched", "grammar", "model"} | TEXT,
+    "router": {"base", "proto", "sched", "grammar", "eval", "model"} | TEXT,
     "router/shell": {"base", "proto", "net", "hub", "hub/swarm", "router"},
     "worker/kinds": {"base"},
     "worker/agent": {"base", "proto", "sched"},
@@ -52,7 +53,7 @@ ROOMS = {
     "sim": {"base", "proto", "sched", "coordinator", "coordinator/consensus", "router", "worker/agent"} | ENGINE,
     "bench": {"base", "sim"},
     "bench/shell": {"base", "net", "sim", "bench"},
-    "cli": {"base", "bench", "bench/shell", "model", "hub", "grammar", "proto", "net", "fabric", "sched", "sim", "router",
+    "cli": {"base", "bench", "bench/shell", "model", "hub", "grammar", "eval", "proto", "net", "fabric", "sched", "sim", "router",
             "worker/kinds"} | TEXT | ENGINE,
 }
 # The router's API dialects besides OpenAI's. Only their table, router/dialects, may include them.
@@ -60,7 +61,7 @@ DIALECTS = ["responses", "anthropic"]
 # Room -> its folders, lowest first. A folder may include what its room may, and the folders before it. The room's own files
 # come last, or where the list has a ".". A folder with a row in ROOMS is a room, not a layer.
 LAYERS = {
-    "cli": "common client local chat bench run tenants models cluster inspect preflight manifest up".split(),
+    "cli": "common client local chat bench run optimise tenants models cluster inspect preflight manifest up".split(),
     "coordinator": "state control accounting".split(),
     "router": ["openai", *DIALECTS, "dialects", "fleet", "accounting", "request"],
 }
