@@ -137,6 +137,16 @@ static const struct entry entries[] = {
     {2, "view_model", 47},   /* served_name */
     {2, "view_replica", 18}, /* url */
     {2, "cmd_place", 9},     /* url */
+    /* models that rest, and nodes that sleep */
+    {2, "cmd_model_rest", 0},
+    {2, "cmd_node_power", 0},
+    {2, "cmd_node_sleep", 0},
+    {2, "view_model", 100}, /* rest */
+    {2, "view_model", 101}, /* rest_index */
+    {2, "view_model", 102}, /* gave_way_to */
+    {2, "view_node", 20},   /* power */
+    {2, "view_node", 21},   /* sleep */
+    {2, "view_node", 22},   /* boot_ms */
     /* versions of models */
     {2, "cmd_replica_retire", 0},
     {2, "cmd_model_promote", 0},

@@ -350,6 +350,16 @@ bool settings_change_weights(const struct proto_view_model *before, const struct
            !bytes_equal(before->engine, after->engine) || !bytes_equal(before->served_name, after->served_name);
 }
 
+uint64_t settings_replicas_wanted(const struct proto_view_model *model)
+{
+    return model->rest == PROTO_REST_RESTING ? 0 : model->replicas;
+}
+
+bool settings_may_rest(const struct proto_view_model *model)
+{
+    return settings_scale(model) && model->replicas_min == 0;
+}
+
 void settings_copy_state(struct proto_view_model *to, const struct proto_view_model *from)
 {
     static const struct proto_view_model none;
@@ -368,6 +378,9 @@ void settings_copy_state(struct proto_view_model *to, const struct proto_view_mo
 void settings_copy_scale(struct proto_view_model *to, const struct proto_view_model *from)
 {
     static const struct proto_view_model none;
+    to->rest = from->rest; /* one of fixed size rests, too, when it gives way */
+    to->rest_index = from->rest_index;
+    to->gave_way_to = from->gave_way_to;
     if (!settings_scale(to)) {
         from = &none;
     } else {

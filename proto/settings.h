@@ -128,6 +128,10 @@ uint64_t settings_replicas_min(const struct proto_view_model *model);
 uint64_t settings_replicas_max(const struct proto_view_model *model);
 /* The fewest replicas that it has while it runs: its minimum, one for each role, and at least one. */
 uint64_t settings_replicas_floor(const struct proto_view_model *model);
+/* Its `replicas`, or none while it rests. */
+uint64_t settings_replicas_wanted(const struct proto_view_model *model);
+/* Whether its range begins at 0. */
+bool settings_may_rest(const struct proto_view_model *model);
 uint64_t settings_ttft_ms(const struct proto_view_model *model);
 /* Sets what follows from other settings: an attached model has one replica per URL, and a model with a range begins at its
  * floor. `says_replicas`: they were given in the same change and stay, for settings_check_engine to compare. */

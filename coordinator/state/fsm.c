@@ -156,6 +156,25 @@ static void apply_money(struct fsm *fsm, const struct proto_message *message, st
     }
 }
 
+/* Models that rest, and nodes that sleep. */
+static void apply_idle(struct fsm *fsm, const struct proto_message *message, struct fsm_outcome *outcome)
+{
+    switch ((int)message->opcode) {
+    case PROTO_CMD_MODEL_REST:
+        fsm_apply_model_rest(fsm, &message->any.cmd_model_rest, outcome);
+        break;
+    case PROTO_CMD_NODE_POWER:
+        fsm_apply_node_power(fsm, &message->any.cmd_node_power, outcome);
+        break;
+    case PROTO_CMD_NODE_SLEEP:
+        fsm_apply_node_sleep(fsm, &message->any.cmd_node_sleep, outcome);
+        break;
+    default:
+        apply_money(fsm, message, outcome);
+        break;
+    }
+}
+
 /* Nodes, and what runs where. */
 static void apply_place(struct fsm *fsm, const struct proto_message *message, uint64_t wall_s,
                         struct fsm_outcome *outcome)
@@ -206,7 +225,7 @@ static void apply_place(struct fsm *fsm, const struct proto_message *message, ui
         fsm_apply_replica_leave(fsm, &any->cmd_replica_leave, outcome);
         break;
     default:
-        apply_money(fsm, message, outcome);
+        apply_idle(fsm, message, outcome);
         break;
     }
 }

@@ -99,8 +99,11 @@ struct fsm_node {
     struct labels labels;
     struct fsm_device devices[FSM_DEVICES_MAX];
     size_t devices_count;
-    uint64_t copies;       /* replicas of one model that it may run; 0: one, or as many as its devices have room for */
-    uint64_t assign_index; /* last command that changed what it shall run, or be told of it; not in snapshots */
+    uint64_t copies; /* replicas of one model that it may run; 0: one, or as many as its devices have room for */
+    enum proto_power_mode power;
+    enum proto_sleep_state sleep; /* unless it is none, the node is down */
+    uint64_t boot_ms;             /* how long it last took to wake; 0: not known */
+    uint64_t assign_index;        /* last command that changed what it shall run, or be told of it; not in snapshots */
 };
 
 /* A model's current version, or a former one (fsm_versions.c). */
@@ -377,6 +380,7 @@ static inline const char *fsm_replica_node(const struct fsm_replica *replica)
 /* Whether a node that was told of its assignments at that index (of this incarnation) needs no others. */
 bool fsm_assign_is_current(const struct fsm *fsm, const char *node, uint64_t incarnation, uint64_t index);
 bool fsm_replica_is_on(const struct fsm_replica *replica, const char *node);
+bool fsm_node_is_empty(const struct fsm *fsm, const char *node); /* no replica has a stage there */
 /* A node of it rests: nothing of it runs, and its places are kept. */
 bool fsm_replica_rests(const struct fsm *fsm, const struct fsm_replica *replica);
 const struct fsm_tenant *fsm_tenant(const struct fsm *fsm, const char *name);

@@ -28,6 +28,7 @@ bool fsm_is_wish(enum proto_opcode opcode)
     case PROTO_CMD_NODE_PRICE:
     case PROTO_CMD_NODE_LABELS:
     case PROTO_CMD_NODE_COPIES:
+    case PROTO_CMD_NODE_POWER:
     case PROTO_CMD_BUDGET_PUT:
     case PROTO_CMD_BUDGET_REMOVE:
     case PROTO_CMD_GRACE_PUT:

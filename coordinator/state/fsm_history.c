@@ -76,6 +76,7 @@ static void fill(struct looking *looking, const char *name, struct proto_past_th
         thing->labels = fsm_labels_told(&node->labels, &looking->arena);
         thing->labels_count = node->labels.count;
         thing->copies = node->copies;
+        thing->power = node->power;
     } else if (thing->thing == PROTO_THING_DEFAULTS) {
         add_alert(looking, FSM_EVERYBODY, thing);
         thing->existed = thing->alert_url.length > 0;
@@ -200,6 +201,9 @@ static void look_at(struct looking *looking, const struct proto_message *command
         break;
     case PROTO_CMD_NODE_LABELS:
         touch(looking, PROTO_THING_NODE, any->cmd_node_labels.name);
+        break;
+    case PROTO_CMD_NODE_POWER:
+        touch(looking, PROTO_THING_NODE, any->cmd_node_power.name);
         break;
     case PROTO_CMD_NODE_COPIES:
         touch(looking, PROTO_THING_NODE, any->cmd_node_copies.name);

@@ -192,6 +192,7 @@ void fsm_apply_node(struct fsm *fsm, const struct proto_cmd_node *command, struc
     }
     bool differs = !was_there || node->state != state;
     node->state = state;
+    node->sleep = state == PROTO_NODE_DOWN ? node->sleep : PROTO_SLEEP_NONE;
     differs |= fsm_take_flag(&node->drained, state == PROTO_NODE_DOWN ? node->drained : state == PROTO_NODE_DRAINING);
     differs |= FSM_TAKE_TEXT(node->host, from->host);
     differs |= FSM_TAKE_TEXT(node->key, from->key);

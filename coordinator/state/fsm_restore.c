@@ -44,6 +44,9 @@ static bool take_nodes(struct fsm *fsm, const struct proto_view_node *list, size
         node->drain_end_s = from->drain_end_s;
         node->accepts_loss = from->accepts_loss;
         node->copies = from->copies;
+        node->power = (enum proto_power_mode)from->power;
+        node->sleep = (enum proto_sleep_state)from->sleep;
+        node->boot_ms = from->boot_ms;
         (void)fsm_take_devices(node, from->devices, from->devices_count);
         if (!fsm_labels_read(from->labels, from->labels_count, &node->labels, &(struct fsm_outcome){0})) {
             return false;

@@ -110,6 +110,11 @@ void fsm_apply_node_remove(struct fsm *fsm, const struct proto_cmd_node_remove *
 void fsm_apply_replica_leave(struct fsm *fsm, const struct proto_cmd_replica_leave *command,
                              struct fsm_outcome *outcome);
 
+/* fsm_idle.c */
+void fsm_apply_model_rest(struct fsm *fsm, const struct proto_cmd_model_rest *command, struct fsm_outcome *outcome);
+void fsm_apply_node_power(struct fsm *fsm, const struct proto_cmd_node_power *command, struct fsm_outcome *outcome);
+void fsm_apply_node_sleep(struct fsm *fsm, const struct proto_cmd_node_sleep *command, struct fsm_outcome *outcome);
+
 /* fsm_usage.c */
 void fsm_apply_usage(struct fsm *fsm, const struct proto_cmd_usage *command, struct fsm_outcome *outcome);
 /* From a snapshot; false: no state has such a row. */

@@ -46,6 +46,9 @@ static void fill_nodes(const struct fsm *fsm, struct arena *arena, struct proto_
             .devices = fsm_devices_told(from, arena),
             .devices_count = from->devices_count,
             .copies = from->copies,
+            .power = from->power,
+            .sleep = from->sleep,
+            .boot_ms = from->boot_ms,
         };
     }
 }
