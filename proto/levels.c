@@ -164,6 +164,17 @@ static const struct entry entries[] = {
     {2, "view_replica", 30},    /* version */
     {2, "view_replica", 31},    /* retired_index */
     {2, "view_replica", 32},    /* weights */
+    /* rollouts */
+    {2, "cmd_rollout_step", 0},
+    {2, "cmd_rollout_steer", 0},
+    {2, "cmd_model_put", 5}, /* policy */
+    {2, "view_model", 110},  /* golden */
+    {2, "view_model", 111},  /* shadow */
+    {2, "view_model", 112},  /* canary */
+    {2, "view_model", 113},  /* shadow_requests */
+    {2, "view_model", 114},  /* min_top1 */
+    {2, "view_model", 115},  /* max_gap */
+    {2, "view_model", 116},  /* step_s */
     /* replicas that follow the load */
     {2, "cmd_model_scale", 0},
     {2, "cmd_sizes", 0},

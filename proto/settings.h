@@ -44,7 +44,16 @@ enum setting_type {
 };
 
 /* What a text, or each item of a list, must look like. */
-enum setting_syntax { SETTING_ANY, SETTING_NAME, SETTING_LABEL, SETTING_LABEL_KEY, SETTING_SOURCE };
+enum setting_syntax {
+    SETTING_ANY,
+    SETTING_NAME,
+    SETTING_LABEL,
+    SETTING_LABEL_KEY,
+    SETTING_SOURCE,
+    SETTING_SHARE,
+    SETTING_SHARES,
+    SETTING_DECIMAL
+};
 
 /* What a change does to a running model. */
 enum setting_effect {
@@ -55,6 +64,7 @@ enum setting_effect {
     SETTING_FETCH = 1 << 4,     /* nodes are told where the files are */
     SETTING_RESTART = 1 << 5,   /* engines restart where they are */
     SETTING_RELAYOUT = 1 << 6,  /* replicas are placed again */
+    SETTING_ROLLOUT = 1 << 7,   /* the next change that restarts engines goes by it; routers are not told */
     SETTING_RESTARTS_ENGINES = SETTING_RESTART | SETTING_RELAYOUT
 };
 

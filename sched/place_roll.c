@@ -6,6 +6,8 @@
  *   retire   For each new replica that serves, an old one gets no new requests. It leaves when no stream needs it.
  *   room     When a new replica is pending and nothing else is under way, one old replica is retired to make room.
  *
+ * A rollout (rollout.h) prolongs the trial. Meanwhile both versions have the replicas that it asks for, and no old one makes room.
+ *
  * Until it is retired and leaves, an old replica is kept like any other: it is placed again if it is lost, and replaced if its
  * node drains. Each decision follows from the input alone, so a new leader goes on where the last one stopped. */
 #include <stdio.h>
@@ -46,14 +48,17 @@ void place_roll_count(struct place_run *run)
     for (size_t i = 0; i < input->models_count; i++) {
         const struct place_model *model = &input->models[i];
         const struct place_model *current = map_get(&run->models, bytes_of_text(model->name));
-        run->counts[i].wanted = model->is_former ? 0 : model->on_trial ? MIN_OF(model->replicas, 1U) : model->replicas;
+        run->counts[i].wanted = model->is_compared ? model->replicas
+                                : model->is_former ? 0
+                                : model->on_trial  ? MIN_OF(model->replicas, 1U)
+                                                   : model->replicas;
         if (model->is_former && current != NULL) {
             place_count_of(run, current)->rolls = true;
         }
     }
     for (size_t i = 0; i < input->replicas_count; i++) {
         const struct place_seen *seen = &run->seen[i];
-        if (seen->fate <= FATE_GOES && seen->model->is_former && !is_substitute(seen)) {
+        if (seen->fate <= FATE_GOES && seen->model->is_former && !seen->model->is_compared && !is_substitute(seen)) {
             place_count_of(run, seen->model)->wanted++;
         }
     }
@@ -215,6 +220,8 @@ static void step(const struct roll *roll)
     const struct place_model *model = roll->model;
     if (model->on_trial && roll->failed != NULL) {
         end_trial(roll, PLACE_WITHDRAW, roll->failed->replica->failure);
+    } else if (model->is_compared) {
+        dismiss_retired(roll);
     } else if (model->on_trial && (roll->new_serving > 0 || model->replicas == 0)) {
         end_trial(roll, PLACE_PROMOTE, "");
     } else if (!model->on_trial && roll->old_active > 0 && roll->new_serving + roll->old_active > model->replicas) {

@@ -54,11 +54,16 @@ const char *rollout_read_share(struct bytes text, uint32_t *out)
     return is_read && *out > 0 && *out <= ROLLOUT_SHARE_ALL ? NULL : "must be a share from 0.1% to 100%, such as 5%";
 }
 
-const char *rollout_read_canaries(struct bytes text, uint32_t out[ROLLOUT_CANARIES_MAX], size_t *count)
+static void add_step(struct rollout *rollout, enum rollout_phase phase, uint32_t share)
 {
-    uint32_t last = 0;
-    *count = 0;
-    for (size_t begin = 0, end = 0; text.length > 0 && begin <= text.length; begin = ++end) {
+    CHECK(rollout->count < ROLLOUT_STEPS_MAX);
+    rollout->steps[rollout->count++] = (struct rollout_step){.phase = phase, .share = share};
+}
+
+static const char *add_canaries(struct rollout *rollout, struct bytes text)
+{
+    uint32_t last = 0, count = 0;
+    for (size_t begin = 0, end = 0; begin <= text.length; begin = ++end) {
         while (end < text.length && text.data[end] != ',') {
             end++;
         }
@@ -66,38 +71,31 @@ const char *rollout_read_canaries(struct bytes text, uint32_t out[ROLLOUT_CANARI
         if (rollout_read_share(bytes_of(text.data + begin, end - begin), &share) != NULL || share <= last) {
             return "must be rising shares, such as 10%,50%";
         }
-        if (share < ROLLOUT_SHARE_ALL && *count == ROLLOUT_CANARIES_MAX) {
+        if (share < ROLLOUT_SHARE_ALL && count++ == ROLLOUT_CANARIES_MAX) {
             return "has more than 8 steps";
         }
         if (share < ROLLOUT_SHARE_ALL) {
-            out[(*count)++] = share;
+            add_step(rollout, ROLLOUT_CANARY, share);
         }
         last = share;
     }
-    return last > 0 && *count == 0 ? "needs a step below 100%, to compare the versions" : NULL;
+    return count == 0 ? "needs a step below 100%, to compare the versions" : NULL;
 }
 
-static void add_step(struct rollout *rollout, enum rollout_phase phase, uint32_t share)
+const char *rollout_plan(struct rollout *out, bool has_golden, struct bytes shadow, struct bytes canary)
 {
-    CHECK(rollout->count < ROLLOUT_STEPS_MAX);
-    rollout->steps[rollout->count++] = (struct rollout_step){.phase = phase, .share = share};
-}
-
-void rollout_begin(struct rollout *rollout, bool has_golden, uint32_t shadow, const uint32_t *canaries, size_t count)
-{
-    *rollout = (struct rollout){0};
-    add_step(rollout, ROLLOUT_LOADING, 0);
+    uint32_t share = 0;
+    const char *fault = shadow.length > 0 ? rollout_read_share(shadow, &share) : NULL;
+    *out = (struct rollout){.steps[0].outcome = ROLLOUT_RUNNING, .count = 1};
     if (has_golden) {
-        add_step(rollout, ROLLOUT_GOLDEN, 0);
+        add_step(out, ROLLOUT_GOLDEN, 0);
     }
-    if (shadow > 0) {
-        add_step(rollout, ROLLOUT_SHADOW, shadow);
+    if (share > 0) {
+        add_step(out, ROLLOUT_SHADOW, share);
     }
-    for (size_t i = 0; i < count; i++) {
-        add_step(rollout, ROLLOUT_CANARY, canaries[i]);
-    }
-    add_step(rollout, ROLLOUT_ALL, ROLLOUT_SHARE_ALL);
-    rollout->steps[0].outcome = ROLLOUT_RUNNING;
+    fault = fault == NULL && canary.length > 0 ? add_canaries(out, canary) : fault;
+    add_step(out, ROLLOUT_ALL, ROLLOUT_SHARE_ALL);
+    return fault;
 }
 
 /* ---- the state machine ------------------------------------------------------------------------------------------- */

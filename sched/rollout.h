@@ -70,13 +70,12 @@ struct rollout {
 
 /* "5%", "0.5%" or "0.05", in thousandths. Returns what is wrong with the text, or NULL. */
 const char *rollout_read_share(struct bytes text, uint32_t *out);
-/* "10%,50%": rising shares. A last one of 100 % is ALL, which every rollout ends with. */
-const char *rollout_read_canaries(struct bytes text, uint32_t out[ROLLOUT_CANARIES_MAX], size_t *count);
 /* "0.25", in thousandths. */
 const char *rollout_read_decimal(struct bytes text, uint32_t *out);
 
-/* A rollout at its first step. `shadow` 0: none. */
-void rollout_begin(struct rollout *rollout, bool has_golden, uint32_t shadow, const uint32_t *canaries, size_t count);
+/* A rollout at its first step. `shadow` is a share, and `canary` rising shares such as "10%,50%"; empty: none. A last one of
+ * 100 % is ALL, which every rollout ends with. Returns what is wrong with a text, or NULL. */
+const char *rollout_plan(struct rollout *out, bool has_golden, struct bytes shadow, struct bytes canary);
 
 /* ---- the state machine ---- */
 

@@ -11,6 +11,7 @@
 #include "base/url.h"
 #include "base/value.h"
 #include "cli/common/times.h"
+#include "cli/models/served.h"
 #include "hub/supply.h"
 #include "sched/labels.h"
 
@@ -269,9 +270,9 @@ static enum status read_text(const struct setting *field, const struct yaml *val
             hub_source_check((const char *)value->text.data, &why) != STATUS_OK) {
             return yaml_fault(value, error, "%s: %s", field->name, why.text);
         }
-        if (field->syntax == SETTING_LABEL_KEY && value->text.length > 0 && labels_key_fault(value->text) != NULL) {
-            return yaml_fault(value, error, "%s: '%s' %s", field->name, (const char *)value->text.data,
-                              labels_key_fault(value->text));
+        const char *fault = value->text.length > 0 ? served_text_fault(field, value->text) : NULL;
+        if (fault != NULL) {
+            return yaml_fault(value, error, "%s: '%s' %s", field->name, (const char *)value->text.data, fault);
         }
         return value->text.length >= field->least && value->text.length <= field->most
                    ? STATUS_OK

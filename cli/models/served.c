@@ -12,6 +12,7 @@
 #include "cli/client/manage.h"
 #include "cli/common/layout.h"
 #include "sched/labels.h"
+#include "sched/rollout.h"
 
 enum { COMMANDS_MAX = 3, OWN_ENTRIES_MAX = 32, HELP_BYTES = 512 };
 
@@ -206,7 +207,8 @@ static enum status take_duration(const struct setting *setting, const char *text
     const uint64_t us = value_seconds(text, &seconds) ? (uint64_t)(seconds * 1e6 + 0.5) : 0;
     if (us == 0 || us % setting->flag_unit_us != 0 || us / setting->flag_unit_us > setting->most) {
         return error_set(error, STATUS_INVALID, "--%s must be a time such as %s, from 1 to %" PRIu64 " %s, not '%s'",
-                         setting->flag, setting->unset, setting->most, setting->unit, text);
+                         setting->flag, isdigit((unsigned char)setting->unset[0]) ? setting->unset : "5m",
+                         setting->most, setting->unit, text);
     }
     *field = us / setting->flag_unit_us;
     return STATUS_OK;
@@ -232,15 +234,32 @@ static enum status take_word(const struct setting *setting, const char *text, vo
     return STATUS_OK;
 }
 
+const char *served_text_fault(const struct setting *setting, struct bytes text)
+{
+    uint32_t number;
+    switch (setting->syntax) {
+    case SETTING_LABEL:
+        return labels_fault(text);
+    case SETTING_LABEL_KEY:
+        return labels_key_fault(text);
+    case SETTING_SHARE:
+        return rollout_read_share(text, &number);
+    case SETTING_SHARES:
+        return rollout_plan(&(struct rollout){0}, false, (struct bytes){0}, text);
+    case SETTING_DECIMAL:
+        return rollout_read_decimal(text, &number);
+    default:
+        return NULL;
+    }
+}
+
 /* A text, or an item of a list. A source is checked when its files are looked for. */
 static enum status check_text(const struct setting *setting, const char *text, uint64_t bytes_max, struct error *error)
 {
     if (setting->syntax == SETTING_NAME) {
         return manage_check_name(setting->flag, text, bytes_max, error);
     }
-    const char *fault = setting->syntax == SETTING_LABEL       ? labels_fault(bytes_of_text(text))
-                        : setting->syntax == SETTING_LABEL_KEY ? labels_key_fault(bytes_of_text(text))
-                                                               : NULL;
+    const char *fault = served_text_fault(setting, bytes_of_text(text));
     if (fault != NULL) {
         return error_set(error, STATUS_INVALID, "--%s: '%s' %s", setting->flag, text, fault);
     }

@@ -44,6 +44,8 @@ size_t served_row(const char *flag);
  * STATUS_INVALID also if the result doesn't go with the model's engine. */
 MUST_CHECK enum status served_apply(const struct served_options *options, struct served_lists *lists,
                                     struct proto_view_model *record, struct error *error);
+/* What is wrong with a text of that setting's syntax; NULL: nothing. Names and sources have checks of their own. */
+const char *served_text_fault(const struct setting *setting, struct bytes text);
 /* Whether any flag was given. */
 bool served_is_said(const struct served_options *options);
 

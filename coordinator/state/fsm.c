@@ -221,6 +221,9 @@ static void apply_place(struct fsm *fsm, const struct proto_message *message, ui
     case PROTO_CMD_MODEL_WITHDRAW:
         fsm_apply_model_withdraw(fsm, &any->cmd_model_withdraw, outcome);
         break;
+    case PROTO_CMD_ROLLOUT_STEP:
+        fsm_apply_rollout_step(fsm, &any->cmd_rollout_step, outcome);
+        break;
     case PROTO_CMD_REPLICA_LEAVE:
         fsm_apply_replica_leave(fsm, &any->cmd_replica_leave, outcome);
         break;
@@ -291,6 +294,9 @@ static void apply_message(struct fsm *fsm, const struct proto_message *message, 
         break;
     case PROTO_CMD_MODEL_SCALE:
         fsm_apply_model_scale(fsm, &any->cmd_model_scale, outcome);
+        break;
+    case PROTO_CMD_ROLLOUT_STEER:
+        fsm_apply_rollout_steer(fsm, &any->cmd_rollout_steer, entry, outcome);
         break;
     case PROTO_CMD_TENANT_PUT:
         fsm_apply_tenant_put(fsm, &any->cmd_tenant_put, wall_s, outcome);

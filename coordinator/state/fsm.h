@@ -20,6 +20,7 @@
 #include "proto/proto.h"
 #include "sched/labels.h"
 #include "sched/purse.h"
+#include "sched/rollout.h"
 #include "sched/share.h"
 
 enum { FSM_NAME_MAX = 128, FSM_COORDINATORS_MAX = 16, FSM_DEVICES_MAX = 16 };
@@ -115,6 +116,29 @@ struct fsm_model {
     char files_id[PROTO_FILES_ID_BYTES];
     uint64_t files_bytes; /* of all of them */
     struct labels on;     /* that its nodes have to have */
+};
+
+enum { FSM_RESULT_COUNTS = 1 + SIGNAL_COUNT };
+
+/* What the verdict of a rollout's step rests on. */
+struct fsm_result {
+    char signal[33], detail[401];
+    struct proto_rollout_counts counts;
+    uint32_t live[SIDE_COUNT][FSM_RESULT_COUNTS]; /* requests, then the events of each signal */
+};
+
+/* A model's last rollout (fsm_rollouts.c). */
+struct fsm_rollout {
+    char name[FSM_NAME_MAX + 1]; /* of the model */
+    uint64_t version;            /* the new one */
+    struct rollout state;
+    uint64_t trial;  /* index of the command that began the step in effect, or named its runner */
+    char runner[65]; /* the router that runs the golden set; "": none */
+    uint64_t began_s[ROLLOUT_STEPS_MAX];
+    struct fsm_result results[ROLLOUT_STEPS_MAX];
+    /* What its steps do not say of its policy: */
+    char golden[1025], golden_files[401], min_top1[17], max_gap[17];
+    uint64_t shadow_requests, step_s;
 };
 
 struct fsm_stage {
@@ -287,6 +311,7 @@ struct fsm {
     struct fsm_table nodes, models, replicas, tenants;
     struct fsm_keys keys;
     struct fsm_table formers;      /* struct fsm_model */
+    struct fsm_table rollouts;     /* struct fsm_rollout */
     struct fsm_recorded *outcomes; /* a ring of FSM_OUTCOMES_MAX; NULL: none so far */
     size_t outcomes_first, outcomes_count;
     uint64_t forgotten_index; /* of the newest command whose outcome is forgotten */
@@ -368,6 +393,12 @@ const struct fsm_model *fsm_version(const struct fsm *fsm, const char *model, ui
 /* The version that the replica runs. */
 const struct fsm_model *fsm_replica_model(const struct fsm *fsm, const struct fsm_replica *replica);
 bool fsm_replica_is_outdated(const struct fsm *fsm, const struct fsm_replica *replica);
+const struct fsm_rollout *fsm_rollout(const struct fsm *fsm, const char *model); /* its last one; NULL: none */
+/* The rollout that keeps the model's current version on trial: its gates judge, or have just failed. NULL: none does. */
+const struct fsm_rollout *fsm_rollout_of_trial(const struct fsm *fsm, const struct proto_view_model *model);
+/* As messages have them, [fsm->rollouts.count]; the texts are the state's own. */
+struct proto_rollout *fsm_rollouts_told(const struct fsm *fsm, struct arena *arena);
+struct proto_rollout_result fsm_result_told(const struct fsm_result *result);
 /* What members of the replica in this epoch know, and nobody else. False: it was placed without a secret. */
 bool fsm_session_token(const struct fsm_replica *replica, uint8_t out[32]);
 /* What it is for: it keeps that while it moves, and whoever takes its place gets it. */

@@ -96,6 +96,7 @@ static void copy_tables(struct fsm *copy, const struct fsm *fsm)
     copy->nodes = copy_table(&fsm->nodes, sizeof(struct fsm_node));
     copy->models = copy_models(&fsm->models);
     copy->formers = copy_models(&fsm->formers);
+    copy->rollouts = copy_table(&fsm->rollouts, sizeof(struct fsm_rollout));
     copy->replicas = copy_table(&fsm->replicas, sizeof(struct fsm_replica));
     copy->tenants = copy_table(&fsm->tenants, sizeof(struct fsm_tenant));
     copy->budgets = copy_table(&fsm->budgets, sizeof(struct fsm_budget));

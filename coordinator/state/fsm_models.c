@@ -23,8 +23,8 @@ static size_t texts_bytes(const struct proto_view_model *spec)
     for (size_t i = 0; i < spec->urls_count; i++) {
         urls_bytes += 2 * (spec->urls[i].name.length + 1); /* its replica has it, too */
     }
-    return spec->path.length + spec->source.length + spec->files.length + spec->served_name.length + urls_bytes +
-           settings_arguments_bytes(spec->engine_args, spec->engine_args_count);
+    return spec->path.length + spec->golden.length + spec->source.length + spec->files.length +
+           spec->served_name.length + urls_bytes + settings_arguments_bytes(spec->engine_args, spec->engine_args_count);
 }
 
 /* Nothing is known of the stages' processes any more. */
@@ -115,6 +115,7 @@ void fsm_models_free(struct fsm *fsm)
 {
     free_models(&fsm->models);
     free_models(&fsm->formers);
+    fsm_table_free(&fsm->rollouts);
 }
 
 /* Whether the state has room for the model's texts beside those of the others, and for its last version if it rolls. */
@@ -220,7 +221,8 @@ static void change(struct fsm *fsm, uint64_t index, struct fsm_model *model, str
     const unsigned effects = effects_of(model, after, command);
     fsm_model_asks(fsm, model, on);
     if (begins_version(fsm, model, after, command)) {
-        fsm_version_begin(fsm, model, after, on, command->has_new_files);
+        fsm_version_begin(fsm, model, after, on, command);
+        fsm_rollout_begin(fsm, model, command);
     } else if (model->spec == NULL || !settings_equal(model->spec, after)) {
         if (model->spec != NULL) {
             fsm_version_amend(fsm, model, after);
@@ -272,9 +274,10 @@ void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd
     const struct fsm_model *known = fsm_model(fsm, name);
     struct proto_view_model after = normalised(from);
     settings_copy_state(&after, known != NULL ? known->spec : NULL);
-    const bool rolls = begins_version(fsm, known, &after, command) && fsm_version_rolls(fsm, known);
+    const bool begins = begins_version(fsm, known, &after, command), rolls = begins && fsm_version_rolls(fsm, known);
     if (!fsm_labels_read(from->on, from->on_count, &on, outcome) || !model_is_as_seen(known, name, command, outcome) ||
-        !fsm_names_are_free(fsm, name, from, outcome) || !texts_fit(fsm, name, from, rolls, outcome)) {
+        !fsm_names_are_free(fsm, name, from, outcome) || !texts_fit(fsm, name, from, rolls, outcome) ||
+        (begins && !fsm_rollout_allows(fsm, known, command, outcome))) {
         return;
     }
     struct fsm_model *model = fsm_put(&fsm->models, name, sizeof(*model), FSM_MODELS_MAX, outcome);
@@ -341,6 +344,7 @@ void fsm_apply_model_remove(struct fsm *fsm, uint64_t index, const struct proto_
     }
     mem_free(fsm_model(fsm, name)->spec);
     fsm_table_remove(&fsm->models, name);
+    fsm_table_remove(&fsm->rollouts, name);
     fsm_touch(fsm);
     if (runs_somewhere(fsm, name)) {
         fsm_reassign(fsm, index, name);

@@ -80,6 +80,15 @@ static bool take_models(struct fsm *fsm, const struct proto_view_model *list, si
     return true;
 }
 
+static bool take_rollouts(struct fsm *fsm, const struct proto_rollout *list, size_t count)
+{
+    size_t i = 0;
+    while (i < count && fsm_rollout_take(fsm, &list[i])) {
+        i++;
+    }
+    return i == count;
+}
+
 static bool take_formers(struct fsm *fsm, const struct proto_view_model *list, size_t count)
 {
     size_t i = 0;
@@ -318,6 +327,7 @@ static bool take_part(struct fsm *fsm, const struct proto_snapshot_part *part)
 {
     return take_nodes(fsm, part->nodes, part->nodes_count) && take_models(fsm, part->models, part->models_count) &&
            take_formers(fsm, part->formers, part->formers_count) &&
+           take_rollouts(fsm, part->rollouts, part->rollouts_count) &&
            take_replicas(fsm, part->replicas, part->replicas_count) &&
            take_tenants(fsm, part->tenants, part->tenants_count) && take_keys(fsm, part->keys, part->keys_count) &&
            take_outcomes(fsm, part->outcomes, part->outcomes_count) &&

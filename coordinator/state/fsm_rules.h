@@ -243,7 +243,7 @@ bool fsm_names_are_free(const struct fsm *fsm, const char *name, const struct pr
 bool fsm_version_rolls(const struct fsm *fsm, const struct fsm_model *model);
 /* Makes `after` the model's next version: on trial beside the old replicas if that rolls, else in their place. */
 void fsm_version_begin(struct fsm *fsm, struct fsm_model *model, struct proto_view_model *after,
-                       const struct labels *on, bool has_new_files);
+                       const struct labels *on, const struct proto_cmd_model_put *command);
 /* A change during a trial that restarts nothing is to outlive a withdrawal. */
 void fsm_version_amend(struct fsm *fsm, const struct fsm_model *model, const struct proto_view_model *after);
 void fsm_formers_sweep(struct fsm *fsm); /* removes those that nothing needs */
@@ -257,6 +257,20 @@ void fsm_apply_model_withdraw(struct fsm *fsm, const struct proto_cmd_model_with
                               struct fsm_outcome *outcome);
 void fsm_apply_replica_retire(struct fsm *fsm, const struct proto_cmd_replica_retire *command,
                               struct fsm_outcome *outcome);
+
+/* fsm_rollouts.c */
+/* Whether the command, which would begin a version of the model, may. */
+bool fsm_rollout_allows(const struct fsm *fsm, const struct fsm_model *model, const struct proto_cmd_model_put *command,
+                        struct fsm_outcome *outcome);
+bool fsm_rollout_is_asked(const struct proto_cmd_model_put *command);
+/* After the command has begun a version. */
+void fsm_rollout_begin(struct fsm *fsm, const struct fsm_model *model, const struct proto_cmd_model_put *command);
+void fsm_rollout_withdrawn(struct fsm *fsm, const char *model, uint64_t version, struct bytes reason);
+bool fsm_rollout_take(struct fsm *fsm, const struct proto_rollout *from); /* from a snapshot; false: no state has it */
+void fsm_fill_rollouts(const struct fsm *fsm, struct arena *arena, struct proto_view *view);
+void fsm_apply_rollout_step(struct fsm *fsm, const struct proto_cmd_rollout_step *command, struct fsm_outcome *outcome);
+void fsm_apply_rollout_steer(struct fsm *fsm, const struct proto_cmd_rollout_steer *command,
+                             const struct fsm_entry *entry, struct fsm_outcome *outcome);
 
 /* fsm_access.c. wall_s: what a majority of clocks says; 0: not known. */
 void fsm_apply_tenant_put(struct fsm *fsm, const struct proto_cmd_tenant_put *command, uint64_t wall_s,

@@ -25,6 +25,7 @@ enum kind {
     REMOVED_KEYS,
     TOKENS,
     FORMERS,
+    ROLLOUTS,
     KINDS
 };
 
@@ -32,7 +33,7 @@ enum kind {
 static const size_t part_items_max[KINDS] = {
     [NODES] = 512,    [MODELS] = 15,    [REPLICAS] = 128,      [TENANTS] = 4096, [KEYS] = 2048,   [OUTCOMES] = 1024,
     [LEDGERS] = 4096, [USAGE] = 2048,   [SEGMENTS] = 4096,     [BUDGETS] = 4096, [PURSES] = 4096, [ALERTS] = 512,
-    [HISTORY] = 3,    [MEMBERS] = 4096, [REMOVED_KEYS] = 4096, [TOKENS] = 256,   [FORMERS] = 15};
+    [HISTORY] = 3,    [MEMBERS] = 4096, [REMOVED_KEYS] = 4096, [TOKENS] = 256,   [FORMERS] = 15,  [ROLLOUTS] = 64};
 
 static void fill_usage(const struct fsm *fsm, struct proto_usage_ledger *ledgers, struct proto_kept_usage *usage,
                        struct proto_usage_segment *segments)
@@ -107,6 +108,8 @@ static void fill_all(const struct fsm *fsm, const struct proto_view *view, struc
                                         .models_count = view->models_count,
                                         .formers = view->formers,
                                         .formers_count = view->formers_count,
+                                        .rollouts = fsm_rollouts_told(fsm, arena),
+                                        .rollouts_count = fsm->rollouts.count,
                                         .replicas = view->replicas,
                                         .replicas_count = view->replicas_count,
                                         .tenants = view->tenants,
@@ -143,7 +146,7 @@ static size_t count_of(const struct proto_snapshot_part *all, enum kind kind)
                                   all->keys_count,     all->outcomes_count, all->ledgers_count,      all->usage_count,
                                   all->segments_count, all->budgets_count,  all->purses_count,       all->alerts_count,
                                   all->history_count,  all->members_count,  all->removed_keys_count, all->tokens_count,
-                                  all->formers_count};
+                                  all->formers_count,  all->rollouts_count};
     return counts[kind];
 }
 
@@ -197,6 +200,8 @@ static struct proto_snapshot_part cut(const struct proto_snapshot_part *all, enu
         return (struct proto_snapshot_part){.tokens = all->tokens + at, .tokens_count = count};
     case FORMERS:
         return (struct proto_snapshot_part){.formers = all->formers + at, .formers_count = count};
+    case ROLLOUTS:
+        return (struct proto_snapshot_part){.rollouts = all->rollouts + at, .rollouts_count = count};
     case KINDS:
         break;
     }

@@ -151,12 +151,14 @@ static void replace_in_place(struct fsm *fsm, struct fsm_model *model, const str
 }
 
 void fsm_version_begin(struct fsm *fsm, struct fsm_model *model, struct proto_view_model *after,
-                       const struct labels *on, bool has_new_files)
+                       const struct labels *on, const struct proto_cmd_model_put *command)
 {
     const struct proto_view_model *before = model->spec;
     after->version = fsm->index;
-    after->weights = has_new_files || settings_change_weights(before, after) ? fsm->index : before->weights;
     after->on_trial = fsm_version_rolls(fsm, model);
+    /* No stream may move between versions that a rollout compares. */
+    const bool is_apart = command->has_new_files || (after->on_trial && fsm_rollout_is_asked(command));
+    after->weights = is_apart || settings_change_weights(before, after) ? fsm->index : before->weights;
     if (after->on_trial) {
         after->fallback = before->on_trial ? before->fallback : before->version;
         switch_to(fsm, model, after, on);
@@ -210,7 +212,9 @@ void fsm_apply_model_promote(struct fsm *fsm, const struct proto_cmd_model_promo
                              struct fsm_outcome *outcome)
 {
     struct fsm_model *model = find_trial(fsm, command->name, command->version, outcome);
-    if (model != NULL) {
+    if (model != NULL && fsm_rollout_of_trial(fsm, model->spec) != NULL) {
+        fsm_refuse(outcome, STATUS_CONFLICT, "version %" PRIu64 " has not passed its gates", command->version);
+    } else if (model != NULL) {
         model->spec->on_trial = false;
         model->spec->fallback = 0;
         fsm_formers_sweep(fsm);
@@ -226,6 +230,8 @@ void fsm_apply_model_withdraw(struct fsm *fsm, const struct proto_cmd_model_with
         return;
     }
     const struct fsm_model *fallback = fallback_of(fsm, model);
+    const bool was_judged = fsm_rollout_of_trial(fsm, model->spec) != NULL;
+    fsm_rollout_withdrawn(fsm, model->name, command->version, command->reason);
     struct proto_view_model back = *fallback->spec;
     back.withdrawn = command->version;
     back.withdrawn_index = fsm->index;
@@ -241,6 +247,8 @@ void fsm_apply_model_withdraw(struct fsm *fsm, const struct proto_cmd_model_with
         struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
         if (strcmp(replica->model, model->name) == 0 && replica->version == model->spec->version) {
             replica->retired_index = 0;
+        } else if (strcmp(replica->model, model->name) == 0 && replica->version == command->version && was_judged) {
+            replica->retired_index = fsm->index; /* it must not get one more request */
         }
     }
     fsm_deal_roles(fsm, model->name, true);

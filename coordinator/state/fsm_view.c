@@ -208,7 +208,7 @@ static void leave_out(struct proto_view *view)
     }
     for (size_t i = 0; i < view->models_count; i++) {
         for (const struct setting *setting = settings; setting < settings + settings_count; setting++) {
-            if (setting->effect == SETTING_PLACEMENT) {
+            if (setting->effect == SETTING_PLACEMENT || setting->effect == SETTING_ROLLOUT) {
                 setting_reset(setting, &view->models[i]);
             }
         }
@@ -222,6 +222,7 @@ enum status fsm_view(const struct fsm *fsm, bool takes_pages, struct buf *out, s
     uint8_t indexes[KEY_PAGES_INDEXES_BYTES];
     const bool has_pages = fsm_has_pages(fsm, takes_pages);
     fsm_fill_view(fsm, !has_pages, &arena, &view);
+    fsm_fill_rollouts(fsm, &arena, &view);
     leave_out(&view);
     for (size_t page = 0; page < KEY_PAGES; page++) {
         store_u64le(indexes + 8 * page, fsm->keys.pages[page].index);

@@ -10,6 +10,7 @@ static const char *effect_text(enum setting_effect effect)
     return effect == SETTING_ROUTING     ? "applies to new requests"
            : effect == SETTING_SCALE     ? "starts or stops replicas"
            : effect == SETTING_ROLES     ? "reassigns roles"
+           : effect == SETTING_ROLLOUT   ? "applies to the next rollout"
            : effect == SETTING_PLACEMENT ? "affects placement"
            : effect == SETTING_FETCH     ? "applies to new downloads"
            : effect == SETTING_RESTART   ? "restarts engines"
