@@ -1,7 +1,8 @@
-/* trace: see trace.h. Either format's reader fills one request from one record or row. */
+/* trace: see trace.h. Each format's reader fills one request from one record, row or line. */
 #include "sim/trace.h"
 
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -12,9 +13,9 @@
 #include "base/tabular.h"
 #include "base/value.h"
 
-enum { RECORD_BYTES_MAX = 16 << 20, FEED_BYTES = 64 << 10 };
+enum { RECORD_BYTES_MAX = 16 << 20, FEED_BYTES = 64 << 10, PARTS_MAX = 1 << 30, LOG_HEAD_BYTES = 64 << 10 };
 
-enum field { TIME, PROMPT, RESPONSE, HASHES, FIELDS };
+enum field { TIME, PROMPT, RESPONSE, HASHES, HASH_LENGTHS, FIELDS };
 
 /* The names of a request's fields, as columns of a table or as members of an object. */
 static const struct layout {
@@ -24,15 +25,18 @@ static const struct layout {
     {{{"timestamp", TABULAR_NUMBER, false},
       {"input_length", TABULAR_COUNT, false},
       {"output_length", TABULAR_COUNT, false},
-      {"hash_ids", TABULAR_TEXT, true}},
+      {"hash_ids", TABULAR_TEXT, true},
+      {"hash_lengths", TABULAR_TEXT, true}},
      1e3},
     {{{"TIMESTAMP", TABULAR_NUMBER, false},
       {"ContextTokens", TABULAR_COUNT, false},
       {"GeneratedTokens", TABULAR_COUNT, false},
-      {"hash_ids", TABULAR_TEXT, true}},
+      {"hash_ids", TABULAR_TEXT, true},
+      {"hash_lengths", TABULAR_TEXT, true}},
      1},
+    {{{"ts", TABULAR_TEXT, false}}, 1},
 };
-enum { MOONCAKE, AZURE };
+enum { MOONCAKE, AZURE, LOG };
 
 struct reading {
     struct trace *trace;
@@ -43,7 +47,7 @@ struct reading {
 
 /* ---- one request */
 
-static enum status add(struct trace *trace, double at_s, int64_t prompt_tokens, int64_t new_tokens, struct error *error)
+enum status trace_add(struct trace *trace, double at_s, int64_t prompt_tokens, int64_t new_tokens, struct error *error)
 {
     if (!isfinite(at_s))
         return error_set(error, STATUS_INVALID, "the time is not a number");
@@ -62,7 +66,20 @@ static enum status add(struct trace *trace, double at_s, int64_t prompt_tokens, 
     trace->requests[trace->count++] = (struct trace_request){.at_s = at_s,
                                                              .prompt_tokens = (uint32_t)prompt_tokens,
                                                              .new_tokens = (uint32_t)MAX_OF(new_tokens, 1),
-                                                             .contents_first = trace->contents_count};
+                                                             .parts_first = (uint32_t)trace->parts_count};
+    return STATUS_OK;
+}
+
+enum status trace_add_part(struct trace *trace, struct trace_part part, struct error *error)
+{
+    if (trace->parts_count == PARTS_MAX)
+        return error_set(error, STATUS_LIMIT, "a trace may have at most %d hash_ids", PARTS_MAX);
+    if (trace->parts_count == trace->parts_capacity) {
+        trace->parts_capacity = MAX_OF(2 * trace->parts_capacity, (size_t)1024);
+        trace->parts = mem_realloc_array(trace->parts, trace->parts_capacity, sizeof(*trace->parts));
+    }
+    trace->parts[trace->parts_count++] = part;
+    trace->requests[trace->count - 1].parts_count++;
     return STATUS_OK;
 }
 
@@ -85,24 +102,30 @@ static enum status take_time(struct reading *reading, const char *date, double *
     return STATUS_OK;
 }
 
-static enum status take_contents(struct trace *trace, const struct json *hashes, struct error *error)
+static enum status take_parts(struct trace *trace, const struct json *hashes, const struct json *lengths,
+                              struct error *error)
 {
     if (json_kind(hashes) != JSON_NULL && json_kind(hashes) != JSON_ARRAY)
         return error_set(error, STATUS_INVALID, "hash_ids must be an array");
-    const size_t count = json_count(hashes);
-    struct trace_request *request = &trace->requests[trace->count - 1];
-    if (trace->contents_count + count > trace->contents_capacity) {
-        trace->contents_capacity = MAX_OF(2 * trace->contents_capacity, trace->contents_count + count);
-        trace->contents = mem_realloc_array(trace->contents, trace->contents_capacity, sizeof(*trace->contents));
-    }
-    for (size_t i = 0; i < count; i++) {
+    const bool has_lengths = json_kind(lengths) != JSON_NULL;
+    if (has_lengths && (json_kind(lengths) != JSON_ARRAY || json_count(lengths) != json_count(hashes)))
+        return error_set(error, STATUS_INVALID, "hash_lengths must be an array as long as hash_ids");
+    uint32_t left = trace->requests[trace->count - 1].prompt_tokens;
+    enum status status = STATUS_OK;
+    for (size_t i = 0; i < json_count(hashes) && status == STATUS_OK; i++) {
         const int64_t hash = json_integer(json_at(hashes, i), -1);
+        const int64_t tokens =
+            has_lengths ? json_integer(json_at(lengths, i), 0) : MIN_OF(left, (uint32_t)TRACE_CONTENT_TOKENS);
         if (hash < 0 || hash > INT32_MAX)
             return error_set(error, STATUS_INVALID, "hash_ids[%zu] is not an integer from 0 to %d", i, INT32_MAX);
-        trace->contents[trace->contents_count++] = (uint32_t)hash;
+        if (has_lengths && (tokens < 1 || tokens > left))
+            return error_set(error, STATUS_INVALID, "hash_lengths[%zu] must be from 1 to the prompt's remaining %u tokens",
+                             i, left);
+        if (tokens > 0)
+            status = trace_add_part(trace, (struct trace_part){(uint32_t)hash, (uint32_t)tokens}, error);
+        left -= (uint32_t)tokens;
     }
-    request->contents_count = (uint32_t)count;
-    return STATUS_OK;
+    return status;
 }
 
 /* ---- JSON */
@@ -125,8 +148,8 @@ static enum status take_object(struct reading *reading, const struct json *root,
     double time = json_number(values[TIME], 0);
     enum status status = take_time(reading, json_text(values[TIME]), &time, error);
     if (status == STATUS_OK)
-        status = add(reading->trace, time, json_integer(values[PROMPT], 0), json_integer(values[RESPONSE], 0), error);
-    return status == STATUS_OK ? take_contents(reading->trace, values[HASHES], error) : status;
+        status = trace_add(reading->trace, time, json_integer(values[PROMPT], 0), json_integer(values[RESPONSE], 0), error);
+    return status == STATUS_OK ? take_parts(reading->trace, values[HASHES], values[HASH_LENGTHS], error) : status;
 }
 
 static enum status feed(struct records *records, struct bytes *text, struct error *error)
@@ -177,13 +200,24 @@ static enum status read_tokens(const struct tabular *table, enum field field, in
 }
 
 /* A list as pandas writes it into a cell: "[7, 8]". */
-static enum status read_hashes(struct trace *trace, const char *cell, struct error *error)
+static enum status read_list(const struct tabular *table, enum field field, struct json **out, struct error *error)
 {
-    struct json *hashes = NULL;
-    const enum status status = cell[0] == '\0' || json_parse(bytes_of_text(cell), &hashes, error) == STATUS_OK
-                                   ? take_contents(trace, hashes, error)
-                                   : error_set(error, STATUS_INVALID, "hash_ids must be a list such as [7, 8]");
+    const char *cell = tabular_text(table, field);
+    return cell[0] == '\0' || json_parse(bytes_of_text(cell), out, error) == STATUS_OK
+               ? STATUS_OK
+               : error_set(error, STATUS_INVALID, "%s must be a list such as [7, 8]", table->columns[field].name);
+}
+
+static enum status read_parts(struct trace *trace, const struct tabular *table, struct error *error)
+{
+    struct json *hashes = NULL, *lengths = NULL;
+    enum status status = read_list(table, HASHES, &hashes, error);
+    if (status == STATUS_OK)
+        status = read_list(table, HASH_LENGTHS, &lengths, error);
+    if (status == STATUS_OK)
+        status = take_parts(trace, hashes, lengths, error);
     json_free(hashes);
+    json_free(lengths);
     return status;
 }
 
@@ -199,8 +233,8 @@ static enum status take_row(struct reading *reading, const struct tabular *table
     if (status == STATUS_OK)
         status = read_tokens(table, RESPONSE, &response, error);
     if (status == STATUS_OK)
-        status = add(reading->trace, time, prompt, response, error);
-    return status == STATUS_OK ? read_hashes(reading->trace, tabular_text(table, HASHES), error) : status;
+        status = trace_add(reading->trace, time, prompt, response, error);
+    return status == STATUS_OK ? read_parts(reading->trace, table, error) : status;
 }
 
 static enum status read_table(struct reading *reading, struct bytes text, struct error *error)
@@ -229,6 +263,95 @@ static enum status read_table(struct reading *reading, struct bytes text, struct
     return status;
 }
 
+/* ---- a router's log */
+
+/* The value after `key`, which is " name=", without its quotes; no data if the line has none. Clients choose some of
+ * the quoted values, so nothing within quotes is taken for a key. */
+static struct bytes log_field(struct bytes line, const char *key)
+{
+    const size_t key_length = strlen(key);
+    bool is_quoted = false;
+    for (size_t i = 0; i + key_length <= line.length; i++) {
+        if (is_quoted && line.data[i] == '\\') {
+            i++;
+        } else if (line.data[i] == '"') {
+            is_quoted = !is_quoted;
+        } else if (!is_quoted && line.data[i] == (uint8_t)key[0] && memcmp(line.data + i, key, key_length) == 0) {
+            const bool has_quotes = i + key_length < line.length && line.data[i + key_length] == '"';
+            const size_t first = i + key_length + has_quotes;
+            size_t end = first;
+            while (end < line.length && line.data[end] != (has_quotes ? '"' : ' ') && line.data[end] != '\r')
+                end++;
+            return bytes_of(line.data + first, end - first);
+        }
+    }
+    return (struct bytes){0};
+}
+
+/* -1: the line has no such number. */
+static int64_t log_count(struct bytes line, const char *key)
+{
+    const struct bytes value = log_field(line, key);
+    int64_t count = value.length > 0 && value.length < 16 ? 0 : -1;
+    for (size_t i = 0; i < value.length && count >= 0; i++)
+        count = value.data[i] >= '0' && value.data[i] <= '9' ? 10 * count + (value.data[i] - '0') : -1;
+    return count;
+}
+
+static enum status take_log_line(struct reading *reading, struct bytes line, struct error *error)
+{
+    const struct bytes stamp = log_field(line, "ts=");
+    const int64_t prompt = log_count(line, " prompt="), cached = log_count(line, " cached="),
+                  completion = log_count(line, " completion="), total_ms = log_count(line, " total_ms=");
+    char date[48];
+    double time = 0;
+    if (prompt < 0 || cached < 0 || completion < 0 || total_ms < 0 || stamp.length == 0)
+        return error_set(error, STATUS_INVALID,
+                         "a request's line needs ts, and numbers for prompt, cached, completion and total_ms");
+    if (prompt == 0) /* its client left before the prompt was read */
+        return STATUS_OK;
+    snprintf(date, sizeof(date), "%.*s", (int)MIN_OF(stamp.length, sizeof(date)), stamp.data);
+    enum status status = take_time(reading, date, &time, error);
+    if (status == STATUS_OK) /* the line is written when the request ends */
+        status = trace_add(reading->trace, time - (double)total_ms / 1e3, prompt, completion, error);
+    if (status == STATUS_OK && cached > 0)
+        status = trace_add_part(reading->trace, (struct trace_part){0, (uint32_t)MIN_OF(cached, prompt)}, error);
+    return status;
+}
+
+static enum status read_log(struct reading *reading, struct bytes text, const char *wanted, struct trace_log *log,
+                            struct error *error)
+{
+    struct bytes first_model = {0};
+    enum status status = STATUS_OK;
+    while (text.length > 0 && status == STATUS_OK) {
+        const uint8_t *end = memchr(text.data, '\n', text.length);
+        const struct bytes line = bytes_of(text.data, end != NULL ? (size_t)(end - text.data) + 1 : text.length);
+        const struct bytes fields = bytes_of(line.data, line.length - (end != NULL));
+        text = bytes_of(text.data + line.length, text.length - line.length);
+        reading->line++;
+        if (!bytes_equal(log_field(fields, " event="), bytes_of_text("request")))
+            continue;
+        const struct bytes model = log_field(fields, " model=");
+        const int64_t http_status = log_count(fields, " status=");
+        if (model.length == 0 || (wanted != NULL && !bytes_equal(model, bytes_of_text(wanted))))
+            continue;
+        log->refused += http_status == 429 || http_status == 503;
+        if (http_status != 200 && http_status != 499)
+            continue;
+        first_model = first_model.length > 0 ? first_model : model;
+        log->has_many_models |= !bytes_equal(model, first_model);
+        status = take_log_line(reading, fields, error);
+    }
+    return status == STATUS_OK ? STATUS_CLOSED : status;
+}
+
+bool trace_is_log(struct bytes text)
+{
+    const size_t length = MIN_OF(text.length, (size_t)LOG_HEAD_BYTES);
+    return length > 0 && text.data[0] != '{' && memmem(text.data, length, "Z level=", strlen("Z level=")) != NULL;
+}
+
 /* ---- the whole */
 
 static int by_time(const void *a, const void *b)
@@ -236,7 +359,7 @@ static int by_time(const void *a, const void *b)
     const struct trace_request *x = a, *y = b;
     if (x->at_s < y->at_s || y->at_s < x->at_s)
         return x->at_s < y->at_s ? -1 : 1;
-    return (x->contents_first > y->contents_first) - (x->contents_first < y->contents_first);
+    return (x->parts_first > y->parts_first) - (x->parts_first < y->parts_first);
 }
 
 /* Times since 1970 tell their unit by their size: 10^11 is the year 5138 in seconds, and 1973 in milliseconds. */
@@ -264,6 +387,21 @@ static void put_in_order(struct trace *trace)
         qsort(trace->requests, trace->count, sizeof(*trace->requests), by_time);
 }
 
+/* `status` is the reader's, and CLOSED if it came to the end. */
+static enum status finish(const struct reading *reading, enum status status, const char *name, struct error *error)
+{
+    if (status == STATUS_CLOSED && reading->trace->count > 0) {
+        scale_times(reading);
+        put_in_order(reading->trace);
+        return STATUS_OK;
+    }
+    trace_free(reading->trace);
+    if (status == STATUS_CLOSED)
+        return error_set(error, STATUS_INVALID, "%s: it contains no requests", name);
+    error_prefix(error, "%s:%zu", name, reading->line);
+    return status;
+}
+
 enum status trace_read(struct trace *trace, struct bytes text, const char *name, struct error *error)
 {
     *trace = (struct trace){0};
@@ -272,33 +410,39 @@ enum status trace_read(struct trace *trace, struct bytes text, const char *name,
     while (first < text.length && text.data[first] != 0 && strchr(" \t\r\n[", text.data[first]) != NULL)
         first++;
     const bool is_blank = first == text.length, is_json = !is_blank && text.data[first] == '{';
-    enum status status = is_blank ? STATUS_CLOSED : (is_json ? read_json : read_table)(&reading, text, error);
-    if (status != STATUS_CLOSED || is_blank || trace->count == 0) {
-        if (status != STATUS_CLOSED)
-            error_prefix(error, "%s:%zu", name, reading.line);
-        else
-            status = error_set(error, STATUS_INVALID, "%s: it contains no requests", name);
-        trace_free(trace);
-        return status;
-    }
-    scale_times(&reading);
-    put_in_order(trace);
-    return STATUS_OK;
+    const enum status status = is_blank ? STATUS_CLOSED : (is_json ? read_json : read_table)(&reading, text, error);
+    return finish(&reading, status, name, error);
+}
+
+enum status trace_read_log(struct trace *trace, struct bytes text, const char *name, const char *model,
+                           struct trace_log *log, struct error *error)
+{
+    *trace = (struct trace){0};
+    *log = (struct trace_log){0};
+    struct reading reading = {.trace = trace, .layout = &layouts[LOG]};
+    const enum status status = read_log(&reading, text, model, log, error);
+    if (status == STATUS_CLOSED && trace->count == 0 && model != NULL)
+        return error_set(error, STATUS_INVALID, "%s: it contains no requests for the model %s; see --trace-model", name,
+                         model);
+    return finish(&reading, status, name, error);
 }
 
 void trace_free(struct trace *trace)
 {
     mem_free(trace->requests);
-    mem_free(trace->contents);
+    mem_free(trace->parts);
     *trace = (struct trace){0};
 }
 
 void trace_ids(const struct trace *trace, size_t index, uint32_t *ids)
 {
     const struct trace_request *request = &trace->requests[index];
-    for (uint32_t i = 0; i < request->prompt_tokens; i++) {
-        const uint32_t content = i / TRACE_CONTENT_TOKENS;
-        ids[i] = content < request->contents_count ? trace->contents[request->contents_first + content]
-                                                   : (uint32_t)INT32_MAX + 1 + (uint32_t)index;
+    uint32_t at = 0;
+    for (uint32_t i = 0; i < request->parts_count; i++) {
+        const struct trace_part *part = &trace->parts[request->parts_first + i];
+        for (const uint32_t end = at + part->tokens; at < end; at++)
+            ids[at] = part->content;
     }
+    for (; at < request->prompt_tokens; at++)
+        ids[at] = (uint32_t)INT32_MAX + 1 + (uint32_t)index;
 }

@@ -38,7 +38,7 @@ struct workload_config {
     const struct servegen *clients;
     bool resamples; /* not the trace itself, but one of any length with its statistics */
 
-    /* Made-up requests: */
+    /* Made-up requests; ServeGen's clients without lengths of their own take these lengths, too: */
     double rate; /* a second, later turns of chats included */
     enum workload_arrivals arrivals;
     double cv;                             /* Gamma: the gaps' standard deviation over their mean */
@@ -88,11 +88,14 @@ void workload_start(struct workload *workload, const struct workload_play *play)
 /* False: the play is over. */
 bool workload_next(struct workload *workload, struct workload_request *out);
 
-/* Mean requests a second of such a play. */
+/* Mean requests a second of such a play, from from_s to the trace's end. */
 double workload_rate(const struct workload *workload, const struct workload_play *play);
 /* How long such a play lasts; INFINITY: it never ends. An estimate where `requests` ends it. */
 double workload_span_s(const struct workload *workload, const struct workload_play *play);
 
+/* Appends one request to a trace, with another time. */
+MUST_CHECK enum status workload_keep(const struct workload_request *request, double at_s, struct trace *into,
+                                     struct error *error);
 /* Plays it into a trace, for sim/routes. LIMIT: it has more than TRACE_REQUESTS_MAX requests. */
 MUST_CHECK enum status workload_record(struct workload *workload, const struct workload_play *play, struct trace *out,
                                        struct error *error);

@@ -14,6 +14,7 @@ struct workload_options {
     const char *trace, *like, *trace_model, *arrivals, *prompt, *answer, *lengths, *pause, *from, *duration;
     double rate, cv, speed, growth;
     int64_t prefix, prefixes, turns, requests, seed;
+    const char *model; /* not an option: the command's own model, if it stands for --trace-model */
 };
 
 #define WORKLOAD_ENTRY(type, member, name, kind, field, min, max, value, help)                                         \
@@ -44,7 +45,7 @@ struct workload_options {
     WORKLOAD_ENTRY(type, member, "answer", OPTS_TEXT, answer, 0, 0, "LENGTH", "Tokens per answer (default: 64)"),      \
     WORKLOAD_ENTRY(type, member, "lengths", OPTS_TEXT, lengths, 0, 0, "FILE",                                          \
                    "Draw the lengths of prompts and answers from this trace"),                                         \
-    WORKLOAD_ENTRY(type, member, "prefix", OPTS_INT, prefix, 0, TRACE_TOKENS_MAX, "TOKENS",                            \
+    WORKLOAD_ENTRY(type, member, "prefix", OPTS_INT, prefix, 0, TRACE_TOKENS_MAX - 1, "TOKENS",                            \
                    "Begin each prompt with a shared prefix of this length"),                                           \
     WORKLOAD_ENTRY(type, member, "prefixes", OPTS_INT, prefixes, 1, 1000000, NULL,                                     \
                    "Number of different shared prefixes (default: 1)"),                                                \
