@@ -48,6 +48,7 @@ static const struct command commands[] = {
     {"preflight", "Check whether this machine is suitable as a node", command_preflight},
     {"trace", "Record an engine timeline for Perfetto", command_trace},
     {"simulate", "Replay a request trace on a simulated fleet", command_simulate},
+    {"workload", "Write a synthetic request trace", command_workload},
     {"completion", "Print a completion script for bash, zsh or fish", command_completion},
     {"help", "Show help for a command", command_help},
     {"version", "Print the version", command_version},

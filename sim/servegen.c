@@ -10,10 +10,10 @@
 #include "base/mem.h"
 #include "sim/trace.h"
 
-#define PERIOD_S  600.0 /* of a file's only row */
+#define PERIOD_S    600.0 /* of a file's only row */
 #define START_S_MAX 1e10
-#define RATE_MAX  1e6
-#define CV_MAX    1e3
+#define RATE_MAX    1e6
+#define CV_MAX      1e3
 
 static size_t count_of(const char *text, char wanted)
 {

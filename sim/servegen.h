@@ -23,7 +23,7 @@ struct servegen_lengths {
     struct servegen_length {
         uint32_t tokens;
         double weight_sum; /* of this one and those before */
-    } *items;
+    } * items;
     size_t count;
 };
 

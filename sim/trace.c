@@ -119,8 +119,8 @@ static enum status take_parts(struct trace *trace, const struct json *hashes, co
         if (hash < 0 || hash > INT32_MAX)
             return error_set(error, STATUS_INVALID, "hash_ids[%zu] is not an integer from 0 to %d", i, INT32_MAX);
         if (has_lengths && (tokens < 1 || tokens > left))
-            return error_set(error, STATUS_INVALID, "hash_lengths[%zu] must be from 1 to the prompt's remaining %u tokens",
-                             i, left);
+            return error_set(error, STATUS_INVALID,
+                             "hash_lengths[%zu] must be from 1 to the prompt's remaining %u tokens", i, left);
         if (tokens > 0)
             status = trace_add_part(trace, (struct trace_part){(uint32_t)hash, (uint32_t)tokens}, error);
         left -= (uint32_t)tokens;
@@ -148,7 +148,8 @@ static enum status take_object(struct reading *reading, const struct json *root,
     double time = json_number(values[TIME], 0);
     enum status status = take_time(reading, json_text(values[TIME]), &time, error);
     if (status == STATUS_OK)
-        status = trace_add(reading->trace, time, json_integer(values[PROMPT], 0), json_integer(values[RESPONSE], 0), error);
+        status =
+            trace_add(reading->trace, time, json_integer(values[PROMPT], 0), json_integer(values[RESPONSE], 0), error);
     return status == STATUS_OK ? take_parts(reading->trace, values[HASHES], values[HASH_LENGTHS], error) : status;
 }
 

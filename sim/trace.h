@@ -42,7 +42,7 @@ struct trace {
 
 /* What a router's log has besides the requests that were taken. */
 struct trace_log {
-    size_t refused;      /* with status 429 or 503: demand whose lengths are unknown */
+    size_t refused;       /* with status 429 or 503: demand whose lengths are unknown */
     bool has_many_models; /* among those taken */
 };
 

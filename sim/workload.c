@@ -31,22 +31,22 @@ enum arrival_kind { ARRIVAL_TURN, ARRIVAL_CLIENT, ARRIVAL_RECORDED, ARRIVAL_COPY
 struct arrival {
     double at_s;
     enum arrival_kind kind;
-    uint32_t index; /* of the turn, the client, or the trace's request */
-    uint64_t own;   /* what makes its contents its own: the chat, or the trace's lap and copy */
+    uint32_t index;                  /* of the turn, the client, or the trace's request */
+    uint64_t own;                    /* what makes its contents its own: the chat, or the trace's lap and copy */
     uint32_t prefix, history_tokens; /* of a chat */
 };
 
 /* Where a play is in a trace. */
 struct place {
-    size_t first;          /* the request at from_s */
-    double position;       /* of the next group, after `first` */
+    size_t first;    /* the request at from_s */
+    double position; /* of the next group, after `first` */
     uint64_t lap;
-    double at_s;           /* of the next request */
-    size_t group_size;     /* 1, unless it resamples */
+    double at_s;            /* of the next request */
+    size_t group_size;      /* 1, unless it resamples */
     double stride, stretch; /* a short resampling takes every stride-th group, and scales their gaps to the mean rate */
     uint32_t requests[GROUP_MAX];
     double gaps_s[GROUP_MAX];
-    size_t left;           /* of these */
+    size_t left; /* of these */
 };
 
 struct client {
@@ -134,7 +134,8 @@ static void draw_lengths(struct workload *workload, struct workload_request *out
 {
     const struct workload_config *config = &workload->config;
     if (config->lengths != NULL) {
-        const struct trace_request *like = &config->lengths->requests[rng_below(&workload->rng, config->lengths->count)];
+        const struct trace_request *like =
+            &config->lengths->requests[rng_below(&workload->rng, config->lengths->count)];
         out->prompt_tokens = like->prompt_tokens;
         out->new_tokens = like->new_tokens;
     } else {
@@ -257,7 +258,8 @@ static void push_chat(struct workload *workload, double after_s, double gaps)
     const struct workload_config *config = &workload->config;
     const double gap_s = config->turns / workload_rate(workload, &workload->play);
     /* Even arrivals are counted from 0, so that no rounding adds up to a request too many. */
-    const double at_s = config->arrivals == WORKLOAD_EVEN ? gap_s * round(after_s / gap_s + gaps) : after_s + gaps * gap_s;
+    const double at_s =
+        config->arrivals == WORKLOAD_EVEN ? gap_s * round(after_s / gap_s + gaps) : after_s + gaps * gap_s;
     push(workload, (struct arrival){.at_s = at_s,
                                     .kind = ARRIVAL_TURN,
                                     .own = ++workload->chats,
@@ -658,11 +660,16 @@ bool workload_next(struct workload *workload, struct workload_request *out)
     return false;
 }
 
+uint32_t workload_hash_id(const struct workload_part *part)
+{
+    return (uint32_t)(part->content >> 33);
+}
+
 enum status workload_keep(const struct workload_request *request, double at_s, struct trace *into, struct error *error)
 {
     enum status status = trace_add(into, at_s, request->prompt_tokens, request->new_tokens, error);
     for (size_t i = 0; i < request->parts_count - request->ends_alone && status == STATUS_OK; i++) {
-        const struct trace_part part = {(uint32_t)(request->parts[i].content >> 33), request->parts[i].tokens};
+        const struct trace_part part = {workload_hash_id(&request->parts[i]), request->parts[i].tokens};
         status = trace_add_part(into, part, error);
     }
     return status;

@@ -69,7 +69,8 @@ struct workload_part {
 struct workload_request {
     double at_s; /* when it is due, since the play began */
     uint32_t prompt_tokens, new_tokens;
-    uint32_t shared_tokens; /* the first so many were in an earlier prompt of this play: a prefix cache could have them */
+    uint32_t
+        shared_tokens; /* the first so many were in an earlier prompt of this play: a prefix cache could have them */
     const struct workload_part *parts; /* they add up to prompt_tokens; valid until the next call */
     size_t parts_count;
     bool ends_alone; /* no other prompt has the last part */
@@ -93,6 +94,8 @@ double workload_rate(const struct workload *workload, const struct workload_play
 /* How long such a play lasts; INFINITY: it never ends. An estimate where `requests` ends it. */
 double workload_span_s(const struct workload *workload, const struct workload_play *play);
 
+/* What a trace calls the part's content. */
+uint32_t workload_hash_id(const struct workload_part *part);
 /* Appends one request to a trace, with another time. */
 MUST_CHECK enum status workload_keep(const struct workload_request *request, double at_s, struct trace *into,
                                      struct error *error);

@@ -76,6 +76,7 @@ int command_preflight(int argc, char **argv);
 int command_doctor(int argc, char **argv);
 int command_trace(int argc, char **argv);
 int command_simulate(int argc, char **argv);
+int command_workload(int argc, char **argv);
 int command_completion(int argc, char **argv);
 int command_help(int argc, char **argv);
 int command_version(int argc, char **argv);

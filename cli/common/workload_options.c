@@ -17,7 +17,7 @@
 #include "cli/common/lines.h"
 #include "sim/servegen.h"
 
-#define TRACE_BYTES_MAX ((size_t)16 << 30)
+#define TRACE_BYTES_MAX   ((size_t)16 << 30)
 #define CHAT_REQUESTS_MAX 1e7 /* of the chats that are under way at one time */
 
 static const char RATES_SUFFIX[] = "-trace.csv";
@@ -204,8 +204,9 @@ static enum status take_config(const struct workload_options *options, struct wo
     if (status == STATUS_OK)
         status = take_time("pause", options->pause, &config->pause_s, error);
     if (status == STATUS_OK && options->lengths == NULL && config->prefix_tokens >= config->prompt.a)
-        return error_set(error, STATUS_INVALID, "--prefix %" PRId64 " is part of the prompt: --prompt %s must be longer",
-                         options->prefix, prompt_of(options));
+        return error_set(error, STATUS_INVALID,
+                         "--prefix %" PRId64 " is part of the prompt: --prompt %s must be longer", options->prefix,
+                         prompt_of(options));
     if (status == STATUS_OK &&
         config->rate * fmax(options->growth, 1) * config->pause_s * config->turns > CHAT_REQUESTS_MAX)
         return error_set(error, STATUS_INVALID, "too many chats at once: lower --rate, --turns or --pause");

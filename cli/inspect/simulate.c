@@ -5,31 +5,24 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/file.h"
-#include "base/gzip.h"
-#include "base/input.h"
-#include "base/json.h"
 #include "base/terminal.h"
 #include "cli/common/command.h"
-#include "cli/common/lines.h"
+#include "cli/common/workload_options.h"
 #include "sim/routes.h"
 
-enum { TRACE_BYTES_MAX = 1 << 30 };
+#define DEFAULT_S 600.0
 
 struct simulate_options {
-    const char *trace;
+    struct workload_options workload;
     struct opts_list policies;
     int64_t replicas, routers, slow, dear, pausing, step_tokens, streams, pool_tokens;
-    double speed, step_ms, token_us, kv_token_ns, report_ms;
+    double step_ms, token_us, kv_token_ns, report_ms;
     bool hedges, hides_prices;
     int output;
 };
 
 static const struct opts_entry entries[] = {
-    {"trace", 0, OPTS_TEXT, offsetof(struct simulate_options, trace), NULL, 0, 0, NULL, "FILE",
-     "Request trace: JSON lines or CSV, see below; - is standard input"},
-    {"speed", 0, OPTS_REAL, offsetof(struct simulate_options, speed), "1", 0.001, 100000, NULL, NULL,
-     "Speed-up factor for the trace"},
+    WORKLOAD_ENTRIES(struct simulate_options, workload),
     {"replicas", 0, OPTS_INT, offsetof(struct simulate_options, replicas), "16", 1, SIM_REPLICAS_MAX, NULL, NULL,
      "Number of replicas"},
     {"routers", 0, OPTS_INT, offsetof(struct simulate_options, routers), "1", 1, SIM_ROUTERS_MAX, NULL, NULL,
@@ -65,53 +58,42 @@ static const struct opts_entry entries[] = {
 };
 
 static const struct opts opts = {
-    .usage = "shoal simulate routes --trace FILE [options]",
+    .usage = "shoal simulate routes (--trace FILE | --like FILE | --rate N) [options]",
     .summary = "Replays a request trace on a simulated fleet and reports the time to first token (TTFT).",
     .details = "Routing and batching use shoal's own code on a virtual clock; engine times come from a cost model.\n"
                "For real engines, read its parameters from a router's /metrics: shoal_replica_step_seconds and the two "
                "after it.\n"
-               "\n"
-               "A trace is JSON lines with timestamp (ms), input_length, output_length and hash_ids (one per\n"
-               "512 prompt tokens), or CSV with TIMESTAMP (seconds or a date), ContextTokens and GeneratedTokens.\n"
-               "Exports of spreadsheets, pandas and R are read as they are, also if compressed by gzip.\n"
+               "\n" WORKLOAD_DETAILS "\n"
                "\n"
                "COMPUTED is the share of prompt tokens that missed the prefix cache, BUSY the engines' utilisation,\n"
                "and ERROR the median error of the predicted TTFT.",
     .examples = "  shoal simulate routes --trace day.jsonl --replicas 12 --policy shoal\n"
-                "  shoal simulate routes --trace day.jsonl --speed 3 --replicas 16 --routers 8",
+                "  shoal simulate routes --trace day.jsonl --speed 3 --replicas 16 --routers 8\n"
+                "  shoal simulate routes --rate 30 --prompt 4000 --prefix 3000 --prefixes 50 --turns 4 --replicas 8",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
-    .needed = 1,
     .positional_min = 1,
     .positional_max = 1,
 };
 
 /* ---- input */
 
-static enum status read_text(const char *path, const char *name, struct buf *text, struct error *error)
+static enum status record(const struct workload_options *options, struct trace *trace, struct error *error)
 {
-    buf_init(text, TRACE_BYTES_MAX);
-    enum status status =
-        strcmp(path, "-") == 0 ? lines_read_text(NULL, text, error) : file_read(path, TRACE_BYTES_MAX, text, error);
-    if (status != STATUS_OK)
-        return status;
-    text->max = TRACE_BYTES_MAX;
-    status = gzip_unpack(text, error);
+    if (options->trace == NULL && options->like == NULL && options->rate <= 0)
+        return error_set(error, STATUS_INVALID, "there are no requests: give --trace FILE, --like FILE or --rate N");
+    struct workload_loaded loaded;
+    enum status status = workload_load(options, DEFAULT_S, &loaded, error);
+    if (status == STATUS_OK &&
+        workload_rate(loaded.workload, &loaded.play) * workload_span_s(loaded.workload, &loaded.play) >
+            TRACE_REQUESTS_MAX)
+        status = error_set(error, STATUS_LIMIT, "more than %d requests: choose a part with --from and --for",
+                           TRACE_REQUESTS_MAX);
     if (status == STATUS_OK)
-        status = input_decode(text, error);
-    if (status != STATUS_OK)
-        error_prefix(error, "%s", name);
-    return status;
-}
-
-static enum status read_trace(const char *path, struct trace *trace, struct error *error)
-{
-    struct buf text;
-    const char *name = strcmp(path, "-") == 0 ? "standard input" : path;
-    enum status status = read_text(path, name, &text, error);
-    if (status == STATUS_OK)
-        status = trace_read(trace, buf_bytes(&text), name, error);
-    buf_free(&text);
+        status = workload_record(loaded.workload, &loaded.play, trace, error);
+    if (status == STATUS_OK && trace->count == 0)
+        status = error_set(error, STATUS_INVALID, "no request comes within --for");
+    workload_unload(&loaded);
     return status;
 }
 
@@ -168,7 +150,7 @@ static void simulate(const struct simulate_options *options, const struct trace 
                                       .pausing = (size_t)options->pausing,
                                       .hedges = options->hedges,
                                       .hides_prices = options->hides_prices,
-                                      .speed = options->speed,
+                                      .speed = 1,
                                       .step = {.base_s = options->step_ms / 1e3,
                                                .token_s = options->token_us / 1e6,
                                                .kv_token_s = options->kv_token_ns / 1e9},
@@ -180,8 +162,8 @@ static void simulate(const struct simulate_options *options, const struct trace 
     if (as_table)
         printf("%zu requests in %.0f s; time to first token:\n"
                "%-14s  %7s  %7s  %7s  %8s  %5s%s  %5s\n",
-               trace->count, trace->requests[trace->count - 1].at_s / options->speed, "POLICY", "P50 s", "P90 s",
-               "P99 s", "COMPUTED", "BUSY", options->dear > 0 ? "    PRICE" : "", "ERROR");
+               trace->count, trace->requests[trace->count - 1].at_s, "POLICY", "P50 s", "P90 s", "P99 s", "COMPUTED",
+               "BUSY", options->dear > 0 ? "    PRICE" : "", "ERROR");
     size_t left_out = 0;
     for (int policy = 0; policy < POLICY_COUNT; policy++) {
         struct sim_result result;
@@ -230,7 +212,7 @@ int command_simulate(int argc, char **argv)
         (void)error_set(&error, STATUS_INVALID, "--pausing exceeds the %" PRId64 " replicas", options.replicas);
         return refuse(&error);
     }
-    if (!take_policies(&options.policies, wanted, &error) || read_trace(options.trace, &trace, &error) != STATUS_OK)
+    if (!take_policies(&options.policies, wanted, &error) || record(&options.workload, &trace, &error) != STATUS_OK)
         return refuse(&error);
     simulate(&options, &trace, wanted);
     trace_free(&trace);

@@ -96,9 +96,28 @@ static void test_times(void **state)
     assert_float_equal(time.fraction, 0.25, 1e-6);
 }
 
+static void test_seconds(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *text;
+        double seconds;
+    } good[] = {{"0", 0}, {"50ms", 0.05}, {"1.5s", 1.5}, {"1h30m", 5400}, {"2d", 172800}};
+    static const char *const bad[] = {"", "5", "s", "-1s", "1e3s", "1 s", "1sec", "0x1s", "infs", "99999d"};
+    double seconds;
+    for (size_t i = 0; i < COUNT_OF(good); i++) {
+        assert_true(value_seconds(good[i].text, &seconds));
+        assert_float_equal(seconds, good[i].seconds, 1e-6);
+    }
+    for (size_t i = 0; i < COUNT_OF(bad); i++) {
+        assert_false(value_seconds(bad[i], &seconds));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_tokens), cmocka_unit_test(test_units),
-                                       cmocka_unit_test(test_switches), cmocka_unit_test(test_times)};
+                                       cmocka_unit_test(test_switches), cmocka_unit_test(test_times),
+                                       cmocka_unit_test(test_seconds)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

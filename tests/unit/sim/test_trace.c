@@ -106,6 +106,9 @@ static void a_bad_line_is_named(void **state)
         {"{\"timestamp\":1,\"input_length\":1,\"output_length\":-1}", "a response must have 0 to"},
         {"{\"timestamp\":1,\"input_length\":1,\"output_length\":1,\"hash_ids\":[1,-2]}", "hash_ids[1]"},
         {"{\"timestamp\":1,\"input_length\":1,\"output_length\":1,\"hash_ids\":3}", "hash_ids must be an array"},
+        {"{\"timestamp\":1,\"input_length\":9,\"output_length\":1,\"hash_ids\":[1],\"hash_lengths\":[]}", "as long as"},
+        {"{\"timestamp\":1,\"input_length\":9,\"output_length\":1,\"hash_ids\":[1,2],\"hash_lengths\":[5,5]}",
+         "hash_lengths[1] must be from 1 to the prompt's remaining 4"},
     };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         (void)snprintf(text, sizeof(text), "%s%s\n", good, cases[i].line);
@@ -120,6 +123,41 @@ static void a_bad_line_is_named(void **state)
     assert_refused("TIMESTAMP,ContextTokens,GeneratedTokens\n", "it contains no requests");
 }
 
+#define LOG_LINE(second, rest)                                                                                         \
+    "ts=2026-05-11T08:00:" second "Z level=info proc=router room=router event=request " rest "\n"
+
+static void a_routers_log_is_a_trace(void **state)
+{
+    (void)state;
+    const struct bytes text = bytes_of_text(
+        "ts=2026-05-11T08:00:00.000Z level=info proc=router room=router event=started\n" LOG_LINE(
+            "05.000",
+            "req=\"a prompt=1 \\\" status=503\" status=200 model=m prompt=90 cached=32 completion=7 "
+            "total_ms=1000") "May 11 08:00:06 n1 shoal-router[7]: " LOG_LINE("06.500", "status=499 model=m prompt=50 "
+                                                                                       "cached=0 completion=3 "
+                                                                                       "total_ms=5000")
+            LOG_LINE("07.000", "status=200 tenant=t path=/v1/models")
+                LOG_LINE("07.000", "status=503 model=m prompt=0 cached=0 completion=0 total_ms=0")
+                    LOG_LINE("08.000", "status=200 model=other prompt=5 cached=0 completion=1 total_ms=0"));
+    struct trace trace;
+    struct trace_log log;
+    struct error error = {0};
+    assert_true(trace_is_log(text));
+    assert_int_equal(trace_read_log(&trace, text, "log", "m", &log, &error), STATUS_OK);
+    assert_true(trace.count == 2 && log.refused == 1 && !log.has_many_models);
+    assert_int_equal(trace.requests[0].prompt_tokens, 50); /* it ended later, but came first */
+    assert_float_equal(trace.requests[1].at_s, 2.5, 1e-6);
+    assert_true(trace.requests[1].prompt_tokens == 90 && trace.parts[trace.requests[1].parts_first].tokens == 32);
+    trace_free(&trace);
+    assert_int_equal(trace_read_log(&trace, text, "log", NULL, &log, &error), STATUS_OK);
+    assert_true(trace.count == 3 && log.has_many_models);
+    trace_free(&trace);
+    assert_int_equal(trace_read_log(&trace, text, "log", "x", &log, &error), STATUS_INVALID);
+    const struct bytes cut = bytes_of_text("\n" LOG_LINE("05.000", "status=200 model=m prompt=90 cach"));
+    assert_int_equal(trace_read_log(&trace, cut, "log", NULL, &log, &error), STATUS_INVALID);
+    assert_non_null(strstr(error.text, "log:2: a request's line needs"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -127,6 +165,7 @@ int main(void)
         cmocka_unit_test(csv_has_dates_or_seconds),
         cmocka_unit_test(exports_mean_the_same),
         cmocka_unit_test(a_bad_line_is_named),
+        cmocka_unit_test(a_routers_log_is_a_trace),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
