@@ -1,2 +1,2 @@
 # Every decision of shoal, with no I/O: pure functions over plain structs.
-shoal_room(sched LIBS shoal_base)
+shoal_room(sched LIBS shoal_base m)

@@ -3,7 +3,7 @@
  * It goes by offered work: replica-seconds asked for per second, by the two token terms of sched/cost. The number of open
  * requests would mislead, since it depends on the fleet's size; so would busy time, which one decoding stream fills.
  *
- *   work      is smoothed over 10 s
+ *   work      is smoothed over 10 s; refused requests count at the mean of the others
  *   need      headroom × the highest work of the window + queued work / 30 s, and at least so many that streams hold no
  *             more than 80 % of the KV blocks and batch slots. The highest need is kept for a start-up time and 30 s
  *   grow      at once, to ⌈need⌉; replicas that are starting count
@@ -12,7 +12,7 @@
  *             overspent adds 0.05, and each one that is left takes 0.05 away. It rises by 0.35 in ten minutes at most
  *
  * A model with prefill and decode roles has two pools, each with its own need. Nothing shrinks until a whole window has
- * been observed without a gap. */
+ * been observed without a gap. A window below 30 s shortens the other times with it. */
 #ifndef SHOAL_SCHED_SCALE_H
 #define SHOAL_SCHED_SCALE_H
 
@@ -36,12 +36,14 @@ struct scale_config {
 /* What happened since the last sample, which should be about a second ago. */
 struct scale_sample {
     double seconds;
-    double requests, late;      /* that came; that missed the target or were refused */
-    double prefill_s, decode_s; /* work that was asked for, whether it was done or not */
-    double queued_s;            /* work that waits now */
-    double kv, slots;           /* what streams hold now, in replicas' worth of KV blocks and of batch slots */
+    double requests;            /* that came */
+    double late, refused;       /* that missed the target; that found no capacity */
+    double prefill_s, decode_s; /* work that the others brought, whether it is done or queued */
+    double waiting, queued_s;   /* streams that wait now, and their work */
+    double serving, streams;    /* replicas that decode now, their streams, and */
+    double kv, slots;           /* what those hold, in replicas' worth of KV blocks and of batch slots */
     bool is_partial;            /* somebody's report is missing, so the load may be higher */
-    bool is_capped;             /* more replicas were wanted than serve: late requests say nothing about the headroom */
+    bool is_capped;             /* replicas were wanted that could not be had, so more headroom would not have helped */
 };
 
 enum scale_cause { SCALE_WORK, SCALE_QUEUE, SCALE_KV, SCALE_SLOTS };
@@ -50,12 +52,12 @@ enum scale_cause { SCALE_WORK, SCALE_QUEUE, SCALE_KV, SCALE_SLOTS };
 struct scale_need {
     double replicas;
     enum scale_cause cause;
-    double work, queued_s;
+    double work, headroom, queued_s;
 };
 
 /* The highest need of a span of time: a monotonic queue. */
 struct scale_peak {
-    struct {
+    struct scale_point {
         struct scale_need need;
         double since_s, at_s;
     } points[SCALE_PEAK_POINTS];
@@ -63,10 +65,12 @@ struct scale_peak {
 };
 
 struct scale {
-    double now_s;   /* since scale_init */
-    double whole_s; /* for so long, no sample was partial */
-    double rate;    /* requests a second, over about an hour */
+    double now_s;                     /* since scale_init */
+    double whole_s;                   /* for so long, no sample was partial */
+    double rate;                      /* requests a second, over about an hour */
+    double taken, refused, kv, slots; /* smoothed; the first two are requests a second */
     double headroom, headroom_max, headroom_max_until_s;
+    struct scale_peak memory; /* what KV blocks and batch slots ask for */
     struct {
         double work;
         struct scale_peak works, needs;
