@@ -150,6 +150,15 @@ int setting_word_position(const char *words, struct bytes word)
 
 /* ---- whole records ----------------------------------------------------------------------------------------------- */
 
+bool settings_names_have(const struct proto_name *names, size_t count, struct bytes name)
+{
+    size_t i = 0;
+    while (i < count && !bytes_equal(names[i].name, name)) {
+        i++;
+    }
+    return i < count;
+}
+
 bool settings_are_foreign(const struct proto_view_model *model)
 {
     return model->engine.length > 0;

@@ -127,6 +127,7 @@ int setting_word_position(const char *words, struct bytes word);
 
 /* ---- whole records ---- */
 
+bool settings_names_have(const struct proto_name *names, size_t count, struct bytes name);
 /* Whether another inference server runs the model, and not shoal's own engine. */
 bool settings_are_foreign(const struct proto_view_model *model);
 /* Whether others run its servers, so that shoal needs only the tokenizer and takes no devices. */

@@ -11,6 +11,7 @@
 #include "router/router_models.h"
 #include "router/router_requests.h"
 #include "router/router_resume.h"
+#include "router/router_signals.h"
 
 static const struct endpoint {
     const char *path; /* ending in '/': a prefix with a name behind it */
@@ -22,6 +23,7 @@ static const struct endpoint {
     {.path = "/v1/models/", .method = "GET", .answer = models_tell, .needs_key = true},
     {.path = "/v1/streams/", .method = "GET", .answer = resume_receive, .needs_key = true},
     {.path = "/v1/usage", .method = "GET", .answer = asks_usage, .needs_key = true},
+    {.path = "/v1/feedback", .method = "POST", .answer = signals_feedback, .needs_key = true},
     {.path = "/tokenizer_info", .method = "GET", .answer = models_tokenizer, .needs_key = true},
     {.path = "/health", .method = "GET", .answer = facts_health},
     {.path = "/ready", .method = "GET", .answer = facts_ready},

@@ -27,6 +27,7 @@
 #include "router/router_requests.h"
 #include "router/router_resume.h"
 #include "router/router_shared.h"
+#include "router/router_signals.h"
 #include "router/router_usage.h"
 #include "router/router_versions.h"
 
@@ -141,6 +142,7 @@ struct router *router_new(const struct router_config *config)
     counts_begin(router);
     shared_open(router);
     hedges_open(router);
+    signals_open(router);
     open_meter(router);
     return router;
 }
@@ -163,6 +165,7 @@ void router_free(struct router *router)
     ends_all(router);
     shared_close(router);
     asks_close(router);
+    signals_close(router);
     meter_close(&router->meter);
     wallet_close(&router->wallet);
     shares_close(&router->shares);
@@ -356,6 +359,7 @@ static void on_view(struct router *router, const struct router_event *event)
     wallet_hear(&router->wallet, view->incarnation);
     money_view_changed(router);
     limits_view_changed(router);
+    signals_view_changed(router);
     router->queue.is_due = true;
 }
 
@@ -539,6 +543,8 @@ static void on_said(struct router *router, const struct proto_message *said)
 {
     if (said->opcode == PROTO_USAGE_TAKEN) {
         usage_taken(router, &said->any.usage_taken);
+    } else if (said->opcode == PROTO_SIGNALS_TAKEN) {
+        signals_taken(router, &said->any.signals_taken);
     } else if (said->opcode == PROTO_USAGE) {
         asks_answered(router, &said->any.usage);
     } else if (said->opcode == PROTO_PURSE_ANSWER && money_answered(router, &said->any.purse_answer)) {
@@ -574,6 +580,7 @@ static void on_tick(struct router *router)
     shared_tick(router);
     ends_tick(router);
     usage_tick(router);
+    signals_tick(router);
     asks_tick(router);
     watch_contact(router);
     LIST_FOR_EACH (node, &router->models) {

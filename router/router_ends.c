@@ -17,6 +17,7 @@
 #include "router/router_overload.h"
 #include "router/router_replies.h"
 #include "router/router_shared.h"
+#include "router/router_signals.h"
 #include "router/router_turns.h"
 #include "router/router_usage.h"
 
@@ -136,6 +137,7 @@ static void end(struct router *router, struct request *request, unsigned http_st
 
 void ends_abort(struct router *router, struct request *request)
 {
+    signals_end(router, request, NULL);
     end(router, request, 499);
 }
 
@@ -158,6 +160,7 @@ void ends_refuse(struct router *router, struct request *request, const struct op
     }
     const unsigned status = dialect->status(error);
     LOG_I("router", "request_failed", "status=%u req=%s", status, log_quoted(request->access.id));
+    signals_end(router, request, why);
     end(router, request, status);
 }
 
@@ -263,6 +266,7 @@ void ends_write(struct router *router, struct stream *stream)
         if (stream->goes_on) {
             parts_add_to(&stream->parts, &stream->said);
         }
+        flaws_read(&stream->flaws, &stream->request->asked, &stream->parts);
         parts_clear(&stream->parts);
     }
 }
@@ -341,6 +345,7 @@ static void complete(struct router *router, struct request *request)
     } else {
         answer_whole(router, request, &usage);
     }
+    signals_end(router, request, NULL);
     prepare_next_turn(router, request->streams[0]);
     end(router, request, 200);
 }
@@ -359,6 +364,7 @@ void ends_finish(struct router *router, struct stream *stream, const char *reaso
     if (request_takes_parts(request)) {
         ends_write(router, stream);
     }
+    stream_find_flaws(stream);
     if (request->asked.stream) {
         const struct openai_choice choice = choice_of(stream, stream->choice);
         actions_open(router->actions, ROUTER_STREAM_DATA, request->number);

@@ -8,6 +8,7 @@
 #include "base/format.h"
 #include "router/router_counts.h"
 #include "router/router_replies.h"
+#include "router/router_signals.h"
 #include "text/unicode/utf8.h"
 
 void facts_health(struct router *router, const struct router_event *event, const struct api_call *call)
@@ -145,6 +146,7 @@ void facts_print_metrics(struct router *router, uint64_t now_us, struct buf *out
     metric_set(router->metrics.waiting, (double)count_streams(router));
     metrics_print(router->config.metrics, out);
     totals_print(&router->meter.totals, out);
+    signals_print(router, out);
     fleet_print(&router->fleet, out);
 }
 

@@ -82,6 +82,7 @@ struct router {
     struct shares shares;
     struct book *own_book; /* the meter's, where the shell gave none */
     struct shared shared;
+    struct router_signals signals;
     struct asks *asks; /* router_asks.c */
     uint64_t model_last;
     struct router_metrics metrics;

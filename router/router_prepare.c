@@ -6,13 +6,14 @@
 #include "base/check.h"
 #include "base/format.h"
 #include "base/hash.h"
-#include "base/rng.h"
 #include "router/openai/openai_rerank.h"
 #include "router/openai/openai_tier.h"
 #include "router/request/spans.h"
+#include "router/router_aliases.h"
 #include "router/router_limits.h"
 #include "router/router_money.h"
 #include "router/router_overload.h"
+#include "router/router_signals.h"
 #include "router/router_versions.h"
 
 struct router_action *prepare_open_work(struct router *router, struct request *request, enum router_action_kind kind)
@@ -64,48 +65,6 @@ enum gate_verdict prepare_gate_fields(struct router *router, struct request *req
     return GATE_PASS;
 }
 
-static uint64_t serving(const struct router *router, const struct proto_view_model *model)
-{
-    char name[97];
-    (void)format_into(name, sizeof(name), "%.*s", (int)model->name.length, (const char *)model->name.data);
-    return fleet_serving(&router->fleet, name);
-}
-
-/* The model's part of the requests for an alias that others have, too; 0: it has not that name, or serves nobody. */
-static uint64_t part_of(const struct router *router, const struct proto_view_key *key,
-                        const struct proto_view_model *model, struct bytes alias, bool is_served)
-{
-    const bool counts = view_answers_to(key, model, alias) && (!is_served || serving(router, model) > 0);
-    return counts ? MAX_OF(model->weight, (uint64_t)1) : 0;
-}
-
-/* Each gets its part while it is served. Requests with the same prompt_cache_key stay together. */
-static const struct proto_view_model *draw_model(const struct router *router, const struct proto_view_key *key,
-                                                 const struct request *request, struct bytes alias)
-{
-    const struct proto_view *view = &router->view.now;
-    const struct bytes together = json_string(json_get(request->asked.root, "prompt_cache_key"));
-    uint64_t sum = 0;
-    bool is_served = true;
-    for (int turn = 0; turn < 2 && sum == 0; turn++) {
-        is_served = turn == 0;
-        for (size_t i = 0; i < view->models_count; i++) {
-            sum += part_of(router, key, &view->models[i], alias, is_served);
-        }
-    }
-    if (sum == 0) {
-        return NULL;
-    }
-    struct rng rng;
-    rng_init(&rng, together.length > 0 ? crypto_mark(request->tenant_secret, together) : request->seed);
-    uint64_t drawn = rng_below(&rng, sum);
-    size_t i = 0;
-    for (uint64_t part; drawn >= (part = part_of(router, key, &view->models[i], alias, is_served)); i++) {
-        drawn -= part;
-    }
-    return &view->models[i];
-}
-
 /* Of those that the request names: the first that has room, or else the first that is served at all, or the first there
  * is. *called: as the client has it. NULL: the key may use none of them. */
 static const struct proto_view_model *choose_model(const struct router *router, const struct proto_view_key *key,
@@ -118,7 +77,7 @@ static const struct proto_view_model *choose_model(const struct router *router, 
         char name[97];
         const struct bytes text = i == 0 ? *called : json_string(json_at(asked->other_models, i - 1));
         const struct proto_view_model *model = router->view.has_shared && view_model(&router->view, text) != NULL
-                                                   ? draw_model(router, key, request, text)
+                                                   ? aliases_draw(router, key, request, text)
                                                    : view_model_for(&router->view, key, text);
         if (model == NULL || model->name.length >= sizeof(name)) {
             continue;
@@ -158,6 +117,9 @@ enum gate_verdict prepare_gate_model(struct router *router, struct request *requ
     if (entry == NULL) {
         return refuse_model(model, error);
     }
+    for (size_t i = 0; router->view.has_shared && asked->other_models == NULL && i < entry->aliases_count; i++) {
+        request->signals.alias = bytes_equal(entry->aliases[i].name, model) ? (uint8_t)(i + 1) : request->signals.alias;
+    }
     memcpy(request->model, entry->name.data, entry->name.length);
     request->answer.model = asked->model.length > 0 ? model : bytes_of_text(request->model);
     return GATE_PASS;
@@ -173,6 +135,7 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     }
     const struct proto_view_model *version = versions_draw(router, request, entry);
     openai_request_settle(asked, version->client_specials, version->tool_format, version->reasoning_format);
+    signals_begin(router, request, caller.key);
     meter_admit(&request->account, &caller, entry);
     money_admit(request, &caller);
     limits_admit(router, request, &caller);

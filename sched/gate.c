@@ -7,9 +7,10 @@
 #include "base/check.h"
 #include "base/format.h"
 
-#define GOOD_ODDS 40.0  /* against either alternative below: a candidate that is so bad passes in at most 5 % of runs */
-#define RATE_BAD  0.01  /* the first alternative: the candidate has this rate, */
-#define RATE_GOOD 0.001 /* and not this one */
+#define WORSE_ODDS (SIGNAL_COUNT / GATE_FALSE_ALARMS)
+#define GOOD_ODDS  40.0 /* against either alternative below: a candidate that is so bad passes in at most 5 % of runs */
+#define RATE_BAD   0.01 /* the first alternative: the candidate has this rate, */
+#define RATE_GOOD  0.001 /* and not this one */
 
 /* The first is the other alternative that GOOD rules out; WORSE takes the mean over the rest. */
 static const double ratios[GATE_RATIOS] = {2, 1.5, 2.5, 4, 8};
@@ -57,6 +58,18 @@ static double odds_of_worse(const struct gate_test *test, size_t signal)
     return sum / (GATE_RATIOS - 1);
 }
 
+/* Requests that were shed on one side are in no count, and make the other side's events look too many for its share. */
+static bool holds_at_counted_share(const struct gate_test *test, size_t signal)
+{
+    const double requests = (double)(test->requests[SIDE_OTHERS] + test->requests[SIDE_CANDIDATE]);
+    const double share = (double)test->requests[SIDE_CANDIDATE] / fmax(requests, 1);
+    struct gate_test counted = {0};
+    for (enum gate_side side = 0; side < SIDE_COUNT; side++) {
+        gate_count_events(&counted, side, (uint32_t)(share * GATE_SHARE_ALL), SIGNAL_ERROR, test->events[signal][side]);
+    }
+    return odds_of_worse(&counted, SIGNAL_ERROR) >= WORSE_ODDS / 10;
+}
+
 static double log_odds_of_rare(double events, double requests)
 {
     return events * log(RATE_GOOD / RATE_BAD) + fmax(requests - events, 0) * log((1 - RATE_GOOD) / (1 - RATE_BAD));
@@ -87,14 +100,15 @@ struct gate_finding gate_judge(const struct gate_test *test)
     size_t worst = 0, furthest = 0;
     double odds_max = 0, lacks_max = 0;
     for (size_t signal = 0; signal < SIGNAL_COUNT; signal++) {
-        const double odds = odds_of_worse(test, signal);
+        const double told = odds_of_worse(test, signal);
+        const double odds = told >= WORSE_ODDS && holds_at_counted_share(test, signal) ? told : 0;
         const double lacks = fmin(rare_lacks(test, signal), equal_lacks(test, signal));
         worst = odds > odds_max ? signal : worst;
         furthest = lacks > lacks_max ? signal : furthest;
         odds_max = fmax(odds_max, odds);
         lacks_max = fmax(lacks_max, lacks);
     }
-    if (odds_max >= SIGNAL_COUNT / GATE_FALSE_ALARMS) {
+    if (odds_max > 0) {
         return finding_of(test, GATE_WORSE, worst);
     }
     return finding_of(test, lacks_max > 0 ? GATE_UNDECIDED : GATE_GOOD, furthest);

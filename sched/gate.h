@@ -10,7 +10,8 @@
  * and the factors of different shares multiply. Among equals L is a martingale, so it ever reaches x with a chance of at most
  * 1/x, however often one looks (Ville, 1939).
  *
- *   WORSE   for some signal the mean of L over r = 1.5, 2.5, 4, 8 reaches SIGNAL_COUNT / GATE_FALSE_ALARMS
+ *   WORSE   for some signal the mean of L over r = 1.5, 2.5, 4, 8 reaches SIGNAL_COUNT / GATE_FALSE_ALARMS; and a tenth
+ *           of that with the share of the requests that were counted in place of s, in case one side has shed some
  *   GOOD    for every signal L(2) ≤ 1/40, or the candidate's rate is shown to be under 1 %; 408 clean requests do that
  *
  * Requests must be drawn independently. The turns of a chat are not, so the caller counts a chat once for each signal. Pure. */

@@ -12,9 +12,9 @@
 #include "base/json.h"
 #include "base/mem.h"
 #include "base/nearest.h"
-#include "cli/chat/repetition.h"
 #include "cli/client/http.h"
 #include "cli/common/wrap.h"
+#include "text/chat/repetition.h"
 
 enum {
     CHAT_BYTES_MAX = 4 << 20,

@@ -70,6 +70,7 @@ void stream_free(struct stream *stream)
     buf_free(&stream->text);
     parts_free(&stream->parts);
     parts_free(&stream->said);
+    flaws_free(&stream->flaws);
     logprobs_free(&stream->logprobs);
     mem_free(stream->tool_names);
     mem_free(stream->vector);
@@ -438,6 +439,13 @@ const char *stream_finish_reason(const struct stream *stream, const char *reason
     /* A call that was asked for by name is what the client expects anyway: the public API says "stop" then. */
     const bool calls = parts_calls(&stream->parts) > 0 && stream->request->asked.tools.choice != OPENAI_CHOOSE_NAMED;
     return calls && strcmp(reason, "stop") == 0 ? "tool_calls" : reason;
+}
+
+void stream_find_flaws(struct stream *stream)
+{
+    flaws_read(&stream->flaws, &stream->request->asked, &stream->parts);
+    flaws_finish(&stream->flaws, &stream->request->asked, &stream->parts,
+                 stream->money.is_lacking ? NULL : stream->finish);
 }
 
 double stream_mean_logprob(const struct stream *stream)

@@ -24,6 +24,7 @@
 #include "base/buf.h"
 #include "base/list.h"
 #include "router/fleet/fleet.h"
+#include "router/openai/openai_flaws.h"
 #include "router/openai/openai_logprobs.h"
 #include "router/openai/openai_parts.h"
 #include "router/request/copies_state.h"
@@ -81,10 +82,11 @@ struct stream {
     struct buf text;          /* of one id, on its way to the parts */
     struct parts parts;       /* not streaming: the whole; streaming: what is not yet in a chunk */
     struct logprobs logprobs; /* if they were asked for */
-    size_t prompt_scored;     /* so many of the prompt's tokens are in them, where it is echoed */
-    double logprobs_sum;      /* of its new ids, where the best answers are wanted */
-    struct parts said;        /* streaming: what was, where another turn is likely */
-    bool goes_on;             /* it is: router/request/next_turn.h */
+    struct flaws flaws;
+    size_t prompt_scored; /* so many of the prompt's tokens are in them, where it is echoed */
+    double logprobs_sum;  /* of its new ids, where the best answers are wanted */
+    struct parts said;    /* streaming: what was, where another turn is likely */
+    bool goes_on;         /* it is: router/request/next_turn.h */
     struct bytes *tool_names;
     bool shows_marks; /* control tokens of the formats come out as text */
     uint64_t reasoning_tokens;
@@ -153,6 +155,8 @@ void stream_flush(struct stream *stream, const char *reason);
  */
 const char *stream_finish_reason(const struct stream *stream, const char *reason);
 double stream_mean_logprob(const struct stream *stream);
+/* Finds the last of its flaws, once: when it has finished, or its client has left. */
+void stream_find_flaws(struct stream *stream);
 
 uint64_t stream_new_tokens(const struct stream *stream);
 bool stream_is_suspect(const struct stream *stream);

@@ -6,7 +6,8 @@
 
 enum { CHOICES = 2, PLACES_MAX = 256 };
 
-#define ANSWER_ID "00000000000000010000000000000002" /* lab's random numbers */
+#define ID_START  "000000000001000000000002" /* lab's random numbers; the tenant's mark follows */
+#define ANSWER_ID ID_START "00000000"
 
 /* A request, and what engines make of it, an id a byte. */
 struct script {
@@ -135,7 +136,7 @@ static void answer(struct lab *lab, const struct lab *before, const size_t *told
 static uint64_t come_back(struct lab *lab, const char *events, const char *last)
 {
     char target[128];
-    const char *id = strstr(events, ANSWER_ID);
+    const char *id = strstr(events, ID_START);
     while (id > events && id[-1] != ' ' && id[-1] != '"') {
         id--;
     }
@@ -360,7 +361,9 @@ static void what_no_router_has_sent_is_refused(void **state)
     finish(before, &fish, first);
     const char *events = buf_text(&lab_of(before, first)->text);
     const size_t none = 0, all = strlen(fish.said[0]);
-    const uint64_t wrong = come_back(lab, events, "cmpl-" ANSWER_ID "/3.1/00000000");
+    char forged[64];
+    (void)snprintf(forged, sizeof(forged), "cmpl-%.32s/3.1/00000000", strstr(events, ID_START));
+    const uint64_t wrong = come_back(lab, events, forged);
     answer(lab, before, &all, &all, &fish);
     assert_over(lab, wrong, 400);
     assert_true(said(lab, wrong, "Last-Event-ID"));

@@ -1,6 +1,6 @@
 # Unit tests of text/: some bring small vocabularies of their own (tiny.c), some compare with shared data (golden.c).
 set(here ${CMAKE_CURRENT_SOURCE_DIR})
-foreach(name utf8 unicode regex gguf_rules pretok_fast bpe trie stop template toolcall tools_text conversation reasoning)
+foreach(name utf8 unicode regex gguf_rules pretok_fast bpe trie stop template toolcall tools_text conversation reasoning repetition)
     shoal_unit_test(text ${name} LIBS shoal_text)
 endforeach()
 foreach(name tokenizer detok reuse)

@@ -1,5 +1,5 @@
 /* repetition: see repetition.h. */
-#include "cli/chat/repetition.h"
+#include "text/chat/repetition.h"
 
 #include <stdbool.h>
 

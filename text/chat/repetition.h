@@ -1,10 +1,10 @@
-/* cli/chat/repetition: whether a text that is being written has come to repeat itself.
+/* text/chat/repetition: whether a text that is being written has come to repeat itself.
  *
  * Small models fall into loops that end only with the context. A loop is a text's end that consists of copies of one
  * piece, so many of them and so long that nobody would have asked for it. Pieces that differ in their numbers alone are
  * copies, too, if they are long: "11. Eat well. 12. Eat well." Pure. */
-#ifndef SHOAL_CLI_CHAT_REPETITION_H
-#define SHOAL_CLI_CHAT_REPETITION_H
+#ifndef SHOAL_TEXT_CHAT_REPETITION_H
+#define SHOAL_TEXT_CHAT_REPETITION_H
 
 #include "base/bytes.h"
 

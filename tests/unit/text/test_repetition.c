@@ -11,7 +11,7 @@
 
 #include "base/buf.h"
 #include "base/check.h"
-#include "cli/chat/repetition.h"
+#include "text/chat/repetition.h"
 
 /* Writes as a model does, a few bytes at a time; returns after how many bytes the loop was seen, 0: never. */
 static size_t seen_after(struct bytes text, size_t *keep)
