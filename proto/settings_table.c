@@ -72,6 +72,10 @@ const struct setting settings[] = {
     {ROW("kv_type", kv_type, WORD, RESTART), .words = SETTING_KV_TYPES, .otherwise = 1,
      .flag = "kv-type", .value = "TYPE", .is_in_up = true, .flag_is_verbatim = true, .label = "KV type",
      .help = "KV cache data type"},
+    {ROW("speculation", never_drafts, SWITCH, RESTART), .words = "on|off", .flag = "speculation", .value = "HOW", .is_in_up = true,
+     .help = "Speculative decoding, used only while it saves time; the output is the same"},
+    {ROW("draft", draft, TEXT, RESTART), .most = 4096, .flag = "draft", .value = "MODEL", .is_in_up = true,
+     .help = "Draft model for speculative decoding: a smaller model with the same tokenizer, at this path on every node"},
 
     {ROW("client_specials", client_specials, SWITCH, ROUTING), .words = "text|tokens",
      .flag = "client-specials", .value = "KIND", .is_in_up = true, .label = "specials",
