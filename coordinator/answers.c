@@ -516,6 +516,7 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     add_nodes(&answer, fsm, control, now_us, &arena);
     add_replicas(&answer, fsm, control, &arena);
     add_withdrawals(&answer, fsm, &arena);
+    control_tell_rollouts(control, fsm, now_us, &arena, &answer);
     add_names_of_routers(leader->roster, &arena, &answer);
     add_awaited(fsm, &arena, &answer);
     enum status status = proto_encode(out, PROTO_STATUS, &answer, error);

@@ -76,6 +76,30 @@ static void tell_budgets(const struct fsm *fsm, struct metrics *out)
     }
 }
 
+/* A failure is shown until the model's next change. Its reason is a label, so that an alert can give the counts. */
+static void tell_rollouts(const struct fsm *fsm, struct metrics *out)
+{
+    for (size_t i = 0; i < fsm->rollouts.count; i++) {
+        const struct fsm_rollout *rollout = FSM_AT(fsm->rollouts, fsm_rollout, i);
+        const struct proto_view_model *model = fsm_model(fsm, rollout->name)->spec;
+        const struct rollout_step *step = rollout_step(&rollout->state);
+        const struct fsm_result *result = &rollout->results[rollout->state.at];
+        const struct metrics_label labels[] = {{"model", rollout->name},
+                                               {"phase", rollout_phase_name(step->phase)},
+                                               {"signal", result->signal},
+                                               {"reason", result->detail}};
+        if (rollout_is_judging(&rollout->state)) {
+            metric_set(metrics_series(out, METRIC_GAUGE, "shoal_rollout_share",
+                                      "share of new requests that the new version answers during a rollout", labels, 2),
+                       step->phase == ROLLOUT_CANARY ? (double)step->share / ROLLOUT_SHARE_ALL : 0);
+        } else if (step->outcome == ROLLOUT_FAILED && model->changed_index == model->withdrawn_index) {
+            metric_set(metrics_series(out, METRIC_GAUGE, "shoal_rollout_failed",
+                                      "1 if the model's last change failed a gate and was rolled back", labels, 4),
+                       1);
+        }
+    }
+}
+
 void facts_of_cluster(const struct fsm *fsm, struct metrics *out)
 {
     count_nodes(fsm, out);
@@ -89,6 +113,7 @@ void facts_of_cluster(const struct fsm *fsm, struct metrics *out)
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
         metric_add(replicas(out, replica->model, replica->state), 1);
     }
+    tell_rollouts(fsm, out);
     tell_prices(fsm, out);
     tell_budgets(fsm, out);
 }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/format.h"
 
 /* ---- policies ---------------------------------------------------------------------------------------------------- */
 
@@ -194,6 +195,13 @@ const char *rollout_phase_name(enum rollout_phase phase)
 {
     static const char *const names[] = {"loading", "golden", "shadow", "canary", "all"};
     return names[phase];
+}
+
+void rollout_label(const struct rollout_step *step, char out[ROLLOUT_LABEL_BYTES])
+{
+    const bool has_share = step->phase == ROLLOUT_SHADOW || step->phase == ROLLOUT_CANARY;
+    (void)format_into(out, ROLLOUT_LABEL_BYTES, has_share ? "%s %g%%" : "%s", rollout_phase_name(step->phase),
+                      step->share / 10.0);
 }
 
 const char *rollout_outcome_name(enum rollout_outcome outcome)

@@ -23,6 +23,7 @@ enum {
     ROLLOUT_SHARE_ALL = 1000,
     ROLLOUT_CANARIES_MAX = 8,
     ROLLOUT_STEPS_MAX = ROLLOUT_CANARIES_MAX + 4,
+    ROLLOUT_LABEL_BYTES = 24,
     ROLLOUT_SHADOWS_DEFAULT = 30,
     ROLLOUT_HOLD_AFTER_S = 30, /* a step's traffic is not judged before */
     ROLLOUT_PATIENCE_S = 1800  /* a verdict that is further away holds the rollout */
@@ -96,6 +97,7 @@ uint32_t rollout_replicas(const struct rollout *rollout, uint32_t replicas);
 uint32_t rollout_replicas_max(const struct rollout *rollout, uint32_t replicas);
 
 const char *rollout_phase_name(enum rollout_phase phase);
+void rollout_label(const struct rollout_step *step, char out[ROLLOUT_LABEL_BYTES]); /* "golden", "canary 10%" */
 const char *rollout_outcome_name(enum rollout_outcome outcome);
 
 /* ---- the leader ---- */

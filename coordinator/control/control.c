@@ -40,6 +40,7 @@ void control_forget_router(struct control *control, const char *name)
     struct control_router *router = fsm_table_find(&control->routers, name);
     if (router != NULL) {
         mem_free(router->versions);
+        mem_free(router->rollouts);
         fsm_table_remove(&control->routers, name);
     }
 }
@@ -49,6 +50,7 @@ void control_free(struct control *control)
     forget_nodes(control);
     for (size_t i = 0; i < control->routers.count; i++) {
         mem_free(FSM_AT(control->routers, control_router, i)->versions);
+        mem_free(FSM_AT(control->routers, control_router, i)->rollouts);
     }
     fsm_table_free(&control->routers);
     fsm_table_free(&control->chains);
@@ -266,6 +268,7 @@ enum status control_router_report(struct control *control, const struct proto_ro
     FSM_SET(router->warning, report->warning);
     router->view_index = view_index;
     control_take_versions(router, report);
+    control_take_rollouts(router, report);
     router->heard_us = now_us;
     return STATUS_OK;
 }
@@ -586,6 +589,7 @@ void control_step(struct control *control, const struct fsm *fsm, uint64_t now_u
     step_heard(control, fsm, now_us, commands);
     step_rests(control, fsm, commands);
     step_replicas(control, fsm, commands);
+    control_step_rollouts(control, fsm, now_us, commands);
     control_step_chains(control, fsm, now_us, commands, &restless);
     if (!control->frozen && !nodes_go && !numbers_change) {
         control_step_placement(control, fsm, now_us, &restless, commands);

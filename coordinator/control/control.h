@@ -122,6 +122,16 @@ struct control_version {
     enum proto_version_use use;
 };
 
+/* What a router says of a rollout. */
+struct control_rollout {
+    char model[97], reason[301];
+    uint64_t trial;
+    bool has_golden;
+    struct proto_rollout_counts counts;
+    uint32_t lines[8];
+    size_t lines_count;
+};
+
 struct control_router {
     char name[FSM_NAME_MAX + 1];
     char address[129];
@@ -130,6 +140,8 @@ struct control_router {
     uint64_t view_index;              /* it has the view of; 0: none of this cluster's */
     struct control_version *versions; /* as of that view */
     size_t versions_count;
+    struct control_rollout *rollouts;
+    size_t rollouts_count;
     uint64_t heard_us;
     struct proto_disk disk;
     char warning[321];
@@ -206,7 +218,10 @@ struct control_command {
         struct proto_cmd_replica_state cmd_replica_state;
         struct proto_cmd_model_memory cmd_model_memory;
         struct proto_cmd_model_demote cmd_model_demote;
+        struct proto_cmd_rollout_step cmd_rollout_step;
     } any;
+    struct fsm_result result;                               /* cmd_rollout_step's */
+    char reason[PLACE_REASON_MAX + 1];                      /* of a rollout's withdrawal */
     struct proto_view_stage stages[FSM_REPLICA_STAGES_MAX]; /* cmd_place's and cmd_replica_state's */
     struct proto_device devices[FSM_DEVICES_MAX];           /* cmd_node's */
 };
@@ -295,6 +310,17 @@ void control_take_versions(struct control_router *router, const struct proto_rou
  * about to serve. */
 bool control_versions_ask(struct control *control, const struct fsm *fsm, uint64_t now_us, struct place_model *formers,
                           struct place_replica *replicas);
+/* Whether every router has the model's current version, and its tokenizer. */
+bool control_routers_know(const struct control *control, const struct proto_view_model *model, uint64_t now_us);
+/* control_rollouts.c */
+void control_take_rollouts(struct control_router *router, const struct proto_router_report *report);
+void control_step_rollouts(const struct control *control, const struct fsm *fsm, uint64_t now_us,
+                           struct control_commands *commands);
+/* Gives the versions that rollouts compare their numbers of replicas. `models`: the state's, then its former versions. */
+void control_size_rollouts(const struct fsm *fsm, struct place_model *models);
+/* The state's rollouts, with how far their steps are. */
+void control_tell_rollouts(const struct control *control, const struct fsm *fsm, uint64_t now_us, struct arena *arena,
+                           struct proto_status *status);
 /* control_devices.c */
 void control_take_devices(struct control_node *node, const struct proto_inventory *inventory);
 /* As the log shall have them of a node that was heard, in a list of the node's own. */

@@ -303,6 +303,7 @@ static void question_make(struct question *question, const struct control *contr
             question->models[i].files = files;
         }
     }
+    control_size_rollouts(fsm, question->models);
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         fill_replica(control, fsm, FSM_AT(fsm->replicas, fsm_replica, i), &question->replicas[i]);
     }

@@ -79,6 +79,11 @@ static bool has_heard_routers(const struct control *control, uint64_t now_us)
     return now_us - MIN_OF(control->leading_since_us, now_us) >= ROUTERS_HEARD_US;
 }
 
+bool control_routers_know(const struct control *control, const struct proto_view_model *model, uint64_t now_us)
+{
+    return has_heard_routers(control, now_us) && find_objection(control, model, model->version, now_us).router == NULL;
+}
+
 /* ---- old replicas ------------------------------------------------------------------------------------------------ */
 
 static bool is_idle(const struct control *control, const struct fsm_replica *replica)
@@ -184,7 +189,9 @@ bool control_versions_ask(struct control *control, const struct fsm *fsm, uint64
             const struct proto_view_model *model = fsm_model(fsm, replica->model)->spec;
             const struct objection objection = find_objection(control, model, model->version, now_us);
             replicas[i].serves = control_is_warm(control, replica, now_us) && objection.router == NULL;
-            replicas[i].failure = model->on_trial ? find_failure(control, fsm, replica, objection, now_us) : NULL;
+            const struct fsm_rollout *rollout = fsm_rollout_of_trial(fsm, model);
+            const bool is_untried = model->on_trial && (rollout == NULL || rollout->state.at == 0);
+            replicas[i].failure = is_untried ? find_failure(control, fsm, replica, objection, now_us) : NULL;
             is_due = is_due || (replica->state == PROTO_REPLICA_READY && !replicas[i].serves);
         }
     }

@@ -89,6 +89,11 @@ static void log_command(const struct control_command *command)
               (unsigned long long)command->any.cmd_model_withdraw.version,
               log_quoted((const char *)command->any.cmd_model_withdraw.reason.data));
         break;
+    case PROTO_CMD_ROLLOUT_STEP:
+        LOG_I("control", "proposed", "command=%s model=%s event=%llu detail=%s", name,
+              (const char *)command->any.cmd_rollout_step.model.data,
+              (unsigned long long)command->any.cmd_rollout_step.event, log_quoted(command->result.detail));
+        break;
     case PROTO_CMD_UNPLACE:
         LOG_I("control", "proposed", "command=%s replica=%s", name,
               (const char *)command->any.cmd_unplace.replica.data);
