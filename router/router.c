@@ -9,6 +9,7 @@
 #include "base/format.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "proto/capacity.h"
 #include "router/router_answers.h"
 #include "router/router_asks.h"
 #include "router/router_copies.h"
@@ -28,6 +29,7 @@
 #include "router/router_resume.h"
 #include "router/router_shared.h"
 #include "router/router_signals.h"
+#include "router/router_traffic.h"
 #include "router/router_usage.h"
 #include "router/router_versions.h"
 
@@ -217,6 +219,14 @@ size_t router_report_versions(const struct router *router, struct proto_version_
     return versions_report(router, out, count_max);
 }
 
+void router_report_traffic(const struct router *router, struct proto_model_traffic *room,
+                           struct proto_router_report *out)
+{
+    out->incarnation = router->config.incarnation;
+    out->traffic = room;
+    out->traffic_count = traffic_report(router, room, CAPACITY_MODELS);
+}
+
 void router_warn(const struct router *router, char *out, size_t out_size)
 {
     facts_warn(router, out, out_size);
@@ -293,6 +303,8 @@ static void take_model(struct router *router, const struct proto_view_model *see
     memcpy(model->files, files, sizeof(model->files));
     model->in_view = true;
     if (!is_former) {
+        const struct model_words *last = router_model(router, name);
+        model->traffic = last != NULL ? last->traffic : model->traffic; /* the counts go on with other weights */
         CHECK(map_put(&router->models_by_name, seen->name, model) == STATUS_OK);
     }
     if (is_new) {

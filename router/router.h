@@ -41,6 +41,9 @@ bool router_usage_is_told(const struct router *router);
 /* The coordinators as the view names them. */
 /* What the leader has to know while a change rolls, for a router_report. Returns how many. */
 size_t router_report_versions(const struct router *router, struct proto_version_report *out, size_t count_max);
+/* What the leader scales models by. `room`: [CAPACITY_MODELS], for the report's list. */
+void router_report_traffic(const struct router *router, struct proto_model_traffic *room,
+                           struct proto_router_report *out);
 const struct proto_view *router_view(const struct router *router);
 const struct view *router_kept_view(const struct router *router); /* with its pages of keys */
 

@@ -18,6 +18,7 @@
 #include "router/router_replies.h"
 #include "router/router_shared.h"
 #include "router/router_signals.h"
+#include "router/router_traffic.h"
 #include "router/router_turns.h"
 #include "router/router_usage.h"
 
@@ -128,6 +129,7 @@ static void end(struct router *router, struct request *request, unsigned http_st
     limits_leave(request);
     router_count(router, http_status);
     counts_call(router, request->model, http_status);
+    traffic_end(router, request, http_status);
     access_tell_request(request, http_status, router->now_us);
     tell_spans(router, request, http_status);
     for (size_t i = 0; i < request->streams_count; i++) {

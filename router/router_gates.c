@@ -11,6 +11,7 @@
 #include "router/router_prepare.h"
 #include "router/router_queue.h"
 #include "router/router_shared.h"
+#include "router/router_traffic.h"
 
 static gate_check *const gates[GATE_COUNT] = {
     [GATE_FIELDS] = prepare_gate_fields,
@@ -30,6 +31,7 @@ static void start(struct router *router, struct request *request)
 {
     request->is_started = true;
     counts_admitted(router, request);
+    traffic_start(router, request);
     shared_begin(router, request);
     for (size_t i = 0; i < request->streams_count && request->state == REQUEST_OPEN; i++) {
         queue_enter(router, request->streams[i]);

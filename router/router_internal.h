@@ -15,6 +15,7 @@
 #include "router/request/next_turn.h"
 #include "router/request/request.h"
 #include "router/request/stream.h"
+#include "router/request/traffic_state.h"
 #include "router/router_events.h"
 #include "sched/admit.h"
 #include "sched/fair.h"
@@ -48,6 +49,7 @@ struct model_words {
     struct pace pace;       /* at which places become free there */
     struct hedge hedge;
     struct retry retry;
+    struct traffic traffic;
     struct metric *served, *queued, *first_token; /* its series, looked up once for each view */
 };
 

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "router/router_traffic.h"
 
 /* Of the time that a request may wait: a prediction errs, and it would be worse to wait in vain. */
 #define WAIT_SHARE 0.75
@@ -99,6 +100,7 @@ enum gate_verdict overload_gate(struct router *router, struct request *request, 
         "The model `%s` is overloaded: the request would wait for %.0f s. Try again after the time in Retry-After.",
         request->model, its_s);
     error->code = "overloaded";
+    traffic_shed(router, request);
     return GATE_REFUSE;
 }
 

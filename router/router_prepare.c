@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/format.h"
 #include "base/hash.h"
+#include "proto/settings.h"
 #include "router/openai/openai_rerank.h"
 #include "router/openai/openai_tier.h"
 #include "router/request/spans.h"
@@ -144,6 +145,7 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     request->answer.include_usage = asked->include_usage;
     request->shared.keep_s = entry->keep_answers_s;
     request->hedges = entry->hedges;
+    request->target_us = 1000 * settings_ttft_ms(entry);
     request->seed = asked->sampling.has_seed ? asked->sampling.seed : request->seed;
     prefix_cache_key(request->cache_key, request->tenant_secret, request->model);
     return GATE_PASS;

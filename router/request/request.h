@@ -79,7 +79,8 @@ struct request {
     struct text_model *words;
     struct bound bound; /* what the answers are bound to */
     uint64_t arrived_us;
-    uint64_t until_us; /* its client waits for the first token; 0: for as long as it takes */
+    uint64_t target_us; /* it is late if its first token takes longer */
+    uint64_t until_us;  /* its client waits for the first token; 0: for as long as it takes */
     /* From OPEN on: a prompt's candidates stand together. */
     struct stream **streams; /* [streams_count] */
     size_t streams_count;

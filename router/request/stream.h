@@ -64,6 +64,7 @@ struct stream {
     uint64_t since_us;   /* PARKED, ENDING, FOLLOWING: since when */
     uint64_t heard_us;   /* last submit or id */
     uint64_t last_id_us; /* 0: none yet */
+    size_t counted_ids;  /* so many are in its model's work: router_traffic.h */
 
     /* Its last submit. */
     struct replica *replica; /* while on one */

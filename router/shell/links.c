@@ -271,6 +271,8 @@ void links_ask_coordinators(struct shell *shell)
                    .warning = bytes_of_text(warning)},
         .sequence = now_us,
     };
+    struct proto_model_traffic traffic[CAPACITY_MODELS];
+    router_report_traffic(shell->router, traffic, &ask.router);
     view_pages_tell(&router_kept_view(shell->router)->pages, page_indexes, &ask);
     struct buf frame;
     struct error error;

@@ -1,0 +1,15 @@
+/* router/request/traffic_state: the state of the counts that the leader scales models by (router_traffic.h). */
+#ifndef SHOAL_ROUTER_REQUEST_TRAFFIC_STATE_H
+#define SHOAL_ROUTER_REQUEST_TRAFFIC_STATE_H
+
+#include <stdint.h>
+
+/* A model's. */
+struct traffic {
+    uint64_t came, late, refused;
+    double prefill_s, decode_s;
+    double recent_prompt_tokens, recent_cached_tokens; /* fading sums */
+    struct proto_model_traffic *report;                /* only while one is written */
+};
+
+#endif

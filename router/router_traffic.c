@@ -1,0 +1,153 @@
+/* router_traffic: see router_traffic.h. */
+#include "router/router_traffic.h"
+
+#include "base/check.h"
+
+#define FADE 0.99 /* of the share of cached tokens, with each prompt */
+
+/* NULL: the request does not count. */
+static struct model_words *model_of(const struct router *router, const struct request *request)
+{
+    return request->asked.wish == OPENAI_WISH_ANSWER ? router_model(router, request->model) : NULL;
+}
+
+static double work_s(const struct model_words *model, uint64_t position, uint64_t count)
+{
+    return model->cost.token_s * (double)count + model->cost.kv_token_s * (double)cost_kv_tokens(position, count);
+}
+
+static double prompt_s(const struct model_words *model, const struct stream *stream, uint64_t cached_tokens)
+{
+    const uint64_t cached = MIN_OF(cached_tokens, (uint64_t)stream->prompt_tokens);
+    return work_s(model, cached, stream->prompt_tokens - cached);
+}
+
+/* A prompt that takes longer than the target by itself is not late: more replicas would not help it. */
+static bool is_late(const struct model_words *model, const struct stream *stream, uint64_t first_us)
+{
+    const struct request *request = stream->request;
+    const double own_s = model->cost.base_s + prompt_s(model, stream, stream->cached_tokens);
+    return stream->choice == 0 && first_us - request->arrived_us > request->target_us &&
+           own_s * 1e6 < (double)request->target_us;
+}
+
+/* Where there are prefill replicas, a prompt that did not go to one is work of the others. */
+static void count_prompt(const struct router *router, struct model_words *model, const struct stream *stream)
+{
+    struct traffic *traffic = &model->traffic;
+    const uint64_t first_us = stream->request->access.first_us;
+    const bool is_decoders = !stream->copies.prefills && !stream->copies.prefilled &&
+                             fleet_has_role(&router->fleet, model->name, PROTO_ROLE_PREFILL);
+    *(is_decoders ? &traffic->decode_s : &traffic->prefill_s) += prompt_s(model, stream, stream->cached_tokens);
+    traffic->recent_prompt_tokens = FADE * traffic->recent_prompt_tokens + stream->prompt_tokens;
+    traffic->recent_cached_tokens = FADE * traffic->recent_cached_tokens + (double)stream->cached_tokens;
+    traffic->late += is_late(model, stream, first_us != 0 ? first_us : router->now_us);
+}
+
+/* Adds what engines have done for the stream since the last time. Its first token comes with its prompt. */
+static void collect(const struct router *router, struct model_words *model, struct stream *stream)
+{
+    const size_t counted = MAX_OF(stream->counted_ids, (size_t)stream->prompt_tokens + 1);
+    if (stream->attempt == 0 || (stream_new_tokens(stream) == 0 && stream->vector == NULL)) {
+        return;
+    }
+    if (stream->counted_ids == 0) {
+        count_prompt(router, model, stream);
+    }
+    stream->counted_ids = MAX_OF(stream->ids.count, counted);
+    model->traffic.decode_s += work_s(model, counted - 1, stream->counted_ids - counted);
+}
+
+void traffic_start(const struct router *router, const struct request *request)
+{
+    struct model_words *model = model_of(router, request);
+    if (model != NULL) {
+        model->traffic.came++;
+    }
+}
+
+void traffic_shed(const struct router *router, const struct request *request)
+{
+    struct model_words *model = model_of(router, request);
+    if (model != NULL) {
+        model->traffic.came++;
+        model->traffic.refused++;
+    }
+}
+
+void traffic_end(const struct router *router, const struct request *request, unsigned http_status)
+{
+    const bool is_refused = http_status == 503 || http_status == 529 || http_status == 504;
+    struct model_words *model = request->is_started ? model_of(router, request) : NULL;
+    if (model == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < request->streams_count; i++) {
+        collect(router, model, request->streams[i]);
+    }
+    if (request->access.first_us == 0 && is_refused) {
+        model->traffic.refused++;
+    } else if (request->access.first_us == 0 && http_status == 499) {
+        model->traffic.late += is_late(model, request->streams[0], router->now_us);
+    }
+}
+
+/* Before it has a replica, nobody knows what is cached of a prompt: as much as of the last ones. */
+static double queued_s(const struct model_words *model, const struct stream *stream)
+{
+    const struct traffic *traffic = &model->traffic;
+    const double share = traffic->recent_cached_tokens / MAX_OF(traffic->recent_prompt_tokens, 1.0);
+    const uint64_t uncached = MIN_OF(stream->load_tokens, (uint64_t)stream->prompt_tokens);
+    return prompt_s(model, stream,
+                    stream->state == STREAM_SUBMITTED ? stream->prompt_tokens - uncached
+                                                      : (uint64_t)(share * stream->prompt_tokens));
+}
+
+static void report_request(const struct router *router, const struct request *request)
+{
+    struct model_words *model = request->is_started ? model_of(router, request) : NULL;
+    struct proto_model_traffic *report = model != NULL ? model->traffic.report : NULL;
+    for (size_t i = 0; report != NULL && i < request->streams_count; i++) {
+        struct stream *stream = request->streams[i];
+        collect(router, model, stream);
+        report->open += i == 0;
+        if (stream->counted_ids == 0 && (stream->state == STREAM_WAITING || stream->state == STREAM_SUBMITTED)) {
+            report->waiting++;
+            report->queued_us += (uint64_t)(1e6 * queued_s(model, stream));
+        }
+    }
+}
+
+size_t traffic_report(const struct router *router, struct proto_model_traffic *out, size_t count_max)
+{
+    size_t count = 0;
+    LIST_FOR_EACH (node, &router->models) {
+        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        if (model->traffic.came > 0 && count < count_max && router_model(router, model->name) == model) {
+            model->traffic.report = &out[count];
+            out[count++] = (struct proto_model_traffic){.model = bytes_of_text(model->name)};
+        }
+    }
+    LIST_FOR_EACH (node, &router->requests) {
+        report_request(router, LIST_ENTRY(node, struct request, node));
+    }
+    LIST_FOR_EACH (node, &router->fleet.replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        const struct model_words *model = replica->batch_streams > 0 ? router_model(router, replica->model) : NULL;
+        if (model != NULL && model->traffic.report != NULL) {
+            model->traffic.report->batch_streams = replica->batch_streams;
+        }
+    }
+    LIST_FOR_EACH (node, &router->models) {
+        struct traffic *traffic = &LIST_ENTRY(node, struct model_words, node)->traffic;
+        if (traffic->report != NULL) {
+            traffic->report->came = traffic->came;
+            traffic->report->late = traffic->late;
+            traffic->report->refused = traffic->refused;
+            traffic->report->prefill_us = (uint64_t)(1e6 * traffic->prefill_s);
+            traffic->report->decode_us = (uint64_t)(1e6 * traffic->decode_s);
+            traffic->report = NULL;
+        }
+    }
+    return count;
+}
