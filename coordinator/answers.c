@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/accounting/purses.h"
+#include "proto/settings.h"
 
 enum {
     ROUTER_SILENT_AFTER_US = 2000000,
@@ -432,6 +433,28 @@ static void add_withdrawals(struct proto_status *status, const struct fsm *fsm, 
     }
 }
 
+static void add_scalings(struct proto_status *status, const struct fsm *fsm, const struct control *control,
+                         struct arena *arena)
+{
+    status->scalings = room_for(arena, fsm->models.count, sizeof(*status->scalings));
+    for (size_t i = 0; status->scalings != NULL && i < fsm->models.count; i++) {
+        const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
+        const struct proto_view_model *spec = model->spec;
+        if (settings_scale(spec)) {
+            status->scalings[status->scalings_count++] = (struct proto_scaling){
+                .model = spec->name,
+                .replicas = settings_replicas_wanted(spec),
+                .replicas_min = spec->replicas_min,
+                .replicas_max = spec->replicas_max,
+                .headroom_permille = scaling_headroom_permille(spec),
+                .scaled_s = spec->scaled_s,
+                .scaled_reason = spec->rest == PROTO_REST_RESTING ? (struct bytes){0} : spec->scaled_reason,
+                .needed = scaling_needed(&control->scaling, model),
+                .held = bytes_of_text(scaling_held(&control->scaling, model))};
+        }
+    }
+}
+
 static void add_replicas(struct proto_status *status, const struct fsm *fsm, const struct control *control,
                          struct arena *arena)
 {
@@ -516,6 +539,7 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     add_nodes(&answer, fsm, control, now_us, &arena);
     add_replicas(&answer, fsm, control, &arena);
     add_withdrawals(&answer, fsm, &arena);
+    add_scalings(&answer, fsm, control, &arena);
     control_tell_rollouts(control, fsm, now_us, &arena, &answer);
     add_names_of_routers(leader->roster, &arena, &answer);
     add_awaited(fsm, &arena, &answer);

@@ -1,9 +1,14 @@
 /* facts: see facts.h. */
 #include "coordinator/facts.h"
 
+#include <math.h>
 #include <string.h>
 
 #include "base/check.h"
+#include "base/mem.h"
+#include "coordinator/state/fsm_table.h"
+#include "proto/settings.h"
+#include "sched/place.h"
 
 enum { BUDGETS_MAX = 256 };
 
@@ -106,7 +111,7 @@ void facts_of_cluster(const struct fsm *fsm, struct metrics *out)
     for (size_t i = 0; i < fsm->models.count; i++) {
         const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
         metric_set(metrics_gauge(out, "shoal_replicas_wanted", "desired number of replicas", "model", model->name),
-                   (double)model->spec->replicas);
+                   (double)settings_replicas_wanted(model->spec));
         (void)replicas(out, model->name, PROTO_REPLICA_READY); /* 0 is what one wants to know of */
     }
     for (size_t i = 0; i < fsm->replicas.count; i++) {
@@ -116,4 +121,72 @@ void facts_of_cluster(const struct fsm *fsm, struct metrics *out)
     tell_rollouts(fsm, out);
     tell_prices(fsm, out);
     tell_budgets(fsm, out);
+}
+
+/* What one stage of the model takes of the largest node that may run it: with everything else that runs there, and where
+ * only its own replicas do. A whole node if there is none. */
+static void share_of_node(const struct fsm *fsm, const struct fsm_model *model, double *packed, double *alone)
+{
+    const struct proto_view_model *spec = model->spec;
+    const double bytes = (double)settings_memory_bytes(spec) / (double)spec->stages;
+    *packed = *alone = 1;
+    for (size_t i = 0; i < fsm->nodes.count; i++) {
+        const struct fsm_node *node = FSM_AT(fsm->nodes, fsm_node, i);
+        const bool has_devices = node->devices_count > 0;
+        const double its = has_devices ? (double)spec->ranks / (double)node->devices_count
+                                       : bytes / fmax((double)place_share(node->memory_bytes), 1);
+        const double copies = node->copies > 0 ? (double)node->copies : has_devices ? HUGE_VAL : 1;
+        if (labels_have(&node->labels, &model->on) && its <= 1) {
+            const double fit = its > 0 ? floor(1 / its + 1e-9) : HUGE_VAL;
+            *packed = fmin(*packed, 1 / fit);
+            *alone = fmin(*alone, 1 / fmin(fit, copies));
+        }
+    }
+}
+
+/* Nodes that run something, and as many more as the replicas without a node would fill. */
+static double nodes_needed(const struct fsm *fsm)
+{
+    bool *is_used = mem_new_array(bool, fsm->nodes.count + 1);
+    size_t *homeless = mem_new_array(size_t, fsm->models.count + 1);
+    double used = 0, packed_sum = 0, alone_most = 0;
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        const bool has_place = replica->stages_count > 0 && replica->state != PROTO_REPLICA_LOST;
+        homeless[fsm_table_bound(&fsm->models, replica->model)] += !has_place && !replica->leaving;
+        for (size_t stage = 0; has_place && stage < replica->stages_count; stage++) {
+            bool *its = &is_used[fsm_table_bound(&fsm->nodes, replica->stages[stage].node)];
+            used += !*its;
+            *its = true;
+        }
+    }
+    for (size_t i = 0; i < fsm->models.count; i++) {
+        const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
+        const double stages = (double)(homeless[i] * model->spec->stages);
+        double packed, alone;
+        if (stages > 0) {
+            share_of_node(fsm, model, &packed, &alone);
+            packed_sum += stages * packed;
+            alone_most = fmax(alone_most, stages * alone);
+        }
+    }
+    mem_free(is_used);
+    mem_free(homeless);
+    return used + ceil(fmax(packed_sum, alone_most) - 1e-9);
+}
+
+void facts_of_scaling(const struct fsm *fsm, const struct scaling *scaling, struct metrics *out)
+{
+    for (size_t i = 0; i < fsm->models.count; i++) {
+        const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
+        metric_set(metrics_gauge(out, "shoal_replicas_needed",
+                                 "replicas that the model's load asks for, before any limit; only on the leader",
+                                 "model", model->name),
+                   (double)scaling_needed(scaling, model));
+    }
+    metric_set(
+        metrics_gauge(out, "shoal_nodes_needed",
+                      "nodes that run replicas, plus those that replicas without a node would fill; only on the leader",
+                      NULL, NULL),
+        nodes_needed(fsm));
 }

@@ -4,9 +4,12 @@
 #define SHOAL_COORDINATOR_FACTS_H
 
 #include "base/metrics.h"
+#include "coordinator/control/scaling.h"
 #include "coordinator/state/fsm.h"
 
 /* Adds them to a registry that has none of them yet. */
 void facts_of_cluster(const struct fsm *fsm, struct metrics *out);
+/* Likewise what only the leader knows: how many replicas and nodes the load asks for. */
+void facts_of_scaling(const struct fsm *fsm, const struct scaling *scaling, struct metrics *out);
 
 #endif

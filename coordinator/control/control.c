@@ -59,6 +59,7 @@ void control_free(struct control *control)
     fsm_table_free(&control->recoveries);
     fsm_table_free(&control->waits);
     signals_free(&control->signals);
+    scaling_free(&control->scaling);
 }
 
 void control_lead(struct control *control, bool leading, uint64_t now_us)
@@ -74,6 +75,7 @@ void control_lead(struct control *control, bool leading, uint64_t now_us)
     fsm_table_free(&control->recoveries);
     fsm_table_free(&control->waits);
     signals_free(&control->signals);
+    scaling_free(&control->scaling);
     control->idle_index = control->placed_index = control->needs_index = 0;
 }
 
@@ -594,6 +596,7 @@ void control_step(struct control *control, const struct fsm *fsm, uint64_t now_u
     if (!control->frozen && !nodes_go && !numbers_change) {
         control_step_placement(control, fsm, now_us, &restless, commands);
     }
+    scaling_step(control, fsm, now_us, commands);
     control->idle_index = commands->count == 0 && !control->frozen && !restless.any_waits ? fsm->index : 0;
     mem_free(restless.moves);
 }

@@ -30,6 +30,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "coordinator/control/scaling.h"
 #include "coordinator/control/signals.h"
 #include "coordinator/state/fsm.h"
 #include "proto/proto.h"
@@ -202,6 +203,7 @@ struct control {
     struct fsm_table recoveries; /* struct control_recovery */
     struct fsm_table waits;      /* struct control_wait */
     struct signals signals;
+    struct scaling scaling;
 };
 
 struct control_command {
@@ -217,6 +219,8 @@ struct control_command {
         struct proto_cmd_model_withdraw cmd_model_withdraw;
         struct proto_cmd_replica_state cmd_replica_state;
         struct proto_cmd_model_memory cmd_model_memory;
+        struct proto_cmd_model_scale cmd_model_scale;
+        struct proto_cmd_sizes cmd_sizes;
         struct proto_cmd_model_demote cmd_model_demote;
         struct proto_cmd_rollout_step cmd_rollout_step;
     } any;

@@ -94,6 +94,14 @@ static void log_command(const struct control_command *command)
               (const char *)command->any.cmd_rollout_step.model.data,
               (unsigned long long)command->any.cmd_rollout_step.event, log_quoted(command->result.detail));
         break;
+    case PROTO_CMD_MODEL_SCALE: {
+        const struct proto_cmd_model_scale *step = &command->any.cmd_model_scale;
+        log_event(step->reason.length > 0 ? LOG_INFO : LOG_DEBUG, "control", "scaled",
+                  "model=%s replicas=%llu headroom=%.2f start_ms=%llu reason=%s", (const char *)step->name.data,
+                  (unsigned long long)step->replicas, (double)step->headroom_permille / 1000,
+                  (unsigned long long)step->start_ms, log_quoted((const char *)step->reason.data));
+        break;
+    }
     case PROTO_CMD_UNPLACE:
         LOG_I("control", "proposed", "command=%s replica=%s", name,
               (const char *)command->any.cmd_unplace.replica.data);

@@ -56,6 +56,9 @@ static void print(void *context, struct buf *out)
     tell_voter(shell);
     metrics_print(shell->metrics, out);
     facts_of_cluster(&shell->fsm, cluster);
+    if (shell->leading) {
+        facts_of_scaling(&shell->fsm, &shell->control.scaling, cluster);
+    }
     metrics_print(cluster, out);
     metrics_free(cluster);
 }

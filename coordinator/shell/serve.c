@@ -246,6 +246,9 @@ static void on_view_ask(struct shell *shell, const struct member *from, uint64_t
     if (control_router_report(&shell->control, &ask->router, view_index, now_us) != STATUS_OK) {
         LOG_W("shell", "router_not_listed", "reason=limit_or_name");
     }
+    if (shell->leading) {
+        scaling_take(&shell->control.scaling, fsm, &ask->router, now_us);
+    }
     bool newer =
         fsm->incarnation > ask->incarnation || (fsm->incarnation == ask->incarnation && fsm->view_index > ask->index);
     if (newer && !send_view(shell, from->name, channel, ask)) {
