@@ -14,6 +14,7 @@
 #include "cli/common/command.h"
 #include "cli/common/table.h"
 #include "cli/inspect/show.h"
+#include "cli/inspect/status_scaling.h"
 #include "cli/inspect/status_view.h"
 
 enum { OUTPUT_TABLE, OUTPUT_JSON, OUTPUT_WIDE };
@@ -100,6 +101,7 @@ void show_status_json(const struct proto_status *status, FILE *to)
                status->term, status->incarnation, status->index, status->is_settled ? "true" : "false");
     json_write_string(&out, status->lacks_spare);
     write_withdrawals(&out, status);
+    status_scaling_write_json(status, &out);
     buf_append_text(&out, ", \"awaited\": [");
     for (size_t i = 0; i < status->awaited_count; i++) {
         buf_append_text(&out, i > 0 ? ", " : "");

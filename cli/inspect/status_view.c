@@ -10,6 +10,7 @@
 #include "base/terminal.h"
 #include "cli/common/disk_space.h"
 #include "cli/common/table.h"
+#include "cli/inspect/status_scaling.h"
 
 enum { TEXT_BYTES = 512, PROGRAMS_INDENT = 14, NAMED_MAX = 12, ANY_COLUMNS = 1 << 20, STATE_COLUMN = 2 };
 
@@ -201,6 +202,21 @@ static void show_withdrawals(const struct proto_status *status, const struct sta
     }
 }
 
+static void show_scalings(const struct proto_status *status, const struct status_look *look, FILE *to)
+{
+    for (size_t i = 0; i < status->scalings_count; i++) {
+        struct fill fill = {.to = to, .width = look->columns > 0 ? look->columns : ANY_COLUMNS};
+        struct buf text;
+        buf_init(&text, 4 * TEXT_BYTES);
+        status_scaling_describe(&status->scalings[i], &text);
+        fputs(i == 0 ? "\n" : "", to);
+        terminal_clean_line((char *)text.data);
+        fill_words(&fill, buf_text(&text), strlen(buf_text(&text)));
+        fputc('\n', to);
+        buf_free(&text);
+    }
+}
+
 /* "n2 down": its name, and its state where that is worth a word. */
 static void describe(const struct proto_status_row *row, char *out, size_t out_size)
 {
@@ -295,6 +311,7 @@ void status_view(const struct proto_status *status, const struct status_look *lo
     show_whether_to_wait(status, to);
     show_lack_of_spare(status, to);
     show_awaited(status, to);
+    show_scalings(status, look, to);
     show_withdrawals(status, look, to);
     fputc('\n', to);
     show_programs(status, "coordinator", "coordinators", look, to);

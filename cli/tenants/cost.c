@@ -12,6 +12,7 @@
 #include "cli/common/times.h"
 #include "cli/tenants/cost_view.h"
 #include "cli/tenants/price.h"
+#include "proto/settings.h"
 
 enum { HOUR_S = 3600, CURRENCY_LETTERS = 3 };
 
@@ -67,12 +68,14 @@ static void take_missing(struct cost_view *view, struct bytes missing)
     }
 }
 
+/* `sum` NULL: the sizes of models, into the view. */
 static enum status add_up(struct manage *manage, const struct range *range, struct cost_sum *sum,
                           struct cost_view *view, struct error *error)
 {
     struct proto_usage_ask question = {.from_hour = range->from_s / HOUR_S,
                                        .until_hour = range->until_s / HOUR_S,
-                                       .nodes = cost_by_has(&sum->by, COST_NODE)};
+                                       .nodes = sum != NULL && cost_by_has(&sum->by, COST_NODE),
+                                       .sizes = sum == NULL};
     const struct proto_usage *answer;
     do {
         question.since_index = view->since_index;
@@ -83,8 +86,11 @@ static enum status add_up(struct manage *manage, const struct range *range, stru
         }
         for (size_t i = 0; i < answer->rows_count; i++) {
             const bool is_of_node = answer->rows[i].node.length > 0; /* an older coordinator has none */
+            if (sum == NULL && answer->rows[i].sized_s > 0) {
+                cost_scaling_add(&view->scaling, &answer->rows[i]);
+            }
             const enum status added =
-                is_of_node == question.nodes ? cost_sum_add(sum, &answer->rows[i], error) : STATUS_OK;
+                sum != NULL && is_of_node == question.nodes ? cost_sum_add(sum, &answer->rows[i], error) : STATUS_OK;
             if (added != STATUS_OK) {
                 return added;
             }
@@ -144,6 +150,15 @@ static void advise_prices(const struct cost_view *view, bool is_priced)
     }
 }
 
+static bool any_scales(const struct proto_wanted *wanted)
+{
+    size_t i = 0;
+    while (i < wanted->models_count && !settings_scale(&wanted->models[i])) {
+        i++;
+    }
+    return i < wanted->models_count;
+}
+
 static enum status report(struct manage *manage, const struct cost_prices *prices, struct error *error)
 {
     const struct cost_options *options = (const void *)manage->options;
@@ -155,11 +170,15 @@ static enum status report(struct manage *manage, const struct cost_prices *price
         return status;
     }
     const bool is_priced = price_is_any(wanted);
+    const bool shows_scaling = any_scales(wanted) && (view.format == COST_TABLE || view.format == COST_JSON);
     cost_labels_read(wanted, &labels);
     view.labels = &labels;
     view.prices = prices;
     cost_view_begin(&view);
     status = show_all(manage, &options->range, &view, error);
+    if (status == STATUS_OK && shows_scaling) {
+        status = add_up(manage, &options->range, NULL, &view, error);
+    }
     cost_view_end(&view, status == STATUS_OK);
     cost_labels_free(&labels);
     if (status == STATUS_OK && (fflush(view.to) != 0 || ferror(view.to) != 0)) {
@@ -247,8 +266,10 @@ int command_cost(int argc, char **argv)
     static const struct opts opts = {
         .usage = "shoal cost [options]",
         .summary = "Reports usage and cost by tenant, key, model or node.",
-        .details = "Input includes cached tokens, as in the API's usage field. Times are whole hours in UTC.\n"
-                   "Amounts are exact; `shoal price` manages the prices. The last few seconds of usage may be missing.",
+        .details =
+            "Input includes cached tokens, as in the API's usage field. Times are whole hours in UTC.\n"
+            "Amounts are exact; `shoal price` manages the prices. The last few seconds of usage may be missing.\n"
+            "While a model has a range of replicas, the table and JSON also show what scaling saved.",
         .examples = "  shoal cost --since 30d --by tenant\n"
                     "  shoal cost --by day,model -o csv",
         .entries = entries,

@@ -212,6 +212,9 @@ static void end_table(struct cost_view *view)
     }
     const struct table_look look = {.width = view->columns, .all_give_way = true};
     table_print_as(table, &look, view->to);
+    if (view->scaling.count > 0) {
+        cost_scaling_print(&view->scaling, view->columns, view->to);
+    }
 }
 
 /* JSON. */
@@ -265,6 +268,12 @@ static void end_json(struct cost_view *view)
 {
     buf_append_text(&view->text.text, "],\n \"total\": {");
     write_json_numbers(view, &view->total);
+    for (size_t i = 0; i < view->scaling.count; i++) {
+        buf_append_text(&view->text.text, i == 0 ? ",\n \"scaling\": [\n " : ",\n ");
+        cost_scaling_write_json(&view->scaling.models[i], &view->text.text);
+        buf_append_text(&view->text.text, i + 1 == view->scaling.count ? "]" : "");
+        flush_text(view);
+    }
     buf_append_text(&view->text.text, ",\n ");
     json_member_text(&view->text.text, "missing", bytes_of_text(view->missing));
     buf_append_text(&view->text.text, "}\n");
@@ -367,4 +376,5 @@ void cost_view_end(struct cost_view *view, bool is_whole)
     }
     flush_text(view);
     buf_free(&view->text.text);
+    cost_scaling_free(&view->scaling);
 }

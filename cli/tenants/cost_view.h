@@ -12,6 +12,7 @@
 
 #include "cli/common/csv.h"
 #include "cli/common/table.h"
+#include "cli/tenants/cost_scaling.h"
 #include "cli/tenants/cost_sum.h"
 
 enum cost_format { COST_TABLE, COST_JSON, COST_CSV, COST_FOCUS };
@@ -33,9 +34,10 @@ struct cost_view {
     uint64_t since_index;             /* of the coordinators' first answer */
     const struct cost_prices *prices; /* for FOCUS; otherwise NULL */
     const struct cost_labels *labels;
-    const char *currency;      /* as ISO 4217 has it; FOCUS wants to know */
-    uint64_t since_s, until_s; /* what was asked for */
-    size_t columns;            /* of a line of a table; 0: any */
+    struct cost_scaling scaling; /* tables and JSON have it at their end */
+    const char *currency;        /* as ISO 4217 has it; FOCUS wants to know */
+    uint64_t since_s, until_s;   /* what was asked for */
+    size_t columns;              /* of a line of a table; 0: any */
     FILE *to;
     char missing[481]; /* what could not be read, so that the sums lack it; empty: nothing */
     /* Its own. */

@@ -1,0 +1,94 @@
+/* cli/tenants/cost_scaling.c: see cost_scaling.h. */
+#include "cli/tenants/cost_scaling.h"
+
+#include <inttypes.h>
+#include <math.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/format.h"
+#include "base/mem.h"
+#include "cli/common/json_member.h"
+#include "cli/common/money.h"
+#include "cli/common/table.h"
+
+void cost_scaling_add(struct cost_scaling *scaling, const struct proto_usage_row *row)
+{
+    struct cost_size sought = {0};
+    (void)format_into(sought.model, sizeof(sought.model), "%.*s", (int)row->model.length, (const char *)row->model.data);
+    size_t at = 0;
+    while (at < scaling->count && strcmp(scaling->models[at].model, sought.model) < 0) {
+        at++;
+    }
+    if (at == scaling->count || strcmp(scaling->models[at].model, sought.model) != 0) {
+        scaling->models = mem_realloc_array(scaling->models, scaling->count + 1, sizeof(sought));
+        memmove(&scaling->models[at + 1], &scaling->models[at], (scaling->count++ - at) * sizeof(sought));
+        scaling->models[at] = sought;
+    }
+    struct cost_size *size = &scaling->models[at];
+    size->peak = MAX_OF(size->peak, row->replicas_peak);
+    size->seconds += (double)row->sized_s;
+    size->replica_s += (double)row->replica_s;
+    size->amount += (double)row->amount;
+}
+
+void cost_scaling_free(struct cost_scaling *scaling)
+{
+    mem_free(scaling->models);
+    *scaling = (struct cost_scaling){0};
+}
+
+static double at_peak_s(const struct cost_size *size)
+{
+    return fmax((double)size->peak * size->seconds, size->replica_s);
+}
+
+static double saved_share(const struct cost_size *size)
+{
+    return at_peak_s(size) > 0 ? 1 - size->replica_s / at_peak_s(size) : 0;
+}
+
+/* To four decimals, like prices: it is an estimate. */
+static const char *write_saved(const struct cost_size *size, char out[MONEY_BYTES])
+{
+    const double saved = size->replica_s > 0 ? size->amount * (at_peak_s(size) / size->replica_s - 1) : 0;
+    return money_write((uint64_t)fmin(round(saved / 1e6), 1e13) * 1000000, 0, out);
+}
+
+void cost_scaling_print(const struct cost_scaling *scaling, size_t columns, FILE *to)
+{
+    const char *const head[] = {"MODEL", "PEAK", "MEAN", "REPLICA HOURS", "AT PEAK SIZE", "SAVED", "AMOUNT SAVED"};
+    struct table *table = table_new(COUNT_OF(head));
+    table_add(table, head);
+    for (size_t i = 1; i < COUNT_OF(head); i++) {
+        table->is_number[i] = true;
+    }
+    for (const struct cost_size *size = scaling->models; size < scaling->models + scaling->count; size++) {
+        char texts[6][MONEY_BYTES];
+        (void)format_into(texts[0], MONEY_BYTES, "%" PRIu64, size->peak);
+        (void)format_into(texts[1], MONEY_BYTES, "%.1f", size->replica_s / size->seconds);
+        (void)format_into(texts[2], MONEY_BYTES, "%.3f", size->replica_s / 3600);
+        (void)format_into(texts[3], MONEY_BYTES, "%.3f", at_peak_s(size) / 3600);
+        (void)format_into(texts[4], MONEY_BYTES, "%.0f%%", 100 * saved_share(size));
+        const char *const cells[] = {size->model, texts[0], texts[1], texts[2], texts[3], texts[4],
+                                     size->amount > 0 ? write_saved(size, texts[5]) : "-"};
+        table_add(table, cells);
+    }
+    fputs("\nSaved by scaling, against each model's peak size:\n", to);
+    table_print_as(table, &(struct table_look){.width = columns, .all_give_way = true}, to);
+    table_free(table);
+}
+
+void cost_scaling_write_json(const struct cost_size *size, struct buf *out)
+{
+    char saved[MONEY_BYTES];
+    buf_append_u8(out, '{');
+    json_member_text(out, "model", bytes_of_text(size->model));
+    buf_printf(out,
+               ", \"replicas_peak\": %" PRIu64 ", \"replicas_mean\": %.3f, \"replica_hours\": %.4f, "
+               "\"replica_hours_at_peak\": %.4f, \"saved_share\": %.4f, ",
+               size->peak, size->replica_s / size->seconds, size->replica_s / 3600, at_peak_s(size) / 3600,
+               saved_share(size));
+    json_member_text(out, "saved_amount", bytes_of_text(size->amount > 0 ? write_saved(size, saved) : ""));
+    buf_append_u8(out, '}');
+}
