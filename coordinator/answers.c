@@ -540,6 +540,7 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     add_replicas(&answer, fsm, control, &arena);
     add_withdrawals(&answer, fsm, &arena);
     add_scalings(&answer, fsm, control, &arena);
+    control_tell_demotions(fsm, &arena, &answer);
     control_tell_rollouts(control, fsm, now_us, &arena, &answer);
     add_names_of_routers(leader->roster, &arena, &answer);
     add_awaited(fsm, &arena, &answer);

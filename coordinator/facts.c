@@ -56,6 +56,16 @@ static struct metric *replicas(struct metrics *out, const char *model, enum prot
                           2);
 }
 
+static void tell_demotion(struct metrics *out, const char *model, const char *alias)
+{
+    const struct metrics_label labels[] = {{"model", model}, {"alias", alias}};
+    metric_set(
+        metrics_series(out, METRIC_GAUGE, "shoal_model_demoted",
+                       "1 while the model keeps 1% of its weight in the alias, because it is worse than the others",
+                       labels, 2),
+        1);
+}
+
 /* Budgets that have reached a mark in their present window: few, or many tenants would be many series. */
 static void tell_budgets(const struct fsm *fsm, struct metrics *out)
 {
@@ -112,6 +122,9 @@ void facts_of_cluster(const struct fsm *fsm, struct metrics *out)
         const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
         metric_set(metrics_gauge(out, "shoal_replicas_wanted", "desired number of replicas", "model", model->name),
                    (double)settings_replicas_wanted(model->spec));
+        for (size_t j = 0; j < model->spec->demoted_count; j++) {
+            tell_demotion(out, model->name, (const char *)model->spec->demoted[j].name.data);
+        }
         (void)replicas(out, model->name, PROTO_REPLICA_READY); /* 0 is what one wants to know of */
     }
     for (size_t i = 0; i < fsm->replicas.count; i++) {

@@ -289,6 +289,13 @@ static enum status check_attached(const struct proto_view_model *model, struct e
 
 enum status settings_check_engine(const struct proto_view_model *model, struct error *error)
 {
+    for (size_t i = 0; i < model->quality_aliases_count; i++) {
+        const struct bytes alias = model->quality_aliases[i].name;
+        if (!settings_names_have(model->aliases, model->aliases_count, alias)) {
+            return error_set(error, STATUS_INVALID, "--route-by-quality names %.*s, which is not an alias of the model",
+                             (int)alias.length, (const char *)alias.data);
+        }
+    }
     if (model->replicas_min > model->replicas_max) {
         return error_set(error, STATUS_INVALID, "replicas_min is %" PRIu64 ", so replicas_max must be at least that",
                          model->replicas_min);
@@ -381,7 +388,19 @@ void settings_copy_state(struct proto_view_model *to, const struct proto_view_mo
     to->withdrawn = from->withdrawn;
     to->withdrawn_index = from->withdrawn_index;
     to->withdrawn_reason = from->withdrawn_reason;
+    to->demoted = from->demoted;
+    to->demoted_count = from->demoted_count;
+    to->demoted_until_s = from->demoted_until_s;
+    to->demoted_reason = from->demoted_reason;
     settings_copy_scale(to, from);
+}
+
+void settings_clear_demotion(struct proto_view_model *model)
+{
+    model->demoted = NULL;
+    model->demoted_count = 0;
+    model->demoted_until_s = 0;
+    model->demoted_reason = (struct bytes){0};
 }
 
 void settings_copy_scale(struct proto_view_model *to, const struct proto_view_model *from)

@@ -164,6 +164,7 @@ void settings_copy_state(struct proto_view_model *to, const struct proto_view_mo
 /* The part of that which belongs to the model and not to one of its versions. A model with a range keeps the size that
  * `from` has, as far as its own range and roles allow. */
 void settings_copy_scale(struct proto_view_model *to, const struct proto_view_model *from);
+void settings_clear_demotion(struct proto_view_model *model);
 /* In every field, whether it is a setting or not. */
 bool settings_equal(const struct proto_view_model *a, const struct proto_view_model *b);
 /* A deep copy in one allocation, for mem_free. Its texts are zero-terminated. */

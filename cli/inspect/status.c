@@ -13,6 +13,7 @@
 #include "cli/client/operator.h"
 #include "cli/common/command.h"
 #include "cli/common/table.h"
+#include "cli/common/times.h"
 #include "cli/inspect/show.h"
 #include "cli/inspect/status_scaling.h"
 #include "cli/inspect/status_view.h"
@@ -68,6 +69,20 @@ void show_status_wide(const struct proto_status *status, FILE *to)
     table_free(table);
 }
 
+static void write_demotions(struct buf *out, const struct proto_status *status)
+{
+    buf_append_text(out, ", \"demoted\": [");
+    for (size_t i = 0; i < status->demotions_count; i++) {
+        char until[TIMES_BYTES];
+        buf_append_text(out, i > 0 ? ", {\"model\": " : "{\"model\": ");
+        json_write_string(out, status->demotions[i].model);
+        buf_printf(out, ", \"until\": \"%s\", \"reason\": ", times_write(status->demotions[i].until_s, until));
+        json_write_string(out, status->demotions[i].reason);
+        buf_append_u8(out, '}');
+    }
+    buf_append_u8(out, ']');
+}
+
 static void write_withdrawals(struct buf *out, const struct proto_status *status)
 {
     buf_append_text(out, ", \"withdrawn\": [");
@@ -102,6 +117,7 @@ void show_status_json(const struct proto_status *status, FILE *to)
     json_write_string(&out, status->lacks_spare);
     write_withdrawals(&out, status);
     status_scaling_write_json(status, &out);
+    write_demotions(&out, status);
     buf_append_text(&out, ", \"awaited\": [");
     for (size_t i = 0; i < status->awaited_count; i++) {
         buf_append_text(&out, i > 0 ? ", " : "");

@@ -10,6 +10,7 @@
 #include "base/terminal.h"
 #include "cli/common/disk_space.h"
 #include "cli/common/table.h"
+#include "cli/common/times.h"
 #include "cli/inspect/status_scaling.h"
 
 enum { TEXT_BYTES = 512, PROGRAMS_INDENT = 14, NAMED_MAX = 12, ANY_COLUMNS = 1 << 20, STATE_COLUMN = 2 };
@@ -217,6 +218,20 @@ static void show_scalings(const struct proto_status *status, const struct status
     }
 }
 
+static void show_demotions(const struct proto_status *status, const struct status_look *look, FILE *to)
+{
+    for (size_t i = 0; i < status->demotions_count; i++) {
+        const struct proto_demotion *demotion = &status->demotions[i];
+        char name[TEXT_BYTES], reason[TEXT_BYTES], until[TIMES_BYTES], text[2 * TEXT_BYTES + 128];
+        struct fill fill = {.to = to, .width = look->columns > 0 ? look->columns : ANY_COLUMNS};
+        snprintf(text, sizeof(text), "%s keeps 1 %% of its weight until %s: it is %s.", copy(name, demotion->model),
+                 times_write(demotion->until_s, until), copy(reason, demotion->reason));
+        fputc('\n', to);
+        fill_words(&fill, text, strlen(text));
+        fputc('\n', to);
+    }
+}
+
 /* "n2 down": its name, and its state where that is worth a word. */
 static void describe(const struct proto_status_row *row, char *out, size_t out_size)
 {
@@ -313,6 +328,7 @@ void status_view(const struct proto_status *status, const struct status_look *lo
     show_awaited(status, to);
     show_scalings(status, look, to);
     show_withdrawals(status, look, to);
+    show_demotions(status, look, to);
     fputc('\n', to);
     show_programs(status, "coordinator", "coordinators", look, to);
     show_reasons(status, "coordinator", look, to);

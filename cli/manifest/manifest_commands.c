@@ -229,6 +229,21 @@ static void put_bounds(struct writing *writing, const struct manifest_change *ch
     put_alert(writing, owner, before->alert_url, change->record.alert_url);
 }
 
+static void put_target(struct writing *writing, const struct manifest_change *change)
+{
+    static const struct manifest_record none;
+    const struct manifest_record *before = change->present != NULL ? &change->present->record : &none;
+    const struct proto_cmd_tenant_target target = {.name = name_of(change),
+                                                   .sets_ttft = change->record.ttft_ms != before->ttft_ms,
+                                                   .ttft_ms = change->record.ttft_ms,
+                                                   .sets_fallback =
+                                                       change->record.takes_fallback != before->takes_fallback,
+                                                   .takes_fallback = change->record.takes_fallback};
+    if (target.sets_ttft || target.sets_fallback) {
+        put(writing, PROTO_CMD_TENANT_TARGET, &target);
+    }
+}
+
 /* Whether any of the key's own fields changes, and not its bounds alone. */
 static bool key_differs(const struct manifest_change *change)
 {
@@ -286,6 +301,7 @@ static void write_step(struct writing *writing, enum step step, const struct man
         if (change->present == NULL) {
             put_tenant(writing, change);
         }
+        put_target(writing, change);
         put_bounds(writing, change);
     } else if (step == KEYS && kind == MANIFEST_KEY) {
         if (key_differs(change)) {

@@ -156,9 +156,18 @@ static enum status check_models(const struct manifest *present, const struct man
     return STATUS_OK;
 }
 
-static enum status check_model(const struct manifest_change *change, struct error *error)
+static enum status check_model(const struct manifest *present, const struct manifest *wanted,
+                               const struct manifest_change *change, struct error *error)
 {
     const struct proto_view_model *model = &change->record.model;
+    const struct bytes fallback = model->fallback_model;
+    const bool is_kept = change->present != NULL && bytes_equal(change->present->record.model.fallback_model, fallback);
+    if (fallback.length > 0 && !is_kept &&
+        (bytes_equal(fallback, change->wanted->name) || (manifest_find(present, MANIFEST_MODEL, fallback) == NULL &&
+                                                         manifest_find(wanted, MANIFEST_MODEL, fallback) == NULL))) {
+        return yaml_fault(&change->wanted->at, error, "the fallback of %s must be another model, not %.*s",
+                          (const char *)change->wanted->name.data, (int)fallback.length, (const char *)fallback.data);
+    }
     if (model->path.length == 0) {
         return yaml_fault(&change->wanted->at, error, "the model %s needs a path",
                           (const char *)change->wanted->name.data);
@@ -193,7 +202,7 @@ static enum status check(const struct manifest *present, const struct manifest *
             STATUS_OK) {
         return yaml_fault(&item->at, error, "%s", why.text);
     }
-    return item->kind == MANIFEST_MODEL ? check_model(change, error)
+    return item->kind == MANIFEST_MODEL ? check_model(present, wanted, change, error)
            : item->kind == MANIFEST_KEY ? check_models(present, wanted, change, error)
                                         : STATUS_OK;
 }

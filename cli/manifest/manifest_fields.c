@@ -46,7 +46,12 @@ enum { NAME_MAX_BYTES = 96, LABEL_MAX_BYTES = 64, KEY_MODELS_MAX = 256, URL_MAX_
     LIMIT(LIMIT_TOKENS, "tokens", PER_MINUTE, "tokens per minute, input plus output"), \
     LIMIT(LIMIT_STREAMS, "streams", NULL, "concurrent responses")
 
-static const struct setting tenant_fields[] = {BUDGETS, LIMITS};
+static const struct setting tenant_fields[] = {
+    {.name = "ttft_ms", .type = SETTING_NUMBER, .offset = AT(ttft_ms), .most = 3600000,
+     .help = "TTFT target in milliseconds, for routing, load shedding and scaling; 0: each model's own"},
+    {.name = "fallback", .type = SETTING_SWITCH, .offset = AT(takes_fallback), .words = SETTING_OFF_ON,
+     .help = "whether a model's fallback may answer the requests that would miss their TTFT target"},
+    BUDGETS, LIMITS};
 static const struct setting key_fields[] = {
     {.name = "label", .type = SETTING_TEXT, .offset = AT(key.label), .most = LABEL_MAX_BYTES, .help = "description of the key"},
     {.name = "hash", .type = SETTING_HASH, .offset = AT(key.hash), .help = "hash of the key, from `shoal key hash`"},

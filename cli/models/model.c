@@ -93,6 +93,23 @@ static bool goes_on(struct manage *manage, const struct giving *giving, const st
     return is_same;
 }
 
+/* The fallback that was given, if any, is a model, and not the one of that name. */
+static enum status check_fallback(struct manage *manage, const char *name, struct error *error)
+{
+    const struct model_command *options = (const void *)manage->options;
+    const char *fallback = options->served.values[served_row("fallback")].text;
+    const struct proto_wanted *wanted;
+    if (fallback == NULL || fallback[0] == '\0') {
+        return STATUS_OK;
+    }
+    if (name != NULL && strcmp(fallback, name) == 0) {
+        return error_set(error, STATUS_INVALID, "--fallback must name another model than %s", name);
+    }
+    const enum status status = manage_wanted_without_keys(manage, &wanted, error);
+    return status != STATUS_OK || find_model(wanted, fallback) != NULL ? status
+                                                                       : unknown_model(wanted, fallback, error);
+}
+
 static enum status add(struct manage *manage, struct error *error)
 {
     const struct model_command *options = (const void *)manage->options;
@@ -104,6 +121,7 @@ static enum status add(struct manage *manage, struct error *error)
         setting_reset(&settings[i], &command.model);
     }
     enum status status = served_apply(&options->served, &lists, &command.model, error);
+    status = status == STATUS_OK ? check_fallback(manage, options->name, error) : status;
     if (status == STATUS_OK && options->name != NULL) {
         status = manage_check_name("model", options->name, MODEL_NAME_MAX, error);
     }
@@ -346,7 +364,10 @@ static enum status change_once(struct manage *manage, struct error *error)
 
 static enum status change(struct manage *manage, struct error *error)
 {
-    enum status status;
+    enum status status = check_fallback(manage, manage->words[0], error);
+    if (status != STATUS_OK) {
+        return status;
+    }
     do {
         status = change_once(manage, error);
     } while (status == STATUS_CONFLICT && !manage_is_late(manage));

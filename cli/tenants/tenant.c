@@ -1,5 +1,6 @@
 /* cli/tenants/tenant: `shoal tenant`: teams that have keys, and caches that no other team can look into. */
 #include <inttypes.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,6 +9,7 @@
 #include "base/clock.h"
 #include "base/crypto.h"
 #include "base/mem.h"
+#include "base/value.h"
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
 #include "cli/common/json_member.h"
@@ -15,7 +17,7 @@
 #include "cli/common/times.h"
 #include "cli/tenants/key_list.h"
 
-enum { TENANT_NAME_MAX = 64, TENANTS_OUTPUT_MAX = 64 << 20 };
+enum { TENANT_NAME_MAX = 64, TTFT_S_MAX = 3600, TENANTS_OUTPUT_MAX = 64 << 20 };
 
 static const struct proto_view_tenant *find_tenant(const struct proto_wanted *wanted, const char *name)
 {
@@ -88,6 +90,84 @@ static int tenant_add(int argc, char **argv)
     return status == STATUS_OK ? manage_perform(&manage, add) : command_fail(manage.command, status, &error);
 }
 
+struct set_options {
+    struct manage_options manage;
+    const char *ttft;
+    int fallback; /* -1: not given */
+    uint64_t ttft_ms;
+};
+
+static enum status set(struct manage *manage, struct error *error)
+{
+    const struct set_options *options = (const void *)manage->options;
+    const char *name = manage->words[0];
+    const struct proto_wanted *wanted;
+    enum status status = manage_wanted_without_keys(manage, &wanted, error);
+    if (status == STATUS_OK && find_tenant(wanted, name) == NULL) {
+        return manage_unknown("tenant", name, wanted->tenants, sizeof(wanted->tenants[0]), wanted->tenants_count,
+                              error);
+    }
+    const struct proto_cmd_tenant_target command = {.name = bytes_of_text(name),
+                                                    .sets_ttft = options->ttft != NULL,
+                                                    .ttft_ms = options->ttft_ms,
+                                                    .sets_fallback = options->fallback >= 0,
+                                                    .takes_fallback = options->fallback > 0};
+    status = status == STATUS_OK ? manage_propose(manage, PROTO_CMD_TENANT_TARGET, &command, error) : status;
+    if (status == STATUS_OK && (status = manage_tell_routers(manage, error)) == STATUS_OK) {
+        fprintf(stderr, "tenant %s is changed\n", name);
+    }
+    return status;
+}
+
+static enum status read_target(struct set_options *options, struct error *error)
+{
+    double seconds = 0;
+    if (options->ttft == NULL && options->fallback < 0) {
+        return error_set(error, STATUS_INVALID, "nothing to change: give --ttft or --fallback");
+    }
+    if (options->ttft != NULL && options->ttft[0] != '\0' &&
+        (!value_seconds(options->ttft, &seconds) || seconds < 0.001 || seconds > TTFT_S_MAX)) {
+        return error_set(error, STATUS_INVALID,
+                         "--ttft must be a time from 1ms to 1h, such as 500ms, or '' for none; not '%s'",
+                         options->ttft);
+    }
+    options->ttft_ms = (uint64_t)lround(seconds * 1000);
+    return STATUS_OK;
+}
+
+static int tenant_set(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"ttft", 0, OPTS_TEXT, offsetof(struct set_options, ttft), NULL, 0, 0, NULL, "TIME",
+         "Target for the time to first token, in place of each model's own; '' removes it"},
+        {"fallback", 0, OPTS_CHOICE, offsetof(struct set_options, fallback), NULL, 0, 0, "off|on", "HOW",
+         "Let a model's fallback answer the requests that would miss the target"},
+        MANAGE_DIR,
+        MANAGE_TOLD_TIMEOUT,
+    };
+    static const struct opts opts = {
+        .usage = "shoal tenant set [options] NAME",
+        .summary = "Changes a tenant's TTFT target, and whether it accepts fallback models.",
+        .details =
+            "Routers pick a replica that meets the target, and shed the tenant's requests that would wait in their\n"
+            "queue for longer, except at the priority tier. Late requests make a model with a range of replicas grow.\n"
+            "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal tenant set search --ttft 500ms --fallback on",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct set_options options = {.fallback = -1};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    const enum status status = read_target(&options, &error);
+    return status == STATUS_OK ? manage_perform(&manage, set) : command_fail(manage.command, status, &error);
+}
+
 static void show_json(const struct proto_wanted *wanted, const size_t *counts)
 {
     struct buf out;
@@ -98,7 +178,10 @@ static void show_json(const struct proto_wanted *wanted, const size_t *counts)
         json_member_text(&out, "name", wanted->tenants[i].name);
         buf_printf(&out, ", \"keys\": %zu, ", counts[i]);
         json_member_time(&out, "created", wanted->tenants[i].created_s);
-        buf_append_u8(&out, '}');
+        if (wanted->tenants[i].ttft_ms > 0) {
+            buf_printf(&out, ", \"ttft_ms\": %" PRIu64, wanted->tenants[i].ttft_ms);
+        }
+        buf_append_text(&out, wanted->tenants[i].takes_fallback ? ", \"fallback\": true}" : "}");
     }
     printf("%s]\n", buf_text(&out));
     buf_free(&out);
@@ -106,17 +189,23 @@ static void show_json(const struct proto_wanted *wanted, const size_t *counts)
 
 static void show_table(const struct proto_wanted *wanted, const size_t *counts)
 {
-    struct table *table = table_new(3);
-    const char *const head[] = {"TENANT", "KEYS", "CREATED"};
+    bool has_targets = false;
+    for (size_t i = 0; i < wanted->tenants_count; i++) {
+        has_targets |= wanted->tenants[i].ttft_ms > 0 || wanted->tenants[i].takes_fallback;
+    }
+    struct table *table = table_new(has_targets ? 5 : 3);
+    const char *const head[] = {"TENANT", "KEYS", "CREATED", "TTFT", "FALLBACK"};
     table->is_number[1] = true;
     table_add(table, head);
     for (size_t i = 0; i < wanted->tenants_count; i++) {
         const struct proto_view_tenant *tenant = &wanted->tenants[i];
-        char name[TENANT_NAME_MAX + 1], keys[24], created[TIMES_BYTES] = "-";
+        char name[TENANT_NAME_MAX + 1], keys[24], ttft[24], created[TIMES_BYTES] = "-";
         snprintf(name, sizeof(name), "%.*s", (int)tenant->name.length, (const char *)tenant->name.data);
         snprintf(keys, sizeof(keys), "%zu", counts[i]);
+        snprintf(ttft, sizeof(ttft), "%" PRIu64 "ms", tenant->ttft_ms);
         const char *const cells[] = {name, keys,
-                                     tenant->created_s != 0 ? times_write(tenant->created_s, created) : created};
+                                     tenant->created_s != 0 ? times_write(tenant->created_s, created) : created,
+                                     tenant->ttft_ms > 0 ? ttft : "-", tenant->takes_fallback ? "on" : "off"};
         table_add(table, cells);
     }
     table_print(table, stdout);
@@ -195,7 +284,8 @@ static int tenant_remove(int argc, char **argv)
 
 const struct command tenant_commands[] = {
     {"add", "Add a tenant", tenant_add},
-    {"ls", "List nodes", tenant_ls},
+    {"ls", "List tenants", tenant_ls},
+    {"set", "Change a tenant's TTFT target and fallback", tenant_set},
     {"remove", "Remove a tenant and its keys", tenant_remove},
     {NULL, NULL, NULL},
 };

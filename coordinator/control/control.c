@@ -597,6 +597,7 @@ void control_step(struct control *control, const struct fsm *fsm, uint64_t now_u
         control_step_placement(control, fsm, now_us, &restless, commands);
     }
     scaling_step(control, fsm, now_us, commands);
+    control_step_quality(control, fsm, now_us, commands);
     control->idle_index = commands->count == 0 && !control->frozen && !restless.any_waits ? fsm->index : 0;
     mem_free(restless.moves);
 }

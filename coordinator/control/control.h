@@ -236,6 +236,7 @@ struct control_commands {
     struct control_command list[CONTROL_COMMANDS_MAX];
     size_t count;
     void *scratch;
+    char demotion[301]; /* cmd_model_demote's reason */
 };
 
 void control_init(struct control *control, const struct health_config *health);
@@ -325,6 +326,10 @@ void control_size_rollouts(const struct fsm *fsm, struct place_model *models);
 /* The state's rollouts, with how far their steps are. */
 void control_tell_rollouts(const struct control *control, const struct fsm *fsm, uint64_t now_us, struct arena *arena,
                            struct proto_status *status);
+/* control_quality.c */
+void control_step_quality(struct control *control, const struct fsm *fsm, uint64_t now_us,
+                          struct control_commands *commands);
+void control_tell_demotions(const struct fsm *fsm, struct arena *arena, struct proto_status *status);
 /* control_devices.c */
 void control_take_devices(struct control_node *node, const struct proto_inventory *inventory);
 /* As the log shall have them of a node that was heard, in a list of the node's own. */

@@ -102,6 +102,11 @@ static void log_command(const struct control_command *command)
                   (unsigned long long)step->start_ms, log_quoted((const char *)step->reason.data));
         break;
     }
+    case PROTO_CMD_MODEL_DEMOTE:
+        LOG_W("control", "proposed", "command=%s model=%s reason=%s", name,
+              (const char *)command->any.cmd_model_demote.name.data,
+              log_quoted((const char *)command->any.cmd_model_demote.reason.data));
+        break;
     case PROTO_CMD_UNPLACE:
         LOG_I("control", "proposed", "command=%s replica=%s", name,
               (const char *)command->any.cmd_unplace.replica.data);

@@ -144,6 +144,9 @@ static void apply_money(struct fsm *fsm, const struct proto_message *message, st
     case PROTO_CMD_GRACE_PUT:
         fsm_apply_grace_put(fsm, &any->cmd_grace_put, outcome);
         break;
+    case PROTO_CMD_TENANT_TARGET:
+        fsm_apply_tenant_target(fsm, &any->cmd_tenant_target, outcome);
+        break;
     case PROTO_CMD_PURSES:
         fsm_apply_purses(fsm, &any->cmd_purses, outcome);
         break;
@@ -223,6 +226,9 @@ static void apply_place(struct fsm *fsm, const struct proto_message *message, ui
         break;
     case PROTO_CMD_ROLLOUT_STEP:
         fsm_apply_rollout_step(fsm, &any->cmd_rollout_step, outcome);
+        break;
+    case PROTO_CMD_MODEL_DEMOTE:
+        fsm_apply_model_demote(fsm, &any->cmd_model_demote, outcome);
         break;
     case PROTO_CMD_REPLICA_LEAVE:
         fsm_apply_replica_leave(fsm, &any->cmd_replica_leave, outcome);

@@ -177,6 +177,8 @@ struct fsm_tenant {
     uint64_t budgets;             /* 1 << purse_kind of each that it has */
     uint64_t limits[LIMIT_KINDS]; /* 0: none */
     struct purse_grace grace;
+    uint64_t ttft_ms; /* 0: each model's own */
+    bool takes_fallback;
 };
 
 /* What became of an operator's command. */

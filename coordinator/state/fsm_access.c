@@ -59,6 +59,24 @@ void fsm_apply_tenant_put(struct fsm *fsm, const struct proto_cmd_tenant_put *co
     }
 }
 
+void fsm_apply_tenant_target(struct fsm *fsm, const struct proto_cmd_tenant_target *command,
+                             struct fsm_outcome *outcome)
+{
+    char name[FSM_NAME_MAX + 1];
+    struct fsm_tenant *tenant = fsm_name_of(command->name, name) ? fsm_table_find(&fsm->tenants, name) : NULL;
+    if (tenant == NULL) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "no such tenant");
+        return;
+    }
+    if (command->sets_ttft && fsm_take(&tenant->ttft_ms, command->ttft_ms)) {
+        fsm_touch(fsm);
+    }
+    if (command->sets_fallback && tenant->takes_fallback != command->takes_fallback) {
+        tenant->takes_fallback = command->takes_fallback;
+        fsm_touch(fsm);
+    }
+}
+
 void fsm_apply_tenant_remove(struct fsm *fsm, const struct proto_cmd_tenant_remove *command,
                              struct fsm_outcome *outcome)
 {

@@ -20,6 +20,7 @@ bool fsm_is_wish(enum proto_opcode opcode)
     case PROTO_CMD_MODEL_WITHDRAW:
     case PROTO_CMD_TENANT_PUT:
     case PROTO_CMD_TENANT_REMOVE:
+    case PROTO_CMD_TENANT_TARGET:
     case PROTO_CMD_KEY_PUT:
     case PROTO_CMD_KEY_REMOVE:
     case PROTO_CMD_KEY_ROTATE:

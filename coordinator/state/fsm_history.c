@@ -160,6 +160,35 @@ static void touch_tenant_with_keys(struct looking *looking, struct bytes name)
     mem_free(keys);
 }
 
+/* Budgets, limits and their alerts. */
+static void look_at_bounds(struct looking *looking, const struct proto_message *command)
+{
+    const union proto_any *any = &command->any;
+    switch ((int)command->opcode) {
+    case PROTO_CMD_BUDGET_PUT:
+        touch_owner(looking, any->cmd_budget_put.owner);
+        break;
+    case PROTO_CMD_BUDGET_REMOVE:
+        touch_owner(looking, any->cmd_budget_remove.owner);
+        break;
+    case PROTO_CMD_GRACE_PUT:
+        touch_owner(looking, any->cmd_grace_put.owner);
+        break;
+    case PROTO_CMD_LIMIT_PUT:
+        touch_owner(looking, any->cmd_limit_put.owner);
+        break;
+    case PROTO_CMD_ALERT_PUT:
+        if (any->cmd_alert_put.alert.owner.length > 0) {
+            touch_owner(looking, any->cmd_alert_put.alert.owner);
+        } else {
+            touch(looking, PROTO_THING_DEFAULTS, bytes_of_text(FSM_EVERYBODY));
+        }
+        break;
+    default:
+        break;
+    }
+}
+
 static void look_at(struct looking *looking, const struct proto_message *command)
 {
     const union proto_any *any = &command->any;
@@ -193,6 +222,9 @@ static void look_at(struct looking *looking, const struct proto_message *command
     case PROTO_CMD_KEY_REVOKE:
         touch(looking, PROTO_THING_KEY, any->cmd_key_revoke.id);
         break;
+    case PROTO_CMD_TENANT_TARGET:
+        touch(looking, PROTO_THING_TENANT, any->cmd_tenant_target.name);
+        break;
     case PROTO_CMD_KEY_TIER:
         touch(looking, PROTO_THING_KEY, any->cmd_key_tier.id);
         break;
@@ -208,26 +240,8 @@ static void look_at(struct looking *looking, const struct proto_message *command
     case PROTO_CMD_NODE_COPIES:
         touch(looking, PROTO_THING_NODE, any->cmd_node_copies.name);
         break;
-    case PROTO_CMD_BUDGET_PUT:
-        touch_owner(looking, any->cmd_budget_put.owner);
-        break;
-    case PROTO_CMD_BUDGET_REMOVE:
-        touch_owner(looking, any->cmd_budget_remove.owner);
-        break;
-    case PROTO_CMD_GRACE_PUT:
-        touch_owner(looking, any->cmd_grace_put.owner);
-        break;
-    case PROTO_CMD_LIMIT_PUT:
-        touch_owner(looking, any->cmd_limit_put.owner);
-        break;
-    case PROTO_CMD_ALERT_PUT:
-        if (any->cmd_alert_put.alert.owner.length > 0) {
-            touch_owner(looking, any->cmd_alert_put.alert.owner);
-        } else {
-            touch(looking, PROTO_THING_DEFAULTS, bytes_of_text(FSM_EVERYBODY));
-        }
-        break;
     default:
+        look_at_bounds(looking, command);
         break;
     }
 }

@@ -333,6 +333,38 @@ void fsm_apply_model_scale(struct fsm *fsm, const struct proto_cmd_model_scale *
     fsm_touch(fsm);
 }
 
+void fsm_apply_model_demote(struct fsm *fsm, const struct proto_cmd_model_demote *command, struct fsm_outcome *outcome)
+{
+    char name[FSM_NAME_MAX + 1];
+    struct fsm_model *model = fsm_name_of(command->name, name) ? fsm_table_find(&fsm->models, name) : NULL;
+    if (model == NULL || model->spec->version != command->version) {
+        fsm_refuse(outcome, STATUS_CONFLICT, "the model was changed or removed meanwhile");
+        return;
+    }
+    const struct proto_view_model *before = model->spec;
+    struct proto_view_model after = *before;
+    struct proto_name aliases[SETTING_ALIASES_MAX];
+    settings_clear_demotion(&after);
+    if (command->alias.length > 0) {
+        after.demoted = aliases;
+        after.demoted_until_s = command->until_s;
+        after.demoted_reason = command->reason;
+        for (size_t i = 0; i < before->aliases_count; i++) {
+            const struct bytes alias = before->aliases[i].name;
+            if (bytes_equal(alias, command->alias) ||
+                settings_names_have(before->demoted, before->demoted_count, alias)) {
+                aliases[after.demoted_count++].name = alias;
+            }
+        }
+        if (!settings_names_have(aliases, after.demoted_count, command->alias)) {
+            fsm_refuse(outcome, STATUS_CONFLICT, "the model does not have that alias");
+            return;
+        }
+    }
+    fsm_model_set(model, &after, &model->on);
+    fsm_touch(fsm);
+}
+
 /* A model's replicas go with it, so that none is ever routed to without its model. */
 void fsm_apply_model_remove(struct fsm *fsm, uint64_t index, const struct proto_cmd_model_remove *command,
                             struct fsm_outcome *outcome)

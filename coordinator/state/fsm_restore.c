@@ -158,6 +158,8 @@ static bool take_tenants(struct fsm *fsm, const struct proto_view_tenant *list, 
         tenant->limits[LIMIT_TOKENS] = from->limit_tokens;
         tenant->limits[LIMIT_STREAMS] = from->limit_streams;
         tenant->grace = (struct purse_grace){from->grace_money, from->grace_tokens};
+        tenant->ttft_ms = from->ttft_ms;
+        tenant->takes_fallback = from->takes_fallback;
     }
     return true;
 }

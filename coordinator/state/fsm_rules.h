@@ -233,6 +233,7 @@ void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd
                          struct fsm_outcome *outcome);
 void fsm_apply_model_remove(struct fsm *fsm, uint64_t index, const struct proto_cmd_model_remove *command,
                             struct fsm_outcome *outcome);
+void fsm_apply_model_demote(struct fsm *fsm, const struct proto_cmd_model_demote *command, struct fsm_outcome *outcome);
 void fsm_apply_model_memory(struct fsm *fsm, const struct proto_cmd_model_memory *command, struct fsm_outcome *outcome);
 
 bool fsm_names_are_free(const struct fsm *fsm, const char *name, const struct proto_view_model *from,
@@ -275,6 +276,8 @@ void fsm_apply_rollout_steer(struct fsm *fsm, const struct proto_cmd_rollout_ste
 /* fsm_access.c. wall_s: what a majority of clocks says; 0: not known. */
 void fsm_apply_tenant_put(struct fsm *fsm, const struct proto_cmd_tenant_put *command, uint64_t wall_s,
                           struct fsm_outcome *outcome);
+void fsm_apply_tenant_target(struct fsm *fsm, const struct proto_cmd_tenant_target *command,
+                             struct fsm_outcome *outcome);
 void fsm_apply_tenant_remove(struct fsm *fsm, const struct proto_cmd_tenant_remove *command,
                              struct fsm_outcome *outcome);
 void fsm_apply_key_put(struct fsm *fsm, const struct proto_cmd_key_put *command, uint64_t wall_s,

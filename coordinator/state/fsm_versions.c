@@ -155,6 +155,7 @@ void fsm_version_begin(struct fsm *fsm, struct fsm_model *model, struct proto_vi
 {
     const struct proto_view_model *before = model->spec;
     after->version = fsm->index;
+    settings_clear_demotion(after); /* that was the last version's */
     after->on_trial = fsm_version_rolls(fsm, model);
     /* No stream may move between versions that a rollout compares. */
     const bool is_apart = command->has_new_files || (after->on_trial && fsm_rollout_is_asked(command));

@@ -117,6 +117,8 @@ struct proto_view_tenant fsm_view_tenant(const struct fsm_tenant *from)
                                       .budgets = from->budgets,
                                       .grace_money = from->grace.money,
                                       .grace_tokens = from->grace.tokens,
+                                      .ttft_ms = from->ttft_ms,
+                                      .takes_fallback = from->takes_fallback,
                                       .limit_requests = from->limits[LIMIT_REQUESTS],
                                       .limit_tokens = from->limits[LIMIT_TOKENS],
                                       .limit_streams = from->limits[LIMIT_STREAMS]};
