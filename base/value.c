@@ -127,6 +127,23 @@ bool value_count_of(const char *name, const char *text, uint64_t *out)
     return (strstr(name, "mib") == NULL || strpbrk(text, "kMB") == NULL) && value_count(text, out);
 }
 
+bool value_range(const char *text, uint64_t *least, uint64_t *most)
+{
+    char first[32] = "";
+    uint64_t from, to;
+    const char *dots = strstr(text, "..");
+    if (dots == NULL || (size_t)(dots - text) >= sizeof(first) || dots[2] == '.') {
+        return false;
+    }
+    memcpy(first, text, (size_t)(dots - text));
+    if (!value_count(first, &from) || !value_count(dots + 2, &to) || from > to) {
+        return false;
+    }
+    *least = from;
+    *most = to;
+    return true;
+}
+
 bool value_per_minute(const char *text, uint64_t *out)
 {
     return read_count(text, "/min", out);

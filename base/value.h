@@ -20,6 +20,8 @@ int value_choice(const char *words, const char *text);
 bool value_count(const char *text, uint64_t *out);
 /* value_count for the setting `name`. One that is counted in MiB takes no letter: 512M would be a million times too much. */
 bool value_count_of(const char *name, const char *text, uint64_t *out);
+/* Two of value_count with ".." between them, the first not above the second: 0..8. */
+bool value_range(const char *text, uint64_t *least, uint64_t *most);
 /* value_count, which "/min" may follow. */
 bool value_per_minute(const char *text, uint64_t *out);
 /* A length of time up to a hundred years: numbers, each with ms, s, m, h or d after it: "50ms", "1.5s", "1h30m"; or "0". */

@@ -47,7 +47,7 @@ static const struct command commands[] = {
     {"doctor", "Show the nodes' preflight results", command_doctor},
     {"preflight", "Check whether this machine is suitable as a node", command_preflight},
     {"trace", "Record an engine timeline for Perfetto", command_trace},
-    {"simulate", "Replay a request trace on a simulated fleet", command_simulate},
+    {"simulate", "Replay a request trace on a simulated fleet", NULL},
     {"workload", "Write a synthetic request trace", command_workload},
     {"completion", "Print a completion script for bash, zsh or fish", command_completion},
     {"help", "Show help for a command", command_help},
@@ -68,10 +68,10 @@ static const struct {
 static const struct {
     const char *name;
     const struct command *commands;
-} groups[] = {{"model", model_commands}, {"tenant", tenant_commands}, {"key", key_commands},
-              {"price", price_commands}, {"budget", budget_commands}, {"limit", limit_commands},
-              {"node", node_commands},   {"member", member_commands}, {"coordinator", coordinator_commands},
-              {"token", token_commands}};
+} groups[] = {{"model", model_commands}, {"tenant", tenant_commands},    {"key", key_commands},
+              {"price", price_commands}, {"budget", budget_commands},    {"limit", limit_commands},
+              {"node", node_commands},   {"member", member_commands},    {"coordinator", coordinator_commands},
+              {"token", token_commands}, {"simulate", simulate_commands}};
 
 /* What other tools have taught people to type. */
 static const struct {
@@ -173,6 +173,18 @@ int command_unknown(const struct command *group, const char *name)
 }
 
 /* argv[0] is the group's name. */
+/* `shoal simulate` of 0.2.0 took options before the word `routes`, too. */
+static void move_routes_first(int argc, char **argv)
+{
+    for (int i = argc - 1; strcmp(argv[0], "simulate") == 0 && argv[1][0] == '-' && i > 1; i--) {
+        if (strcmp(argv[i], "routes") == 0) {
+            char *word = argv[i];
+            memmove(&argv[2], &argv[1], (size_t)(i - 1) * sizeof(*argv));
+            argv[1] = word;
+        }
+    }
+}
+
 static int run_of_group(const struct command *group, int argc, char **argv)
 {
     if (argc < 2) {
@@ -183,6 +195,7 @@ static int run_of_group(const struct command *group, int argc, char **argv)
         help_group(group, stdout);
         return EXIT_OK;
     }
+    move_routes_first(argc, argv);
     const struct command *command = command_find(command_group(group), argv[1]);
     if (command == NULL) {
         return command_unknown(group, argv[1]);

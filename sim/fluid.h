@@ -67,10 +67,10 @@ struct fluid_result {
     uint32_t replicas_peak;
     double in_time; /* share of the requests */
     double wait_p50_s, wait_p90_s, wait_p99_s;
-    double step_mean_s, step_p99_s;       /* time between a stream's tokens, over all tokens */
-    double starts_per_h, turns_per_h;     /* of replicas; changes between growing and shrinking */
-    double prefill_peak, decode_peak;     /* the most work of any minute, in replicas: the token terms of sched/cost */
-    double kv_peak, slots_peak;           /* the most that streams held, in replicas' worth */
+    double step_mean_s, step_p99_s;   /* time between a stream's tokens, over all tokens */
+    double starts_per_h, turns_per_h; /* of replicas; changes between growing and shrinking */
+    double prefill_peak, decode_peak; /* the most work of any minute, in replicas: the token terms of sched/cost */
+    double kv_peak, slots_peak;       /* the most that streams held, in replicas' worth */
 };
 
 /* A policy begins with the size that the first minute needs. */
@@ -79,5 +79,8 @@ void fluid_run(const struct fluid_load *load, const struct fluid_config *config,
  * 0: not even replicas_max are enough. */
 uint32_t fluid_best_fixed(const struct fluid_load *load, const struct fluid_config *config, double in_time,
                           struct fluid_result *out);
+/* Sets the target and window of another autoscaler's policy to those that pay least while the share `in_time` of the requests
+ * is in time, or else to those with the most in time; *out is that run. Takes about 50 runs. */
+void fluid_tune(const struct fluid_load *load, struct fluid_config *config, double in_time, struct fluid_result *out);
 
 #endif

@@ -46,7 +46,7 @@ int command_unknown(const struct command *group, const char *name);
 
 /* The groups' commands, each in the file of its name: cli/models/model.c. */
 extern const struct command model_commands[], tenant_commands[], key_commands[], price_commands[], budget_commands[],
-    limit_commands[], node_commands[], member_commands[], token_commands[], coordinator_commands[];
+    limit_commands[], node_commands[], member_commands[], token_commands[], coordinator_commands[], simulate_commands[];
 
 int command_up(int argc, char **argv);
 int command_down(int argc, char **argv);
@@ -75,7 +75,6 @@ int command_render(int argc, char **argv);
 int command_preflight(int argc, char **argv);
 int command_doctor(int argc, char **argv);
 int command_trace(int argc, char **argv);
-int command_simulate(int argc, char **argv);
 int command_workload(int argc, char **argv);
 int command_completion(int argc, char **argv);
 int command_help(int argc, char **argv);

@@ -8,6 +8,7 @@
 #include "base/terminal.h"
 #include "cli/common/command.h"
 #include "cli/common/workload_options.h"
+#include "cli/inspect/simulate.h"
 #include "sim/routes.h"
 
 #define DEFAULT_S 600.0
@@ -29,18 +30,7 @@ static const struct opts_entry entries[] = {
      "Number of routers; requests are spread over them round-robin"},
     {"policy", 0, OPTS_LIST, offsetof(struct simulate_options, policies), NULL, 0, 0, NULL, "NAME",
      "Routing policy: round-robin, fewest-streams, sglang, dynamo, soonest or shoal (default: all)"},
-    {"step-ms", 0, OPTS_REAL, offsetof(struct simulate_options, step_ms), "10", 0, 100000, NULL, NULL,
-     "Fixed time per engine step"},
-    {"token-us", 0, OPTS_REAL, offsetof(struct simulate_options, token_us), "60", 0.001, 10000000, NULL, NULL,
-     "Time per token computed"},
-    {"kv-token-ns", 0, OPTS_REAL, offsetof(struct simulate_options, kv_token_ns), "4", 0, 1000000, NULL, NULL,
-     "Time per KV token read"},
-    {"step-tokens", 0, OPTS_INT, offsetof(struct simulate_options, step_tokens), "2048", 16, 65536, NULL, NULL,
-     "Maximum tokens per step"},
-    {"streams", 0, OPTS_INT, offsetof(struct simulate_options, streams), "256", 1, 4096, NULL, NULL,
-     "Maximum streams per step"},
-    {"pool-tokens", 0, OPTS_INT, offsetof(struct simulate_options, pool_tokens), "1000000", 1024, 100000000, NULL, NULL,
-     "KV cache size per replica"},
+    SIMULATE_ENGINE_ENTRIES(struct simulate_options),
     {"slow", 0, OPTS_INT, offsetof(struct simulate_options, slow), "0", 0, SIM_REPLICAS_MAX, NULL, NULL,
      "Number of replicas that run at half speed"},
     {"dear", 0, OPTS_INT, offsetof(struct simulate_options, dear), "0", 0, SIM_REPLICAS_MAX, NULL, NULL,
@@ -72,8 +62,6 @@ static const struct opts opts = {
                 "  shoal simulate routes --rate 30 --prompt 4000 --prefix 3000 --prefixes 50 --turns 4 --replicas 8",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
-    .positional_min = 1,
-    .positional_max = 1,
 };
 
 /* ---- input */
@@ -188,7 +176,7 @@ static int refuse(struct error *error)
     return EXIT_USAGE;
 }
 
-int command_simulate(int argc, char **argv)
+static int simulate_routes(int argc, char **argv)
 {
     struct simulate_options options = {0};
     char **positional;
@@ -199,10 +187,6 @@ int command_simulate(int argc, char **argv)
     struct error error = {0};
     struct trace trace = {0};
     bool wanted[POLICY_COUNT];
-    if (strcmp(positional[0], "routes") != 0) {
-        (void)error_set(&error, STATUS_INVALID, "%s: only `routes` can be simulated", positional[0]);
-        return refuse(&error);
-    }
     if (options.slow + options.dear > options.replicas) {
         (void)error_set(&error, STATUS_INVALID, "--slow and --dear together exceed the %" PRId64 " replicas",
                         options.replicas);
@@ -218,3 +202,9 @@ int command_simulate(int argc, char **argv)
     trace_free(&trace);
     return EXIT_OK;
 }
+
+const struct command simulate_commands[] = {
+    {"routes", "Compare routing policies on a request trace", simulate_routes},
+    {"scale", "Compare scaling policies on a load", simulate_scale},
+    {NULL, NULL, NULL},
+};

@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/mem.h"
 #include "base/value.h"
 #include "cli/client/manage.h"
 #include "cli/common/layout.h"
@@ -183,13 +182,9 @@ static enum status take_roles(const char *text, struct proto_view_model *record,
 static enum status take_replicas(const struct setting *setting, const char *text, struct proto_view_model *record,
                                  struct error *error)
 {
-    const char *dots = strstr(text, "..");
-    char *first = mem_strndup(text, dots != NULL ? (size_t)(dots - text) : 0);
     uint64_t least = 0, most = 0;
-    const bool is_read =
-        (dots == NULL || value_count(first, &least)) && value_count(dots != NULL ? dots + 2 : text, &most);
-    mem_free(first);
-    if (!is_read || most < setting->least || most > setting->most || least > most) {
+    const bool is_range = value_range(text, &least, &most);
+    if ((!is_range && !value_count(text, &most)) || most < setting->least || most > setting->most) {
         return error_set(error, STATUS_INVALID,
                          "--replicas must be a number from %" PRIu64 " to %" PRIu64
                          ", or a range from the fewest to the most such as 0..8, not '%s'",
@@ -197,7 +192,7 @@ static enum status take_replicas(const struct setting *setting, const char *text
     }
     record->replicas = most;
     record->replicas_min = least;
-    record->replicas_max = dots != NULL ? most : 0;
+    record->replicas_max = is_range ? most : 0;
     return STATUS_OK;
 }
 

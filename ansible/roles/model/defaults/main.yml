@@ -10,6 +10,10 @@ model_name: >-
 # How many replicas of it: one on each worker. Where there is a model_fleet, that says it.
 model_replicas: "{{ groups.workers | length }}"
 
+# With a maximum, the number of replicas follows the load within this range instead. From 0, an unused model rests.
+model_replicas_min: 1
+model_replicas_max: 0
+
 # Its other settings, as in a fleet file, such as {engine: vllm, layout: {tp: 2}} or {engine: vllm, urls: ["http://gpu1:8000"]}.
 model_settings: {}
 

@@ -15,6 +15,16 @@ argument_specs:
       model_replicas:
         type: int
         description: Number of replicas. Defaults to one per worker. A fleet file takes precedence.
+      model_replicas_min:
+        type: int
+        default: 1
+        description: Fewest replicas, with C(model_replicas_max). With 0, the model rests while it is unused.
+      model_replicas_max:
+        type: int
+        default: 0
+        description: >-
+          Most replicas. Unless it is 0, their number follows the load and C(model_replicas) is ignored. C(ttft_ms), C(shrink_after_s),
+          C(idle_s) and C(priority) go into C(model_settings).
       model_settings:
         type: dict
         default: {}

@@ -6,9 +6,12 @@
   delegate_to: "{{ model_lister }}"
   run_once: true
   vars:
+    model_size: >-
+      {{ {'replicas_min': model_replicas_min | int, 'replicas_max': model_replicas_max | int} if model_replicas_max | int > 0
+      else {'replicas': model_replicas | int} }}
     model_record: >-
       {{ {'path': model_paths | first}
-      | combine({'replicas': model_replicas | int} if model_fleet == '' and not model_settings.urls | default([]) else {}, model_settings) }}
+      | combine(model_size if model_fleet == '' and not model_settings.urls | default([]) else {}, model_settings) }}
 
 - name: Apply the fleet file
   shoal.fleet.manifest:
