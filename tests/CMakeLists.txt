@@ -4,7 +4,7 @@ if(LLD) # links these hundreds of programs several times as fast
     add_link_options(-fuse-ld=lld)
 endif()
 add_subdirectory(support)
-foreach(room base model hub text grammar eval proto sched net coordinator router worker sim bench cli)
+foreach(room base model hub text grammar eval proto sched net coordinator router worker optimise sim bench cli)
     if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/unit/${room}/CMakeLists.txt)
         add_subdirectory(unit/${room})
     endif()

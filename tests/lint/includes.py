@@ -50,11 +50,12 @@ ROOMS = {
                             "worker/engine/mirror"} | ENGINE,
     "worker/engine/shell": {"base", "proto", "net", "fabric", "sched", "grammar", "worker/kinds", "worker/engine/links",
                             "worker/engine/proxy"} | ENGINE,
+    "optimise": {"base", "model"} | TEXT | ENGINE,
     "sim": {"base", "proto", "sched", "coordinator", "coordinator/consensus", "router", "worker/agent"} | ENGINE,
     "bench": {"base", "sim"},
     "bench/shell": {"base", "net", "sim", "bench"},
     "cli": {"base", "bench", "bench/shell", "model", "hub", "grammar", "eval", "proto", "net", "fabric", "sched", "sim", "router",
-            "worker/kinds"} | TEXT | ENGINE,
+            "optimise", "worker/kinds"} | TEXT | ENGINE,
 }
 # The router's API dialects besides OpenAI's. Only their table, router/dialects, may include them.
 DIALECTS = ["responses", "anthropic"]

@@ -24,6 +24,13 @@ enum decoder_kv_type { DECODER_KV_F32, DECODER_KV_F16, DECODER_KV_BF16, DECODER_
 
 enum { DECODER_BLOCK_TOKENS = 16 };
 
+/* Sees what a layer's matrices are multiplied with, [tokens][columns]: four calls a layer, in the order of layer.h, on the
+ * thread that runs the plan. Only on the CPU. */
+struct decoder_tap {
+    void (*input)(void *context, const float *x, size_t tokens, size_t columns); /* NULL: nobody looks */
+    void *context;
+};
+
 struct decoder_config {
     const struct model_desc *desc;
     struct group *group;  /* NULL: one rank, one stage */
@@ -40,6 +47,7 @@ struct decoder_config {
     struct group_progress *progress; /* where it tells what it does when its group has no place for that; may be NULL */
     int pool_file;                   /* memory file that keeps the KV pool beyond this process (kvpool.h); 0: none */
     bool pool_shared; /* it is one pool of all ranks of the stage; rank 0 says what it holds, the others map it */
+    struct decoder_tap tap;
 };
 
 struct decoder_info {

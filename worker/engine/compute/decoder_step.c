@@ -285,6 +285,8 @@ static void part_input(void *context, enum layer_rows rows, const float *norm, b
         walk->input = prepare(walk, decoder->attended, width, walk->tokens, norm, integer);
     else
         walk->input = prepare(walk, decoder->gate, decoder->shape.ffn, walk->tokens, norm, integer);
+    if (decoder->config.tap.input != NULL && walk->thread == 0)
+        decoder->config.tap.input(decoder->config.tap.context, walk->input.x, walk->tokens, walk->input.x_stride);
 }
 
 static void part_heads(void *context, size_t layer)
