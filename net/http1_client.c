@@ -32,6 +32,7 @@ struct http1_call {
     struct buf request; /* until it is sent */
     http_parser parser;
     bool is_over; /* no callback is due any more */
+    bool is_reusable;
 };
 
 struct piece {
@@ -57,7 +58,10 @@ static int on_body(http_parser *parser, const char *data, size_t length)
 
 static int on_whole(http_parser *parser)
 {
-    end(parser->data, NULL);
+    struct http1_call *call = parser->data;
+    call->is_reusable = call->config.keeps_alive && http_should_keep_alive(parser) &&
+                        uv_stream_get_write_queue_size((uv_stream_t *)&call->stream) == 0;
+    end(call, NULL);
     return 1;
 }
 
@@ -154,6 +158,7 @@ static void on_read(uv_stream_t *stream, ssize_t length, const uv_buf_t *data)
     } else if (length > 0) {
         is_closed = feed_tls(call, bytes);
     }
+    call->is_reusable &= !is_closed;
     if (never_connected(length)) {
         end_unconnected(call, length);
     } else if (is_closed && !call->is_over) {
@@ -166,6 +171,16 @@ static void fail_soon(struct http1_call *call, int errno_value)
 {
     (void)error_set_errno(&call->failure, STATUS_UNREACHABLE, errno_value, "can't connect");
     loop_timer_start(&call->timer, 0, 0);
+}
+
+static void send_request(struct http1_call *call)
+{
+    CHECK(uv_read_start((uv_stream_t *)&call->stream, on_allocate, on_read) == 0);
+    if (call->tls != NULL) {
+        CHECK(!feed_tls(call, (struct bytes){0})); /* a client speaks first */
+    } else {
+        send_bytes(call, &call->request);
+    }
 }
 
 static void dial(struct http1_call *call)
@@ -190,12 +205,7 @@ static void dial(struct http1_call *call)
         (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     }
     CHECK(uv_pipe_open(&call->stream, fd) == 0);
-    CHECK(uv_read_start((uv_stream_t *)&call->stream, on_allocate, on_read) == 0);
-    if (call->tls != NULL) {
-        CHECK(!feed_tls(call, (struct bytes){0})); /* a client speaks first */
-    } else {
-        send_bytes(call, &call->request);
-    }
+    send_request(call);
 }
 
 static void on_timer(struct loop_timer *timer)
@@ -219,15 +229,21 @@ static bool set_address(struct http1_call *call, const char *address, uint16_t p
     return (size_t)snprintf(local->sun_path, sizeof(local->sun_path), "%s", address) < sizeof(local->sun_path);
 }
 
-static void write_request(const struct http1_call_config *config, const char *host, struct buf *out)
+static const char *host_of(const struct http1_call_config *config)
 {
+    return config->host != NULL ? config->host : config->port != 0 ? config->address : "localhost";
+}
+
+static void write_request(const struct http1_call_config *config, struct buf *out)
+{
+    const char *host = host_of(config);
     const bool is_v6 = strchr(host, ':') != NULL;
     buf_printf(out, "%s %s HTTP/1.1\r\nHost: %s%s%s", config->body.length > 0 ? "POST" : "GET", config->path,
                is_v6 ? "[" : "", host, is_v6 ? "]" : "");
     if (config->port != 0 && config->port != (config->tls != NULL ? HTTPS_PORT : HTTP_PORT)) {
         buf_printf(out, ":%u", config->port);
     }
-    buf_append_text(out, "\r\nConnection: close\r\n");
+    buf_append_text(out, config->keeps_alive ? "\r\n" : "\r\nConnection: close\r\n");
     if (config->bearer != NULL && config->bearer[0] != '\0') {
         buf_printf(out, "Authorization: Bearer %s\r\n", config->bearer);
     }
@@ -238,18 +254,25 @@ static void write_request(const struct http1_call_config *config, const char *ho
     buf_append_bytes(out, config->body);
 }
 
+static void prepare(struct http1_call *call, const struct http1_call_config *config)
+{
+    call->config = *config;
+    call->failure.status = STATUS_OK;
+    call->is_over = call->is_reusable = false;
+    buf_init(&call->request, INT32_MAX);
+    write_request(config, &call->request);
+    CHECK(!call->request.overflow);
+    http_parser_init(&call->parser, HTTP_RESPONSE);
+    call->parser.data = call;
+}
+
 struct http1_call *http1_call_open(struct loop *loop, const struct http1_call_config *config)
 {
     struct http1_call *call = mem_new(struct http1_call);
     call->loop = loop;
-    call->config = *config;
-    buf_init(&call->request, INT32_MAX);
-    const char *host = config->host != NULL ? config->host : config->port != 0 ? config->address : "localhost";
-    write_request(config, host, &call->request);
-    call->tls = config->tls != NULL ? tls_new(config->tls, host) : NULL;
-    CHECK(!call->request.overflow && uv_pipe_init(&loop->uv, &call->stream, 0) == 0);
-    http_parser_init(&call->parser, HTTP_RESPONSE);
-    call->parser.data = call;
+    prepare(call, config);
+    call->tls = config->tls != NULL ? tls_new(config->tls, host_of(config)) : NULL;
+    CHECK(uv_pipe_init(&loop->uv, &call->stream, 0) == 0);
     call->stream.data = call;
     loop_timer_init(loop, &call->timer, call, on_timer);
     if (set_address(call, config->address, config->port)) {
@@ -258,6 +281,20 @@ struct http1_call *http1_call_open(struct loop *loop, const struct http1_call_co
         fail_soon(call, EINVAL);
     }
     return call;
+}
+
+bool http1_call_again(struct http1_call *call, const struct http1_call_config *config)
+{
+    int fd;
+    char byte;
+    /* Between two answers a server has nothing to say but that it is closing. */
+    if (!call->is_reusable || uv_fileno((uv_handle_t *)&call->stream, &fd) != 0 ||
+        recv(fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT) >= 0 || errno != EAGAIN) {
+        return false;
+    }
+    prepare(call, config);
+    send_request(call);
+    return true;
 }
 
 static void release(void *memory)

@@ -1,4 +1,4 @@
-/* net/http1_client: one HTTP/1.1 request on a connection of its own, with the answer's body handed on as it arrives.
+/* net/http1_client: HTTP/1.1 requests on a connection of their own, one at a time, with the answer's body handed on as it arrives.
  *
  * Closing the call closes the connection, which is how a streaming server learns that nobody listens any more. The client
  * keeps nothing of a body, and a head has at most 80 KiB. It has no timeout and no name resolution. Callbacks never
@@ -6,6 +6,7 @@
 #ifndef SHOAL_NET_HTTP1_CLIENT_H
 #define SHOAL_NET_HTTP1_CLIENT_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"
@@ -23,6 +24,7 @@ struct http1_call_config {
     const char *bearer;         /* an API key of printable ASCII; NULL or "": none */
     const char *path;
     struct bytes body; /* JSON to POST, which is copied; empty: GET */
+    bool keeps_alive;  /* for http1_call_again */
     void *context;
     void (*received)(void *context, unsigned status, struct bytes data);
     /* The last callback; the call is still the caller's to close. `error` is NULL after a whole answer. Else it is
@@ -31,6 +33,9 @@ struct http1_call_config {
 };
 
 struct http1_call *http1_call_open(struct loop *loop, const struct http1_call_config *config);
+/* Sends another request on the connection of a call that has ended, but not from within one of its callbacks. False, and
+ * nothing was sent: the connection can't be reused. The server may still close it while the request is on its way. */
+bool http1_call_again(struct http1_call *call, const struct http1_call_config *config);
 void http1_call_close(struct http1_call *call); /* no callback comes after it */
 
 #endif
