@@ -11,10 +11,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "bench/interval.h"
 #include "bench/samples.h"
 
 enum {
-    SUMMARY_BLOCKS = 10,
+    SUMMARY_BLOCKS = INTERVAL_BLOCKS,
     SUMMARY_SEND_DELAY_MS_MAX = 5 /* at p99; above it the client is the limit */
 };
 
@@ -54,14 +55,15 @@ struct summary_part {
 struct summary {
     uint64_t sent, ok, failed, ends[SAMPLE_ENDS]; /* of all requests, the warm-up's included */
     double offered_per_s;
-    struct summary_part all; /* after the warm-up */
-    struct summary_part blocks[SUMMARY_BLOCKS];
-    double in_time, in_time_low, in_time_high; /* a share, and its one-sided 95 % bounds; NAN: nothing was judged */
+    struct summary_part all;                    /* after the warm-up */
+    struct summary_part blocks[SUMMARY_BLOCKS]; /* the same time in equal parts; for rates, the time after the ramp */
+    double in_time, in_time_low, in_time_high;  /* a share, and its one-sided 95 % bounds; NAN: nothing was judged */
     struct summary_tokens {
         double asked, actual; /* means */
     } prompt, cached, answer;
     bool is_growing; /* open requests pile up: the server is overloaded, whatever the latencies say so far */
     bool is_client_limited;
+    bool is_short; /* under two latencies: it has no steady state, so its rates are means up to the last response */
 };
 
 /* Requests that were due in the first `warmup_s` are only counted. */
@@ -75,7 +77,8 @@ void summary_divide(const struct samples *samples, const struct summary_target *
 double summary_time_of(const struct sample *sample, enum summary_time time);
 /* All such times from `from_s` on, ascending: mem_free. */
 double *summary_sorted(const struct samples *samples, enum summary_time time, double from_s, size_t *count);
-bool summary_is_in_time(const struct sample *sample, const struct summary_target *target);
+/* Whether it has failed or is late. One that is still open counts as cancelled at its end_us. */
+bool summary_is_miss(const struct sample *sample, const struct summary_target *target);
 
 const char *summary_time_key(enum summary_time time);           /* "ttft_ms" */
 const char *summary_time_name(enum summary_time time);          /* "Time to first token" */

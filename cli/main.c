@@ -43,12 +43,13 @@ static const struct command commands[] = {
     {"identity", "Generate a key pair and print its public key", command_identity},
     {"backup", "Save the cluster's state to an encrypted backup", command_backup},
     {"restore", "Restore from a backup", command_restore},
+    {"bench", "Load test an OpenAI-compatible server", command_bench},
+    {"simulate", "Replay a request trace on a simulated fleet", NULL},
+    {"workload", "Write a synthetic request trace", command_workload},
     {"logs", "Print the logs of programs and engines", command_logs},
     {"doctor", "Show the nodes' preflight results", command_doctor},
     {"preflight", "Check whether this machine is suitable as a node", command_preflight},
     {"trace", "Record an engine timeline for Perfetto", command_trace},
-    {"simulate", "Replay a request trace on a simulated fleet", NULL},
-    {"workload", "Write a synthetic request trace", command_workload},
     {"completion", "Print a completion script for bash, zsh or fish", command_completion},
     {"help", "Show help for a command", command_help},
     {"version", "Print the version", command_version},
@@ -60,9 +61,13 @@ static const struct command commands[] = {
 static const struct {
     const char *first, *heading;
 } headings[] = {
-    {"up", "Get started"},           {"run", "Work with local models"},
-    {"models", "Deploy models"},     {"tenant", "Manage tenants and costs"},
-    {"node", "Operate the cluster"}, {"logs", "Troubleshoot and get help"},
+    {"up", "Get started"},
+    {"run", "Work with local models"},
+    {"models", "Deploy models"},
+    {"tenant", "Manage tenants and costs"},
+    {"node", "Operate the cluster"},
+    {"bench", "Measure and plan"},
+    {"logs", "Troubleshoot and get help"},
 };
 
 static const struct {

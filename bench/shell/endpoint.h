@@ -1,8 +1,8 @@
-/* bench/shell/endpoint: an OpenAI-compatible server under test, and the streaming requests to it.
+/* bench/shell/endpoint: an OpenAI-compatible server under test, and how to ask it.
  *
  * Opening one finds out all that would spoil a run: whether it is up, takes each key, has the model and reports `usage`.
- * A few probes tell how many tokens its tokenizer and chat template make of our words. Connections are reused. One thread;
- * endpoint_open and endpoint_settle block. */
+ * A few probes tell how many tokens its tokenizer and chat template make of our words. One thread;
+ * endpoint_open blocks. */
 #ifndef SHOAL_BENCH_SHELL_ENDPOINT_H
 #define SHOAL_BENCH_SHELL_ENDPOINT_H
 
@@ -10,7 +10,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/buf.h"
 #include "base/status.h"
+#include "net/http1_client.h"
+#include "sim/workload.h"
 
 /* What it points to must outlive the endpoint. */
 struct endpoint_config {
@@ -26,8 +29,9 @@ struct endpoint_config {
 
 struct endpoint_facts {
     const char *url, *model;
-    uint32_t context_tokens; /* 0: it doesn't say */
-    double probe_ms;         /* how long a short request took */
+    uint32_t context_tokens;  /* 0: it doesn't say */
+    uint32_t template_tokens; /* what the chat template adds to a prompt */
+    double timeout_s;
 };
 
 struct endpoint;
@@ -36,5 +40,8 @@ struct endpoint;
 MUST_CHECK enum status endpoint_open(const struct endpoint_config *config, struct endpoint **out, struct error *error);
 void endpoint_close(struct endpoint *endpoint); /* NULL is fine */
 const struct endpoint_facts *endpoint_facts(const struct endpoint *endpoint);
+/* The call for a request, whose text depends on `salt`. It is valid until the next one is made. */
+struct http1_call_config endpoint_call(struct endpoint *endpoint, const struct workload_request *request,
+                                       uint64_t salt);
 
 #endif

@@ -10,6 +10,7 @@
 
 #include "base/status.h"
 #include "bench/samples.h"
+#include "bench/search.h"
 #include "bench/shell/endpoint.h"
 #include "bench/summary.h"
 #include "sim/workload.h"
@@ -20,7 +21,7 @@ struct runner_config {
     uint32_t users;    /* not 0: a closed loop; each of so many sends its next request when its last has ended */
     const char *label; /* begins the line of progress; NULL: no such line */
     struct summary_target target;
-    uint64_t misses_max; /* not 0: the run stops when more requests than this have missed the target */
+    uint64_t misses_stop; /* not 0: the run stops when so many requests have missed the target */
 };
 
 /* *out is zeroed before, and the caller's to free in any case. Failed requests are results, not errors. */
@@ -30,5 +31,9 @@ MUST_CHECK enum status runner_run(struct endpoint *endpoint, const struct runner
  * they take turns in the order A B B A, so that whatever else slows the machine slows both alike. */
 MUST_CHECK enum status runner_alternate(struct endpoint *const endpoints[2], const struct runner_config *config,
                                         struct samples out[2], struct error *error);
+/* Plays the workload at the rates that the search asks for, after a few requests alone. *out has the samples of
+ * search->shown. LIMIT: the target is missed even without load. */
+MUST_CHECK enum status runner_find(struct endpoint *endpoint, const struct runner_config *config, struct search *search,
+                                   struct samples *out, struct error *error);
 
 #endif

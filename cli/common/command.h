@@ -75,6 +75,7 @@ int command_render(int argc, char **argv);
 int command_preflight(int argc, char **argv);
 int command_doctor(int argc, char **argv);
 int command_trace(int argc, char **argv);
+int command_bench(int argc, char **argv);
 int command_workload(int argc, char **argv);
 int command_completion(int argc, char **argv);
 int command_help(int argc, char **argv);
