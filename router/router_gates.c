@@ -11,14 +11,17 @@
 #include "router/router_prepare.h"
 #include "router/router_queue.h"
 #include "router/router_shared.h"
+#include "router/router_targets.h"
 #include "router/router_traffic.h"
 
 static gate_check *const gates[GATE_COUNT] = {
     [GATE_FIELDS] = prepare_gate_fields,
     [GATE_MODEL] = prepare_gate_model,
+    [GATE_FALLBACK] = targets_gate_fallback,
     [GATE_SETTINGS] = prepare_gate_settings,
     [GATE_LIMITS_EARLY] = limits_gate_early,
     [GATE_CHOICES] = prepare_gate_choices,
+    [GATE_TARGET] = targets_gate,
     [GATE_OVERLOAD] = overload_gate,
     [GATE_TOKENIZER] = prepare_gate_tokenizer,
     [GATE_ENCODE] = prepare_gate_encode,

@@ -14,9 +14,11 @@
 enum gate {
     GATE_FIELDS,       /* unknown members are named, or refused */
     GATE_MODEL,        /* which model answers: aliases, weights, fallbacks */
+    GATE_FALLBACK,     /* the model's own fallback, if the request would be late */
     GATE_SETTINGS,     /* that model's and the key's: prices, tier, which budgets and limits apply */
     GATE_LIMITS_EARLY, /* a rate limit that is reached already */
     GATE_CHOICES,      /* room for all of its answers */
+    GATE_TARGET,       /* load shedding by its tenant's TTFT target */
     GATE_OVERLOAD,     /* load shedding: it would wait too long for a replica */
     GATE_TOKENIZER,    /* waits while the model's is loaded */
     GATE_ENCODE,       /* waits for a text thread; from here on it has streams */

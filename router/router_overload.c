@@ -82,6 +82,11 @@ static double wait_s(const struct model_words *model, uint64_t before)
     return model->waiting > 0 ? pace_wait_s(&model->pace, before) : 0;
 }
 
+double overload_wait_s(const struct router *router, const struct model_words *model, const struct request *request)
+{
+    return model->waiting > 0 ? wait_s(model, count_before(router, model, request)) : 0;
+}
+
 enum gate_verdict overload_gate(struct router *router, struct request *request, struct openai_error *error)
 {
     const uint64_t left_us =
@@ -91,7 +96,7 @@ enum gate_verdict overload_gate(struct router *router, struct request *request, 
     if (model == NULL || request->asked.wish != OPENAI_WISH_ANSWER || wait_s(model, model->waiting) <= limit_s) {
         return GATE_PASS;
     }
-    const double its_s = wait_s(model, count_before(router, model, request));
+    const double its_s = overload_wait_s(router, model, request);
     if (its_s <= limit_s) {
         return GATE_PASS;
     }

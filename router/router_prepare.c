@@ -255,8 +255,7 @@ enum gate_verdict prepare_gate_encode(struct router *router, struct request *req
     return GATE_WAIT;
 }
 
-/* The first field of the request that needs one of these features; NULL: none does. */
-static const char *field_that_needs(const struct request *request, uint64_t features)
+const char *prepare_field_that_needs(const struct request *request, uint64_t features)
 {
     const struct openai_request *asked = &request->asked;
     const struct openai_sampling *sampling = &asked->sampling;
@@ -291,7 +290,7 @@ enum gate_verdict prepare_gate_features(struct router *router, struct request *r
 {
     const char *engine;
     const uint64_t lacks = fleet_lacks(&router->fleet, request->model, request->version, &engine);
-    const char *field = lacks != 0 ? field_that_needs(request, lacks) : NULL;
+    const char *field = lacks != 0 ? prepare_field_that_needs(request, lacks) : NULL;
     if (field == NULL) {
         return GATE_PASS;
     }

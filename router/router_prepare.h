@@ -10,6 +10,8 @@ gate_check prepare_gate_fields, prepare_gate_model, prepare_gate_settings, prepa
 
 /* A PARSE or ENCODE: a text thread works on the request from here on. */
 struct router_action *prepare_open_work(struct router *router, struct request *request, enum router_action_kind kind);
+/* The first field of the request that needs one of these features; NULL: none does. */
+const char *prepare_field_that_needs(const struct request *request, uint64_t features);
 /* Tells its client, in a header, which members have no effect. */
 void prepare_name_ignored(struct router *router, const struct request *request, const struct openai_ignored *ignored);
 

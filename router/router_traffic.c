@@ -3,7 +3,8 @@
 
 #include "base/check.h"
 
-#define FADE 0.99 /* of the share of cached tokens, with each prompt */
+#define FADE           0.99 /* of the share of cached tokens, with each prompt */
+#define ANSWERS_MEMORY 32   /* that the mean length of an answer is taken over */
 
 /* NULL: the request does not count. */
 static struct model_words *model_of(const struct router *router, const struct request *request)
@@ -58,6 +59,36 @@ static void collect(const struct router *router, struct model_words *model, stru
     model->traffic.decode_s += work_s(model, counted - 1, stream->counted_ids - counted);
 }
 
+/* It was refused by the model that it asked for, as far as scaling is concerned, and would have been that model's work. */
+static void count_fallback(const struct router *router, const struct request *request)
+{
+    struct model_words *model = router_model(router, request->admission.instead_of);
+    for (size_t i = 0; model != NULL && i < request->streams_count; i++) {
+        const struct stream *stream = request->streams[i];
+        model->traffic.came += i == 0;
+        model->traffic.refused += i == 0;
+        model->traffic.prefill_s += prompt_s(model, stream, stream->cached_tokens);
+        model->traffic.decode_s += work_s(model, stream->prompt_tokens, stream_new_tokens(stream));
+    }
+}
+
+static void count_for_tenant(const struct router *router, const struct request *request, unsigned http_status)
+{
+    const bool has_begun = request->access.first_us != 0, is_answered = has_begun || http_status == 200;
+    const uint64_t waited_us = (has_begun ? request->access.first_us : router->now_us) - request->arrived_us;
+    const bool is_in_time = waited_us <= request->admission.tenant_ttft_us;
+    const char *tenant = request->account.whose.tenant;
+    if (is_answered || http_status >= 500 || (http_status == 499 && !is_in_time)) {
+        metric_add(metrics_counter(router->config.metrics, "shoal_tenant_requests_total",
+                                   "requests of a tenant with a TTFT target, except those refused with 4xx", "tenant",
+                                   tenant),
+                   1);
+        metric_add(metrics_counter(router->config.metrics, "shoal_tenant_requests_in_time_total",
+                                   "those requests that got their first token within the target", "tenant", tenant),
+                   is_answered && is_in_time);
+    }
+}
+
 void traffic_start(const struct router *router, const struct request *request)
 {
     struct model_words *model = model_of(router, request);
@@ -79,8 +110,18 @@ void traffic_end(const struct router *router, const struct request *request, uns
 {
     const bool is_refused = http_status == 503 || http_status == 529 || http_status == 504;
     struct model_words *model = request->is_started ? model_of(router, request) : NULL;
+    if (request->admission.tenant_ttft_us != 0) {
+        count_for_tenant(router, request, http_status);
+    }
     if (model == NULL) {
         return;
+    }
+    if (request->admission.instead_of[0] != '\0') {
+        count_fallback(router, request);
+    }
+    if (http_status == 200) {
+        double *mean = &model->traffic.answer_tokens;
+        *mean += ((double)stream_new_tokens(request->streams[0]) - *mean) / (*mean > 0 ? ANSWERS_MEMORY : 1);
     }
     for (size_t i = 0; i < request->streams_count; i++) {
         collect(router, model, request->streams[i]);

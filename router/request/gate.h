@@ -3,6 +3,7 @@
 #define SHOAL_ROUTER_REQUEST_GATE_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #include "router/openai/openai_error.h"
 
@@ -21,6 +22,9 @@ typedef enum gate_verdict gate_check(struct router *router, struct request *requ
 struct admission {
     unsigned gate; /* enum gate: the last one that it came to */
     bool waits;    /* there */
+    /* router_targets.h: */
+    char instead_of[97];     /* the model that it fell back from; "": none */
+    uint64_t tenant_ttft_us; /* 0: its tenant has no target */
 };
 
 #endif

@@ -9,6 +9,7 @@ struct traffic {
     uint64_t came, late, refused;
     double prefill_s, decode_s;
     double recent_prompt_tokens, recent_cached_tokens; /* fading sums */
+    double answer_tokens;                              /* a fading mean */
     struct proto_model_traffic *report;                /* only while one is written */
 };
 

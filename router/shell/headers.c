@@ -42,6 +42,7 @@ void headers_write(struct buf *out, int64_t wall_s, const char *request_id, cons
         buf_printf(out,
                    "Access-Control-Allow-Origin: %s\r\n"
                    "Access-Control-Expose-Headers: x-request-id, request-id, x-shoal-ignored, x-shoal-stream, "
+                   "x-shoal-fallback-from, "
                    "x-shoal-cache, "
                    "Retry-After, x-should-retry\r\n",
                    origin);

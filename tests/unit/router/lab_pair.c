@@ -47,7 +47,8 @@ void pair_open(struct pair *pair)
                                       .context_tokens = LAB_CONTEXT,
                                       .pool_tokens = LAB_CONTEXT,
                                       .block_tokens = 16,
-                                      .cache_salt = bytes_of(salt, sizeof(salt))};
+                                      .cache_salt = bytes_of(salt, sizeof(salt)),
+                                      .features = PROTO_FEATURE_RULES};
     lab_frame(lab, 1, PROTO_HELLO, &hello);
     lab_load(lab, 1, false);
 }

@@ -1,0 +1,154 @@
+/* TTFT targets: who goes to a model's fallback, who is shed, and what is counted of both. */
+#include <string.h>
+
+#include "proto/capacity.h"
+#include "tests/unit/router/lab_pair.h"
+
+static struct proto_name best = {.name = {(const uint8_t *)"best", 4}};
+
+static uint64_t ask(struct pair *pair, const char *key, const char *members)
+{
+    char body[512];
+    (void)snprintf(body, sizeof(body), "{\"model\":\"m\",\"prompt\":\"ab\"%s}", members);
+    return lab_request(pair->lab, "POST", "/v1/completions", key, body);
+}
+
+/* "m" has the fallback "o" and a target of 1 s; "t1" accepts fallbacks. */
+static void open_with_fallback(struct pair *pair)
+{
+    pair_open(pair);
+    pair->models[0].fallback_model = BYTES_LITERAL("o");
+    pair->models[0].ttft_ms = 1000;
+    pair->models[0].price_output = 900000000;
+    pair->models[1].price_output = 100000000;
+    pair->tenants[0].takes_fallback = true;
+    pair->lab->engines[0].running = 1;
+    pair_view(pair);
+}
+
+/* A request of "t1" has waited at "m" for so long, and still does. */
+static uint64_t keep_waiting(struct pair *pair, uint64_t for_us)
+{
+    const uint64_t request = ask(pair, "sk-1", "");
+    assert_int_equal(lab_where(pair->lab, request), 0);
+    lab_pass(pair->lab, for_us);
+    return request;
+}
+
+/* What the leader scales by. */
+static const struct proto_model_traffic *traffic_of(const struct pair *pair)
+{
+    static struct proto_model_traffic room[CAPACITY_MODELS];
+    struct proto_router_report report = {0};
+    router_report_traffic(pair->lab->router, room, &report);
+    return room;
+}
+
+static size_t engine_for(struct pair *pair, const char *key, const char *members)
+{
+    return pair_answer(pair, ask(pair, key, members), "x", PROTO_FINISH_STOP);
+}
+
+static void a_late_request_goes_to_the_fallback_at_its_price(void **state)
+{
+    (void)state;
+    struct pair pair;
+    open_with_fallback(&pair);
+    keep_waiting(&pair, 900000);
+    const uint64_t request = ask(&pair, "sk-1", "");
+    assert_int_equal(pair_answer(&pair, request, "x", PROTO_FINISH_STOP), 1);
+    assert_true(said(pair.lab, request, "\"model\":\"o\""));
+    assert_non_null(strstr(lab_of(pair.lab, request)->header, "x-shoal-fallback-from: m"));
+    assert_true(pair_metric(&pair, "shoal_cost_total{tenant=\"t1\",model=\"o\"}") == 0.01);
+    assert_true(pair_metric(&pair, "shoal_fallbacks_total{model=\"m\",fallback=\"o\"}") == 1);
+
+    const struct proto_model_traffic *traffic = traffic_of(&pair);
+    assert_true(traffic[0].came == 2 && traffic[0].refused == 1 && traffic[1].came == 1);
+    lab_free(pair.lab);
+}
+
+static void the_lowest_tier_falls_back_first(void **state)
+{
+    (void)state;
+    struct pair pair;
+    open_with_fallback(&pair);
+    assert_int_equal(engine_for(&pair, "sk-1", ",\"service_tier\":\"flex\""), 0);
+    keep_waiting(&pair, 600000);
+    assert_int_equal(engine_for(&pair, "sk-1", ",\"service_tier\":\"flex\""), 1);
+    assert_int_equal(engine_for(&pair, "sk-1", ""), 0);
+    lab_free(pair.lab);
+}
+
+static void some_requests_never_fall_back(void **state)
+{
+    (void)state;
+    struct pair pair;
+    open_with_fallback(&pair);
+    keep_waiting(&pair, 5000000);
+    assert_int_equal(engine_for(&pair, "sk-1", ""), 1);
+    assert_int_equal(engine_for(&pair, "sk-2", ""), 0); /* its tenant has not opted in */
+    assert_int_equal(engine_for(&pair, "sk-1", ",\"logit_bias\":{\"7\":1}"), 0);
+
+    pair.models[1].demoted = &best;
+    pair.models[1].demoted_count = 1;
+    pair_view(&pair);
+    assert_int_equal(engine_for(&pair, "sk-1", ""), 0);
+    pair.models[1].demoted_count = 0;
+    pair.models[0].fallback_model = BYTES_LITERAL("gone");
+    pair_view(&pair);
+    assert_int_equal(engine_for(&pair, "sk-1", ""), 0);
+
+    pair.models[0].fallback_model = BYTES_LITERAL("o");
+    pair_view(&pair);
+    lab_down(pair.lab, 1);
+    assert_int_equal(engine_for(&pair, "sk-1", ""), 0);
+    lab_free(pair.lab);
+}
+
+static void a_model_without_a_replica_falls_back(void **state)
+{
+    (void)state;
+    struct pair pair;
+    open_with_fallback(&pair);
+    lab_down(pair.lab, 0);
+    assert_int_equal(engine_for(&pair, "sk-1", ""), 1);
+    lab_free(pair.lab);
+}
+
+static void a_tenants_target_sheds_and_is_counted(void **state)
+{
+    (void)state;
+    struct pair pair;
+    pair_open(&pair);
+    pair.tenants[0].ttft_ms = pair.tenants[1].ttft_ms = 500;
+    pair.lab->engines[0].running = 1;
+    pair_view(&pair);
+    const uint64_t slow = keep_waiting(&pair, 400000);
+    assert_int_equal(engine_for(&pair, "sk-1", ""), 0);
+    lab_pass(pair.lab, 1000000);
+    const uint64_t shed = ask(&pair, "sk-1", "");
+    assert_int_equal(lab_of(pair.lab, shed)->status, 503);
+    assert_true(said(pair.lab, shed, "the tenant's target is 0.5 s"));
+    assert_int_equal(engine_for(&pair, "sk-2", ""), 0); /* nothing of its own waits */
+    assert_int_equal(lab_of(pair.lab, ask(&pair, "sk-2", ",\"max_tokens\":100000"))->status, 400);
+    pair_answer(&pair, slow, "x", PROTO_FINISH_STOP);
+    assert_true(pair_metric(&pair, "shoal_tenant_requests_total{tenant=\"t1\"}") == 3);
+    assert_true(pair_metric(&pair, "shoal_tenant_requests_in_time_total{tenant=\"t1\"}") == 1);
+    assert_true(pair_metric(&pair, "shoal_tenant_requests_total{tenant=\"t2\"}") == 1);
+
+    const struct proto_model_traffic *traffic = traffic_of(&pair); /* by the model's own 2 s nothing was late */
+    assert_true(traffic->late == 1 && traffic->refused == 1);
+    lab_free(pair.lab);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_late_request_goes_to_the_fallback_at_its_price),
+        cmocka_unit_test(the_lowest_tier_falls_back_first),
+        cmocka_unit_test(some_requests_never_fall_back),
+        cmocka_unit_test(a_model_without_a_replica_falls_back),
+        cmocka_unit_test(a_tenants_target_sheds_and_is_counted),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
