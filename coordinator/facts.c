@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "coordinator/control/control_power.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/settings.h"
 #include "sched/place.h"
@@ -16,7 +17,8 @@ static const double AMOUNTS_PER_UNIT = 1e10;
 
 static const char *state_of(const struct fsm_node *node)
 {
-    return node->state == PROTO_NODE_DOWN                                            ? "down"
+    return node->sleep != PROTO_SLEEP_NONE                                           ? control_sleep_name(node)
+           : node->state == PROTO_NODE_DOWN                                          ? "down"
            : node->state == PROTO_NODE_DRAINING || node->wish == PROTO_WISH_DRAINING ? "draining"
            : node->wish == PROTO_WISH_CORDONED                                       ? "cordoned"
            : node->wish == PROTO_WISH_RESTING                                        ? "resting"
@@ -25,11 +27,36 @@ static const char *state_of(const struct fsm_node *node)
 
 static void count_nodes(const struct fsm *fsm, struct metrics *out)
 {
-    static const char *const states[] = {"up", "down", "draining", "cordoned", "resting"};
+    static const char *const states[] = {"up", "down", "draining", "cordoned", "resting", "asleep", "waking", "stuck"};
     for (size_t i = 0; i < COUNT_OF(states); i++) {
         struct metric *count = metrics_gauge(out, "shoal_nodes", "nodes known to the cluster", "state", states[i]);
         for (size_t j = 0; j < fsm->nodes.count; j++) {
             metric_add(count, strcmp(state_of(FSM_AT(fsm->nodes, fsm_node, j)), states[i]) == 0);
+        }
+    }
+}
+
+/* Alerts need these to tell what is off on purpose from what is broken. */
+static void tell_idle(const struct fsm *fsm, struct metrics *out)
+{
+    for (size_t i = 0; i < fsm->nodes.count; i++) {
+        const struct fsm_node *node = FSM_AT(fsm->nodes, fsm_node, i);
+        const struct metrics_label labels[] = {{"node", node->name}, {"state", control_sleep_name(node)}};
+        if (node->sleep != PROTO_SLEEP_NONE) {
+            metric_set(metrics_series(out, METRIC_GAUGE, "shoal_node_sleep",
+                                      "1 for a node that the leader has powered off: asleep, waking or stuck", labels,
+                                      2),
+                       1);
+        }
+    }
+    for (size_t i = 0; i < fsm->models.count; i++) {
+        const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
+        const struct metrics_label labels[] = {
+            {"model", model->name}, {"state", model->spec->rest == PROTO_REST_RESTING ? "resting" : "waking"}};
+        if (model->spec->rest != PROTO_REST_AWAKE) {
+            metric_set(metrics_series(out, METRIC_GAUGE, "shoal_model_rest",
+                                      "1 for a model that is scaled to zero: resting or waking", labels, 2),
+                       1);
         }
     }
 }
@@ -132,6 +159,7 @@ void facts_of_cluster(const struct fsm *fsm, struct metrics *out)
         metric_add(replicas(out, replica->model, replica->state), 1);
     }
     tell_rollouts(fsm, out);
+    tell_idle(fsm, out);
     tell_prices(fsm, out);
     tell_budgets(fsm, out);
 }

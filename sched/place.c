@@ -1,6 +1,6 @@
 /* sched/place.c: see place.h. The observed replicas are walked first: whoever goes, leaves or is one too many is told
- * apart from those that stay. Then come the wanted ones, in the order of models and numbers; before all others those that
- * lost their node and whose models ask for room. Room taken by an earlier action of the same call counts.
+ * apart from those that stay. Then come the wanted ones, in the order of claims, models and numbers; before all others
+ * those that lost their node and whose models ask for room. Room taken by an earlier action of the same call counts.
  *
  * Names are looked up once. A call then costs as much as there are nodes, models and replicas together, and a look at
  * all nodes for each stage that has none. */
@@ -51,33 +51,34 @@ static bool replica_holds(const struct place_run *run, const struct place_seen *
     return true;
 }
 
-/* Where a stage of it is: this call may have moved it. */
-static const char *node_of(const struct place_seen *seen, uint32_t stage)
+static void mark_replica(struct place_run *run, const char *const *nodes, uint32_t count, bool stays)
 {
-    return seen->put != NULL ? seen->put->nodes[stage] : seen->replica->nodes[stage];
-}
-
-/* Whether an earlier stage of the replica is on the same node. */
-static bool is_there_already(const struct place_seen *seen, uint32_t stage)
-{
-    uint32_t i = 0;
-    while (i < stage && strcmp(node_of(seen, i), node_of(seen, stage)) != 0) {
-        i++;
+    for (uint32_t stage = 0; stage < count; stage++) {
+        uint32_t first = 0;
+        while (strcmp(nodes[first], nodes[stage]) != 0) {
+            first++;
+        }
+        if (first == stage) {
+            place_mark_node(run, place_position(run, place_find_node(run, nodes[stage])), stays);
+        }
     }
-    return i < stage;
 }
 
-/* Marks the nodes that run the model, and no others. */
+/* Marks the nodes that run the model, or got it in this call, and no others. */
 static void mark_nodes(struct place_run *run, const struct place_model *model)
 {
     run->mark++;
     for (uint32_t at = place_count_of(run, model)->held; at != 0; at = run->seen[at - 1].next) {
         const struct place_seen *seen = &run->seen[at - 1];
-        for (uint32_t stage = 0; stage < place_stages(model); stage++) {
-            if (!is_there_already(seen, stage)) {
-                const struct place_node *node = place_find_node(run, node_of(seen, stage));
-                place_mark_node(run, place_position(run, node), seen->fate == FATE_STAYS);
+        mark_replica(run, seen->replica->nodes, seen->replica->nodes_count, seen->fate == FATE_STAYS);
+    }
+    for (const struct place_action *put = run->actions; put != NULL && put < run->actions + run->actions_count; put++) {
+        if (put->kind == PLACE_PUT && put->version == model->version && strcmp(put->model, model->name) == 0) {
+            const char *nodes[PLACE_STAGES_MAX];
+            for (uint32_t stage = 0; stage < put->nodes_count; stage++) {
+                nodes[stage] = put->nodes[stage];
             }
+            mark_replica(run, nodes, put->nodes_count, true);
         }
     }
 }
@@ -196,6 +197,31 @@ static bool find_room(struct place_run *run, const struct place_model *model, co
     return false;
 }
 
+/* As find_room, but others may give way, and nodes wake. Zero: the spots are free now. */
+static struct place_outlook claim_room(struct place_run *run, const struct place_model *model, const char *name,
+                                       const struct place_replica *replica, struct bytes url, struct place_spot *spots,
+                                       char *reason)
+{
+    struct place_count *count = place_count_of(run, model);
+    const bool may_displace = !count->rolls && !model->is_former && !count->lacks_room; /* a roll makes its own room */
+    run->claim = may_displace ? place_claim_of(model, count->keep + count->unplaced) : CLAIM_NONE;
+    const bool fits = find_room(run, model, replica, url, spots, reason);
+    const struct place_outlook outlook = {.wait_us = fits ? place_yield_commit(run, model, name, spots, reason) : 0,
+                                          .lacks_room = !fits};
+    place_yield_cancel(run);
+    for (uint32_t i = 0; fits && i < place_stages(model); i++) {
+        if (i == 0 || spots[i].node != spots[i - 1].node) {
+            place_mark_node(run, spots[i].node, true);
+        }
+    }
+    if (run->input->outlooks != NULL && count->keep + count->unplaced == 0) {
+        run->input->outlooks[model - run->input->models] = outlook;
+    }
+    count->lacks_room = !fits;
+    count->unplaced += !fits || outlook.wait_us > 0;
+    return outlook;
+}
+
 static void fill_put(struct place_run *run, const struct place_model *model, const struct place_spot *spots,
                      struct place_action *action)
 {
@@ -203,12 +229,10 @@ static void fill_put(struct place_run *run, const struct place_model *model, con
     run->stages += action->nodes_count;
     place_count_of(run, model)->run++;
     place_count_of(run, model)->work++;
+    place_count_of(run, model)->keep++;
     for (uint32_t i = 0; i < action->nodes_count; i++) {
         snprintf(action->nodes[i], sizeof(action->nodes[i]), "%s", run->input->nodes[spots[i].node].name);
         action->devices[i] = spots[i].devices;
-        if (i == 0 || spots[i].node != spots[i - 1].node) {
-            place_mark_node(run, spots[i].node, true);
-        }
     }
 }
 
@@ -245,8 +269,15 @@ static bool place_one(struct place_run *run, const struct place_model *model, co
     }
     char reason[PLACE_REASON_MAX + 1] = "";
     struct place_spot spots[PLACE_STAGES_MAX] = {0};
-    bool fits = find_room(run, model, replica, url, spots, reason);
-    note_wait(run, replica, run->lacks_held ? PLACE_WAITS_FOR_NODE : PLACE_WAITS_NOT);
+    const struct place_outlook outlook = claim_room(run, model, name, replica, url, spots, reason);
+    const bool fits = !outlook.lacks_room && outlook.wait_us == 0;
+    if (replica != NULL) {
+        run->seen[replica - run->input->replicas].is_coming = outlook.wait_us > 0;
+    }
+    note_wait(run, replica,
+              outlook.wait_us > 0 ? PLACE_WAITS_FOR_ROOM
+              : run->lacks_held   ? PLACE_WAITS_FOR_NODE
+                                  : PLACE_WAITS_NOT);
     run->recoveries += fits && replica != NULL && replica->is_lost;
     if (!fits && waits_for_node(run, replica, model)) {
         return true;
@@ -257,7 +288,10 @@ static bool place_one(struct place_run *run, const struct place_model *model, co
     const struct place_replica fresh = {.name = name, .model = model->name, .version = model->version};
     struct place_action *action =
         place_add_action(run, fits ? PLACE_PUT : PLACE_PEND, replica != NULL ? replica : &fresh);
-    CHECK(action != NULL);
+    if (action == NULL) {
+        return false; /* those that gave way have taken the last ones */
+    }
+    action->is_coming = outlook.wait_us > 0;
     if (replica == NULL) {
         const char *instead_of = take_place(run, model);
         snprintf(action->instead_of, sizeof(action->instead_of), "%s", instead_of != NULL ? instead_of : "");
@@ -310,6 +344,9 @@ static void look_up(struct place_run *run)
         seen->model = version_of(run, seen->replica);
         seen->number = replica_number(seen->replica->name, seen->replica->model);
         seen->holds = replica_holds(run, seen);
+        for (uint32_t stage = 0; seen->holds && stage < seen->replica->nodes_count; stage++) {
+            run->uses[place_position(run, place_find_node(run, seen->replica->nodes[stage]))].placed++;
+        }
         put(&run->replicas, seen->replica->name, seen);
     }
     for (size_t i = 0; i < input->replicas_count; i++) {
@@ -368,7 +405,7 @@ static int weight_of(const struct place_seen *seen)
 }
 
 /* Whether `a` matters less than `b`; see place.h. */
-static bool matters_less(const struct place_seen *a, const struct place_seen *b)
+static bool matters_less(const struct place_run *run, const struct place_seen *a, const struct place_seen *b)
 {
     if (a->holds != b->holds) {
         return b->holds;
@@ -376,7 +413,10 @@ static bool matters_less(const struct place_seen *a, const struct place_seen *b)
     if (a->replica->serves != b->replica->serves) {
         return b->replica->serves;
     }
-    return weight_of(a) != weight_of(b) ? weight_of(a) < weight_of(b) : a->number > b->number;
+    const int savings = a->holds ? place_compare_savings(run, a, b) : 0;
+    return weight_of(a) != weight_of(b) ? weight_of(a) < weight_of(b)
+           : savings != 0               ? savings > 0
+                                        : a->number > b->number;
 }
 
 /* It has no part in what is wanted any more. Where streams may be, its engine ends in order. */
@@ -397,7 +437,7 @@ static void dismiss_twins(struct place_run *run, const struct place_model *model
         if (seen->model != model || seen->fate != FATE_STAYS || !bytes_equal(place_url(seen->replica), url)) {
             continue;
         }
-        struct place_seen *lesser = kept != NULL && matters_less(seen, kept) ? seen : kept;
+        struct place_seen *lesser = kept != NULL && matters_less(run, seen, kept) ? seen : kept;
         kept = lesser == seen ? kept : seen;
         if (lesser != NULL) {
             place_dismiss(run, lesser);
@@ -416,7 +456,7 @@ static void dismiss_surplus(struct place_run *run, const struct place_model *mod
         struct place_seen *least = NULL;
         for (size_t i = 0; i < run->input->replicas_count; i++) {
             struct place_seen *seen = &run->seen[i];
-            if (seen->model == model && seen->fate == FATE_STAYS && (least == NULL || matters_less(seen, least))) {
+            if (seen->model == model && seen->fate == FATE_STAYS && (least == NULL || matters_less(run, seen, least))) {
                 least = seen;
             }
         }
@@ -511,6 +551,7 @@ static void walk_observed(struct place_run *run)
             hold_room(run, i);
         }
         count->run += seen->holds;
+        count->keep += seen->holds && seen->fate == FATE_STAYS;
         count->work += seen->holds && seen->fate == FATE_STAYS && !seen->replica->is_out;
         count->go += seen->fate == FATE_GOES && !has_substitute(seen);
     }
@@ -531,25 +572,32 @@ static bool is_named(const struct place_run *run, const char *name)
     return i < run->actions_count;
 }
 
-/* The wanted replicas of a model that run nowhere: those that have a name, and as many new ones as are missing. False
- * when there is no room for further actions. */
-static bool place_model(struct place_run *run, const struct place_model *model)
+/* The wanted replicas of a model that run nowhere, as far as they have at least this claim: those that have a name, and as many
+ * new ones as are missing. False when there is no room for further actions. */
+static bool place_model(struct place_run *run, const struct place_model *model, enum place_claim claim)
 {
     char name[PLACE_NAME_MAX + 1];
-    const uint32_t stay = place_count_of(run, model)->stay, wanted = place_count_of(run, model)->wanted;
-    uint32_t missing = wanted - MIN_OF(stay, wanted);
-    bool goes_on = true;
-    mark_nodes(run, model);
-    for (uint32_t number = 1, left = stay + missing; left > 0 && goes_on; number++) {
-        snprintf(name, sizeof(name), "%.*s/%u", MODEL_NAME_MAX, model->name, number);
+    struct place_count *count = place_count_of(run, model);
+    if (count->number == 0) {
+        count->missing = count->wanted - MIN_OF(count->stay, count->wanted);
+        count->left = count->stay + count->missing;
+    }
+    bool goes_on = true, is_marked = false;
+    while (goes_on && count->left > 0 && !count->has_yielded && !model->standing.rests &&
+           place_claim_of(model, count->keep + count->unplaced) >= claim) {
+        snprintf(name, sizeof(name), "%.*s/%u", MODEL_NAME_MAX, model->name, ++count->number);
         const struct place_seen *seen = map_get(&run->replicas, bytes_of_text(name));
         if (seen != NULL ? seen->fate != FATE_STAYS || seen->model != model
-                         : missing == 0 || (model->is_former && is_named(run, name))) {
+                         : count->missing == 0 || ((model->is_former || count->rolls) && is_named(run, name))) {
             continue; /* the name is taken, or not needed */
         }
-        missing -= seen == NULL;
-        left--;
+        count->missing -= seen == NULL;
+        count->left--;
         if (seen == NULL || (!seen->holds && !seen->was_tried)) {
+            if (!is_marked) {
+                mark_nodes(run, model);
+            }
+            is_marked = true;
             goes_on = place_one(run, model, name, seen != NULL ? seen->replica : NULL);
         }
     }
@@ -565,15 +613,9 @@ static bool place_lost(struct place_run *run)
         if (seen->fate != FATE_STAYS || seen->holds || seen->replica->nodes_count == 0 || !seen->model->keeps_room) {
             continue;
         }
-        const size_t actions = run->actions_count;
         mark_nodes(run, seen->model);
         goes_on = place_one(run, seen->model, seen->replica->name, seen->replica);
         seen->was_tried = goes_on;
-        if (run->actions_count > actions && run->actions[actions].kind == PLACE_PUT) {
-            seen->put = &run->actions[actions];
-            seen->next = place_count_of(run, seen->model)->held;
-            place_count_of(run, seen->model)->held = i + 1;
-        }
     }
     return goes_on;
 }
@@ -586,11 +628,15 @@ size_t place_step(const struct place_input *input, struct place_action *actions,
     run.recoveries = input->recoveries;
     walk_observed(&run);
     place_spare_open(&run);
+    place_yield_open(&run);
     bool goes_on = place_lost(&run);
-    for (size_t i = 0; i < input->models_count && goes_on; i++) {
-        goes_on = place_model(&run, &input->models[i]);
+    for (enum place_claim claim = CLAIM_MINIMUM; claim > CLAIM_NONE; claim--) {
+        for (size_t i = 0; i < input->models_count && goes_on; i++) {
+            goes_on = place_model(&run, place_model_at(&run, i), claim);
+        }
     }
     place_roll_step(&run);
+    place_yield_close(&run);
     place_spare_close(&run);
     forget(&run);
     return run.actions_count;

@@ -32,6 +32,14 @@
  * substitute; spreading moves nothing. Where a model has more replicas than it wants, those leave that matter least: what does not run, then
  * what does not serve, then substitutes of those that stay after all, then the last ones by number.
  *
+ * Room is granted in this order: the replicas within their models' minimums, then the first replica of each model that may
+ * rest, then all others; each group by priority, then by last use. Where one finds no room, replicas that come later in that
+ * order *give way* (place_yield.c).
+ *
+ * Nodes with automatic power are filled instead of evened out, so that they can be switched off: they get a replica only if no
+ * other node can, those in use first, then the cheapest, and surplus leaves the dearest first. A sleeping node is woken for a
+ * replica that fits on no other, before any gives way; the replica is pending until then, and its room is kept.
+ *
  * Each version of a model is placed like a model of its own, with names from the same series. How many replicas each wants,
  * and when old ones go, is the rolling change of place_roll.c.
  */
@@ -64,6 +72,8 @@ static inline uint64_t place_share(uint64_t memory_bytes)
     return memory_bytes / 10 * 9;
 }
 
+enum place_sleep { PLACE_AWAKE, PLACE_WAKING, PLACE_ASLEEP, PLACE_STUCK /* it did not wake last time */ };
+
 struct place_node {
     const char *name;
     bool usable; /* up, and neither cordoned nor draining: may get replicas */
@@ -80,6 +90,11 @@ struct place_node {
     uint32_t devices_count;       /* PLACE_DEVICES_MAX at most; 0: it has none, or they are not known */
     const char *kinds[PLACE_KINDS_MAX]; /* of other inference servers that it has; NULL after the last */
     const char *dials;                  /* patterns of the servers that it may attach to; NULL: none */
+    bool is_unheard;                    /* asleep since before this leader: it may have any kind, and dial anything */
+    bool has_auto_power;
+    enum place_sleep sleep; /* one that sleeps is not `down` */
+    uint64_t boot_us;       /* until it would be awake */
+    uint64_t price_hour;
 };
 
 /* A model's files on a node. One that seems to lack the room is still taken where there is no other: they may lie there
@@ -89,6 +104,18 @@ enum place_files {
     PLACE_FILES_COME, /* there is room for them */
     PLACE_FILES_LACK_ROOM,
     PLACE_FILES_MISSING /* the node could not have them when it tried */
+};
+
+/* What decides who gets room first, and who gives way (sched/rest). All zero: a model of fixed size. */
+struct place_standing {
+    bool has_range;
+    uint32_t replicas_min; /* of that range */
+    uint32_t priority;
+    bool rests;         /* it finishes its last requests, and gets no more replicas */
+    uint64_t unused_us; /* since its last request */
+    uint64_t woken;     /* lower: it has waited for longer */
+    uint64_t stays_us;  /* until it has to give way to a model of its own priority */
+    uint64_t turn_us;   /* what that would be from the moment that it is placed */
 };
 
 struct place_model {
@@ -104,6 +131,7 @@ struct place_model {
     const char *kind;         /* of engine that its nodes must have; NULL or "": shoal's own, which all have */
     const struct bytes *urls; /* of servers that others run: as many as `replicas`, or none */
     uint32_t urls_count;
+    struct place_standing standing;
     uint64_t version, weights; /* streams can move between versions with equal weights */
     bool on_trial;             /* it gets one replica, and is promoted or withdrawn by what becomes of that */
     bool is_compared; /* a rollout's new or old version: it wants `replicas`, and neither takes the other's place */
@@ -137,6 +165,9 @@ enum place_kind {
     PLACE_PEND,    /* replica has no node; reason says why (only when that is news) */
     PLACE_LEAVE,   /* end the replica's engine in order: its streams move */
     PLACE_REMOVE,  /* forget it: nothing is served there, or nothing shall be any more */
+    PLACE_YIELD,   /* the model gives a replica's room to the model in `reason`; a LEAVE or REMOVE follows */
+    PLACE_REST,    /* likewise its last one's: it has to go to rest */
+    PLACE_WAKE,    /* power nodes[0] on, for the replica */
     PLACE_RETIRE,  /* it gets no new requests */
     PLACE_PROMOTE, /* the model's version has passed its trial */
     PLACE_WITHDRAW /* it has failed that; reason says how */
@@ -151,13 +182,25 @@ struct place_action {
     uint64_t devices[PLACE_STAGES_MAX];
     uint32_t nodes_count;
     char reason[PLACE_REASON_MAX + 1];
+    bool is_coming; /* of PLACE_PEND: it has room once a node has booted, or others have given way */
     char instead_of[PLACE_NAME_MAX + 1]; /* a new replica's; "": nobody's */
     char url[SERVER_URL_BYTES_MAX + 1];  /* likewise */
     uint64_t expected_epoch;             /* what the replica has now; 0: unknown so far */
 };
 
 /* What a replica without a place waits for that will come by itself. */
-enum place_wait { PLACE_WAITS_NOT, PLACE_WAITS_FOR_NODE /* that is held out */, PLACE_WAITS_FOR_TURN };
+enum place_wait {
+    PLACE_WAITS_NOT,
+    PLACE_WAITS_FOR_NODE, /* that is held out */
+    PLACE_WAITS_FOR_TURN,
+    PLACE_WAITS_FOR_ROOM /* that is kept for it: a node boots, or others give way */
+};
+
+/* What becomes of the first replica of a model that has none on a node. Zero: it is placed, or not wanted. */
+struct place_outlook {
+    uint64_t wait_us; /* until a node has booted, or others have given way */
+    bool lacks_room;  /* neither would help */
+};
 
 struct place_input {
     const struct place_node *nodes;
@@ -171,6 +214,7 @@ struct place_input {
     size_t recoveries, recoveries_max; /* lost replicas that are loading elsewhere, and that may; 0: any number */
     bool knows_nodes;                  /* all have been heard: what fits on none of them now will not fit in a moment */
     enum place_wait *waits;            /* out, for each of the replicas; zeroed by the caller. NULL: nobody asks */
+    struct place_outlook *outlooks;    /* likewise for each of the models */
 };
 
 /* Writes at most actions_max actions and returns how many; calling again with the changed state goes on. The state has

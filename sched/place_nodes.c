@@ -20,7 +20,7 @@ bool place_has_labels(const struct place_node *node, const struct place_model *m
 
 bool place_has_kind(const struct place_node *node, const struct place_model *model)
 {
-    bool has = model->kind == NULL || model->kind[0] == '\0';
+    bool has = node->is_unheard || model->kind == NULL || model->kind[0] == '\0';
     for (size_t i = 0; !has && i < PLACE_KINDS_MAX && node->kinds[i] != NULL; i++) {
         has = strcmp(node->kinds[i], model->kind) == 0;
     }
@@ -30,8 +30,9 @@ bool place_has_kind(const struct place_node *node, const struct place_model *mod
 /* Whether the node has the engine of the replica that is being placed, or may dial its server. */
 static bool is_equipped(const struct place_run *run, const struct place_node *node, const struct place_model *model)
 {
-    return run->server != NULL ? node->dials != NULL && server_url_matches(run->server, bytes_of_text(node->dials))
-                               : place_has_kind(node, model);
+    return run->server != NULL && !node->is_unheard
+               ? node->dials != NULL && server_url_matches(run->server, bytes_of_text(node->dials))
+               : place_has_kind(node, model);
 }
 
 static bool is_spread(const struct place_model *model)
@@ -118,6 +119,57 @@ static bool has_cores(const struct place_run *run, const struct place_model *mod
     return run->input->nodes[node].cores >= run->uses[node].cores + place_ranks(model);
 }
 
+static enum place_sleep sleep_of(const struct place_run *run, size_t node)
+{
+    return run->uses[node].is_woken ? PLACE_WAKING : run->input->nodes[node].sleep;
+}
+
+static double free_share(const struct place_run *run, size_t node)
+{
+    const uint64_t total = run->input->nodes[node].memory_bytes;
+    return total > 0 ? (double)place_free_bytes(run, node) / (double)total : 0;
+}
+
+/* Whether a stage on `a` keeps less powered on than one on `b`. */
+static bool is_cheaper(const struct place_run *run, const struct place_model *model, size_t a, size_t b)
+{
+    const struct place_node *nodes = run->input->nodes;
+    const enum place_files files_a = files_on(model, a), files_b = files_on(model, b);
+    if (files_a != files_b && MAX_OF(files_a, files_b) >= PLACE_FILES_LACK_ROOM) {
+        return files_a < files_b;
+    }
+    if (sleep_of(run, a) != sleep_of(run, b)) {
+        return sleep_of(run, a) < sleep_of(run, b);
+    }
+    if (nodes[a].has_auto_power != nodes[b].has_auto_power) {
+        return !nodes[a].has_auto_power;
+    }
+    if ((run->uses[a].slots > 0) != (run->uses[b].slots > 0)) {
+        return run->uses[a].slots > 0;
+    }
+    if (nodes[a].price_hour != nodes[b].price_hour) {
+        return nodes[a].price_hour < nodes[b].price_hour;
+    }
+    if (files_a != files_b) {
+        return files_a < files_b;
+    }
+    const double share_a = free_share(run, a), share_b = free_share(run, b);
+    return share_a < share_b || (share_a == share_b && strcmp(nodes[a].name, nodes[b].name) < 0);
+}
+
+int place_compare_savings(const struct place_run *run, const struct place_seen *a, const struct place_seen *b)
+{
+    const struct place_node *of_a = place_find_node(run, a->replica->nodes[0]);
+    const struct place_node *of_b = place_find_node(run, b->replica->nodes[0]);
+    if (!of_a->has_auto_power || !of_b->has_auto_power) {
+        return of_a->has_auto_power - of_b->has_auto_power;
+    }
+    if (of_a->price_hour != of_b->price_hour) {
+        return of_a->price_hour > of_b->price_hour ? 1 : -1;
+    }
+    return (int)run->uses[place_position(run, of_b)].placed - (int)run->uses[place_position(run, of_a)].placed;
+}
+
 /* Whether `a` is the better node for a stage; see place.h. */
 static bool is_better(const struct place_run *run, const struct place_model *model, size_t a, size_t b)
 {
@@ -126,24 +178,29 @@ static bool is_better(const struct place_run *run, const struct place_model *mod
     if (nodes[a].held != nodes[b].held) {
         return !nodes[a].held;
     }
+    if (sleep_of(run, a) != sleep_of(run, b)) {
+        return is_cheaper(run, model, a, b);
+    }
     if (use_a->in_chain != use_b->in_chain) {
         return !use_a->in_chain;
     }
     if (is_spread(model) && use_a->alike != use_b->alike) {
         return use_a->alike < use_b->alike;
     }
+    const bool cores_differ = place_ranks(model) > 1 && has_cores(run, model, a) != has_cores(run, model, b);
+    if ((nodes[a].has_auto_power || nodes[b].has_auto_power) && !cores_differ) {
+        return is_cheaper(run, model, a, b);
+    }
     if (copies_on(run, a) != copies_on(run, b)) {
         return copies_on(run, a) < copies_on(run, b);
     }
-    if (place_ranks(model) > 1 && has_cores(run, model, a) != has_cores(run, model, b)) {
+    if (cores_differ) {
         return has_cores(run, model, a);
     }
     if (files_on(model, a) != files_on(model, b)) {
         return files_on(model, a) < files_on(model, b);
     }
-    const uint64_t free_a = place_free_bytes(run, a), free_b = place_free_bytes(run, b);
-    double share_a = nodes[a].memory_bytes > 0 ? (double)free_a / (double)nodes[a].memory_bytes : 0;
-    double share_b = nodes[b].memory_bytes > 0 ? (double)free_b / (double)nodes[b].memory_bytes : 0;
+    const double share_a = free_share(run, a), share_b = free_share(run, b);
     return share_a > share_b || (share_a == share_b && strcmp(nodes[a].name, nodes[b].name) < 0);
 }
 
@@ -156,54 +213,69 @@ static bool may_run_another(const struct place_run *run, const struct place_mode
            (copies < place_copies_max(of) && (of->devices_count > 0 || has_cores(run, model, node)));
 }
 
+/* Whether the node can take a stage, and with which devices; if not, `lacks` counts why. */
+static bool judge_node(const struct place_run *run, const struct place_model *model, uint32_t i, uint64_t *devices,
+                       struct place_lacks *lacks)
+{
+    const struct place_node *node = &run->input->nodes[i];
+    if (!node->usable || node->down) {
+        return false;
+    }
+    if (!place_has_labels(node, model)) {
+        lacks->unlabelled++;
+        return false;
+    }
+    if (!is_equipped(run, node, model)) {
+        lacks->unequipped++;
+        return false;
+    }
+    lacks->usable++;
+    if (!may_run_another(run, model, i)) {
+        lacks->taken++;
+        return false;
+    }
+    if (run->uses[i].slots >= PLACE_NODE_REPLICAS_MAX) {
+        lacks->full++;
+        return false;
+    }
+    const uint64_t free_bytes = place_free_bytes(run, i);
+    lacks->largest_free = MAX_OF(lacks->largest_free, free_bytes);
+    if (free_bytes < place_stage_bytes(model)) {
+        return false;
+    }
+    const bool needs_devices = node->devices_count > 0 && run->server == NULL;
+    *devices = needs_devices ? place_pick_devices(run, i, model) : 0;
+    if (needs_devices && *devices == 0) {
+        lacks->devices = MAX_OF(lacks->devices, (unsigned)__builtin_popcountll(free_devices(run, i, model)));
+        lacks->engaged++;
+        return false;
+    }
+    if (node->held && place_count_of(run, model)->work > 0) {
+        lacks->held++;
+        return false;
+    }
+    return true;
+}
+
+bool place_fits(const struct place_run *run, const struct place_model *model, uint32_t node)
+{
+    struct place_lacks lacks = {0};
+    uint64_t devices;
+    return judge_node(run, model, node, &devices, &lacks);
+}
+
 /* The best node for one stage. False: there is none. */
 static bool choose_node(const struct place_run *run, const struct place_model *model, struct place_spot *out,
                         struct place_lacks *lacks)
 {
-    const struct place_input *input = run->input;
     bool found = false;
     *lacks = (struct place_lacks){0};
-    for (size_t i = 0; i < input->nodes_count; i++) {
-        const struct place_node *node = &input->nodes[i];
-        if (!node->usable || node->down) {
-            continue;
+    for (uint32_t i = 0; i < run->input->nodes_count; i++) {
+        uint64_t devices;
+        if (judge_node(run, model, i, &devices, lacks) && (!found || is_better(run, model, i, out->node))) {
+            *out = (struct place_spot){.node = i, .devices = devices};
+            found = true;
         }
-        if (!place_has_labels(node, model)) {
-            lacks->unlabelled++;
-            continue;
-        }
-        if (!is_equipped(run, node, model)) {
-            lacks->unequipped++;
-            continue;
-        }
-        lacks->usable++;
-        if (!may_run_another(run, model, i)) {
-            lacks->taken++;
-            continue;
-        }
-        if (run->uses[i].slots >= PLACE_NODE_REPLICAS_MAX) {
-            lacks->full++;
-            continue;
-        }
-        const uint64_t free_bytes = place_free_bytes(run, i);
-        lacks->largest_free = MAX_OF(lacks->largest_free, free_bytes);
-        if (free_bytes < place_stage_bytes(model) || (found && !is_better(run, model, i, out->node))) {
-            continue;
-        }
-        const bool needs_devices = node->devices_count > 0 && run->server == NULL;
-        const uint64_t devices = needs_devices ? place_pick_devices(run, i, model) : 0;
-        if (needs_devices && devices == 0) {
-            const unsigned count = (unsigned)__builtin_popcountll(free_devices(run, i, model));
-            lacks->devices = MAX_OF(lacks->devices, count);
-            lacks->engaged++;
-            continue;
-        }
-        if (node->held && place_count_of(run, model)->work > 0) {
-            lacks->held++;
-            continue;
-        }
-        *out = (struct place_spot){.node = (uint32_t)i, .devices = devices};
-        found = true;
     }
     return found;
 }
@@ -322,7 +394,8 @@ bool place_choose(struct place_run *run, const struct place_model *model, struct
     run->lacks_held = false;
     while (placed < stages) {
         struct place_lacks lacks;
-        if (!choose_node(run, model, &spots[placed], &lacks)) {
+        if (!choose_node(run, model, &spots[placed], &lacks) &&
+            !(place_yield_clear(run, model) && choose_node(run, model, &spots[placed], &lacks))) {
             say_why(run, model, placed, &lacks, reason);
             run->lacks_held = lacks.held > 0;
             break;

@@ -74,7 +74,7 @@ static struct roll look_at(struct place_run *run, const struct place_model *mode
             roll.pending = !seen->holds ? seen : roll.pending;
             roll.failed = replica->failure != NULL ? seen : roll.failed;
             roll.new_serving += replica->serves;
-            roll.new_loading += seen->holds && !replica->serves;
+            roll.new_loading += (seen->holds || seen->is_coming) && !replica->serves;
         } else if (is_active(&roll, seen)) {
             roll.old_active++;
             roll.old_serving += replica->serves;

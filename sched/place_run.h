@@ -1,6 +1,7 @@
 /* sched/place_run: what the parts of sched/place share: one call's look at nodes, models and replicas, and what is taken of
  * each node so far. place.c decides what becomes of replicas, place_nodes.c which node a stage gets, place_spare.c whether
- * the loss of a node could be borne, place_roll.c how one version replaces another. Only they include this. */
+ * the loss of a node could be borne, place_roll.c how one version replaces another, place_yield.c who comes first and who
+ * gives way. Only they include this. */
 #ifndef SHOAL_SCHED_PLACE_RUN_H
 #define SHOAL_SCHED_PLACE_RUN_H
 
@@ -14,6 +15,8 @@ struct place_use {
     uint64_t cores;
     uint64_t devices; /* a bit for each */
     size_t slots;
+    uint32_t placed;       /* stages that it had before this call */
+    bool is_woken;         /* by this call */
     bool in_chain;         /* the chain that is being placed has a stage here */
     uint32_t mark;         /* that of the run: the next two are of the model that is being placed */
     uint32_t copies, stay; /* replicas of it that run here, and those of them that go on to */
@@ -28,6 +31,9 @@ enum place_fate {
     FATE_REMOVED
 };
 
+/* Why a replica is wanted; the higher one gets room first. */
+enum place_claim { CLAIM_NONE /* its model rests */, CLAIM_FURTHER, CLAIM_FIRST, CLAIM_MINIMUM };
+
 /* What a replica's names mean, and what becomes of it. */
 struct place_seen {
     const struct place_replica *replica;
@@ -38,8 +44,12 @@ struct place_seen {
     uint32_t number;
     enum place_fate fate;
     bool holds;
-    bool was_tried;                 /* this call had no other place for it, or found one: */
-    const struct place_action *put; /* NULL: it did not */
+    bool was_tried;                 /* this call has looked for another place for it */
+    bool is_coming;                 /* and has found one that is not free yet */
+    bool is_released;               /* its room counts as free while a place for another replica is looked for */
+    const struct place_model *heir; /* the model that waits for its room; NULL: none */
+    enum place_claim heir_claim;
+    uint64_t heir_us; /* until that one will have had its turn */
 };
 
 /* A model's replicas. */
@@ -52,6 +62,12 @@ struct place_count {
     uint32_t go;    /* and have no substitute */
     uint32_t run;   /* have a place, by this call or before */
     uint32_t work;  /* … where they stay, and serve or are going to */
+    uint32_t keep;  /* … where they stay */
+    /* How far this call has come with those that run nowhere: */
+    uint32_t number, left, missing; /* the next one's; wanted ones from there on; those without a name yet */
+    uint32_t unplaced;              /* so far */
+    bool lacks_room;                /* one of them, even if others gave way */
+    bool has_yielded;               /* the counts are outdated: the next call goes on */
 };
 
 /* Where a stage goes. */
@@ -61,6 +77,7 @@ struct place_spot {
 };
 
 struct place_spare;
+struct place_yield;
 
 struct place_run {
     const struct place_input *input;
@@ -77,6 +94,8 @@ struct place_run {
     bool lacks_held;                 /* the last place_choose failed, and a node that is held out has room */
     uint32_t mark;                   /* place_use.mark of nodes that run the model that is being placed */
     struct place_spare *spare;       /* NULL: no model keeps room */
+    struct place_yield *yield;       /* NULL: all models are equal, and nothing gives way */
+    enum place_claim claim;          /* of the replica that is being placed; none: nothing gives way to it */
 };
 
 static inline const struct place_node *place_find_node(const struct place_run *run, const char *name)
@@ -139,9 +158,29 @@ void place_take_room(struct place_run *run, const struct place_spot *spot, const
 void place_give_room(struct place_run *run, const struct place_spot *spot, const struct place_model *model);
 /* Another replica of the model that is being placed runs there. */
 void place_mark_node(struct place_run *run, uint32_t node, bool stays);
+/* Whether the node, as it is now, has room for a stage. */
+bool place_fits(const struct place_run *run, const struct place_model *model, uint32_t node);
+/* Above 0: removing `a` does more towards switching a node off than removing `b`. */
+int place_compare_savings(const struct place_run *run, const struct place_seen *a, const struct place_seen *b);
 /* Places for all stages, whose room is then taken; false with the reason, and nothing taken. */
 bool place_choose(struct place_run *run, const struct place_model *model, struct place_spot spots[PLACE_STAGES_MAX],
                   char *reason);
+
+/* place_yield.c */
+void place_yield_open(struct place_run *run);
+void place_yield_close(struct place_run *run);
+/* The model that is granted room at this position, among those with the same claim. */
+const struct place_model *place_model_at(const struct place_run *run, size_t position);
+/* Of the replica that the model would have in addition to `others`. */
+enum place_claim place_claim_of(const struct place_model *model, uint32_t others);
+/* Releases the room of replicas that give way to run->claim, so that one node fits a stage. False: none would. */
+bool place_yield_clear(struct place_run *run, const struct place_model *model);
+/* After that, one of these: no place was found, and all keep their room; */
+void place_yield_cancel(struct place_run *run);
+/* or these spots were taken: replicas give way, and nodes are woken. Returns how long until the spots are free, with the
+ * reason; until then they are kept from others. 0: they are free. */
+uint64_t place_yield_commit(struct place_run *run, const struct place_model *model, const char *replica,
+                            const struct place_spot *spots, char *reason);
 
 /* place_spare.c */
 void place_spare_open(struct place_run *run); /* once all that holds has its room */

@@ -129,7 +129,10 @@ static struct place_model place_model_of(struct world *world, const struct proto
 {
     const char *copied = copy(world->arena, model->name);
     return (struct place_model){.name = copied,
-                                .replicas = (uint32_t)model->replicas,
+                                .replicas = (uint32_t)settings_replicas_wanted(model),
+                                .standing = {.has_range = settings_scale(model) && !is_former,
+                                             .replicas_min = (uint32_t)model->replicas_min,
+                                             .priority = (uint32_t)model->priority},
                                 .memory_bytes = settings_memory_bytes(model),
                                 .kind = copy(world->arena, model->engine),
                                 .urls = (const struct bytes *)model->urls,
@@ -205,18 +208,22 @@ static void take_nodes(struct world *world, const struct proto_view_node *nodes,
     world->nodes = room(world->arena, count, sizeof(*world->nodes));
     for (size_t i = 0; i < count; i++) {
         const struct proto_view_node *node = &nodes[i];
-        world->nodes[world->nodes_count++] =
-            (struct place_node){.name = copy(world->arena, node->name),
-                                .usable = node->state == PROTO_NODE_UP && !node->unfit && node->wish == PROTO_WISH_OPEN,
-                                .down = node->state == PROTO_NODE_DOWN,
-                                .drains = node->wish == PROTO_WISH_DRAINING,
-                                .accepts_loss = node->accepts_loss,
-                                .memory_bytes = place_share(node->memory_bytes),
-                                .cores = (uint32_t)node->cores,
-                                .labels = labels_of(world->arena, node->labels, node->labels_count),
-                                .copies = (uint32_t)node->copies,
-                                .device_bytes = device_bytes_of(world->arena, node),
-                                .devices_count = (uint32_t)MIN_OF(node->devices_count, (size_t)PLACE_DEVICES_MAX)};
+        const bool can_wake = node->sleep == PROTO_SLEEP_ASLEEP || node->sleep == PROTO_SLEEP_WAKING;
+        world->nodes[world->nodes_count++] = (struct place_node){
+            .name = copy(world->arena, node->name),
+            .usable = (node->state == PROTO_NODE_UP || can_wake) && !node->unfit && node->wish == PROTO_WISH_OPEN,
+            .down = node->state == PROTO_NODE_DOWN && !can_wake,
+            .has_auto_power = node->power == PROTO_POWER_AUTO,
+            .sleep = can_wake ? PLACE_ASLEEP : PLACE_AWAKE,
+            .price_hour = node->price_hour,
+            .drains = node->wish == PROTO_WISH_DRAINING,
+            .accepts_loss = node->accepts_loss,
+            .memory_bytes = place_share(node->memory_bytes),
+            .cores = (uint32_t)node->cores,
+            .labels = labels_of(world->arena, node->labels, node->labels_count),
+            .copies = (uint32_t)node->copies,
+            .device_bytes = device_bytes_of(world->arena, node),
+            .devices_count = (uint32_t)MIN_OF(node->devices_count, (size_t)PLACE_DEVICES_MAX)};
         const struct forecast_disk *disk = disk_of(world->disks, world->nodes[i].name);
         world->nodes[i].dials = disk != NULL ? disk->dials : NULL;
         for (size_t kind = 0; disk != NULL && kind < PLACE_KINDS_MAX && disk->kinds[kind][0] != '\0'; kind++) {
@@ -259,6 +266,7 @@ static void take_wish(struct world *world, const struct proto_fleet *state, cons
     const bool rolls = serves && state->level >= proto_level_of_field("cmd_model_promote", 0);
     struct proto_view_model next = *after;
     settings_copy_state(&next, before);
+    next.rest = restarts ? PROTO_REST_AWAKE : next.rest;
     if (rolls) {
         next.version = UINT64_MAX;
         next.weights = has_new_files || settings_change_weights(before, after) ? next.version : before->weights;
@@ -354,6 +362,24 @@ static void withdraw(struct world *world, const struct place_action *action)
     }
 }
 
+static void wake(struct world *world, const char *name)
+{
+    for (struct place_node *node = world->nodes; node < world->nodes + world->nodes_count; node++) {
+        node->sleep = strcmp(node->name, name) == 0 ? PLACE_AWAKE : node->sleep;
+    }
+}
+
+/* Which of several models of one priority was used last, only the leader knows. */
+static void give_way(struct world *world, const struct place_action *action)
+{
+    const bool rests = action->kind == PLACE_REST;
+    forecast_warn(world->out, "%s would give %s to %s", action->model, rests ? "way" : "a replica's room",
+                  action->reason);
+    if (rests) {
+        find_version(world, action->model, action->version)->replicas = 0;
+    }
+}
+
 static void act(struct world *world, const struct place_action *action)
 {
     struct course *course = map_get(&world->by_name, bytes_of_text(action->replica));
@@ -361,6 +387,10 @@ static void act(struct world *world, const struct place_action *action)
         put(world, course, action);
     } else if (action->kind == PLACE_PROMOTE) {
         find_version(world, action->model, action->version)->on_trial = false;
+    } else if (action->kind == PLACE_WAKE) {
+        wake(world, action->nodes[0]);
+    } else if (action->kind == PLACE_YIELD || action->kind == PLACE_REST) {
+        give_way(world, action);
     } else if (action->kind == PLACE_WITHDRAW) {
         withdraw(world, action);
     } else {

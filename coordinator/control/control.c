@@ -7,6 +7,8 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
+#include "coordinator/control/control_power.h"
+#include "coordinator/control/control_rest.h"
 #include "coordinator/state/fsm_table.h"
 
 enum { TWIN_AFTER_US = 3000000, TWIN_SILENT_US = 5000000 };
@@ -58,6 +60,8 @@ void control_free(struct control *control)
     fsm_table_free(&control->trials);
     fsm_table_free(&control->recoveries);
     fsm_table_free(&control->waits);
+    fsm_table_free(&control->powers);
+    control_rest_free(control);
     signals_free(&control->signals);
     scaling_free(&control->scaling);
 }
@@ -74,6 +78,8 @@ void control_lead(struct control *control, bool leading, uint64_t now_us)
     fsm_table_free(&control->trials);
     fsm_table_free(&control->recoveries);
     fsm_table_free(&control->waits);
+    fsm_table_free(&control->powers);
+    control_rest_free(control);
     signals_free(&control->signals);
     scaling_free(&control->scaling);
     control->idle_index = control->placed_index = control->needs_index = 0;
@@ -270,6 +276,7 @@ enum status control_router_report(struct control *control, const struct proto_ro
     FSM_SET(router->warning, report->warning);
     router->view_index = view_index;
     control_take_versions(router, report);
+    control_rest_report(control, name, report, now_us);
     control_take_rollouts(router, report);
     router->heard_us = now_us;
     return STATUS_OK;
@@ -349,7 +356,8 @@ static void step_heard(struct control *control, const struct fsm *fsm, uint64_t 
         bool joins =
             known == NULL && is_heard && heard->fitness != PROTO_FITNESS_EXAMINING && !heard->seeks_devices && room > 0;
         room -= joins;
-        if (joins || (known != NULL && heard->health == HEALTH_UP && node_differs(fsm, known, heard))) {
+        if (joins || (known != NULL && heard->health == HEALTH_UP && control_is_awake(control, known) &&
+                      node_differs(fsm, known, heard))) {
             const struct proto_view_node node = {
                 .name = bytes_of_text(heard->name),
                 .state = known != NULL && known->drained ? PROTO_NODE_DRAINING : PROTO_NODE_UP,
@@ -371,7 +379,8 @@ static void note_return(struct control_node *heard, const struct fsm_node *known
     if (heard->was_down && known->state != PROTO_NODE_DOWN) {
         health_returned(&heard->flaps, now_us);
     }
-    heard->was_down = known->state == PROTO_NODE_DOWN && known->wish == PROTO_WISH_OPEN;
+    heard->was_down =
+        known->state == PROTO_NODE_DOWN && known->wish == PROTO_WISH_OPEN && known->sleep == PROTO_SLEEP_NONE;
 }
 
 /* Judges everybody that the log knows; those that went silent for good go down, once. Of a node that rests, silence means
@@ -584,14 +593,17 @@ void control_step(struct control *control, const struct fsm *fsm, uint64_t now_u
     if (!control->leading) {
         return;
     }
+    control->stepped_us = now_us;
     step_health(control, fsm, now_us, commands);
     /* Nothing is placed on a node that is about to be down, nor by numbers that are about to change. */
     const bool nodes_go = commands->count > 0, numbers_change = control_step_memory(control, fsm, commands);
     struct control_restless restless = {.moves = mem_new_array(bool, fsm->replicas.count)};
+    control_step_power(control, fsm, now_us, commands);
     step_heard(control, fsm, now_us, commands);
     step_rests(control, fsm, commands);
     step_replicas(control, fsm, commands);
     control_step_rollouts(control, fsm, now_us, commands);
+    control_step_rest(control, fsm, now_us, &restless, commands);
     control_step_chains(control, fsm, now_us, commands, &restless);
     if (!control->frozen && !nodes_go && !numbers_change) {
         control_step_placement(control, fsm, now_us, &restless, commands);

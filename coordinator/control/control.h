@@ -36,8 +36,10 @@
 #include "proto/proto.h"
 #include "sched/health.h"
 #include "sched/place.h"
+#include "sched/power.h"
 
 enum { CONTROL_COMMANDS_MAX = 64, CONTROL_ENGINES_MAX = 256, CONTROL_ROUTERS_MAX = 256 };
+enum { CONTROL_LOOK_US = 250000 }; /* between placements while a replica waits for something that is not in the state */
 
 struct control_engine {
     char replica[FSM_NAME_MAX + 1];
@@ -184,6 +186,9 @@ struct control_wait {
 
 struct control {
     struct health_config health;
+    struct power_config power; /* the shell sets it, and the next one */
+    bool has_power_program;
+    uint64_t stepped_us, placed_us; /* the last step, and the last one that asked placement */
     uint64_t time_s; /* since 1970, as a majority of the coordinators' clocks has it; the shell sets it before a step */
     bool leading;
     uint64_t leading_since_us;
@@ -202,6 +207,8 @@ struct control {
     struct fsm_table trials;     /* struct control_trial */
     struct fsm_table recoveries; /* struct control_recovery */
     struct fsm_table waits;      /* struct control_wait */
+    struct fsm_table rests;      /* control_rest.c */
+    struct fsm_table powers;     /* struct control_power */
     struct signals signals;
     struct scaling scaling;
 };
@@ -211,6 +218,8 @@ struct control_command {
     union {
         struct proto_cmd_node cmd_node;
         struct proto_cmd_node_wish cmd_node_wish;
+        struct proto_cmd_node_sleep cmd_node_sleep;
+        struct proto_cmd_model_rest cmd_model_rest;
         struct proto_cmd_place cmd_place;
         struct proto_cmd_unplace cmd_unplace;
         struct proto_cmd_replica_leave cmd_replica_leave;

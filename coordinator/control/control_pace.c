@@ -1,5 +1,6 @@
-/* coordinator/control/control_pace.c: what placement puts off: replicas that wait for a node that is held out, and lost ones that
- * wait for their turn. sched/place decides; this file keeps the count of those that are loading, and says when to ask again. */
+/* coordinator/control/control_pace.c: what placement puts off: replicas that wait for a node that is held out or for room that
+ * is kept for them, and lost ones that wait for their turn.
+ * sched/place decides; this file keeps the count of those that are loading, and says when to ask again. */
 #include "base/check.h"
 #include "coordinator/control/control.h"
 #include "coordinator/state/fsm_table.h"
@@ -66,6 +67,9 @@ void control_pace_note(struct control *control, const struct fsm *fsm, uint64_t 
             struct control_wait *wait =
                 fsm_table_put(&control->waits, FSM_AT(fsm->replicas, fsm_replica, i)->name, sizeof(*wait));
             wait->wait = waits[i];
+        }
+        if (waits[i] == PLACE_WAITS_FOR_ROOM) {
+            control->place_again_us = MIN_OF(control->place_again_us, now_us + CONTROL_LOOK_US);
         }
     }
     if (control->waits.count > 0) {

@@ -9,6 +9,8 @@
 #include "base/crypto.h"
 #include "base/mem.h"
 #include "coordinator/control/control.h"
+#include "coordinator/control/control_power.h"
+#include "coordinator/control/control_rest.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/levels.h"
 #include "proto/settings.h"
@@ -61,7 +63,8 @@ static void fill_place(const struct place_action *action, struct control_command
 }
 
 /* The list has room for it. */
-static void add_place_command(const struct place_action *action, struct control_commands *commands)
+static void add_place_command(const struct fsm *fsm, const struct place_action *action,
+                              struct control_commands *commands)
 {
     const struct bytes replica = bytes_of_text(action->replica), model = bytes_of_text(action->model);
     switch (action->kind) {
@@ -76,6 +79,18 @@ static void add_place_command(const struct place_action *action, struct control_
     case PLACE_REMOVE:
         control_add_command(commands, PROTO_CMD_UNPLACE)->any.cmd_unplace =
             (struct proto_cmd_unplace){.replica = replica, .expected_epoch = action->expected_epoch};
+        break;
+    case PLACE_YIELD:
+    case PLACE_REST:
+        control_rest_propose(fsm, model,
+                             action->kind == PLACE_REST
+                                 ? PROTO_REST_RESTING
+                                 : (enum proto_rest_state)fsm_model(fsm, action->model)->spec->rest,
+                             bytes_of_text(action->reason), commands);
+        break;
+    case PLACE_WAKE:
+        control_add_command(commands, PROTO_CMD_NODE_SLEEP)->any.cmd_node_sleep =
+            (struct proto_cmd_node_sleep){.name = bytes_of_text(action->nodes[0]), .sleep = PROTO_SLEEP_WAKING};
         break;
     case PLACE_RETIRE:
         control_add_command(commands, PROTO_CMD_REPLICA_RETIRE)->any.cmd_replica_retire =
@@ -182,6 +197,7 @@ static bool is_given(const struct control *control, const uint8_t *list)
 {
     size_t i = 0;
     while (i < control->nodes.count && (!FSM_AT(control->nodes, control_node, i)->gives_files ||
+                                        FSM_AT(control->nodes, control_node, i)->health == HEALTH_DOWN ||
                                         !has_list(&FSM_AT(control->nodes, control_node, i)->models, list))) {
         i++;
     }
@@ -201,9 +217,10 @@ static enum place_files files_on(const struct control_node *node, const struct f
                                                              : PLACE_FILES_COME;
 }
 
-static bool is_usable(const struct fsm_node *node)
+static bool is_usable(const struct control *control, const struct fsm_node *node)
 {
-    return node->state == PROTO_NODE_UP && !node->unfit && node->wish == PROTO_WISH_OPEN;
+    return (node->state == PROTO_NODE_UP || control_may_wake(control, node)) && !node->unfit &&
+           node->wish == PROTO_WISH_OPEN;
 }
 
 static bool runs_model(const struct fsm *fsm, const char *node, const struct fsm_model *model)
@@ -226,7 +243,7 @@ bool control_files_are_elsewhere(const struct control *control, const struct fsm
     bool any = false;
     for (size_t i = 0; model != NULL && i < fsm->nodes.count && !any; i++) {
         const struct fsm_node *node = FSM_AT(fsm->nodes, fsm_node, i);
-        any = is_usable(node) && labels_have(&node->labels, &model->on) &&
+        any = is_usable(control, node) && labels_have(&node->labels, &model->on) &&
               files_on(control_node(control, node->name), model, list, given) < PLACE_FILES_LACK_ROOM &&
               !runs_model(fsm, node->name, model);
     }
@@ -268,7 +285,7 @@ static void question_make(struct question *question, const struct control *contr
         heard[i] = control_node(control, node->name);
         question->nodes[i] =
             (struct place_node){.name = node->name,
-                                .usable = is_usable(node),
+                                .usable = is_usable(control, node),
                                 .down = node->state == PROTO_NODE_DOWN,
                                 .drains = node->wish == PROTO_WISH_DRAINING,
                                 .accepts_loss = node->accepts_loss,
@@ -280,6 +297,7 @@ static void question_make(struct question *question, const struct control *contr
                                 .copies = (uint32_t)node->copies,
                                 .device_bytes = &question->device_bytes[i * FSM_DEVICES_MAX],
                                 .devices_count = (uint32_t)node->devices_count};
+        control_power_ask(control, node, &question->nodes[i]);
         for (size_t kind = 0; heard[i] != NULL && kind < heard[i]->kinds_count; kind++) {
             question->nodes[i].kinds[kind] = heard[i]->kinds[kind].name;
         }
@@ -292,6 +310,9 @@ static void question_make(struct question *question, const struct control *contr
         const struct fsm_model *model =
             is_former ? FSM_AT(fsm->formers, fsm_model, i - fsm->models.count) : FSM_AT(fsm->models, fsm_model, i);
         question->models[i] = model_of(model, is_former);
+        if (!is_former) {
+            control_rest_stand(control, model->spec, &question->models[i]);
+        }
         uint8_t id[LIST_ID_BYTES];
         const uint8_t *list = list_of(model, id);
         if (list != NULL) {
@@ -326,6 +347,7 @@ static void question_free(struct question *question)
     mem_free(question->files);
     mem_free(question->device_bytes);
     mem_free(question->input.waits);
+    mem_free(question->input.outlooks);
 }
 
 /* Something that placement waits for has come without a change of the state. */
@@ -336,8 +358,13 @@ static bool is_due(const struct control *control, const struct fsm *fsm, uint64_
         const uint64_t end_s = FSM_AT(fsm->nodes, fsm_node, i)->drain_end_s;
         due = end_s > control->placed_time_s && end_s <= control->time_s;
     }
+    /* Who may give way changes with the models' use, and which nodes may be woken with the time. */
+    const bool may_find_room =
+        control->rests.count + control->powers.count > 0 && now_us >= control->placed_us + CONTROL_LOOK_US;
     for (size_t i = 0; i < fsm->replicas.count && !due; i++) {
-        due = has_ended(control, fsm, FSM_AT(fsm->replicas, fsm_replica, i));
+        const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        due = has_ended(control, fsm, replica) ||
+              (may_find_room && (replica->stages_count == 0 || replica->state == PROTO_REPLICA_LOST));
     }
     return due;
 }
@@ -354,7 +381,7 @@ static bool waits_for_others(const struct control *control, const struct fsm *fs
     }
     for (size_t i = 0; i < fsm->nodes.count; i++) {
         const struct fsm_node *node = FSM_AT(fsm->nodes, fsm_node, i);
-        any_usable = any_usable || is_usable(node);
+        any_usable = any_usable || is_usable(control, node);
     }
     for (size_t i = 0; i < control->nodes.count && fsm->nodes.count < FSM_NODES_MAX; i++) {
         const struct control_node *heard = FSM_AT(control->nodes, control_node, i);
@@ -384,6 +411,7 @@ void control_step_placement(struct control *control, const struct fsm *fsm, uint
     question_make(&question, control, fsm);
     control->place_again_us = UINT64_MAX;
     control->placed_time_s = control->time_s;
+    control->placed_us = now_us;
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
         question.replicas[i].moves = restless->moves[i];
@@ -399,14 +427,16 @@ void control_step_placement(struct control *control, const struct fsm *fsm, uint
         question.nodes[i].held = control_held_us(control, question.nodes[i].name, now_us) > 0;
     }
     question.input.waits = mem_new_array(enum place_wait, fsm->replicas.count);
+    question.input.outlooks = mem_new_array(struct place_outlook, question.input.models_count);
     control_pace_ask(control, fsm, now_us, &question.input);
     struct place_action *actions = mem_new_array(struct place_action, CONTROL_COMMANDS_MAX);
     const size_t room = CONTROL_COMMANDS_MAX - commands->count, count = place_step(&question.input, actions, room);
     control_pace_note(control, fsm, now_us, question.input.waits, actions, count);
+    control_rest_note(control, question.input.outlooks);
     control->placed_index = count == 0 && room > 0 ? fsm->index : 0;
     restless->any_waits = restless->any_waits || control->place_again_us != UINT64_MAX;
     for (size_t i = 0; i < count; i++) {
-        add_place_command(&actions[i], commands);
+        add_place_command(fsm, &actions[i], commands);
     }
     commands->scratch = actions;
     question_free(&question);
@@ -428,7 +458,7 @@ static bool has_substitute(const struct question *question, const char *replica,
         const bool goes = actions[i].kind == PLACE_LEAVE || actions[i].kind == PLACE_REMOVE;
         if (strcmp(goes ? actions[i].replica : actions[i].instead_of, replica) == 0) {
             *reason = actions[i].reason;
-            return actions[i].kind != PLACE_PEND;
+            return actions[i].kind != PLACE_PEND || actions[i].is_coming;
         }
     }
     *reason = "the cluster has as many replicas as it can have";

@@ -55,6 +55,24 @@ static void propose_cluster(struct shell *shell)
     buf_free(&frame);
 }
 
+/* True: it is about a model that rests or a node that sleeps. */
+static bool log_idle(const struct control_command *command)
+{
+    static const char *const rests[] = {"awake", "resting", "waking"}, *const sleeps[] = {"", "asleep", "waking",
+                                                                                          "stuck"};
+    const struct proto_cmd_model_rest *rest = &command->any.cmd_model_rest;
+    const struct proto_cmd_node_sleep *sleep = &command->any.cmd_node_sleep;
+    if (command->opcode == PROTO_CMD_MODEL_REST) {
+        LOG_I("control", "proposed", "command=cmd_model_rest model=%s state=%s gave_way_to=%s",
+              (const char *)rest->name.data, rests[rest->rest],
+              log_quoted(rest->gave_way_to.length > 0 ? (const char *)rest->gave_way_to.data : ""));
+    } else if (command->opcode == PROTO_CMD_NODE_SLEEP) {
+        log_event(sleep->sleep == PROTO_SLEEP_STUCK ? LOG_ERROR : LOG_INFO, "control", "proposed",
+                  "command=cmd_node_sleep node=%s state=%s", (const char *)sleep->name.data, sleeps[sleep->sleep]);
+    }
+    return command->opcode == PROTO_CMD_MODEL_REST || command->opcode == PROTO_CMD_NODE_SLEEP;
+}
+
 static void log_command(const struct control_command *command)
 {
     const char *name = proto_opcode_name(command->opcode);
@@ -263,7 +281,7 @@ void shell_control_step(struct shell *shell)
         if (status != STATUS_OK) {
             LOG_W("control", "command_not_proposed", "opcode=%s status=%s", proto_opcode_name(commands.list[i].opcode),
                   status_name(status));
-        } else {
+        } else if (!log_idle(&commands.list[i])) {
             log_command(&commands.list[i]);
         }
         buf_free(&frame);

@@ -2,6 +2,7 @@
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "base/file.h"
 #include "base/log.h"
@@ -37,6 +38,12 @@ static const struct opts_entry entries[] = {
      "Mark a node as down after this long without a heartbeat"},
     {"snapshot-entries", 0, OPTS_INT, offsetof(struct shell_options, snapshot_entries), "4096", 16, 1000000, NULL, "N",
      "Log entries between snapshots"},
+    {"power-program", 0, OPTS_TEXT, offsetof(struct shell_options, power_program), NULL, 0, 0, NULL, "FILE",
+     "Program that switches nodes with --power auto; the leader runs it as FILE on NODE and FILE off NODE"},
+    {"power-idle-s", 0, OPTS_INT, offsetof(struct shell_options, power_idle_s), "1800", 1, 31536000, NULL, "SECONDS",
+     "Power such a node off after this long without a replica"},
+    {"power-timeout-s", 0, OPTS_INT, offsetof(struct shell_options, power_timeout_s), "600", 1, 86400, NULL, "SECONDS",
+     "How long a node may take to shut down, or to boot and report"},
     SERVICE_LAST_ENTRIES(struct shell_options),
 };
 
@@ -52,6 +59,11 @@ static enum status check(const void *taken, struct error *error)
     }
     if (options->salvage != NULL && options->restore != NULL) {
         return error_set(error, STATUS_INVALID, "run --salvage first, then --restore into another folder");
+    }
+    const char *program = options->power_program;
+    if (program != NULL && (program[0] != '/' || file_is_dir(program) || access(program, X_OK) != 0)) {
+        return error_set(error, STATUS_INVALID,
+                         "--power-program must be the full path of an executable file, without arguments: %s", program);
     }
     const enum status status =
         options->listen != NULL ? address_read("--listen", options->listen, &address, error) : STATUS_OK;

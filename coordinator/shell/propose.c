@@ -131,10 +131,10 @@ enum status shell_propose_own(struct shell *shell, struct bytes command)
 static bool operator_may_propose(enum proto_opcode opcode)
 {
     return fsm_is_wish(opcode) || opcode == PROTO_CMD_APPLY || opcode == PROTO_CMD_ROLLOUT_STEER ||
-           opcode == PROTO_CMD_NODE_WISH || opcode == PROTO_CMD_NODE_REMOVE || opcode == PROTO_CMD_LEDGER_RELEASE ||
-           opcode == PROTO_CMD_MEMBER_PUT || opcode == PROTO_CMD_COORDINATOR_PUT ||
-           opcode == PROTO_CMD_COORDINATOR_REMOVE || opcode == PROTO_CMD_MEMBER_REMOVE ||
-           opcode == PROTO_CMD_TOKEN_PUT || opcode == PROTO_CMD_TOKEN_REMOVE;
+           opcode == PROTO_CMD_MODEL_REST || opcode == PROTO_CMD_NODE_WISH || opcode == PROTO_CMD_NODE_REMOVE ||
+           opcode == PROTO_CMD_LEDGER_RELEASE || opcode == PROTO_CMD_MEMBER_PUT ||
+           opcode == PROTO_CMD_COORDINATOR_PUT || opcode == PROTO_CMD_COORDINATOR_REMOVE ||
+           opcode == PROTO_CMD_MEMBER_REMOVE || opcode == PROTO_CMD_TOKEN_PUT || opcode == PROTO_CMD_TOKEN_REMOVE;
 }
 
 /* Whether the log's level has what the command needs; `once`: also what takes it once. In the first moments of a leader, or

@@ -133,6 +133,7 @@ static void on_role(void *context, bool leading, uint64_t leader, uint64_t term)
     if (shell->leading != leading) {
         shell->leading = leading;
         control_lead(&shell->control, leading, loop_now_us(&shell->loop));
+        shell_close_power(shell);
         purses_lead(&shell->purses, leading, loop_now_us(&shell->loop));
         shell_lead_limits(shell, term);
         alerts_free(&shell->alerts);

@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "coordinator/answers.h"
 #include "coordinator/control/contact.h"
+#include "coordinator/control/control_rest.h"
 #include "coordinator/shell/shell.h"
 #include "coordinator/state/fsm_table.h"
 
@@ -397,6 +398,18 @@ static void on_signals(struct shell *shell, const struct member *from, uint64_t 
     }
 }
 
+static void on_wake_ask(struct shell *shell, uint64_t channel, const struct proto_wake_ask *ask)
+{
+    if (!shell->leading) {
+        shell_answer_not_leader(shell, channel);
+        return;
+    }
+    const struct proto_wake_answer answer = {
+        .wakes = ask->wakes,
+        .wakes_count = control_wake(&shell->control, ask->wakes, ask->wakes_count, loop_now_us(&shell->loop))};
+    shell_send(shell, channel, PROTO_WAKE_ANSWER, &answer);
+}
+
 static void on_propose(struct shell *shell, const struct member *from, uint64_t channel,
                        const struct proto_propose *propose)
 {
@@ -480,6 +493,8 @@ static void dispatch(struct shell *shell, const struct member *from, uint64_t ch
     } else if ((from->role == MEMBER_ROUTER && message->opcode == PROTO_PURSE_ASK) ||
                (from->role == MEMBER_OPERATOR && message->opcode == PROTO_BUDGETS_ASK)) {
         on_budgets(shell, from, channel, message);
+    } else if (from->role == MEMBER_ROUTER && message->opcode == PROTO_WAKE_ASK) {
+        on_wake_ask(shell, channel, &message->any.wake_ask);
     } else if (from->role == MEMBER_ROUTER && message->opcode == PROTO_LIMIT_ASK) {
         on_limit_ask(shell, from, channel, &message->any.limit_ask);
     } else if (from->role == MEMBER_ROUTER && message->opcode == PROTO_SIGNALS_REPORT) {

@@ -73,6 +73,7 @@ static void control_tick(struct loop_timer *timer)
     shell_send_reports(timer->context);
     shell_check_clock(timer->context);
     shell_control_step(timer->context);
+    shell_step_power(timer->context);
     shell_step_usage(timer->context);
     shell_step_alerts(timer->context);
     shell_step_backup(timer->context);
@@ -138,6 +139,9 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
     fsm_init(&shell->fsm);
     struct health_config health = {.suspect_after_us = 500000, .down_after_us = (uint64_t)options->down_ms * 1000};
     control_init(&shell->control, &health);
+    shell->control.has_power_program = options->power_program != NULL;
+    shell->control.power = (struct power_config){.idle_us = (uint64_t)options->power_idle_s * 1000000,
+                                                 .timeout_us = (uint64_t)options->power_timeout_s * 1000000};
     buf_init(&shell->view, PROTO_FRAME_BYTES_MAX);
     buf_init(&shell->healing, SHELL_STATE_BYTES_MAX);
     buf_init(&shell->backup, SHELL_STATE_BYTES_MAX);
@@ -182,6 +186,7 @@ void shell_close(struct shell *shell)
     }
     bus_close(shell->bus);
     shell_close_alerts(shell);
+    shell_close_power(shell);
     replog_close(shell->replog);
     hasher_stop(&shell->hasher);
     freeze_end(&shell->backup_freeze);

@@ -35,6 +35,7 @@
 enum {
     SHELL_OUTCOMES = 4096,
     SHELL_PENDING_MAX = 1024,
+    SHELL_SWITCHES_MAX = 16, /* runs of the power program at once */
     SHELL_ARENA_BYTES = 64 << 20,
     SHELL_STATE_BYTES_MAX = FSM_SNAPSHOT_BYTES_MAX,
     SHELL_LEDGER_BYTES = 16
@@ -53,6 +54,8 @@ struct shell_options {
     int64_t heartbeat_ms;
     int64_t down_ms;
     int64_t snapshot_entries;
+    const char *power_program; /* NULL: no node is switched */
+    int64_t power_idle_s, power_timeout_s;
     int log_level;
     struct opts_config config;
     struct service_origin origin;
@@ -133,7 +136,8 @@ struct shell {
     struct limits limits;
     uint64_t purses_complained_us;
     struct alerts alerts;
-    struct shell_post *post; /* of an alert, on its way; NULL: none */
+    struct shell_post *post;                           /* of an alert, on its way; NULL: none */
+    struct shell_switch *switches[SHELL_SWITCHES_MAX]; /* NULL: free */
     struct hasher hasher;
     struct peers reports;        /* in the order of `peers` */
     const struct member *healer; /* who was asked for its state; NULL: nobody */
@@ -276,6 +280,10 @@ MUST_CHECK enum status shell_check_release(struct shell *shell, struct bytes com
 /* alerts.c: tells who should know how much of a budget is used up; for the leader. */
 void shell_step_alerts(struct shell *shell);
 void shell_close_alerts(struct shell *shell);
+
+/* power.c: runs --power-program; for the leader. */
+void shell_step_power(struct shell *shell);
+void shell_close_power(struct shell *shell); /* kills what still runs */
 
 /* limits.c: what tenants may use in a minute; for the leader. */
 void shell_lead_limits(struct shell *shell, uint64_t term); /* or not any more */

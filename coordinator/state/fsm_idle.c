@@ -41,13 +41,15 @@ void fsm_apply_model_rest(struct fsm *fsm, const struct proto_cmd_model_rest *co
         return;
     }
     struct proto_view_model after = *model->spec;
-    const bool is_awake_already = command->rest == PROTO_REST_WAKING && after.rest == PROTO_REST_AWAKE;
-    if (!may_change(fsm, model, command, outcome) || is_awake_already) {
+    if (!may_change(fsm, model, command, outcome)) {
         return;
     }
     after.rest_index = after.rest != command->rest ? fsm->index : after.rest_index;
-    after.rest = command->rest;
-    after.gave_way_to = command->gave_way_to;
+    if (command->rest != PROTO_REST_WAKING ||
+        after.rest != PROTO_REST_AWAKE) { /* else only its idle time begins again */
+        after.rest = command->rest;
+        after.gave_way_to = command->gave_way_to;
+    }
     if (!settings_equal(model->spec, &after)) {
         fsm_model_set(model, &after, &model->on);
         fsm_touch(fsm);

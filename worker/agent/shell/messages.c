@@ -162,6 +162,7 @@ void shell_coordinator_received(void *context, struct bytes frame)
         enum status status = agent_assign(&shell->agent, &message.any.assign, now_us, &actions);
         if (status == STATUS_OK) {
             shell_take_guests(shell, &message.any.assign); /* before engines start, which read them */
+            shell_supply_archive(shell, message.any.assign.archived);
         }
         LOG_I("agent", "assign", "from=%s index=%llu replicas=%zu status=%s", from->one.name,
               (unsigned long long)message.any.assign.index, message.any.assign.assignments_count, status_name(status));

@@ -266,6 +266,7 @@ void shell_close(struct shell *shell)
     shell_devices_end(shell);
     shell_programs_end(shell);
     shell_close_supplies(shell);
+    buf_free(&shell->archived);
     loop_timer_close(&shell->heartbeat_timer);
     loop_timer_close(&shell->tick_timer);
     loop_signals_close(&shell->signals);

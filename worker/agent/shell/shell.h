@@ -188,6 +188,7 @@ struct shell {
     struct shell_lists models_here, models_missing; /* as the inventory tells them */
     uint64_t missing_us;                            /* when the last one was found missing */
     uint64_t models_free_bytes;
+    struct buf archived;       /* as in assign */
     struct swarm *swarm;       /* gets files from other nodes */
     struct swarm_giver *giver; /* gives them ours; NULL: there are none yet, or it may not */
     uint64_t giver_tried_us;
@@ -251,6 +252,7 @@ void shell_close_supplies(struct shell *shell); /* what is half there is gone on
 void shell_supply(struct shell *shell, const struct agent_engine *engine);
 void shell_end_supply(struct shell *shell, const struct agent_engine *engine);
 void shell_supply_tick(struct shell *shell);
+void shell_supply_archive(struct shell *shell, struct bytes lists); /* as in assign */
 /* What the next heartbeat says of them; the inventory points to the shell. */
 void shell_supply_tell(const struct shell *shell, struct proto_inventory *inventory);
 /* Writes down the lists of files that come with assignments. Before the core takes them. */

@@ -6,7 +6,8 @@
  *   ID.here    the folder in which all its files were, fetched or not: placement prefers such nodes, and others get them there
  *   sums       digests of files that have not changed since (hub/sums)
  *
- * What no engine here has used for a while is removed, and at once where a fetch lacks the room. */
+ * What no engine here has used for a while is removed, and at once where a fetch lacks the room. The files of models that
+ * may rest are archived instead: they go only if that was not enough, one model at a time, the least recently used first. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -238,7 +239,7 @@ static struct agent_engine *find_engine(const struct shell *shell, const char *j
     return NULL;
 }
 
-static void sweep(struct shell *shell, uint64_t keep_s);
+static void sweep(struct shell *shell, bool lacks_room);
 
 /* Takes the list away, if it is there. */
 static void drop_list(struct shell_lists *lists, const uint8_t id[ID_LENGTH / 2])
@@ -290,6 +291,13 @@ static void unmark_here(struct shell *shell, const char *id)
     mem_free(path);
 }
 
+void shell_supply_archive(struct shell *shell, struct bytes lists)
+{
+    buf_free(&shell->archived);
+    buf_init(&shell->archived, lists.length);
+    buf_append_bytes(&shell->archived, lists);
+}
+
 void shell_supply_tell(const struct shell *shell, struct proto_inventory *inventory)
 {
     inventory->models_free_bytes = shell->models_free_bytes;
@@ -306,7 +314,7 @@ static void take(struct shell *shell, struct shell_supply *supply)
         LOG_W("agent", "engine_not_started", "job=%s detail=%s", supply->job, log_quoted(supply->error.text));
     }
     if (status == STATUS_FULL) {
-        sweep(shell, 0);
+        sweep(shell, true);
     }
     CHECK(engine != NULL); /* it waits for this */
     /* Where there is a source, the same may come of it later. */
@@ -422,16 +430,29 @@ static void let_go(struct shell *shell, const char *id)
     mem_free(from);
 }
 
-/* One list that is there: it is in use, or goes when its time has come. */
-static void look_at_list(struct shell *shell, const char *id, bool is_first, uint64_t keep_s)
+/* Of the archived lists whose files take room here. */
+struct oldest {
+    char id[PROTO_FILES_ID_BYTES]; /* "": there is none */
+    time_t used;
+};
+
+/* One list that is there: it is in use, is archived, or goes when its time has come. */
+static void look_at_list(struct shell *shell, const char *id, uint64_t keep_s, struct oldest *oldest)
 {
-    struct stat info;
-    char *list = place_of(shell, id, ".files"), *mark = place_of(shell, id, ".here");
-    if (is_first || is_used(shell, id)) {
+    struct stat info = {0};
+    const bool is_first = shell->swept_us == 0; /* time without an agent makes nothing older */
+    char *list = place_of(shell, id, ".files"), *mark = place_of(shell, id, ".here"), *folder = place_of(shell, id, "");
+    if (is_first || is_used(shell, id) || stat(list, &info) != 0) {
         (void)utimensat(AT_FDCWD, list, NULL, 0); /* its age is that of its last use */
-    } else if (stat(list, &info) == 0 && (uint64_t)time(NULL) >= (uint64_t)info.st_mtime + keep_s) {
+    } else if (proto_files_listed(buf_bytes(&shell->archived), id)) {
+        if (file_exists(folder) && (oldest->id[0] == '\0' || info.st_mtime < oldest->used)) {
+            memcpy(oldest->id, id, sizeof(oldest->id));
+            oldest->used = info.st_mtime;
+        }
+    } else if ((uint64_t)time(NULL) >= (uint64_t)info.st_mtime + keep_s) {
         let_go(shell, id);
     }
+    mem_free(folder);
     if (file_exists(mark)) {
         note_list(&shell->models_here, &shell->models_missing, id);
     }
@@ -448,9 +469,9 @@ static void measure_disk(struct shell *shell)
     shell->models_free_bytes = free_bytes > spare ? free_bytes - spare : 0;
 }
 
-static void sweep(struct shell *shell, uint64_t keep_s)
+static void sweep(struct shell *shell, bool lacks_room)
 {
-    const bool is_first = shell->swept_us == 0; /* time without an agent makes nothing older */
+    struct oldest oldest = {0};
     bool any_gone = false;
     DIR *dir = opendir(shell->models);
     shell->models_here.bytes = 0;
@@ -460,7 +481,7 @@ static void sweep(struct shell *shell, uint64_t keep_s)
             memcpy(id, entry->d_name, ID_LENGTH);
         }
         if (is_id(id) && strcmp(entry->d_name + ID_LENGTH, ".files") == 0) {
-            look_at_list(shell, id, is_first, keep_s);
+            look_at_list(shell, id, lacks_room ? 0 : (uint64_t)shell->options.models_keep_s, &oldest);
         }
     }
     if (dir != NULL) {
@@ -471,6 +492,10 @@ static void sweep(struct shell *shell, uint64_t keep_s)
     }
     if (dir != NULL) {
         (void)closedir(dir);
+    }
+    if (lacks_room && !any_gone && oldest.id[0] != '\0') {
+        let_go(shell, oldest.id);
+        any_gone = true;
     }
     measure_disk(shell);
     pthread_t thread;
@@ -498,7 +523,7 @@ void shell_supply_tick(struct shell *shell)
         shell->models_missing.bytes = 0; /* somebody may have laid them there */
     }
     if (now_us - shell->swept_us >= MIN_OF(keep_s, (uint64_t)SWEEP_S) * 1000000 + 1000000) {
-        sweep(shell, keep_s);
+        sweep(shell, false);
         shell->swept_us = now_us;
     }
 }

@@ -1,0 +1,252 @@
+/* coordinator/control/control_rest.c: gives sched/rest what the log, the routers and the engines say of each model, and proposes what
+ * it decides. Placement gets each model's standing from here, and routers how long a wake will take.
+ *
+ * Engines count as well as routers: a router that has lost the leader still uses its models. */
+#include "coordinator/control/control_rest.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "coordinator/state/fsm_table.h"
+#include "proto/settings.h"
+#include "sched/rest.h"
+
+enum {
+    ROUTERS_HEARD_US = 2000000, /* a leader has heard the routers that are there after so long */
+    ROUTER_GONE_US = 10000000
+};
+
+_Static_assert((int)REST_RESTING == PROTO_REST_RESTING && (int)REST_WAKING == PROTO_REST_WAKING, "the same states");
+
+/* A router's last report of a model. */
+struct rest_use {
+    char name[FSM_NAME_MAX + 1];
+    uint64_t came, open;
+};
+
+struct control_rest {
+    char name[FSM_NAME_MAX + 1];
+    uint64_t rest_index;
+    struct rest_clocks clocks;
+    struct rest_facts facts; /* as of the last step */
+    uint32_t placed;         /* replicas that have nodes, and stay */
+    bool has_streams;        /* by its engines */
+    bool is_over;
+    bool has_outlook; /* placement has looked at it since rest_index */
+    struct place_outlook outlook;
+    struct fsm_table uses; /* struct rest_use */
+};
+
+static struct control_rest *find(const struct control *control, struct bytes model)
+{
+    char name[FSM_NAME_MAX + 1];
+    fsm_text_set(name, sizeof(name), model);
+    return fsm_table_find(&control->rests, name);
+}
+
+void control_rest_free(struct control *control)
+{
+    for (size_t i = 0; i < control->rests.count; i++) {
+        fsm_table_free(&FSM_AT(control->rests, control_rest, i)->uses);
+    }
+    fsm_table_free(&control->rests);
+}
+
+void control_rest_report(struct control *control, const char *router, const struct proto_router_report *report,
+                         uint64_t now_us)
+{
+    for (size_t i = 0; i < report->traffic_count; i++) {
+        const struct proto_model_traffic *traffic = &report->traffic[i];
+        struct control_rest *rest = find(control, traffic->model);
+        if (rest == NULL) {
+            continue;
+        }
+        struct rest_use *use = fsm_table_put(&rest->uses, router, sizeof(*use));
+        if (traffic->open > 0 || use->open > 0 || traffic->came != use->came) {
+            rest_used(&rest->clocks, false, now_us);
+        }
+        use->came = traffic->came;
+        use->open = traffic->open;
+    }
+}
+
+/* ---- the step ---------------------------------------------------------------------------------------------------- */
+
+/* A record for each model, in their order; none where all have fixed sizes and equal priorities. */
+static void follow_models(struct control *control, const struct fsm *fsm)
+{
+    bool is_needed = false;
+    for (size_t i = 0; i < fsm->models.count; i++) {
+        const struct proto_view_model *model = FSM_AT(fsm->models, fsm_model, i)->spec;
+        is_needed = is_needed || settings_scale(model) || model->priority > 0 || model->rest != PROTO_REST_AWAKE ||
+                    model->gave_way_to.length > 0;
+    }
+    for (size_t i = control->rests.count; i-- > 0;) {
+        struct control_rest *rest = FSM_AT(control->rests, control_rest, i);
+        if (!is_needed || fsm_model(fsm, rest->name) == NULL) {
+            fsm_table_free(&rest->uses);
+            fsm_table_remove(&control->rests, rest->name);
+        }
+    }
+    for (size_t i = 0; is_needed && i < fsm->models.count; i++) {
+        const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
+        const struct proto_view_model *spec = model->spec;
+        struct control_rest *rest = fsm_table_put(&control->rests, model->name, sizeof(*rest));
+        rest->facts = (struct rest_facts){.state = (enum rest_state)spec->rest,
+                                          .may_rest = settings_may_rest(spec),
+                                          .is_changing = spec->on_trial,
+                                          .has_given_way = spec->gave_way_to.length > 0,
+                                          .idle_us = (spec->idle_s != 0 ? spec->idle_s : SETTING_IDLE_S) * 1000000,
+                                          .start_us = spec->start_ms * 1000};
+        rest->placed = 0;
+        rest->has_streams = false;
+    }
+}
+
+static void count_replicas(struct control *control, const struct fsm *fsm, uint64_t now_us)
+{
+    for (size_t i = 0; control->rests.count > 0 && i < fsm->replicas.count; i++) {
+        const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        struct control_rest *rest = fsm_table_find(&control->rests, replica->model);
+        if (rest == NULL) {
+            continue;
+        }
+        const bool serves = !replica->leaving && replica->state == PROTO_REPLICA_READY;
+        const struct control_engine *head = serves ? control_engine(control, replica, 0) : NULL;
+        rest->facts.is_changing = rest->facts.is_changing || fsm_replica_is_outdated(fsm, replica);
+        rest->facts.serving += serves;
+        rest->facts.loading += !replica->leaving && replica->state == PROTO_REPLICA_PLACED;
+        rest->facts.leaving += replica->leaving;
+        rest->placed += !replica->leaving && replica->stages_count > 0;
+        rest->has_streams = rest->has_streams || (head != NULL && head->running + head->waiting > 0);
+        if (rest->has_streams || (head != NULL && head->tokens_per_s > 0)) {
+            rest_used(&rest->clocks, false, now_us);
+        }
+    }
+}
+
+static void ask_routers(const struct control *control, struct control_rest *rest, uint64_t now_us)
+{
+    const bool has_heard = now_us - control->leading_since_us >= ROUTERS_HEARD_US;
+    rest->facts.is_finished = has_heard && !rest->has_streams;
+    for (size_t i = 0; i < control->routers.count; i++) {
+        const struct control_router *router = FSM_AT(control->routers, control_router, i);
+        if (now_us - MIN_OF(router->heard_us, now_us) >= ROUTER_GONE_US) {
+            continue;
+        }
+        const struct rest_use *use =
+            rest->facts.state == REST_RESTING ? fsm_table_find(&rest->uses, router->name) : NULL;
+        rest->facts.is_watched = has_heard;
+        rest->facts.is_finished =
+            rest->facts.is_finished && router->view_index >= rest->rest_index && (use == NULL || use->open == 0);
+    }
+}
+
+void control_rest_propose(const struct fsm *fsm, struct bytes model, enum proto_rest_state rest,
+                          struct bytes gave_way_to, struct control_commands *commands)
+{
+    struct control_command *command = control_add_command(commands, PROTO_CMD_MODEL_REST);
+    if (command != NULL) {
+        command->any.cmd_model_rest = (struct proto_cmd_model_rest){
+            .name = model, .rest = rest, .gave_way_to = gave_way_to, .seen_index = fsm->index};
+    }
+}
+
+void control_step_rest(struct control *control, const struct fsm *fsm, uint64_t now_us,
+                       struct control_restless *restless, struct control_commands *commands)
+{
+    follow_models(control, fsm);
+    count_replicas(control, fsm, now_us);
+    for (size_t i = 0; i < control->rests.count; i++) {
+        const struct proto_view_model *model = FSM_AT(fsm->models, fsm_model, i)->spec;
+        struct control_rest *rest = FSM_AT(control->rests, control_rest, i);
+        if (rest->rest_index != model->rest_index) { /* also when an operator wakes one that is awake */
+            rest->rest_index = model->rest_index;
+            rest->has_outlook = false;
+            rest_used(&rest->clocks, false, now_us);
+        }
+        ask_routers(control, rest, now_us);
+        const enum rest_state state = rest->facts.state, next = rest_step(&rest->clocks, &rest->facts, now_us);
+        const bool has_its_room = state == REST_AWAKE && rest->placed >= model->replicas;
+        if (next != state || (rest->facts.has_given_way && has_its_room)) {
+            const bool still_lacks = next != REST_RESTING && !has_its_room;
+            control_rest_propose(fsm, model->name, (enum proto_rest_state)next,
+                                 still_lacks ? model->gave_way_to : BYTES_LITERAL(""), commands);
+        }
+        const bool is_over = rest_is_over(&rest->clocks, &rest->facts, now_us);
+        control->placed_index = is_over != rest->is_over ? 0 : control->placed_index;
+        rest->is_over = is_over;
+        restless->any_waits = restless->any_waits || (state == REST_RESTING && !is_over);
+    }
+}
+
+/* ---- for others -------------------------------------------------------------------------------------------------- */
+
+void control_rest_stand(const struct control *control, const struct proto_view_model *spec, struct place_model *model)
+{
+    const struct control_rest *rest = find(control, spec->name);
+    model->standing = (struct place_standing){.has_range = settings_scale(spec),
+                                              .replicas_min = (uint32_t)spec->replicas_min,
+                                              .priority = (uint32_t)spec->priority,
+                                              .woken = spec->rest_index};
+    if (rest != NULL) {
+        rest_stand(&rest->clocks, &rest->facts, MAX_OF(control->stepped_us, rest->clocks.used_us), &model->standing);
+        model->replicas = rest->is_over ? 0 : model->replicas;
+    }
+}
+
+void control_rest_note(struct control *control, const struct place_outlook *outlooks)
+{
+    for (size_t i = 0; i < control->rests.count; i++) {
+        struct control_rest *rest = FSM_AT(control->rests, control_rest, i);
+        rest->outlook = outlooks[i];
+        rest->has_outlook = true;
+    }
+}
+
+/* False: it is not waking, or only just. */
+static bool foresee(const struct control_rest *rest, uint64_t now_us, struct proto_wake *wake)
+{
+    if (rest == NULL || rest->facts.state != REST_WAKING || !rest->has_outlook) {
+        return false;
+    }
+    const uint64_t left_ms = rest_left_us(&rest->clocks, &rest->facts, &rest->outlook, now_us) / 1000;
+    wake->left_ms = MIN_OF(left_ms, (uint64_t)UINT32_MAX);
+    wake->lacks_room = rest->outlook.lacks_room && rest->facts.leaving == 0;
+    return true;
+}
+
+size_t control_wake(struct control *control, struct proto_wake *wakes, size_t count, uint64_t now_us)
+{
+    size_t told = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct proto_wake wake = {.model = wakes[i].model};
+        struct control_rest *rest = find(control, wake.model);
+        if (rest != NULL) {
+            rest_used(&rest->clocks, true, now_us);
+        }
+        if (foresee(rest, now_us, &wake)) {
+            wakes[told++] = wake;
+        }
+    }
+    return told;
+}
+
+void control_tell_restings(const struct control *control, const struct fsm *fsm, uint64_t now_us, struct arena *arena,
+                           struct proto_status *status)
+{
+    status->restings = arena_alloc_array(arena, MAX_OF(fsm->models.count, (size_t)1), sizeof(*status->restings));
+    for (size_t i = 0; status->restings != NULL && i < fsm->models.count; i++) {
+        const struct proto_view_model *model = FSM_AT(fsm->models, fsm_model, i)->spec;
+        struct proto_wake wake = {0};
+        (void)foresee(find(control, model->name), now_us, &wake);
+        if (model->rest != PROTO_REST_AWAKE || model->gave_way_to.length > 0) {
+            status->restings[status->restings_count++] = (struct proto_resting){.model = model->name,
+                                                                                .rest = model->rest,
+                                                                                .gave_way_to = model->gave_way_to,
+                                                                                .start_ms = model->start_ms,
+                                                                                .left_ms = wake.left_ms,
+                                                                                .lacks_room = wake.lacks_room};
+        }
+    }
+}
