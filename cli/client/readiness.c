@@ -20,6 +20,10 @@ static void say_row(char *out, size_t out_size, const struct proto_status_row *r
 void readiness_read(const struct proto_status *status, const char *model, struct readiness *out)
 {
     *out = (struct readiness){0};
+    for (size_t i = 0; i < status->restings_count; i++) {
+        const struct proto_resting *resting = &status->restings[i];
+        out->rests |= resting->rest == PROTO_REST_RESTING && bytes_equal(resting->model, bytes_of_text(model));
+    }
     for (size_t i = 0; i < status->withdrawals_count; i++) {
         const struct proto_withdrawal *withdrawal = &status->withdrawals[i];
         if (bytes_equal(withdrawal->model, bytes_of_text(model))) {
@@ -32,7 +36,8 @@ void readiness_read(const struct proto_status *status, const char *model, struct
         const struct proto_status_row *row = &status->rows[i];
         const bool is_unfit = bytes_equal(row->state, bytes_of_text("unfit"));
         if (bytes_equal(row->role, bytes_of_text("node"))) {
-            out->nodes += is_unfit || bytes_equal(row->state, bytes_of_text("up"));
+            out->nodes += is_unfit || bytes_equal(row->state, bytes_of_text("up")) ||
+                          bytes_equal(row->state, bytes_of_text("asleep"));
             if (is_unfit) {
                 say_row(out->unfit, sizeof(out->unfit), row);
             }
@@ -40,6 +45,8 @@ void readiness_read(const struct proto_status *status, const char *model, struct
         if (!bytes_equal(row->role, bytes_of_text("replica")) || !bytes_equal(row->model, bytes_of_text(model))) {
             continue;
         }
+        out->replicas++;
+        out->requests += row->requests;
         if (row->is_outdated) {
             *(row->is_retired ? &out->retired : &out->outdated) += 1;
             continue;
@@ -62,6 +69,10 @@ void readiness_read(const struct proto_status *status, const char *model, struct
 
 void readiness_print(const struct readiness *state, const char *model, uint64_t replicas, FILE *to)
 {
+    if (state->rests) {
+        fprintf(to, "%s is resting; the next request wakes it\n", model);
+        return;
+    }
     fprintf(to, "%" PRIu64 " of %" PRIu64 " replicas of %s are ready", state->ready, replicas, model);
     if (state->outdated > 0) {
         fprintf(to, "; %" PRIu64 " old one%s", state->outdated,
@@ -81,6 +92,9 @@ enum status readiness_judge(const struct readiness *state, const struct readines
 {
     if (wanted->index != 0 && state->withdrawn >= wanted->index) {
         return error_set(error, STATUS_CANCELLED, "the change was withdrawn: %s", state->withdrawn_reason);
+    }
+    if (state->rests) {
+        return is_settled || wanted->is_late ? STATUS_OK : STATUS_AGAIN;
     }
     const bool makes_room = state->retired > 0 && state->pending > 0;
     const bool tells_routers = state->retired > 0 && !is_settled && !wanted->is_late; /* of the last retirement */

@@ -14,6 +14,8 @@ struct readiness {
     uint64_t ready, pending, failed, loading, on_trial; /* replicas of the current version */
     uint64_t outdated, retired; /* of former ones: those that take requests, and those that only finish theirs */
     uint64_t nodes;
+    uint64_t replicas, requests; /* of all versions, in any state */
+    bool rests;
     uint64_t withdrawn; /* the index of the last change that was; 0: none */
     char withdrawn_reason[481];
     uint64_t files_done, files_bytes; /* of the model's files, on all nodes that check or fetch them */
@@ -39,7 +41,7 @@ struct readiness_watch {
     uint64_t failing_us, serving_us; /* since when one has failed; since when only pending ones are missing */
 };
 
-/* OK: it serves, with all replicas that have a node. AGAIN: it may still come. TIMEOUT, LIMIT: it won't. CANCELLED: the
+/* OK: it serves, with all replicas that have a node, or rests. AGAIN: it may still come. TIMEOUT, LIMIT: it won't. CANCELLED: the
  * change was withdrawn. The error says why. */
 MUST_CHECK enum status readiness_judge(const struct readiness *state, const struct readiness_wanted *wanted,
                                        bool is_settled, struct readiness_watch *watch, uint64_t now_us,

@@ -18,6 +18,7 @@ struct node_options {
     uint64_t price_hour;
     struct opts_list labels;
     int64_t copies; /* -1: not said */
+    int power;      /* enum proto_power_mode; -1: not said */
 };
 
 static enum status list_nodes(struct manage *manage, struct error *error)
@@ -85,6 +86,23 @@ static enum status set_copies(struct manage *manage, uint64_t copies, struct err
     return status;
 }
 
+static enum status set_power(struct manage *manage, uint64_t power, bool has_program, struct error *error)
+{
+    const struct proto_cmd_node_power command = {.name = bytes_of_text(manage->words[0]), .power = power};
+    const enum status status = manage_propose(manage, PROTO_CMD_NODE_POWER, &command, error);
+    if (status == STATUS_OK && power == PROTO_POWER_MANUAL) {
+        fprintf(stderr, "%s stays on; if it is asleep, it is woken now\n", manage->words[0]);
+    } else if (status == STATUS_OK && has_program) {
+        fprintf(stderr, "%s is powered off while it is empty, and on when a replica needs it\n", manage->words[0]);
+    } else if (status == STATUS_OK) {
+        fprintf(stderr,
+                "Warning: %s has automatic power, but the leader can't switch it: set power-program in each "
+                "coordinator's configuration\n",
+                manage->words[0]);
+    }
+    return status;
+}
+
 /* A label, or a key with "=" alone, which takes it away. */
 static bool may_set(const char *text, struct error *error)
 {
@@ -103,11 +121,15 @@ static enum status set(struct manage *manage, struct error *error)
     if (status == STATUS_OK && node_view_find(nodes, name) == NULL) {
         return manage_unknown("node", name, nodes->nodes, sizeof(nodes->nodes[0]), nodes->nodes_count, error);
     }
+    const bool has_power_program = status == STATUS_OK && nodes->has_power_program;
     if (status == STATUS_OK && options->labels.count > 0) {
         status = set_labels(manage, node_view_find(nodes, name), error);
     }
     if (status == STATUS_OK && options->copies >= 0) {
         status = set_copies(manage, (uint64_t)options->copies, error);
+    }
+    if (status == STATUS_OK && options->power >= 0) {
+        status = set_power(manage, (uint64_t)options->power, has_power_program, error);
     }
     const struct proto_cmd_node_price command = {.name = bytes_of_text(name), .price_hour = options->price_hour};
     if (status == STATUS_OK && options->price != NULL &&
@@ -127,28 +149,31 @@ static int node_set(int argc, char **argv)
          "Label for a model's --on and --spread, such as gpu=h100; KEY= removes one"},
         {"copies", 0, OPTS_INT, offsetof(struct node_options, copies), NULL, 0, 64, NULL, "N",
          "Maximum replicas of one model on this node; 0: one, or as many as fit on its GPUs"},
+        {"power", 0, OPTS_CHOICE, offsetof(struct node_options, power), NULL, 0, 0, "manual|auto", "MODE",
+         "auto: the coordinators' --power-program switches it off while it is empty, and on when it is needed"},
         MANAGE_DIR,
         MANAGE_DO_TIMEOUT,
     };
-    static const struct opts opts = {.usage = "shoal node set [options] NAME",
-                                     .summary = "Sets a node's hourly price, labels and replica limit.",
-                                     .details =
-                                         "NAME is shown by `shoal node ls`. Settings that you omit are unchanged.\n"
-                                         "\n" COMMAND_EXIT_CODES,
-                                     .examples = "  shoal node set n1 --price 2.10 --label gpu=h100",
-                                     .entries = entries,
-                                     .entries_count = COUNT_OF(entries),
-                                     .positional_min = 1,
-                                     .positional_max = 1};
-    struct node_options options = {.copies = -1};
+    static const struct opts opts = {
+        .usage = "shoal node set [options] NAME",
+        .summary = "Sets a node's hourly price, labels, replica limit and power management.",
+        .details = "NAME is shown by `shoal node ls`. Settings that you omit are unchanged.\n"
+                   "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal node set n1 --price 2.10 --label gpu=h100\n"
+                    "  shoal node set n2 --power auto",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct node_options options = {.copies = -1, .power = -1};
     struct manage manage;
     struct error error = {0};
     int exit_code;
     if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
         return exit_code;
     }
-    if (options.price == NULL && options.labels.count == 0 && options.copies < 0) {
-        fprintf(stderr, "shoal node set: nothing to change: pass --price, --label or --copies; see --help\n");
+    if (options.price == NULL && options.labels.count == 0 && options.copies < 0 && options.power < 0) {
+        fprintf(stderr, "shoal node set: nothing to change: pass --price, --label, --copies or --power; see --help\n");
         return EXIT_USAGE;
     }
     bool is_sound =
@@ -165,7 +190,7 @@ static int node_set(int argc, char **argv)
 
 const struct command node_commands[] = {
     {"ls", "List nodes", node_ls},
-    {"set", "Set a node's price, labels and replica limit", node_set},
+    {"set", "Set a node's price, labels, replica limit and power", node_set},
     {"cordon", "Stop placing new replicas on a node", node_cordon},
     {"drain", "Move replicas off a node", node_drain},
     {"undrain", "Return a node to service", node_undrain},

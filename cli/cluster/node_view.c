@@ -11,7 +11,7 @@
 #include "cli/common/money.h"
 #include "cli/common/table.h"
 
-enum { OUTPUT_MAX = 16 << 20, TEXT_BYTES = 129, NUMBER_BYTES = 24, FIXED_COLUMNS = 7, COLUMNS = 10 };
+enum { OUTPUT_MAX = 16 << 20, TEXT_BYTES = 129, NUMBER_BYTES = 24, FIXED_COLUMNS = 7, COLUMNS = 11 };
 
 /* A leader that has not heard a node yet doesn't know what it has. */
 static void write_size(struct buf *out, const char *key, uint64_t size)
@@ -74,7 +74,7 @@ static void write_json(struct buf *out, const struct proto_node_report *node)
         json_member_text(out, "version", node->inventory.kinds[i].version);
         buf_append_u8(out, '}');
     }
-    buf_append_text(out, "]}");
+    buf_printf(out, "], \"power\": \"%s\"}", node->power == PROTO_POWER_AUTO ? "auto" : "manual");
 }
 
 /* "vllm 0.35.0, llama.cpp 9222": the servers that it has besides shoal's own engine. */
@@ -106,7 +106,8 @@ static void describe_devices(const struct proto_node_report *node, char out[TEXT
 }
 
 /* Columns that are empty for all nodes are left out. */
-static void add_node(struct table *table, const struct proto_node_report *node, bool with_devices, bool with_engines)
+static void add_node(struct table *table, const struct proto_node_report *node, bool with_devices, bool with_engines,
+                     bool with_power)
 {
     char devices[TEXT_BYTES];
     char name[TEXT_BYTES], state[TEXT_BYTES], host[TEXT_BYTES];
@@ -132,6 +133,9 @@ static void add_node(struct table *table, const struct proto_node_report *node, 
     describe_devices(node, devices);
     const char *cells[COLUMNS] = {name, state, host, cores, memory, replicas, price};
     size_t count = FIXED_COLUMNS;
+    if (with_power) {
+        cells[count++] = node->power == PROTO_POWER_AUTO ? "auto" : "manual";
+    }
     if (with_devices) {
         cells[count++] = devices;
     }
@@ -169,13 +173,17 @@ void node_view_list(const struct proto_nodes *nodes, bool as_json, size_t column
         return;
     }
     const char *head[COLUMNS] = {"NODE", "STATE", "HOST", "CORES", "MEMORY", "REPLICAS", "PRICE/HOUR"};
-    bool any_labels = false, any_devices = false, any_engines = false;
+    bool any_labels = false, any_devices = false, any_engines = false, any_power = false;
     for (size_t i = 0; i < nodes->nodes_count; i++) {
+        any_power = any_power || nodes->nodes[i].power == PROTO_POWER_AUTO;
         any_labels = any_labels || nodes->nodes[i].labels_count > 0;
         any_devices = any_devices || nodes->nodes[i].inventory.devices_count > 0;
         any_engines = any_engines || nodes->nodes[i].inventory.kinds_count > 0;
     }
     size_t count = FIXED_COLUMNS;
+    if (any_power) {
+        head[count++] = "POWER";
+    }
     if (any_devices) {
         head[count++] = "GPUS";
     }
@@ -187,7 +195,7 @@ void node_view_list(const struct proto_nodes *nodes, bool as_json, size_t column
     table->is_number[3] = table->is_number[4] = table->is_number[5] = table->is_number[6] = true;
     table_add(table, head);
     for (size_t i = 0; i < nodes->nodes_count; i++) {
-        add_node(table, &nodes->nodes[i], any_devices, any_engines);
+        add_node(table, &nodes->nodes[i], any_devices, any_engines, any_power);
     }
     const struct table_look look = {.width = columns, .all_give_way = true};
     table_print_as(table, &look, to);

@@ -15,6 +15,7 @@
 #include "cli/common/table.h"
 #include "cli/common/times.h"
 #include "cli/inspect/show.h"
+#include "cli/inspect/status_rest.h"
 #include "cli/inspect/status_scaling.h"
 #include "cli/inspect/status_view.h"
 
@@ -117,6 +118,7 @@ void show_status_json(const struct proto_status *status, FILE *to)
     json_write_string(&out, status->lacks_spare);
     write_withdrawals(&out, status);
     status_scaling_write_json(status, &out);
+    status_rest_write_json(status, &out);
     write_demotions(&out, status);
     buf_append_text(&out, ", \"awaited\": [");
     for (size_t i = 0; i < status->awaited_count; i++) {

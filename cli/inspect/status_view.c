@@ -11,6 +11,7 @@
 #include "cli/common/disk_space.h"
 #include "cli/common/table.h"
 #include "cli/common/times.h"
+#include "cli/inspect/status_rest.h"
 #include "cli/inspect/status_scaling.h"
 
 enum { TEXT_BYTES = 512, PROGRAMS_INDENT = 14, NAMED_MAX = 12, ANY_COLUMNS = 1 << 20, STATE_COLUMN = 2 };
@@ -68,8 +69,13 @@ static void show_model(const struct proto_status *status, struct bytes model, co
         const size_t used = strlen(state);
         snprintf(state + used, sizeof(state) - used, ", changing");
     }
+    const struct proto_resting *resting = status_rest_find(status, model);
+    const bool is_at_zero = resting != NULL && resting->rest != PROTO_REST_AWAKE && !resting->lacks_room;
+    if (is_at_zero) {
+        snprintf(state, sizeof(state), "%s", status_rest_name(resting->rest));
+    }
     copy(name, model);
-    const char *colour = ready == replicas ? green : ready > 0 ? yellow : red;
+    const char *colour = is_at_zero ? "" : ready == replicas ? green : ready > 0 ? yellow : red;
     fprintf(to, "%s%s%s  %s%s%s", look->has_colour ? bold : "", name, look->has_colour ? reset : "",
             look->has_colour ? colour : "", state, look->has_colour ? reset : "");
     if (look->url != NULL) {
@@ -90,6 +96,17 @@ static void show_models(const struct proto_status *status, const struct status_l
         }
         if (is_first) {
             show_model(status, row->model, look, to);
+            any = true;
+        }
+    }
+    for (size_t i = 0; i < status->restings_count; i++) {
+        bool has_row = false;
+        for (size_t j = 0; j < status->rows_count && !has_row; j++) {
+            has_row = is_text(status->rows[j].role, "replica") &&
+                      bytes_equal(status->rows[j].model, status->restings[i].model);
+        }
+        if (!has_row) {
+            show_model(status, status->restings[i].model, look, to);
             any = true;
         }
     }
@@ -203,6 +220,21 @@ static void show_withdrawals(const struct proto_status *status, const struct sta
     }
 }
 
+static void show_restings(const struct proto_status *status, const struct status_look *look, FILE *to)
+{
+    for (size_t i = 0; i < status->restings_count; i++) {
+        struct fill fill = {.to = to, .width = look->columns > 0 ? look->columns : ANY_COLUMNS};
+        struct buf text;
+        buf_init(&text, 4 * TEXT_BYTES);
+        status_rest_describe(&status->restings[i], &text);
+        fputs(i == 0 ? "\n" : "", to);
+        terminal_clean_line((char *)text.data);
+        fill_words(&fill, buf_text(&text), strlen(buf_text(&text)));
+        fputc('\n', to);
+        buf_free(&text);
+    }
+}
+
 static void show_scalings(const struct proto_status *status, const struct status_look *look, FILE *to)
 {
     for (size_t i = 0; i < status->scalings_count; i++) {
@@ -277,7 +309,8 @@ static void show_programs(const struct proto_status *status, const char *role, c
             fill.column++;
         }
         describe(row, text, sizeof(text));
-        const bool is_coloured = look->has_colour && !is_well(row);
+        const bool is_coloured =
+            look->has_colour && !is_well(row) && !is_text(row->state, "asleep") && !is_text(row->state, "waking");
         fputs(is_coloured ? red : "", to);
         fill_words(&fill, text, strlen(text));
         fputs(is_coloured ? reset : "", to);
@@ -326,6 +359,7 @@ void status_view(const struct proto_status *status, const struct status_look *lo
     show_whether_to_wait(status, to);
     show_lack_of_spare(status, to);
     show_awaited(status, to);
+    show_restings(status, look, to);
     show_scalings(status, look, to);
     show_withdrawals(status, look, to);
     show_demotions(status, look, to);

@@ -142,6 +142,7 @@ void manifest_take(struct manifest *manifest, const struct proto_fleet *state)
         record->labels = state->nodes[i].labels;
         record->labels_count = state->nodes[i].labels_count;
         record->copies = state->nodes[i].copies;
+        record->power = state->nodes[i].power;
     }
     for (size_t i = 0; i < state->alerts_count; i++) {
         if (state->alerts[i].owner.length == 0) {
@@ -482,8 +483,9 @@ void manifest_write(const struct manifest *manifest, struct buf *out)
     enum manifest_kind section = MANIFEST_KINDS;
     for (size_t i = 0; i < manifest->count; i++) {
         const struct manifest_item *item = &manifest->items[i];
-        if (item->kind == MANIFEST_KEY || (item->kind == MANIFEST_NODE && item->record.price_hour == 0 &&
-                                           item->record.labels_count == 0 && item->record.copies == 0)) {
+        if (item->kind == MANIFEST_KEY ||
+            (item->kind == MANIFEST_NODE && item->record.price_hour == 0 && item->record.labels_count == 0 &&
+             item->record.copies == 0 && item->record.power == PROTO_POWER_MANUAL)) {
             continue;
         }
         if (item->kind != section) {

@@ -280,6 +280,10 @@ static void put_node(struct writing *writing, const struct manifest_change *chan
     if ((before != NULL ? before->copies : 0) != copies.copies) {
         put(writing, PROTO_CMD_NODE_COPIES, &copies);
     }
+    const struct proto_cmd_node_power power = {.name = name_of(change), .power = change->record.power};
+    if ((before != NULL ? before->power : PROTO_POWER_MANUAL) != power.power) {
+        put(writing, PROTO_CMD_NODE_POWER, &power);
+    }
 }
 
 /* ---- all of them ------------------------------------------------------------------------------------------------- */

@@ -66,6 +66,8 @@ static const struct setting node_fields[] = {
     {.name = "labels", .type = SETTING_LIST, .offset = NAMES_AT(labels), .most = LABELS_MAX, .syntax = SETTING_LABEL, .help = "node labels, such as gpu=h100"},
     {.name = "copies", .type = SETTING_NUMBER, .offset = AT(copies), .most = 64,
      .help = "maximum replicas of one model on the node; 0: one, or as many as fit on its GPUs"},
+    {.name = "power", .type = SETTING_CHOICE, .offset = AT(power), .words = "manual|auto",
+     .help = "auto: the leader powers the node off while it is empty, and on when a replica needs it"},
 };
 static const struct setting defaults_fields[] = {ALERT_URL};
 /* clang-format on */

@@ -36,6 +36,7 @@ struct manifest_record {
     struct proto_name *labels; /* of a node */
     size_t labels_count;
     uint64_t copies;
+    uint64_t power; /* enum proto_power_mode */
 };
 
 _Static_assert(offsetof(struct manifest_record, model) == 0, "the offsets of a model's settings hold here, too");

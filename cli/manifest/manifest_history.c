@@ -89,7 +89,8 @@ static void take_past(struct arena *arena, const struct proto_past *past, struct
                                                                     .price_hour = thing->price_hour,
                                                                     .labels = thing->labels,
                                                                     .labels_count = thing->labels_count,
-                                                                    .copies = thing->copies};
+                                                                    .copies = thing->copies,
+                                                                    .power = thing->power};
         }
         if (thing->alert_url.length > 0) {
             was.alerts[was.alerts_count++] =

@@ -130,6 +130,7 @@ static void change_node(const struct manifest_change *change, struct proto_view_
             node->labels = change->record.labels;
             node->labels_count = change->record.labels_count;
             node->copies = change->record.copies;
+            node->power = change->record.power;
         }
     }
 }

@@ -55,6 +55,11 @@ static uint64_t ready_of(const struct model_ready *ready, struct bytes model)
     return 0;
 }
 
+static const char *rest_of(const struct proto_view_model *model)
+{
+    return model->rest == PROTO_REST_RESTING ? "resting" : model->rest == PROTO_REST_WAKING ? "waking" : "awake";
+}
+
 static uint64_t one_at_least(uint64_t number)
 {
     return MAX_OF(number, (uint64_t)1);
@@ -130,6 +135,7 @@ static void write_json(struct buf *out, const struct proto_view_model *model, co
     write_files(out, model);
     buf_printf(out, ", \"ready\": %" PRIu64 ", \"memory_bytes\": %" PRIu64 ", ", ready_of(ready, model->name),
                model->memory_bytes);
+    buf_printf(out, "\"state\": \"%s\", ", rest_of(model));
     json_member_time(out, "created", model->created_s);
     buf_append_u8(out, '}');
 }
@@ -163,8 +169,12 @@ static void show_table(const struct proto_wanted *wanted, const struct model_rea
         copy(path, sizeof(path), model->path);
         snprintf(is_ready, sizeof(is_ready), "%" PRIu64, ready_of(ready, model->name));
         snprintf(replicas, sizeof(replicas), "%" PRIu64, model->replicas);
-        const char *const cells[] = {
-            name, is_ready, replicas, describe_layout(model, layout), describe_memory(model, memory), path};
+        const char *const cells[] = {name,
+                                     model->rest != PROTO_REST_AWAKE ? rest_of(model) : is_ready,
+                                     replicas,
+                                     describe_layout(model, layout),
+                                     describe_memory(model, memory),
+                                     path};
         table_add(table, cells);
     }
     const struct table_look look = {.width = terminal_columns(stdout, 0), .folds = true};
@@ -248,7 +258,7 @@ static void show_lines(const struct proto_view_model *model, const struct model_
     add_settings(table, model);
     add_files(table, model);
     snprintf(text, sizeof(text), "%" PRIu64 " of %" PRIu64, ready_of(ready, model->name), model->replicas);
-    add_line(table, "ready", text);
+    add_line(table, "ready", model->rest != PROTO_REST_AWAKE ? rest_of(model) : text);
     add_line(table, "memory", describe_memory(model, memory));
     add_line(table, "created", model->created_s > 0 ? times_write(model->created_s, created) : "-");
     table_print(table, stdout);

@@ -52,6 +52,14 @@ static void count_replicas(const struct proto_status *status, struct model_lines
         lines->list[at].replicas++;
         lines->list[at].ready += bytes_equal(row->state, bytes_of_text("ready"));
     }
+    for (size_t i = 0; i < status->restings_count && lines->count < MODELS_MAX; i++) {
+        size_t at = 0;
+        while (at < lines->count && !bytes_equal(lines->list[at].name, status->restings[i].model)) {
+            at++;
+        }
+        lines->list[at].name = status->restings[i].model;
+        lines->count += at == lines->count;
+    }
 }
 
 static void show_table(const struct model_lines *lines)

@@ -104,8 +104,8 @@ static uint64_t patience_us(const struct manage *manage, const struct readiness 
     return (uint64_t)((manage->has_timeout ? manage->options->timeout_s : otherwise_s) * 1e6);
 }
 
-static enum status wait_for_model(struct manage *manage, const struct rolling_model *model, const struct giving *giving,
-                                  uint64_t index, struct error *error)
+static enum status wait_for_model(struct manage *manage, const struct rolling_model *model, bool only_wakes,
+                                  const struct giving *giving, uint64_t index, struct error *error)
 {
     struct readiness_watch watch = {0};
     struct giving_progress progress = {0};
@@ -144,7 +144,10 @@ static enum status wait_for_model(struct manage *manage, const struct rolling_mo
             return STATUS_TIMEOUT;
         }
         if (status != STATUS_AGAIN && status != STATUS_OK) {
-            error_prefix(error, "the settings of %s are saved, but it is not serving with them yet", model->name);
+            error_prefix(error,
+                         only_wakes ? "%s is not serving yet"
+                                    : "the settings of %s are saved, but it is not serving with them yet",
+                         model->name);
             return STATUS_TIMEOUT;
         }
         manage_pause(manage);
@@ -161,7 +164,7 @@ enum status rolling_wait(struct manage *manage, const struct rolling *rolling, s
     }
     for (size_t i = 0; i < rolling->count && (status == STATUS_OK || status == STATUS_TIMEOUT); i++) {
         struct error why = {0};
-        const enum status its = wait_for_model(manage, &rolling->models[i], giving, index, &why);
+        const enum status its = wait_for_model(manage, &rolling->models[i], rolling->only_wakes, giving, index, &why);
         if (its != STATUS_OK && status != STATUS_OK) { /* the last one is the command's own */
             fprintf(stderr, "shoal %s: %s\n", manage->command, error->text);
         }

@@ -24,6 +24,7 @@ struct rolling {
         uint64_t replicas;
     } * models;
     size_t count;
+    bool only_wakes; /* no settings were changed */
 };
 
 void rolling_add(struct rolling *rolling, struct bytes model, uint64_t replicas);

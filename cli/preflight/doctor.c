@@ -46,6 +46,14 @@ static void add_summary(struct table *table, const char *name, const struct prot
     char found[CELL_BYTES], state[CELL_BYTES], cpu[CELL_BYTES];
     copy(state, node->state);
     copy(cpu, inventory->cpu);
+    if (strcmp(state, "asleep") == 0 || strcmp(state, "waking") == 0) {
+        add_row(table, name, "ok", "node", state, "");
+        return;
+    }
+    if (strcmp(state, "stuck") == 0) {
+        add_row(table, name, "warn", "node", "did not wake", "`shoal status` says why");
+        return;
+    }
     if (inventory->cores == 0 && inventory->memory_bytes == 0) {
         snprintf(found, sizeof(found), "%.32s", state);
         add_row(table, name, "unknown", "node", found, "it has not reported to this leader yet");

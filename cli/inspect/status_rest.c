@@ -1,0 +1,61 @@
+/* cli/inspect/status_rest.c: see status_rest.h. */
+#include "cli/inspect/status_rest.h"
+
+#include "cli/common/json_member.h"
+
+const struct proto_resting *status_rest_find(const struct proto_status *status, struct bytes model)
+{
+    for (size_t i = 0; i < status->restings_count; i++) {
+        if (bytes_equal(status->restings[i].model, model)) {
+            return &status->restings[i];
+        }
+    }
+    return NULL;
+}
+
+const char *status_rest_name(uint64_t rest)
+{
+    return rest == PROTO_REST_RESTING ? "resting" : rest == PROTO_REST_WAKING ? "waking" : "awake";
+}
+
+static void write_time(struct buf *out, const char *before, uint64_t ms)
+{
+    if (ms > 0) {
+        buf_printf(out, "%s about %.*f s", before, ms < 10000, (double)(ms < 100 ? 100 : ms) / 1000);
+    }
+}
+
+void status_rest_describe(const struct proto_resting *resting, struct buf *out)
+{
+    buf_append_bytes(out, resting->model);
+    if (resting->gave_way_to.length > 0) {
+        buf_append_text(out, resting->rest == PROTO_REST_AWAKE ? " gave a replica's room to " : " gave way to ");
+        buf_append_bytes(out, resting->gave_way_to);
+        buf_append_text(out, resting->rest == PROTO_REST_AWAKE ? "" : " and");
+    }
+    if (resting->rest == PROTO_REST_RESTING) {
+        buf_append_text(out, " is resting. The next request wakes it");
+        write_time(out, ", in", resting->start_ms);
+    } else if (resting->lacks_room) {
+        buf_append_text(out, " can't wake: no node has room, and no model gives way to it");
+    } else if (resting->rest == PROTO_REST_WAKING) {
+        buf_append_text(out, " is waking");
+        write_time(out, "; it should serve in", resting->left_ms);
+    }
+    buf_append_u8(out, '.');
+}
+
+void status_rest_write_json(const struct proto_status *status, struct buf *out)
+{
+    buf_append_text(out, ", \"resting\": [");
+    for (size_t i = 0; i < status->restings_count; i++) {
+        const struct proto_resting *resting = &status->restings[i];
+        buf_append_text(out, i > 0 ? ", {" : "{");
+        json_member_text(out, "model", resting->model);
+        buf_printf(out, ", \"state\": \"%s\", ", status_rest_name(resting->rest));
+        json_member_text(out, "gave_way_to", resting->gave_way_to);
+        buf_printf(out, ", \"start_s\": %.3f, \"left_s\": %.3f, \"lacks_room\": %s}", (double)resting->start_ms / 1000,
+                   (double)resting->left_ms / 1000, resting->lacks_room ? "true" : "false");
+    }
+    buf_append_u8(out, ']');
+}

@@ -1,0 +1,17 @@
+/* cli/inspect/status_rest: what `shoal status` says of models that rest, are waking, or have given way. Pure. */
+#ifndef SHOAL_CLI_INSPECT_STATUS_REST_H
+#define SHOAL_CLI_INSPECT_STATUS_REST_H
+
+#include "base/buf.h"
+#include "proto/proto.h"
+
+/* NULL: the model is awake, and has not given way. */
+const struct proto_resting *status_rest_find(const struct proto_status *status, struct bytes model);
+/* "awake", "resting" or "waking". */
+const char *status_rest_name(uint64_t rest);
+/* Appends a sentence or two. */
+void status_rest_describe(const struct proto_resting *resting, struct buf *out);
+/* Appends the member "resting", after a comma. */
+void status_rest_write_json(const struct proto_status *status, struct buf *out);
+
+#endif
