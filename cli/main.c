@@ -22,6 +22,7 @@ static const struct command commands[] = {
     {"tokenize", "Convert text to token ids", command_tokenize},
     {"detokenize", "Convert token ids to text", command_detokenize},
     {"render", "Render a chat template", command_render},
+    {"eval", "Measure a model's quality, or compare two models", command_eval},
     {"models", "List the models being served", command_models},
     {"model", "Manage the cluster's models", NULL},
     {"export", "Print the desired state as a fleet file", command_export},

@@ -1,0 +1,110 @@
+/* eval_text: scores both sides on each text, and holds each text's figures against the gates. */
+#include <math.h>
+#include <stdio.h>
+
+#include "base/check.h"
+#include "base/input.h"
+#include "base/mem.h"
+#include "cli/optimise/eval.h"
+#include "cli/optimise/figures.h"
+
+/* Appends the text's chunks. A NULL path is the built-in text. */
+static enum status read_text(const struct eval_options *options, const char *path, const struct model_desc *desc,
+                             struct corpus *corpus, struct error *error)
+{
+    const size_t count = corpus->count, scored = corpus->scored;
+    struct buf text;
+    buf_init(&text, CORPUS_BYTES_MAX);
+    enum status status = path != NULL ? input_read(path, CORPUS_BYTES_MAX, &text, error) : STATUS_OK;
+    if (status != STATUS_OK) {
+        buf_free(&text);
+        return status;
+    }
+    status = corpus_read(corpus, path != NULL ? buf_bytes(&text) : corpus_held_out(), desc, (uint32_t)options->context,
+                         error);
+    if (options->chunks > 0) {
+        corpus_truncate(corpus, count + (size_t)options->chunks);
+    }
+    if (status == STATUS_OK && corpus->scored == scored) {
+        status =
+            error_set(error, STATUS_INVALID, "there is nothing to score: a chat must end with an assistant's message");
+    }
+    if (status != STATUS_OK && path != NULL) {
+        error_prefix(error, "%s", path);
+    }
+    buf_free(&text);
+    return status;
+}
+
+static enum status score(const struct eval_side *sides, const struct corpus *corpus, struct eval_report *report,
+                         struct compare_token *tokens, struct error *error)
+{
+    struct forward_config configs[EVAL_SIDES];
+    for (size_t i = 0; i < EVAL_SIDES; i++) {
+        const struct run_options *run = &sides[i].run;
+        const struct model_desc *desc = sides[i].model.desc;
+        if (desc != NULL && corpus->longest > desc->context_tokens) {
+            return error_set(error, STATUS_INVALID, "%s has a context of only %zu tokens: lower --context",
+                             sides[i].name, desc->context_tokens);
+        }
+        configs[i] = (struct forward_config){.desc = desc,
+                                             .corpus = corpus,
+                                             .kv_type = (enum decoder_kv_type)run->kv_type,
+                                             .threads = (unsigned)run->threads,
+                                             .device = run->device,
+                                             .ranks = run->ranks,
+                                             .stages = run->stages};
+    }
+    const struct forward_config *reference = sides[EVAL_REFERENCE].name != NULL ? &configs[EVAL_REFERENCE] : NULL;
+    return compare_models(&configs[EVAL_MODEL], reference, &report->meter.progress, tokens, error);
+}
+
+static void apply_gates(const struct eval_options *options, const struct figures_row *row, struct eval_report *report)
+{
+    report->has_gate |= !isnan(options->max_kl) || !isnan(options->min_top1);
+    if (row->figures.kl.value > options->max_kl) {
+        buf_printf(&report->failures, "KL divergence on %s is %.4g, above --max-kl %g\n", row->name,
+                   row->figures.kl.value, options->max_kl);
+    }
+    if (row->figures.top1.value < options->min_top1) {
+        buf_printf(&report->failures, "top-1 agreement on %s is %.4g, below --min-top1 %g\n", row->name,
+                   row->figures.top1.value, options->min_top1);
+    }
+}
+
+enum status eval_text_run(const struct eval_options *options, const struct eval_side *sides, struct eval_report *report,
+                          struct error *error)
+{
+    const struct model_desc *model = sides[EVAL_MODEL].model.desc, *reference = sides[EVAL_REFERENCE].model.desc;
+    const size_t count = MAX_OF(options->texts.count, (size_t)1);
+    struct figures_row rows[OPTS_LIST_MAX];
+    size_t begins[OPTS_LIST_MAX + 1] = {0}; /* of each text's scored tokens */
+    struct corpus corpus;
+    corpus_init(&corpus);
+    enum status status = reference != NULL ? compare_check(model, reference, error) : STATUS_OK;
+    for (size_t i = 0; status == STATUS_OK && i < count; i++) {
+        const char *path = options->texts.count > 0 ? options->texts.items[i] : NULL;
+        rows[i].name = path != NULL ? path : "built-in";
+        status = read_text(options, path, reference != NULL ? reference : model, &corpus, error);
+        begins[i + 1] = corpus.scored;
+    }
+    struct compare_token *tokens = mem_new_array(struct compare_token, corpus.scored);
+    if (status == STATUS_OK) {
+        status = score(sides, &corpus, report, tokens, error);
+    }
+    for (size_t i = 0; status == STATUS_OK && i < count; i++) {
+        rows[i].figures = compare_sum(tokens + begins[i], begins[i + 1] - begins[i]);
+        apply_gates(options, &rows[i], report);
+    }
+    meter_clear(&report->meter);
+    if (status == STATUS_OK && report->is_json) {
+        const struct compare_figures all = compare_sum(tokens, corpus.scored);
+        figures_write(&all, rows, count, reference != NULL, &report->json);
+    } else if (status == STATUS_OK) {
+        figures_print(rows, count, reference != NULL);
+        (void)fputs(options->golden != NULL ? "\n" : "", stdout);
+    }
+    mem_free(tokens);
+    corpus_free(&corpus);
+    return status;
+}
