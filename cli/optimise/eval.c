@@ -200,7 +200,7 @@ int command_eval(int argc, char **argv)
     }
     struct eval_report report = {.is_json = options.output == 1};
     struct error error = {0};
-    buf_init(&report.json, SIZE_MAX / 2);
+    buf_init(&report.json, SIZE_MAX / 4);
     buf_init(&report.failures, JSON_LENGTH_MAX);
     meter_init(&report.meter, "eval");
     const enum status status = evaluate(&options, &report, &error);
