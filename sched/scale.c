@@ -7,28 +7,33 @@
 
 #include "base/check.h"
 
-#define SMOOTH_S      10.0
-#define BACKLOG_S     30.0 /* what is queued shall be done within this time */
-#define START_MAX_S   1800.0
-#define MEMORY_SHARE  0.8
-#define HYSTERESIS    1.1
-#define UNSEEN_MAX    4.0 /* so many times the load that was served may be inferred from requests that were not */
-#define NOTHING       1e-4
-#define REPLICAS_MAX  1e6
-#define LATE_SHARE    0.005
-#define HEADROOM_MAX  3.0
-#define HEADROOM_GAIN 0.05
-#define HEADROOM_RISE 0.35
-#define RISE_PERIOD_S 600.0
-#define ALLOWANCE_S   3600.0
+#define SMOOTH_S        10.0
+#define BACKLOG_S       30.0 /* what is queued shall be done within this time */
+#define START_MAX_S     1800.0
+#define MEMORY_SHARE    0.8
+#define HYSTERESIS      1.1
+#define UNSEEN_MAX      4.0 /* so many times the load that was served may be inferred from requests that were not */
+#define NOTHING         1e-4
+#define REPLICAS_MAX    1e6
+#define FULL_WORK       0.8 /* a second, that a replica with a queue does at least; the rest is its steps' base time */
+#define FULL_LATE_SHARE 0.1 /* of the requests, from which a queue counts as lasting */
+#define EFFICIENCY_MIN  0.1
+#define FORGET_WINDOWS  6.0
+#define LATE_SHARE      0.005
+#define HEADROOM_MAX    3.0
+#define HEADROOM_GAIN   0.05
+#define HEADROOM_RISE   0.35
+#define RISE_PERIOD_S   600.0
+#define ALLOWANCE_S     3600.0
 
 void scale_init(struct scale *scale, double headroom)
 {
     memset(scale, 0, sizeof(*scale));
+    scale->efficiency = 1;
     scale->headroom = headroom > 0 ? fmin(fmax(headroom, 1), HEADROOM_MAX) : SCALE_HEADROOM;
 }
 
-/* Returns the highest of the span. Lower points that follow one closely are merged into it, which bounds their number. */
+/* Returns the highest of the span. Lower points that follow one closely are left out, which bounds their number. */
 static struct scale_need peak_add(struct scale_peak *peak, struct scale_need need, double now_s, double span_s)
 {
     size_t old = 0;
@@ -42,11 +47,9 @@ static struct scale_need peak_add(struct scale_peak *peak, struct scale_need nee
     while (peak->count > 0 && peak->points[peak->count - 1].need.replicas <= need.replicas) {
         peak->count--;
     }
-    struct scale_point *last = peak->count > 0 ? &peak->points[peak->count - 1] : NULL;
-    if (last != NULL && (peak->count == SCALE_PEAK_POINTS || now_s - last->since_s < span_s / SCALE_PEAK_POINTS)) {
-        last->at_s = now_s;
-    } else {
-        peak->points[peak->count++] = (struct scale_point){need, now_s, now_s};
+    if (peak->count == 0 ||
+        (peak->count < SCALE_PEAK_POINTS && now_s - peak->points[peak->count - 1].at_s >= span_s / SCALE_PEAK_POINTS)) {
+        peak->points[peak->count++] = (struct scale_point){need, now_s};
     }
     return peak->points[0].need;
 }
@@ -78,6 +81,34 @@ static void adapt_headroom(struct scale *scale, const struct scale_sample *sampl
     }
 }
 
+static double done_s(const struct scale_config *config, enum scale_pool pool, const struct scale_sample *sample)
+{
+    return !config->has_roles      ? (pool == SCALE_PREFILL ? sample->prefill_s + sample->decode_s : 0)
+           : pool == SCALE_PREFILL ? sample->prefill_s
+                                   : sample->decode_s;
+}
+
+/* While every replica has a queue, what the busier pool does is all that it can do. Returns that pool; SCALE_POOLS: there is
+ * no such queue. */
+static enum scale_pool adapt_efficiency(struct scale *scale, const struct scale_config *config,
+                                        const struct scale_sample *sample)
+{
+    double serving = 0, busiest = 0;
+    enum scale_pool full = SCALE_PREFILL;
+    for (enum scale_pool pool = SCALE_PREFILL; pool < SCALE_POOLS; pool++) {
+        serving += sample->serving[pool];
+        const double its = done_s(config, pool, sample) / sample->seconds / fmax(sample->serving[pool], 1);
+        full = its > busiest ? pool : full;
+        busiest = fmax(busiest, its);
+    }
+    const bool is_full = serving > 0 && sample->waiting >= serving && !sample->is_partial &&
+                         scale->late + scale->refused > FULL_LATE_SHARE * (scale->taken + scale->refused) + NOTHING;
+    const double span_s = is_full ? backlog_s(config) : FORGET_WINDOWS * config->window_s;
+    scale->efficiency += ((is_full ? busiest / FULL_WORK : 1) - scale->efficiency) * fmin(1, sample->seconds / span_s);
+    scale->efficiency = fmin(fmax(scale->efficiency, EFFICIENCY_MIN), 1);
+    return is_full ? full : SCALE_POOLS;
+}
+
 /* What streams hold depends on the fleet's size in two ways. Full replicas hold no more however many streams wait, so those
  * count like the ones that run: by Little's law, at the rate at which they would have to start. And streams last
  * 1 / (1 - work / replicas) times as long as on idle replicas. With `held` reduced to what they would hold there, n
@@ -87,7 +118,7 @@ static struct scale_need memory_need(struct scale *scale, const struct scale_con
 {
     const double unserved = sample->waiting + fmax(scale->refused, 0) * backlog_s(config);
     const double served = fmax(scale->taken * backlog_s(config) - sample->waiting, fmax(sample->streams, 1));
-    const double work = fmax(scale->pools[pool].work, 0), idle = fmax(0, 1 - work / fmax(sample->serving, 1));
+    const double work = fmax(scale->pools[pool].work, 0), idle = fmax(0, 1 - work / fmax(sample->serving[pool], 1));
     const double factor = idle * fmin(UNSEEN_MAX, 1 + unserved / served) / MEMORY_SHARE;
     const double kv = smooth(&scale->kv, sample->kv * factor, config, sample->seconds);
     const double slots = smooth(&scale->slots, sample->slots * factor, config, sample->seconds);
@@ -96,21 +127,26 @@ static struct scale_need memory_need(struct scale *scale, const struct scale_con
     return peak_add(&scale->memory, need, scale->now_s, config->window_s);
 }
 
+/* A full pool needs another replica, whatever its work seems to be. */
 static struct scale_need work_need(struct scale *scale, const struct scale_config *config, enum scale_pool pool,
-                                   const struct scale_sample *sample)
+                                   const struct scale_sample *sample, bool is_full)
 {
-    const double all_s = sample->prefill_s + sample->decode_s;
-    const double its_s = pool == SCALE_PREFILL ? (config->has_roles ? sample->prefill_s : all_s)
-                                               : (config->has_roles ? sample->decode_s : 0);
-    const double factor = fmin(UNSEEN_MAX, 1 + scale->refused / fmax(scale->taken, NOTHING));
-    const double now = factor * smooth(&scale->pools[pool].work, its_s / sample->seconds, config, sample->seconds);
-    const double work =
-        peak_add(&scale->pools[pool].works, (struct scale_need){.replicas = now}, scale->now_s, config->window_s)
-            .replicas;
-    const double queued_s = pool == SCALE_PREFILL ? sample->queued_s : 0, steady = scale->headroom * work;
+    const double offered_s =
+        done_s(config, pool, sample) + (pool == SCALE_PREFILL ? sample->queued_s - scale->queued_s : 0);
+    const double factor = fmin(UNSEEN_MAX, 1 + scale->refused / fmax(scale->taken, NOTHING)) / scale->efficiency;
+    const double now = factor * smooth(&scale->pools[pool].work, offered_s / sample->seconds, config, sample->seconds);
+    const double least = is_full ? (sample->serving[pool] + 0.5) / scale->headroom : 0;
+    const struct scale_need peak =
+        peak_add(&scale->pools[pool].works,
+                 (struct scale_need){.replicas = fmax(now, least), .cause = least > now ? SCALE_FULL : SCALE_WORK},
+                 scale->now_s, config->window_s);
+    const double work = peak.replicas;
+    const double queued_s = pool == SCALE_PREFILL ? sample->queued_s / scale->efficiency : 0,
+                 steady = scale->headroom * work;
     const double replicas = steady + queued_s / backlog_s(config);
     return (struct scale_need){.replicas = replicas,
-                               .cause = ceil(replicas) > ceil(steady) ? SCALE_QUEUE : SCALE_WORK,
+                               .cause =
+                                   ceil(replicas) > ceil(steady) && peak.cause == SCALE_WORK ? SCALE_QUEUE : peak.cause,
                                .work = work,
                                .headroom = scale->headroom,
                                .queued_s = queued_s};
@@ -124,13 +160,16 @@ void scale_observe(struct scale *scale, const struct scale_config *config, const
     adapt_headroom(scale, sample);
     (void)smooth(&scale->taken, (sample->requests - sample->refused) / sample->seconds, config, sample->seconds);
     (void)smooth(&scale->refused, sample->refused / sample->seconds, config, sample->seconds);
+    (void)smooth(&scale->late, sample->late / sample->seconds, config, sample->seconds);
+    const enum scale_pool full = adapt_efficiency(scale, config, sample);
     for (enum scale_pool pool = SCALE_PREFILL; pool < SCALE_POOLS; pool++) {
-        const struct scale_need work = work_need(scale, config, pool, sample);
+        const struct scale_need work = work_need(scale, config, pool, sample, pool == full);
         const bool holds_streams = (pool == SCALE_DECODE) == config->has_roles;
         const struct scale_need memory = holds_streams ? memory_need(scale, config, pool, sample) : work;
         (void)peak_add(&scale->pools[pool].needs, memory.replicas > work.replicas ? memory : work, scale->now_s,
                        fmin(config->start_s, START_MAX_S) + backlog_s(config));
     }
+    scale->queued_s = sample->queued_s;
 }
 
 struct scale_need scale_need(const struct scale *scale, enum scale_pool pool)
@@ -156,6 +195,8 @@ void scale_explain(const struct scale *scale, enum scale_pool pool, char out[SCA
     const struct scale_need need = scale_need(scale, pool);
     if (need.replicas == 0) {
         snprintf(out, SCALE_REASON_BYTES, "there is no load");
+    } else if (need.cause == SCALE_FULL) {
+        snprintf(out, SCALE_REASON_BYTES, "requests were late while every replica had a queue");
     } else if (need.cause == SCALE_KV || need.cause == SCALE_SLOTS) {
         snprintf(out, SCALE_REASON_BYTES, "streams need the %s of %.2f replicas, with a fifth kept free",
                  need.cause == SCALE_KV ? "KV memory" : "batch slots", need.replicas);

@@ -122,7 +122,6 @@ static void leave_queue(struct fleet *fleet, const struct fluid_tick *tick, doub
     if (is_refused) {
         fleet->late += requests;
         fleet->sample.refused += requests;
-        fleet->sample.prefill_s -= work_s;
     } else if ((double)waited * FLUID_TICK_S > fleet->config->wait_s) {
         fleet->late += requests;
         fleet->sample.late += requests;
@@ -200,9 +199,9 @@ static void serve(struct fleet *fleet, struct fluid_result *out)
     fleet->waiting += tick->requests;
     fleet->queued_s += work_s;
     fleet->sample.requests += tick->requests;
-    fleet->sample.prefill_s += work_s;
     fleet->minute_prefill_s += work_s;
     const double prefill_s = prefill(fleet, step_s), streams = decode(fleet, step_s, prefill_s, out);
+    fleet->sample.prefill_s += prefill_s;
     const double metric = fleet->config->policy == FLUID_KNATIVE_RATE
                               ? tick->requests / FLUID_TICK_S
                               : fmax(fleet->waiting, 0) + streams + prefill_s / FLUID_TICK_S;
@@ -310,7 +309,7 @@ static double shoal(struct fleet *fleet, uint32_t size)
     const struct scale_config policy = {.window_s = config->window_s > 0 ? config->window_s : SHOAL_WINDOW_S,
                                         .start_s = config->replica.start_s};
     fleet->sample.seconds = 1;
-    fleet->sample.serving = fleet->ready;
+    fleet->sample.serving[SCALE_PREFILL] = fleet->ready;
     fleet->sample.waiting = fleet->waiting > NOTHING ? fleet->waiting : 0;
     fleet->sample.queued_s = fleet->waiting > NOTHING ? fmax(fleet->queued_s, 0) : 0;
     fleet->sample.is_capped =

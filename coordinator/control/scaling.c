@@ -55,7 +55,6 @@ struct scaled {
     struct scale_sample sample; /* so far */
     struct census census;
     uint64_t open, batch_streams; /* as routers report now */
-    double queued_s;              /* at the last sample */
     double unreported;            /* streams that engines have and no router that reports has, smoothed */
     uint64_t start_ms;
     uint64_t needed;
@@ -268,8 +267,9 @@ static void count_replica(const struct control *control, const struct fsm *fsm, 
     }
     census->ready++;
     census->engine_streams += engine->running + engine->waiting;
-    if (fsm_replica_role(fsm, replica) != PROTO_ROLE_PREFILL) {
-        model->sample.serving++;
+    const bool prefills = fsm_replica_role(fsm, replica) == PROTO_ROLE_PREFILL;
+    model->sample.serving[model->config.has_roles && !prefills ? SCALE_DECODE : SCALE_PREFILL]++;
+    if (!prefills && engine->running > 0) {
         model->sample.streams += (double)engine->running;
         model->sample.kv +=
             engine->blocks_total > 0 ? fmin(1, (double)engine->blocks_used / (double)engine->blocks_total) : 0;
@@ -301,8 +301,6 @@ static void observe(struct scaled *model, const struct proto_view_model *spec)
                                                                                : SETTING_SHRINK_AFTER_S,
                                           .start_s = (double)model->start_ms / 1000,
                                           .has_roles = spec->prefill_replicas > 0};
-    sample->prefill_s += sample->queued_s - model->queued_s;
-    model->queued_s = sample->queued_s;
     sample->slots = model->batch_streams > 0 ? sample->streams / (double)model->batch_streams : 0;
     sample->is_partial = model->held[0] != '\0';
     sample->is_capped =

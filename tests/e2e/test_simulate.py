@@ -74,3 +74,27 @@ def test_bad_input_is_named_with_its_line(trace, tmp_path):
         refused = simulate("routes", *options)
         assert refused.returncode == 2 and why in refused.stderr and refused.stdout == "", refused
     assert simulate("trains", "--trace", trace).returncode == 2
+
+
+def test_options_may_come_before_routes(trace):
+    assert simulate("--trace", trace, "--policy", "shoal", "routes").returncode == 0
+
+
+def test_scaling_policies_beside_the_best_fixed_size(tmp_path):
+    ramp = tmp_path / "ramp.csv"
+    times = [minute * 60 + i * 60 / (30 * minute + 30) for minute in range(10) for i in range(30 * minute + 30)]
+    ramp.write_text("TIMESTAMP,ContextTokens,GeneratedTokens\n" + "".join(f"{at},16000,20\n" for at in [*times, *range(600, 2400, 2)]))
+    rows = {row["policy"]: row for row in map(json.loads, simulate("scale", "--trace", ramp, "-o", "json").stdout.splitlines())}
+    assert list(rows) == ["fixed", "shoal", "hpa", "knative", "knative-rate"]
+    assert all(row["in_time"] >= 0.99 for row in rows.values()) and rows["shoal"]["of_fixed"] < 0.6
+    table = simulate("scale", "--trace", ramp, "--replicas", "1..2", "--policy", "shoal").stdout
+    assert "no size in the range is enough" in table and "untuned" in table and "hpa" not in table
+
+
+@pytest.mark.parametrize(("options", "said"), [
+    ([], "there are no requests"), (["--rate", 1, "--replicas", "8..2"], "--replicas must be a range"),
+    (["--rate", 1, "--start", "10"], "--start must be a time"), (["--rate", 1, "--policy", "keda"], "--policy keda"),
+    (["--rate", 1, "--for", "100d"], "more than 62 days")])
+def test_scale_refuses_what_it_cannot_simulate(options, said):
+    refused = simulate("scale", *options)
+    assert refused.returncode == 2 and said in refused.stderr, refused.stderr

@@ -1,0 +1,62 @@
+"""scaling: the replicas that each scaling policy pays for on three public loads, and whether shoal's meets its aims.
+
+    .venv/bin/python tests/bench/scaling.py TRACES [--load daily mixed bursts] [--start 10s 2m] [--policy shoal]
+
+TRACES is a folder with Azure's AzureLLMInferenceTrace_code.csv.gz and ServeGen's servegen-language-m-small.tar.gz. Nothing is
+timed. The load `mixed` has half a billion requests, and takes minutes. SHOAL_BIN names the programs.
+"""
+
+import argparse
+import json
+import subprocess
+import sys
+import tarfile
+import tempfile
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT))
+
+from tests.e2e.cluster import BIN  # noqa: E402
+
+IN_TIME = 0.99
+AIMS = {"daily": (0.8, 2.0), "mixed": (0.55, 2.0), "bursts": (1.0, float("inf"))}  # of the fixed size; turns an hour
+
+
+def loads(traces: Path, scratch: Path) -> dict[str, list[str]]:
+    """Days 6 to 8 had no part in choosing the policy's constants."""
+    with tarfile.open(traces / "servegen-language-m-small.tar.gz") as archive:
+        for member in archive:
+            if (file := archive.extractfile(member)) is not None:
+                (scratch / Path(member.name).name).write_bytes(file.read())
+    azure, days = str(traces / "AzureLLMInferenceTrace_code.csv.gz"), ["--trace", str(scratch), "--from", "6d", "--for", "3d"]
+    return {"daily": [*days, "--lengths", azure, "--growth", "0.0625"],
+            "mixed": [*days, "--growth", "4"],
+            "bursts": ["--trace", azure, "--growth", "8", "--for", "3d"]}
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("traces", type=Path)
+    parser.add_argument("--load", nargs="+", choices=list(AIMS), default=list(AIMS))
+    parser.add_argument("--start", nargs="+", default=["10s", "2m"])
+    parser.add_argument("--policy", nargs="+", default=[])
+    asked, missed = parser.parse_args(), 0
+    with tempfile.TemporaryDirectory() as scratch:
+        options = loads(asked.traces, Path(scratch))
+        for load in asked.load:
+            for start in asked.start:
+                command = [str(BIN / "shoal"), "simulate", "scale", *options[load], "--start", start, "-o", "json"]
+                command += [f"--policy={policy}" for policy in asked.policy]
+                print(f"{load}, a replica starts in {start}")
+                for row in map(json.loads, subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout.splitlines()):
+                    is_met = row["in_time"] >= IN_TIME and row["of_fixed"] <= AIMS[load][0] and row["turns_per_h"] <= AIMS[load][1]
+                    verdict = "" if row["policy"] != "shoal" else "aims met" if is_met else "aims MISSED"
+                    missed += row["policy"] == "shoal" and not is_met
+                    print(f"  {row['policy']:12} {row['replicas_mean']:6.1f}  {row['of_fixed']:.2f} of fixed  {row['in_time']:7.2%} in time"
+                          f"  {row['turns_per_h']:5.1f} turns/h  {verdict}", flush=True)
+    return 1 if missed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
