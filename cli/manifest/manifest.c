@@ -390,10 +390,12 @@ enum status manifest_read(struct manifest *manifest, struct bytes text, struct e
 
 /* ---- to a file --------------------------------------------------------------------------------------------------- */
 
-/* Prices are written together, since what isn't said of one follows from the others. */
+/* Prices are written together, since what isn't said of one follows from the others; so are both ends of
+ * a range. */
 static bool is_written(const struct setting *field, const struct manifest_record *record)
 {
     return field->is_always || !manifest_field_is_default(field, record) ||
+           (field->effect == SETTING_SCALE && field->type == SETTING_NUMBER && settings_scale(&record->model)) ||
            (field->type == SETTING_PRICE &&
             (record->model.price_input | record->model.price_cached | record->model.price_output) != 0);
 }

@@ -308,8 +308,11 @@ static enum status read_number(const struct setting *field, const struct yaml *v
         const bool is_number = manifest_field_is_per_minute(field) ? value_per_minute(text, &number)
                                                                    : value_count_of(field->name, text, &number);
         if (!is_number || number < field->least || number > field->most) {
-            return yaml_fault(value, error, "%s must be a number from %" PRIu64 " to %" PRIu64 ", not %s", field->name,
-                              field->least, field->most, text);
+            return yaml_fault(value, error, "%s must be a number from %" PRIu64 " to %" PRIu64 ", not %s%s",
+                              field->name, field->least, field->most, text,
+                              field->effect == SETTING_SCALE && strstr(text, "..") != NULL
+                                  ? "; a range is replicas_min and replicas_max"
+                                  : "");
         }
     } else if (field->type == SETTING_TIME) {
         if (!times_parse_point(text, &number)) {

@@ -164,11 +164,16 @@ static void show_table(const struct proto_wanted *wanted, const struct model_rea
     table_add(table, head);
     for (size_t i = 0; i < wanted->models_count; i++) {
         const struct proto_view_model *model = &wanted->models[i];
-        char name[97], path[PATH_BYTES], is_ready[24], replicas[24], layout[LAYOUT_BYTES], memory[32];
+        char name[97], path[PATH_BYTES], is_ready[24], replicas[72], layout[LAYOUT_BYTES], memory[32];
         copy(name, sizeof(name), model->name);
         copy(path, sizeof(path), model->path);
         snprintf(is_ready, sizeof(is_ready), "%" PRIu64, ready_of(ready, model->name));
-        snprintf(replicas, sizeof(replicas), "%" PRIu64, model->replicas);
+        if (settings_scale(model)) {
+            snprintf(replicas, sizeof(replicas), "%" PRIu64 " (%" PRIu64 "..%" PRIu64 ")",
+                     settings_replicas_wanted(model), model->replicas_min, model->replicas_max);
+        } else {
+            snprintf(replicas, sizeof(replicas), "%" PRIu64, model->replicas);
+        }
         const char *const cells[] = {name,
                                      model->rest != PROTO_REST_AWAKE ? rest_of(model) : is_ready,
                                      replicas,

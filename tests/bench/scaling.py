@@ -7,11 +7,15 @@ timed. The load `mixed` has half a billion requests, and takes minutes. SHOAL_BI
 """
 
 import argparse
+import csv
+import gzip
 import json
+import math
 import subprocess
 import sys
 import tarfile
 import tempfile
+from datetime import datetime
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -23,6 +27,15 @@ IN_TIME = 0.99
 AIMS = {"daily": (0.8, 2.0), "mixed": (0.55, 2.0), "bursts": (1.0, float("inf"))}  # of the fixed size; turns an hour
 
 
+def repeat(hour: Path, to: Path, times: int = 72) -> Path:
+    with gzip.open(hour, "rt") as file:
+        rows = [(datetime.fromisoformat(row[0][:26]).timestamp(), row[1], row[2]) for row in list(csv.reader(file))[1:]]
+    first_s, span_s = rows[0][0], math.ceil(rows[-1][0] - rows[0][0])
+    to.write_text("TIMESTAMP,ContextTokens,GeneratedTokens\n" + "".join(
+        f"{at_s - first_s + lap * span_s:.3f},{prompt},{answer}\n" for lap in range(times) for at_s, prompt, answer in rows))
+    return to
+
+
 def loads(traces: Path, scratch: Path) -> dict[str, list[str]]:
     """Days 6 to 8 had no part in choosing the policy's constants."""
     with tarfile.open(traces / "servegen-language-m-small.tar.gz") as archive:
@@ -32,7 +45,7 @@ def loads(traces: Path, scratch: Path) -> dict[str, list[str]]:
     azure, days = str(traces / "AzureLLMInferenceTrace_code.csv.gz"), ["--trace", str(scratch), "--from", "6d", "--for", "3d"]
     return {"daily": [*days, "--lengths", azure, "--growth", "0.0625"],
             "mixed": [*days, "--growth", "4"],
-            "bursts": ["--trace", azure, "--growth", "8", "--for", "3d"]}
+            "bursts": ["--trace", str(repeat(Path(azure), scratch / "bursts.csv")), "--growth", "8"]}
 
 
 def main() -> int:

@@ -114,10 +114,26 @@ static void test_seconds(void **state)
     }
 }
 
+static void a_range_has_two_ends_in_order(void **state)
+{
+    (void)state;
+    static const char *const refused[] = {"",      "3",       "..",    "1..",    "..8", "8..2",
+                                          "1...8", "1..2..3", "-1..2", "1.5..2", "a..b"};
+    uint64_t least, most;
+    assert_true(value_range("0..1k", &least, &most) && least == 0 && most == 1000);
+    assert_true(value_range("2..2", &least, &most) && least == 2 && most == 2);
+    for (size_t i = 0; i < sizeof(refused) / sizeof(*refused); i++) {
+        assert_false(value_range(refused[i], &least, &most));
+    }
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_tokens), cmocka_unit_test(test_units),
-                                       cmocka_unit_test(test_switches), cmocka_unit_test(test_times),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(a_range_has_two_ends_in_order),
+                                       cmocka_unit_test(test_tokens),
+                                       cmocka_unit_test(test_units),
+                                       cmocka_unit_test(test_switches),
+                                       cmocka_unit_test(test_times),
                                        cmocka_unit_test(test_seconds)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
