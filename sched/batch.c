@@ -13,6 +13,11 @@ uint32_t batch_blocks_of(uint64_t tokens)
     return (uint32_t)((tokens + KV_BLOCK_TOKENS - 1) / KV_BLOCK_TOKENS);
 }
 
+static size_t events_max(const struct batch *batch)
+{
+    return 2 * (size_t)batch->config.rows_max + batch->config.streams_max;
+}
+
 struct batch *batch_new(const struct batch_config *config)
 {
     CHECK(config->blocks > 0 && config->slots > 0 && config->streams_max >= config->slots);
@@ -21,6 +26,8 @@ struct batch *batch_new(const struct batch_config *config)
     batch->config = *config;
     if (config->plans_max == 0)
         batch->config.plans_max = 1;
+    batch->config.rows_max = MAX_OF(config->rows_max, config->slots);
+    CHECK(batch->config.rows_max <= config->step_tokens_max);
     batch->end_ids = mem_dup(config->end_ids, config->end_ids_count * sizeof(*config->end_ids));
     batch->config.end_ids = batch->end_ids;
     kv_init(&batch->kv, config->blocks);
@@ -31,7 +38,7 @@ struct batch *batch_new(const struct batch_config *config)
         batch->flights[i].rows = mem_new_array(struct batch_row, config->slots);
         batch->flights[i].lives = mem_new_array(uint64_t, config->slots);
     }
-    batch->events = mem_new_array(struct batch_event, 2 * (size_t)config->slots + config->streams_max);
+    batch->events = mem_new_array(struct batch_event, events_max(batch));
     list_init(&batch->spare);
     list_init(&batch->waiting);
     list_init(&batch->running);
@@ -249,15 +256,19 @@ static bool contains(const uint32_t *ids, size_t count, uint32_t id)
     return false;
 }
 
+bool batch_is_end(const struct batch *batch, const struct batch_stream *stream, uint32_t id)
+{
+    return contains(stream->stop_ids, stream->stop_ids_count, id) ||
+           (!stream->ignore_eos && contains(batch->end_ids, batch->config.end_ids_count, id));
+}
+
 /* True when the stream's last id is produced and ends it. */
 static bool reached_end(const struct batch *batch, const struct batch_stream *stream, enum batch_finish *finish)
 {
     uint32_t produced = stream->known - stream->prompt_tokens;
     if (produced == 0)
         return false;
-    uint32_t last = stream->ids[stream->known - 1];
-    if (contains(stream->stop_ids, stream->stop_ids_count, last) ||
-        (!stream->ignore_eos && contains(batch->end_ids, batch->config.end_ids_count, last))) {
+    if (batch_is_end(batch, stream, stream->ids[stream->known - 1])) {
         *finish = BATCH_FINISH_STOP;
         return true;
     }
@@ -359,7 +370,7 @@ void batch_give_back(struct batch *batch, struct batch_stream *stream)
 
 static struct batch_event *event_add(struct batch *batch, enum batch_event_kind kind, const struct batch_stream *stream)
 {
-    CHECK(batch->events_count < 2 * (size_t)batch->config.slots + batch->config.streams_max);
+    CHECK(batch->events_count < events_max(batch));
     struct batch_event *event = &batch->events[batch->events_count++];
     *event = (struct batch_event){.kind = kind,
                                   .handle = stream->handle,
@@ -410,7 +421,23 @@ static void publish_full(struct batch *batch, struct batch_stream *stream)
     }
 }
 
-static void complete_row(struct batch *batch, const struct batch_row *row, uint64_t life, uint32_t id)
+/* The token after `accepted` of the row's drafts. True: it confirms the next one. */
+static bool add_token(struct batch *batch, struct batch_stream *stream, const struct batch_row *row, uint32_t accepted,
+                      uint32_t id)
+{
+    const uint32_t left = row->drafts - accepted, predicted = row->predicted >> accepted & ((1U << left) - 1);
+    const bool confirms = left > 0 && stream->ids[stream->known] == id;
+    struct batch_event *event = event_add(batch, BATCH_TOKEN, stream);
+    event->position = stream->known;
+    event->id = id;
+    event->drafts = confirms ? (struct batch_verdicts){.accepted = 1, .predicted_accepted = predicted & 1}
+                             : (struct batch_verdicts){.rejected = left,
+                                                       .predicted_rejected = (uint32_t)__builtin_popcount(predicted)};
+    stream->ids[stream->known++] = id;
+    return confirms;
+}
+
+static void complete_row(struct batch *batch, const struct batch_row *row, uint64_t life, const uint32_t *ids)
 {
     struct batch_stream *stream = &batch->streams[row->stream];
     if (stream->life != life) /* ended or preempted meanwhile: what it held may be another's by now */
@@ -420,10 +447,9 @@ static void complete_row(struct batch *batch, const struct batch_row *row, uint6
     publish_full(batch, stream);
     if (!row->want_token || stream->state != BATCH_RUNNING) /* cancelled meanwhile */
         return;
-    struct batch_event *event = event_add(batch, BATCH_TOKEN, stream);
-    event->position = stream->known;
-    event->id = id;
-    stream->ids[stream->known++] = id;
+    for (uint32_t accepted = 0; add_token(batch, stream, row, accepted, ids[accepted]); accepted++)
+        stream->planned = ++stream->computed; /* no draft ends its stream: batch_draft */
+    publish_full(batch, stream);
     enum batch_finish finish;
     if (!reached_end(batch, stream, &finish))
         return;
@@ -436,14 +462,20 @@ struct batch_flight *batch_next_flight(const struct batch *batch)
     return &batch->flights[(batch->flights_first + batch->flights_count) % batch->config.plans_max];
 }
 
+struct batch_flight *batch_last_flight(const struct batch *batch)
+{
+    CHECK(batch->flights_count > 0);
+    return &batch->flights[(batch->flights_first + batch->flights_count - 1) % batch->config.plans_max];
+}
+
 void batch_complete(struct batch *batch, const uint32_t *ids)
 {
     CHECK(batch->flights_count > 0);
     const struct batch_flight *flight = &batch->flights[batch->flights_first];
     batch->flights_first = (batch->flights_first + 1) % batch->config.plans_max;
     batch->flights_count--;
-    for (size_t i = 0; i < flight->rows_count; i++)
-        complete_row(batch, &flight->rows[i], flight->lives[i], ids[i]);
+    for (size_t i = 0; i < flight->rows_count; ids += 1 + flight->rows[i++].drafts)
+        complete_row(batch, &flight->rows[i], flight->lives[i], ids);
 }
 
 void batch_events_clear(struct batch *batch)

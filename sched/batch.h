@@ -37,6 +37,10 @@
  * waits for admission like any other. Whatever came or did not come, its tokens are the same. A chain may also be
  * pulled ahead of the streams that will want it; its end is no event.
  *
+ * A plan of decodes alone may also verify drafts (sched/draft chooses them): guesses at a stream's next tokens, each computed
+ * as if those before it were right. A token is drawn after every one of them, and those up to the first that differs from its
+ * draft are the stream's. So they are the tokens that it would have had without drafts.
+ *
  * Positions are absolute: a stream resumed at position n equals the one that computed its way there. Memory is bounded
  * by the configuration: streams_max streams of at most context_tokens ids. Pure; one thread. */
 #ifndef SHOAL_SCHED_BATCH_H
@@ -57,6 +61,7 @@ struct batch_config {
     uint32_t slots;           /* streams that run at once */
     uint32_t streams_max;     /* running and waiting */
     uint32_t step_tokens_max; /* at least slots */
+    uint32_t rows_max;        /* decodes and drafts in one plan: from slots to step_tokens_max; 0: slots */
     uint32_t plans_max;       /* in flight at once; 0: 1 */
     uint32_t context_tokens;
     double step_budget_s;    /* predicted time of a step with prefill in it; 0: no bound */
@@ -84,7 +89,7 @@ struct batch_request {
     bool apart;       /* each token of its prompt is a row of its own, so that all of their logits are there */
 };
 
-enum { BATCH_STOP_IDS_MAX = 64 };
+enum { BATCH_STOP_IDS_MAX = 64, BATCH_DRAFTS_MAX = KV_BLOCK_TOKENS - 1 };
 
 /* One stream's part in a step; pointers live until the batch's next call. */
 struct batch_row {
@@ -98,6 +103,20 @@ struct batch_row {
     const uint32_t *ids;
     const uint32_t *new_blocks;
     uint32_t new_blocks_count;
+    uint32_t drafts;    /* so many more follow in `ids`; sample after each */
+    uint32_t predicted; /* as in struct batch_drafts */
+};
+
+struct batch_drafts {
+    uint32_t ids[BATCH_DRAFTS_MAX];
+    uint32_t count;
+    uint32_t predicted; /* a bit for each that the client's prediction has, too */
+};
+
+/* What became of drafts: of all, and of the predicted ones among them. */
+struct batch_verdicts {
+    uint32_t accepted, rejected;
+    uint32_t predicted_accepted, predicted_rejected;
 };
 
 struct batch_plan {
@@ -105,6 +124,7 @@ struct batch_plan {
     size_t rows_count; /* 0: nothing to compute */
     uint32_t tokens;
     uint64_t kv_tokens; /* as cost.h counts them */
+    uint32_t drafts;    /* not counted in either */
 };
 
 enum batch_finish { BATCH_FINISH_STOP, BATCH_FINISH_LENGTH, BATCH_FINISH_CANCELLED };
@@ -116,6 +136,7 @@ struct batch_event {
     uint32_t stream;   /* as in struct batch_row */
     uint32_t position; /* TOKEN: of id */
     uint32_t id;
+    struct batch_verdicts drafts; /* TOKEN: the draft that it confirmed, or those that it refuted */
     enum batch_finish finish;
     uint32_t cached_tokens;     /* prompt tokens that the prefix index gave at admission */
     uint32_t completion_tokens; /* FINISHED: new tokens counted from the original prompt */
@@ -148,7 +169,13 @@ bool batch_idle(const struct batch *batch); /* no stream is alive */
 
 /* Ends what was cancelled, and makes the next plan; while fewer than plans_max are in flight. */
 void batch_plan(struct batch *batch, const struct cost *cost, struct batch_plan *out);
-/* The oldest plan in flight was computed; ids[rows_count] are the sampled tokens where the row wanted one. */
+/* How many more drafts the plan that was just made has room for: none if it computes a prompt. */
+uint32_t batch_draft_room(const struct batch *batch);
+/* Adds drafts to one of its rows, once, and updates *plan. The chain is cut before an id that would end the stream, and where
+ * memory is short. */
+void batch_draft(struct batch *batch, size_t row, const struct batch_drafts *drafts, struct batch_plan *plan);
+/* The oldest plan in flight was computed. `ids` has for each row its sampled token, if it wanted one, and then one for each of
+ * its drafts. */
 void batch_complete(struct batch *batch, const uint32_t *ids);
 /* What happened since the last batch_events_clear, which is due after one batch_complete at the latest. The records
  * stay where they are until a plan, a result or a pull brings new ones, also when they were cleared. */

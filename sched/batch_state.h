@@ -1,5 +1,5 @@
 /* batch_state: the inside of sched/batch, shared by batch.c (life of a stream), batch_plan.c (one step's plan),
- * batch_prefill.c (the prompts' part of it) and batch_pull.c. */
+ * batch_prefill.c (the prompts' part of it), batch_draft.c and batch_pull.c. */
 #ifndef SHOAL_SCHED_BATCH_STATE_H
 #define SHOAL_SCHED_BATCH_STATE_H
 
@@ -131,8 +131,11 @@ void batch_stop_waiting(struct batch *batch, struct batch_stream *stream);
 void batch_add_row(struct batch *batch, struct batch_stream *stream, uint32_t count);
 /* Prefill chunks, and those who are admitted for them. */
 void batch_add_prompts(struct batch *batch, const struct cost *cost);
-/* The place of the next plan. */
+/* The place of the next plan, and the newest in flight. */
 struct batch_flight *batch_next_flight(const struct batch *batch);
+struct batch_flight *batch_last_flight(const struct batch *batch);
+/* The stream ends if it produces this id. */
+bool batch_is_end(const struct batch *batch, const struct batch_stream *stream, uint32_t id);
 /* The stream holds nothing any more: blocks, last to first, and the slot. */
 void batch_give_back(struct batch *batch, struct batch_stream *stream);
 /* Kept blocks at the head of the chain become trusted, or are forgotten. */
