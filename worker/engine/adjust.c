@@ -2,6 +2,7 @@
 #include "worker/engine/adjust.h"
 
 #include <math.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "base/map.h"
@@ -16,6 +17,7 @@ struct adjust {
     uint32_t ends_count; /* the first so many entries are end ids */
     uint32_t made;       /* new tokens so far */
     float *end_bias;     /* [ends_count]: theirs, once they may come */
+    struct plan_adjust *ahead[ADJUST_AHEAD_MAX];
 };
 
 bool adjust_is_wanted(const struct adjust_rules *rules)
@@ -61,11 +63,10 @@ static void hold_ends(struct adjust *adjust)
     }
 }
 
-static void release_ends(struct adjust *adjust)
+static void release_ends(const struct adjust *adjust, struct plan_adjust *entries)
 {
     for (uint32_t i = 0; i < adjust->ends_count; i++)
-        adjust->entries[i].bias = adjust->end_bias[i];
-    adjust->ends_count = 0;
+        entries[i].bias = adjust->end_bias[i];
 }
 
 static void repeat(struct adjust *adjust, uint32_t id)
@@ -75,21 +76,59 @@ static void repeat(struct adjust *adjust, uint32_t id)
         entry->repetition = adjust->rules.repetition;
 }
 
+static bool has_penalties(const struct adjust_rules *rules)
+{
+    return rules->repetition != 1.0f || rules->presence != 0.0f || rules->frequency != 0.0f;
+}
+
+/* The entry's id is in the output once more. */
+static void penalise(const struct adjust_rules *rules, struct plan_adjust *entry)
+{
+    entry->repetition = rules->repetition;
+    entry->times++;
+    entry->less = rules->presence + rules->frequency * (float)entry->times;
+}
+
 void adjust_advance(struct adjust *adjust, uint32_t id)
 {
-    const struct adjust_rules *rules = &adjust->rules;
-    adjust->made++;
-    if (adjust->made == rules->min_tokens)
-        release_ends(adjust);
-    if (rules->repetition != 1.0f)
-        repeat(adjust, id);
-    if (rules->presence == 0.0f && rules->frequency == 0.0f)
-        return;
-    struct plan_adjust *entry = entry_of(adjust, id);
-    if (entry != NULL) {
-        entry->times++;
-        entry->less = rules->presence + rules->frequency * (float)entry->times;
+    if (++adjust->made == adjust->rules.min_tokens)
+        release_ends(adjust, adjust->entries);
+    struct plan_adjust *entry = has_penalties(&adjust->rules) ? entry_of(adjust, id) : NULL;
+    if (entry != NULL)
+        penalise(&adjust->rules, entry);
+}
+
+/* The id's entry in a copy of the entries that has *count by now; a new one is appended. */
+static struct plan_adjust *entry_ahead(const struct adjust *adjust, struct plan_adjust *entries, uint32_t *count,
+                                       uint32_t id)
+{
+    const uintptr_t place = (uintptr_t)map_get_u64(&adjust->places, id);
+    if (place != 0)
+        return &entries[place - 1];
+    for (uint32_t i = adjust->count; i < *count; i++) {
+        if (entries[i].id == id)
+            return &entries[i];
     }
+    entries[*count] = (struct plan_adjust){.id = id};
+    return &entries[(*count)++];
+}
+
+const struct plan_adjust *adjust_entries_ahead(struct adjust *adjust, const uint32_t *ids, uint32_t ids_count,
+                                               uint32_t *count)
+{
+    CHECK(ids_count >= 1 && ids_count <= ADJUST_AHEAD_MAX);
+    struct plan_adjust *entries = adjust->ahead[ids_count - 1] =
+        mem_realloc_array(adjust->ahead[ids_count - 1], adjust->count + ids_count, sizeof(*entries));
+    *count = adjust->count;
+    if (adjust->count > 0)
+        memcpy(entries, adjust->entries, adjust->count * sizeof(*entries));
+    if (adjust->made + ids_count >= adjust->rules.min_tokens)
+        release_ends(adjust, entries);
+    for (uint32_t i = 0; i < ids_count && has_penalties(&adjust->rules); i++) {
+        if (ids[i] < adjust->vocab)
+            penalise(&adjust->rules, entry_ahead(adjust, entries, count, ids[i]));
+    }
+    return entries;
 }
 
 struct adjust *adjust_new(const struct adjust_rules *rules, const struct adjust_stream *stream)
@@ -122,6 +161,8 @@ void adjust_free(struct adjust *adjust)
     map_free(&adjust->places);
     mem_free(adjust->entries);
     mem_free(adjust->end_bias);
+    for (size_t i = 0; i < ADJUST_AHEAD_MAX; i++)
+        mem_free(adjust->ahead[i]);
     mem_free(adjust);
 }
 

@@ -13,7 +13,7 @@
 
 #include "worker/engine/group/plan.h"
 
-enum { ADJUST_BIASES_MAX = 1024 };
+enum { ADJUST_BIASES_MAX = 1024, ADJUST_AHEAD_MAX = 15 };
 
 struct adjust_bias {
     uint32_t id;
@@ -45,6 +45,9 @@ struct adjust *adjust_new(const struct adjust_rules *rules, const struct adjust_
 void adjust_free(struct adjust *adjust); /* NULL is fine */
 /* For the next token; valid until adjust_advance. */
 const struct plan_adjust *adjust_entries(const struct adjust *adjust, uint32_t *count);
+/* The entries as they would be after 1 to ADJUST_AHEAD_MAX more ids; valid until the next call with as many. */
+const struct plan_adjust *adjust_entries_ahead(struct adjust *adjust, const uint32_t *ids, uint32_t ids_count,
+                                               uint32_t *count);
 void adjust_advance(struct adjust *adjust, uint32_t id);
 
 #endif

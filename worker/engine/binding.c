@@ -23,6 +23,8 @@ struct binding {
     uint32_t *mask; /* [mask_words] */
     size_t mask_words;
     bool masked; /* it is the next token's */
+    uint32_t *ahead; /* [BINDING_AHEAD_MAX][mask_words]; NULL before the first look ahead */
+    const uint32_t *masks_ahead[BINDING_AHEAD_MAX];
     /* While it waits for its trigger. */
     const struct vocab *vocab;
     bool leads;
@@ -132,6 +134,7 @@ void binding_free(struct binding *binding)
     mem_free(binding->misfits);
     mem_free(binding->trigger);
     mem_free(binding->mask);
+    mem_free(binding->ahead);
     mem_free(binding);
 }
 
@@ -206,6 +209,45 @@ enum status binding_advance(struct binding *binding, uint32_t id)
         return STATUS_OK;
     }
     UNREACHABLE();
+}
+
+/* False: the id may not come, or nothing may follow it. *mask: before it, then after it, in `room`. */
+static bool try_id(struct binding *trial, uint32_t id, const uint32_t **mask, uint32_t *room)
+{
+    if (id / 32 >= trial->mask_words || (*mask != NULL && ((*mask)[id / 32] >> id % 32 & 1) == 0) ||
+        binding_advance(trial, id) != STATUS_OK)
+        return false;
+    trial->mask = room;
+    if (trial->phase == BOUND) {
+        *mask = room;
+        return grammar_mask(&trial->state, room) > 0;
+    }
+    *mask = binding_mask(trial);
+    return true;
+}
+
+uint32_t binding_look_ahead(struct binding *binding, const uint32_t *ids, uint32_t count)
+{
+    CHECK(count <= BINDING_AHEAD_MAX);
+    if (binding->ahead == NULL)
+        binding->ahead = mem_new_array(uint32_t, BINDING_AHEAD_MAX * binding->mask_words);
+    const uint32_t *mask = binding_mask(binding);
+    struct binding trial = *binding;
+    grammar_state_copy(&trial.state, &binding->state);
+    buf_init(&trial.tail, TAIL_MAX);
+    buf_append_bytes(&trial.tail, buf_bytes(&binding->tail));
+    uint32_t good = 0;
+    while (good < count && try_id(&trial, ids[good], &mask, binding->ahead + good * binding->mask_words))
+        binding->masks_ahead[good++] = mask;
+    grammar_state_free(&trial.state);
+    buf_free(&trial.tail);
+    return good;
+}
+
+const uint32_t *binding_mask_ahead(const struct binding *binding, uint32_t count)
+{
+    CHECK(count >= 1 && count <= BINDING_AHEAD_MAX);
+    return binding->masks_ahead[count - 1];
 }
 
 struct grammar_state *binding_state(struct binding *binding)

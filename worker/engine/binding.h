@@ -18,7 +18,7 @@
 #include "grammar/maker.h"
 #include "model/desc.h"
 
-enum { BINDING_TRIGGER_MAX = 256 };
+enum { BINDING_TRIGGER_MAX = 256, BINDING_AHEAD_MAX = 15 };
 
 struct binding;
 
@@ -40,6 +40,11 @@ MUST_CHECK enum status binding_new(struct grammar_maker *maker, const struct mod
 void binding_free(struct binding *binding); /* NULL is fine */
 /* Ids that may come next, ⌈vocab_size / 32⌉ words, until the next call; NULL: any. */
 const uint32_t *binding_mask(struct binding *binding);
+/* How many of these ids, at most BINDING_AHEAD_MAX, could come next with another token after them. The binding stays where it
+ * is. */
+uint32_t binding_look_ahead(struct binding *binding, const uint32_t *ids, uint32_t count);
+/* The mask after so many of them, from 1; valid until the next look ahead. */
+const uint32_t *binding_mask_ahead(const struct binding *binding, uint32_t count);
 /* INVALID: the mask did not have it. */
 MUST_CHECK enum status binding_advance(struct binding *binding, uint32_t id);
 /* Where it stands in its grammar; NULL: it isn't BOUND. */

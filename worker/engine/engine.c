@@ -112,6 +112,7 @@ enum status engine_submit(struct engine *engine, const struct engine_request *re
     engine->scores_told[stream] = 0;
     engine->begun_us[stream] = 0;
     keep_shaped(engine, request);
+    engine_drafts_begin(engine, stream, request);
     return STATUS_OK;
 }
 
@@ -125,7 +126,7 @@ bool engine_idle(const struct engine *engine)
     return batch_idle(engine->batch) && engine->flights_count == 0;
 }
 
-static struct engine_shaped *shaped_of(const struct engine *engine, uint64_t handle)
+struct engine_shaped *engine_shaped_of(const struct engine *engine, uint64_t handle)
 {
     return engine->shaped.count > 0 ? map_get_u64(&engine->shaped, handle) : NULL;
 }
@@ -133,30 +134,31 @@ static struct engine_shaped *shaped_of(const struct engine *engine, uint64_t han
 /* What a row says of its token, besides how it is drawn. */
 static void shape_row(const struct engine *engine, uint64_t handle, struct plan_row *row)
 {
-    const struct engine_shaped *shaped = row->want_token ? shaped_of(engine, handle) : NULL;
+    const struct engine_shaped *shaped = row->want_token ? engine_shaped_of(engine, handle) : NULL;
     if (shaped != NULL && shaped->binding != NULL)
         row->mask = binding_mask(shaped->binding);
     if (shaped != NULL && shaped->adjust != NULL)
         row->adjusts = adjust_entries(shaped->adjust, &row->adjusts_count);
 }
 
-/* Shaped streams go on by their tokens, and end. */
-static void step_shaped(struct engine *engine)
+/* Shapes and drafts go on by their streams' tokens, and end with them. */
+static void follow_events(struct engine *engine)
 {
     size_t count;
     const struct batch_event *events = batch_events(engine->batch, &count);
-    for (size_t i = engine->events_shaped; i < count && engine->shaped.count > 0; i++) {
+    for (size_t i = engine->events_followed; i < count; i++) {
+        engine_drafts_note(engine, &events[i]);
         if (events[i].kind == BATCH_FINISHED) {
             engine_free_shaped(map_remove_u64(&engine->shaped, events[i].handle));
             continue;
         }
-        struct engine_shaped *shaped = shaped_of(engine, events[i].handle);
+        struct engine_shaped *shaped = engine_shaped_of(engine, events[i].handle);
         if (shaped != NULL && shaped->binding != NULL)
             CHECK(binding_advance(shaped->binding, events[i].id) == STATUS_OK); /* drawn under its mask */
         if (shaped != NULL && shaped->adjust != NULL)
             adjust_advance(shaped->adjust, events[i].id);
     }
-    engine->events_shaped = count;
+    engine->events_followed = count;
 }
 
 /* A prompt's token whose successor is known wants that one's score. */
@@ -177,9 +179,9 @@ static void ask_scores(const struct engine *engine, const struct batch_row *from
 /* A plan's row is not the batch's: it goes to every rank and stage, and says how its token is drawn. */
 static void fill_rows(struct engine *engine, const struct batch_plan *plan)
 {
-    for (size_t i = 0; i < plan->rows_count; i++) {
-        const struct batch_row *row = &plan->rows[i];
-        engine->rows[i] = (struct plan_row){.slot = row->slot,
+    struct plan_row *to = engine->rows;
+    for (const struct batch_row *row = plan->rows; row < plan->rows + plan->rows_count; to += 1 + row++->drafts) {
+        *to = (struct plan_row){.slot = row->slot,
                                             .reset = row->reset,
                                             .position = row->position,
                                             .count = row->count,
@@ -188,8 +190,9 @@ static void fill_rows(struct engine *engine, const struct batch_plan *plan)
                                             .new_blocks_count = row->new_blocks_count,
                                             .want_token = row->want_token,
                                             .sampling = engine->sampling[row->stream]};
-        shape_row(engine, row->handle, &engine->rows[i]);
-        ask_scores(engine, row, &engine->rows[i]);
+        shape_row(engine, row->handle, to);
+        ask_scores(engine, row, to);
+        engine_drafts_fill(engine, row, to);
     }
 }
 
@@ -204,16 +207,19 @@ static struct plan_result result_of(const struct engine *engine, const struct en
 /* Whose tokens' scores the plan's result will have. */
 static void note_asked(const struct engine *engine, const struct batch_plan *plan, struct engine_flight *flight)
 {
+    uint32_t at = 0;
     flight->asked_count = 0;
     for (size_t i = 0; i < plan->rows_count; i++) {
-        const struct plan_row *row = &engine->rows[i];
-        if (row->scores == 0)
-            continue;
-        flight->scores[i].count = 0;
-        flight->asked[flight->asked_count++] = (struct engine_score){.handle = plan->rows[i].handle,
-                                                                     .position = row->position + row->count,
-                                                                     .in_prompt = row->scored != UINT32_MAX,
-                                                                     .scores = {.count = (uint32_t)i}};
+        for (const uint32_t end = at + 1 + plan->rows[i].drafts; at < end; at++) {
+            const struct plan_row *row = &engine->rows[at];
+            if (row->scores == 0)
+                continue;
+            flight->scores[at].count = 0;
+            flight->asked[flight->asked_count++] = (struct engine_score){.handle = plan->rows[i].handle,
+                                                                         .position = row->position + row->count,
+                                                                         .in_prompt = row->scored != UINT32_MAX,
+                                                                         .scores = {.count = at}};
+        }
     }
 }
 
@@ -226,25 +232,28 @@ static void take_scores(struct engine *engine, const struct engine_flight *fligh
     }
 }
 
-static enum status launch(struct engine *engine, const struct batch_plan *batch_plan, uint64_t (*clock_us)(void),
-                          struct error *error)
+static enum status launch(struct engine *engine, const struct batch_plan *batch_plan, bool may_draft,
+                          uint64_t (*clock_us)(void), struct error *error)
 {
     struct engine_flight *flight =
         &engine->flights[(engine->flights_first + engine->flights_count++) % engine->flights_max];
     fill_rows(engine, batch_plan);
     flight->step = ++engine->step;
     flight->begin_us = clock_us != NULL ? clock_us() : 0;
-    for (size_t i = 0; i < batch_plan->rows_count; i++) {
-        uint64_t *begun_us = &engine->begun_us[batch_plan->rows[i].stream];
-        *begun_us = *begun_us != 0 ? *begun_us : flight->begin_us;
-    }
-    flight->rows_count = batch_plan->rows_count;
-    flight->tokens = batch_plan->tokens;
+    flight->may_draft = may_draft;
+    flight->drafts = batch_plan->drafts;
+    flight->rows_count = batch_plan->rows_count + flight->drafts;
+    flight->tokens = batch_plan->tokens + flight->drafts;
     flight->kv_tokens = batch_plan->kv_tokens;
+    for (const struct batch_row *row = batch_plan->rows; row < batch_plan->rows + batch_plan->rows_count; row++) {
+        uint64_t *begun_us = &engine->begun_us[row->stream];
+        *begun_us = *begun_us != 0 ? *begun_us : flight->begin_us;
+        flight->kv_tokens += cost_kv_tokens(row->position + row->count, row->drafts);
+    }
     const struct plan plan = {.step = flight->step,
                               .rows = engine->rows,
-                              .rows_count = batch_plan->rows_count,
-                              .tokens = batch_plan->tokens,
+                              .rows_count = flight->rows_count,
+                              .tokens = flight->tokens,
                               .expected_us =
                                   (uint64_t)(1e6 * cost_predict(&engine->cost, flight->tokens, flight->kv_tokens))};
     note_asked(engine, batch_plan, flight);
@@ -267,6 +276,10 @@ static void set_patience(struct engine *engine, const struct engine_flight *flig
 static void keep_pace(struct engine *engine, const struct engine_flight *flight, uint64_t now_us)
 {
     struct engine_pace *pace = &engine->pace;
+    if (flight->may_draft)
+        draft_observe(engine->draft, flight->tokens - flight->drafts, flight->drafts,
+                      (double)(now_us - flight->begin_us) / 1e6);
+    pace->has_drafts = pace->has_drafts || flight->drafts > 0;
     if (pace->steps == 0)
         pace->since_us = MAX_OF(pace->since_us, flight->begin_us);
     pace->steps++;
@@ -274,9 +287,20 @@ static void keep_pace(struct engine *engine, const struct engine_flight *flight,
     pace->kv_tokens += flight->kv_tokens;
     if (engine->flights_count > 0 && pace->steps < 4 * engine->flights_max)
         return;
+    if (!pace->has_drafts)
     cost_observe(&engine->cost, pace->tokens / pace->steps, pace->kv_tokens / pace->steps,
                  (double)(now_us - pace->since_us) / 1e6 / pace->steps);
     *pace = (struct engine_pace){.since_us = now_us};
+}
+
+static uint32_t count_accepted(const struct engine *engine)
+{
+    size_t count;
+    uint32_t accepted = 0;
+    const struct batch_event *events = batch_events(engine->batch, &count);
+    for (size_t i = 0; i < count; i++)
+        accepted += events[i].drafts.accepted;
+    return accepted;
 }
 
 /* The oldest plan's result: what it means, and how long a step takes. */
@@ -295,8 +319,8 @@ static enum status land(struct engine *engine, uint64_t (*clock_us)(void), size_
     batch_complete(engine->batch, flight->ids);
     take_scores(engine, flight);
     engine_vectors_take(engine, flight);
-    step_shaped(engine);
-    *tokens = flight->tokens;
+    follow_events(engine);
+    *tokens = flight->tokens - flight->drafts + count_accepted(engine);
     engine_seal_published(engine, false);
     return STATUS_OK;
 }
@@ -309,16 +333,17 @@ enum status engine_step(struct engine *engine, uint64_t (*clock_us)(void), struc
     while (status == STATUS_OK && engine->flights_count < engine->flights_max) {
         struct batch_plan plan;
         batch_plan(engine->batch, &engine->cost, &plan);
+        const bool may_draft = engine_drafts_add(engine, &plan, clock_us);
         engine_tell_evicted(engine);
         if (plan.rows_count == 0)
             break;
-        status = launch(engine, &plan, clock_us, error);
+        status = launch(engine, &plan, may_draft, clock_us, error);
     }
     if (status == STATUS_OK && engine->flights_count > 0)
         status = land(engine, clock_us, &tokens, error);
     if (status != STATUS_OK)
         return status;
-    step_shaped(engine); /* what was cancelled has ended without a result */
+    follow_events(engine); /* what was cancelled has ended without a result */
     *out = (struct engine_step){.tokens = tokens, .scores = engine->scored, .scores_count = engine->scored_count};
     out->begun_us = engine->begun_us;
     out->vectors = engine->vectors;
@@ -327,7 +352,7 @@ enum status engine_step(struct engine *engine, uint64_t (*clock_us)(void), struc
     out->kv_events = batch_kv_events(engine->batch, &out->kv_events_count);
     batch_events_clear(engine->batch); /* what happens between steps belongs to the next one */
     engine->kv_events_sealed = engine->kv_events_told = 0;
-    engine->events_shaped = 0;
+    engine->events_followed = 0;
     return STATUS_OK;
 }
 

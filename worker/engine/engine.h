@@ -1,5 +1,5 @@
 /* engine: a replica as a token server in one process: ids in, ids out. Continuous batching, chunked prefill, paged KV
- * with a tenant-keyed prefix cache, sampling. No socket, no clock, no text: `shoal run` calls it directly, the shell of
+ * with a tenant-keyed prefix cache, sampling, speculative decoding. No socket, no clock, no text: `shoal run` calls it directly, the shell of
  * shoal-engine wraps it in rings and the bus.
  *
  * All calls come from one thread, the engine thread. Memory is bounded at open: streams_max streams, a pool of
@@ -28,6 +28,8 @@ struct kvpool;
 
 struct engine_config {
     const struct model_desc *desc;
+    const struct model_desc *draft; /* a smaller model that proposes tokens (drafter.h); NULL: look-up alone does */
+    bool never_drafts;              /* no speculative decoding at all */
     const char *cpu_path;
     const char *device; /* "cuda" or "cuda-fast:N" computes (device.h); NULL: the CPU */
     unsigned threads;   /* 0: all cores */
@@ -77,6 +79,8 @@ struct engine_request {
     uint32_t scores;         /* as in struct plan_row */
     bool scores_prompt;      /* of the prompt's tokens, too, but the first; none of them comes from the cache */
     struct binding *binding; /* what its output is bound to; the engine's when engine_submit is OK; NULL: nothing */
+    const uint32_t *prediction; /* text that the answer is expected to repeat: a source of drafts */
+    uint32_t prediction_count;
 };
 
 struct engine_load {
@@ -167,7 +171,7 @@ struct engine_step {
     size_t scores_count;
     const struct engine_vector *vectors;
     size_t vectors_count;
-    size_t tokens; /* computed in this step; 0: there was nothing to do */
+    size_t tokens; /* computed in this step, without rejected drafts; 0: there was nothing to do */
 };
 MUST_CHECK enum status engine_step(struct engine *engine, uint64_t (*clock_us)(void), struct engine_step *out,
                                    struct error *error);

@@ -12,7 +12,7 @@ enum { GRAMMARS_MAX = 64, DEVICE_QUERIES_PER_READ = 4 /* of keys and values, in 
 
 /* Before the first step nothing is known but the weights' size: as if memory gave 10 GB/s, a token of prefill took a
  * quarter of a pass over the weights, and attention hardly counted. A device tells its peaks, of which half is expected. */
-static struct cost_model cost_prior(const struct decoder_info *info)
+struct cost_model engine_cost_prior(const struct decoder_info *info)
 {
     if (info->byte_s > 0)
         return (struct cost_model){.base_s = 2 * info->byte_s * (double)info->weights_bytes,
@@ -57,6 +57,7 @@ static struct batch *new_batch(const struct engine *engine, const struct engine_
 {
     struct batch_config batch = {.blocks = sizes->blocks,
                                  .slots = sizes->slots,
+ .rows_max = sizes->rows,
                                  .streams_max = sizes->streams,
                                  .step_tokens_max = sizes->step_tokens,
                                  .plans_max = engine->flights_max,
@@ -70,6 +71,23 @@ static struct batch *new_batch(const struct engine *engine, const struct engine_
                                  .verify_context = engine->ranks};
     memcpy(batch.cache_salt, engine->info.cache_salt, sizeof(batch.cache_salt));
     return batch_new(&batch);
+}
+
+static void take_arrays(struct engine *engine, const struct engine_sizes *sizes)
+{
+    engine->sampling = mem_new_array(struct plan_sampling, sizes->streams);
+    engine->scores = mem_new_array(uint32_t, sizes->streams);
+    engine->scores_prompt = mem_new_array(bool, sizes->streams);
+    engine->scores_told = mem_new_array(uint32_t, sizes->streams);
+    engine->begun_us = mem_new_array(uint64_t, sizes->streams);
+    engine->scored = mem_new_array(struct engine_score, sizes->rows);
+    engine->rows = mem_new_array(struct plan_row, sizes->rows);
+    engine->flights = mem_new_array(struct engine_flight, engine->flights_max);
+    for (unsigned i = 0; i < engine->flights_max; i++) {
+        engine->flights[i].ids = mem_new_array(uint32_t, sizes->rows);
+        engine->flights[i].scores = mem_new_array(struct plan_scores, sizes->rows);
+        engine->flights[i].asked = mem_new_array(struct engine_score, sizes->rows);
+    }
 }
 
 enum status engine_open(const struct engine_config *config, struct engine **out, struct error *error)
@@ -100,31 +118,23 @@ enum status engine_open(const struct engine_config *config, struct engine **out,
         status = ranks_open_crew(&decoder, config->crew, &engine->ranks, error);
     else
         status = ranks_open(&decoder, ranks, MAX_OF(config->stages, 1u), &engine->ranks, error);
+    if (status == STATUS_OK && config->draft != NULL && engine_speculates(config))
+        status = drafter_open(config, &engine->drafter, error);
     if (status != STATUS_OK) {
+        ranks_close(engine->ranks);
         mem_free(engine);
         return status;
     }
     struct decoder_info info;
     ranks_info(engine->ranks, &info);
     fill_info(engine, config, &info, &sizes);
-    cost_init(&engine->cost, cost_prior(&info));
+    cost_init(&engine->cost, engine_cost_prior(&info));
     engine->batch = new_batch(engine, config, &sizes);
     if (config->pool_file > 0)
         engine_adopt_kept(engine, sizes.blocks);
-    engine->sampling = mem_new_array(struct plan_sampling, sizes.streams);
-    engine->scores = mem_new_array(uint32_t, sizes.streams);
-    engine->scores_prompt = mem_new_array(bool, sizes.streams);
-    engine->scores_told = mem_new_array(uint32_t, sizes.streams);
-    engine->begun_us = mem_new_array(uint64_t, sizes.streams);
-    engine->scored = mem_new_array(struct engine_score, sizes.slots);
-    engine->rows = mem_new_array(struct plan_row, sizes.slots);
-    engine->flights = mem_new_array(struct engine_flight, engine->flights_max);
-    for (unsigned i = 0; i < engine->flights_max; i++) {
-        engine->flights[i].ids = mem_new_array(uint32_t, sizes.slots);
-        engine->flights[i].scores = mem_new_array(struct plan_scores, sizes.slots);
-        engine->flights[i].asked = mem_new_array(struct engine_score, sizes.slots);
-    }
-    engine_vectors_open(engine, config->desc, sizes.slots);
+    take_arrays(engine, &sizes);
+    engine_drafts_open(engine, config, &sizes);
+    engine_vectors_open(engine, config->desc, sizes.rows);
     engine->grammars = grammar_maker_new(config->desc, GRAMMARS_MAX);
     map_init(&engine->shaped, sizes.streams);
     engine->desc = config->desc;
@@ -148,6 +158,8 @@ void engine_close(struct engine *engine)
         return;
     ranks_close(engine->ranks);
     batch_free(engine->batch);
+    draft_free(engine->draft);
+    drafter_close(engine->drafter);
     free_shaped(engine);
     mem_free(engine->sampling);
     mem_free(engine->rows);

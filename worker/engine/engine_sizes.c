@@ -20,6 +20,7 @@ enum {
     PROCESSORS_LARGE = 100, /* and four times */
     CONTEXT_LEAST = 1024,   /* a shorter one is not offered unasked */
     CONTEXT_COUNTED = 4096, /* a replica has to have room for so many tokens where no pool is asked for */
+    ROWS_LEAST = 1 + BATCH_DRAFTS_MAX, /* of a plan, where drafts are made */
     SPARE_SHARE = 20        /* of the memory stays with everybody else */
 };
 
@@ -92,6 +93,21 @@ struct engine_defaults engine_defaults(const char *device)
     return (struct engine_defaults){times * STREAMS_DEFAULT, times * STEP_TOKENS_DEFAULT};
 }
 
+static uint32_t streams_of(const struct engine_config *config)
+{
+    return config->streams_max > 0 ? config->streams_max : engine_defaults(config->device).streams;
+}
+
+bool engine_speculates(const struct engine_config *config)
+{
+    return !config->never_drafts && config->desc->pooling == MODEL_POOLING_NONE;
+}
+
+static uint64_t draft_bytes(const struct engine_config *config)
+{
+    return config->draft != NULL && engine_speculates(config) ? drafter_bytes(config) : 0;
+}
+
 /* Blocks that fit on every member's device, if all are like the first, and in its share of half the host's memory, which
  * mirrors them. False: there is no device. */
 static bool device_blocks(const struct engine_config *config, const struct decoder_config *decoder, uint64_t host_bytes,
@@ -114,7 +130,7 @@ static bool device_blocks(const struct engine_config *config, const struct decod
         member.rank = i % member.ranks;
         member.stage = i / member.ranks;
         decoder_estimate(&its, &fixed, &block);
-        const uint64_t room = MIN_OF(usable - MIN_OF(usable, fixed), host_bytes / 2 / facts.devices);
+        const uint64_t room = MIN_OF(usable - MIN_OF(usable, fixed + draft_bytes(config)), host_bytes / 2 / facts.devices);
         *out = MIN_OF(*out, block > 0 ? room / block : 0);
     }
     return true;
@@ -125,9 +141,10 @@ static bool device_blocks(const struct engine_config *config, const struct decod
 static uint64_t default_pool_tokens(const struct engine_config *config, const struct decoder_config *decoder,
                                     const struct needs *needs, uint64_t total, uint64_t context_tokens)
 {
-    uint64_t blocks = total / 8 / needs->block, contexts = decoder->slots == 1 ? 1 : POOL_CONTEXTS_DEFAULT;
+    const uint32_t streams = streams_of(config);
+    uint64_t blocks = total / 8 / needs->block, contexts = streams == 1 ? 1 : POOL_CONTEXTS_DEFAULT;
     if (device_blocks(config, decoder, total, &blocks))
-        contexts = MAX_OF(contexts, decoder->slots);
+        contexts = MAX_OF(contexts, streams);
     return MAX_OF(MIN_OF(contexts * context_tokens, blocks * DECODER_BLOCK_TOKENS), context_tokens);
 }
 
@@ -141,6 +158,7 @@ static enum status choose_tokens(const struct engine_config *config, struct deco
     host_memory_read("", &memory);
     decoder->blocks_per_slot_max = (uint32_t)((*context + DECODER_BLOCK_TOKENS - 1) / DECODER_BLOCK_TOKENS);
     decoder_estimate(decoder, &needs.fixed, &needs.block);
+    needs.fixed += draft_bytes(config);
     /* Other stages have a part of the weights, and a device memory of its own. */
     const bool all_is_here = config->pipe == NULL && config->device == NULL && config->pool_tokens == 0;
     if (needs.block == 0 || memory.total == 0) { /* opening the decoder will say why */
@@ -158,7 +176,7 @@ enum status engine_choose_sizes(const struct engine_config *config, struct decod
                                 struct engine_sizes *out, struct error *error)
 {
     const struct engine_defaults defaults = engine_defaults(config->device);
-    uint32_t streams = config->streams_max > 0 ? config->streams_max : defaults.streams;
+    uint32_t streams = streams_of(config);
     uint32_t waiting = config->waiting_max > 0 ? config->waiting_max : 4 * streams;
     uint32_t step_tokens = config->step_tokens_max > 0 ? config->step_tokens_max : defaults.step_tokens;
     if (streams > 4096 || waiting > 65536 || step_tokens > 65536)
@@ -167,8 +185,10 @@ enum status engine_choose_sizes(const struct engine_config *config, struct decod
     if (config->context_tokens > own)
         return error_set(error, STATUS_LIMIT, "a context of %u tokens exceeds the model's %" PRIu64,
                          config->context_tokens, own);
-    decoder->slots = streams;
+    if (config->draft != NULL && drafter_check(config, error) != STATUS_OK)
+        return STATUS_INVALID;
     decoder->tokens_max = MAX_OF(step_tokens, streams);
+    decoder->slots = engine_speculates(config) ? MIN_OF(MAX_OF(streams, ROWS_LEAST), decoder->tokens_max) : streams;
     uint64_t context = config->context_tokens > 0 ? config->context_tokens : own, pool;
     const uint64_t wanted = context;
     enum status status = choose_tokens(config, decoder, &context, &pool, error);
@@ -179,6 +199,7 @@ enum status engine_choose_sizes(const struct engine_config *config, struct decod
         return error_set(error, STATUS_LIMIT, "a context of %" PRIu64 " tokens over %" PRIu64 " KV blocks", context,
                          blocks);
     *out = (struct engine_sizes){.slots = streams,
+ .rows = decoder->slots,
                                  .streams = streams + waiting,
                                  .step_tokens = decoder->tokens_max,
                                  .context_cut = context < wanted,
@@ -211,7 +232,7 @@ enum status engine_estimate(const struct engine_config *config, unsigned stage, 
     group.stages = MAX_OF(config->stages, 1u);
     group.ranks = MAX_OF(config->ranks, 1u);
     decoder.group = &group;
-    *out = (struct engine_needs){.context_tokens = sizes.context_tokens};
+    *out = (struct engine_needs){.context_tokens = sizes.context_tokens, .fixed_bytes = stage == 0 ? draft_bytes(config) : 0};
     for (group.rank = 0; group.rank < group.ranks; group.rank++) {
         uint64_t fixed, block, shareable;
         decoder_estimate(&decoder, &fixed, &block);

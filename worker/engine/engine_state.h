@@ -1,9 +1,11 @@
-/* engine_state: the inside of engine.h, shared by engine.c (streams and steps), engine_open.c (how big things are) and
+/* engine_state: the inside of engine.h, shared by engine.c (streams and steps), engine_open.c (how big things are), engine_drafts.c and
  * engine_blocks.c (KV blocks that are kept or travel). */
 #ifndef SHOAL_WORKER_ENGINE_ENGINE_STATE_H
 #define SHOAL_WORKER_ENGINE_ENGINE_STATE_H
 
 #include "base/map.h"
+#include "sched/draft.h"
+#include "worker/engine/drafter.h"
 #include "worker/engine/engine.h"
 #include "worker/engine/group/pipe.h"
 #include "worker/engine/group/pipe_codec.h"
@@ -12,15 +14,17 @@
 /* A plan under way: one for each stage. */
 struct engine_flight {
     uint64_t step, begin_us;
-    size_t rows_count;
+    size_t rows_count; /* with those of drafts, like the next two */
     uint32_t tokens;
     uint64_t kv_tokens;
-    uint32_t *ids;              /* [slots]: its result */
-    struct plan_scores *scores; /* [slots] */
-    struct engine_score *asked; /* [slots]: whose scores they are; until they come, `count` is their row */
+    uint32_t drafts;
+    bool may_draft; /* its drafts were chosen, though they may be none */
+    uint32_t *ids;              /* [rows]: its result */
+    struct plan_scores *scores; /* [rows] */
+    struct engine_score *asked; /* [rows]: whose scores they are; until they come, `count` is their row */
     size_t asked_count;
-    float *vectors;    /* [slots][vector_length], an embedding model's */
-    uint64_t *handles; /* [slots]: whose they are; UINT64_MAX: the row has none yet */
+    float *vectors;    /* [rows][vector_length], an embedding model's */
+    uint64_t *handles; /* [rows]: whose they are; UINT64_MAX: the row has none yet */
 };
 
 /* Steps whose results came since the cost model was told the last time. With several under way, one result may come
@@ -29,6 +33,7 @@ struct engine_pace {
     uint64_t since_us;
     unsigned steps;
     uint64_t tokens, kv_tokens;
+    bool has_drafts; /* routers' predictions are of steps without */
 };
 
 /* What restricts or prefers a stream's next token. */
@@ -42,6 +47,8 @@ struct engine {
     struct ranks *ranks;
     struct batch *batch;
     struct cost cost;
+    struct draft *draft; /* NULL: it never drafts */
+    struct drafter *drafter; /* NULL: there is no draft model */
     uint64_t step;
     struct pipe *pipe;             /* NULL: no stage is in another process */
     struct engine_flight *flights; /* [flights_max], a ring */
@@ -53,15 +60,15 @@ struct engine {
     uint32_t *scores_told;       /* up to that position: a preempted stream's prompt is computed again */
     uint32_t *scores;            /* by the batch's stream index: as in struct plan_row */
     uint64_t *begun_us;          /* by the batch's stream index: when its first plan was launched; 0: none was */
-    struct engine_score *scored; /* [slots]: of the last step */
+    struct engine_score *scored; /* [rows]: of the last step */
     size_t scored_count;
-    struct engine_vector *vectors; /* [slots]: of the last step */
+    struct engine_vector *vectors; /* [rows]: of the last step */
     size_t vectors_count;
     struct map shaped; /* struct engine_shaped: the streams alive whose tokens are not free, by handle */
     const struct model_desc *desc;
     /* Of one step, at their largest. */
     struct plan_row *rows;
-    size_t events_shaped; /* how many of the batch's events their shapes know */
+    size_t events_followed; /* how many of the batch's events the shapes and drafts know */
     bool (*evicted)(void *context, const uint8_t hash[16], uint32_t block);
     void *evicted_context;
     struct pipe_seal *seals; /* of one call, at their most */
@@ -73,13 +80,29 @@ struct engine {
 /* engine_sizes.c: the configuration with every 0 replaced, and what follows from it. */
 struct engine_sizes {
     uint32_t slots, streams, step_tokens, context_tokens, blocks;
+    uint32_t rows; /* of a plan: the slots, or more for drafts */
     bool context_cut; /* to what the memory holds */
 };
 MUST_CHECK enum status engine_choose_sizes(const struct engine_config *config, struct decoder_config *decoder,
                                            struct engine_sizes *out, struct error *error);
 
+bool engine_speculates(const struct engine_config *config);
+
+/* engine_open.c: a step's time before any was measured. */
+struct cost_model engine_cost_prior(const struct decoder_info *info);
+
 /* engine.c: */
+struct engine_shaped *engine_shaped_of(const struct engine *engine, uint64_t handle); /* NULL: its tokens are free */
 void engine_free_shaped(struct engine_shaped *shaped); /* NULL is fine */
+
+/* engine_drafts.c: */
+void engine_drafts_open(struct engine *engine, const struct engine_config *config, const struct engine_sizes *sizes);
+void engine_drafts_begin(struct engine *engine, uint32_t stream, const struct engine_request *request);
+void engine_drafts_note(struct engine *engine, const struct batch_event *event);
+/* To the plan that was just made. False: it is not one that could have any. */
+bool engine_drafts_add(struct engine *engine, struct batch_plan *plan, uint64_t (*clock_us)(void));
+/* The rows that follow rows[0], which is `from`'s own. */
+void engine_drafts_fill(const struct engine *engine, const struct batch_row *from, struct plan_row *rows);
 
 /* engine_vectors.c: embedding models. */
 void engine_vectors_open(struct engine *engine, const struct model_desc *desc, uint32_t slots);

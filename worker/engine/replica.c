@@ -6,34 +6,48 @@
 
 enum { WARM_UP_PROMPT = 64, WARM_UP_TOKENS = 4 };
 
-enum status replica_open(const char *path, const struct engine_config *config, struct replica *out, struct error *error)
+enum status replica_open_draft(const char *path, struct model_desc **out, struct error *error)
 {
-    const struct model_options options = {0};
-    struct engine_config own = *config;
+    struct error why = {0};
+    const enum status status = model_open(path, &(struct model_options){0}, out, &why);
+    return status == STATUS_OK ? status : error_set(error, status, "the draft model: %s", why.text);
+}
+
+/* The replica without its engine; *config gets its models. */
+static enum status open_models(const char *path, const char *draft_path, struct engine_config *config,
+                               struct replica *out, struct error *error)
+{
     *out = (struct replica){0};
-    enum status status = model_open(path, &options, &out->desc, error);
-    if (status != STATUS_OK)
-        return status;
-    own.desc = out->desc;
-    status = engine_open(&own, &out->engine, error);
+    enum status status = model_open(path, &(struct model_options){0}, &out->desc, error);
+    if (status == STATUS_OK && draft_path != NULL)
+        status = replica_open_draft(draft_path, &out->draft, error);
+    config->desc = out->desc;
+    config->draft = out->draft;
+    return status;
+}
+
+enum status replica_open(const char *path, const char *draft_path, const struct engine_config *config,
+                         struct replica *out, struct error *error)
+{
+    struct engine_config own = *config;
+    enum status status = open_models(path, draft_path, &own, out, error);
+    if (status == STATUS_OK)
+        status = engine_open(&own, &out->engine, error);
     if (status != STATUS_OK)
         replica_close(out);
     return status;
 }
 
-enum status replica_estimate(const char *path, const struct engine_config *config, unsigned stage,
-                             struct engine_needs *out, struct error *error)
+enum status replica_estimate(const char *path, const char *draft_path, const struct engine_config *config,
+                             unsigned stage, struct engine_needs *out, struct error *error)
 {
-    const struct model_options options = {0};
     struct engine_config own = *config;
-    struct model_desc *desc = NULL;
+    struct replica replica;
     *out = (struct engine_needs){0};
-    enum status status = model_open(path, &options, &desc, error);
-    if (status != STATUS_OK)
-        return status;
-    own.desc = desc;
-    status = engine_estimate(&own, stage, out, error);
-    model_close(desc);
+    enum status status = open_models(path, stage == 0 ? draft_path : NULL, &own, &replica, error);
+    if (status == STATUS_OK)
+        status = engine_estimate(&own, stage, out, error);
+    replica_close(&replica);
     return status;
 }
 
@@ -42,6 +56,8 @@ void replica_close(struct replica *replica)
     engine_close(replica->engine);
     if (replica->desc != NULL)
         model_close(replica->desc);
+    if (replica->draft != NULL)
+        model_close(replica->draft);
     *replica = (struct replica){0};
 }
 

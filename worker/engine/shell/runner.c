@@ -562,7 +562,7 @@ static enum status open_replica(struct runner *runner, struct error *error)
 {
     runner->config.crew = runner->chain.crew != NULL ? crew_link_crew(runner->chain.crew) : NULL;
     runner->config.pipe = runner->chain.pipe != NULL ? pipe_link_pipe(runner->chain.pipe) : NULL;
-    enum status status = replica_open(runner->model_path, &runner->config, &runner->replica, error);
+    enum status status = replica_open(runner->model_path, runner->draft_path, &runner->config, &runner->replica, error);
     return status == STATUS_OK ? replica_warm_up(&runner->replica, clock_mono_us, error) : status;
 }
 
@@ -667,13 +667,14 @@ static void join(struct runner *runner)
     pthread_mutex_destroy(&runner->mutex);
 }
 
-enum status runner_start(struct runner *runner, const char *model_path, const struct engine_config *config,
+enum status runner_start(struct runner *runner, const char *model_path, const char *draft_path, const struct engine_config *config,
                          const struct runner_link *link, const struct chain_config *chain, int nice,
                          struct loop_wake *wake, struct error *error)
 {
     static const struct runner_ops ops = {.send = send_command, .receive = receive_report, .join = join};
     *runner = (struct runner){.model_path = model_path, .link = *link, .nice = nice, .config = *config, .wake = wake};
     runner->ops = &ops;
+    runner->draft_path = draft_path;
     struct chain_config place = *chain;
     place.listening = on_listening;
     place.lost = on_chain_lost;

@@ -121,7 +121,7 @@ struct runner_ops {
 struct runner {
     const struct runner_ops *ops;
     struct foreign *foreign; /* the second runner's state; of the rest it has only an empty chain */
-    const char *model_path;
+    const char *model_path, *draft_path;
     struct runner_link link;
     struct chain chain;          /* the other ranks and stages */
     bool chain_lost;             /* under the mutex */
@@ -146,7 +146,7 @@ struct runner {
     double pull_token_s;    /* by the last link that it thought of, or as long as there was none, by what to expect */
 };
 
-MUST_CHECK enum status runner_start(struct runner *runner, const char *model_path, const struct engine_config *config,
+MUST_CHECK enum status runner_start(struct runner *runner, const char *model_path, const char *draft_path, const struct engine_config *config,
                                     const struct runner_link *link, const struct chain_config *chain, int nice,
                                     struct loop_wake *wake, struct error *error);
 

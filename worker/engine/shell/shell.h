@@ -29,14 +29,14 @@
 enum { WAITING_SHARE = 4 }; /* streams that wait for the batch, for each that may run in it */
 
 struct shell_options {
-    const char *identity, *members, *agent_endpoint, *listen, *job, *replica, *model, *model_name, *cpu, *device,
+    const char *identity, *members, *agent_endpoint, *listen, *job, *replica, *model, *draft, *model_name, *cpu, *device,
         *pool_file, *link_host, *link_devices, *fabric_devices, *siblings, *tier_file, *needs, *engine, *engine_program;
     int64_t epoch, link_port, ranks, stage, stages, threads, nice, pool_tokens, context, streams, step_tokens, step_ms,
         tier_mib, stall_s;
     struct opts_list engine_args;
     const char *url, *served_name, *key_file; /* of a server that others run */
     bool shared_cache;
-    int kv_type, links, fabric, log_level; /* indices of their choices */
+    int kv_type, speculates, links, fabric, log_level; /* indices of their choices */
     struct opts_config config;
     struct service_origin origin;
 };
