@@ -79,11 +79,8 @@ static void add_assignments(const struct fsm *fsm, const struct fsm_replica *rep
 {
     const struct fsm_model *model = fsm_replica_model(fsm, replica);
     for (size_t stage = 0; model != NULL && !replica->leaving && stage < replica->stages_count; stage++) {
-        if (strcmp(replica->stages[stage].node, node) != 0) {
+        if (strcmp(replica->stages[stage].node, node) != 0 || fsm_replica_rests(fsm, replica)) {
             continue;
-        }
-        if (fsm_replica_rests(fsm, replica)) {
-            return;
         }
         struct proto_assignment *assignment = &assign->assignments[assign->assignments_count++];
         *assignment = (struct proto_assignment){
@@ -106,6 +103,8 @@ static void add_assignments(const struct fsm *fsm, const struct fsm_replica *rep
             .engine_args = model->spec->engine_args,
             .engine_args_count = model->spec->engine_args_count,
             .shares_cache = model->spec->shares_cache,
+            .draft = model->spec->draft,
+            .never_drafts = model->spec->never_drafts,
             .stall_s = model->spec->stall_s,
             .url = bytes_of_text(replica->url),
             .served_name = model->spec->served_name,

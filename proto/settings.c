@@ -236,6 +236,8 @@ static const char *needs_own(const struct proto_view_model *model)
     const bool has_stages = setting_word_position(SETTING_PIPELINED_ENGINES, model->engine) >= 0;
     return model->stages > 1 && !has_stages ? "pipeline stages (--layout pp); use tp within one node"
            : model->prefill_replicas + model->decode_replicas > 0 ? "prefill and decode roles (--roles) yet"
+           : model->draft.length > 0 || model->never_drafts
+               ? "--draft or --speculation; pass the server's own flags with --engine-arg"
            : has_kv_type ? "a KV type (--kv-type); pass the server's own flag with --engine-arg"
                          : NULL;
 }

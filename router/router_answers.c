@@ -103,6 +103,9 @@ static void take_tokens(struct router *router, struct stream *stream, const stru
     usage_ids(router, stream);
     metric_add(router->metrics.tokens, (double)(stream->ids.count - had));
     counts_ids(router, stream, stream->ids.count - had);
+    if (stream->ids.count > had) {
+        counts_drafts(router, stream, &tokens->drafts);
+    }
     note_progress(router, stream);
     followers_spread(router, stream);
     if (took == STREAM_GAP) {

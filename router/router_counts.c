@@ -36,6 +36,13 @@ static struct metric *first_token(const struct router *router, const char *model
                              "time to first token (TTFT), from the request's arrival", "model", model);
 }
 
+static struct metric *drafts(const struct router *router, const char *model, const char *result)
+{
+    const struct metrics_label labels[] = {{"model", model}, {"result", result}};
+    return metrics_series(router->config.metrics, METRIC_COUNTER, "shoal_draft_tokens_total",
+                          "tokens that speculative decoding guessed, by result: accepted or rejected", labels, 2);
+}
+
 static struct metric *all_requests(const struct router *router, unsigned http_status)
 {
     char code[8];
@@ -72,6 +79,8 @@ void counts_model(struct router *router, struct model_words *model)
         (void)totals_of(totals, tenant, model->name);
     }
     model->served = requests(router, model->name, 200);
+    model->drafts_accepted = drafts(router, model->name, "accepted");
+    model->drafts_rejected = drafts(router, model->name, "rejected");
     model->queued = queued(router, model->name);
     model->first_token = first_token(router, model->name);
 }
@@ -152,4 +161,15 @@ void counts_ids(struct router *router, struct stream *stream, uint64_t count)
     stream->heard_us = router->now_us;
     stream->failover.refused_count = 0;
     stream->queue.waited_us = 0;
+}
+
+void counts_drafts(const struct router *router, struct stream *stream, const struct proto_draft_verdicts *verdicts)
+{
+    const struct model_words *model =
+        verdicts->accepted + verdicts->rejected > 0 ? router_model(router, stream_model(stream)) : NULL;
+    openai_drafts_add(&stream->drafts, verdicts);
+    if (model != NULL) {
+        metric_add(model->drafts_accepted, (double)verdicts->accepted);
+        metric_add(model->drafts_rejected, (double)verdicts->rejected);
+    }
 }

@@ -20,5 +20,7 @@ void counts_call(const struct router *router, const char *model, unsigned http_s
 void counts_submission(const struct router *router, const struct stream *stream);
 /* The stream has so many new ids: TTFT and ITL, and its clocks start again. */
 void counts_ids(struct router *router, struct stream *stream, uint64_t count);
+/* For the metrics and the stream's usage. */
+void counts_drafts(const struct router *router, struct stream *stream, const struct proto_draft_verdicts *verdicts);
 
 #endif

@@ -9,6 +9,7 @@ void router_encoded_free(struct router_encoded *encoded)
         ids_free(&encoded->prompts[i]);
     }
     mem_free(encoded->prompts);
+    ids_free(&encoded->prediction);
     bound_free(&encoded->bound);
     buf_free(&encoded->tokens);
     *encoded = (struct router_encoded){0};

@@ -68,6 +68,7 @@ struct router_encoded {
     struct ids *prompts; /* [prompts_count]; the core takes them, and what follows */
     size_t prompts_count;
     struct bound bound;
+    struct ids prediction;
     struct buf tokens; /* instead, where the request wants ids or a text: openai_tokens_write's */
     struct openai_error error;
 };

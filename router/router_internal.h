@@ -50,7 +50,8 @@ struct model_words {
     struct hedge hedge;
     struct retry retry;
     struct traffic traffic;
-    struct metric *served, *queued, *first_token; /* its series, looked up once for each view */
+    struct metric *served, *queued, *first_token;     /* its series, looked up once for each view */
+    struct metric *drafts_accepted, *drafts_rejected; /* likewise */
 };
 
 struct router_metrics {

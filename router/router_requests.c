@@ -141,6 +141,8 @@ void requests_encoded(struct router *router, const struct router_event *event)
     }
     request->bound = encoded->bound;
     encoded->bound = (struct bound){0};
+    request->prediction = encoded->prediction;
+    encoded->prediction = (struct ids){0};
     prepare_name_ignored(router, request, &request->bound.loose); /* and of what its schema can't make sure of */
     request->state = REQUEST_OPEN;
     spans_take(request->spans, &request->asked);

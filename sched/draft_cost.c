@@ -8,10 +8,11 @@
 
 #define PRIOR_SHARE  0.2  /* of a step of one token, what each further token adds */
 #define VARIANCE_MAX 0.01 /* of a slope; also before its first measurement */
-#define DRIFT        1e-5 /* what a step adds to that variance */
+#define DRIFT        4e-5 /* what a step adds to that variance */
 #define NOISE        0.01 /* variance of the logarithm of two steps' ratio */
 #define ERROR_MAX    0.3  /* beyond it, a step was disturbed */
 #define SLOPE_MIN    0.01
+#define FADING       (1 - 1.0 / 512) /* of a slope in each step */
 
 static const uint32_t range_begins[DRAFT_COST_RANGES + 1] = {0, 1, 3, 7, 15, UINT32_MAX};
 
@@ -41,8 +42,7 @@ double draft_cost_next(const struct draft_cost *cost, uint32_t streams, uint32_t
     unsigned range = 0;
     while (drafts >= range_begins[range + 1])
         range++;
-    const struct draft_slope *slope = &cost->slopes[curve_of(streams)][range];
-    return fmax(slope->mean - sqrt(slope->variance) / 2, SLOPE_MIN) / streams;
+    return cost->slopes[curve_of(streams)][range].mean / streams;
 }
 
 /* A step's time over that of the same step without drafts. */
@@ -77,8 +77,10 @@ void draft_cost_observe(struct draft_cost *cost, uint32_t streams, uint32_t draf
     if (!(seconds > 0))
         return;
     struct draft_slope *slopes = cost->slopes[curve_of(streams)];
-    for (unsigned range = 0; range < DRAFT_COST_RANGES; range++)
+    for (unsigned range = 0; range < DRAFT_COST_RANGES; range++) {
+        slopes[range].mean = fmax(slopes[range].mean * FADING, SLOPE_MIN);
         slopes[range].variance = fmin(slopes[range].variance + DRIFT, VARIANCE_MAX);
+    }
     const bool goes_on = streams == cost->last_streams;
     if (goes_on)
         compare(slopes, streams, cost->last_drafts, drafts, seconds / cost->last_s);

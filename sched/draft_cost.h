@@ -3,7 +3,7 @@
  * Costs are shares of the same step without drafts. They are not linear: the first drafts use arithmetic that was waiting for
  * memory anyway. So the curve has a slope for each of several ranges of drafts, and there is a curve for each power of two of
  * streams. A Kalman filter fits the slopes to the ratios of consecutive steps, which the context's length and other load on
- * the machine hardly change. A slope that has not been measured lately counts as lower than its estimate, so it is tried again.
+ * the machine hardly change. A slope sinks slowly unless measurements hold it up, so drafts that were too dear are tried again.
  * Pure. */
 #ifndef SHOAL_SCHED_DRAFT_COST_H
 #define SHOAL_SCHED_DRAFT_COST_H

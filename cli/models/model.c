@@ -120,12 +120,12 @@ static enum status add(struct manage *manage, struct error *error)
     for (size_t i = 0; i < settings_count; i++) {
         setting_reset(&settings[i], &command.model);
     }
+    const uint64_t begin_us = clock_mono_us();
     enum status status = served_apply(&options->served, &lists, &command.model, error);
     status = status == STATUS_OK ? check_fallback(manage, options->name, error) : status;
     if (status == STATUS_OK && options->name != NULL) {
         status = manage_check_name("model", options->name, MODEL_NAME_MAX, error);
     }
-    const uint64_t begin_us = clock_mono_us();
     const enum hub_use use = model_files_use(&command.model);
     struct model_files files = {0};
     if (status != STATUS_OK ||

@@ -3,13 +3,16 @@
 
 #include <ctype.h>
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
+#include "base/mem.h"
 #include "base/value.h"
 #include "cli/client/manage.h"
 #include "cli/common/layout.h"
+#include "cli/local/pull.h"
 #include "sched/labels.h"
 #include "sched/rollout.h"
 
@@ -330,6 +333,23 @@ static enum status take(const struct setting *setting, const struct served_value
     return value->text[0] != '\0' ? check_text(setting, value->text, setting->most, error) : STATUS_OK;
 }
 
+/* A name is downloaded, and a relative path made absolute. An absolute one may exist only on the nodes. */
+static enum status find_draft(struct served_lists *lists, struct proto_view_model *record, struct error *error)
+{
+    char *path = NULL;
+    if (record->draft.length == 0 || record->draft.data[0] == '/') {
+        return STATUS_OK;
+    }
+    enum status status = pull_served_model("model", (const char *)record->draft.data, HUB_FOR_SHOAL, &path, error);
+    if (status == STATUS_OK &&
+        (size_t)snprintf(lists->draft, sizeof(lists->draft), "%s", path) >= sizeof(lists->draft)) {
+        status = error_set(error, STATUS_LIMIT, "the draft model's path is too long");
+    }
+    record->draft = status == STATUS_OK ? bytes_of_text(lists->draft) : record->draft;
+    mem_free(path);
+    return status;
+}
+
 enum status served_apply(const struct served_options *options, struct served_lists *lists,
                          struct proto_view_model *record, struct error *error)
 {
@@ -339,6 +359,9 @@ enum status served_apply(const struct served_options *options, struct served_lis
         if (is_given(&options->values[i])) {
             status = take(&settings[i], &options->values[i], lists->items[i], record, error);
         }
+    }
+    if (status == STATUS_OK && is_given(&options->values[served_row("draft")])) {
+        status = find_draft(lists, record, error);
     }
     settings_imply(record, is_given(&options->values[served_row("replicas")]));
     if ((settings_effects(&before, record) & SETTING_RESTARTS_ENGINES) != 0) {

@@ -29,6 +29,7 @@ struct served_options {
 
 /* Room for a record's lists; it must outlive the record. */
 struct served_lists {
+    char draft[4097]; /* the path that --draft stands for */
     struct proto_name items[SETTINGS_MAX][OPTS_LIST_MAX];
 };
 

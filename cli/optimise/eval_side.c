@@ -74,7 +74,7 @@ static enum status step(struct engine *engine, struct run_batch_line **lines, st
                                  : event->finish == BATCH_FINISH_LENGTH ? "length"
                                                                         : NULL;
             run_batch_line_finish(line, reason, event->cached_tokens, event->completion_tokens);
-        } else if (run_batch_line_token(line, event->id, NULL)) {
+        } else if (run_batch_line_token(line, event, NULL)) {
             engine_cancel(engine, event->handle);
         }
     }

@@ -49,6 +49,10 @@ static const struct opts_entry entries[] = {
      "Compute threads; 0: one per core"},
     {"kv-type", 0, OPTS_CHOICE, offsetof(struct run_options, kv_type), SETTING_KV_TYPE_DEFAULT, 0, 0, SETTING_KV_TYPES,
      "TYPE", "Data type of the KV cache"},
+    {"speculation", 0, OPTS_CHOICE, offsetof(struct run_options, speculates), "on", 0, 0, SETTING_OFF_ON, "HOW",
+     "Speculative decoding, used only while it saves time; the output is the same"},
+    {"draft", 0, OPTS_TEXT, offsetof(struct run_options, draft), NULL, 0, 0, NULL, "MODEL",
+     "Draft model for speculative decoding: a smaller model with the same tokenizer"},
     {"context", 0, OPTS_INT, offsetof(struct run_options, context), "0", 0, 4294967295.0, NULL, "N",
      "Context length, prompt plus response; 0: the model's own"},
     {"pool-tokens", 0, OPTS_INT, offsetof(struct run_options, pool_tokens), "0", 0, 1e12, NULL, "N",
@@ -214,6 +218,8 @@ int command_run(int argc, char **argv)
         return usage_error("--jsonl reads its prompts from standard input; remove PROMPT");
     if (options.input != NULL && !options.jsonl)
         return usage_error("--input needs --jsonl");
+    if (options.draft != NULL && !options.speculates)
+        return usage_error("--draft does not go with --speculation off");
     if (options.stop.count > STOP_STRINGS_MAX)
         return usage_error("too many --stop options");
     if (!layout_parse(options.layout, &options.ranks, &options.stages))

@@ -25,8 +25,8 @@ struct run_options {
     int64_t top_k, seed, threads, context, pool_tokens;
     double temperature, top_p, min_p, presence_penalty, frequency_penalty, repetition_penalty;
     struct opts_list stop;
-    int kv_type, output; /* indices of their choices */
-    const char *cpu, *device, *layout;
+    int kv_type, speculates, output; /* indices of their choices */
+    const char *cpu, *device, *layout, *draft;
     unsigned ranks, stages; /* from layout */
 };
 enum { RUN_OUTPUT_TEXT, RUN_OUTPUT_JSON };
@@ -34,6 +34,7 @@ enum { RUN_OUTPUT_TEXT, RUN_OUTPUT_JSON };
 /* run_model.c: the model's parts. */
 struct run_model {
     struct model_desc *desc;
+    struct model_desc *draft;    /* NULL: none */
     struct tokenizer *tokenizer; /* NULL: the model brings none, ids in and out only */
     struct template *template;   /* NULL: no chat template */
     char *bos_text, *eos_text;   /* NULL: none */
@@ -106,7 +107,7 @@ void run_stream_json(const struct run_stream *stream, bool with_id, struct buf *
 /* Time and tokens of steps: those that only decode, and those with prefill in them. */
 struct run_stats {
     double prefill_s, decode_s;
-    uint64_t prefill_tokens, decode_tokens, prompts, cached_tokens;
+    uint64_t prefill_tokens, decode_tokens, prompts, cached_tokens, drafts_accepted, drafts_rejected;
 };
 void run_stats_add(struct run_stats *stats, const struct engine_step *step, double seconds);
 void run_stats_print(const struct run_stats *stats, const struct run_model *model);

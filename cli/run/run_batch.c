@@ -212,6 +212,8 @@ static bool submit(const struct run_batch *batch, const struct run_batch_line *l
         .rules = rules_of(&asked->sampling, &biases),
         .scores = asked->scores,
         .scores_prompt = asked->echo && asked->scores > 0,
+        .prediction = line->request->prediction.data,
+        .prediction_count = (uint32_t)line->request->prediction.count,
     };
     enum status status = STATUS_OK;
     if (bound->kind != PROTO_GRAMMAR_NONE) {
@@ -254,6 +256,7 @@ static bool begin(struct run_batch *batch, struct run_batch_line *line, enum ope
                                .fingerprint = openai_fingerprint(engine_info(batch->model->engine)->cache_salt, 0)};
     request_settle_answer(request);
     openai_sampling_settle(&request->asked.sampling, &request->words->desc->sampling);
+    text_model_predict(request->words, &request->asked, &request->prediction);
     ids_init(&prompt, TEXT_MODEL_IDS_MAX);
     bool ok = text_model_encode(request->words, &request->asked, 0, request->wall_s, &prompt, error) &&
               bound_make(request->words, &request->asked, &prompt, &request->bound, error);
@@ -328,12 +331,19 @@ void run_batch_line_scored(struct run_batch_line *line, const struct plan_scores
     logprobs_add(&line->request->streams[0]->logprobs, line->request->words->desc->vocab, &token);
 }
 
-bool run_batch_line_token(struct run_batch_line *line, uint32_t id, const struct plan_scores *scores)
+bool run_batch_line_token(struct run_batch_line *line, const struct batch_event *event,
+                          const struct plan_scores *scores)
 {
     struct stream *stream = line->request->streams[0];
+    const struct batch_verdicts *drafts = &event->drafts;
+    openai_drafts_add(&stream->drafts,
+                      &(struct proto_draft_verdicts){.accepted = drafts->accepted,
+                                                     .rejected = drafts->rejected,
+                                                     .predicted_accepted = drafts->predicted_accepted,
+                                                     .predicted_rejected = drafts->predicted_rejected});
     if (scores != NULL && !line->request->asked.only_scores)
         run_batch_line_scored(line, scores);
-    if (stream_take(stream, stream->ids.count, &id, 1) != STREAM_STOPPED)
+    if (stream_take(stream, stream->ids.count, &event->id, 1) != STREAM_STOPPED)
         return false;
     complete(line, "stop", stream_new_tokens(line->request->streams[0]));
     return true;

@@ -151,7 +151,7 @@ static void take_event(struct jsonl *jsonl, const struct batch_event *event, con
     if (entry == NULL)
         return; /* ended by a stop string; this is the engine's last word on it */
     if (event->kind == BATCH_TOKEN) {
-        if (!(entry->batch != NULL ? run_batch_line_token(entry->batch, event->id, scores)
+        if (!(entry->batch != NULL ? run_batch_line_token(entry->batch, event, scores)
                                    : run_stream_token(entry->stream, event->id)))
             return;
         engine_cancel(jsonl->model->engine, event->handle);

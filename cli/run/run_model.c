@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "cli/local/pull.h"
 #include "cli/run/run.h"
+#include "worker/engine/drafter.h"
 
 enum { CHAT_IDS_MAX = 1 << 20 };
 
@@ -33,6 +34,8 @@ static enum status open_engine(const struct run_options *options, struct run_mod
 {
     struct engine_config config = {
         .desc = model->desc,
+        .draft = model->draft,
+        .never_drafts = !options->speculates,
         .cpu_path = options->cpu,
         .device = options->device,
         .threads = (unsigned)options->threads,
@@ -47,6 +50,16 @@ static enum status open_engine(const struct run_options *options, struct run_mod
     if (status == STATUS_OK && engine_info(model->engine)->context_cut)
         fprintf(stderr, "shoal run: memory limits the context to %u tokens; the model's own is %zu\n",
                 engine_info(model->engine)->context_tokens, model->desc->context_tokens);
+    return status;
+}
+
+static enum status open_draft(const char *name, struct run_model *model, struct error *error)
+{
+    char *path = NULL;
+    enum status status = pull_model("run", name, &path, error);
+    if (status == STATUS_OK)
+        status = drafter_read(path, &model->draft, error);
+    mem_free(path);
     return status;
 }
 
@@ -70,9 +83,11 @@ enum status run_model_open(const struct run_options *options, struct run_model *
     }
     if (status == STATUS_OK)
         status = open_text(out, error);
+    out->load_s = (double)(clock_mono_us() - begin_us) / 1e6;
+    if (status == STATUS_OK && options->draft != NULL)
+        status = open_draft(options->draft, out, error);
     if (status != STATUS_OK)
         run_model_close(out);
-    out->load_s = (double)(clock_mono_us() - begin_us) / 1e6;
     return status;
 }
 
@@ -94,6 +109,8 @@ void run_model_close(struct run_model *model)
         tokenizer_free(model->tokenizer);
     if (model->desc != NULL)
         model_close(model->desc);
+    if (model->draft != NULL)
+        model_close(model->draft);
     mem_free(model->bos_text);
     mem_free(model->eos_text);
     *model = (struct run_model){0};

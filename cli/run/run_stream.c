@@ -134,6 +134,8 @@ void run_stats_add(struct run_stats *stats, const struct engine_step *step, doub
     uint64_t produced = 0;
     for (size_t i = 0; i < step->events_count; i++) {
         produced += step->events[i].kind == BATCH_TOKEN;
+        stats->drafts_accepted += step->events[i].drafts.accepted;
+        stats->drafts_rejected += step->events[i].drafts.rejected;
         if (step->events[i].kind == BATCH_FINISHED) {
             stats->prompts++;
             stats->cached_tokens += step->events[i].cached_tokens;
@@ -141,7 +143,7 @@ void run_stats_add(struct run_stats *stats, const struct engine_step *step, doub
     }
     if (step->tokens == 0)
         return;
-    if (step->tokens == produced) { /* one token a stream: nothing but decoding */
+    if (step->tokens == produced) { /* nothing but decoding */
         stats->decode_s += seconds;
         stats->decode_tokens += produced;
     } else {
@@ -159,9 +161,10 @@ void run_stats_print(const struct run_stats *stats, const struct run_model *mode
 {
     fprintf(stderr,
             "load %.3f s; prefill %llu tokens in %.3f s (%.1f tok/s); decode %llu tokens in %.3f s (%.1f tok/s); "
-            "%llu streams, %llu prompt tokens cached; kernels %s\n",
+            "%llu streams, %llu prompt tokens cached; %llu of %llu drafts accepted; kernels %s\n",
             model->load_s, (unsigned long long)stats->prefill_tokens, stats->prefill_s,
             rate(stats->prefill_tokens, stats->prefill_s), (unsigned long long)stats->decode_tokens, stats->decode_s,
             rate(stats->decode_tokens, stats->decode_s), (unsigned long long)stats->prompts,
-            (unsigned long long)stats->cached_tokens, engine_info(model->engine)->cpu_path);
+            (unsigned long long)stats->cached_tokens, (unsigned long long)stats->drafts_accepted,
+            (unsigned long long)stats->drafts_accepted + stats->drafts_rejected, engine_info(model->engine)->cpu_path);
 }

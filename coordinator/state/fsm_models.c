@@ -24,7 +24,8 @@ static size_t texts_bytes(const struct proto_view_model *spec)
         urls_bytes += 2 * (spec->urls[i].name.length + 1); /* its replica has it, too */
     }
     return spec->path.length + spec->golden.length + spec->source.length + spec->files.length +
-           spec->served_name.length + urls_bytes + settings_arguments_bytes(spec->engine_args, spec->engine_args_count);
+           spec->served_name.length + spec->draft.length + urls_bytes +
+           settings_arguments_bytes(spec->engine_args, spec->engine_args_count);
 }
 
 /* Nothing is known of the stages' processes any more. */

@@ -34,15 +34,29 @@ static void write_logprobs(struct buf *out, struct logprobs *logprobs)
     }
 }
 
+void openai_drafts_add(struct proto_draft_verdicts *sum, const struct proto_draft_verdicts *more)
+{
+    sum->accepted += more->accepted;
+    sum->rejected += more->rejected;
+    sum->predicted_accepted += more->predicted_accepted;
+    sum->predicted_rejected += more->predicted_rejected;
+}
+
 static void write_usage(struct buf *out, const struct openai_usage *usage)
 {
     buf_printf(out,
                "{\"prompt_tokens\":%" PRIu64 ",\"completion_tokens\":%" PRIu64 ",\"total_tokens\":%" PRIu64
                ",\"prompt_tokens_details\":{\"cached_tokens\":%" PRIu64 ",\"audio_tokens\":0}"
                ",\"completion_tokens_details\":{\"reasoning_tokens\":%" PRIu64 ",\"audio_tokens\":0,"
-               "\"accepted_prediction_tokens\":0,\"rejected_prediction_tokens\":0}}",
+               "\"accepted_prediction_tokens\":%" PRIu64 ",\"rejected_prediction_tokens\":%" PRIu64,
                usage->prompt_tokens, usage->completion_tokens, usage->prompt_tokens + usage->completion_tokens,
-               usage->cached_tokens, usage->reasoning_tokens);
+               usage->cached_tokens, usage->reasoning_tokens, usage->drafts.predicted_accepted,
+               usage->drafts.predicted_rejected);
+    if (usage->drafts.accepted + usage->drafts.rejected > 0) {
+        buf_printf(out, ",\"accepted_draft_tokens\":%" PRIu64 ",\"rejected_draft_tokens\":%" PRIu64,
+                   usage->drafts.accepted, usage->drafts.rejected);
+    }
+    buf_append_text(out, "}}");
 }
 
 void openai_write_call_id(struct buf *out, const struct openai_answer *answer, size_t index, size_t call)

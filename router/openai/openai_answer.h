@@ -12,6 +12,7 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "proto/proto.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_logprobs.h"
 #include "router/openai/openai_parts.h"
@@ -22,7 +23,10 @@ struct openai_usage {
     uint64_t completion_tokens;
     uint64_t cached_tokens; /* of the prompt */
     uint64_t reasoning_tokens;
+    struct proto_draft_verdicts drafts;
 };
+
+void openai_drafts_add(struct proto_draft_verdicts *sum, const struct proto_draft_verdicts *more);
 
 struct dialect;
 

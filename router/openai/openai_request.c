@@ -115,7 +115,7 @@ static const struct field {
     {"tokens", FOR_TEXT, openai_read_tokens},
     /* Hints, and what changes nothing about the answer. */
     {"verbosity", FOR_BOTH, ignored},
-    {"prediction", FOR_BOTH, ignored},
+    {"prediction", FOR_BOTH, ignored}, /* by text_model_predict */
     {"store", FOR_BOTH, ignored},
     {"user", FOR_ALL, ignored},
     {"metadata", FOR_ALL, ignored},

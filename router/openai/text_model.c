@@ -268,6 +268,28 @@ void text_model_add_ends(const struct text_model *text, struct openai_request *r
     }
 }
 
+void text_model_predict(const struct text_model *text, const struct openai_request *request, struct ids *out)
+{
+    enum { PREDICTION_IDS_MAX = 32768, PREDICTION_BYTES_MAX = 8 * PREDICTION_IDS_MAX };
+    const struct json *content = json_get(json_get(request->root, "prediction"), "content");
+    struct buf joined;
+    ids_init(out, TEXT_MODEL_IDS_MAX);
+    buf_init(&joined, JSON_LENGTH_MAX);
+    buf_append_bytes(&joined, json_string(content));
+    for (size_t i = 0; json_kind(content) == JSON_ARRAY && i < json_count(content); i++) {
+        buf_append_bytes(&joined, json_string(json_get(json_at(content, i), "text")));
+    }
+    size_t length = MIN_OF(joined.length, (size_t)PREDICTION_BYTES_MAX);
+    while (length < joined.length && (joined.data[length] & 0xc0) == 0x80) { /* within a character */
+        length++;
+    }
+    const bool is_read =
+        length > 0 && tokenizer_encode(text->tokenizer, bytes_of(joined.data, length), TOKENIZER_SPECIALS_NONE, NULL, 0,
+                                       out, &(struct error){0}) == STATUS_OK;
+    out->count = is_read ? MIN_OF(out->count, (size_t)PREDICTION_IDS_MAX) : 0;
+    buf_free(&joined);
+}
+
 /* Ids that the request names itself. */
 static bool check_ids(const struct text_model *text, const struct openai_sampling *sampling, struct openai_error *error)
 {

@@ -60,6 +60,9 @@ void text_model_prepare(const struct text_model *text, struct openai_request *re
                         int64_t wall_s);
 /* With a `suffix`, the ids that end a middle join the request's stop ids. */
 void text_model_add_ends(const struct text_model *text, struct openai_request *request);
+/* The ids of the request's `prediction`, as far as they fit a submit; *out is initialised. It is only a hint, so one that can't
+ * be read is empty. */
+void text_model_predict(const struct text_model *text, const struct openai_request *request, struct ids *out);
 /* How the answer's tool calls are written. Calls that a grammar binds have a form in any case. */
 enum toolcall_format text_model_calls(const struct text_model *text, const struct openai_request *request);
 /* How the answer's thinking is written; only a chat has any. */

@@ -39,6 +39,7 @@ void request_free(struct request *request)
     openai_request_free(&request->asked);
     close_answer(&request->answer);
     bound_free(&request->bound);
+    ids_free(&request->prediction);
     text_model_drop(request->words);
     resume_free(request->resume);
     spans_free(request->spans);
@@ -102,6 +103,7 @@ struct openai_usage request_usage(const struct request *request)
         }
         usage.completion_tokens += stream->completion_tokens;
         usage.reasoning_tokens += stream->reasoning_tokens;
+        openai_drafts_add(&usage.drafts, &stream->drafts);
     }
     return usage;
 }

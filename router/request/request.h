@@ -77,7 +77,8 @@ struct request {
     enum fair_class class;
     uint8_t cache_key[32];
     struct text_model *words;
-    struct bound bound; /* what the answers are bound to */
+    struct bound bound;    /* what the answers are bound to */
+    struct ids prediction; /* what the client expects them to be; lost when another router resumes them */
     uint64_t arrived_us;
     uint64_t target_us; /* it is late if its first token takes longer */
     uint64_t until_us;  /* its client waits for the first token; 0: for as long as it takes */

@@ -341,6 +341,8 @@ struct proto_submit stream_submission(const struct stream *stream, const struct 
         PRIORITY_HIGHEST + class - (stream_new_tokens(stream) > 0); /* a text that has begun is in a hurry */
     submit.holders = (struct proto_holder *)choice->holders;        /* the encoder only reads */
     submit.holders_count = choice->holders_count;
+    submit.prediction = request->prediction.data;
+    submit.prediction_count = request->prediction.count;
     submit.alone = stream_is_suspect(stream);
     submit.traceparent = bytes_of_text(request->access.trace.own);
     submit.tracestate = bytes_of_text(request->access.trace.state);

@@ -98,6 +98,7 @@ struct stream {
     size_t vector_length;
     const char *finish; /* FINISHED: why, as clients are told */
     uint64_t completion_tokens;
+    struct proto_draft_verdicts drafts;
 
     /* Each feature's own state: NAME_state.h. */
     struct stream_usage usage;

@@ -82,14 +82,6 @@ static void forget(struct agent *agent, struct agent_engine *engine)
     UNREACHABLE();
 }
 
-static bool jobs_equal(const struct agent_job *a, const struct agent_job *b)
-{
-    return a->epoch == b->epoch && strcmp(a->path, b->path) == 0 && strcmp(a->model, b->model) == 0 &&
-           a->pool_tokens == b->pool_tokens && a->context_tokens == b->context_tokens &&
-           strcmp(a->kv_type, b->kv_type) == 0 && a->ranks == b->ranks && a->stage == b->stage &&
-           a->stages == b->stages && agent_runs_alike(a, b);
-}
-
 /* A try to attach costs little, and a server that is back should soon serve again. */
 static uint64_t backoff_max_us(const struct agent *agent, const struct agent_engine *engine)
 {
@@ -215,7 +207,7 @@ static bool gets_devices(const struct agent *agent, struct agent_engine *engine,
     if (other == NULL) {
         return true;
     }
-    if (!other->wanted || !jobs_equal(&other->job, &other->running)) {
+    if (!other->wanted || !agent_jobs_equal(&other->job, &other->running)) {
         agent_wait_for_room(engine, now_us);
         return false;
     }
@@ -302,7 +294,7 @@ static bool tick_engine(const struct agent *agent, struct agent_engine *engine, 
                         struct agent_actions *actions)
 {
     const struct agent_config *config = &agent->config;
-    bool stale = !engine->wanted || !jobs_equal(&engine->job, &engine->running);
+    bool stale = !engine->wanted || !agent_jobs_equal(&engine->job, &engine->running);
     uint64_t in_phase_us = elapsed_us(now_us, engine->phase_us);
     switch (engine->phase) {
     case AGENT_WAITING:
@@ -395,6 +387,7 @@ static void take_job(struct agent_job *job, const struct proto_assignment *from)
                               .ranks = MAX_OF(from->ranks, (uint64_t)1),
                               .devices = from->devices,
                               .shares_cache = from->shares_cache,
+                              .never_drafts = from->never_drafts,
                               .is_outgoing = from->is_outgoing,
                               .stall_s = from->stall_s,
                               .stage = from->stage,
@@ -405,6 +398,7 @@ static void take_job(struct agent_job *job, const struct proto_assignment *from)
     set_text(job->source, sizeof(job->source), from->source);
     proto_files_id(from->files, job->files);
     set_text(job->kv_type, sizeof(job->kv_type), from->kv_type);
+    set_text(job->draft, sizeof(job->draft), from->draft);
     set_text(job->kind, sizeof(job->kind), from->engine);
     set_text(job->url, sizeof(job->url), from->url);
     set_text(job->served_name, sizeof(job->served_name), from->served_name);
@@ -536,7 +530,7 @@ const char *agent_end_name(enum agent_end end)
 
 static enum agent_end end_of(const struct agent_engine *engine, int signal_number)
 {
-    if (engine->phase == AGENT_STOPPING || !jobs_equal(&engine->job, &engine->running)) {
+    if (engine->phase == AGENT_STOPPING || !agent_jobs_equal(&engine->job, &engine->running)) {
         return AGENT_END_REPLACED;
     }
     if (engine->phase == AGENT_FENCING && engine->report.state != PROTO_ENGINE_FAILED) {

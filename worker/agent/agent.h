@@ -74,6 +74,8 @@ struct agent_job {
     char opens[4097];                 /* where they were found; "": at `path` */
     uint64_t pool_tokens, context_tokens, threads;
     char kv_type[9];
+    char draft[4097]; /* the draft model's path; "": none */
+    bool never_drafts;
     char kind[17];                         /* of another inference server; "": shoal's own engine */
     char arguments[AGENT_ARGUMENTS_BYTES]; /* for that server, with a zero after each */
     size_t arguments_bytes;
@@ -269,6 +271,7 @@ uint64_t agent_devices_of(const struct agent *agent, const struct agent_engine *
 void agent_fence(struct agent_engine *engine, const char *why, uint64_t now_us, struct agent_actions *actions);
 /* agent_job.c */
 void agent_name_job(struct agent_job *job);
+bool agent_jobs_equal(const struct agent_job *a, const struct agent_job *b); /* one engine could run either */
 bool agent_runs_alike(const struct agent_job *a, const struct agent_job *b);
 /* agent_room.c */
 enum agent_room {

@@ -28,6 +28,8 @@ static void save_job(struct buf *out, const char *name, const struct agent_job *
                ",\"ranks\":%" PRIu64 ",\"stage\":%" PRIu64 ",\"stages\":%" PRIu64 ",\"device\":%" PRIu64
                ",\"devices\":%" PRIu64,
                job->ranks, job->stage, job->stages, job->device, job->devices);
+    buf_printf(out, ",\"never_drafts\":%s,\"draft\":", job->never_drafts ? "true" : "false");
+    json_write_text(out, job->draft);
     buf_append_text(out, ",\"kind\":");
     json_write_text(out, job->kind);
     buf_append_text(out, ",\"url\":");
@@ -97,6 +99,7 @@ static bool load_job(struct agent_job *job, const struct json *from)
     job->device = (uint64_t)json_integer(json_get(from, "device"), 0);
     job->devices = (uint64_t)json_integer(json_get(from, "devices"), 0);
     job->shares_cache = json_bool(json_get(from, "shares_cache"), false);
+    job->never_drafts = json_bool(json_get(from, "never_drafts"), false);
     job->stall_s = (uint64_t)json_integer(json_get(from, "stall_s"), 0);
     const struct json *arguments = json_get(from, "arguments");
     for (size_t i = 0; i < json_count(arguments); i++) {
@@ -111,6 +114,7 @@ static bool load_job(struct agent_job *job, const struct json *from)
         !load_text(job->path, sizeof(job->path), json_get(from, "path")) ||
         !load_text(job->source, sizeof(job->source), json_get(from, "source")) ||
         !load_text(job->files, sizeof(job->files), json_get(from, "files")) ||
+        !load_text(job->draft, sizeof(job->draft), json_get(from, "draft")) ||
         !load_text(job->kind, sizeof(job->kind), json_get(from, "kind")) ||
         !load_text(job->url, sizeof(job->url), json_get(from, "url")) ||
         !load_text(job->served_name, sizeof(job->served_name), json_get(from, "served_name")) ||

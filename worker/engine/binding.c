@@ -22,7 +22,7 @@ struct binding {
     struct grammar_state state;
     uint32_t *mask; /* [mask_words] */
     size_t mask_words;
-    bool masked; /* it is the next token's */
+    bool masked;     /* it is the next token's */
     uint32_t *ahead; /* [BINDING_AHEAD_MAX][mask_words]; NULL before the first look ahead */
     const uint32_t *masks_ahead[BINDING_AHEAD_MAX];
     /* While it waits for its trigger. */

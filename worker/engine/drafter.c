@@ -36,6 +36,13 @@ struct drafter {
     bool has_failed; /* its device; the engine goes on without it */
 };
 
+enum status drafter_read(const char *path, struct model_desc **out, struct error *error)
+{
+    struct error why = {0};
+    const enum status status = model_open(path, &(struct model_options){0}, out, &why);
+    return status == STATUS_OK ? status : error_set(error, status, "the draft model: %s", why.text);
+}
+
 /* Vocabularies of one family may be padded differently, and name their special tokens differently. */
 enum status drafter_check(const struct engine_config *config, struct error *error)
 {
@@ -48,10 +55,11 @@ enum status drafter_check(const struct engine_config *config, struct error *erro
     for (uint32_t id = 0; id < MIN_OF(model->vocab->count, draft->vocab->count); id++) {
         const struct vocab_token *ours = vocab_token(model->vocab, id), *its = vocab_token(draft->vocab, id);
         if (ours->kind == VOCAB_NORMAL && its->kind == VOCAB_NORMAL && !bytes_equal(ours->bytes, its->bytes))
-            return error_set(error, STATUS_INVALID,
-                             "the draft model has another tokenizer than the model (token %u differs); choose a smaller "
-                             "model of the same family for --draft",
-                             id);
+            return error_set(
+                error, STATUS_INVALID,
+                "the draft model has another tokenizer than the model (token %u differs); choose a smaller "
+                "model of the same family for --draft",
+                id);
     }
     return STATUS_OK;
 }

@@ -15,6 +15,8 @@ enum { DRAFTER_SLOTS = 4, DRAFTER_TOKENS = 8192 };
 
 struct drafter;
 
+/* model_open, with an error that says which model it is about. */
+MUST_CHECK enum status drafter_read(const char *path, struct model_desc **out, struct error *error);
 /* INVALID: config->draft cannot draft for config->desc; the error says why. */
 MUST_CHECK enum status drafter_check(const struct engine_config *config, struct error *error);
 uint64_t drafter_bytes(const struct engine_config *config); /* that drafter_open takes at most */

@@ -182,14 +182,14 @@ static void fill_rows(struct engine *engine, const struct batch_plan *plan)
     struct plan_row *to = engine->rows;
     for (const struct batch_row *row = plan->rows; row < plan->rows + plan->rows_count; to += 1 + row++->drafts) {
         *to = (struct plan_row){.slot = row->slot,
-                                            .reset = row->reset,
-                                            .position = row->position,
-                                            .count = row->count,
-                                            .ids = row->ids,
-                                            .new_blocks = row->new_blocks,
-                                            .new_blocks_count = row->new_blocks_count,
-                                            .want_token = row->want_token,
-                                            .sampling = engine->sampling[row->stream]};
+                                .reset = row->reset,
+                                .position = row->position,
+                                .count = row->count,
+                                .ids = row->ids,
+                                .new_blocks = row->new_blocks,
+                                .new_blocks_count = row->new_blocks_count,
+                                .want_token = row->want_token,
+                                .sampling = engine->sampling[row->stream]};
         shape_row(engine, row->handle, to);
         ask_scores(engine, row, to);
         engine_drafts_fill(engine, row, to);
@@ -223,9 +223,23 @@ static void note_asked(const struct engine *engine, const struct batch_plan *pla
     }
 }
 
+static bool has_token(const struct engine *engine, const struct engine_score *asked)
+{
+    size_t count;
+    const struct batch_event *events = batch_events(engine->batch, &count);
+    for (size_t i = 0; i < count; i++) {
+        if (events[i].kind == BATCH_TOKEN && events[i].handle == asked->handle && events[i].position == asked->position)
+            return true;
+    }
+    return false;
+}
+
+/* Without those that were drawn after a rejected draft. */
 static void take_scores(struct engine *engine, const struct engine_flight *flight)
 {
     for (size_t i = 0; i < flight->asked_count; i++) {
+        if (flight->drafts > 0 && !has_token(engine, &flight->asked[i]))
+            continue;
         struct engine_score *scored = &engine->scored[engine->scored_count++];
         *scored = flight->asked[i];
         scored->scores = flight->scores[flight->asked[i].scores.count];
@@ -288,8 +302,8 @@ static void keep_pace(struct engine *engine, const struct engine_flight *flight,
     if (engine->flights_count > 0 && pace->steps < 4 * engine->flights_max)
         return;
     if (!pace->has_drafts)
-    cost_observe(&engine->cost, pace->tokens / pace->steps, pace->kv_tokens / pace->steps,
-                 (double)(now_us - pace->since_us) / 1e6 / pace->steps);
+        cost_observe(&engine->cost, pace->tokens / pace->steps, pace->kv_tokens / pace->steps,
+                     (double)(now_us - pace->since_us) / 1e6 / pace->steps);
     *pace = (struct engine_pace){.since_us = now_us};
 }
 

@@ -76,9 +76,9 @@ struct engine_request {
     struct batch_request stream;
     struct plan_sampling sampling;
     struct adjust_rules rules;
-    uint32_t scores;         /* as in struct plan_row */
-    bool scores_prompt;      /* of the prompt's tokens, too, but the first; none of them comes from the cache */
-    struct binding *binding; /* what its output is bound to; the engine's when engine_submit is OK; NULL: nothing */
+    uint32_t scores;            /* as in struct plan_row */
+    bool scores_prompt;         /* of the prompt's tokens, too, but the first; none of them comes from the cache */
+    struct binding *binding;    /* what its output is bound to; the engine's when engine_submit is OK; NULL: nothing */
     const uint32_t *prediction; /* text that the answer is expected to repeat: a source of drafts */
     uint32_t prediction_count;
 };

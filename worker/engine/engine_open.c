@@ -57,7 +57,7 @@ static struct batch *new_batch(const struct engine *engine, const struct engine_
 {
     struct batch_config batch = {.blocks = sizes->blocks,
                                  .slots = sizes->slots,
- .rows_max = sizes->rows,
+                                 .rows_max = sizes->rows,
                                  .streams_max = sizes->streams,
                                  .step_tokens_max = sizes->step_tokens,
                                  .plans_max = engine->flights_max,

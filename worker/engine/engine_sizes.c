@@ -16,12 +16,12 @@ enum {
     STREAMS_DEFAULT = 64,
     STEP_TOKENS_DEFAULT = 512,
     POOL_CONTEXTS_DEFAULT = 4,
-    PROCESSORS_MEDIUM = 48, /* from so many, a device gets twice the streams and tokens of a CPU */
-    PROCESSORS_LARGE = 100, /* and four times */
-    CONTEXT_LEAST = 1024,   /* a shorter one is not offered unasked */
-    CONTEXT_COUNTED = 4096, /* a replica has to have room for so many tokens where no pool is asked for */
+    PROCESSORS_MEDIUM = 48,            /* from so many, a device gets twice the streams and tokens of a CPU */
+    PROCESSORS_LARGE = 100,            /* and four times */
+    CONTEXT_LEAST = 1024,              /* a shorter one is not offered unasked */
+    CONTEXT_COUNTED = 4096,            /* a replica has to have room for so many tokens where no pool is asked for */
     ROWS_LEAST = 1 + BATCH_DRAFTS_MAX, /* of a plan, where drafts are made */
-    SPARE_SHARE = 20        /* of the memory stays with everybody else */
+    SPARE_SHARE = 20                   /* of the memory stays with everybody else */
 };
 
 /* Bytes that the engine needs whatever it is asked, and of 16 tokens' keys and values. */
@@ -130,7 +130,8 @@ static bool device_blocks(const struct engine_config *config, const struct decod
         member.rank = i % member.ranks;
         member.stage = i / member.ranks;
         decoder_estimate(&its, &fixed, &block);
-        const uint64_t room = MIN_OF(usable - MIN_OF(usable, fixed + draft_bytes(config)), host_bytes / 2 / facts.devices);
+        const uint64_t room =
+            MIN_OF(usable - MIN_OF(usable, fixed + draft_bytes(config)), host_bytes / 2 / facts.devices);
         *out = MIN_OF(*out, block > 0 ? room / block : 0);
     }
     return true;
@@ -199,7 +200,7 @@ enum status engine_choose_sizes(const struct engine_config *config, struct decod
         return error_set(error, STATUS_LIMIT, "a context of %" PRIu64 " tokens over %" PRIu64 " KV blocks", context,
                          blocks);
     *out = (struct engine_sizes){.slots = streams,
- .rows = decoder->slots,
+                                 .rows = decoder->slots,
                                  .streams = streams + waiting,
                                  .step_tokens = decoder->tokens_max,
                                  .context_cut = context < wanted,
@@ -232,7 +233,8 @@ enum status engine_estimate(const struct engine_config *config, unsigned stage, 
     group.stages = MAX_OF(config->stages, 1u);
     group.ranks = MAX_OF(config->ranks, 1u);
     decoder.group = &group;
-    *out = (struct engine_needs){.context_tokens = sizes.context_tokens, .fixed_bytes = stage == 0 ? draft_bytes(config) : 0};
+    *out = (struct engine_needs){.context_tokens = sizes.context_tokens,
+                                 .fixed_bytes = stage == 0 ? draft_bytes(config) : 0};
     for (group.rank = 0; group.rank < group.ranks; group.rank++) {
         uint64_t fixed, block, shareable;
         decoder_estimate(&decoder, &fixed, &block);

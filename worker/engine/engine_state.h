@@ -18,7 +18,7 @@ struct engine_flight {
     uint32_t tokens;
     uint64_t kv_tokens;
     uint32_t drafts;
-    bool may_draft; /* its drafts were chosen, though they may be none */
+    bool may_draft;             /* its drafts were chosen, though they may be none */
     uint32_t *ids;              /* [rows]: its result */
     struct plan_scores *scores; /* [rows] */
     struct engine_score *asked; /* [rows]: whose scores they are; until they come, `count` is their row */
@@ -47,7 +47,7 @@ struct engine {
     struct ranks *ranks;
     struct batch *batch;
     struct cost cost;
-    struct draft *draft; /* NULL: it never drafts */
+    struct draft *draft;     /* NULL: it never drafts */
     struct drafter *drafter; /* NULL: there is no draft model */
     uint64_t step;
     struct pipe *pipe;             /* NULL: no stage is in another process */
@@ -80,7 +80,7 @@ struct engine {
 /* engine_sizes.c: the configuration with every 0 replaced, and what follows from it. */
 struct engine_sizes {
     uint32_t slots, streams, step_tokens, context_tokens, blocks;
-    uint32_t rows; /* of a plan: the slots, or more for drafts */
+    uint32_t rows;    /* of a plan: the slots, or more for drafts */
     bool context_cut; /* to what the memory holds */
 };
 MUST_CHECK enum status engine_choose_sizes(const struct engine_config *config, struct decoder_config *decoder,
@@ -93,7 +93,7 @@ struct cost_model engine_cost_prior(const struct decoder_info *info);
 
 /* engine.c: */
 struct engine_shaped *engine_shaped_of(const struct engine *engine, uint64_t handle); /* NULL: its tokens are free */
-void engine_free_shaped(struct engine_shaped *shaped); /* NULL is fine */
+void engine_free_shaped(struct engine_shaped *shaped);                                /* NULL is fine */
 
 /* engine_drafts.c: */
 void engine_drafts_open(struct engine *engine, const struct engine_config *config, const struct engine_sizes *sizes);

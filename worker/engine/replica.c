@@ -3,15 +3,9 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
+#include "worker/engine/drafter.h"
 
 enum { WARM_UP_PROMPT = 64, WARM_UP_TOKENS = 4 };
-
-enum status replica_open_draft(const char *path, struct model_desc **out, struct error *error)
-{
-    struct error why = {0};
-    const enum status status = model_open(path, &(struct model_options){0}, out, &why);
-    return status == STATUS_OK ? status : error_set(error, status, "the draft model: %s", why.text);
-}
 
 /* The replica without its engine; *config gets its models. */
 static enum status open_models(const char *path, const char *draft_path, struct engine_config *config,
@@ -20,7 +14,7 @@ static enum status open_models(const char *path, const char *draft_path, struct 
     *out = (struct replica){0};
     enum status status = model_open(path, &(struct model_options){0}, &out->desc, error);
     if (status == STATUS_OK && draft_path != NULL)
-        status = replica_open_draft(draft_path, &out->draft, error);
+        status = drafter_read(draft_path, &out->draft, error);
     config->desc = out->desc;
     config->draft = out->draft;
     return status;

@@ -39,6 +39,9 @@ struct driver {
     struct driver_flight flights[DRIVER_PLANS];
     size_t flights_count;
     uint8_t tenant;
+    struct rng *drafts; /* draws chains that are right up to some token; NULL: there are none */
+    struct batch_verdicts verdicts;
+    uint64_t drafted;
     uint32_t *pool;   /* [blocks][16] ids */
     uint32_t *tables; /* [slots][blocks] */
     uint32_t *tables_count;
@@ -125,6 +128,8 @@ static inline void driver_take_events(struct driver *driver, size_t from)
             assert_int_equal(events[i].id, driver_next_id(stream->ids, stream->count));
             stream->ids[stream->count++] = events[i].id;
             stream->tokens++;
+            driver->verdicts.accepted += events[i].drafts.accepted;
+            driver->verdicts.rejected += events[i].drafts.rejected;
             continue;
         }
         stream->alive = false;
@@ -148,9 +153,26 @@ static inline void driver_launch(struct driver *driver)
     for (size_t i = 0; i < driver->plan.rows_count; i++) {
         struct batch_row *row = &flight->rows[i];
         *row = driver->plan.rows[i];
-        row->ids = mem_dup(row->ids, row->count * sizeof(*row->ids));
+        row->ids = mem_dup(row->ids, (row->count + row->drafts) * sizeof(*row->ids));
         row->new_blocks = mem_dup(row->new_blocks, row->new_blocks_count * sizeof(*row->new_blocks));
     }
+}
+
+static inline void driver_draft(struct driver *driver)
+{
+    for (size_t i = 0; i < driver->plan.rows_count && batch_draft_room(driver->batch) > 0; i++) {
+        const struct driver_stream *stream = &driver->streams[driver->plan.rows[i].handle];
+        const uint32_t room = MIN_OF(batch_draft_room(driver->batch), (uint32_t)BATCH_DRAFTS_MAX);
+        struct batch_drafts drafts = {.count = (uint32_t)rng_below(driver->drafts, room + 1)};
+        uint32_t ids[DRIVER_IDS + BATCH_DRAFTS_MAX];
+        memcpy(ids, stream->ids, stream->count * sizeof(*ids));
+        for (uint32_t j = 0; j < drafts.count; j++) {
+            const bool is_wrong = rng_below(driver->drafts, 6) == 0;
+            drafts.ids[j] = ids[stream->count + j] = driver_next_id(ids, stream->count + j) + is_wrong;
+        }
+        batch_draft(driver->batch, i, &drafts, &driver->plan);
+    }
+    driver->drafted += driver->plan.drafts;
 }
 
 /* Where several plans may be in flight, the caller clears the events. */
@@ -161,7 +183,9 @@ static inline void driver_plan(struct driver *driver)
         batch_events_clear(driver->batch);
     batch_events(driver->batch, &before);
     batch_plan(driver->batch, &driver->cost, &driver->plan);
-    assert_true(driver->plan.tokens <= driver->config.step_tokens_max);
+    if (driver->drafts != NULL)
+        driver_draft(driver);
+    assert_true(driver->plan.tokens + driver->plan.drafts <= driver->config.step_tokens_max);
     driver_take_events(driver, before);
     if (driver->plan.rows_count > 0)
         driver_launch(driver);
@@ -178,8 +202,8 @@ static inline uint32_t driver_compute_row(struct driver *driver, const struct ba
         assert_true(*table_count < driver->config.blocks);
         table[(*table_count)++] = row->new_blocks[i];
     }
-    assert_true(row->position + row->count <= *table_count * KV_BLOCK_TOKENS);
-    for (uint32_t i = 0; i < row->count; i++) {
+    assert_true(row->position + row->count + row->drafts <= *table_count * KV_BLOCK_TOKENS);
+    for (uint32_t i = 0; i < row->count + row->drafts; i++) {
         uint32_t at = row->position + i;
         driver->pool[table[at / KV_BLOCK_TOKENS] * KV_BLOCK_TOKENS + at % KV_BLOCK_TOKENS] = row->ids[i];
     }
@@ -191,7 +215,7 @@ static inline uint32_t driver_compute_row(struct driver *driver, const struct ba
 static inline void driver_complete(struct driver *driver)
 {
     uint32_t ids[DRIVER_IDS], read[DRIVER_IDS], ends[DRIVER_IDS];
-    uint32_t tokens = 0;
+    uint32_t tokens = 0, drawn = 0;
     const struct driver_flight flight = driver->flights[0];
     if (driver->flights_count == 0)
         return;
@@ -204,9 +228,10 @@ static inline void driver_complete(struct driver *driver)
     assert_int_equal(tokens, flight.tokens);
     for (size_t i = 0; i < flight.rows_count; i++) { /* after all writes: a shared mistake shows */
         const uint32_t *table = driver->tables + (size_t)flight.rows[i].slot * driver->config.blocks;
-        for (uint32_t at = 0; at < ends[i]; at++)
+        for (uint32_t at = 0; at < ends[i] + flight.rows[i].drafts; at++)
             read[at] = driver->pool[table[at / KV_BLOCK_TOKENS] * KV_BLOCK_TOKENS + at % KV_BLOCK_TOKENS];
-        ids[i] = flight.rows[i].want_token ? driver_next_id(read, ends[i]) : UINT32_MAX;
+        for (uint32_t j = 0; j <= flight.rows[i].drafts; j++)
+            ids[drawn++] = flight.rows[i].want_token ? driver_next_id(read, ends[i] + j) : UINT32_MAX;
         mem_free((void *)flight.rows[i].ids);
         mem_free((void *)flight.rows[i].new_blocks);
     }

@@ -217,13 +217,15 @@ static void end_transfers(struct driver *driver, struct rng *rng, struct transfe
         end_pin(driver, &transfers->pins[i]);
 }
 
-static void one_schedule(uint64_t seed)
+static void one_schedule(uint64_t seed, bool drafts)
 {
     struct rng rng;
     rng_init(&rng, seed);
     struct batch_config config = random_config(&rng);
+    config.rows_max = drafts ? config.step_tokens_max : 0;
     struct driver driver;
     driver_open(&driver, &config);
+    driver.drafts = drafts ? &rng : NULL;
     struct findable findable = {0};
     struct transfers transfers = {0};
     bool pulls = seed % 2 == 0;
@@ -256,14 +258,16 @@ static void one_schedule(uint64_t seed)
 }
 
 /* The same with up to four plans in flight, launched and completed at random moments. */
-static void one_pipelined_schedule(uint64_t seed)
+static void one_pipelined_schedule(uint64_t seed, bool drafts)
 {
     struct rng rng;
     rng_init(&rng, seed);
     struct batch_config config = random_config(&rng);
     config.plans_max = 2 + (uint32_t)rng_below(&rng, DRIVER_PLANS - 1);
+    config.rows_max = drafts ? config.step_tokens_max : 0;
     struct driver driver;
     driver_open(&driver, &config);
+    driver.drafts = drafts ? &rng : NULL;
     struct findable findable = {0};
     struct transfers transfers = {0};
     unsigned rate = 1 + (unsigned)rng_below(&rng, 6);
@@ -302,7 +306,7 @@ static void test_random_schedules_with_plans_in_flight(void **state)
 {
     (void)state;
     FOR_EACH_SEED (seed, 1, SEEDS)
-        one_pipelined_schedule(seed);
+        one_pipelined_schedule(seed, false);
 }
 
 /* Eight streams that decode, four plans: in each plan two of them, every stage always has one, and nobody starves. */
@@ -336,7 +340,48 @@ static void test_random_schedules_keep_every_promise(void **state)
 {
     (void)state;
     FOR_EACH_SEED (seed, 1, SEEDS)
-        one_schedule(seed);
+        one_schedule(seed, false);
+}
+
+static void test_drafts_change_no_token_in_any_schedule(void **state)
+{
+    (void)state;
+    FOR_EACH_SEED (seed, 1, SEEDS / 3) {
+        one_schedule(seed, true);
+        one_pipelined_schedule(seed, true);
+    }
+}
+
+/* Every draft gets one verdict, and none passes an end id or max_tokens. */
+static void test_drafts_save_steps_and_stop_at_the_end(void **state)
+{
+    (void)state;
+    FOR_EACH_SEED (seed, 1, 20) {
+        const struct batch_config config = {
+            .blocks = 16, .slots = 1, .streams_max = 1, .step_tokens_max = 16, .rows_max = 16, .context_tokens = 128};
+        uint32_t ids[DRIVER_IDS];
+        struct rng rng;
+        struct driver driver;
+        rng_init(&rng, seed);
+        driver_open(&driver, &config);
+        driver.drafts = &rng;
+        driver_ids(ids, 1, 10);
+        driver_continue(ids, 10, 60);
+        const bool stops = seed % 2 == 0;
+        const struct batch_request request = {.handle = 1,
+                                              .ids = ids,
+                                              .ids_count = 10,
+                                              .prompt_tokens = 10,
+                                              .max_tokens = 60,
+                                              .stop_ids = &ids[10 + 49],
+                                              .stop_ids_count = stops};
+        assert_int_equal(driver_request(&driver, &request), STATUS_OK);
+        driver_run(&driver, 40);
+        assert_int_equal(driver.streams[1].completion_tokens, stops ? 50 : 60);
+        assert_int_equal(driver_finish_of(&driver, 1), stops ? BATCH_FINISH_STOP : BATCH_FINISH_LENGTH);
+        assert_int_equal(driver.verdicts.accepted + driver.verdicts.rejected, driver.drafted);
+        driver_close(&driver);
+    }
 }
 
 static void test_events_replayed_give_what_is_findable(void **state)
@@ -421,6 +466,8 @@ int main(void)
         cmocka_unit_test(test_random_schedules_keep_every_promise),
         cmocka_unit_test(test_random_schedules_with_plans_in_flight),
         cmocka_unit_test(test_decodes_are_dealt_to_the_plans_in_flight),
+        cmocka_unit_test(test_drafts_change_no_token_in_any_schedule),
+        cmocka_unit_test(test_drafts_save_steps_and_stop_at_the_end),
         cmocka_unit_test(test_events_replayed_give_what_is_findable),
         cmocka_unit_test(test_ages_are_respected),
     };

@@ -95,6 +95,15 @@ static void add_server(struct engine_command *command, const struct shell *shell
     }
 }
 
+static void add_speculation(struct engine_command *command, const struct agent_job *running)
+{
+    if (running->never_drafts) {
+        add_text(command, "--speculation", "off");
+    } else if (running->draft[0] != '\0') {
+        add_text(command, "--draft", running->draft);
+    }
+}
+
 void engine_command_build(struct shell *shell, const struct agent_job *running, const char *job, uint16_t port,
                           const char *needs, struct engine_command *command)
 {
@@ -130,6 +139,7 @@ void engine_command_build(struct shell *shell, const struct agent_job *running, 
     add_number(command, "--pool-tokens", running->pool_tokens);
     add_number(command, "--context", running->context_tokens);
     add_text(command, "--kv-type", running->kv_type[0] != '\0' ? running->kv_type : SETTING_KV_TYPE_DEFAULT);
+    add_speculation(command, running);
     if (shell->options.device != SHELL_DEVICE_CPU && !agent_job_is_attached(running)) {
         name_devices(shell, running, command);
         add_text(command, "--device", command->device);

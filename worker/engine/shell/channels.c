@@ -609,6 +609,7 @@ void shell_take_step(struct shell *shell, const struct report *report)
             continue;
         struct proto_stream_tokens *tokens =
             add_token(stream->router, stream, event->position, &event->id, scores != NULL ? &told[told_count++] : NULL);
+        tokens->drafts = shell_verdicts(&event->drafts);
         if (stream->made == 1) { /* the router counts the input with it: a client that leaves waits for no end */
             tokens->cached_told = 1 + (uint64_t)event->cached_tokens;
             tokens->waited_told = 1 + report->begun_us[i] - MIN_OF(stream->came_us, report->begun_us[i]);

@@ -141,6 +141,8 @@ static enum status check(const struct shell_options *options, unsigned *rank, st
 {
     if (options->stage >= options->stages)
         return error_set(error, STATUS_INVALID, "--stage %d of --stages %d", (int)options->stage, (int)options->stages);
+    if (options->draft != NULL && (is_foreign(options) || !options->speculates))
+        return error_set(error, STATUS_INVALID, "--draft needs --engine shoal and --speculation on");
     if (is_foreign(options))
         return check_foreign(options, error);
     if (options->engine_program != NULL || options->engine_args.count > 0 || options->url != NULL)

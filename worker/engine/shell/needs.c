@@ -17,7 +17,7 @@ static enum status reckon(const struct shell_options *options, struct engine_nee
 {
     const int pool_file = options->pool_file != NULL ? open(options->pool_file, O_RDONLY | O_CLOEXEC) : 0;
     const struct engine_config config = {.device = options->device,
- .never_drafts = !options->speculates,
+                                         .never_drafts = !options->speculates,
                                          .threads = (unsigned)options->threads,
                                          .kv_type = (enum decoder_kv_type)options->kv_type,
                                          .pool_tokens = (uint64_t)options->pool_tokens,

@@ -667,9 +667,9 @@ static void join(struct runner *runner)
     pthread_mutex_destroy(&runner->mutex);
 }
 
-enum status runner_start(struct runner *runner, const char *model_path, const char *draft_path, const struct engine_config *config,
-                         const struct runner_link *link, const struct chain_config *chain, int nice,
-                         struct loop_wake *wake, struct error *error)
+enum status runner_start(struct runner *runner, const char *model_path, const char *draft_path,
+                         const struct engine_config *config, const struct runner_link *link,
+                         const struct chain_config *chain, int nice, struct loop_wake *wake, struct error *error)
 {
     static const struct runner_ops ops = {.send = send_command, .receive = receive_report, .join = join};
     *runner = (struct runner){.model_path = model_path, .link = *link, .nice = nice, .config = *config, .wake = wake};

@@ -49,7 +49,7 @@ struct command {
     struct command_holder holders[COMMAND_HOLDERS_MAX]; /* SUBMIT; FETCH: the first, with the length of hashes */
     uint32_t holders_count;
     uint8_t (*hashes)[16]; /* FETCH */
-    uint32_t ids[];        /* SUBMIT */
+    uint32_t ids[];        /* SUBMIT: the stream's, then the prediction's */
 };
 void command_free(struct command *command); /* with its request's binding */
 
@@ -146,9 +146,10 @@ struct runner {
     double pull_token_s;    /* by the last link that it thought of, or as long as there was none, by what to expect */
 };
 
-MUST_CHECK enum status runner_start(struct runner *runner, const char *model_path, const char *draft_path, const struct engine_config *config,
-                                    const struct runner_link *link, const struct chain_config *chain, int nice,
-                                    struct loop_wake *wake, struct error *error);
+MUST_CHECK enum status runner_start(struct runner *runner, const char *model_path, const char *draft_path,
+                                    const struct engine_config *config, const struct runner_link *link,
+                                    const struct chain_config *chain, int nice, struct loop_wake *wake,
+                                    struct error *error);
 
 /* Loop's thread. STATUS_FULL: the command stays the caller's; else it is taken. */
 MUST_CHECK static inline enum status runner_send(struct runner *runner, struct command *command)

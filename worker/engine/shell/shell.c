@@ -497,7 +497,7 @@ static enum status start_engine(struct shell *shell, struct error *error)
     }
     shell->tier_path = tier_path(options);
     const struct engine_config config = {.cpu_path = options->cpu,
- .never_drafts = !options->speculates,
+                                         .never_drafts = !options->speculates,
                                          .device = options->device,
                                          .threads = (unsigned)options->threads,
                                          .kv_type = (enum decoder_kv_type)options->kv_type,
@@ -525,8 +525,8 @@ static enum status start_engine(struct shell *shell, struct error *error)
                                  .has_token = shell->has_session,
                                  .incarnation = shell->incarnation};
     memcpy(chain.token, shell->session, sizeof(chain.token));
-    return runner_start(&shell->runner, options->model, options->draft, &config, &link, &chain, (int)options->nice, &shell->wake,
-                        error);
+    return runner_start(&shell->runner, options->model, options->draft, &config, &link, &chain, (int)options->nice,
+                        &shell->wake, error);
 }
 
 static enum status read_files(struct shell *shell, struct error *error)

@@ -29,8 +29,9 @@
 enum { WAITING_SHARE = 4 }; /* streams that wait for the batch, for each that may run in it */
 
 struct shell_options {
-    const char *identity, *members, *agent_endpoint, *listen, *job, *replica, *model, *draft, *model_name, *cpu, *device,
-        *pool_file, *link_host, *link_devices, *fabric_devices, *siblings, *tier_file, *needs, *engine, *engine_program;
+    const char *identity, *members, *agent_endpoint, *listen, *job, *replica, *model, *draft, *model_name, *cpu,
+        *device, *pool_file, *link_host, *link_devices, *fabric_devices, *siblings, *tier_file, *needs, *engine,
+        *engine_program;
     int64_t epoch, link_port, ranks, stage, stages, threads, nice, pool_tokens, context, streams, step_tokens, step_ms,
         tier_mib, stall_s;
     struct opts_list engine_args;
@@ -170,6 +171,7 @@ void gate_forget(struct shell *shell);
 
 /* submits.c */
 struct command *shell_command(const struct proto_submit *submit, uint64_t handle);
+struct proto_draft_verdicts shell_verdicts(const struct batch_verdicts *verdicts); /* as the wire has them */
 
 /* keeps.c: streams that outlive their router. */
 void keeps_begin(struct shell *shell, const struct proto_submit *submit, struct bytes frame, uint64_t handle);

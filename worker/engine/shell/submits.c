@@ -23,9 +23,13 @@ static struct adjust_rules rules_of(const struct proto_submit *submit, struct co
 
 struct command *shell_command(const struct proto_submit *submit, uint64_t handle)
 {
-    struct command *command = mem_alloc(sizeof(*command) + submit->ids_count * sizeof(*submit->ids));
+    struct command *command =
+        mem_alloc(sizeof(*command) + (submit->ids_count + submit->prediction_count) * sizeof(*submit->ids));
     if (submit->ids_count > 0) { /* absent arrays are NULL */
         memcpy(command->ids, submit->ids, submit->ids_count * sizeof(*submit->ids));
+    }
+    if (submit->prediction_count > 0) {
+        memcpy(command->ids + submit->ids_count, submit->prediction, submit->prediction_count * sizeof(*submit->ids));
     }
     if (submit->stop_ids_count > 0) {
         memcpy(command->stop_ids, submit->stop_ids, submit->stop_ids_count * sizeof(*submit->stop_ids));
@@ -50,7 +54,9 @@ struct command *shell_command(const struct proto_submit *submit, uint64_t handle
                                              .choice = (uint32_t)submit->choice},
                                 .rules = rules_of(submit, command),
                                 .scores = (uint32_t)submit->scores,
-                                .scores_prompt = submit->scores_prompt};
+                                .scores_prompt = submit->scores_prompt,
+                                .prediction = command->ids + submit->ids_count,
+                                .prediction_count = (uint32_t)submit->prediction_count};
     memcpy(command->request.stream.cache_key, submit->cache_key.data, sizeof(command->request.stream.cache_key));
     command->holders_count = (uint32_t)MIN_OF(submit->holders_count, (size_t)COMMAND_HOLDERS_MAX);
     for (uint32_t i = 0; i < command->holders_count; i++) {
@@ -61,4 +67,12 @@ struct command *shell_command(const struct proto_submit *submit, uint64_t handle
         to->blocks = (uint32_t)holder->blocks;
     }
     return command;
+}
+
+struct proto_draft_verdicts shell_verdicts(const struct batch_verdicts *verdicts)
+{
+    return (struct proto_draft_verdicts){.accepted = verdicts->accepted,
+                                         .rejected = verdicts->rejected,
+                                         .predicted_accepted = verdicts->predicted_accepted,
+                                         .predicted_rejected = verdicts->predicted_rejected};
 }
