@@ -279,12 +279,18 @@ static void ucx_close(struct fabric *fabric)
     mem_free(fabric);
 }
 
-/* Messages are copied into UCX's own buffers, which are pinned already, and keep their order on one rail. */
+/* Messages are copied into UCX's own buffers, which are pinned already, and keep their order on one rail.
+ *
+ * Reads use UCX's older protocols. On endpoints that survive a peer's death, the newer ones read directly only on cards
+ * that can revoke keys (mlx5), and otherwise send messages that the owner's processor has to answer. PROTOS forbids
+ * that emulation, so a UCX that has dropped the older protocols fails the trial read instead. */
 static ucs_status_t open_context(struct fabric *fabric, const char *devices)
 {
     const bool has_messages = fabric->calls.message != NULL;
     const char *const settings[][2] = {{"TLS", "rc,ud"},
                                        {"NET_DEVICES", devices},
+                                       {"PROTO_ENABLE", has_messages ? "y" : "n"},
+                                       {"PROTOS", "^get/am/*"},
                                        {"RNDV_THRESH", "inf"},
                                        {"MAX_EAGER_RAILS", "1"},
                                        {"ZCOPY_THRESH", has_messages ? "inf" : "auto"}};

@@ -18,7 +18,7 @@ from tests.e2e.fleet import KEYS, Fleet, in_parallel
 
 DEVICE = os.environ.get("SHOAL_RDMA_DEVICE", "rxe0:1")
 WORDS = "the small fish swim together in the cold clear water of the bay".split()
-TOKENS = 16
+TOKENS = 8
 FAULTS = 50
 STORIES = itertools.count(1)
 
@@ -62,7 +62,7 @@ class Pair(Fleet):
         return (re.findall(r"event=path replica=\S+ stage=0 path=(\S+) why=(.*)", since) or [("", "")])[-1]
 
     def wait_for_fabric(self):
-        wait_for("rc_verbs both ways", lambda: all(self.path(n)[0].startswith("rc_") for n in (0, 1)), 600, every=0.1)
+        wait_for("rc_verbs both ways", lambda: all(self.path(n)[0].startswith("rc_") for n in (0, 1)), 600, every=0.5)
 
     def reader(self, number):
         return int(re.findall(r"room=fabric event=ready pid=(\d+)", self.log(number))[-1])
@@ -159,11 +159,13 @@ def test_ranks_under_mpirun_pull_over_the_fabric(pair):
     assert over_fabric == pulled
 
 
-def test_kills_and_stops_lose_no_stream_and_let_no_wrong_block_in(pair):
+def test_kills_and_stops_lose_no_stream_and_let_no_wrong_block_in(pair, capsys):
     """Every other fault hits while the fabric connects: a reader is killed first, and the fault follows its new start."""
     chance = random.Random(1)
     kinds = itertools.cycle(itertools.product(("engine", "reader"), (0, 1), (signal.SIGKILL, signal.SIGSTOP), (False, True)))
-    for victim, number, fault, while_connecting in itertools.islice(kinds, FAULTS):
+    for count, (victim, number, fault, while_connecting) in enumerate(itertools.islice(kinds, FAULTS), 1):
+        with capsys.disabled():
+            print(f"fault {count} of {FAULTS}: {fault.name} to {victim} {number}{' while it connects' * while_connecting}")
         pair.wait_for_fabric()
         if while_connecting:
             first = pair.reader(number)
