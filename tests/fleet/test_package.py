@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from tests.e2e.cluster import ROOT
+from tests.e2e.cluster import BIN, ROOT
 from tests.e2e.conftest import tiny_model  # noqa: F401
 from tests.fleet.installed import make_package
 from tests.fleet.machines import Machines
@@ -14,7 +14,7 @@ from tests.fleet.machines import Machines
 
 @pytest.fixture(scope="module")
 def package(tmp_path_factory):
-    return make_package(tmp_path_factory.mktemp("package"))
+    return make_package(tmp_path_factory.mktemp("package"), "-D", f"CPACK_COMPONENTS_ALL=shoal{';ucx' * (BIN / 'shoal-ucx.so').exists()}")
 
 
 def test_a_user_with_an_empty_home_runs_a_model_and_a_cluster(tmp_path, package, tiny_model):  # noqa: F811
@@ -34,8 +34,8 @@ def test_a_user_with_an_empty_home_runs_a_model_and_a_cluster(tmp_path, package,
 
 
 def test_it_installs_and_serves_on_debian_13(package, tiny_model):  # noqa: F811
-    done = subprocess.run([ROOT / "tests/debian", "13", "--package", package, tiny_model], stdout=subprocess.PIPE,
-                          stderr=subprocess.STDOUT, text=True, check=False)
+    done = subprocess.run([ROOT / "tests/debian", "13", "--package", tiny_model, package, *package.parent.glob("shoal-ucx_*.deb")],
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
     if done.returncode == 77:
         pytest.skip(done.stdout.strip().splitlines()[-1])
     assert done.returncode == 0, done.stdout

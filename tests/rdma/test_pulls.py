@@ -19,6 +19,7 @@ from tests.e2e.fleet import KEYS, Fleet, in_parallel
 DEVICE = os.environ.get("SHOAL_RDMA_DEVICE", "rxe0:1")
 WORDS = "the small fish swim together in the cold clear water of the bay".split()
 TOKENS = 8
+STREAM_TOKENS = 32  # enough to occupy an engine; emulated, each takes a tenth of a second
 FAULTS = 50
 STORIES = itertools.count(1)
 
@@ -76,10 +77,10 @@ class Pair(Fleet):
         """One engine computes a new prompt. A long stream then occupies it, so the next request for that prompt goes to
         the other. All three must begin with the same text."""
         salt = next(STORIES)
-        prompt = f"Story {salt}. " + " ".join(WORDS[(i * salt + i // 7) % len(WORDS)] for i in range(70))
+        prompt = f"Story {salt}. " + " ".join(WORDS[(i * salt + i // 7) % len(WORDS)] for i in range(45))
         request = (f"{self.url}/v1", KEYS["default"], self.model_name, prompt)
         expected = complete(*request, TOKENS).rstrip("\ufffd")
-        with post(*request, 700, True) as stream:
+        with post(*request, STREAM_TOKENS, True) as stream:
             pieces = (json.loads(line[5:])["choices"][0]["text"] for line in stream if line.startswith(b"data:"))
             text = next(pieces)
             assert in_parallel([lambda: complete(*request, TOKENS), disturb], 2)[0].startswith(expected)
@@ -165,7 +166,8 @@ def test_kills_and_stops_lose_no_stream_and_let_no_wrong_block_in(pair, capsys):
     kinds = itertools.cycle(itertools.product(("engine", "reader"), (0, 1), (signal.SIGKILL, signal.SIGSTOP), (False, True)))
     for count, (victim, number, fault, while_connecting) in enumerate(itertools.islice(kinds, FAULTS), 1):
         with capsys.disabled():
-            print(f"fault {count} of {FAULTS}: {fault.name} to {victim} {number}{' while it connects' * while_connecting}")
+            print(f"fault {count} of {FAULTS}: {fault.name} to {victim} {number}{' while it connects' * while_connecting}; "
+                  f"{sum(map(len, pair.pulls()))} pulls so far")
         pair.wait_for_fabric()
         if while_connecting:
             first = pair.reader(number)
@@ -190,4 +192,4 @@ def test_kills_and_stops_lose_no_stream_and_let_no_wrong_block_in(pair, capsys):
     _, pulled, over_fabric = pair.pull()
     assert over_fabric == pulled
     assert not any("event=damaged_block" in pair.log(number) for number in (0, 1))
-    print(f"{sum(map(len, pair.pulls()))} pulls")
+    assert sum(map(len, pair.pulls())) >= FAULTS // 5, "too few stories were pulled for the faults to have met any"
