@@ -183,7 +183,9 @@ static bool may_remove(const struct fsm *fsm, const struct fsm_member *member, c
                        struct fsm_outcome *outcome)
 {
     const char *name = fsm_member_name(member);
-    for (size_t i = 0; member->role == PROTO_MEMBER_NODE && i < fsm->replicas.count; i++) {
+    /* Replicas of a node that was removed as dead name it until they are placed elsewhere. */
+    const bool may_hold = member->role == PROTO_MEMBER_NODE && (fsm->level < 2 || fsm_node(fsm, name) != NULL);
+    for (size_t i = 0; may_hold && i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
         if (fsm_replica_is_on(replica, name)) {
             fsm_refuse(outcome, STATUS_BUSY, "%s is placed on %s", replica->name, name);

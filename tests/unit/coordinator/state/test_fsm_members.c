@@ -126,6 +126,24 @@ static void test_who_is_needed_stays(void **state)
     fsm_free(&fsm);
 }
 
+static void test_a_dead_node_goes_before_its_replicas_have_moved(void **state)
+{
+    (void)state;
+    struct fsm fsm;
+    start(&fsm);
+    assert_int_equal(put(&fsm, PROTO_MEMBER_NODE, "n1", 3, false), STATUS_OK);
+    assert_int_equal(put_node(&fsm, "n1", PROTO_NODE_UP), STATUS_OK);
+    assert_int_equal(put_model(&fsm, "m", "/m", 1), STATUS_OK);
+    assert_int_equal(place(&fsm, "m/1", "m", "n1", 0), STATUS_OK);
+    const struct proto_cmd_node_remove dead = {.name = BYTES_LITERAL("n1"), .is_dead = true};
+    assert_int_equal(apply(&fsm, PROTO_CMD_NODE_REMOVE, &dead), STATUS_OK);
+    fsm.level = 1; /* whose logs must replay as they did */
+    assert_int_equal(take_out(&fsm, PROTO_MEMBER_NODE, "n1"), STATUS_BUSY);
+    fsm.level = 2;
+    assert_int_equal(take_out(&fsm, PROTO_MEMBER_NODE, "n1"), STATUS_OK);
+    fsm_free(&fsm);
+}
+
 /* Operators can't lock themselves out, however the command is repeated. */
 static void test_nobody_removes_himself(void **state)
 {
@@ -291,6 +309,7 @@ int main(void)
         cmocka_unit_test(test_a_file_brings_no_removed_key_back),
         cmocka_unit_test(test_a_file_changes_only_what_files_have_said),
         cmocka_unit_test(test_who_is_needed_stays),
+        cmocka_unit_test(test_a_dead_node_goes_before_its_replicas_have_moved),
         cmocka_unit_test(test_nobody_removes_himself),
         cmocka_unit_test(test_agents_hear_of_routers_and_operators),
         cmocka_unit_test(test_a_member_changes_its_key),
