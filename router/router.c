@@ -1,5 +1,4 @@
-/* router: see router.h. Here: events to where they belong, the view and its
- * models, whose request it is. */
+/* router: see router.h. Here: events to where they belong, the view, whose request it is. */
 #include "router/router.h"
 
 #include <inttypes.h>
@@ -17,6 +16,7 @@
 #include "router/router_ends.h"
 #include "router/router_facts.h"
 #include "router/router_gates.h"
+#include "router/router_golden.h"
 #include "router/router_hedges.h"
 #include "router/router_internal.h"
 #include "router/router_limits.h"
@@ -27,15 +27,16 @@
 #include "router/router_replies.h"
 #include "router/router_requests.h"
 #include "router/router_resume.h"
+#include "router/router_shadows.h"
 #include "router/router_shared.h"
 #include "router/router_signals.h"
+#include "router/router_tokenizers.h"
 #include "router/router_traffic.h"
 #include "router/router_usage.h"
 #include "router/router_versions.h"
 
 enum {
     FRAME_ARENA_BYTES_MAX = 64 << 20,
-    WORDS_AGAIN_US = 10000000,
     MODELS_MAX = 2048 /* of a view, and the one before */
 };
 
@@ -135,6 +136,8 @@ struct router *router_new(const struct router_config *config)
     list_init(&router->over);
     list_init(&router->streams);
     list_init(&router->queue.streams);
+    list_init(&router->golden_runs);
+    list_init(&router->shadow_phases);
     asks_open(router);
     next_turns_init(&router->next_turns);
     map_init(&router->models_by_name, MODELS_MAX);
@@ -149,22 +152,11 @@ struct router *router_new(const struct router_config *config)
     return router;
 }
 
-static void drop_words(struct router *router, struct model_words *model)
-{
-    router_count_chats(router, model);
-    if (router_model(router, model->name) == model) {
-        (void)map_remove(&router->models_by_name, bytes_of_text(model->name));
-    }
-    list_remove(&model->node);
-    text_model_drop(model->words);
-    mem_free(model->why);
-    mem_free(model->path);
-    mem_free(model);
-}
-
 void router_free(struct router *router)
 {
     ends_all(router);
+    golden_runs_close(router);
+    shadows_close(router);
     shared_close(router);
     asks_close(router);
     signals_close(router);
@@ -173,9 +165,7 @@ void router_free(struct router *router)
     shares_close(&router->shares);
     mem_free(router->own_book);
     next_turns_free(&router->next_turns);
-    LIST_FOR_EACH (node, &router->models) {
-        drop_words(router, LIST_ENTRY(node, struct model_words, node));
-    }
+    tokenizers_close(router);
     map_free(&router->models_by_name);
     map_free(&router->requests_by_number);
     map_free(&router->streams_by_number);
@@ -227,6 +217,18 @@ void router_report_traffic(const struct router *router, struct proto_model_traff
     out->traffic_count = traffic_report(router, room, CAPACITY_MODELS);
 }
 
+size_t router_report_rollouts(const struct router *router, struct proto_rollout_report *out, size_t count_max)
+{
+    const size_t count = MIN_OF(router->view.now.rollouts_count, count_max);
+    for (size_t i = 0; i < count; i++) {
+        const struct proto_view_rollout *rollout = &router->view.now.rollouts[i];
+        out[i] = (struct proto_rollout_report){.model = rollout->model, .trial = rollout->trial};
+        golden_runs_report(router, &out[i]);
+        shadows_report(router, &out[i]);
+    }
+    return count;
+}
+
 void router_warn(const struct router *router, char *out, size_t out_size)
 {
     facts_warn(router, out, out_size);
@@ -262,86 +264,7 @@ void router_print_metrics(struct router *router, uint64_t now_us, struct buf *ou
     facts_print_metrics(router, now_us, out);
 }
 
-/* ---- the view and its models */
-
-static void load_words(struct router *router, struct model_words *model)
-{
-    model->number = ++router->model_last;
-    model->state = WORDS_LOADING;
-    actions_open(router->actions, ROUTER_LOAD_TEXT, model->number);
-    buf_append_text(&router->actions->payload, model->path);
-    buf_append_u8(&router->actions->payload, 0);
-    buf_append_text(&router->actions->payload, model->files);
-    buf_append_u8(&router->actions->payload, 0);
-    actions_close(router->actions);
-}
-
-/* Current versions come first: a former one with the same weights has nothing to add. */
-static void take_model(struct router *router, const struct proto_view_model *seen, bool is_former)
-{
-    char name[sizeof(((struct model_words *)NULL)->name)], files[PROTO_FILES_ID_BYTES];
-    (void)format_into(name, sizeof(name), "%.*s", (int)seen->name.length, seen->name.data);
-    struct model_words *model = router_words(router, name, seen->weights);
-    if (model != NULL && model->in_view) {
-        return;
-    }
-    proto_files_id(seen->files, files);
-    const bool has_others =
-        model != NULL && model->files[0] != '\0' && files[0] != '\0' && strcmp(model->files, files) != 0;
-    if (model != NULL && (has_others || !bytes_equal(seen->path, bytes_of_text(model->path)))) {
-        drop_words(router, model);
-        model = NULL;
-    }
-    const bool is_new = model == NULL;
-    if (is_new) {
-        model = mem_new(struct model_words);
-        memcpy(model->name, name, sizeof(name));
-        model->weights = seen->weights;
-        model->path = mem_strndup((const char *)seen->path.data, seen->path.length);
-        list_push_back(&router->models, &model->node);
-    }
-    memcpy(model->files, files, sizeof(model->files));
-    model->in_view = true;
-    if (!is_former) {
-        const struct model_words *last = router_model(router, name);
-        model->traffic = last != NULL ? last->traffic : model->traffic; /* the counts go on with other weights */
-        CHECK(map_put(&router->models_by_name, seen->name, model) == STATUS_OK);
-    }
-    if (is_new) {
-        load_words(router, model);
-    }
-}
-
-static void take_models(struct router *router)
-{
-    LIST_FOR_EACH (node, &router->models) {
-        LIST_ENTRY(node, struct model_words, node)->in_view = false;
-    }
-    for (size_t i = 0; i < router->view.now.models_count; i++) {
-        take_model(router, &router->view.now.models[i], false);
-    }
-    for (size_t i = 0; i < router->view.now.formers_count; i++) {
-        take_model(router, &router->view.now.formers[i], true);
-    }
-    LIST_FOR_EACH (node, &router->models) {
-        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
-        if (!model->in_view) {
-            if (model->state == WORDS_LOADING) { /* requests that wait for it are refused */
-                model->state = WORDS_FAILED;
-                mem_free(model->why);
-                model->why = mem_strdup("the model was removed");
-                gates_retry_tokenizer(router, model->name);
-            }
-            if (router_model(router, model->name) == model) {
-                counts_model_gone(router, model->name);
-            }
-            drop_words(router, model);
-        }
-    }
-    LIST_FOR_EACH (node, &router->models) { /* last: a series that several share may have gone with one of them */
-        counts_model(router, LIST_ENTRY(node, struct model_words, node));
-    }
-}
+/* ---- the view */
 
 static struct fleet_lost lost_of(struct router *router)
 {
@@ -366,35 +289,15 @@ static void on_view(struct router *router, const struct router_event *event)
     view_save(&router->view, &router->actions->payload);
     actions_close(router->actions);
     const struct fleet_lost lost = lost_of(router);
-    take_models(router);
+    tokenizers_follow_view(router);
     fleet_take_view(&router->fleet, view, event->now_us, &lost, router->actions);
     wallet_hear(&router->wallet, view->incarnation);
     money_view_changed(router);
     limits_view_changed(router);
+    golden_runs_follow_view(router);
+    shadows_follow_view(router);
     signals_view_changed(router);
     router->queue.is_due = true;
-}
-
-static void on_text_loaded(struct router *router, const struct router_event *event)
-{
-    LIST_FOR_EACH (node, &router->models) {
-        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
-        if (model->number != event->target) {
-            continue;
-        }
-        mem_free(model->why);
-        model->why = event->words == NULL ? mem_strdup(event->why) : NULL;
-        model->words = event->words;
-        model->counted = (struct text_reuse_stats){0};
-        model->state = event->words != NULL ? WORDS_READY : WORDS_FAILED;
-        model->failed_us = event->now_us;
-        if (model->why != NULL) {
-            LOG_E("router", "text_failed", "model=%s error=%s", model->name, log_quoted(model->why));
-        }
-        gates_retry_tokenizer(router, model->name);
-        return;
-    }
-    text_model_drop(event->words); /* the view has moved on */
 }
 
 /* ---- frames of engines */
@@ -574,7 +477,7 @@ static void on_client(struct router *router, const struct router_event *event)
     requests_client(router, event);
 }
 
-static void on_tick(struct router *router)
+static void on_tick(struct router *router, const struct router_event *event)
 {
     const struct fleet_lost lost = lost_of(router);
     fleet_tick(&router->fleet, router->now_us, &lost, router->actions);
@@ -591,16 +494,13 @@ static void on_tick(struct router *router)
     }
     shared_tick(router);
     ends_tick(router);
+    golden_runs_tick(router, (int64_t)event->wall_s);
+    shadows_tick(router);
     usage_tick(router);
     signals_tick(router);
     asks_tick(router);
     watch_contact(router);
-    LIST_FOR_EACH (node, &router->models) {
-        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
-        if (model->state == WORDS_FAILED && router->now_us - model->failed_us >= WORDS_AGAIN_US) {
-            load_words(router, model);
-        }
-    }
+    tokenizers_tick(router);
 }
 
 static void ask_leader(struct router *router)
@@ -638,7 +538,7 @@ void router_step(struct router *router, const struct router_event *event, struct
     router->actions = actions;
     switch (event->kind) {
     case ROUTER_TICK:
-        on_tick(router);
+        on_tick(router, event);
         break;
     case ROUTER_VIEW:
         on_view(router, event);
@@ -655,7 +555,10 @@ void router_step(struct router *router, const struct router_event *event, struct
         on_change_of_process(router, event->kind);
         break;
     case ROUTER_TEXT_LOADED:
-        on_text_loaded(router, event);
+        tokenizers_loaded(router, event);
+        break;
+    case ROUTER_GOLDEN_LOADED:
+        golden_runs_loaded(router, event);
         break;
     case ROUTER_LINK_UP:
     case ROUTER_LINK_DOWN:

@@ -79,6 +79,9 @@ static void take_cached(struct stream *stream, const struct proto_stream_tokens 
 
 static void take_tokens(struct router *router, struct stream *stream, const struct proto_stream_tokens *tokens)
 {
+    if (stream->request->watch.notes != NULL) {
+        token_notes_take(stream->request->watch.notes, tokens);
+    }
     if (tokens->position < stream->prompt_tokens) {
         take_prompt_scores(stream, tokens);
         stream->heard_us = router->now_us;
@@ -101,7 +104,7 @@ static void take_tokens(struct router *router, struct stream *stream, const stru
         take_scores(stream, tokens, had);
     }
     usage_ids(router, stream);
-    metric_add(router->metrics.tokens, (double)(stream->ids.count - had));
+    metric_add(router->metrics.tokens, stream->request->is_internal ? 0 : (double)(stream->ids.count - had));
     counts_ids(router, stream, stream->ids.count - had);
     if (stream->ids.count > had) {
         counts_drafts(router, stream, &tokens->drafts);

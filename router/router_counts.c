@@ -87,7 +87,9 @@ void counts_model(struct router *router, struct model_words *model)
 
 void counts_admitted(struct router *router, const struct request *request)
 {
-    (void)totals_of(&router->meter.totals, request->account.whose.tenant, request->account.whose.model);
+    if (!request->is_internal) {
+        (void)totals_of(&router->meter.totals, request->account.whose.tenant, request->account.whose.model);
+    }
 }
 
 void counts_model_gone(struct router *router, const char *model)
@@ -106,7 +108,7 @@ void counts_call(const struct router *router, const char *model, unsigned http_s
 
 void counts_submission(const struct router *router, const struct stream *stream)
 {
-    if (stream->attempt == 1) {
+    if (stream->attempt == 1 && !stream->request->is_internal) {
         const struct model_words *model = router_model(router, stream_model(stream));
         metric_observe(model != NULL ? model->queued : queued(router, "other"),
                        (double)(router->now_us - stream->queue.queued_us) / 1e6);
@@ -150,10 +152,11 @@ void counts_ids(struct router *router, struct stream *stream, uint64_t count)
         return;
     }
     access_first_token(&stream->request->access, router->now_us);
-    if (stream->last_id_us == 0) {
+    const bool is_clients = !stream->request->is_internal;
+    if (is_clients && stream->last_id_us == 0) {
         metric_observe(router->metrics.ttft, (double)(router->now_us - stream->request->arrived_us) / 1e6);
         count_first_token(router, stream);
-    } else {
+    } else if (is_clients) {
         metric_observe_many(router->metrics.itl, (double)(router->now_us - stream->last_id_us) / 1e6 / (double)count,
                             count);
     }

@@ -125,6 +125,13 @@ static void end(struct router *router, struct request *request, unsigned http_st
     request->gone = true;
     list_remove(&request->node);
     list_push_back(&router->over, &request->node);
+    if (request->watch.ended != NULL) {
+        request->watch.ended(router, request, http_status);
+        request->watch = (struct request_watch){0};
+    }
+    if (request->is_internal) {
+        return;
+    }
     money_leave(router, request);
     limits_leave(request);
     router_count(router, http_status);

@@ -13,6 +13,8 @@
 #include "router/openai/bound.h"
 #include "router/openai/text_model.h"
 
+struct golden_set;
+
 struct router_config {
     const char *name;
     const char *version; /* of shoal */
@@ -36,15 +38,16 @@ struct router_config {
 };
 
 enum router_event_kind {
-    ROUTER_TICK,        /* about every 50 ms */
-    ROUTER_VIEW,        /* frame: from a coordinator, or the kept file */
-    ROUTER_SAID,        /* said: by a coordinator, about an ASK_LEADER */
-    ROUTER_CONTACT,     /* fresh_us: so new is what the coordinators told, by now_us' clock */
-    ROUTER_ENDS,        /* the process was told to end: balancers shall send nothing more */
-    ROUTER_SERVES,      /* a successor has clients from here on */
-    ROUTER_SUCCEEDED,   /* another process listens in its place: nothing new comes, and balancers need not know */
-    ROUTER_TEXT_LOADED, /* target: the model's number; words, or NULL and why */
-    ROUTER_LINK_UP,     /* target: the link */
+    ROUTER_TICK,          /* about every 50 ms; wall_s */
+    ROUTER_VIEW,          /* frame: from a coordinator, or the kept file */
+    ROUTER_SAID,          /* said: by a coordinator, about an ASK_LEADER */
+    ROUTER_CONTACT,       /* fresh_us: so new is what the coordinators told, by now_us' clock */
+    ROUTER_ENDS,          /* the process was told to end: balancers shall send nothing more */
+    ROUTER_SERVES,        /* a successor has clients from here on */
+    ROUTER_SUCCEEDED,     /* another process listens in its place: nothing new comes, and balancers need not know */
+    ROUTER_TEXT_LOADED,   /* target: the model's number; words, or NULL and why */
+    ROUTER_GOLDEN_LOADED, /* target: LOAD_GOLDEN's number; golden, or an empty one and why */
+    ROUTER_LINK_UP,       /* target: the link */
     ROUTER_LINK_DOWN,
     ROUTER_DIAL_FAILED,    /* target: the link, which is no more */
     ROUTER_FRAME,          /* target: the link; frame */
@@ -79,7 +82,8 @@ struct router_event {
     uint64_t now_us; /* monotonic, never falls */
     uint64_t target;
     struct bytes frame;
-    struct text_model *words; /* the core takes this use of it */
+    struct text_model *words;  /* the core takes this use of it */
+    struct golden_set *golden; /* the core takes what it needs, and leaves an empty one then */
     const char *why;
     const struct api_http *http;
     const struct proto_message *said;

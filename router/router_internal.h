@@ -86,8 +86,9 @@ struct router {
     struct book *own_book; /* the meter's, where the shell gave none */
     struct shared shared;
     struct router_signals signals;
-    struct asks *asks; /* router_asks.c */
-    uint64_t model_last;
+    struct asks *asks;                      /* router_asks.c */
+    struct list golden_runs, shadow_phases; /* of rollouts: router_golden.c, router_shadows.c */
+    uint64_t model_last, own_last;
     struct router_metrics metrics;
     /* Of the step that runs; fleet_lost reaches them here. */
     uint64_t now_us;

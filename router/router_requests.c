@@ -12,9 +12,11 @@
 #include "router/router_ends.h"
 #include "router/router_gates.h"
 #include "router/router_overload.h"
+#include "router/router_own.h"
 #include "router/router_parking.h"
 #include "router/router_prepare.h"
 #include "router/router_replies.h"
+#include "router/router_shadows.h"
 #include "router/router_versions.h"
 
 static void begin_answer(struct request *request, const struct router_event *event,
@@ -96,7 +98,9 @@ void requests_parsed(struct router *router, const struct router_event *event)
     if (request == NULL) {
         return;
     }
-    if (event->parsed->ok) {
+    if (event->parsed->ok && request->is_internal) {
+        own_parsed(router, request);
+    } else if (event->parsed->ok) {
         gates_enter(router, request, GATE_FIELDS);
     } else {
         ends_refuse(router, request, &event->parsed->error);
@@ -152,6 +156,7 @@ void requests_encoded(struct router *router, const struct router_event *event)
     if (!opened) {
         ends_refuse(router, request, &error);
     } else {
+        shadows_draw(router, request);
         gates_retry(router, request, GATE_ENCODE);
     }
 }

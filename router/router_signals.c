@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "router/router_aliases.h"
 #include "router/router_replies.h"
+#include "router/router_versions.h"
 #include "sched/gate.h"
 
 enum {
@@ -393,6 +394,7 @@ static bool take_feedback(struct router *router, const struct view_caller *calle
     if (json_is_string(rating, "bad")) {
         struct comparisons comparisons;
         count_signals(counts, 1U << SIGNAL_FEEDBACK);
+        drawn.canary = versions_canary(router, counts->model, counts->version);
         if (find_comparisons(router, caller->key, counts->model, &drawn, &comparisons) == drawn.shares) {
             report(router, &comparisons, chat_of(secret, drawn.unit), 1U << SIGNAL_FEEDBACK);
         }

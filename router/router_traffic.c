@@ -9,7 +9,8 @@
 /* NULL: the request does not count. */
 static struct model_words *model_of(const struct router *router, const struct request *request)
 {
-    return request->asked.wish == OPENAI_WISH_ANSWER ? router_model(router, request->model) : NULL;
+    return request->asked.wish == OPENAI_WISH_ANSWER && !request->is_internal ? router_model(router, request->model)
+                                                                              : NULL;
 }
 
 static double work_s(const struct model_words *model, uint64_t position, uint64_t count)

@@ -17,7 +17,7 @@ static void count_prompt(struct router *router, struct stream *stream)
     struct request *request = stream->request;
     struct stream *first = /* asked for each token: the usual way reads no other memory */
         stream->choice == 0 ? stream : request->streams[stream->choice - stream->choice % request->asked.best_of];
-    if (first->usage.prompt_counted) {
+    if (first->usage.prompt_counted || request->is_internal) {
         return;
     }
     first->usage.prompt_counted = true;
@@ -31,7 +31,7 @@ static void count_prompt(struct router *router, struct stream *stream)
 /* Of the answer, so many new ids have come altogether. What another router has counted of it is in output_counted. */
 static void count_output(struct router *router, struct stream *stream, uint64_t total)
 {
-    if (total <= stream->usage.output_counted) {
+    if (total <= stream->usage.output_counted || stream->request->is_internal) {
         return;
     }
     count_prompt(router, stream);

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/rng.h"
+#include "sched/gate.h"
 #include "sched/keep.h"
 
 enum { REASON_BYTES_MAX = 300 };
@@ -23,11 +24,70 @@ static size_t part_of(const struct router *router, const char *model, const stru
     return words != NULL && words->state == WORDS_READY ? fleet_active(&router->fleet, model, version->version) : 0;
 }
 
+const struct proto_view_model *versions_find(const struct router *router, struct bytes model, uint64_t version)
+{
+    const struct proto_view *view = &router->view.now;
+    const struct proto_view_model *current = view_model(&router->view, model);
+    for (size_t i = 0; i < view->formers_count; i++) {
+        if (view->formers[i].version == version && bytes_equal(view->formers[i].name, model)) {
+            return &view->formers[i];
+        }
+    }
+    return current != NULL && current->version == version ? current : NULL;
+}
+
+struct comparison versions_compared(const struct router *router, struct bytes model)
+{
+    const struct proto_view *view = &router->view.now;
+    for (size_t i = 0; i < view->rollouts_count; i++) {
+        const struct proto_view_model *new =
+            bytes_equal(view->rollouts[i].model, model) ? view_model(&router->view, model) : NULL;
+        const struct proto_view_model *old = new != NULL ? versions_find(router, model, new->fallback) : NULL;
+        if (old != NULL) {
+            return (struct comparison){.rollout = &view->rollouts[i], .old = old, .new = new};
+        }
+    }
+    return (struct comparison){0};
+}
+
+struct signals_canary versions_canary(const struct router *router, const char *model, uint64_t version)
+{
+    const struct comparison now = versions_compared(router, bytes_of_text(model));
+    if (now.rollout == NULL || now.rollout->canary_permille == 0) {
+        return (struct signals_canary){0};
+    }
+    return (struct signals_canary){.trial = now.rollout->trial,
+                                   .share_ppm = (uint32_t)now.rollout->canary_permille * (GATE_SHARE_ALL / 1000),
+                                   .is_candidate = version == now.new->version};
+}
+
+/* Requests with the same prompt_cache_key draw alike. */
+static uint64_t draw_below(const struct request *request, uint64_t salt, uint64_t end)
+{
+    const struct bytes together = json_string(json_get(request->asked.root, "prompt_cache_key"));
+    struct rng rng;
+    rng_init(&rng, ~(together.length > 0 ? crypto_mark(request->tenant_secret, together) : request->seed) ^ salt);
+    return rng_below(&rng, end);
+}
+
+/* A chat is drawn once for each rollout, so it changes sides only from the old version to the new one, as the share rises. While the
+ * new version has no replica, there is no choice and nothing to count. */
+static const struct proto_view_model *draw_canary(const struct router *router, struct request *request,
+                                                  const struct comparison *now)
+{
+    if (now->rollout->canary_permille == 0 || part_of(router, request->model, now->new) == 0) {
+        return now->old;
+    }
+    const bool is_new = draw_below(request, now->new->version, 1000) < now->rollout->canary_permille;
+    const struct proto_view_model *version = is_new ? now->new : now->old;
+    request->signals.canary = versions_canary(router, request->model, version->version);
+    return version;
+}
+
 static const struct proto_view_model *draw(const struct router *router, const struct request *request,
                                            const struct proto_view_model *current)
 {
     const struct proto_view *view = &router->view.now;
-    const struct bytes together = json_string(json_get(request->asked.root, "prompt_cache_key"));
     size_t formers = 0;
     for (size_t i = 0; i < view->formers_count; i++) {
         formers += part_of(router, request->model, &view->formers[i]);
@@ -35,9 +95,7 @@ static const struct proto_view_model *draw(const struct router *router, const st
     if (formers == 0) {
         return current;
     }
-    struct rng rng;
-    rng_init(&rng, ~(together.length > 0 ? crypto_mark(request->tenant_secret, together) : request->seed));
-    uint64_t drawn = rng_below(&rng, formers + part_of(router, request->model, current));
+    uint64_t drawn = draw_below(request, 0, formers + part_of(router, request->model, current));
     for (size_t i = 0; i < view->formers_count; i++) {
         const size_t part = part_of(router, request->model, &view->formers[i]);
         if (drawn < part) {
@@ -51,28 +109,19 @@ static const struct proto_view_model *draw(const struct router *router, const st
 const struct proto_view_model *versions_draw(const struct router *router, struct request *request,
                                              const struct proto_view_model *current)
 {
-    const struct proto_view_model *version = draw(router, request, current);
+    const struct comparison now = versions_compared(router, current->name);
+    const struct proto_view_model *version =
+        now.rollout != NULL ? draw_canary(router, request, &now) : draw(router, request, current);
     request->version = version->version;
     request->weights = version->weights;
     return version->weights == current->weights ? current : version;
-}
-
-static bool is_former(const struct router *router, const char *model, uint64_t version)
-{
-    const struct proto_view *view = &router->view.now;
-    size_t i = 0;
-    while (i < view->formers_count &&
-           (view->formers[i].version != version || !bytes_equal(view->formers[i].name, bytes_of_text(model)))) {
-        i++;
-    }
-    return i < view->formers_count;
 }
 
 bool versions_follow(const struct router *router, struct stream *stream)
 {
     const struct request *request = stream->request;
     const struct proto_view_model *current = view_model(&router->view, bytes_of_text(request->model));
-    if (current == NULL || current->version == stream->version || is_former(router, request->model, stream->version)) {
+    if (current == NULL || versions_find(router, current->name, stream->version) != NULL) {
         return true;
     }
     if (current->weights != request->weights) {

@@ -3,12 +3,24 @@
  *
  * A request is given a version before it is tokenized, in proportion to the replicas that take new requests. From then on it
  * keeps that version's weights: its tokenizer and template are theirs, and its streams go only to replicas that have them.
+ * During a rollout the new version gets only its canary's share, whatever replicas there are.
  * The leader lets the last old replicas go when no router has a request for their version, and no old one before every router
  * has the new tokenizer. */
 #ifndef SHOAL_ROUTER_ROUTER_VERSIONS_H
 #define SHOAL_ROUTER_ROUTER_VERSIONS_H
 
 #include "router/router_internal.h"
+
+/* The two versions of a model that a rollout compares. */
+struct comparison {
+    const struct proto_view_rollout *rollout; /* NULL: none does, and the others are NULL, too */
+    const struct proto_view_model *old, *new;
+};
+
+struct comparison versions_compared(const struct router *router, struct bytes model);
+const struct proto_view_model *versions_find(const struct router *router, struct bytes model, uint64_t version);
+/* The canary step in effect, as a request that was given that version counts in it. */
+struct signals_canary versions_canary(const struct router *router, const char *model, uint64_t version);
 
 /* Gives the request a version of its model, whose current one is `current`. Returns the record whose settings of chats and tools
  * go with those weights. */

@@ -28,8 +28,9 @@ enum router_action_kind {
     ROUTER_HANG_UP,   /* link: close it for good */
     ROUTER_SEND,      /* link: payload is a frame */
     ROUTER_LOAD_TEXT, /* model: open the model at payload (a path, then the id of its list of files); then TEXT_LOADED */
-    ROUTER_PARSE,     /* request: dialect_read of its body, which the performer has; then PARSED */
-    ROUTER_ENCODE,    /* request: text_model_encode, then bound_make; then ENCODED */
+    ROUTER_LOAD_GOLDEN, /* number: read the golden set at payload (a path, then its list of files); then GOLDEN_LOADED */
+    ROUTER_PARSE,  /* request: dialect_read of its body, which is the payload or else the performer has; then PARSED */
+    ROUTER_ENCODE, /* request: text_model_encode, then bound_make; then ENCODED */
     ROUTER_NEXT_TURN,    /* its number: next_turn_encode, when no ENCODE waits; then NEXT_TURN_OVER */
     ROUTER_DROP,         /* router_remains_free: of a long request that takes a while */
     ROUTER_TAKE_BODY,    /* request: its head is fine: take its body; then REQUEST */

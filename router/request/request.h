@@ -29,6 +29,7 @@
 #include "router/request/access.h"
 #include "router/request/event_ids.h"
 #include "router/request/gate.h"
+#include "router/request/own_state.h"
 #include "router/request/shared_state.h"
 #include "router/request/signals_state.h"
 
@@ -71,6 +72,8 @@ struct request {
     struct admission admission;
     struct request_shared shared;
     struct request_signals signals;
+    bool is_internal; /* the router's own: router_own.h */
+    struct request_watch watch;
     uint64_t seed;
     uint8_t tenant_secret[32];
     uint8_t key_hash[32]; /* whose models it may use */

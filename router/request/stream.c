@@ -334,6 +334,7 @@ struct proto_submit stream_submission(const struct stream *stream, const struct 
     submit.stream = stream->number;
     submit.attempt = stream->attempt;
     submit.epoch = stream->epoch;
+    submit.scores = MAX_OF(submit.scores, request->watch.notes != NULL ? 2U : 0U); /* with the first choice */
     submit.ids_count = stream->ids.count;
     submit.max_tokens = stream->copies.prefills ? (uint32_t)stream_new_tokens(stream) + 1 : stream->max_tokens;
     submit.class_id = stream->class_id == stream->replica->class_id ? stream->class_id : 0;

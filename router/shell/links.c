@@ -256,6 +256,7 @@ void links_ask_coordinators(struct shell *shell)
     }
     uint8_t page_indexes[KEY_PAGES_INDEXES_BYTES];
     struct proto_version_report versions[2 * CAPACITY_MODELS];
+    struct proto_rollout_report rollouts[CAPACITY_MODELS];
     char warning[WARNING_BYTES];
     router_warn(shell->router, warning, sizeof(warning));
     struct proto_view_ask ask = {
@@ -266,6 +267,8 @@ void links_ask_coordinators(struct shell *shell)
                    .requests = router_open_requests(shell->router),
                    .versions = versions,
                    .versions_count = router_report_versions(shell->router, versions, COUNT_OF(versions)),
+                   .rollouts = rollouts,
+                   .rollouts_count = router_report_rollouts(shell->router, rollouts, COUNT_OF(rollouts)),
                    .level = PROTO_LEVEL,
                    .disk = shell->disk,
                    .warning = bytes_of_text(warning)},

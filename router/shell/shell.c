@@ -50,11 +50,15 @@ static void perform(struct shell *shell, const struct router_action *action, boo
     case ROUTER_LOAD_TEXT:
         words_load(shell->words, action->target, (const char *)payload.data, strchr((const char *)payload.data, 0) + 1);
         break;
+    case ROUTER_LOAD_GOLDEN:
+        words_load_golden(shell->words, action->target, (const char *)payload.data,
+                          strchr((const char *)payload.data, 0) + 1);
+        break;
     case ROUTER_PARSE:
     case ROUTER_ENCODE:
     case ROUTER_NEXT_TURN:
     case ROUTER_DROP:
-        words_ask(shell->words, action);
+        words_ask(shell->words, action, payload);
         break;
     case ROUTER_TAKE_BODY:
         http_take_body(shell->http, action->target);
@@ -266,7 +270,7 @@ static void tick_due(struct loop_timer *timer)
         (void)process_facts_disk(shell->options.state, &shell->disk.size_bytes, &shell->disk.free_bytes);
         process_facts(shell->metrics, SHOAL_VERSION, shell->options.state);
     }
-    struct router_event event = {.kind = ROUTER_TICK};
+    struct router_event event = {.kind = ROUTER_TICK, .wall_s = clock_wall_us() / 1000000};
     shell_step(shell, &event);
     links_ask_coordinators(shell);
     words_tick(shell->words);

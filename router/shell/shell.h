@@ -154,6 +154,8 @@ void words_tick(struct words *words);  /* asks the leader who gives files that a
 void words_told(struct words *words, const struct proto_giver *giver);
 void words_part(struct words *words, const struct proto_file_part *part); /* of a file that was asked for */
 void words_load(struct words *words, uint64_t model, const char *path, const char *files_id);
-void words_ask(struct words *words, const struct router_action *action); /* PARSE, ENCODE, NEXT_TURN, DROP */
+void words_load_golden(struct words *words, uint64_t number, const char *path, const char *files);
+void words_ask(struct words *words, const struct router_action *action,
+               struct bytes payload); /* PARSE, ENCODE, NEXT_TURN, DROP */
 
 #endif

@@ -13,6 +13,7 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "eval/golden.h"
 #include "proto/files.h"
 #include "router/openai/openai_rerank.h"
 #include "router/openai/openai_tokens.h"
@@ -34,6 +35,7 @@ struct job {
     /* What the core hears of it: all but DROP. */
     struct router_event event;
     struct error error;
+    struct golden_set golden;
     struct router_parsed parsed;
     struct router_encoded encoded;
 };
@@ -59,10 +61,15 @@ static bool is_closing(void *context)
     return atomic_load(&((struct words *)context)->closing);
 }
 
-static void load(struct job *job)
+/* What is at `path`, or a copy that matches the job's list. *opens: mem_free. */
+static enum status find_files(struct job *job, const char *path, char **opens)
 {
-    char *opens = NULL, *folder = file_join(job->words->shell->options.state, "models");
-    const struct word_files wanted = {.path = job->path,
+    if (job->files.length == 0) {
+        *opens = mem_strdup(path);
+        return STATUS_OK;
+    }
+    char *folder = file_join(job->words->shell->options.state, "models");
+    const struct word_files wanted = {.path = path,
                                       .source = job->source,
                                       .files = buf_bytes(&job->files),
                                       .folder = folder,
@@ -70,15 +77,49 @@ static void load(struct job *job)
                                       .swarm = job->words->swarm,
                                       .context = job->words,
                                       .cancelled = is_closing};
+    const enum status status = word_files_find(&wanted, opens, &job->error);
+    mem_free(folder);
+    return status;
+}
+
+static void load_text(struct job *job)
+{
+    char *opens = NULL;
     job->event.kind = ROUTER_TEXT_LOADED;
-    job->event.why = job->error.text;
-    const enum status found = job->files.length > 0 ? word_files_find(&wanted, &opens, &job->error) : STATUS_OK;
-    if (found != STATUS_OK ||
-        text_model_open(opens != NULL ? opens : job->path, &job->event.words, &job->error) != STATUS_OK) {
+    if (find_files(job, job->path, &opens) != STATUS_OK ||
+        text_model_open(opens, &job->event.words, &job->error) != STATUS_OK) {
         job->event.words = NULL;
     }
     mem_free(opens);
+}
+
+/* The set is listed as the only file of its folder. */
+static void load_golden(struct job *job)
+{
+    const char *slash = strrchr(job->path, '/');
+    char *folder = slash != NULL ? mem_strndup(job->path, (size_t)(slash - job->path) + 1) : mem_strdup("."),
+         *opens = NULL;
+    job->event.kind = ROUTER_GOLDEN_LOADED;
+    job->event.golden = &job->golden;
+    if (find_files(job, folder, &opens) == STATUS_OK) {
+        char *path = file_join(opens, slash != NULL ? slash + 1 : job->path);
+        struct buf file;
+        buf_init(&file, GOLDEN_BYTES_MAX);
+        if (file_read(path, GOLDEN_BYTES_MAX, &file, &job->error) != STATUS_OK ||
+            golden_read(buf_bytes(&file), &job->golden, &job->error) != STATUS_OK) {
+            job->golden = (struct golden_set){0};
+        }
+        buf_free(&file);
+        mem_free(path);
+    }
+    mem_free(opens);
     mem_free(folder);
+}
+
+static void load(struct job *job)
+{
+    job->event.why = job->error.text;
+    (job->action.kind == ROUTER_LOAD_GOLDEN ? load_golden : load_text)(job);
 }
 
 static void parse(struct job *job)
@@ -186,6 +227,7 @@ static void *load_apart(void *context)
 
 static void free_job(struct job *job)
 {
+    golden_free(&job->golden);
     buf_free(&job->files);
     buf_free(&job->used);
     mem_free(job->source);
@@ -331,22 +373,28 @@ static void note_files(struct job *job, const char *files_id)
                 has_source ? mem_strndup((const char *)model->source.data, model->source.length) : mem_strdup("");
         }
     }
+    for (size_t i = 0; i < view->rollouts_count; i++) {
+        char id[PROTO_FILES_ID_BYTES];
+        proto_files_id(view->rollouts[i].golden_files, id);
+        buf_append_text(&job->used, id);
+    }
 }
 
-void words_load(struct words *words, uint64_t model, const char *path, const char *files_id)
+static struct job *new_load(struct words *words, enum router_action_kind kind, uint64_t number, const char *path,
+                            const char *files_id)
 {
     struct job *job = mem_new(struct job);
-    job->action =
-        (struct router_action){.kind = ROUTER_LOAD_TEXT, .target = model, .came_us = loop_now_us(&words->shell->loop)};
+    job->action = (struct router_action){.kind = kind, .target = number, .came_us = loop_now_us(&words->shell->loop)};
     job->words = words;
     job->path = mem_strdup(path);
     buf_init(&job->files, PROTO_FRAME_BYTES_MAX);
     buf_init(&job->used, PROTO_FRAME_BYTES_MAX);
     note_files(job, files_id);
-    if (job->files.length == 0) {
-        enqueue(words, job);
-        return;
-    }
+    return job;
+}
+
+static void load_in_thread(struct words *words, struct job *job)
+{
     pthread_t thread;
     pthread_mutex_lock(&words->lock);
     words->apart++;
@@ -354,10 +402,27 @@ void words_load(struct words *words, uint64_t model, const char *path, const cha
     CHECK(pthread_create(&thread, NULL, load_apart, job) == 0 && pthread_detach(thread) == 0);
 }
 
-void words_ask(struct words *words, const struct router_action *action)
+void words_load(struct words *words, uint64_t model, const char *path, const char *files_id)
+{
+    struct job *job = new_load(words, ROUTER_LOAD_TEXT, model, path, files_id);
+    (job->files.length == 0 ? enqueue : load_in_thread)(words, job);
+}
+
+void words_load_golden(struct words *words, uint64_t number, const char *path, const char *files)
+{
+    struct job *job = new_load(words, ROUTER_LOAD_GOLDEN, number, path, "");
+    buf_append_text(&job->files, files);
+    job->source = mem_strdup("");
+    load_in_thread(words, job);
+}
+
+void words_ask(struct words *words, const struct router_action *action, struct bytes payload)
 {
     struct job job = {.action = *action};
-    if (action->kind == ROUTER_PARSE) {
+    if (action->kind == ROUTER_PARSE && payload.length > 0) {
+        buf_init(&job.body, payload.length);
+        buf_append_bytes(&job.body, payload);
+    } else if (action->kind == ROUTER_PARSE) {
         job.body = http_give_body(words->shell->http, action->target);
     }
     const bool is_short = action->body_bytes <= ROUTER_SHORT_BODY_BYTES;

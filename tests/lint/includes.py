@@ -36,7 +36,7 @@ ROOMS = {
     "coordinator/consensus": {"base", "proto", "sched"},
     "coordinator/shell": {"base", "proto", "net", "hub", "coordinator", "coordinator/consensus"},
     "router": {"base", "proto", "sched", "grammar", "eval", "model"} | TEXT,
-    "router/shell": {"base", "proto", "net", "hub", "hub/swarm", "router"},
+    "router/shell": {"base", "eval", "proto", "net", "hub", "hub/swarm", "router"},
     "worker/kinds": {"base"},
     "worker/agent": {"base", "proto", "sched"},
     "worker/agent/shell": {"base", "proto", "net", "fabric", "hub", "hub/swarm", "worker/agent", "worker/kinds"},
@@ -72,7 +72,7 @@ MODULES = {
         router_traffic router_facts router_models router_asks
         router_overload router_copies router_turns router_shared router_limits router_money router_usage router_hedges
         router_ends router_followers router_queue router_moves router_answers router_prepare router_targets router_gates
-        router_parking router_requests router_resume api router""".split(),
+        router_parking router_tokenizers router_own router_golden router_shadows router_requests router_resume api router""".split(),
 }
 ANYTHING = ("tests/", "chaos/")
 

@@ -1,0 +1,90 @@
+/* router_own: see router_own.h. */
+#include "router/router_own.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/format.h"
+#include "router/router_ends.h"
+#include "router/router_gates.h"
+#include "router/router_prepare.h"
+#include "router/router_signals.h"
+#include "router/router_versions.h"
+
+#define FIRST_NUMBER (UINT64_C(1) << 47) /* above the shell's, and below the bits of a stream's choice */
+
+uint64_t own_start(struct router *router, const struct own_request *wanted)
+{
+    const bool is_busy = router->admit.open >= router->admit.open_max / 2; /* the rest is for clients */
+    if (router->ending || is_busy || !admit_enter(&router->admit, wanted->body.length)) {
+        return 0;
+    }
+    struct request *request = request_new(FIRST_NUMBER + router->own_last++, router->now_us);
+    list_push_back(&router->requests, &request->node);
+    CHECK(map_put_u64(&router->requests_by_number, request->number, request) == STATUS_OK);
+    request->is_internal = true;
+    request->body_bytes = wanted->body.length;
+    request->version = wanted->version->version;
+    request->weights = wanted->version->weights;
+    request->seed = wanted->seed;
+    request->wall_s = wanted->wall_s;
+    request->class = FAIR_FLEX;
+    request->signals.canary = wanted->canary;
+    request->watch = wanted->watch;
+    memcpy(request->model, wanted->version->name.data, wanted->version->name.length);
+    if (wanted->tenant_secret != NULL) {
+        memcpy(request->tenant_secret, wanted->tenant_secret, sizeof(request->tenant_secret));
+    }
+    prefix_cache_key(request->cache_key, request->tenant_secret, request->model);
+    (void)format_into(request->answer_id, sizeof(request->answer_id), "rollout-%032" PRIx64, request->number);
+    (void)format_into(request->access.id, sizeof(request->access.id), "rollout-%" PRIu64, router->own_last);
+    request_begin_answer(request, wanted->endpoint, (uint64_t)wanted->wall_s);
+    request->answer.model = bytes_of_text(request->model);
+    struct router_action *action = prepare_open_work(router, request, ROUTER_PARSE);
+    action->endpoint = wanted->endpoint;
+    action->parsed = &request->asked;
+    buf_append_bytes(&router->actions->payload, wanted->body);
+    actions_close(router->actions);
+    return request->number;
+}
+
+void own_parsed(struct router *router, struct request *request)
+{
+    struct openai_request *asked = &request->asked;
+    const struct proto_view_model *version = versions_find(router, bytes_of_text(request->model), request->version);
+    if (version == NULL) {
+        ends_abort(router, request);
+        return;
+    }
+    asked->stream = false;
+    request->seed = asked->sampling.has_seed ? asked->sampling.seed : request->seed;
+    openai_request_settle(asked, version->client_specials, version->tool_format, version->reasoning_format);
+    if (request->signals.canary.trial != 0) {
+        signals_begin(router, request, NULL);
+    }
+    gates_enter(router, request, GATE_CHOICES);
+}
+
+void own_abandon(struct router *router, uint64_t number)
+{
+    struct request *request = map_get_u64(&router->requests_by_number, number);
+    if (request == NULL) {
+        return;
+    }
+    request->watch = (struct request_watch){0};
+    if (request->is_internal && request->state != REQUEST_OVER) {
+        ends_abort(router, request);
+    }
+}
+
+struct bytes own_answer(const struct router *router, const struct request *request)
+{
+    const struct router_actions *actions = router->actions;
+    for (size_t i = actions->count; i-- > 0;) {
+        if (actions->items[i].kind == ROUTER_ANSWER && actions->items[i].target == request->number) {
+            return router_action_payload(actions, &actions->items[i]);
+        }
+    }
+    return (struct bytes){0};
+}
