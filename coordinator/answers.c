@@ -9,147 +9,24 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/accounting/purses.h"
+#include "coordinator/control/control_power.h"
+#include "coordinator/control/control_rest.h"
 #include "proto/settings.h"
 
 enum {
     ROUTER_SILENT_AFTER_US = 2000000,
-    ASSIGN_ARENA_BYTES = 8 << 20,
+    ANSWER_ARENA_BYTES = 8 << 20,
     DETAIL_BYTES = 64,
     STAGE_NAME_BYTES = 128,
     STATE_BYTES = 32
 };
 
-enum { TWIN_TEXT_BYTES = 300, WHY_BYTES = 300, SIBLINGS_MAX = 64, CHECK_FAILED = 2, LONG_LOADING_S = 10 };
+enum { TWIN_TEXT_BYTES = 300, WHY_BYTES = 300, CHECK_FAILED = 2, LONG_LOADING_S = 10 };
 
 /* Arrays of the answer; they live until it is encoded. NULL: it would be too long. */
 static void *room_for(struct arena *arena, size_t count, size_t size)
 {
     return arena_alloc(arena, MAX_OF(count, (size_t)1) * size);
-}
-
-static struct proto_view_stage *stages_of(const struct fsm_replica *replica, struct arena *arena)
-{
-    struct proto_view_stage *stages = room_for(arena, replica->stages_count, sizeof(*stages));
-    for (size_t i = 0; stages != NULL && i < replica->stages_count; i++) {
-        stages[i] = (struct proto_view_stage){.node = bytes_of_text(replica->stages[i].node),
-                                              .link = bytes_of_text(replica->stages[i].link),
-                                              .incarnation = replica->stages[i].incarnation};
-    }
-    return stages;
-}
-
-static struct bytes token_of(const struct fsm_replica *replica, struct arena *arena)
-{
-    uint8_t *token = room_for(arena, 1, 32);
-    return token != NULL && fsm_session_token(replica, token) ? bytes_of(token, 32) : (struct bytes){0};
-}
-
-/* The other replicas with the same weights that have blocks and a link: those that end, too, which their successors copy from. */
-static void add_siblings(const struct fsm *fsm, const struct fsm_replica *replica, struct arena *arena,
-                         struct proto_assignment *assignment)
-{
-    const uint64_t weights = fsm_replica_model(fsm, replica)->spec->weights;
-    assignment->siblings = room_for(arena, SIBLINGS_MAX, sizeof(*assignment->siblings));
-    for (size_t i = 0; assignment->siblings != NULL && i < fsm->replicas.count; i++) {
-        const struct fsm_replica *other = FSM_AT(fsm->replicas, fsm_replica, i);
-        if (other == replica || strcmp(other->model, replica->model) != 0 || other->stages[0].link[0] == '\0' ||
-            (other->state != PROTO_REPLICA_READY && other->state != PROTO_REPLICA_DRAINING) ||
-            assignment->siblings_count == SIBLINGS_MAX) {
-            continue;
-        }
-        const struct fsm_model *model = fsm_replica_model(fsm, other);
-        if (model == NULL || model->spec->weights != weights) {
-            continue;
-        }
-        struct proto_sibling sibling = {.replica = bytes_of_text(other->name),
-                                        .epoch = other->epoch,
-                                        .session_token = token_of(other, arena),
-                                        .ranks = model->spec->ranks,
-                                        .stages = stages_of(other, arena),
-                                        .stages_count = other->stages_count};
-        if (sibling.session_token.length > 0 && sibling.stages != NULL) {
-            assignment->siblings[assignment->siblings_count++] = sibling;
-        }
-    }
-}
-
-/* The stages of one replica that the node shall run. */
-static void add_assignments(const struct fsm *fsm, const struct fsm_replica *replica, const char *node,
-                            struct arena *arena, struct proto_assign *assign)
-{
-    const struct fsm_model *model = fsm_replica_model(fsm, replica);
-    for (size_t stage = 0; model != NULL && !replica->leaving && stage < replica->stages_count; stage++) {
-        if (strcmp(replica->stages[stage].node, node) != 0 || fsm_replica_rests(fsm, replica)) {
-            continue;
-        }
-        struct proto_assignment *assignment = &assign->assignments[assign->assignments_count++];
-        *assignment = (struct proto_assignment){
-            .replica = bytes_of_text(replica->name),
-            .epoch = replica->epoch,
-            .model = model->spec->name,
-            .is_outgoing = fsm_replica_is_outdated(fsm, replica),
-            .path = model->spec->path,
-            .pool_tokens = model->spec->pool_tokens,
-            .context_tokens = model->spec->context_tokens,
-            .kv_type = model->spec->kv_type,
-            .ranks = model->spec->ranks,
-            .stage = stage,
-            .stages = model->spec->stages,
-            .devices = replica->stages[stage].devices,
-            .session_token = token_of(replica, arena),
-            .source = model->spec->source,
-            .files = model->spec->files,
-            .engine = model->spec->engine,
-            .engine_args = model->spec->engine_args,
-            .engine_args_count = model->spec->engine_args_count,
-            .shares_cache = model->spec->shares_cache,
-            .draft = model->spec->draft,
-            .never_drafts = model->spec->never_drafts,
-            .stall_s = model->spec->stall_s,
-            .url = bytes_of_text(replica->url),
-            .served_name = model->spec->served_name,
-            .peers = stages_of(replica, arena),
-        };
-        assignment->peers_count = assignment->peers != NULL ? replica->stages_count : 0;
-        add_siblings(fsm, replica, arena, assignment);
-    }
-}
-
-/* Engines hear routers and operators. Below level 1, agents know them from files of their own. */
-static void add_guests(const struct fsm *fsm, const struct roster *roster, struct arena *arena,
-                       struct proto_assign *assign)
-{
-    if (roster == NULL || fsm->level == 0 ||
-        (assign->guests = room_for(arena, roster->count, sizeof(*assign->guests))) == NULL) {
-        return;
-    }
-    assign->tells_guests = true;
-    for (size_t i = 0; i < roster->count; i++) {
-        if (roster->list[i].role != PROTO_MEMBER_NODE) {
-            assign->guests[assign->guests_count++] = roster_told(&roster->list[i]);
-        }
-    }
-}
-
-enum status answer_assign(const struct fsm *fsm, const struct roster *roster, const char *node, struct buf *out,
-                          struct error *error)
-{
-    struct proto_view_coordinator coordinators[FSM_COORDINATORS_MAX];
-    struct proto_assign assign = {.incarnation = fsm->incarnation,
-                                  .index = fsm->placement_index,
-                                  .node = bytes_of_text(node),
-                                  .directory = fsm_directory(fsm, coordinators)};
-    assign.assignments = mem_new_array(struct proto_assignment, FSM_STAGES_MAX);
-    struct arena arena;
-    arena_init(&arena, ASSIGN_ARENA_BYTES);
-    for (size_t i = 0; i < fsm->replicas.count; i++) {
-        add_assignments(fsm, FSM_AT(fsm->replicas, fsm_replica, i), node, &arena, &assign);
-    }
-    add_guests(fsm, roster, &arena, &assign);
-    enum status status = proto_encode(out, PROTO_ASSIGN, &assign, error);
-    arena_free(&arena);
-    mem_free(assign.assignments);
-    return status;
 }
 
 static struct proto_status_row *add_row(struct proto_status *status, const char *role, const char *name,
@@ -214,6 +91,9 @@ static const char *node_state(const struct fsm *fsm, const struct fsm_node *node
                               uint64_t now_us)
 {
     static const char *const names[] = {"up", "suspect", "down", "draining"}; /* nothing sends 1 */
+    if (node->sleep != PROTO_SLEEP_NONE) {
+        return control_sleep_name(node);
+    }
     bool new_leader = now_us - control->leading_since_us < control->health.suspect_after_us;
     const struct control_node *heard = control_node(control, node->name);
     bool silent = heard != NULL ? heard->health == HEALTH_SUSPECT : !new_leader;
@@ -271,6 +151,12 @@ static void add_nodes(struct proto_status *status, const struct fsm *fsm, const 
         const struct fsm_node *node = FSM_AT(fsm->nodes, fsm_node, i);
         struct proto_status_row *row =
             add_row(status, "node", node->name, node->host, node_state(fsm, node, control, now_us));
+        char *power = node->power == PROTO_POWER_AUTO || node->sleep != PROTO_SLEEP_NONE
+                          ? room_for(arena, 1, CONTROL_POWER_REASON_BYTES)
+                          : NULL;
+        if (power != NULL && control_power_warns(control, fsm, node, power)) {
+            row->reason = bytes_of_text(power);
+        }
         const uint64_t held_us = node->state != PROTO_NODE_DOWN ? control_held_us(control, node->name, now_us) : 0;
         if (held_us > 0) {
             row->reason = why_held(control_node(control, node->name), held_us, arena);
@@ -384,8 +270,9 @@ static struct bytes reason_of(const struct control *control, const struct fsm_re
     char *text = replica->state == PROTO_REPLICA_LOST && wait != PLACE_WAITS_NOT ? room_for(arena, 1, WHY_BYTES) : NULL;
     if (text != NULL) {
         snprintf(text, WHY_BYTES, "%.200s; %s", replica->reason,
-                 wait == PLACE_WAITS_FOR_TURN ? "queued: other lost replicas are loading"
-                                              : "waits for a node that keeps going down and is held out");
+                 wait == PLACE_WAITS_FOR_TURN   ? "queued: other lost replicas are loading"
+                 : wait == PLACE_WAITS_FOR_ROOM ? "waits for a node to power on, or a model to give way"
+                                                : "waits for a node that keeps going down and is held out");
     }
     return bytes_of_text(text != NULL ? text : replica->reason);
 }
@@ -531,13 +418,14 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
         answer.lacks_spare = bytes_of_text(lacks_spare);
     }
     struct arena arena;
-    arena_init(&arena, ASSIGN_ARENA_BYTES);
+    arena_init(&arena, ANSWER_ARENA_BYTES);
     answer.rows = mem_new_array(struct proto_status_row, rows_max);
     add_coordinators(&answer, fsm, leader);
     add_routers(&answer, fsm, control, now_us);
     add_nodes(&answer, fsm, control, now_us, &arena);
     add_replicas(&answer, fsm, control, &arena);
     add_withdrawals(&answer, fsm, &arena);
+    control_tell_restings(control, fsm, now_us, &arena, &answer);
     add_scalings(&answer, fsm, control, &arena);
     control_tell_demotions(fsm, &arena, &answer);
     control_tell_rollouts(control, fsm, now_us, &arena, &answer);
@@ -626,9 +514,9 @@ static void count_replicas(const struct fsm *fsm, struct proto_nodes *answer)
 enum status answer_nodes(const struct fsm *fsm, const struct control *control, uint64_t request, uint64_t now_us,
                          struct buf *out, struct error *error)
 {
-    struct proto_nodes answer = {.request = request};
+    struct proto_nodes answer = {.has_power_program = control->has_power_program, .request = request};
     struct arena arena;
-    arena_init(&arena, ASSIGN_ARENA_BYTES);
+    arena_init(&arena, ANSWER_ARENA_BYTES);
     answer.nodes = mem_new_array(struct proto_node_report, MAX_OF(fsm->nodes.count, (size_t)1));
     answer.nodes_count = fsm->nodes.count;
     for (size_t i = 0; i < fsm->nodes.count; i++) {
@@ -638,7 +526,8 @@ enum status answer_nodes(const struct fsm *fsm, const struct control *control, u
                                                      .host = bytes_of_text(node->host),
                                                      .state = bytes_of_text(node_state(fsm, node, control, now_us)),
                                                      .price_hour = node->price_hour,
-                                                     .copies = node->copies};
+                                                     .copies = node->copies,
+                                                     .power = node->power};
         add_labels(&node->labels, &arena, &answer.nodes[i]);
         if (heard != NULL) {
             answer.nodes[i].inventory = inventory_of(heard, &arena);

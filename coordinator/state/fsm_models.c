@@ -221,6 +221,10 @@ static void change(struct fsm *fsm, uint64_t index, struct fsm_model *model, str
 {
     const unsigned effects = effects_of(model, after, command);
     fsm_model_asks(fsm, model, on);
+    if ((effects & SETTING_RESTARTS_ENGINES) != 0 && after->rest == PROTO_REST_RESTING) {
+        after->rest = PROTO_REST_WAKING; /* new files are fetched, and faults show, while the operator is there */
+        after->rest_index = index;
+    }
     if (begins_version(fsm, model, after, command)) {
         fsm_version_begin(fsm, model, after, on, command);
         fsm_rollout_begin(fsm, model, command);
@@ -374,6 +378,9 @@ void fsm_apply_model_remove(struct fsm *fsm, uint64_t index, const struct proto_
     if (!fsm_name_of(command->name, name) || fsm_model(fsm, name) == NULL) {
         fsm_refuse(outcome, STATUS_NOT_FOUND, "no such model");
         return;
+    }
+    if (settings_may_rest(fsm_model(fsm, name)->spec)) {
+        fsm_reassign_all(fsm); /* any node may be keeping its files */
     }
     mem_free(fsm_model(fsm, name)->spec);
     fsm_table_remove(&fsm->models, name);

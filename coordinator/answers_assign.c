@@ -1,0 +1,157 @@
+/* coordinator/answers_assign.c: the ASSIGN of answers.h: what a node has to run, whom its engines hear, and which files it keeps. */
+#include <string.h>
+
+#include "base/arena.h"
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/mem.h"
+#include "coordinator/answers.h"
+#include "proto/settings.h"
+
+enum { ASSIGN_ARENA_BYTES = 8 << 20, SIBLINGS_MAX = 64, LIST_ID_BYTES = PROTO_FILES_ID_BYTES / 2 };
+
+/* Arrays of the answer; they live until it is encoded. NULL: it would be too long. */
+static void *room_for(struct arena *arena, size_t count, size_t size)
+{
+    return arena_alloc(arena, MAX_OF(count, (size_t)1) * size);
+}
+
+static struct proto_view_stage *stages_of(const struct fsm_replica *replica, struct arena *arena)
+{
+    struct proto_view_stage *stages = room_for(arena, replica->stages_count, sizeof(*stages));
+    for (size_t i = 0; stages != NULL && i < replica->stages_count; i++) {
+        stages[i] = (struct proto_view_stage){.node = bytes_of_text(replica->stages[i].node),
+                                              .link = bytes_of_text(replica->stages[i].link),
+                                              .incarnation = replica->stages[i].incarnation};
+    }
+    return stages;
+}
+
+static struct bytes token_of(const struct fsm_replica *replica, struct arena *arena)
+{
+    uint8_t *token = room_for(arena, 1, 32);
+    return token != NULL && fsm_session_token(replica, token) ? bytes_of(token, 32) : (struct bytes){0};
+}
+
+/* The other replicas with the same weights that have blocks and a link: those that end, too, which their successors copy from. */
+static void add_siblings(const struct fsm *fsm, const struct fsm_replica *replica, struct arena *arena,
+                         struct proto_assignment *assignment)
+{
+    const uint64_t weights = fsm_replica_model(fsm, replica)->spec->weights;
+    assignment->siblings = room_for(arena, SIBLINGS_MAX, sizeof(*assignment->siblings));
+    for (size_t i = 0; assignment->siblings != NULL && i < fsm->replicas.count; i++) {
+        const struct fsm_replica *other = FSM_AT(fsm->replicas, fsm_replica, i);
+        if (other == replica || strcmp(other->model, replica->model) != 0 || other->stages[0].link[0] == '\0' ||
+            (other->state != PROTO_REPLICA_READY && other->state != PROTO_REPLICA_DRAINING) ||
+            assignment->siblings_count == SIBLINGS_MAX) {
+            continue;
+        }
+        const struct fsm_model *model = fsm_replica_model(fsm, other);
+        if (model == NULL || model->spec->weights != weights) {
+            continue;
+        }
+        struct proto_sibling sibling = {.replica = bytes_of_text(other->name),
+                                        .epoch = other->epoch,
+                                        .session_token = token_of(other, arena),
+                                        .ranks = model->spec->ranks,
+                                        .stages = stages_of(other, arena),
+                                        .stages_count = other->stages_count};
+        if (sibling.session_token.length > 0 && sibling.stages != NULL) {
+            assignment->siblings[assignment->siblings_count++] = sibling;
+        }
+    }
+}
+
+/* The stages of one replica that the node shall run. */
+static void add_assignments(const struct fsm *fsm, const struct fsm_replica *replica, const char *node,
+                            struct arena *arena, struct proto_assign *assign)
+{
+    const struct fsm_model *model = fsm_replica_model(fsm, replica);
+    for (size_t stage = 0; model != NULL && !replica->leaving && stage < replica->stages_count; stage++) {
+        if (strcmp(replica->stages[stage].node, node) != 0 || fsm_replica_rests(fsm, replica)) {
+            continue;
+        }
+        struct proto_assignment *assignment = &assign->assignments[assign->assignments_count++];
+        *assignment = (struct proto_assignment){
+            .replica = bytes_of_text(replica->name),
+            .epoch = replica->epoch,
+            .model = model->spec->name,
+            .is_outgoing = fsm_replica_is_outdated(fsm, replica),
+            .path = model->spec->path,
+            .pool_tokens = model->spec->pool_tokens,
+            .context_tokens = model->spec->context_tokens,
+            .kv_type = model->spec->kv_type,
+            .ranks = model->spec->ranks,
+            .stage = stage,
+            .stages = model->spec->stages,
+            .devices = replica->stages[stage].devices,
+            .session_token = token_of(replica, arena),
+            .source = model->spec->source,
+            .files = model->spec->files,
+            .engine = model->spec->engine,
+            .engine_args = model->spec->engine_args,
+            .engine_args_count = model->spec->engine_args_count,
+            .shares_cache = model->spec->shares_cache,
+            .draft = model->spec->draft,
+            .never_drafts = model->spec->never_drafts,
+            .stall_s = model->spec->stall_s,
+            .url = bytes_of_text(replica->url),
+            .served_name = model->spec->served_name,
+            .peers = stages_of(replica, arena),
+        };
+        assignment->peers_count = assignment->peers != NULL ? replica->stages_count : 0;
+        add_siblings(fsm, replica, arena, assignment);
+    }
+}
+
+/* Engines hear routers and operators. Below level 1, agents know them from files of their own. */
+static void add_guests(const struct fsm *fsm, const struct roster *roster, struct arena *arena,
+                       struct proto_assign *assign)
+{
+    if (roster == NULL || fsm->level == 0 ||
+        (assign->guests = room_for(arena, roster->count, sizeof(*assign->guests))) == NULL) {
+        return;
+    }
+    assign->tells_guests = true;
+    for (size_t i = 0; i < roster->count; i++) {
+        if (roster->list[i].role != PROTO_MEMBER_NODE) {
+            assign->guests[assign->guests_count++] = roster_told(&roster->list[i]);
+        }
+    }
+}
+
+static struct bytes archived_lists(const struct fsm *fsm, struct arena *arena)
+{
+    uint8_t *ids = room_for(arena, fsm->models.count, LIST_ID_BYTES);
+    size_t bytes = 0;
+    for (size_t i = 0; ids != NULL && i < fsm->models.count; i++) {
+        const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
+        if (settings_may_rest(model->spec) && model->spec->files.length > 0 &&
+            crypto_unhex(ids + bytes, LIST_ID_BYTES, model->files_id) == STATUS_OK) {
+            bytes += LIST_ID_BYTES;
+        }
+    }
+    return bytes_of(ids, bytes);
+}
+
+enum status answer_assign(const struct fsm *fsm, const struct roster *roster, const char *node, struct buf *out,
+                          struct error *error)
+{
+    struct proto_view_coordinator coordinators[FSM_COORDINATORS_MAX];
+    struct proto_assign assign = {.incarnation = fsm->incarnation,
+                                  .index = fsm->placement_index,
+                                  .node = bytes_of_text(node),
+                                  .directory = fsm_directory(fsm, coordinators)};
+    assign.assignments = mem_new_array(struct proto_assignment, FSM_STAGES_MAX);
+    struct arena arena;
+    arena_init(&arena, ASSIGN_ARENA_BYTES);
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        add_assignments(fsm, FSM_AT(fsm->replicas, fsm_replica, i), node, &arena, &assign);
+    }
+    add_guests(fsm, roster, &arena, &assign);
+    assign.archived = archived_lists(fsm, &arena);
+    enum status status = proto_encode(out, PROTO_ASSIGN, &assign, error);
+    arena_free(&arena);
+    mem_free(assign.assignments);
+    return status;
+}
