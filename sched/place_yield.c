@@ -162,7 +162,8 @@ static int compare_victims(const struct victim *a, const struct victim *b)
         return compare_numbers(a->claim, b->claim);
     }
     const int order = compare_standings(a->standing, b->standing);
-    return order != 0 ? order : a->seen->replica->serves - b->seen->replica->serves;
+    const int serves = a->seen->replica->serves - b->seen->replica->serves;
+    return order != 0 ? order : serves != 0 ? serves : compare_numbers(b->seen->number, a->seen->number);
 }
 
 static void set_released(struct place_run *run, struct place_seen *seen, bool is_released)

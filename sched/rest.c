@@ -27,7 +27,7 @@ static bool is_starting(const struct rest_clocks *clocks, const struct rest_fact
 void rest_used(struct rest_clocks *clocks, bool waits, uint64_t now_us)
 {
     clocks->used_us = now_us;
-    clocks->is_asked = clocks->is_asked || waits;
+    clocks->is_asked = clocks->is_asked || (waits && clocks->state == REST_RESTING);
 }
 
 static void advance(struct rest_clocks *clocks, const struct rest_facts *facts, uint64_t now_us)

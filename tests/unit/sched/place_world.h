@@ -177,13 +177,18 @@ static inline size_t step(struct world *world)
     const size_t count = place_step(&input, actions, REPLICAS_MAX);
     for (size_t i = 0; i < count; i++) {
         struct replica *replica = find(world, actions[i].replica);
-        assert_int_equal(actions[i].expected_epoch, replica != NULL ? replica->epoch : 0);
+        assert_true(actions[i].kind == PLACE_WAKE ||
+                    actions[i].expected_epoch == (replica != NULL ? replica->epoch : 0));
         if (actions[i].kind == PLACE_LEAVE) {
             assert_true(replica->serves && !replica->leaving);
             replica->leaving = true;
         } else if (actions[i].kind == PLACE_REMOVE) {
             forget(world, replica);
-        } else {
+        } else if (actions[i].kind == PLACE_REST) {
+            world->models[model_of(world, actions[i].model) - world->models].replicas = 0;
+        } else if (actions[i].kind == PLACE_WAKE) {
+            world->nodes[actions[i].nodes[0][1] - '1'].sleep = PLACE_AWAKE;
+        } else if (actions[i].kind != PLACE_YIELD) {
             put(world, &actions[i], replica);
         }
     }

@@ -170,7 +170,8 @@ static void processes_act(struct little_cluster *cluster, struct little_node *no
         if (process->started_us < node->agent_since_us && cluster->now_us - node->agent_since_us < LITTLE_FIND_US) {
             continue;
         }
-        bool ready = cluster->now_us - process->started_us >= LITTLE_READY_AFTER_US && is_complete(cluster, process);
+        bool ready = cluster->now_us - process->started_us >= LITTLE_READY_AFTER_US + cluster->load_us &&
+                     is_complete(cluster, process);
         char link[32] = "";
         if (process->stages > 1) {
             snprintf(link, sizeof(link), "127.0.0.1:%d", process->pid);

@@ -67,6 +67,7 @@ struct little_cluster {
     const char *engine_problem; /* not NULL: engines report this failure instead of getting ready */
     const char *missing_path;   /* engines fail to open it; NULL: they find all */
     bool is_idle;               /* engines have no streams */
+    uint64_t load_us;           /* engines take so much longer to get ready */
 };
 
 void little_cluster_open(struct little_cluster *cluster, size_t nodes);
