@@ -34,6 +34,7 @@
 #include "router/router_traffic.h"
 #include "router/router_usage.h"
 #include "router/router_versions.h"
+#include "router/router_wake.h"
 
 enum {
     FRAME_ARENA_BYTES_MAX = 64 << 20,
@@ -90,6 +91,7 @@ static void set_defaults(struct router_config *config)
     config->silence_us = config->silence_us != 0 ? config->silence_us : 500000;
     config->stall_us = config->stall_us != 0 ? config->stall_us : 10000000;
     config->wait_us = config->wait_us != 0 ? config->wait_us : 30000000;
+    config->wake_us = config->wake_us != 0 ? config->wake_us : 55000000;
     config->parked_us = config->parked_us != 0 ? config->parked_us : 60000000;
     config->requests_max = config->requests_max != 0 ? config->requests_max : 4096;
     config->bodies_bytes_max = config->bodies_bytes_max != 0 ? config->bodies_bytes_max : (size_t)256 << 20;
@@ -294,6 +296,7 @@ static void on_view(struct router *router, const struct router_event *event)
     wallet_hear(&router->wallet, view->incarnation);
     money_view_changed(router);
     limits_view_changed(router);
+    gates_retry_wakes(router);
     golden_runs_follow_view(router);
     shadows_follow_view(router);
     signals_view_changed(router);
@@ -460,6 +463,8 @@ static void on_said(struct router *router, const struct proto_message *said)
         usage_taken(router, &said->any.usage_taken);
     } else if (said->opcode == PROTO_SIGNALS_TAKEN) {
         signals_taken(router, &said->any.signals_taken);
+    } else if (said->opcode == PROTO_WAKE_ANSWER) {
+        wake_answered(router, &said->any.wake_answer);
     } else if (said->opcode == PROTO_USAGE) {
         asks_answered(router, &said->any.usage);
     } else if (said->opcode == PROTO_PURSE_ANSWER && money_answered(router, &said->any.purse_answer)) {
@@ -492,6 +497,7 @@ static void on_tick(struct router *router, const struct router_event *event)
     if (limits_tick(router)) {
         gates_retry_limits(router);
     }
+    gates_retry_wakes(router);
     shared_tick(router);
     ends_tick(router);
     golden_runs_tick(router, (int64_t)event->wall_s);
@@ -507,6 +513,7 @@ static void ask_leader(struct router *router)
 {
     money_ask(router);
     limits_ask(router);
+    wake_ask(router);
 }
 
 static void on_link(struct router *router, const struct router_event *event)

@@ -43,6 +43,12 @@ static struct metric *drafts(const struct router *router, const char *model, con
                           "tokens that speculative decoding guessed, by result: accepted or rejected", labels, 2);
 }
 
+static struct metric *too_early(const struct router *router, const char *model)
+{
+    return metrics_counter(router->config.metrics, "shoal_wake_refusals_total",
+                           "requests refused with Retry-After because their model was still waking", "model", model);
+}
+
 static struct metric *all_requests(const struct router *router, unsigned http_status)
 {
     char code[8];
@@ -78,6 +84,10 @@ void counts_model(struct router *router, struct model_words *model)
         (void)format_into(tenant, sizeof(tenant), "%.*s", (int)name.length, (const char *)name.data);
         (void)totals_of(totals, tenant, model->name);
     }
+    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(model->name));
+    if (entry != NULL && entry->rest != PROTO_REST_AWAKE) {
+        (void)too_early(router, model->name);
+    }
     model->served = requests(router, model->name, 200);
     model->drafts_accepted = drafts(router, model->name, "accepted");
     model->drafts_rejected = drafts(router, model->name, "rejected");
@@ -90,6 +100,11 @@ void counts_admitted(struct router *router, const struct request *request)
     if (!request->is_internal) {
         (void)totals_of(&router->meter.totals, request->account.whose.tenant, request->account.whose.model);
     }
+}
+
+void counts_too_early(const struct router *router, const char *model)
+{
+    metric_add(too_early(router, model), 1);
 }
 
 void counts_model_gone(struct router *router, const char *model)

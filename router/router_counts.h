@@ -15,6 +15,7 @@ void counts_begin(const struct router *router);
 void counts_model(struct router *router, struct model_words *model);        /* it is in the view */
 void counts_admitted(struct router *router, const struct request *request); /* it has passed the gates */
 void counts_model_gone(struct router *router, const char *model);
+void counts_too_early(const struct router *router, const char *model); /* refused, while the model wakes */
 /* A call of the API is over. `model`: as served; "": it came to none. */
 void counts_call(const struct router *router, const char *model, unsigned http_status);
 void counts_submission(const struct router *router, const struct stream *stream);

@@ -77,7 +77,9 @@ static const char *why_not_ready(const struct router *router, const char *model)
     if (model[0] == 0) {
         return NULL;
     }
-    if (fleet_serving(&router->fleet, model) == 0) {
+    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(model));
+    const bool wakes = entry != NULL && entry->rest != PROTO_REST_AWAKE; /* only if requests get here */
+    if (!wakes && fleet_serving(&router->fleet, model) == 0) {
         return "No replica of the model is ready.";
     }
     return has_tokenizer(router, model) ? NULL

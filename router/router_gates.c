@@ -13,6 +13,7 @@
 #include "router/router_shared.h"
 #include "router/router_targets.h"
 #include "router/router_traffic.h"
+#include "router/router_wake.h"
 
 static gate_check *const gates[GATE_COUNT] = {
     [GATE_FIELDS] = prepare_gate_fields,
@@ -28,6 +29,7 @@ static gate_check *const gates[GATE_COUNT] = {
     [GATE_FEATURES] = prepare_gate_features,
     [GATE_LIMITS] = limits_gate,
     [GATE_BUDGETS] = money_gate,
+    [GATE_WAKE] = wake_gate,
 };
 
 static void start(struct router *router, struct request *request)
@@ -71,6 +73,15 @@ void gates_retry_tokenizer(struct router *router, const char *model)
         struct request *request = LIST_ENTRY(node, struct request, node);
         if (strcmp(request->model, model) == 0) {
             gates_retry(router, request, GATE_TOKENIZER);
+        }
+    }
+}
+
+void gates_retry_wakes(struct router *router)
+{
+    if (router->wakes.any_waits) {
+        LIST_FOR_EACH (node, &router->requests) {
+            gates_retry(router, LIST_ENTRY(node, struct request, node), GATE_WAKE);
         }
     }
 }

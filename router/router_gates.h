@@ -25,6 +25,7 @@ enum gate {
     GATE_FEATURES,     /* it needs something that the model's engine can't do */
     GATE_LIMITS,       /* takes its part of rate and concurrency limits; may wait for the leading coordinator */
     GATE_BUDGETS,      /* reserves for its prompts and first tokens; likewise */
+    GATE_WAKE,         /* wakes a model that is scaled to zero, and waits for it */
     GATE_COUNT
 };
 
@@ -33,8 +34,9 @@ void gates_enter(struct router *router, struct request *request, enum gate first
 /* The same, if it waits at that gate; otherwise nothing happens. */
 void gates_retry(struct router *router, struct request *request, enum gate gate);
 
-/* gates_retry for all that wait for this model's tokenizer, or for limits. For budgets, see router_parking.h. */
+/* gates_retry for all that wait for this model's tokenizer, for limits, or for a model to wake. For budgets, see router_parking.h. */
 void gates_retry_tokenizer(struct router *router, const char *model);
 void gates_retry_limits(struct router *router);
+void gates_retry_wakes(struct router *router);
 
 #endif

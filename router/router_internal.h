@@ -16,6 +16,7 @@
 #include "router/request/request.h"
 #include "router/request/stream.h"
 #include "router/request/traffic_state.h"
+#include "router/request/wake_state.h"
 #include "router/router_events.h"
 #include "sched/admit.h"
 #include "sched/fair.h"
@@ -49,6 +50,7 @@ struct model_words {
     struct pace pace;       /* at which places become free there */
     struct hedge hedge;
     struct retry retry;
+    struct model_wake wake;
     struct traffic traffic;
     struct metric *served, *queued, *first_token;     /* its series, looked up once for each view */
     struct metric *drafts_accepted, *drafts_rejected; /* likewise */
@@ -85,6 +87,7 @@ struct router {
     struct shares shares;
     struct book *own_book; /* the meter's, where the shell gave none */
     struct shared shared;
+    struct wakes wakes;
     struct router_signals signals;
     struct asks *asks;                      /* router_asks.c */
     struct list golden_runs, shadow_phases; /* of rollouts: router_golden.c, router_shadows.c */

@@ -84,6 +84,7 @@ struct request {
     struct ids prediction; /* what the client expects them to be; lost when another router resumes them */
     uint64_t arrived_us;
     uint64_t target_us; /* it is late if its first token takes longer */
+    uint64_t held_us;   /* since when it waits for its model to wake; 0: it never did */
     uint64_t until_us;  /* its client waits for the first token; 0: for as long as it takes */
     /* From OPEN on: a prompt's candidates stand together. */
     struct stream **streams; /* [streams_count] */

@@ -47,6 +47,8 @@ static const struct opts_entry entries[] = {
      "Response cache size (see shoal model set --keep-answers-s); 0: no caching on this router"},
     {"idle-s", 0, OPTS_INT, offsetof(struct shell_options, idle_s), "120", 1, 86400, NULL, "SECONDS",
      "Timeout for idle connections, and for clients that stop reading a response"},
+    {"wake-s", 0, OPTS_INT, offsetof(struct shell_options, wake_s), "55", 1, 86400, NULL, "SECONDS",
+     "How long a request may wait for a model that is scaled to zero; if that is too short, it gets 503 at once"},
     {"leave-s", 0, OPTS_INT, offsetof(struct shell_options, leave_s), "0", 0, 86400, NULL, "SECONDS",
      "After SIGTERM, keep accepting requests for this long while /ready returns 503, for load balancers"},
     {"drain-s", 0, OPTS_INT, offsetof(struct shell_options, drain_s), "10", 0, 86400, NULL, "SECONDS",

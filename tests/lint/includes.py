@@ -71,8 +71,8 @@ MODULES = {
     "router": """router_events router_internal router_versions router_counts router_replies router_aliases router_signals
         router_traffic router_facts router_models router_asks
         router_overload router_copies router_turns router_shared router_limits router_money router_usage router_hedges
-        router_ends router_followers router_queue router_moves router_answers router_prepare router_targets router_gates
-        router_parking router_tokenizers router_own router_golden router_shadows router_requests router_resume api router""".split(),
+        router_ends router_followers router_queue router_moves router_answers router_prepare router_targets router_wake
+        router_gates router_parking router_tokenizers router_own router_golden router_shadows router_requests router_resume api router""".split(),
 }
 ANYTHING = ("tests/", "chaos/")
 

@@ -235,17 +235,16 @@ static void perform(struct lab *lab, const struct router_action *action)
     case ROUTER_NEXT_TURN:
         lab->next_turn = action->next_turn;
         break;
-    case ROUTER_ASK_LEADER:
-        if (proto_peek_opcode(payload) == PROTO_PURSE_ASK || proto_peek_opcode(payload) == PROTO_LIMIT_ASK) {
-            struct buf *ask = proto_peek_opcode(payload) == PROTO_PURSE_ASK ? &lab->purse_ask : &lab->limit_ask;
-            buf_clear(ask);
-            buf_append_bytes(ask, payload);
-            break;
-        }
-        buf_clear(&lab->question);
-        buf_append_bytes(&lab->question, payload);
-        lab->questions++;
+    case ROUTER_ASK_LEADER: {
+        const unsigned kind = proto_peek_opcode(payload);
+        struct buf *other = kind == PROTO_LIMIT_ASK ? &lab->limit_ask : &lab->question;
+        struct buf *ask = kind == PROTO_PURSE_ASK ? &lab->purse_ask : other;
+        buf_clear(ask);
+        buf_append_bytes(ask, payload);
+        lab->questions += ask == &lab->question;
+        lab->wake_asks += kind == PROTO_WAKE_ASK;
         break;
+    }
     case ROUTER_SPANS:
         buf_clear(&lab->spans);
         buf_append_bytes(&lab->spans, payload);
@@ -327,6 +326,7 @@ void lab_view(struct lab *lab, size_t engines, uint64_t state)
                                          .price_cached = LAB_PRICE_CACHED,
                                          .price_output = LAB_PRICE_OUTPUT,
                                          .keep_answers_s = lab->keep_s,
+                                         .rest = lab->rest,
                                          .hedges = lab->hedges},
                                         {.name = BYTES_LITERAL("o"), .path = BYTES_LITERAL("/o.gguf"), .created_s = 4}};
     struct proto_name alias = {.name = bytes_of_text(lab->alias != NULL ? lab->alias : "")};

@@ -114,6 +114,7 @@ struct lab {
     const char *alias;         /* of "m"; NULL: none */
     uint64_t other_weight;     /* of "o", which shares the alias then; 0: it doesn't */
     uint64_t keep_s;           /* its answers are kept for so long */
+    uint64_t rest;             /* of "m": enum proto_rest_state */
     bool hedges;               /* its streams may be sent to a second replica */
     const char *only_model;    /* "sk-2" may use no other; NULL: any */
     uint64_t expires_s;        /* "sk-2"; 0: never */
@@ -127,6 +128,7 @@ struct lab {
     size_t questions;          /* how many there were; but those about budgets: */
     struct buf purse_ask;      /* the last one; empty: there was none since somebody emptied it */
     struct buf limit_ask;      /* likewise, about limits */
+    size_t wake_asks;          /* and about resting models */
     struct buf spans;          /* of the last request that had some, and */
     size_t spans_count;
     size_t views_saved;
