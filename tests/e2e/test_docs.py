@@ -41,6 +41,7 @@ ELSEWHERE = {
     '{"cluster_id"': "test_members writes such a file",
     "shoal token create --role node  ": "test_members joins hosts by tokens",
     "shoal node drain n1 --stay": "test_nodes does, without a reboot",
+    "#!/bin/sh": "a power program: test_idle has one that stops and starts agents",
     "shoal member rotate /etc/shoal": "test_members does, with key files elsewhere",
     "shoal coordinator remove c2": "test_coordinators replaces all of them",
     "shoal model add /srv/models/model.gguf": "tests/fleet does",
