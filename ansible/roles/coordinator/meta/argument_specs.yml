@@ -7,6 +7,12 @@ argument_specs:
         type: int
         default: 7401
         description: Listen port.
+      coordinator_power_program:
+        type: str
+        default: ""
+        description: >-
+          A program on the control machine that switches workers on and off. It is copied to each coordinator, which runs it as
+          C(PROGRAM on NODE) or C(PROGRAM off NODE).
       coordinator_options:
         type: dict
         default: {}

@@ -33,10 +33,19 @@
   throttle: 1
   when: coordinator_known != '' and host_member['keys'].coordinator not in coordinator_known | b64decode
 
+- name: Install the power program
+  ansible.builtin.copy:
+    src: "{{ coordinator_power_program }}"
+    dest: "{{ coordinator_power_path }}"
+    group: shoal
+    mode: "0750"
+  register: coordinator_power_copy
+  when: coordinator_power_program != ''
+
 - name: Run the coordinator
   ansible.builtin.include_role:
     name: shoal.fleet.host
     tasks_from: program
   vars:
     host_program: coordinator
-    host_options: "{{ coordinator_settings | combine(coordinator_options) }}"
+    host_options: "{{ coordinator_settings | combine(coordinator_power, coordinator_options) }}"

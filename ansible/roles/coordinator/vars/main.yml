@@ -14,6 +14,12 @@ coordinator_missing: >-
   {{ groups.coordinators | difference(groups.coordinators | map('extract', hostvars) | selectattr('coordinator_endpoint', 'defined')
   | map(attribute='inventory_hostname')) }}
 
+coordinator_power_path: /etc/shoal/power
+# In check mode it has not been copied, and the settings would not be valid.
+coordinator_power: >-
+  {{ {'power-program': coordinator_power_path}
+  if coordinator_power_program != '' and not (ansible_check_mode and coordinator_power_copy is changed) else {} }}
+
 # Beside engines a coordinator may wait for a processor; on a host without them it can miss its leader sooner.
 coordinator_settings:
   listen: "0.0.0.0:{{ coordinator_port }}"

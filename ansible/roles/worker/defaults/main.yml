@@ -2,6 +2,9 @@
 # Engines listen on these ports: two for each, four for each stage of a chain, and some to spare.
 worker_ports: 7500-7599
 
+# auto: switched off while it is empty, by coordinator_power_program; manual: always on. Empty: as the cluster has it.
+worker_power: ""
+
 # Further options of `shoal-worker --help`, such as device.
 worker_options: {}
 

@@ -7,6 +7,13 @@ argument_specs:
         type: str
         default: 7500-7599
         description: Port range for engines. Allow two per engine, four per pipeline stage, and some to spare.
+      worker_power:
+        type: str
+        default: ""
+        choices: ["", auto, manual]
+        description: >-
+          With C(auto), C(coordinator_power_program) switches the host off while it has no replica, and on when one needs it.
+          Empty leaves the setting as it is.
       worker_options:
         type: dict
         default: {}

@@ -16,3 +16,14 @@
     host_program: worker
     host_options: "{{ {'host': host_member.address, 'ports': worker_ports} | combine(worker_options) }}"
     host_lists: "{{ worker_lists }}"
+
+- name: Set who switches it on and off
+  shoal.fleet.manifest:
+    content: "{{ {'nodes': {host_member.names.worker: {'power': worker_power}}} | to_json }}"
+  delegate_to: "{{ groups.coordinators[0] }}"
+  throttle: 1
+  register: worker_powered
+  until: worker_powered is succeeded # a new node joins once its preflight is over
+  retries: 60
+  delay: 2
+  when: worker_power != '' and not ansible_check_mode
