@@ -25,6 +25,7 @@ static const struct command commands[] = {
     {"eval", "Measure a model's quality, or compare two models", command_eval},
     {"models", "List the models being served", command_models},
     {"model", "Manage the cluster's models", NULL},
+    {"deploy", "Roll out a new version of a model through quality gates", command_deploy},
     {"export", "Print the desired state as a fleet file", command_export},
     {"plan", "Preview the changes in a fleet file", command_plan},
     {"apply", "Apply a fleet file", command_apply},

@@ -58,6 +58,7 @@ int command_identity(int argc, char **argv);
 int command_join(int argc, char **argv);
 int command_backup(int argc, char **argv);
 int command_restore(int argc, char **argv);
+int command_deploy(int argc, char **argv);
 int command_export(int argc, char **argv);
 int command_plan(int argc, char **argv);
 int command_apply(int argc, char **argv);

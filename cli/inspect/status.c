@@ -18,6 +18,7 @@
 #include "cli/inspect/status_rest.h"
 #include "cli/inspect/status_scaling.h"
 #include "cli/inspect/status_view.h"
+#include "cli/models/rollout_view.h"
 
 enum { OUTPUT_TABLE, OUTPUT_JSON, OUTPUT_WIDE };
 
@@ -117,6 +118,12 @@ void show_status_json(const struct proto_status *status, FILE *to)
                status->term, status->incarnation, status->index, status->is_settled ? "true" : "false");
     json_write_string(&out, status->lacks_spare);
     write_withdrawals(&out, status);
+    buf_append_text(&out, ", \"rollouts\": [");
+    for (size_t i = 0; i < status->rollouts_count; i++) {
+        buf_append_text(&out, i > 0 ? ", " : "");
+        rollout_view_json(&status->rollouts[i], &out);
+    }
+    buf_append_u8(&out, ']');
     status_scaling_write_json(status, &out);
     status_rest_write_json(status, &out);
     write_demotions(&out, status);

@@ -13,6 +13,7 @@
 #include "cli/common/times.h"
 #include "cli/inspect/status_rest.h"
 #include "cli/inspect/status_scaling.h"
+#include "cli/models/rollout_view.h"
 
 enum { TEXT_BYTES = 512, PROGRAMS_INDENT = 14, NAMED_MAX = 12, ANY_COLUMNS = 1 << 20, STATE_COLUMN = 2 };
 
@@ -220,6 +221,16 @@ static void show_withdrawals(const struct proto_status *status, const struct sta
     }
 }
 
+static void show_rollouts(const struct proto_status *status, const struct status_look *look, FILE *to)
+{
+    for (size_t i = 0; i < status->rollouts_count; i++) {
+        if (rollout_view_is_judging(&status->rollouts[i])) {
+            fputc('\n', to);
+            rollout_view_print(&status->rollouts[i], look->columns, look->has_colour, to);
+        }
+    }
+}
+
 static void show_restings(const struct proto_status *status, const struct status_look *look, FILE *to)
 {
     for (size_t i = 0; i < status->restings_count; i++) {
@@ -361,6 +372,7 @@ void status_view(const struct proto_status *status, const struct status_look *lo
     show_awaited(status, to);
     show_restings(status, look, to);
     show_scalings(status, look, to);
+    show_rollouts(status, look, to);
     show_withdrawals(status, look, to);
     show_demotions(status, look, to);
     fputc('\n', to);

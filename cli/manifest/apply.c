@@ -175,7 +175,8 @@ static enum status list_files(struct manage *manage, struct difference *differen
         }
     }
     manage->deadline_us += clock_mono_us() - begin_us; /* much to read takes its time */
-    return status;
+    return status == STATUS_OK ? manifest_check_goldens(manage->dir, changes, &difference->present.arena, error)
+                               : status;
 }
 
 static void print_warnings(const struct manage *manage, const struct manifest *wanted)
@@ -291,19 +292,16 @@ static struct giving *give_files(struct manage *manage, const struct difference 
 {
     const struct manifest_changes *changes = &difference->changes;
     struct proto_view_model *named = mem_new_array(struct proto_view_model, changes->count);
-    const struct proto_view_model **models = mem_new_array(const struct proto_view_model *, changes->count);
     size_t count = 0;
     for (size_t i = 0; i < changes->count; i++) {
         if (difference->files[i].list.length > 0 && difference->files[i].source == NULL) {
             const struct manifest_change *change = &changes->list[i];
             named[count] = change->record.model; /* which has no name: the item has it */
             named[count].name = (change->wanted != NULL ? change->wanted : change->present)->name;
-            models[count] = &named[count];
             count++;
         }
     }
-    struct giving *giving = count > 0 ? giving_open(manage, models, count) : NULL;
-    mem_free(models);
+    struct giving *giving = manifest_give(manage, changes, named, count);
     mem_free(named);
     return giving;
 }

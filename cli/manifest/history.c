@@ -5,6 +5,7 @@
 
 #include "base/buf.h"
 #include "base/check.h"
+#include "base/terminal.h"
 #include "cli/common/amounts.h"
 #include "cli/common/command.h"
 #include "cli/common/json_member.h"
@@ -54,6 +55,15 @@ static void write_counts(const struct proto_kept_change *kept, struct buf *out)
     buf_append_u8(out, ']');
 }
 
+/* Why the cluster withdrew a model's change; empty: the event is something else. */
+static struct bytes reason_of(const struct manifest_event *event)
+{
+    const struct manifest_item *item = event->after.count > 0 ? &event->after.items[0] : NULL;
+    const bool is_withdrawal =
+        item != NULL && item->kind == MANIFEST_MODEL && item->record.model.withdrawn_index == event->kept->index;
+    return is_withdrawal ? item->record.model.withdrawn_reason : (struct bytes){0};
+}
+
 static void show_event(const struct manifest_event *event)
 {
     char time[TIMES_BYTES] = "-";
@@ -63,6 +73,12 @@ static void show_event(const struct manifest_event *event)
     }
     printf("%" PRIu64 "  %s  %.*s\n", kept->index, time, kept->who.length > 0 ? (int)kept->who.length : 11,
            kept->who.length > 0 ? (const char *)kept->who.data : "the cluster");
+    if (reason_of(event).length > 0) {
+        char reason[PLACE_REASON_MAX + 1];
+        snprintf(reason, sizeof(reason), "%.*s", (int)reason_of(event).length, (const char *)reason_of(event).data);
+        terminal_clean_line(reason);
+        printf("  withdrawn: %s\n", reason);
+    }
     manifest_view_changes(&event->changes, stdout);
     if (kept->past.length == 0) {
         show_counts(kept);
@@ -85,6 +101,10 @@ static void show_json(const struct manifest_history *history, size_t count)
         json_member_text(&out, "who", kept->who);
         buf_append_text(&out, ", ");
         json_member_text(&out, "command", kept->command);
+        if (reason_of(&history->events[i]).length > 0) {
+            buf_append_text(&out, ", ");
+            json_member_text(&out, "reason", reason_of(&history->events[i]));
+        }
         buf_append_text(&out, ", \"changes\": ");
         manifest_view_changes_json(&history->events[i].changes, &out);
         if (kept->past.length == 0) {
@@ -146,7 +166,7 @@ int command_history(int argc, char **argv)
 /* ---- revert ------------------------------------------------------------------------------------------------------ */
 
 static enum status revert_once(struct manage *manage, const struct manifest_guard *guard, bool *is_done,
-                               struct rolling *rolling, struct error *error)
+                               struct giving **giving, struct rolling *rolling, struct error *error)
 {
     const struct history_options *options = (const void *)manage->options;
     const struct proto_fleet *state;
@@ -165,7 +185,9 @@ static enum status revert_once(struct manage *manage, const struct manifest_guar
                 revert.lost == 1 ? " was" : "s were");
     }
     *is_done = status == STATUS_OK && revert.changes.changing == 0;
-    if (status == STATUS_OK && !*is_done) {
+    if (status == STATUS_OK && !*is_done &&
+        (status = manifest_check_goldens(manage->dir, &revert.changes, &history.arena, error)) == STATUS_OK) {
+        *giving = manifest_give(manage, &revert.changes, NULL, 0);
         manifest_reckon(state, &revert.changes);
         status = manifest_apply(manage, guard, state, &revert.changes, rolling, error);
     }
@@ -178,21 +200,25 @@ static enum status revert_to(struct manage *manage, struct error *error)
 {
     const struct history_options *options = (const void *)manage->options;
     struct manifest_guard guard;
+    struct giving *giving = NULL;
     struct rolling rolling = {0};
     bool is_done = false;
     enum status status = manifest_guard_open(manage, true, &guard, error);
     if (status == STATUS_OK) {
         do {
-            status = revert_once(manage, &guard, &is_done, &rolling, error);
+            giving_close(giving);
+            giving = NULL;
+            status = revert_once(manage, &guard, &is_done, &giving, &rolling, error);
         } while (status == STATUS_CONFLICT && !manage_is_late(manage));
     }
     manifest_guard_free(&guard);
     if (status == STATUS_OK && is_done) {
         fprintf(stderr, "The cluster already matches that revision\n");
     } else if (status == STATUS_OK) {
-        status = rolling_wait(manage, &rolling, NULL, options->detach, error);
+        status = rolling_wait(manage, &rolling, giving, options->detach, error);
     }
     rolling_free(&rolling);
+    giving_close(giving);
     return status;
 }
 

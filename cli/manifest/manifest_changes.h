@@ -13,12 +13,13 @@ enum manifest_action { MANIFEST_CREATE, MANIFEST_CHANGE, MANIFEST_REMOVE, MANIFE
 struct manifest_change {
     enum manifest_action action;
     const struct manifest_item *present, *wanted; /* NULL: it is not there, or not in the file */
-    struct manifest_record record; /* as it shall be; model.memory_bytes is 0 where it isn't known any more */
-    uint64_t fields;               /* 1 << the position of each that changes */
-    uint64_t kept;                 /* and of each that the file doesn't name, and that is no default */
-    bool is_moved;                 /* a key of another tenant's */
-    bool is_rotated;               /* the file has an earlier hash of the key */
-    bool has_other_files;          /* a model, under the same path; only the history knows that */
+    struct manifest_record record;      /* as it shall be; model.memory_bytes is 0 where it isn't known any more */
+    uint64_t fields;                    /* 1 << the position of each that changes */
+    uint64_t kept;                      /* and of each that the file doesn't name, and that is no default */
+    struct proto_rollout_policy policy; /* of a model whose engines restart, once manifest_check_goldens has run */
+    bool is_moved;                      /* a key of another tenant's */
+    bool is_rotated;                    /* the file has an earlier hash of the key */
+    bool has_other_files;               /* a model, under the same path; only the history knows that */
 };
 
 struct manifest_changes {

@@ -8,6 +8,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "cli/local/pull.h"
+#include "cli/models/golden_file.h"
 #include "cli/models/model_files.h"
 #include "cli/models/model_memory.h"
 #include "proto/files.h"
@@ -94,6 +95,48 @@ enum status manifest_find_paths(const char *command, const struct manifest *pres
         }
     }
     return STATUS_OK;
+}
+
+/* ---- rollouts ---------------------------------------------------------------------------------------------------- */
+
+enum status manifest_check_goldens(const char *dir, struct manifest_changes *changes, struct arena *arena,
+                                   struct error *error)
+{
+    for (struct manifest_change *change = changes->list; change < changes->list + changes->count; change++) {
+        const struct proto_view_model *model = &change->record.model;
+        if (!puts_model(change) || change->present == NULL || model->golden.length == 0 ||
+            (settings_effects(&change->present->record.model, model) & SETTING_RESTARTS_ENGINES) == 0) {
+            continue;
+        }
+        struct golden_file *file = arena_alloc(arena, sizeof(*file));
+        CHECK(file != NULL);
+        const enum status status = golden_file_policy(dir, model, file, &change->policy, error);
+        if (status != STATUS_OK) {
+            error_prefix(error, "model %s", (const char *)item_of(change)->name.data);
+            return status;
+        }
+    }
+    return STATUS_OK;
+}
+
+struct giving *manifest_give(struct manage *manage, const struct manifest_changes *changes,
+                             const struct proto_view_model *models, size_t count)
+{
+    struct proto_view_model *sets = mem_new_array(struct proto_view_model, changes->count);
+    const struct proto_view_model **given = mem_new_array(const struct proto_view_model *, count + changes->count);
+    for (size_t i = 0; i < count; i++) {
+        given[i] = &models[i];
+    }
+    for (size_t i = 0, used = 0; i < changes->count; i++) {
+        if (changes->list[i].policy.golden_files.length > 0) {
+            sets[used] = golden_file_as_model(&changes->list[i].policy);
+            given[count++] = &sets[used++];
+        }
+    }
+    struct giving *giving = giving_open(manage, given, count);
+    mem_free(given);
+    mem_free(sets);
+    return giving;
 }
 
 /* ---- the forecast ------------------------------------------------------------------------------------------------ */

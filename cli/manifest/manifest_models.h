@@ -11,6 +11,13 @@
  * by the one on this machine. A name that is neither is downloaded, or without `fetches` stays as it is. */
 MUST_CHECK enum status manifest_find_paths(const char *command, const struct manifest *present, struct manifest *wanted,
                                            bool fetches, struct error *error);
+/* Checks the golden sets of the rollouts that the changes would begin, and gives those changes their policies, whose texts are in
+ * the arena. */
+MUST_CHECK enum status manifest_check_goldens(const char *dir, struct manifest_changes *changes, struct arena *arena,
+                                              struct error *error);
+/* giving_open for these models, and for the changes' golden sets. */
+struct giving *manifest_give(struct manage *manage, const struct manifest_changes *changes,
+                             const struct proto_view_model *models, size_t count);
 /* Fills memory_bytes of the models that change, where it isn't known and their files are on this machine. */
 void manifest_reckon(const struct proto_fleet *state, struct manifest_changes *changes);
 void manifest_foresee(const struct proto_fleet *state, const struct forecast_disks *disks,

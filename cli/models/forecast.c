@@ -12,9 +12,11 @@
 #include "proto/capacity.h"
 #include "proto/files.h"
 #include "proto/levels.h"
+#include "proto/policy.h"
 #include "proto/settings.h"
 #include "sched/labels.h"
 #include "sched/place.h"
+#include "sched/rollout.h"
 
 enum { ARENA_BYTES = 256 << 20, ACTIONS_MAX = 64, STEPS_MAX = 16384, RECORDS_MAX = 32768 };
 
@@ -253,6 +255,18 @@ static void add_course(struct world *world, const struct course *course)
     CHECK(map_put(&world->by_name, bytes_of_text(added->now.name), added) == STATUS_OK);
 }
 
+/* Under a policy, the new version first needs the replicas of its last gate beside all old ones. */
+static void begin_rollout(struct place_model *old, struct place_model *new, const struct proto_view_model *record)
+{
+    const struct proto_rollout_policy policy = policy_of(record);
+    struct rollout rollout;
+    if (policy_has_gates(&policy) &&
+        rollout_plan(&rollout, policy.golden.length > 0, policy.shadow, policy.canary) == NULL) {
+        old->is_compared = new->is_compared = true;
+        new->replicas = rollout_replicas_max(&rollout, new->replicas);
+    }
+}
+
 /* What coordinator/state/fsm_models.c does with a model that may change, and with its replicas. */
 static void take_wish(struct world *world, const struct proto_fleet *state, const struct proto_view_model *after,
                       bool has_new_files)
@@ -278,6 +292,9 @@ static void take_wish(struct world *world, const struct proto_fleet *state, cons
     }
     take_models(world, &next, 1, false);
     world->models[world->models_count - 1].on_trial = rolls;
+    if (rolls && !before->on_trial) {
+        begin_rollout(&world->models[world->models_count - 2], &world->models[world->models_count - 1], after);
+    }
     for (size_t i = 0; restarts && i < world->courses_count; i++) {
         struct course *course = &world->courses[i];
         if (strcmp(course->now.model, name) == 0) {
@@ -435,6 +452,49 @@ static void run_ahead(struct world *world, char lacks_spare[PLACE_REASON_MAX + 1
     }
     mem_free(replicas);
     mem_free(actions);
+}
+
+static void refuse_if_pending(struct world *world, const struct place_model *model)
+{
+    const struct place_replica *pending = NULL;
+    uint32_t count = 0;
+    for (const struct course *course = world->courses; course < world->courses + world->courses_count; course++) {
+        if (!course->is_gone && course->now.nodes_count == 0 && course->now.version == model->version &&
+            strcmp(course->now.model, model->name) == 0) {
+            pending = &course->now;
+            count++;
+        }
+    }
+    if (pending != NULL && world->out->warnings_count < FORECAST_WARNINGS_MAX) {
+        forecast_warn(
+            world->out,
+            "the rollout of %s has no room: it needs %u new replica%s beside the old ones, and %u would fit; %s: %s",
+            model->name, model->replicas, model->replicas == 1 ? "" : "s", model->replicas - count,
+            count < model->replicas ? "end the canary at a smaller share, or add a node" : "add a node, or free memory",
+            pending->reason);
+        world->out->refusal = world->out->warnings[world->out->warnings_count - 1];
+    }
+}
+
+/* Runs ahead to where the rollouts' gates have passed, if there are any. */
+static void run_rollouts(struct world *world, const struct proto_fleet *state, const struct forecast_wish *wish)
+{
+    struct place_model *const end = world->models + world->models_count, *model = world->models;
+    while (model < end && !model->is_compared) {
+        model++;
+    }
+    if (model < end) {
+        run_ahead(world, (char[PLACE_REASON_MAX + 1]){0});
+    }
+    for (; model < end; model++) {
+        if (model->is_compared && !model->is_former) {
+            struct proto_view_model record = *find_model(wish->models, wish->models_count, bytes_of_text(model->name));
+            refuse_if_pending(world, model);
+            settings_copy_state(&record, find_model(state->models, state->models_count, record.name));
+            model->replicas = (uint32_t)record.replicas;
+        }
+        model->is_compared = false;
+    }
 }
 
 /* ---- what comes of it -------------------------------------------------------------------------------------------- */
@@ -619,6 +679,7 @@ void forecast_make(const struct proto_fleet *state, const struct forecast_disks 
     }
     qsort(world.models, world.models_count, sizeof(*world.models), compare_models);
     char lacks_spare[PLACE_REASON_MAX + 1] = "";
+    run_rollouts(&world, state, wish);
     run_ahead(&world, lacks_spare);
     out->lacks_spare = copy(world.arena, bytes_of_text(lacks_spare));
     add_memory(&world, out, true);

@@ -52,7 +52,8 @@ struct forecast {
     const char *lacks_spare; /* whose loss the other nodes would then have no room for; "": nobody's */
     const char *warnings[FORECAST_WARNINGS_MAX]; /* the first ones */
     size_t warnings_count;
-    bool interrupts; /* a model that serves would stop for a while */
+    const char *refusal; /* a rollout has no room, which is among the warnings, too; NULL: all have */
+    bool interrupts;     /* a model that serves would stop for a while */
     struct arena arena;
 };
 

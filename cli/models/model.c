@@ -1,4 +1,6 @@
 /* cli/models/model: `shoal model`: the models of a cluster that runs: added, changed and removed one by one. */
+#include "cli/models/model.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -12,21 +14,17 @@
 #include "cli/common/command.h"
 #include "cli/local/pull.h"
 #include "cli/models/giving.h"
+#include "cli/models/golden_file.h"
 #include "cli/models/model_files.h"
 #include "cli/models/model_view.h"
 #include "cli/models/rolling.h"
 #include "cli/models/served.h"
 #include "cli/tenants/price.h"
 #include "model/desc.h"
+#include "proto/levels.h"
+#include "proto/policy.h"
 
 enum { MODEL_NAME_MAX = 96 };
-
-struct model_command {
-    struct manage_options manage; /* the first, as its rows want it */
-    struct served_options served;
-    const char *name, *path;
-    bool detach;
-};
 
 static const struct proto_view_model *find_model(const struct proto_wanted *wanted, const char *name)
 {
@@ -93,6 +91,19 @@ static bool goes_on(struct manage *manage, const struct giving *giving, const st
     return is_same;
 }
 
+/* A golden set that was given is checked at once, and stored by its absolute path, which `file` has. */
+static enum status check_golden(const struct manage *manage, struct golden_file *file, struct proto_view_model *model,
+                                struct error *error)
+{
+    const struct model_command *options = (const void *)manage->options;
+    if (options->served.values[served_row("golden")].text == NULL || model->golden.length == 0) {
+        return STATUS_OK;
+    }
+    const enum status status = golden_file_check(manage->dir, model->golden, file, error);
+    model->golden = bytes_of_text(file->path);
+    return status;
+}
+
 /* The fallback that was given, if any, is a model, and not the one of that name. */
 static enum status check_fallback(struct manage *manage, const char *name, struct error *error)
 {
@@ -128,7 +139,8 @@ static enum status add(struct manage *manage, struct error *error)
     }
     const enum hub_use use = model_files_use(&command.model);
     struct model_files files = {0};
-    if (status != STATUS_OK ||
+    struct golden_file golden;
+    if (status != STATUS_OK || (status = check_golden(manage, &golden, &command.model, error)) != STATUS_OK ||
         (status = look_at(manage, manage->words[0], from, use, &path, name, error)) != STATUS_OK) {
         mem_free(path);
         return status;
@@ -302,7 +314,9 @@ static enum status change_record(struct manage *manage, const struct proto_view_
     struct model_files files = {0}, renewed = {0};
     char *path = NULL;
     settings_copy_state(&model, NULL); /* the coordinators' to say */
+    struct golden_file golden;
     enum status status = served_apply(&options->served, &lists, &model, error);
+    status = status == STATUS_OK ? check_golden(manage, &golden, &model, error) : status;
     if (status == STATUS_OK && options->path != NULL) {
         status = change_path(manage, from, &path, &files, &model, error);
     } else if (status == STATUS_OK) {
@@ -318,6 +332,34 @@ static enum status change_record(struct manage *manage, const struct proto_view_
     return status;
 }
 
+/* A rollout needs something that differs, and an old version to compare it with. */
+static enum status check_deploy(struct manage *manage, uint64_t level, bool restarts, struct error *error)
+{
+    const char *name = manage->words[0];
+    const struct proto_status *answer;
+    struct readiness state;
+    if (level < proto_level_of_field("cmd_rollout_step", 0)) {
+        return error_set(error, STATUS_UNSUPPORTED, "rollouts need every member to run shoal %s or newer",
+                         proto_level_version(proto_level_of_field("cmd_rollout_step", 0)));
+    }
+    if (!restarts) {
+        return error_set(error, STATUS_INVALID,
+                         "nothing to deploy: %s has these weights and engine settings already; `shoal model set` "
+                         "changes the others, and stores a rollout policy",
+                         name);
+    }
+    const enum status status = manage_status(manage, &answer, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    readiness_read(answer, name, &state);
+    return state.ready > 0 ? STATUS_OK
+                           : error_set(error, STATUS_INVALID,
+                                       "no replica of %s is ready, so a new version has nothing to be compared with: "
+                                       "run `shoal model wake %s` if it rests, or else use `shoal model set`",
+                                       name, name);
+}
+
 /* Proposes `after` for the model as it was read: whoever was quicker keeps what is theirs. *giving: to be closed. */
 static enum status propose(struct manage *manage, uint64_t level, const struct proto_view_model *before,
                            struct proto_view_model *after, struct giving **giving, struct error *error)
@@ -325,18 +367,31 @@ static enum status propose(struct manage *manage, uint64_t level, const struct p
     const struct model_command *options = (const void *)manage->options;
     const bool are_listed = before->files.length > 0 && after->files.length > 0;
     const bool has_new_files = options->path != NULL && !are_listed && bytes_equal(before->path, after->path);
-    enum status status = STATUS_OK;
-    if (has_new_files || (settings_effects(before, after) & SETTING_RESTARTS_ENGINES) != 0) {
+    const bool restarts = has_new_files || (settings_effects(before, after) & SETTING_RESTARTS_ENGINES) != 0;
+    struct proto_cmd_model_put command = {.expected_index = before->changed_index, .has_new_files = has_new_files};
+    struct golden_file golden;
+    enum status status = options->is_deploy ? check_deploy(manage, level, restarts, error) : STATUS_OK;
+    command.policy = policy_of(after);
+    if (options->is_deploy && !policy_has_gates(&command.policy)) {
+        after->canary = BYTES_LITERAL("10%,50%");
+    }
+    if (status == STATUS_OK && restarts) {
         after->memory_bytes = 0; /* the nodes reckon it */
-        status = rolling_confirm_model(manage, level, after, has_new_files, error);
+        status = golden_file_policy(manage->dir, after, &golden, &command.policy, error);
+        status = status == STATUS_OK ? rolling_confirm_model(manage, level, after, has_new_files, error) : status;
     }
     if (status != STATUS_OK) {
         return status;
     }
-    const struct proto_view_model *const given = after;
-    *giving = options->path != NULL ? giving_open(manage, &given, 1) : NULL;
-    const struct proto_cmd_model_put command = {
-        .model = *after, .expected_index = before->changed_index, .has_new_files = has_new_files};
+    command.model = *after;
+    command.policy = restarts ? command.policy : (struct proto_rollout_policy){0};
+    for (size_t i = 0; options->is_deploy && i < settings_count; i++) {
+        if (settings[i].effect == SETTING_ROLLOUT) {
+            setting_copy(&settings[i], &command.model, before);
+        }
+    }
+    const struct proto_view_model set = golden_file_as_model(&command.policy), *const given[] = {&set, after};
+    *giving = giving_open(manage, given, options->path != NULL ? 2 : 1);
     return manage_propose(manage, PROTO_CMD_MODEL_PUT, &command, error);
 }
 
@@ -362,7 +417,7 @@ static enum status change_once(struct manage *manage, struct error *error)
     return status;
 }
 
-static enum status change(struct manage *manage, struct error *error)
+enum status model_change(struct manage *manage, struct error *error)
 {
     enum status status = check_fallback(manage, manage->words[0], error);
     if (status != STATUS_OK) {
@@ -410,7 +465,7 @@ static int model_set(int argc, char **argv)
         fprintf(stderr, "shoal model set: nothing to change: pass an option such as --replicas 3; see --help\n");
         return EXIT_USAGE;
     }
-    return rolling_perform(&manage, &options.manage, SERVED_TIMEOUT_S, change);
+    return rolling_perform(&manage, &options.manage, SERVED_TIMEOUT_S, model_change);
 }
 
 static enum status remove_model(struct manage *manage, struct error *error)

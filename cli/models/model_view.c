@@ -210,6 +210,19 @@ static void add_line(struct table *table, const char *what, const char *value)
     table_add(table, cells);
 }
 
+/* Only what is set: "shadow=5% canary=10%,50%". */
+static void add_policy(struct table *table, size_t row, const struct proto_view_model *model, struct buf *line)
+{
+    if (!setting_equal(&settings[row], model, &(struct proto_view_model){0})) {
+        buf_printf(line, "%s%s=", line->length > 0 ? " " : "", settings[row].name);
+        write_value(line, &settings[row], model, false);
+    }
+    if (!setting_continues_group(row + 1)) {
+        add_line(table, settings[row].group, line->length > 0 ? buf_text(line) : "-");
+        buf_clear(line);
+    }
+}
+
 /* A line for each setting, and one for each group: "tp=2,pp=1". */
 static void add_settings(struct table *table, const struct proto_view_model *model)
 {
@@ -218,6 +231,10 @@ static void add_settings(struct table *table, const struct proto_view_model *mod
     for (size_t i = 0; i < settings_count; i++) {
         const struct setting *setting = &settings[i];
         if (!is_shown(setting)) {
+            continue;
+        }
+        if (setting->effect == SETTING_ROLLOUT) {
+            add_policy(table, i, model, &line);
             continue;
         }
         if (setting->group != NULL) {

@@ -10,6 +10,8 @@
 #include "base/mem.h"
 #include "cli/client/readiness.h"
 #include "cli/models/model_memory.h"
+#include "cli/models/rollout_view.h"
+#include "cli/models/rollout_watch.h"
 #include "cli/models/served.h"
 #include "proto/levels.h"
 
@@ -33,6 +35,9 @@ static enum status ask(struct manage *manage, struct error *error)
 
 enum status rolling_confirm(struct manage *manage, const struct forecast *forecast, struct error *error)
 {
+    if (forecast->refusal != NULL) {
+        return error_set(error, STATUS_LIMIT, "%s", forecast->refusal);
+    }
     for (size_t i = 0; i < forecast->warnings_count; i++) {
         fprintf(stderr, "Warning: %s\n", forecast->warnings[i]);
     }
@@ -117,6 +122,11 @@ static enum status wait_for_model(struct manage *manage, const struct rolling_mo
         if (status != STATUS_OK) {
             return status;
         }
+        const struct proto_rollout *rollout = rollout_view_find(answer, model->name);
+        if (rollout != NULL && rollout_view_is_judging(rollout)) { /* an earlier one, which may take hours */
+            fprintf(stderr, "The rollout of %s goes on: `shoal deploy status %s` shows it\n", model->name, model->name);
+            return STATUS_OK;
+        }
         readiness_read(answer, model->name, &state);
         giving_follow(manage, &state, &progress);
         if (giving_is_alone(giving, bytes_of_text(model->name))) {
@@ -159,12 +169,18 @@ enum status rolling_wait(struct manage *manage, const struct rolling *rolling, s
 {
     const uint64_t index = operator_index(manage->channel);
     enum status status = manage_tell_routers(manage, error);
+    for (size_t i = 0; status == STATUS_OK && detach && giving != NULL && i < rolling->count; i++) {
+        status = rollout_watch_fetching(manage, rolling->models[i].name, error);
+    }
     if (status != STATUS_OK || detach) {
         return status == STATUS_OK ? giving_hand_over(manage, giving, error) : status;
     }
     for (size_t i = 0; i < rolling->count && (status == STATUS_OK || status == STATUS_TIMEOUT); i++) {
         struct error why = {0};
-        const enum status its = wait_for_model(manage, &rolling->models[i], rolling->only_wakes, giving, index, &why);
+        enum status its = rolling->only_wakes ? STATUS_OK : rollout_watch(manage, rolling->models[i].name, index, &why);
+        its = its == STATUS_OK ? wait_for_model(manage, &rolling->models[i], rolling->only_wakes, giving, index, &why)
+              : its == STATUS_CANCELLED ? STATUS_TIMEOUT
+                                        : its;
         if (its != STATUS_OK && status != STATUS_OK) { /* the last one is the command's own */
             fprintf(stderr, "shoal %s: %s\n", manage->command, error->text);
         }

@@ -16,7 +16,7 @@
 #include "sched/labels.h"
 #include "sched/rollout.h"
 
-enum { COMMANDS_MAX = 3, OWN_ENTRIES_MAX = 32, HELP_BYTES = 512 };
+enum { COMMANDS_MAX = 4, OWN_ENTRIES_MAX = 32, HELP_BYTES = 512 };
 
 /* ---- the option table -------------------------------------------------------------------------------------------- */
 

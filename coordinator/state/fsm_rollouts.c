@@ -170,8 +170,12 @@ bool fsm_rollout_allows(const struct fsm *fsm, const struct fsm_model *model, co
                    model->name);
     } else if (fault != NULL) {
         fsm_refuse(outcome, STATUS_INVALID, "the rollout policy of %s has a value that %s", model->name, fault);
+    } else if (policy_has_gates(&policy) && model->spec->rest == PROTO_REST_RESTING) { /* the gates would be skipped */
+        fsm_refuse(outcome, STATUS_BUSY,
+                   "%s rests, and its rollout needs the old version: run `shoal model wake %s` first", model->name,
+                   model->name);
     }
-    return running == NULL && fault == NULL;
+    return outcome->status == STATUS_OK;
 }
 
 bool fsm_rollout_is_asked(const struct proto_cmd_model_put *command)

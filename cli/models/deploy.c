@@ -1,0 +1,255 @@
+/* cli/models/deploy: `shoal deploy`: changes a model by a rollout (sched/rollout.h), shows it, and steers it. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/terminal.h"
+#include "cli/client/readiness.h"
+#include "cli/common/command.h"
+#include "cli/models/model.h"
+#include "cli/models/rolling.h"
+#include "cli/models/rollout_view.h"
+#include "cli/models/rollout_watch.h"
+#include "sched/rollout.h"
+
+enum { OUTPUT_MAX = 64 << 20 };
+
+struct deploy_options {
+    struct model_command model; /* the first, as its rows want it */
+    bool step, watch;
+    enum rollout_event event;
+};
+
+/* ---- status ------------------------------------------------------------------------------------------------------ */
+
+static enum status find(struct manage *manage, const char *name, const struct proto_rollout **out, struct error *error)
+{
+    const struct proto_status *answer;
+    const struct proto_wanted *wanted;
+    enum status status = manage_status(manage, &answer, error);
+    if (status != STATUS_OK || (*out = rollout_view_find(answer, name)) != NULL ||
+        (status = manage_wanted_without_keys(manage, &wanted, error)) != STATUS_OK) {
+        return status;
+    }
+    for (size_t i = 0; i < wanted->models_count; i++) {
+        if (bytes_equal(wanted->models[i].name, bytes_of_text(name))) {
+            return error_set(error, STATUS_NOT_FOUND, "%s has no rollout: `shoal deploy %s --path NEW` begins one",
+                             name, name);
+        }
+    }
+    return manage_unknown("model", name, wanted->models, sizeof(wanted->models[0]), wanted->models_count, error);
+}
+
+static void print(const struct manage *manage, const struct proto_rollout *rollouts, size_t count, bool as_list)
+{
+    struct buf json;
+    buf_init(&json, OUTPUT_MAX);
+    for (size_t i = 0; i < count; i++) {
+        if (manage->options->output == MANAGE_JSON) {
+            buf_append_text(&json, i > 0 ? ",\n " : "");
+            rollout_view_json(&rollouts[i], &json);
+        } else {
+            fputs(i > 0 ? "\n" : "", stdout);
+            rollout_view_print(&rollouts[i], terminal_columns(stdout, 0), terminal_has_colour(stdout), stdout);
+        }
+    }
+    if (manage->options->output == MANAGE_JSON) {
+        printf(as_list ? "[%s]\n" : "%s\n", buf_text(&json));
+    } else if (count == 0) {
+        fprintf(stderr, "No model has a rollout\n");
+    }
+    buf_free(&json);
+}
+
+static enum status show_one(struct manage *manage, const char *name, struct error *error)
+{
+    const struct proto_rollout *rollout = NULL;
+    const enum status status = find(manage, name, &rollout, error);
+    if (status == STATUS_OK) {
+        print(manage, rollout, 1, false);
+    }
+    return status;
+}
+
+/* With -o json, a command that has waited ends with the rollout, whatever became of it. */
+static enum status end_with(struct manage *manage, const char *name, enum status status)
+{
+    if (manage->options->output == MANAGE_JSON &&
+        (status == STATUS_OK || status == STATUS_CANCELLED || status == STATUS_TIMEOUT)) {
+        (void)show_one(manage, name, &(struct error){0});
+    }
+    return status;
+}
+
+static enum status show(struct manage *manage, struct error *error)
+{
+    const struct deploy_options *options = (const void *)manage->options;
+    const struct proto_status *answer;
+    const struct proto_rollout *rollout;
+    const char *name = manage->words_count > 1 ? manage->words[1] : NULL;
+    if (name != NULL && !options->watch) {
+        return show_one(manage, name, error);
+    }
+    const enum status status =
+        name != NULL ? find(manage, name, &rollout, error) : manage_status(manage, &answer, error);
+    if (status == STATUS_OK && name != NULL) {
+        return end_with(manage, name, rollout_watch(manage, name, 0, error));
+    }
+    if (status == STATUS_OK) {
+        print(manage, answer->rollouts, answer->rollouts_count, true);
+    }
+    return status;
+}
+
+/* ---- pause, resume, promote, abort ------------------------------------------------------------------------------- */
+
+/* The leader does that, and the model takes no other change before. */
+static enum status await_withdrawal(struct manage *manage, const char *name, uint64_t version, struct error *error)
+{
+    for (;; manage_pause(manage)) {
+        const struct proto_status *answer;
+        struct readiness state;
+        const enum status status = manage_status(manage, &answer, error);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        readiness_read(answer, name, &state);
+        if (state.withdrawn >= version || manage_is_late(manage)) {
+            return STATUS_OK;
+        }
+    }
+}
+
+static enum status steer(struct manage *manage, struct error *error)
+{
+    const struct deploy_options *options = (const void *)manage->options;
+    const char *name = manage->words[1];
+    const struct proto_cmd_rollout_steer command = {.model = bytes_of_text(name), .event = options->event};
+    const struct proto_rollout *rollout = NULL;
+    enum status status = find(manage, name, &rollout, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    const uint64_t version = rollout->version;
+    const bool is_past = !rollout_view_is_judging(rollout) && !rollout_view_is_back(rollout);
+    status = manage_propose(manage, PROTO_CMD_ROLLOUT_STEER, &command, error);
+    if (status == STATUS_INVALID && options->event == ROLLOUT_ABORT && is_past) {
+        const struct error said = *error;
+        return error_set(error, status, "%s: go back with `shoal revert`", said.text);
+    }
+    if (status == STATUS_OK) {
+        status = manage_tell_routers(manage, error);
+    }
+    if (status == STATUS_OK && options->event == ROLLOUT_ABORT) {
+        status = await_withdrawal(manage, name, version, error);
+    }
+    return status == STATUS_OK ? show_one(manage, name, error) : status;
+}
+
+/* ---- the rollout itself ------------------------------------------------------------------------------------------ */
+
+static enum status deploy(struct manage *manage, struct error *error)
+{
+    const char *name = manage->words[0];
+    const struct proto_status *answer;
+    enum status status = manage_status(manage, &answer, error);
+    const struct proto_rollout *last = status == STATUS_OK ? rollout_view_find(answer, name) : NULL;
+    const uint64_t last_version = last != NULL ? last->version : 0;
+    if (last != NULL && !rollout_view_is_back(last) && strcmp(rollout_view_state(last), "done") != 0) {
+        return error_set(error, STATUS_BUSY,
+                         "%s is being rolled out already (change %" PRIu64
+                         ", phase %s): wait for that, or end it with `shoal deploy abort %s`",
+                         name, last->version, rollout_phase_name((enum rollout_phase)last->steps[last->at].phase),
+                         name);
+    }
+    status = status == STATUS_OK ? model_change(manage, error) : status;
+    if (status == STATUS_TIMEOUT && manage_status(manage, &answer, NULL) == STATUS_OK &&
+        (last = rollout_view_find(answer, name)) != NULL && last->version > last_version &&
+        rollout_view_is_back(last)) {
+        status = STATUS_CANCELLED; /* all is as it was */
+    }
+    return end_with(manage, name, status);
+}
+
+static const struct opts *deploy_opts(struct deploy_options *options)
+{
+    static const struct opts_entry entries[] = {
+        {"path", 0, OPTS_TEXT, offsetof(struct deploy_options, model.path), NULL, 0, 0, NULL, "MODEL",
+         "New weights, given as for `shoal model add`"},
+        {"detach", 'd', OPTS_FLAG, offsetof(struct deploy_options, model.detach), NULL, 0, 0, NULL, NULL,
+         "Begin the rollout, and don't wait for it"},
+        {"watch", 'w', OPTS_FLAG, offsetof(struct deploy_options, watch), NULL, 0, 0, NULL, NULL,
+         "With status: follow the rollout until it ends"},
+        {"step", 0, OPTS_FLAG, offsetof(struct deploy_options, step), NULL, 0, 0, NULL, NULL,
+         "With promote: skip only the current step's gate"},
+        MANAGE_DIR,
+        MANAGE_OUTPUT,
+        MANAGE_YES,
+        MANAGE_TIMEOUT(
+            NULL, "How long to wait without progress (default: until the rollout is held, and on a terminal forever)"),
+    };
+    static const struct opts opts = {
+        .usage = "shoal deploy [options] [status|pause|resume|promote|abort] NAME",
+        .summary = "Rolls out a new version of a model, which gets traffic only as it passes its gates.",
+        .details = "The new version loads beside the old one. Then come the golden set, the shadow and the canary "
+                   "steps. A failed\n"
+                   "gate rolls it back. The gates' options hold for this rollout only, on top of the model's rollout "
+                   "policy; without\n"
+                   "any gate, --canary is 10%,50%. Other options change the model as in `shoal model set`.\n"
+                   "\n"
+                   "status shows each step's verdict and counts. pause stays at the current step, whose gate still "
+                   "judges, until\n"
+                   "resume. promote skips the remaining gates, and abort rolls back.\n"
+                   "\n"
+                   "Exit codes: 0 done, 1 refused or rolled back, 2 usage, 4 no coordinator responded, 5 conflict with "
+                   "a concurrent "
+                   "change, 6 held or past the deadline, and still going on.",
+        .examples = "  shoal deploy small --path small-q4.gguf --golden set.jsonl --shadow 5% --canary 10%,50%\n"
+                    "  shoal deploy status small\n"
+                    "  shoal deploy abort small",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 2};
+    return served_opts(&opts, 1, false, options, &options->model.served);
+}
+
+static int usage(const char *text)
+{
+    fprintf(stderr, "shoal deploy: %s; see --help\n", text);
+    return EXIT_USAGE;
+}
+
+int command_deploy(int argc, char **argv)
+{
+    static const enum rollout_event events[] = {ROLLOUT_STAY, ROLLOUT_PAUSE, ROLLOUT_RESUME, ROLLOUT_PROMOTE,
+                                                ROLLOUT_ABORT};
+    struct deploy_options options = {.model.is_deploy = true};
+    struct manage manage;
+    int exit_code;
+    if (!manage_parse(&manage, deploy_opts(&options), argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    const bool changes = served_is_said(&options.model.served) || options.model.path != NULL;
+    const int verb = setting_word_position("status|pause|resume|promote|abort", bytes_of_text(manage.words[0]));
+    const bool begins = manage.words_count == 1 && changes; /* a model may be called "status" */
+    if (!begins && verb < 0) {
+        return usage(manage.words_count == 1
+                         ? "nothing to deploy: pass --path, or a setting such as --engine"
+                         : "the word before the model must be status, pause, resume, promote or abort");
+    }
+    if (!begins && (changes || options.model.detach)) {
+        return usage("only a new rollout takes settings and --detach");
+    }
+    options.event = begins ? ROLLOUT_STAY : events[verb];
+    if ((options.step && options.event != ROLLOUT_PROMOTE) || (options.watch && (begins || verb != 0))) {
+        return usage("--step goes with promote, and --watch with status");
+    }
+    if (!begins && manage.words_count == 1 && (verb != 0 || options.watch)) {
+        return usage("name the model");
+    }
+    options.event = options.step ? ROLLOUT_SKIP : options.event;
+    const double timeout_s = begins ? SERVED_TIMEOUT_S : 10;
+    return rolling_perform(&manage, &options.model.manage, timeout_s, begins ? deploy : verb == 0 ? show : steer);
+}
