@@ -118,7 +118,8 @@ static void copy_ended(struct router *router, struct request *request, unsigned 
 {
     struct shadow *shadow = request->watch.context;
     struct proto_rollout_counts *counts = &shadow->phase->counts;
-    const bool is_shed = http_status == 499 || http_status == 503 || http_status == 504;
+    const bool is_shed =
+        shadow->is_scored ? http_status != 200 : http_status == 499 || http_status == 503 || http_status == 504;
     (void)router;
     *(is_shed ? &counts->shed : &counts->shadows) += 1;
     for (size_t i = 0; http_status == 200 && shadow->is_scored && i < TOKEN_NOTES_MAX; i++) {
@@ -174,7 +175,9 @@ void shadows_tick(struct router *router)
 static void write_scoring(struct shadow *shadow, const struct stream *stream)
 {
     const size_t count = MIN_OF(stream->ids.count, (size_t)stream->prompt_tokens + TOKEN_NOTES_MAX);
-    buf_append_text(&shadow->body, "{\"echo\":true,\"logprobs\":1,\"max_tokens\":0,\"prompt\":[");
+    buf_append_text(&shadow->body, "{\"model\":");
+    json_write_text(&shadow->body, stream_model(stream));
+    buf_append_text(&shadow->body, ",\"echo\":true,\"logprobs\":1,\"max_tokens\":0,\"prompt\":[");
     for (size_t i = 0; i < count; i++) {
         buf_printf(&shadow->body, "%s%u", i > 0 ? "," : "", stream->ids.data[i]);
     }

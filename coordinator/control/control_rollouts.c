@@ -361,6 +361,13 @@ static void judge_shadow(struct judge *judge, uint32_t share)
     } else if (sum->shadows > 0) {
         SAY(judge->result.detail, "; answered unseen, since tokens could not be compared");
     }
+    if (judge->look.verdict == GATE_GOOD && sum->tokens == 0 &&
+        (rollout->min_top1[0] != '\0' || rollout->max_gap[0] != '\0')) {
+        judge->look.verdict = GATE_UNDECIDED;
+        judge->is_held = true;
+        SAY(judge->waits_for, "min_top1 and max_gap need equal vocabularies and engines that score prompts: "
+                              "`shoal deploy promote --step` goes on without them");
+    }
 }
 
 static uint32_t ppm_of(uint32_t share)

@@ -257,6 +257,19 @@ static void too_little_traffic_holds_until_more_comes(void **state)
     assert_true(rollout_is_done(&rollout()->state));
 }
 
+static void a_threshold_that_cannot_be_measured_holds(void **state)
+{
+    (void)state;
+    open_with(1, 1, SMALL);
+    play.counts.shadows = ROLLOUT_SHADOWS_DEFAULT;
+    DEPLOY(SHADOW, .min_top1 = BYTES_LITERAL("90%"));
+    run(10 * SECOND);
+    assert_true(told()->is_held);
+    assert_int_equal(steer(ROLLOUT_SKIP), STATUS_OK);
+    run(10 * SECOND);
+    assert_true(rollout_is_done(&rollout()->state));
+}
+
 static void a_paused_rollout_stays_but_can_still_fail(void **state)
 {
     (void)state;
@@ -389,6 +402,7 @@ int main(void)
         cmocka_unit_test_teardown(a_version_that_cannot_load_or_has_no_room_goes_back, close_cluster),
         cmocka_unit_test_teardown(a_later_step_without_room_holds_at_the_share_that_it_has, close_cluster),
         cmocka_unit_test_teardown(too_little_traffic_holds_until_more_comes, close_cluster),
+        cmocka_unit_test_teardown(a_threshold_that_cannot_be_measured_holds, close_cluster),
         cmocka_unit_test_teardown(a_paused_rollout_stays_but_can_still_fail, close_cluster),
         cmocka_unit_test_teardown(no_other_version_begins_until_a_rollout_is_aborted, close_cluster),
         cmocka_unit_test_teardown(the_model_s_policy_gates_any_change_that_restarts_engines, close_cluster),

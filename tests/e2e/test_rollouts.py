@@ -1,0 +1,211 @@
+"""A new version gets traffic only as it passes its gates, and goes back by itself when it doesn't.
+
+tests/unit/coordinator/control/test_control_rollouts.c has the cases of the leader, on virtual time. test_rollouts_demo.py has real
+models, and kills.
+"""
+
+import json
+import shutil
+import threading
+import time
+import urllib.request
+
+import pytest
+
+from tests.e2e.cluster import BIN, Cluster, wait_for
+from tests.e2e.conftest import make_model
+from tests.e2e.terminal import Terminal
+from tests.e2e.test_changing_models import await_one_version, settings
+from tests.e2e.test_swarm import nodes  # noqa: F401
+
+TIMEOUT = ("--timeout", 120)
+
+
+@pytest.fixture(scope="module")
+def other_weights(tmp_path_factory):
+    """With the vocabulary of tiny_model."""
+    return make_model(tmp_path_factory, "--seed", "4")
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory, tiny_model):
+    cluster = Cluster(tmp_path_factory.mktemp("rollouts") / "cluster", tiny_model, "--coordinators", 1, "--nodes", 1).up()
+    yield cluster
+    cluster.down()
+
+
+def post(cluster, path, **body):
+    request = urllib.request.Request(cluster.url + path, json.dumps({"model": cluster.model_name, "temperature": 0, **body}).encode(),
+                                     {"Authorization": f"Bearer {cluster.api_key}", "Content-Type": "application/json"})
+    with urllib.request.urlopen(request, timeout=60) as answer:
+        return json.load(answer)
+
+
+def chat(cluster, text, **more):
+    return post(cluster, "/chat/completions", messages=[{"role": "user", "content": text}], max_tokens=4, **more)
+
+
+@pytest.fixture(scope="module")
+def golden(cluster, tmp_path_factory):
+    """What the first version says."""
+    path = tmp_path_factory.mktemp("golden") / "set.jsonl"
+    answers = {text: chat(cluster, text)["choices"][0]["message"]["content"].strip() for text in (f"fish {i}" for i in range(16))}
+    path.write_text("".join(json.dumps({"messages": [{"role": "user", "content": text}], "max_tokens": 4, "contains": answer}) + "\n"
+                            for text, answer in answers.items() if answer))
+    return path
+
+
+class Traffic:
+    """Requests, one after the other, for as long as a `with` block lasts."""
+
+    def __init__(self, ask, pause_s=0.001):
+        self.answers, self.refusals, self.is_over = [], [], threading.Event()
+        self.thread = threading.Thread(target=self.run, args=(ask, pause_s))
+
+    def run(self, ask, pause_s):
+        while not self.is_over.wait(pause_s):
+            try:
+                self.answers.append(ask())
+            except OSError as refusal:
+                self.refusals.append((time.monotonic(), refusal))
+
+    def __enter__(self):
+        self.thread.start()
+        return self
+
+    def __exit__(self, *raised):
+        self.is_over.set()
+        self.thread.join()
+
+    def fingerprints(self):
+        return {answer["system_fingerprint"] for answer in self.answers}
+
+
+def copy_of(model, folder):
+    return shutil.copy(model, folder / "copy.gguf")
+
+
+def deploy(cluster, *words):
+    return cluster.shoal("deploy", cluster.model_name, *words, *TIMEOUT, check=False, timeout=600)
+
+
+def steer(cluster, verb, *more):
+    return json.loads(cluster.shoal(f"deploy {verb}", cluster.model_name, "-o", "json", *more).stdout)
+
+
+def outcomes(rollout):
+    return [(step["phase"], step["outcome"]) for step in rollout["steps"]]
+
+
+def test_bad_input_is_refused_before_anything_is_loaded(cluster, tiny_model, tmp_path):
+    bad = tmp_path / "bad.jsonl"
+    bad.write_text('{"prompt": "a", "contains": "b"}\n{"prompt": "a", "pattern": "("}\n')
+    new, history = ("--path", copy_of(tiny_model, tmp_path)), cluster.shoal("history").stdout
+    for words, said in [((*new, "--golden", bad), "bad.jsonl: line 2"),
+                        ((*new, "--golden", tmp_path / "none.jsonl"), "No such file"),
+                        ((*new, "--canary", "50%,10%"), "--canary: '50%,10%' must be rising shares"),
+                        ((*new, "--shadow", "5"), "--shadow: '5' must be a share"),
+                        (("--pool-tokens", 1000000000), f"the rollout of {cluster.model_name} has no room"),
+                        (("--canary", "10%"), "nothing to deploy")]:
+        refused = deploy(cluster, *words)
+        assert refused.returncode == 1 and said in refused.stderr, refused.stderr
+    assert "has no rollout" in cluster.shoal("deploy abort", cluster.model_name, check=False).stderr
+    assert cluster.shoal("history").stdout == history
+
+
+def test_a_good_version_passes_every_gate_and_costs_nothing(cluster, tiny_model, golden, tmp_path):
+    def counted():
+        return cluster.metric("shoal_model_requests_total"), sum(
+            value for series, value in cluster.metrics().items() if series.startswith("shoal_tokens_total") and "cached" not in series)
+
+    requests, tokens = counted()
+    with Traffic(lambda: chat(cluster, "The small fish")) as traffic:
+        done = deploy(cluster, "--path", copy_of(tiny_model, tmp_path), "--golden", golden, "--shadow", "50%", "--min-top1", "100%",
+                      "--canary", "80%", "-o", "json")
+    assert done.returncode == 0 and not traffic.refusals, done.stderr
+    rollout = json.loads(done.stdout)
+    assert outcomes(rollout) == [(phase, "passed") for phase in ("loading", "golden", "shadow", "canary", "all")]
+    _, checked, shadow, canary, *_ = rollout["steps"]
+    assert checked["both"] == checked["cases"] > 8
+    assert shadow["tokens"] >= 3 * shadow["copied"] >= 90 and shadow["top1"] == 1 and abs(shadow["gap"]) < 0.01
+    assert 0.7 < canary["new"]["requests"] / (canary["new"]["requests"] + canary["old"]["requests"]) < 0.9
+    assert "golden passed" in done.stderr and "canary 80% passed" in done.stderr
+    assert settings(cluster)["path"].endswith("copy.gguf") and not settings(cluster)["rollout"]["canary"]
+    assert counted() == (requests + len(traffic.answers), tokens + sum(answer["usage"]["total_tokens"] for answer in traffic.answers))
+
+
+@pytest.mark.parametrize("gate", ["golden", "top1"])
+def test_a_damaged_version_is_stopped_before_any_user_sees_it(cluster, other_weights, golden, gate):
+    before = settings(cluster)["path"]
+    gates = ("--golden", golden) if gate == "golden" else ("--shadow", "100%", "--min-top1", "90%")
+    with Traffic(lambda: chat(cluster, "The small fish"), pause_s=0.02) as traffic:
+        failed = deploy(cluster, "--path", other_weights, *gates, "--canary", "50%")
+        await_one_version(cluster)
+    assert failed.returncode == 1 and "was rolled back" in failed.stderr, failed.stderr
+    assert len(traffic.fingerprints()) == 1 and not traffic.refusals
+    rollout = steer(cluster, "status")
+    assert (rollout["state"], rollout["signal"], settings(cluster)["path"]) == ("rolled back", gate, before)
+    counts = rollout["steps"][1]["detail"]
+    assert counts in failed.stderr and counts in cluster.shoal("history", "-n", 1).stdout
+
+
+def test_a_policy_in_the_fleet_file_rolls_back_what_fails_only_in_live_traffic(cluster, golden, tmp_path):
+    """The golden set's prompts fit into the shorter context, and the users' do not."""
+    file = tmp_path / "fleet.yaml"
+    file.write_text(json.dumps({"models": {cluster.model_name: {
+        "context": 64, "rollout": {"golden": str(golden), "canary": "20%,50%"}}}}))
+    with Traffic(lambda: chat(cluster, "The small fish swims in the sea. " * 4)) as traffic:
+        failed = cluster.shoal("apply", file, *TIMEOUT, check=False)
+        ended = time.monotonic()
+        await_one_version(cluster)
+    assert failed.returncode == 6 and "golden passed" in failed.stderr and "canary 20% failed: errors: " in failed.stderr, failed.stderr
+    first, last = traffic.refusals[0][0], traffic.refusals[-1][0]
+    assert last - first < 10 and last < ended + 1
+    assert steer(cluster, "status")["steps"][2]["new"]["error"] > 0 and settings(cluster)["context"] != 64
+
+
+def test_an_operator_steers_a_rollout_that_has_no_traffic(cluster, tiny_model, other_weights):
+    old = chat(cluster, "fish")["system_fingerprint"]
+    assert deploy(cluster, "--path", other_weights, "--detach").returncode == 0
+    wait_for("the canary", lambda: steer(cluster, "status")["phase"] == "canary")
+    assert steer(cluster, "status")["missing"] > 1000 and "a verdict needs about" in cluster.shoal("status").stdout
+    for command in ("deploy", "model set"):
+        second = cluster.shoal(command, cluster.model_name, "--path", tiny_model, check=False)
+        assert second.returncode == 1 and f"{cluster.model_name} is being rolled out already" in second.stderr, second.stderr
+    assert steer(cluster, "pause")["state"] == "paused"
+    steer(cluster, "promote", "--step")
+    wait_for("the second step", lambda: steer(cluster, "status")["share"] == 0.5)
+    chats = [{chat(cluster, "fish", prompt_cache_key=f"chat {key}")["system_fingerprint"] for _ in range(2)} for key in range(20)]
+    assert all(len(seen) == 1 for seen in chats) and len(set.union(*chats)) == 2
+    assert steer(cluster, "abort")["state"] == "rolled back"
+    assert {chat(cluster, "fish")["system_fingerprint"] for _ in range(20)} == {old}
+
+
+@pytest.mark.long
+def test_too_little_traffic_holds_the_rollout_until_it_is_promoted(tmp_path, tiny_model, other_weights):
+    cluster = Cluster(tmp_path / "cluster", tiny_model, "--coordinators", 1, "--nodes", 1).up()
+    try:
+        held = cluster.shoal("deploy", cluster.model_name, "--path", other_weights, check=False)
+        assert held.returncode == 6 and "too little traffic: a verdict needs about" in held.stderr, held.stderr
+        with Terminal(tmp_path, [BIN / "shoal", "deploy", "status", cluster.model_name, "--watch", "--dir", cluster.folder]) as terminal:
+            terminal.until("canary 10%    held")
+            steer(cluster, "promote")
+            terminal.until("takes all requests")
+            assert terminal.text().count("Rollout of") == 1
+        assert "go back with `shoal revert`" in cluster.shoal("deploy abort", cluster.model_name, check=False).stderr
+    finally:
+        cluster.down()
+
+
+@pytest.mark.long
+def test_shadows_are_answered_where_the_vocabularies_differ(tmp_path, tmp_path_factory, tiny_model):
+    cluster = Cluster(tmp_path / "cluster", tiny_model, "--coordinators", 1, "--nodes", 1).up()
+    other = make_model(tmp_path_factory, "--seed", "4", "--merges", "40")
+    try:
+        with Traffic(lambda: post(cluster, "/messages", messages=[{"role": "user", "content": "fish " * 20}], max_tokens=4)) as traffic:
+            failed = deploy(cluster, "--path", other, "--context", 32, "--shadow", "100%")
+            done = deploy(cluster, "--path", other, "--shadow", "100%")
+        assert failed.returncode == 1 and "shadow 100% failed: errors: " in failed.stderr, failed.stderr
+        assert done.returncode == 0 and "answered unseen" in done.stderr and not traffic.refusals, done.stderr
+    finally:
+        cluster.down()
