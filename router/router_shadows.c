@@ -121,7 +121,8 @@ static void copy_ended(struct router *router, struct request *request, unsigned 
     const bool is_shed =
         shadow->is_scored ? http_status != 200 : http_status == 499 || http_status == 503 || http_status == 504;
     (void)router;
-    *(is_shed ? &counts->shed : &counts->shadows) += 1;
+    counts->shed += is_shed;
+    counts->shadows += !is_shed && shadow->is_scored; /* the leader counts the others as their signals arrive */
     for (size_t i = 0; http_status == 200 && shadow->is_scored && i < TOKEN_NOTES_MAX; i++) {
         const struct token_note *old = &shadow->notes[SIDE_OTHERS].list[i],
                                 *new = &shadow->notes[SIDE_CANDIDATE].list[i];

@@ -34,13 +34,13 @@ static void redraw(struct screen *screen, const struct proto_rollout *rollout)
     if (fclose(page) == 0 && hash_xx64(text, length, 0) != screen->shown) {
         screen->shown = hash_xx64(text, length, 0);
         if (screen->lines > 0) {
-            fprintf(stderr, "\033[%zuF\033[J", screen->lines);
+            fprintf(stderr, "\033[%zuF", screen->lines);
         }
-        fputs(text, stderr);
         screen->lines = 0;
-        for (size_t i = 0; i < length; i++) {
-            screen->lines += text[i] == '\n';
+        for (const char *line = text; *line != '\0'; line += strcspn(line, "\n") + 1, screen->lines++) {
+            fprintf(stderr, "%.*s\033[K\n", (int)strcspn(line, "\n"), line);
         }
+        fputs("\033[J", stderr);
     }
     free(text);
 }

@@ -346,7 +346,9 @@ static void judge_shadow(struct judge *judge, uint32_t share)
             sum->gap += said->counts.gap;
         }
     }
-    if (fails_on(judge, take_live(judge))) {
+    const struct gate_test *test = take_live(judge);
+    sum->shadows += test->requests[SIDE_CANDIDATE]; /* those that were answered, not scored */
+    if (fails_on(judge, test)) {
         return;
     }
     SAY(judge->result.detail, "%" PRIu64 " copied, %" PRIu64 " shed", sum->shadows, sum->shed);

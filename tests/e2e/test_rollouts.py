@@ -202,10 +202,26 @@ def test_shadows_are_answered_where_the_vocabularies_differ(tmp_path, tmp_path_f
     cluster = Cluster(tmp_path / "cluster", tiny_model, "--coordinators", 1, "--nodes", 1).up()
     other = make_model(tmp_path_factory, "--seed", "4", "--merges", "40")
     try:
-        with Traffic(lambda: post(cluster, "/messages", messages=[{"role": "user", "content": "fish " * 20}], max_tokens=4)) as traffic:
+        with Traffic(lambda: post(cluster, "/messages", messages=[{"role": "user", "content": "fish " * 10}], max_tokens=4)) as traffic:
             failed = deploy(cluster, "--path", other, "--context", 32, "--shadow", "100%")
             done = deploy(cluster, "--path", other, "--shadow", "100%")
         assert failed.returncode == 1 and "shadow 100% failed: errors: " in failed.stderr, failed.stderr
         assert done.returncode == 0 and "answered unseen" in done.stderr and not traffic.refusals, done.stderr
     finally:
         cluster.down()
+
+
+@pytest.mark.long
+def test_routers_fetch_a_set_that_only_the_operator_has(nodes, tiny_model, other_weights, tmp_path):  # noqa: F811
+    """It lies on a file system that no other process sees, and the command has ended before the set is run."""
+    operator, disk, golden = nodes.operator, tmp_path / "disk", tmp_path / "set.csv"
+    disk.mkdir()
+    golden.write_text("prompt,max_tokens,contains,must\nfish,2,no model says this,true\n")
+    operator.shoal("model add", tiny_model, *TIMEOUT)
+    operator.within = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs disk "$0" && cp "$1" "$0" && shift && exec "$@"', disk, golden]
+    operator.shoal("deploy", "tiny", "--path", other_weights, "--golden", disk / "set.csv", "--detach")
+    operator.within = []
+    failed = operator.shoal("deploy status", "tiny", "--watch", check=False)
+    assert failed.returncode == 1 and "1 must case failed (line 2)" in failed.stderr, failed.stderr
+    held = operator.shoal("deploy", "tiny", "--path", other_weights, "--golden", disk / "set.csv", check=False)
+    assert held.returncode == 6 and "can't read the golden set" in held.stderr, held.stderr
