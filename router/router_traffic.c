@@ -24,12 +24,14 @@ static double prompt_s(const struct model_words *model, const struct stream *str
     return work_s(model, cached, stream->prompt_tokens - cached);
 }
 
-/* A prompt that takes longer than the target by itself is not late: more replicas would not help it. */
+/* Only what more replicas could have helped: not the wait at a gate, as for a rate limit or a model that wakes, and not a
+ * prompt that takes longer than the target by itself. */
 static bool is_late(const struct model_words *model, const struct stream *stream, uint64_t first_us)
 {
     const struct request *request = stream->request;
+    const uint64_t queued_us = stream->queue.queued_us;
     const double own_s = model->cost.base_s + prompt_s(model, stream, stream->cached_tokens);
-    return stream->choice == 0 && first_us - request->arrived_us > request->target_us &&
+    return stream->choice == 0 && queued_us != 0 && first_us > queued_us + request->target_us &&
            own_s * 1e6 < (double)request->target_us;
 }
 
