@@ -1,5 +1,4 @@
-/* sim/fluid.c: see fluid.h. The peers' policies follow their manuals, with their default windows: "Horizontal Pod
- * Autoscaling" of Kubernetes, and "Additional autoscaling configuration for Knative Pod Autoscaler". */
+/* sim/fluid.c: see fluid.h. The other autoscalers are our models of them, with their default periods and thresholds. */
 #include "sim/fluid.h"
 
 #include <math.h>

@@ -308,8 +308,9 @@ static void change_setting(size_t row, struct proto_view_model *model)
         *(struct bytes *)field = setting_word_at(setting->words, setting->otherwise == 0);
     } else if (setting->type == SETTING_SWITCH) {
         *(bool *)field = true;
-    } else { /* enough replicas for the roles */
-        const uint64_t number = setting->effect == SETTING_SCALE ? 1000 + row : setting->otherwise + 1 + row;
+    } else { /* enough replicas for the roles; a model with a range begins at its minimum */
+        const uint64_t replicas = field == &model->replicas_max ? 2000 : 1000;
+        const uint64_t number = setting->effect == SETTING_SCALE ? replicas : setting->otherwise + 1 + row;
         *(uint64_t *)field = setting->most != 0 ? MIN_OF(number, setting->most) : number;
     }
 }
@@ -397,6 +398,7 @@ static void test_engines_restart_where_the_table_says_so(void **state)
         assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
         assert_int_equal(place(&fsm, "m/1", "m", "n1", 0), STATUS_OK);
         change_setting(i, &put.model);
+        put.model.replicas_max = MAX_OF(put.model.replicas_max, put.model.replicas_min);
         assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
         assert_int_equal(fsm_model(&fsm, "m")->spec->changed_index, fsm.index);
         assert_int_equal(fsm_replica_is_outdated(&fsm, fsm_replica(&fsm, "m/1")),
