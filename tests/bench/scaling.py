@@ -15,6 +15,7 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+from collections import Counter
 from datetime import datetime
 from pathlib import Path
 
@@ -36,16 +37,27 @@ def repeat(hour: Path, to: Path, times: int = 72) -> Path:
     return to
 
 
-def loads(traces: Path, scratch: Path) -> dict[str, list[str]]:
+def add_up(clients: Path, to: Path, cv: float = 1.5) -> Path:
+    """One client with the rate of all."""
+    rates: Counter[str] = Counter()
+    for path in clients.glob("chunk-*-trace.csv"):
+        for row in csv.reader(path.read_text().splitlines()):
+            rates[row[0]] += float(row[1])
+    to.mkdir()
+    (to / "chunk-0-trace.csv").write_text("".join(f"{at_s},{rate},{cv}\n" for at_s, rate in rates.items()))
+    return to
+
+
+def loads(traces: Path, scratch: Path) -> dict[str, list[object]]:
     """Days 6 to 8 had no part in choosing the policy's constants."""
     with tarfile.open(traces / "servegen-language-m-small.tar.gz") as archive:
         for member in archive:
             if (file := archive.extractfile(member)) is not None:
                 (scratch / Path(member.name).name).write_bytes(file.read())
-    azure, days = str(traces / "AzureLLMInferenceTrace_code.csv.gz"), ["--trace", str(scratch), "--from", "6d", "--for", "3d"]
-    return {"daily": [*days, "--lengths", azure, "--growth", "0.0625"],
-            "mixed": [*days, "--growth", "4"],
-            "bursts": ["--trace", str(repeat(Path(azure), scratch / "bursts.csv")), "--growth", "8"]}
+    azure, days = traces / "AzureLLMInferenceTrace_code.csv.gz", ["--from", "6d", "--for", "3d"]
+    return {"daily": ["--trace", add_up(scratch, scratch / "all"), *days, "--lengths", azure, "--growth", 1 / 16],
+            "mixed": ["--trace", scratch, *days, "--growth", 4],
+            "bursts": ["--trace", repeat(azure, scratch / "bursts.csv"), "--growth", 8]}
 
 
 def main() -> int:
@@ -59,7 +71,7 @@ def main() -> int:
         options = loads(asked.traces, Path(scratch))
         for load in asked.load:
             for start in asked.start:
-                command = [str(BIN / "shoal"), "simulate", "scale", *options[load], "--start", start, "-o", "json"]
+                command = [str(BIN / "shoal"), "simulate", "scale", *map(str, options[load]), "--start", start, "-o", "json"]
                 command += [f"--policy={policy}" for policy in asked.policy]
                 print(f"{load}, a replica starts in {start}")
                 for row in map(json.loads, subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout.splitlines()):
