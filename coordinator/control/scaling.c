@@ -268,7 +268,8 @@ static void count_replica(const struct control *control, const struct fsm *fsm, 
     census->ready++;
     census->engine_streams += engine->running + engine->waiting;
     const bool prefills = fsm_replica_role(fsm, replica) == PROTO_ROLE_PREFILL;
-    model->sample.serving[model->config.has_roles && !prefills ? SCALE_DECODE : SCALE_PREFILL]++;
+    model->sample.serving[model->config.has_roles && !prefills ? SCALE_DECODE : SCALE_PREFILL] +=
+        replica->retired_index == 0;
     if (!prefills && engine->running > 0) {
         model->sample.streams += (double)engine->running;
         model->sample.kv +=
