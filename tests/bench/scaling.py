@@ -15,7 +15,7 @@ import subprocess
 import sys
 import tarfile
 import tempfile
-from collections import Counter
+from collections import defaultdict
 from datetime import datetime
 from pathlib import Path
 
@@ -39,7 +39,7 @@ def repeat(hour: Path, to: Path, times: int = 72) -> Path:
 
 def add_up(clients: Path, to: Path, cv: float = 1.5) -> Path:
     """One client with the rate of all."""
-    rates: Counter[str] = Counter()
+    rates: defaultdict[str, float] = defaultdict(float)
     for path in clients.glob("chunk-*-trace.csv"):
         for row in csv.reader(path.read_text().splitlines()):
             rates[row[0]] += float(row[1])
