@@ -37,7 +37,7 @@ install(FILES shoal.sysusers DESTINATION lib/sysusers.d RENAME shoal.conf)
 install(DIRECTORY ${CMAKE_BINARY_DIR}/share/ DESTINATION ${CMAKE_INSTALL_DATADIR})
 install(FILES coordinator.conf router.conf worker.conf DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(FILES monitoring/prometheus.yml monitoring/alerts.yml monitoring/alertmanager.yml monitoring/collector.yml
-    monitoring/fleet.json monitoring/model.json monitoring/node.json monitoring/cost.json
+    monitoring/fleet.json monitoring/model.json monitoring/node.json monitoring/cost.json monitoring/quality.json
     DESTINATION ${CMAKE_INSTALL_DATADIR}/shoal/monitoring) # not with the documentation, which some hosts leave out
 
 # `cpack --config build/release/CPackConfig.cmake -G DEB` makes packages of it in the current folder, a component each; TGZ makes

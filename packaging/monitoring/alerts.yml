@@ -144,3 +144,64 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+
+  - name: shoal-quality
+    rules:
+      # Against the model's own last day, over all of its versions.
+      - alert: ShoalAnswersWorse
+        expr: >-
+          sum by (model, version, signal) (rate(shoal_version_signals_total[30m]))
+          / on (model, version) group_left sum by (model, version) (rate(shoal_version_requests_total[30m]))
+          > on (model, signal) group_left 0.01 + 3 * (
+            sum by (model, signal) (increase(shoal_version_signals_total[1d] offset 1h))
+            / on (model) group_left sum by (model) (increase(shoal_version_requests_total[1d] offset 1h)))
+          and sum by (model, version, signal) (increase(shoal_version_signals_total[30m])) >= 20
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            {{ $value | humanizePercentage }} of the answers of {{ $labels.model }} version {{ $labels.version }} have the
+            signal {{ $labels.signal }}, far more than usual
+
+      - alert: ShoalModelDemoted
+        expr: max by (model, alias) (shoal_model_demoted) == 1
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.model }} is worse than the other models of {{ $labels.alias }}, and keeps 1% of its weight"
+
+      - record: tenant:shoal_in_time:ratio_5m
+        expr: >-
+          sum by (tenant) (rate(shoal_tenant_requests_in_time_total[5m]))
+          / sum by (tenant) (rate(shoal_tenant_requests_total[5m]))
+      - record: tenant:shoal_in_time:ratio_30m
+        expr: >-
+          sum by (tenant) (rate(shoal_tenant_requests_in_time_total[30m]))
+          / sum by (tenant) (rate(shoal_tenant_requests_total[30m]))
+      - record: tenant:shoal_in_time:ratio_1h
+        expr: >-
+          sum by (tenant) (rate(shoal_tenant_requests_in_time_total[1h]))
+          / sum by (tenant) (rate(shoal_tenant_requests_total[1h]))
+      - record: tenant:shoal_in_time:ratio_6h
+        expr: >-
+          sum by (tenant) (rate(shoal_tenant_requests_in_time_total[6h]))
+          / sum by (tenant) (rate(shoal_tenant_requests_total[6h]))
+
+      # The objective is 99% in time. Burn rates of 14.4 and 6 spend 2% and 5% of a month's error budget within the longer
+      # window; the shorter one ends the alert soon after the cause.
+      - alert: ShoalTenantBurnsFast
+        expr: >-
+          1 - tenant:shoal_in_time:ratio_1h > 14.4 * 0.01 and 1 - tenant:shoal_in_time:ratio_5m > 14.4 * 0.01
+          and sum by (tenant) (increase(shoal_tenant_requests_total[1h])) >= 100
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the last hour's requests of {{ $labels.tenant }} missed its TTFT target"
+
+      - alert: ShoalTenantBurnsSlowly
+        expr: >-
+          1 - tenant:shoal_in_time:ratio_6h > 6 * 0.01 and 1 - tenant:shoal_in_time:ratio_30m > 6 * 0.01
+          and sum by (tenant) (increase(shoal_tenant_requests_total[6h])) >= 100
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the last six hours' requests of {{ $labels.tenant }} missed its TTFT target"

@@ -299,3 +299,62 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: r1}
             exp_annotations: {summary: "the certificate of r1 expires in 13d 23h 46m 40s"}
+
+  - name: ShoalAnswersWorse, for a new version; a signal that has always been common is no news
+    interval: 1m
+    input_series:
+      - {series: 'shoal_version_requests_total{instance="r1", model="m", version="0"}', values: '0+100x120'}
+      - {series: 'shoal_version_signals_total{instance="r1", model="m", version="0", signal="length"}', values: '0+30x120'}
+      - {series: 'shoal_version_signals_total{instance="r1", model="m", version="0", signal="loop"}', values: '0+1x120'}
+      - {series: 'shoal_version_requests_total{instance="r1", model="m", version="9"}', values: '_x120 0+100x60'}
+      - {series: 'shoal_version_signals_total{instance="r1", model="m", version="9", signal="length"}', values: '_x120 0+30x60'}
+      - {series: 'shoal_version_signals_total{instance="r1", model="m", version="9", signal="loop"}', values: '_x120 0+10x60'}
+    alert_rule_test:
+      - {alertname: ShoalAnswersWorse, eval_time: 119m}
+      - alertname: ShoalAnswersWorse
+        eval_time: 160m
+        exp_alerts:
+          - exp_labels: {severity: ticket, model: m, version: "9", signal: loop}
+            exp_annotations: {summary: "10% of the answers of m version 9 have the signal loop, far more than usual"}
+
+  - name: ShoalModelDemoted
+    interval: 1m
+    input_series:
+      - {series: 'shoal_model_demoted{instance="c1", model="m", alias="chat"}', values: '_x10 1x20'}
+    alert_rule_test:
+      - {alertname: ShoalModelDemoted, eval_time: 5m}
+      - alertname: ShoalModelDemoted
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: ticket, model: m, alias: chat}
+            exp_annotations: {summary: "m is worse than the other models of chat, and keeps 1% of its weight"}
+
+  - name: ShoalTenantBurnsFast, and is over soon after its cause
+    interval: 1m
+    input_series:
+      - {series: 'shoal_tenant_requests_total{instance="r1", tenant="t"}', values: '0+100x120'}
+      - {series: 'shoal_tenant_requests_in_time_total{instance="r1", tenant="t"}', values: '0+100x60 6050+50x29 7600+100x29'}
+    alert_rule_test:
+      - {alertname: ShoalTenantBurnsFast, eval_time: 65m}
+      - alertname: ShoalTenantBurnsFast
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: page, tenant: t}
+            exp_annotations: {summary: "25% of the last hour's requests of t missed its TTFT target"}
+      - {alertname: ShoalTenantBurnsFast, eval_time: 100m}
+
+  - name: ShoalTenantBurnsSlowly
+    interval: 1m
+    input_series:
+      - {series: 'shoal_tenant_requests_total{instance="r1", tenant="t"}', values: '0+100x60'}
+      - {series: 'shoal_tenant_requests_in_time_total{instance="r1", tenant="t"}', values: '0+90x60'}
+      - {series: 'shoal_tenant_requests_total{instance="r1", tenant="well"}', values: '0+100x60'}
+      - {series: 'shoal_tenant_requests_in_time_total{instance="r1", tenant="well"}', values: '0+99x60'}
+    alert_rule_test:
+      - {alertname: ShoalTenantBurnsSlowly, eval_time: 10m}
+      - {alertname: ShoalTenantBurnsFast, eval_time: 60m}
+      - alertname: ShoalTenantBurnsSlowly
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: ticket, tenant: t}
+            exp_annotations: {summary: "10% of the last six hours' requests of t missed its TTFT target"}

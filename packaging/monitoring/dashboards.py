@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes the dashboards for Grafana beside this file: fleet.json, model.json, node.json and cost.json.
+"""Writes the dashboards for Grafana beside this file: fleet.json, model.json, node.json, cost.json and quality.json.
 
 Run it after a change; with --check it writes nothing, and fails where a file is not what it would write. Each panel is a
 title, a unit, and its series: legend, expression. $__rate_interval is Grafana's, $model and $node are what is chosen
@@ -164,7 +164,31 @@ COST = Dashboard("shoal: cost by tenant", {
     ],
 })
 
-DASHBOARDS = {"fleet": FLEET, "model": MODEL, "node": NODE, "cost": COST}
+
+def signal_share(signal: str) -> dict[str, str]:
+    return {"{{model}} {{version}}": rate("shoal_version_signals_total", "model, version", f'{{signal="{signal}"}}') + " / "
+                                     + rate("shoal_version_requests_total", "model, version")}
+
+
+SIGNALS = {"error": "Errors", "length": "Answers cut by length", "loop": "Loops", "empty": "Empty answers",
+           "invalid_call": "Invalid tool calls", "invalid_json": "Invalid JSON", "feedback": "Negative feedback"}
+QUALITY = Dashboard("shoal: quality and targets", {
+    "Signals, as a share of each version's requests": [
+        Panel("Requests by version", "reqps", {"{{model}} {{version}}": rate("shoal_version_requests_total", "model, version")}),
+        *(Panel(title, "percentunit", signal_share(signal)) for signal, title in SIGNALS.items()),
+        Panel("Demoted models", "short",
+              {"{{model}} {{alias}}": "max by (model, alias) (shoal_model_demoted) or on () vector(0)"}),
+    ],
+    "TTFT targets": [
+        Panel("Share in time, by tenant", "percentunit", {
+            "{{tenant}}": rate("shoal_tenant_requests_in_time_total", "tenant") + " / " + rate("shoal_tenant_requests_total", "tenant")}),
+        Panel("Error budget burn rate, last hour", "short", {"{{tenant}}": "(1 - tenant:shoal_in_time:ratio_1h) / 0.01"}),
+        Panel("Fallbacks", "reqps",
+              {"{{model}} {{fallback}}": rate("shoal_fallbacks_total", "model, fallback") + " or on () vector(0)"}),
+    ],
+})
+
+DASHBOARDS = {"fleet": FLEET, "model": MODEL, "node": NODE, "cost": COST, "quality": QUALITY}
 
 
 def panel_json(panel: Panel, place: dict[str, int]) -> dict[str, Any]:

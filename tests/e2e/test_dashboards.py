@@ -24,6 +24,7 @@ def cluster(tmp_path_factory, tiny_model):
         cluster = Cluster(tmp_path_factory.mktemp("cluster"), tiny_model, "--nodes", 1, "--tier-mib", 64).up()
     cluster.shoal("price set", "tiny", "--input", 1000, "--output", 1000)
     cluster.shoal("node set", "n1", "--price", 2)
+    cluster.shoal("tenant set", "default", "--ttft", "5s")
     cluster.shoal("tenant add", "search")
     cluster.shoal("budget set", "--tenant", "search", "--tokens-total", 60)
     ask(cluster, cluster.shoal("key create", "--tenant", "search").stdout.strip())
@@ -57,7 +58,7 @@ def somebody_asks(cluster):
 
 
 def queries():
-    for name in ("fleet", "model", "node", "cost"):
+    for name in ("fleet", "model", "node", "cost", "quality"):
         for panel in json.loads((FILES / f"{name}.json").read_text())["panels"]:
             for target in panel.get("targets", []):
                 expression = target["expr"]

@@ -26,7 +26,7 @@
 - name: Read the package's monitoring files
   ansible.builtin.slurp:
     src: "/usr/share/shoal/monitoring/{{ item }}"
-  loop: [prometheus.yml, alerts.yml, alertmanager.yml, fleet.json, model.json, node.json, cost.json]
+  loop: [prometheus.yml, alerts.yml, alertmanager.yml, fleet.json, model.json, node.json, cost.json, quality.json]
   loop_control:
     label: "{{ item }}"
   delegate_to: "{{ host_operator }}"
