@@ -410,6 +410,7 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
                                   .term = leader->term,
                                   .incarnation = fsm->incarnation,
                                   .index = fsm->index,
+                                  .view_index = fsm->view_index,
                                   .is_settled = control_is_settled(control, fsm)};
     size_t rows_max =
         fsm->coordinators_count + control->routers.count + fsm->nodes.count + fsm->replicas.count + FSM_STAGES_MAX;

@@ -199,7 +199,9 @@ enum status manage_tell_routers(struct manage *manage, struct error *error)
             error_prefix(error, "done, but it is not known whether the routers have the change yet");
             return STATUS_TIMEOUT;
         }
-        const struct untold untold = find_untold(manage, answer, index);
+        /* A command that changed nothing makes no new view. */
+        const struct untold untold =
+            find_untold(manage, answer, answer->view_index != 0 ? MIN_OF(index, answer->view_index) : index);
         const uint64_t waited_us = clock_mono_us() - begin_us;
         if (untold.late + untold.absent == 0) {
             return STATUS_OK;
