@@ -409,9 +409,9 @@ void signals_feedback(struct router *router, const struct router_event *event, c
     struct error why;
     bool is_taken = false;
     if (event->http->body.length > FEEDBACK_BYTES_MAX) {
-        openai_fail(&error, 413, "request_too_large", NULL, "Feedback may have at most %d bytes.", FEEDBACK_BYTES_MAX);
+        openai_fail(&error, 413, NULL, NULL, "Feedback may have at most %d bytes.", FEEDBACK_BYTES_MAX);
     } else if (json_parse(event->http->body, &body, &why) != STATUS_OK) {
-        openai_fail(&error, 400, "invalid_json", NULL, "The body is not valid JSON: %.200s", why.text);
+        openai_fail(&error, 400, NULL, NULL, "The body is not valid JSON: %.200s", why.text);
     } else {
         is_taken = take_feedback(router, &call->caller, body, &error);
     }

@@ -125,8 +125,7 @@ static bool can_stand_in(const struct router *router, const struct request *requ
     const uint64_t lacks = fleet_lacks(&router->fleet, fallback->name, entry->version, &engine) &
                            ~fleet_lacks(&router->fleet, request->model, own->version, &engine);
     return entry->demoted_count == 0 && fallback->state == WORDS_READY &&
-           fallback->words->desc->pooling == MODEL_POOLING_NONE &&
-           prepare_field_that_needs(request, lacks) == NULL &&
+           fallback->words->desc->pooling == MODEL_POOLING_NONE && prepare_field_that_needs(request, lacks) == NULL &&
            (request->asked.tools.choice == OPENAI_CHOOSE_NONE ||
             ((lacks & PROTO_FEATURE_GRAMMARS) == 0 && fallback->words->toolcall != TOOLCALL_NONE)) &&
            (request->body_bytes + request->asked.max_tokens <= room ||
@@ -163,15 +162,17 @@ enum gate_verdict targets_gate_fallback(struct router *router, struct request *r
         return GATE_PASS;
     }
     const struct model_words *fallback = map_get(&router->models_by_name, entry->name);
-    const uint64_t target_ms = caller.tenant->ttft_ms > 0 ? caller.tenant->ttft_ms : settings_ttft_ms(own);
+    const double target_s = (double)(caller.tenant->ttft_ms > 0 ? caller.tenant->ttft_ms : settings_ttft_ms(own)) / 1e3;
     request->class = openai_class(&request->asked, caller.key->tier);
     const struct outlook here = look_ahead(router, router_model(router, request->model), request);
-    if (is_late(here, fallback_shares[request->class] * (double)target_ms / 1e3) &&
-        can_stand_in(router, request, entry, fallback)) {
-        const struct outlook there = look_ahead(router, fallback, request);
-        if (there.wait_s + there.own_s < here.wait_s + here.own_s) {
-            fall_back(router, request, fallback);
-        }
+    const double limit_s = fallback_shares[request->class] * target_s;
+    if (!is_late(here, limit_s) || !can_stand_in(router, request, entry, fallback)) {
+        return GATE_PASS;
+    }
+    /* If both are overloaded, two long queues would make everybody late; a short one keeps the fallback's part in time. */
+    const struct outlook there = look_ahead(router, fallback, request);
+    if (isinf(here.wait_s) ? !isinf(there.wait_s) : !is_late(there, fallback_shares[FAIR_PRIORITY] * target_s)) {
+        fall_back(router, request, fallback);
     }
     return GATE_PASS;
 }
@@ -197,9 +198,10 @@ enum gate_verdict targets_gate(struct router *router, struct request *request, s
         return GATE_PASS;
     }
     traffic_shed(router, request);
-    openai_unavailable(error, pace_again_s(&model->pace, 0, router->now_us),
-                       "The model `%s` is overloaded: the response would start in %.2f s, and the tenant's target is %g s.",
-                       request->model, outlook.wait_s + outlook.own_s, target_s);
+    openai_unavailable(
+        error, pace_again_s(&model->pace, 0, router->now_us),
+        "The model `%s` is overloaded: the response would start in %.2f s, and the tenant's target is %g s.",
+        request->model, outlook.wait_s + outlook.own_s, target_s);
     error->code = "overloaded";
     return GATE_REFUSE;
 }

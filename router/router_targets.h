@@ -1,7 +1,7 @@
 /* router/router_targets: what follows from a request's TTFT target, which is its tenant's or else its model's.
  *
  *   fallback   a request that is likely to miss the target goes to the model's fallback, if its tenant accepts that and the
- *              fallback can answer it sooner. The lowest tier gives way first
+ *              fallback can answer it in time. The lowest tier gives way first
  *   shedding   a tenant with a target of its own is refused at once where its requests wait already and one more would miss it,
  *              so that the others are in time. The priority tier never is
  *   routing    such a tenant's streams go to the cheapest replica that meets the target with room to spare (sched/route)

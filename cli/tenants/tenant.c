@@ -149,8 +149,8 @@ static int tenant_set(int argc, char **argv)
         .usage = "shoal tenant set [options] NAME",
         .summary = "Changes a tenant's TTFT target, and whether it accepts fallback models.",
         .details =
-            "Routers pick a replica that meets the target, and shed the tenant's requests that would wait in their\n"
-            "queue for longer, except at the priority tier. Late requests make a model with a range of replicas grow.\n"
+            "Routers pick a replica that meets the target. Under load they shed the requests that would miss it,\n"
+            "except at the priority tier. Late requests make a model with a range of replicas grow.\n"
             "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal tenant set search --ttft 500ms --fallback on",
         .entries = entries,

@@ -300,7 +300,7 @@ tests:
           - exp_labels: {severity: ticket, instance: r1}
             exp_annotations: {summary: "the certificate of r1 expires in 13d 23h 46m 40s"}
 
-  - name: ShoalAnswersWorse, for a new version; a signal that has always been common is no news
+  - name: ShoalAnswersWorse, for a new version; a signal that has always been common stays silent
     interval: 1m
     input_series:
       - {series: 'shoal_version_requests_total{instance="r1", model="m", version="0"}', values: '0+100x120'}

@@ -105,6 +105,19 @@ static void some_requests_never_fall_back(void **state)
     lab_free(pair.lab);
 }
 
+static void a_fallback_that_is_late_itself_gets_no_more(void **state)
+{
+    (void)state;
+    struct pair pair;
+    open_with_fallback(&pair);
+    pair.lab->engines[1].running = 1;
+    keep_waiting(&pair, 5000000);
+    assert_int_equal(lab_where(pair.lab, ask(&pair, "sk-1", "")), 1);
+    lab_pass(pair.lab, 1000000);
+    assert_int_equal(engine_for(&pair, "sk-1", ""), 0);
+    lab_free(pair.lab);
+}
+
 static void a_model_without_a_replica_falls_back(void **state)
 {
     (void)state;
@@ -147,6 +160,7 @@ int main(void)
         cmocka_unit_test(a_late_request_goes_to_the_fallback_at_its_price),
         cmocka_unit_test(the_lowest_tier_falls_back_first),
         cmocka_unit_test(some_requests_never_fall_back),
+        cmocka_unit_test(a_fallback_that_is_late_itself_gets_no_more),
         cmocka_unit_test(a_model_without_a_replica_falls_back),
         cmocka_unit_test(a_tenants_target_sheds_and_is_counted),
     };
