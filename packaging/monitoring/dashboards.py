@@ -102,7 +102,8 @@ MODEL = Dashboard("shoal: a model", {
     ],
     "Replicas": [
         Panel("Replicas", "short", {"{{state}}": f"max by (state) (shoal_replicas{OF_MODEL})",
-                                    "wanted": f"max(shoal_replicas_wanted{OF_MODEL})"}),
+                                    "wanted": f"max(shoal_replicas_wanted{OF_MODEL})",
+                                    "needed": f"max(shoal_replicas_needed{OF_MODEL})"}),
         Panel("Running streams", "short", {"{{replica}}": f"shoal_engine_streams_running{OF_ITS_REPLICAS}"}),
         Panel("Streams queued in the engine", "short",
               {"{{replica}}": f"shoal_engine_streams_waiting{OF_ITS_REPLICAS}"}),
