@@ -14,7 +14,8 @@
 #define STEP_BINS_PER_E 32.0 /* which has so many bins for each factor of e */
 
 enum { TICKS_PER_S = 2, WAIT_TICKS = 60, MINUTE_TICKS = 120, STEP_BINS = 640, SIZES_MAX = 4096 };
-enum { HPA_PERIOD_S = 15, HPA_WINDOW_S = 300, KNATIVE_PERIOD_S = 2, KNATIVE_STABLE_S = 60, KNATIVE_PANIC_S = 6 };
+enum { HPA_PERIOD_S = 15, HPA_WINDOW_S = 300, HPA_STEP_DOWN_S = 60 };
+enum { KNATIVE_PERIOD_S = 2, KNATIVE_STABLE_S = 60, KNATIVE_PANIC_S = 6 };
 enum { SHOAL_WINDOW_S = 300 };
 
 bool fluid_load_add(struct fluid_load *load, double at_s, uint32_t prompt_tokens, uint32_t cached_tokens,
@@ -287,7 +288,10 @@ static double hpa(struct fleet *fleet, double size)
 {
     const double asked = asked_for(fleet, HPA_PERIOD_S), wanted = fabs(asked / size - 1) > 0.1 ? ceil(asked) : size;
     const double held = stabilised(fleet, wanted, fleet->config->window_s > 0 ? fleet->config->window_s : HPA_WINDOW_S);
-    return wanted > size ? fmin(wanted, fmax(2 * size, size + 4)) : fmin(size, held);
+    const double least = !fleet->config->steps_down       ? 0
+                         : is_due(fleet, HPA_STEP_DOWN_S) ? size - 1 - floor(size / 20)
+                                                          : size;
+    return wanted > size ? fmin(wanted, fmax(2 * size, size + 4)) : fmin(size, fmax(held, least));
 }
 
 /* At twice the load that it is sized for, it goes by the short window and does not shrink; else it halves at most. */

@@ -59,6 +59,7 @@ struct fluid_config {
     enum fluid_policy policy;
     double target;
     double window_s;                     /* how long the policy waits before it shrinks; 0: its own default */
+    bool steps_down;                     /* FLUID_HPA: it gives up one replica and 5 % a minute at most */
     uint32_t replicas_min, replicas_max; /* 0: 1, and FLUID_REPLICAS_MAX */
 };
 
@@ -79,8 +80,8 @@ void fluid_run(const struct fluid_load *load, const struct fluid_config *config,
  * 0: not even replicas_max are enough. */
 uint32_t fluid_best_fixed(const struct fluid_load *load, const struct fluid_config *config, double in_time,
                           struct fluid_result *out);
-/* Sets the target and window of another autoscaler's policy to those that pay least while the share `in_time` of the requests
- * is in time, or else to those with the most in time; *out is that run. Takes about 50 runs. */
+/* Sets the target, window and steps_down of another autoscaler's policy to those that pay least while the share `in_time` of the requests
+ * is in time, or else to those with the most in time; *out is that run. Takes up to 60 runs. */
 void fluid_tune(const struct fluid_load *load, struct fluid_config *config, double in_time, struct fluid_result *out);
 
 #endif

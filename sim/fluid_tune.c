@@ -16,12 +16,13 @@ struct search {
     struct fluid_result *result;
 };
 
-static void try_setting(const struct search *search, double target, double window_s)
+static void try_setting(const struct search *search, double target, double window_s, bool steps_down)
 {
     struct fluid_config config = *search->best;
     struct fluid_result result;
     config.target = target;
     config.window_s = window_s;
+    config.steps_down = steps_down;
     fluid_run(search->load, &config, &result);
     if (search->result->in_time < search->in_time
             ? result.in_time > search->result->in_time
@@ -52,11 +53,15 @@ void fluid_tune(const struct fluid_load *load, struct fluid_config *config, doub
     *out = (struct fluid_result){.in_time = -1};
     for (size_t i = config->policy == FLUID_HPA ? 1 : 0; i < COUNT_OF(windows_s); i++) {
         for (int step = 0; step < COARSE_TARGETS; step++) {
-            try_setting(&search, least * pow(most / least, step / (COARSE_TARGETS - 1.0)), windows_s[i]);
+            const double target = least * pow(most / least, step / (COARSE_TARGETS - 1.0));
+            try_setting(&search, target, windows_s[i], false);
+            if (config->policy == FLUID_HPA) {
+                try_setting(&search, target, windows_s[i], true);
+            }
         }
     }
     const double coarse = config->target;
     for (int step = -FINE_BELOW; step <= FINE_ABOVE; step++) {
-        try_setting(&search, coarse * pow(FINE_FACTOR, step), config->window_s);
+        try_setting(&search, coarse * pow(FINE_FACTOR, step), config->window_s, config->steps_down);
     }
 }

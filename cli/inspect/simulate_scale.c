@@ -52,14 +52,15 @@ static const struct opts_entry entries[] = {
 static const struct opts opts = {
     .usage = "shoal simulate scale (--trace FILE | --like FILE | --rate N) [options]",
     .summary = "Compares scaling policies on a simulated fleet, by the replicas that they pay for.",
-    .details = "Policy shoal is the leader's own code, untuned. hpa is Kubernetes' autoscaler and knative is Knative's,\n"
-               "both by open requests; knative-rate goes by requests per second. Their target and window are tuned\n"
-               "in hindsight for this load, like the fixed size. The fleet is modelled as a fluid, without routing,\n"
-               "and every prefix that was seen before is cached.\n"
-               "\n" WORKLOAD_DETAILS "\n"
-               "\n"
-               "MEAN includes replicas that are starting or draining. TURNS/H counts changes between growing and\n"
-               "shrinking.",
+    .details =
+        "Policy shoal is the leader's own code, untuned. hpa is Kubernetes' autoscaler and knative is Knative's,\n"
+        "both by open requests; knative-rate goes by requests per second. Their target and window are tuned\n"
+        "in hindsight for this load, like the fixed size. The fleet is modelled as a fluid, without routing,\n"
+        "and every prefix that was seen before is cached.\n"
+        "\n" WORKLOAD_DETAILS "\n"
+        "\n"
+        "MEAN includes replicas that are starting or draining. TURNS/H counts changes between growing and\n"
+        "shrinking.",
     .examples = "  shoal simulate scale --trace day.jsonl\n"
                 "  shoal simulate scale --trace day.jsonl --growth 4 --start 2m --replicas 2..32 --policy shoal",
     .entries = entries,
@@ -73,7 +74,8 @@ static enum status read_time(const char *option, const char *text, double least_
 {
     return value_seconds(text, out) && *out >= least_s && *out <= most_s
                ? STATUS_OK
-               : error_set(error, STATUS_INVALID, "--%s must be a time from %gs to %gs, not '%s'", option, least_s, most_s, text);
+               : error_set(error, STATUS_INVALID, "--%s must be a time from %gs to %gs, not '%s'", option, least_s,
+                           most_s, text);
 }
 
 static enum status read_config(const struct scale_options *options, struct fluid_config *out, struct error *error)
@@ -93,7 +95,8 @@ static enum status read_config(const struct scale_options *options, struct fluid
                                  .replicas_max = (uint32_t)most};
     enum status status = read_time("ttft", options->ttft, 0, FLUID_WAIT_MAX_S, &out->wait_s, error);
     status = status == STATUS_OK ? read_time("start", options->start, 0, 86400, &out->replica.start_s, error) : status;
-    return status == STATUS_OK ? read_time("shrink-after", options->shrink_after, 1, 86400, &out->window_s, error) : status;
+    return status == STATUS_OK ? read_time("shrink-after", options->shrink_after, 1, 86400, &out->window_s, error)
+                               : status;
 }
 
 static enum status read_policies(const struct opts_list *given, bool wanted[POLICY_COUNT], struct error *error)
@@ -104,7 +107,8 @@ static enum status read_policies(const struct opts_list *given, bool wanted[POLI
     for (size_t i = 0; i < given->count; i++) {
         const int policy = value_choice(POLICIES, given->items[i]);
         if (policy < 0) {
-            return error_set(error, STATUS_INVALID, "--policy %s: use shoal, hpa, knative or knative-rate", given->items[i]);
+            return error_set(error, STATUS_INVALID, "--policy %s: use shoal, hpa, knative or knative-rate",
+                             given->items[i]);
         }
         wanted[policy] = true;
     }
@@ -127,15 +131,17 @@ static enum status play(const struct workload_loaded *loaded, struct fluid_load 
     if (*requests >= PROGRESS_REQUESTS && shows_progress) {
         fputs("\r\033[K", stderr);
     }
-    return !fits ? error_set(error, STATUS_LIMIT, "the load lasts more than %.0f days: choose a part with --from and --for",
-                             FLUID_TICKS_MAX * FLUID_TICK_S / 86400)
+    return !fits            ? error_set(error, STATUS_LIMIT,
+                                        "the load lasts more than %.0f days: choose a part with --from and --for",
+                                        FLUID_TICKS_MAX * FLUID_TICK_S / 86400)
            : *requests == 0 ? error_set(error, STATUS_INVALID, "no request comes within --for")
                             : STATUS_OK;
 }
 
 /* ---- output */
 
-static void print_row(const struct fluid_config *config, const struct fluid_result *result, double fixed, bool is_missed)
+static void print_row(const struct fluid_config *config, const struct fluid_result *result, double fixed,
+                      bool is_missed)
 {
     printf("%-12s  %6.1f  %8.2f  %5" PRIu32 "  %6.2f%%  %8.1f  %7.1f  ", names[config->policy], result->replicas_mean,
            result->replicas_mean / fixed, result->replicas_peak, floor(1e4 * result->in_time + 1e-6) / 100,
@@ -145,17 +151,22 @@ static void print_row(const struct fluid_config *config, const struct fluid_resu
     } else if (config->policy == FLUID_SHOAL) {
         fputs("untuned", stdout);
     } else {
-        printf("target %.3g, window %.0fs", config->target, config->window_s);
+        printf("target %.3g, window %.0fs%s", config->target, config->window_s,
+               config->steps_down ? ", 5% down a minute" : "");
     }
     putchar('\n');
 }
 
-static void print_json(const struct fluid_config *config, const struct fluid_result *result, double fixed, uint64_t requests)
+static void print_json(const struct fluid_config *config, const struct fluid_result *result, double fixed,
+                       uint64_t requests)
 {
-    printf("{\"policy\":\"%s\",\"requests\":%" PRIu64 ",\"replicas_mean\":%.3f,\"of_fixed\":%.4f,\"replicas_peak\":%" PRIu32
-           ",\"in_time\":%.6f,\"starts_per_h\":%.2f,\"turns_per_h\":%.2f,\"target\":%.4g,\"window_s\":%.0f}\n",
+    printf("{\"policy\":\"%s\",\"requests\":%" PRIu64
+           ",\"replicas_mean\":%.3f,\"of_fixed\":%.4f,\"replicas_peak\":%" PRIu32
+           ",\"in_time\":%.6f,\"starts_per_h\":%.2f,\"turns_per_h\":%.2f,\"target\":%.4g,\"window_s\":%.0f,\"steps_"
+           "down\":%s}\n",
            names[config->policy], requests, result->replicas_mean, result->replicas_mean / fixed, result->replicas_peak,
-           result->in_time, result->starts_per_h, result->turns_per_h, config->target, config->window_s);
+           result->in_time, result->starts_per_h, result->turns_per_h, config->target, config->window_s,
+           config->steps_down ? "true" : "false");
 }
 
 static void compare(const struct scale_options *options, const struct fluid_load *load, uint64_t requests,
@@ -200,7 +211,8 @@ static enum status simulate(const struct scale_options *options, struct error *e
     if (options->workload.trace == NULL && options->workload.like == NULL && options->workload.rate <= 0) {
         return error_set(error, STATUS_INVALID, "there are no requests: give --trace FILE, --like FILE or --rate N");
     }
-    if (read_config(options, &config, error) != STATUS_OK || read_policies(&options->policies, wanted, error) != STATUS_OK) {
+    if (read_config(options, &config, error) != STATUS_OK ||
+        read_policies(&options->policies, wanted, error) != STATUS_OK) {
         return STATUS_INVALID;
     }
     struct workload_loaded loaded;
