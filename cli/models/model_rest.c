@@ -51,7 +51,7 @@ static enum status wake(struct manage *manage, struct error *error)
     }
     struct rolling rolling = {0};
     rolling_add(&rolling, model->name, 1);
-    status = settings_may_rest(model) ? propose(manage, PROTO_REST_WAKING, error) : STATUS_OK;
+    status = propose(manage, PROTO_REST_WAKING, error);
     rolling.only_wakes = true;
     status = status == STATUS_OK ? rolling_wait(manage, &rolling, NULL, options->detach, error) : status;
     rolling_free(&rolling);

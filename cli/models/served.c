@@ -364,6 +364,12 @@ enum status served_apply(const struct served_options *options, struct served_lis
         status = find_draft(lists, record, error);
     }
     settings_imply(record, is_given(&options->values[served_row("replicas")]));
+    if (status == STATUS_OK && is_given(&options->values[served_row("idle")]) && !settings_may_rest(record)) {
+        fprintf(stderr,
+                "Warning: --idle has no effect until the range of replicas begins at 0, as in --replicas 0..%" PRIu64
+                "\n",
+                settings_replicas_max(record));
+    }
     if ((settings_effects(&before, record) & SETTING_RESTARTS_ENGINES) != 0) {
         record->memory_bytes = 0; /* the nodes reckon it: what was pending for want of memory may fit */
     }
