@@ -37,6 +37,7 @@ LIMITS = {
     "Models": {
         "FSM_MODELS_MAX": "Models",
         "FSM_FORMERS_MAX": "Former versions of all models, while changes roll",
+        "ROLLOUT_CANARIES_MAX": "Canary steps of a rollout",
         "FSM_REPLICAS_MAX": "Replicas of all models",
         "FSM_STAGES_MAX": "Pipeline stages of all replicas",
         "FSM_REPLICA_STAGES_MAX": "Pipeline stages per replica",

@@ -163,6 +163,12 @@ groups:
             {{ $value | humanizePercentage }} of the answers of {{ $labels.model }} version {{ $labels.version }} have the
             signal {{ $labels.signal }}, far more than usual
 
+      - alert: ShoalRolloutFailed
+        expr: max by (model, phase, signal, reason) (shoal_rollout_failed) == 1
+        labels: {severity: ticket}
+        annotations:
+          summary: "the new version of {{ $labels.model }} was rolled back in phase {{ $labels.phase }}: {{ $labels.reason }}"
+
       - alert: ShoalModelDemoted
         expr: max by (model, alias) (shoal_model_demoted) == 1
         labels: {severity: ticket}

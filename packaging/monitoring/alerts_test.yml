@@ -317,6 +317,19 @@ tests:
           - exp_labels: {severity: ticket, model: m, version: "9", signal: loop}
             exp_annotations: {summary: "10% of the answers of m version 9 have the signal loop, far more than usual"}
 
+  - name: ShoalRolloutFailed, with the signal's counts
+    interval: 1m
+    input_series:
+      - series: 'shoal_rollout_failed{instance="c1", model="m", phase="canary", signal="loop", reason="loops: 9 of 52, against 1 of 470"}'
+        values: '_x10 1x20'
+    alert_rule_test:
+      - {alertname: ShoalRolloutFailed, eval_time: 5m}
+      - alertname: ShoalRolloutFailed
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: ticket, model: m, phase: canary, signal: loop, reason: "loops: 9 of 52, against 1 of 470"}
+            exp_annotations: {summary: "the new version of m was rolled back in phase canary: loops: 9 of 52, against 1 of 470"}
+
   - name: ShoalModelDemoted
     interval: 1m
     input_series:

@@ -36,6 +36,7 @@ ELSEWHERE = {
     "# inventory.yml": "tests/fleet has such a file",
     "shoal model add /srv/models/qwen3-8b.gguf": "test_swarm has such nodes, and test_supply such sources",
     "shoal model set qwen3-8b --path": "test_changing_models does, with tiny models",
+    "shoal deploy qwen3-8b": "test_rollouts does, with tiny models",
     "cp qwen3-8b-v2.gguf": "likewise",
     "shoal identity /etc/shoal": "test_members makes such a cluster",
     '{"cluster_id"': "test_members writes such a file",

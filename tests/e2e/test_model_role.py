@@ -71,6 +71,23 @@ def test_new_weights_under_the_old_name_roll_and_overwrite_nothing(tmp_path, tmp
         cluster.down()
 
 
+def test_new_weights_go_through_the_policy_that_comes_with_them(tmp_path, tmp_path_factory, tiny_model):
+    desk = Desk(tmp_path)
+    shutil.copy(tiny_model, tmp_path / "m.gguf")
+    desk.play(WEIGHTS, shoal_model="m.gguf")
+    cluster = Cluster(tmp_path / "cluster", desk.models / "m.gguf", "--coordinators", 1).up()
+    try:
+        old = answer(cluster)
+        shutil.copy(make_model(tmp_path_factory, "--seed", "4"), tmp_path / "m.gguf")
+        (tmp_path / "set.jsonl").write_text('{"prompt": "fish", "max_tokens": 2, "contains": "no model says this", "must": true}\n')
+        (tmp_path / "fleet.yaml").write_text(
+            f"models:\n  {cluster.model_name}:\n    rollout:\n      golden: {desk.models}/golden/set.jsonl\n      canary: 10%,50%\n")
+        said = desk.play(WEIGHTS, SERVE, fails=True, shoal_model="m.gguf", model_name=cluster.model_name, model_golden="set.jsonl")
+        assert "golden failed: 1 must case failed (line 1)" in said and answer(cluster) == old
+    finally:
+        cluster.down()
+
+
 def test_the_parts_of_a_gguf_keep_their_names(tmp_path, tiny_model):
     desk, hub = Desk(tmp_path), Hub()
     names = [f"tiny-Q8_0-0000{part}-of-00002.gguf" for part in (1, 2)]

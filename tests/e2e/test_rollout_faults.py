@@ -1,6 +1,6 @@
 """No request fails, and no stream changes its version, when any process is killed in any phase of a rollout.
 
-tests/engines/test_rollouts.py does the same with real models.
+tests/engines/test_real_rollouts.py does the same with real models.
 """
 
 import json

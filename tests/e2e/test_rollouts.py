@@ -1,7 +1,7 @@
 """A new version gets traffic only as it passes its gates, and goes back by itself when it doesn't.
 
-tests/unit/coordinator/control/test_control_rollouts.c has the cases of the leader, on virtual time. test_rollouts_demo.py has real
-models, and kills.
+tests/unit/coordinator/control/test_control_rollouts.c has the cases of the leader, on virtual time. test_rollout_faults.py has kills,
+and tests/engines/test_real_rollouts.py real models.
 """
 
 import json

@@ -50,17 +50,25 @@ def why_unsettled(now: Any) -> str:
     waiting += [row for row in replicas if row["model"] in without and row not in waiting]
     reasons = [f"{row['name']} is {row['state']}{': ' if row['reason'] else ''}{row['reason']}" for row in waiting]
     serving = ("old",) if now["settled"] else ("old", "retired")  # a router may not know of a retirement yet
+    reasons += [f"the rollout of {one['model']} is {one['state']} in phase {one['phase']}: {one['waits_for'] or 'its gate has passed'}"
+                for one in now.get("rollouts", []) if one["state"] in ("running", "held", "paused")]
     return "; ".join(reasons + [f"{row['name']} still runs the old version" for row in replicas if row.get("rollout") in serving])
 
 
 def settle(module: Any, seconds: int) -> Any:
-    """Waits until what is placed serves, and nothing more will come of the rest. Returns the last status."""
-    deadline = time.monotonic() + seconds
+    """Waits until what is placed serves, and nothing more will come of the rest. Returns the last status.
+
+    The time starts again whenever a rollout makes progress.
+    """
+    deadline, progress = time.monotonic() + seconds, []
     while True:
         now = status(module)
         why = why_unsettled(now)
         if not why:
             return now
+        steps = [one["steps"] for one in now.get("rollouts", []) if one["state"] == "running"]
+        if steps and steps != progress:
+            deadline, progress = time.monotonic() + seconds, steps
         if time.monotonic() > deadline:
             module.fail_json(msg=f"after {seconds} s {why}")
         time.sleep(POLL_S)

@@ -38,8 +38,7 @@ static void encode(struct lab *lab, uint64_t number, const struct openai_request
         buf_init(&encoded.tokens, OPENAI_TOKENS_BYTES_MAX);
         assert_true(openai_tokens_write(request, lab->words, &encoded.prompts[0], &encoded.tokens, &encoded.error));
     }
-    struct router_event event = {.kind = ROUTER_ENCODED, .target = number, .encoded = &encoded};
-    lab_step(lab, &event);
+    lab_step(lab, &(struct router_event){.kind = ROUTER_ENCODED, .target = number, .encoded = &encoded});
 }
 
 void lab_parse(struct lab *lab)
@@ -344,6 +343,8 @@ void lab_view(struct lab *lab, size_t engines, uint64_t state)
                                     .index = ++lab->view_index,
                                     .models = models,
                                     .models_count = lab->has_other ? 2 : 1,
+                                    .rollouts = &lab->rollout,
+                                    .rollouts_count = lab->rollout.trial != 0,
                                     .formers = &former,
                                     .formers_count = lab->version != 0 && !lab->has_no_former,
                                     .replicas = replicas,
@@ -356,8 +357,7 @@ void lab_view(struct lab *lab, size_t engines, uint64_t state)
     struct error why = {0};
     buf_init(&frame, PROTO_FRAME_BYTES_MAX);
     assert_int_equal(proto_encode(&frame, PROTO_VIEW, &view, &why), STATUS_OK);
-    struct router_event event = {.kind = ROUTER_VIEW, .frame = buf_bytes(&frame)};
-    lab_step(lab, &event);
+    lab_step(lab, &(struct router_event){.kind = ROUTER_VIEW, .frame = buf_bytes(&frame)});
     buf_free(&frame);
 }
 

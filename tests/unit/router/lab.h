@@ -108,28 +108,29 @@ struct lab {
     bool wants_event_ids;
     const char *cache_control; /* of clients; NULL: none */
     /* With the next lab_view: */
-    uint64_t version, weights; /* of "m"; unless 0, its first version is a former one, */
-    bool has_no_former;        /* or gone */
-    bool has_other;            /* there is a model "o", too, without replicas */
-    const char *alias;         /* of "m"; NULL: none */
-    uint64_t other_weight;     /* of "o", which shares the alias then; 0: it doesn't */
-    uint64_t keep_s;           /* its answers are kept for so long */
-    uint64_t rest;             /* of "m": enum proto_rest_state */
-    bool hedges;               /* its streams may be sent to a second replica */
-    const char *only_model;    /* "sk-2" may use no other; NULL: any */
-    uint64_t expires_s;        /* "sk-2"; 0: never */
-    bool revoked;              /* "sk-2" is gone */
-    uint64_t budgets[2];       /* "t1"'s and its key's: 1 << budget_kind */
-    uint64_t limits[3];        /* "t1"'s, by limit_kind */
-    uint64_t tiers[2];         /* of "sk-1" and "sk-2" */
-    uint64_t context;          /* of engines that come, which the view doesn't know yet; 0: LAB_CONTEXT */
-    struct book *book;         /* what the router counts in; the view's prices are LAB_PRICE_… */
-    struct buf question;       /* the last one to the leading coordinator, and */
-    size_t questions;          /* how many there were; but those about budgets: */
-    struct buf purse_ask;      /* the last one; empty: there was none since somebody emptied it */
-    struct buf limit_ask;      /* likewise, about limits */
-    size_t wake_asks;          /* and about resting models */
-    struct buf spans;          /* of the last request that had some, and */
+    uint64_t version, weights;         /* of "m"; unless 0, its first version is a former one, */
+    bool has_no_former;                /* or gone */
+    struct proto_view_rollout rollout; /* of "m", unless its trial is 0 */
+    bool has_other;                    /* there is a model "o", too, without replicas */
+    const char *alias;                 /* of "m"; NULL: none */
+    uint64_t other_weight;             /* of "o", which shares the alias then; 0: it doesn't */
+    uint64_t keep_s;                   /* its answers are kept for so long */
+    uint64_t rest;                     /* of "m": enum proto_rest_state */
+    bool hedges;                       /* its streams may be sent to a second replica */
+    const char *only_model;            /* "sk-2" may use no other; NULL: any */
+    uint64_t expires_s;                /* "sk-2"; 0: never */
+    bool revoked;                      /* "sk-2" is gone */
+    uint64_t budgets[2];               /* "t1"'s and its key's: 1 << budget_kind */
+    uint64_t limits[3];                /* "t1"'s, by limit_kind */
+    uint64_t tiers[2];                 /* of "sk-1" and "sk-2" */
+    uint64_t context;                  /* of engines that come, which the view doesn't know yet; 0: LAB_CONTEXT */
+    struct book *book;                 /* what the router counts in; the view's prices are LAB_PRICE_… */
+    struct buf question;               /* the last one to the leading coordinator, and */
+    size_t questions;                  /* how many there were; but those about budgets: */
+    struct buf purse_ask;              /* the last one; empty: there was none since somebody emptied it */
+    struct buf limit_ask;              /* likewise, about limits */
+    size_t wake_asks;                  /* and about resting models */
+    struct buf spans;                  /* of the last request that had some, and */
     size_t spans_count;
     size_t views_saved;
     size_t texts_loaded;

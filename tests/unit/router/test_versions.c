@@ -87,6 +87,63 @@ static void requests_go_to_versions_by_their_replicas(void **state)
     lab_free(lab);
 }
 
+static void show_rollout(struct lab *lab, uint64_t canary_permille, size_t engines)
+{
+    lab->rollout = (struct proto_view_rollout){
+        .model = BYTES_LITERAL("m"), .trial = 10 + canary_permille, .canary_permille = canary_permille};
+    lab_view(lab, engines, PROTO_REPLICA_READY);
+}
+
+static bool chat_goes_to_new(struct lab *lab, int chat)
+{
+    char members[64];
+    (void)snprintf(members, sizeof(members), "\"prompt_cache_key\":\"%d\"", chat);
+    const uint64_t request = lab_complete(lab, "ab", members);
+    const size_t engine = lab_where(lab, request);
+    assert_in_range(engine, 0, 2);
+    lab_finished(lab, engine, request, PROTO_FINISH_STOP, 0);
+    return engine == 2;
+}
+
+static void a_canary_gets_its_share_and_keeps_its_chats_as_that_rises(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_rolling(NEW);
+    bool was_new[40];
+    size_t first = 0, second = 0;
+    show_rollout(lab, 100, 3);
+    for (int chat = 0; chat < 40; chat++) {
+        first += was_new[chat] = chat_goes_to_new(lab, chat);
+    }
+    show_rollout(lab, 800, 3);
+    for (int chat = 0; chat < 40; chat++) {
+        const bool is_new = chat_goes_to_new(lab, chat);
+        assert_true(is_new || !was_new[chat]);
+        second += is_new;
+    }
+    assert_in_range(first, 1, 8);
+    assert_in_range(second, 26, 38);
+    show_rollout(lab, 800, 2); /* its replica is gone */
+    for (int chat = 0; chat < 10; chat++) {
+        assert_false(chat_goes_to_new(lab, chat));
+    }
+    lab_free(lab);
+}
+
+static void before_its_canary_a_version_gets_nothing_even_if_no_other_serves(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_rolling(NEW);
+    show_rollout(lab, 0, 3);
+    lab_down(lab, 0);
+    lab_down(lab, 1);
+    const uint64_t request = lab_complete(lab, "ab", "");
+    assert_int_equal(lab->engines[2].submits_count, 0);
+    lab_up(lab, 0);
+    assert_int_equal(lab_where(lab, request), 0);
+    lab_free(lab);
+}
+
 static void a_version_gets_nothing_until_its_tokenizer_is_loaded(void **state)
 {
     (void)state;
@@ -158,6 +215,8 @@ int main(void)
         cmocka_unit_test(a_stream_fails_over_only_to_its_own_weights),
         cmocka_unit_test(a_stream_moves_to_a_new_version_of_the_same_weights),
         cmocka_unit_test(requests_go_to_versions_by_their_replicas),
+        cmocka_unit_test(a_canary_gets_its_share_and_keeps_its_chats_as_that_rises),
+        cmocka_unit_test(before_its_canary_a_version_gets_nothing_even_if_no_other_serves),
         cmocka_unit_test(a_version_gets_nothing_until_its_tokenizer_is_loaded),
         cmocka_unit_test(a_stream_whose_weights_are_gone_fails_as_the_server_s_fault),
         cmocka_unit_test(a_stream_ends_where_a_shorter_context_does),

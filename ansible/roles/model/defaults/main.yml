@@ -20,6 +20,9 @@ model_settings: {}
 # Models, tenants, budgets and prices, as `shoal export` prints them: by default fleet.yaml beside the inventory, if it is there.
 model_fleet: "{{ query('ansible.builtin.fileglob', (inventory_dir | default('.', true)) ~ '/fleet.yaml') | first | default('') }}"
 
+# A golden set beside the inventory. It is copied to golden/ in model_folder, where a rollout policy can name it.
+model_golden: ""
+
 # How many seconds to wait until every model answers.
 model_wait: 600
 

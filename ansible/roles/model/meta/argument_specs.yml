@@ -35,6 +35,10 @@ argument_specs:
         type: str
         description: >-
           Models, tenants, budgets and prices in the format of C(shoal export), applied afterwards. Defaults to C(fleet.yaml) next to the inventory.
+      model_golden:
+        type: str
+        default: ""
+        description: A golden set next to the inventory. It is copied to C(golden/) in C(model_folder), where a rollout policy can name it.
       model_folder:
         type: path
         default: /var/lib/shoal/models
@@ -42,7 +46,7 @@ argument_specs:
       model_wait:
         type: int
         default: 600
-        description: Seconds to wait until every model is serving.
+        description: Seconds to wait until every model is serving. During a rollout, they count from its last progress.
       model_endpoint:
         type: str
         default: ""

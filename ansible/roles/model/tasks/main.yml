@@ -1,4 +1,12 @@
 ---
+- name: Copy the golden set
+  ansible.builtin.copy:
+    src: "{{ [inventory_dir | default('.', true), model_golden] | path_join }}"
+    dest: "{{ model_folder }}/golden/"
+    mode: "0600"
+    directory_mode: "0700"
+  when: model_golden != ''
+
 - name: Serve the model
   shoal.fleet.manifest:
     content: "{{ {'models': {model_name: model_record}} | to_json }}"
@@ -9,9 +17,14 @@
     model_size: >-
       {{ {'replicas_min': model_replicas_min | int, 'replicas_max': model_replicas_max | int} if model_replicas_max | int > 0
       else {'replicas': model_replicas | int} }}
+    # New weights arrive here, before the fleet file, so its policy has to be in force already.
+    model_in_fleet: >-
+      {{ ((lookup('ansible.builtin.file', model_fleet) | from_yaml or {}).get('models') or {}).get(model_name) or {}
+      if model_fleet != '' and lookup('ansible.builtin.file', model_fleet) is search('rollout"?:') else {} }}
+    model_policy: "{{ {'rollout': model_in_fleet.rollout} if 'rollout' in model_in_fleet else {} }}"
     model_record: >-
       {{ {'path': model_paths | first}
-      | combine(model_size if model_fleet == '' and not model_settings.urls | default([]) else {}, model_settings) }}
+      | combine(model_size if model_fleet == '' and not model_settings.urls | default([]) else {}, model_settings, model_policy) }}
 
 - name: Apply the fleet file
   shoal.fleet.manifest:
