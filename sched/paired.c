@@ -1,4 +1,4 @@
-/* paired: see paired.h. Binomial tails are summed from logarithms, so sets of any size neither overflow nor underflow. */
+/* paired: see paired.h. A binomial term comes from logarithms, so that large sets do not overflow. */
 #include "sched/paired.h"
 
 #include <math.h>
@@ -44,9 +44,11 @@ static double tail(uint32_t k, uint32_t n, double p)
     if (k == 0 || k + reach(n) < mean) {
         return 1;
     }
-    double sum = 0;
-    for (uint32_t i = k; i <= n && i <= MAX_OF(k, mean) + reach(n); i++) {
-        sum += binomial(i, n, p);
+    const uint32_t last = MIN_OF(n, MAX_OF(k, mean) + reach(n));
+    double sum = 0, term = k <= n ? binomial(k, n, p) : 0;
+    for (uint32_t i = k; i <= last; i++) {
+        sum += term;
+        term *= (n - i) * p / ((i + 1) * (1 - p));
     }
     return fmin(sum, 1);
 }
@@ -70,7 +72,8 @@ static double power(uint32_t cases, double loss)
     const double changes = PAIRED_FLIPS + loss, against = (PAIRED_FLIPS / 2 + loss) / changes;
     double sum = 0;
     uint32_t needed = 0; /* lost cases, of `changed`; it never falls as `changed` grows */
-    for (uint32_t changed = 1; changed <= cases; changed++) {
+    const uint32_t mean = (uint32_t)(cases * changes), last = MIN_OF(cases, mean + reach(cases));
+    for (uint32_t changed = mean - MIN_OF(mean, reach(cases)); changed <= last; changed++) {
         const double weight = binomial(changed, cases, changes);
         if (weight < 1e-6) {
             continue;
