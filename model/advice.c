@@ -43,3 +43,15 @@ void advice_of_gguf(const struct gguf *gguf, struct model_sampling *out)
             take(&fields[i], number, out);
     }
 }
+
+void advice_to_gguf(const struct model_sampling *sampling, struct gguf_list *values)
+{
+    for (size_t i = 0; i < COUNT_OF(fields); i++) {
+        const double value = *(const double *)(const void *)((const char *)sampling + fields[i].offset);
+        const char *key = fields[i].of_gguf + strlen("general.");
+        if (value >= 0 && fields[i].offset == offsetof(struct model_sampling, top_k))
+            gguf_put_i32(values, "general", key, (int32_t)value);
+        else if (value >= 0)
+            gguf_put_f32(values, "general", key, value);
+    }
+}

@@ -5,9 +5,10 @@
 
 #include "base/json.h"
 #include "model/desc.h"
-#include "model/gguf.h"
+#include "model/gguf_write.h"
 
 void advice_of_folder(const struct json *generation, struct model_sampling *out);
 void advice_of_gguf(const struct gguf *gguf, struct model_sampling *out);
+void advice_to_gguf(const struct model_sampling *sampling, struct gguf_list *values);
 
 #endif

@@ -54,6 +54,11 @@ static size_t find_name(struct bytes piece)
     return i;
 }
 
+bool ends_is_named(struct bytes piece)
+{
+    return find_name(piece) < NAMES;
+}
+
 static bool ends_a_turn(const bool found[NAMES + 1], size_t name)
 {
     for (size_t i = 0; i < COUNT_OF(exceptions); i++) {

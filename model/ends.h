@@ -10,6 +10,7 @@
 #include "base/status.h"
 #include "model/desc.h"
 
+bool ends_is_named(struct bytes piece);
 /* Adds the vocabulary's tokens of those names to desc->eos_ids. */
 MUST_CHECK enum status ends_add_named(struct model_desc *desc, struct error *error);
 /* The token of that piece, if there is one, ends answers and comes first: templates see it as eos_token. */

@@ -119,3 +119,8 @@ const struct pretokenizer *pretokenizer_find(struct bytes name)
     }
     return NULL;
 }
+
+const struct pretokenizer *pretokenizer_at(size_t index)
+{
+    return index < COUNT_OF(table) ? &table[index] : NULL;
+}

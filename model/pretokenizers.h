@@ -25,5 +25,6 @@ extern const char pretokenizer_threes_slow[];
 extern const char *const pretokenizer_threes[2];
 
 const struct pretokenizer *pretokenizer_find(struct bytes name); /* NULL: unknown */
+const struct pretokenizer *pretokenizer_at(size_t index);        /* NULL: after the last */
 
 #endif
