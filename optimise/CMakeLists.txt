@@ -12,5 +12,5 @@ file(CONFIGURE OUTPUT texts.c CONTENT "#include \"optimise/corpus.h\"\n${texts}"
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
 shoal_room(optimise SOURCES ${sources} ${CMAKE_CURRENT_BINARY_DIR}/texts.c LIBS shoal_engine shoal_text shoal_model shoal_base m)
 # Loops over every weight or logit are vectorised in every build type, like the kernels. Neither switch changes a result.
-set_source_files_properties(compare.c dense.c grid.c hessian.c rounding.c PROPERTIES
+set_source_files_properties(compare.c grid.c hessian.c rounding.c PROPERTIES
     COMPILE_OPTIONS "-O3;-fno-math-errno;-fno-trapping-math")

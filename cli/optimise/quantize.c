@@ -1,0 +1,321 @@
+/* cli/optimise/quantize: `shoal quantize`: chooses the texts, has optimise/quantize make the file, and says what it cost. */
+#include "optimise/quantize.h"
+
+#include <signal.h>
+#include <stdio.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/host_memory.h"
+#include "base/input.h"
+#include "base/mem.h"
+#include "base/terminal.h"
+#include "cli/common/amounts.h"
+#include "cli/common/command.h"
+#include "cli/local/pull.h"
+#include "cli/optimise/figures.h"
+#include "cli/optimise/meter.h"
+
+enum { HELD_OUT_EVERY = 10, HELD_OUT_TOKENS = 4096, SPEED_WARM_TOKENS = 2, SPEED_TOKENS = 64, SPEED_US = 1000000 };
+
+struct options {
+    const char *output, *type, *max_size, *text, *eval_text;
+    double max_kl;
+    int64_t tokens, threads;
+    bool quick, json;
+};
+
+#define AT(member) offsetof(struct options, member)
+
+static const struct opts_entry entries[] = {
+    {"output", 'o', OPTS_TEXT, AT(output), NULL, 0, 0, NULL, "FILE", "The GGUF file to write"},
+    {"type", 't', OPTS_TEXT, AT(type), NULL, 0, 0, NULL, "TYPE", MIX_PRESET_NAMES " (default without a bound: Q4_K_M)"},
+    {"max-kl", 0, OPTS_REAL, AT(max_kl), NULL, 1e-9, 100, NULL, "X",
+     "Choose a type for each tensor: the smallest file whose KL divergence from MODEL stays below this"},
+    {"max-size", 0, OPTS_TEXT, AT(max_size), NULL, 0, 0, NULL, "SIZE",
+     "Choose a type for each tensor: the best file of at most this size, such as 100MB or 4.5GiB"},
+    {"text", 0, OPTS_TEXT, AT(text), NULL, 0, 0, NULL, "FILE",
+     "Calibrate on this text, or these JSON lines of chats (default: a built-in mix of prose, code and chats)"},
+    {"tokens", 0, OPTS_INT, AT(tokens), "16384", CORPUS_CONTEXT, 1 << 24, NULL, "N",
+     "Calibrate on at most this many tokens, spread over the text"},
+    {"eval-text", 0, OPTS_TEXT, AT(eval_text), NULL, 0, 0, NULL, "FILE",
+     "Measure the result on this text (default: a built-in text, and a part of --text that is held out)"},
+    {"quick", 0, OPTS_FLAG, AT(quick), NULL, 0, 0, NULL, NULL, "Round without calibration: faster, but less accurate"},
+    {"threads", 0, OPTS_INT, AT(threads), "0", 0, 1024, NULL, "N",
+     "Compute threads; 0: one per core. The file is the same with any number"},
+    {"json", 0, OPTS_FLAG, AT(json), NULL, 0, 0, NULL, NULL, "Print the report as JSON"},
+};
+
+static const struct opts opts = {
+    .usage = "shoal quantize [options] MODEL -o FILE",
+    .summary = "Quantises a model to a GGUF file, and measures what that costs. MODEL is a Hugging Face folder,\n"
+               "a name (see shoal pull), or a GGUF in F16, BF16 or F32.",
+    .details = "Each weight is rounded so that it cancels the errors of the others on a calibration text. The command "
+               "ends by\n"
+               "printing size, speed and the KL divergence from MODEL, on text that it did not calibrate on.\n"
+               "\n"
+               "Finished layers are kept in FILE.shoal-work, so the same command resumes after an interruption. FILE\n"
+               "appears only when it is complete.",
+    .examples = "  shoal quantize HuggingFaceTB/SmolLM2-135M-Instruct --type Q4_K_M -o small.gguf\n"
+                "  shoal quantize model.gguf --max-kl 0.03 --text chats.jsonl -o small.gguf\n"
+                "  shoal quantize ./my-model --max-size 4GB -o small.gguf",
+    .entries = entries,
+    .entries_count = COUNT_OF(entries),
+    .needed = 1,
+    .positional_min = 1,
+    .positional_max = 1,
+};
+
+/* Fills in what the options alone decide. NULL: they make sense together. */
+static const char *settle_options(const struct options *options, struct quantize_config *config)
+{
+    const bool has_bound = options->max_kl > 0 || options->max_size != NULL;
+    if (has_bound && options->type != NULL) {
+        return "--max-kl and --max-size choose the types themselves: remove --type";
+    }
+    if (!has_bound && (config->preset = mix_preset_named(options->type != NULL ? options->type : "Q4_K_M")) == NULL) {
+        return "--type must be " MIX_PRESET_NAMES;
+    }
+    if (options->max_size != NULL && !amounts_parse_bytes(options->max_size, &config->max_bytes)) {
+        return "--max-size must be a size such as 100MB, 4.5GiB or a number of bytes";
+    }
+    if (options->quick && options->text != NULL) {
+        return "--quick does not calibrate: remove --text, or measure on it with --eval-text";
+    }
+    if (strcmp(options->output, "json") == 0 || strcmp(options->output, "-") == 0 || options->output[0] == '\0') {
+        return "-o names the GGUF file to write; --json prints the report as JSON";
+    }
+    config->output = options->output;
+    config->max_kl = options->max_kl;
+    config->is_quick = options->quick;
+    config->threads = (unsigned)options->threads;
+    return NULL;
+}
+
+/* ---- texts ---- */
+
+struct texts {
+    struct corpus calibration, held_out;
+    struct figures_row rows[QUANTIZE_TEXTS_MAX];
+};
+
+/* A NULL path stands for the built-in text. */
+static enum status read_text(const char *path, struct bytes built_in, const struct model_desc *desc,
+                             struct corpus *corpus, struct error *error)
+{
+    struct buf text;
+    buf_init(&text, CORPUS_BYTES_MAX);
+    enum status status = path != NULL ? input_read(path, CORPUS_BYTES_MAX, &text, error) : STATUS_OK;
+    if (status == STATUS_OK &&
+        (status = corpus_read(corpus, path != NULL ? buf_bytes(&text) : built_in, desc, CORPUS_CONTEXT, error)) !=
+            STATUS_OK &&
+        path != NULL) {
+        error_prefix(error, "%s", path);
+    }
+    buf_free(&text);
+    return status;
+}
+
+/* Copies chunks from all over a corpus, as many as have `tokens_max`. */
+static void take_evenly(const struct corpus *from, size_t tokens_max, struct corpus *to)
+{
+    size_t seen = 0, taken = 0;
+    for (const struct corpus_chunk *chunk = from->chunks; chunk < from->chunks + from->count; chunk++) {
+        seen += chunk->count;
+        if (taken + chunk->count <= seen * tokens_max / from->ids.count) {
+            corpus_add(to, from->ids.data, *chunk);
+            taken += chunk->count;
+        }
+    }
+}
+
+/* What was appended to the held-out texts since the last call is one text. */
+static void end_text(struct texts *texts, const char *name, struct quantize_config *config)
+{
+    const size_t tokens = texts->held_out.scored - (config->texts_count > 0 ? config->texts_tokens[0] : 0);
+    if (tokens > 0) {
+        texts->rows[config->texts_count].name = name;
+        config->texts_tokens[config->texts_count++] = tokens;
+    }
+}
+
+static enum status read_texts(const struct options *options, struct texts *texts, struct quantize_config *config,
+                              struct error *error)
+{
+    struct corpus all, parts[2]; /* to calibrate on, and to hold out */
+    corpus_init(&all);
+    corpus_init(&parts[0]);
+    corpus_init(&parts[1]);
+    enum status status = read_text(options->text, corpus_calibration(), config->desc, &all, error);
+    for (size_t i = 0; i < all.count; i++) {
+        const bool is_held_out = options->text != NULL && options->eval_text == NULL && (i + 1) % HELD_OUT_EVERY == 0;
+        corpus_add(&parts[is_held_out], all.ids.data, all.chunks[i]);
+    }
+    take_evenly(&parts[0], (size_t)options->tokens, &texts->calibration);
+    take_evenly(&parts[1], HELD_OUT_TOKENS, &texts->held_out);
+    end_text(texts, options->text, config);
+    corpus_free(&all);
+    corpus_free(&parts[0]);
+    corpus_free(&parts[1]);
+    if (status == STATUS_OK) {
+        status = read_text(options->eval_text, corpus_held_out(), config->desc,
+                           options->eval_text != NULL ? &all : &texts->held_out, error);
+    }
+    take_evenly(&all, (size_t)options->tokens, &texts->held_out);
+    end_text(texts, options->eval_text != NULL ? options->eval_text : "built-in", config);
+    corpus_free(&all);
+    if (status == STATUS_OK && config->texts_count == 0) {
+        return error_set(error, STATUS_INVALID,
+                         "%s: there is nothing to score: a chat must end with an assistant's message",
+                         options->eval_text);
+    }
+    return status;
+}
+
+/* ---- the report ---- */
+
+struct side {
+    uint64_t bytes;
+    double tokens_per_s; /* 0: not measured */
+};
+
+/* Of one stream's decode. This alone needs a whole model in memory, so it is left out where that is short. */
+static double measure_speed(const char *path, const struct quantize_config *config)
+{
+    struct host_memory memory;
+    struct error ignored;
+    struct model_desc *desc = NULL;
+    struct forward *forward = NULL;
+    host_memory_read("", &memory);
+    if (model_open(path, NULL, &desc, &ignored) != STATUS_OK) {
+        return 0;
+    }
+    const struct forward_config whole = {
+        .desc = desc, .corpus = config->held_out, .kv_type = DECODER_KV_F16, .threads = config->threads};
+    const struct corpus_chunk *chunk = config->held_out->chunks;
+    float *logits = mem_new_array(float, desc->vocab_size);
+    bool runs = desc->weights_bytes < memory.available / 2 && forward_open(&whole, &forward, &ignored) == STATUS_OK;
+    uint64_t begun_us = clock_mono_us();
+    uint32_t at = 0;
+    for (; runs && at < MIN_OF(chunk->count, (uint32_t)SPEED_TOKENS) &&
+           (at <= SPEED_WARM_TOKENS || clock_mono_us() - begun_us < SPEED_US);
+         at++) {
+        begun_us = at == SPEED_WARM_TOKENS ? clock_mono_us() : begun_us;
+        runs = forward_run(forward, chunk, at, at + 1, logits, &ignored) == STATUS_OK;
+    }
+    const double speed = runs ? (at - SPEED_WARM_TOKENS) * 1e6 / (double)(clock_mono_us() - begun_us + 1) : 0;
+    forward_close(forward);
+    model_close(desc);
+    mem_free(logits);
+    return speed;
+}
+
+static void print_text(const struct quantize_config *config, const struct quantize_result *result,
+                       const struct texts *texts, const struct side sides[2])
+{
+    char amounts[2][32];
+    printf("Wrote %s%s\n", config->output, result->is_resumed ? ", resuming an earlier run" : "");
+    printf("Size      %s, from %s; %.2f bits a weight\n", amounts_bytes(sides[0].bytes, amounts[0]),
+           amounts_bytes(sides[1].bytes, amounts[1]), 8 * (double)result->bytes / (double)result->weights);
+    const char *before = "Matrices  ";
+    for (enum model_type type = 0; type < MODEL_TYPE_COUNT; type++) {
+        if (result->matrices[type] > 0) {
+            printf("%s%zu in %s", before, result->matrices[type], model_type_name(type));
+            before = ", ";
+        }
+    }
+    if (sides[0].tokens_per_s == 0) {
+        printf("\nSpeed     not measured: the model does not fit in half of the available memory\n");
+    } else if (sides[1].tokens_per_s == 0) {
+        printf("\nSpeed     %.1f tokens/s for one stream\n", sides[0].tokens_per_s);
+    } else {
+        printf("\nSpeed     %.1f tokens/s for one stream, from %.1f\n", sides[0].tokens_per_s, sides[1].tokens_per_s);
+    }
+    printf("\nAgainst the original, on text that was not used for calibration:\n");
+    figures_print(texts->rows, config->texts_count, true);
+}
+
+static void print_json(const struct quantize_config *config, const struct quantize_result *result,
+                       const struct texts *texts, const struct side sides[2])
+{
+    struct buf out;
+    buf_init(&out, JSON_LENGTH_MAX);
+    buf_append_text(&out, "{\"output\": ");
+    json_write_text(&out, config->output);
+    buf_append_text(&out, ", ");
+    for (size_t i = 0; i < 2; i++) {
+        const char *prefix = i == 0 ? "" : "reference_";
+        buf_printf(&out, "\"%sbytes\": %llu, \"%stokens_per_s\": ", prefix, (unsigned long long)sides[i].bytes, prefix);
+        buf_printf(&out, sides[i].tokens_per_s > 0 ? "%.4g, " : "null, ", sides[i].tokens_per_s);
+    }
+    figures_write(&result->all, texts->rows, config->texts_count, true, &out);
+    const char *before = "\"matrices\": {";
+    for (enum model_type type = 0; type < MODEL_TYPE_COUNT; type++) {
+        if (result->matrices[type] > 0) {
+            buf_printf(&out, "%s\"%s\": %zu", before, model_type_name(type), result->matrices[type]);
+            before = ", ";
+        }
+    }
+    printf("%s}, \"resumed\": %s}\n", buf_text(&out), result->is_resumed ? "true" : "false");
+    buf_free(&out);
+}
+
+static enum status quantize(const struct options *options, struct quantize_config config, struct error *error)
+{
+    struct texts texts = {0};
+    struct meter meter;
+    struct quantize_result result;
+    corpus_init(&texts.calibration);
+    corpus_init(&texts.held_out);
+    meter_init(&meter, "quantize");
+    config.calibration = &texts.calibration;
+    config.held_out = &texts.held_out;
+    config.progress = &meter.progress;
+    enum status status = quantize_check(&config, error);
+    if (status == STATUS_OK && (status = read_texts(options, &texts, &config, error)) == STATUS_OK) {
+        status = quantize_run(&config, &result, error);
+    }
+    if (status == STATUS_OK) {
+        struct side sides[2] = {{.bytes = result.bytes}, {.bytes = config.desc->weights_bytes}};
+        for (size_t i = 0; i < 2; i++) {
+            progress_tell(&meter.progress, "timing model", i, 2);
+            sides[i].tokens_per_s = measure_speed(i == 0 ? config.output : config.desc->path, &config);
+            texts.rows[i].figures = result.texts[i];
+        }
+        meter_clear(&meter);
+        (options->json ? print_json : print_text)(&config, &result, &texts, sides);
+    }
+    meter_clear(&meter);
+    corpus_free(&texts.calibration);
+    corpus_free(&texts.held_out);
+    return status;
+}
+
+int command_quantize(int argc, char **argv)
+{
+    struct options options = {0};
+    struct quantize_config config = {0};
+    char **positional = NULL;
+    size_t positional_count = 0;
+    int exit_code = EXIT_OK;
+    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code)) {
+        return exit_code;
+    }
+    const char *misuse = settle_options(&options, &config);
+    if (misuse != NULL) {
+        terminal_say("shoal quantize", misuse);
+        return EXIT_USAGE;
+    }
+    (void)signal(SIGXFSZ, SIG_IGN); /* a limit on file sizes is then an error like a full disk */
+    struct error error = {0};
+    struct model_desc *desc = NULL;
+    char *path = NULL;
+    enum status status = pull_model("quantize", positional[0], &path, &error);
+    if (status == STATUS_OK && (status = model_open(path, NULL, &desc, &error)) == STATUS_OK) {
+        config.desc = desc;
+        status = quantize(&options, config, &error);
+        model_close(desc);
+    }
+    mem_free(path);
+    return status == STATUS_OK ? EXIT_OK : command_fail("quantize", status, &error);
+}

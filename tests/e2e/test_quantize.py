@@ -1,0 +1,108 @@
+"""shoal quantize: files that compute what their source did, the same bytes however they are made, and bounds that hold."""
+
+import fcntl
+import json
+import resource
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.cluster import BIN, ROOT
+from tests.e2e.test_eval import report, shoal
+
+sys.path.insert(0, str(ROOT / "tests/support"))
+from tiny_model import CORPUS, Shape, TinyModel  # noqa: E402
+
+FAMILIES = ROOT / "tests/unit/worker/families"
+
+
+@pytest.fixture(scope="module")
+def files(tmp_path_factory):
+    """Its down projections have rows of 256, so they take K types."""
+    folder = tmp_path_factory.mktemp("quantize")
+    TinyModel(3, Shape(ffn=256)).write(folder / "model", "BF16")
+    (folder / "text.txt").write_text(CORPUS)
+    return folder
+
+
+def quantize(files: Path, model: Path, output: Path, *words: object) -> dict:
+    done = shoal("quantize", model, "-o", output, "--eval-text", files / "text.txt", "--tokens", 2048, "--json", *words)
+    assert done.returncode == 0, done.stderr
+    said = json.loads(done.stdout)
+    assert said["bytes"] == output.stat().st_size and not Path(f"{output}.shoal-work").exists()
+    return said
+
+
+@pytest.mark.parametrize("family", sorted(path.name for path in FAMILIES.iterdir() if path.is_dir()))
+def test_every_family_becomes_a_gguf_that_computes_the_same(files, tmp_path, family):
+    TinyModel(1, Shape(alphabet=27, merges=10)).write(tmp_path / "model")
+    for name in ("config.json", "model.safetensors"):
+        shutil.copy(FAMILIES / family / name, tmp_path / "model")
+    if family == "llama-yarn-scaled":
+        done = shoal("quantize", tmp_path / "model", "-o", tmp_path / "out.gguf")
+        assert done.returncode == 1 and "cannot describe the rotary embedding" in done.stderr
+        assert [path.name for path in tmp_path.iterdir()] == ["model"]
+    else:
+        assert quantize(files, tmp_path / "model", tmp_path / "out.gguf", "--type", "F32")["kl"] < 1e-6
+
+
+@pytest.mark.parametrize("tokenizer", ["bpe", "spm"])
+def test_a_folder_and_its_gguf_give_the_same_model(files, tmp_path, tokenizer):
+    chat = json.dumps({"messages": [{"role": "user", "content": "Hello, world! 123 naïve"}], "max_tokens": 20})
+    answers = set()
+    for name in ("model", "model.gguf"):
+        TinyModel(3, Shape(tokenizer=tokenizer, tied=True)).write(tmp_path / name)
+        quantize(files, tmp_path / name, tmp_path / "out.gguf", "--type", "F32")
+        answers |= {shoal("run", tmp_path / each, "--jsonl", stdin=chat).stdout for each in (name, "out.gguf")}
+    assert len(answers) == 1 and '"ids"' in answers.pop()
+
+
+def test_calibration_lowers_the_divergence_that_eval_confirms(files, tmp_path):
+    quick = quantize(files, files / "model", tmp_path / "quick.gguf", "--type", "Q5_0", "--quick")
+    said = quantize(files, files / "model", tmp_path / "out.gguf", "--type", "Q5_0", "--text", files / "text.txt")
+    assert said["bytes"] == quick["bytes"] and said["kl"] < 0.9 * quick["kl"] and said["tokens_per_s"] > 0
+    assert report(tmp_path / "out.gguf", "--against", files / "model", "--text", files / "text.txt")["kl"] == said["kl"]
+
+
+def test_bounds_hold_and_choose_the_types(files, tmp_path):
+    preset = quantize(files, files / "model", tmp_path / "preset.gguf", "--type", "Q5_K_M")
+    sized = quantize(files, files / "model", tmp_path / "sized.gguf", "--max-size", preset["bytes"])
+    assert 0.97 * preset["bytes"] < sized["bytes"] <= preset["bytes"] and len(sized["matrices"]) > 2
+    bound = quantize(files, files / "model", tmp_path / "bound.gguf", "--max-kl", 2 * sized["kl"])
+    assert sized["kl"] < bound["kl"] <= 2 * sized["kl"] and bound["bytes"] < sized["bytes"]
+
+
+def test_a_full_disk_leaves_no_file_and_the_next_run_resumes_to_the_same_bytes(files, tmp_path):
+    """A limit on file sizes stands in for the disk. It is lowered once the first layer is stored."""
+    whole = quantize(files, files / "model", tmp_path / "whole.gguf", "--threads", 3)
+    output, work = tmp_path / "out.gguf", tmp_path / "out.gguf.shoal-work"
+    output.write_text("earlier")
+    command = [BIN / "shoal", "quantize", files / "model", "-o", output, "--tokens", "2048"]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+        while not (work / "stream").exists() and process.poll() is None:
+            pass
+        resource.prlimit(process.pid, resource.RLIMIT_FSIZE, (1000, 1000))
+        said = process.communicate(timeout=120)[1]
+    assert process.returncode == 1 and "File too large" in said and "finished work is kept" in said
+    assert output.read_text() == "earlier" and not (work / "model.gguf").exists()
+    with (work / "lock").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        assert "another process is already writing" in shoal(*command[1:]).stderr
+    resumed = quantize(files, files / "model", output, "--threads", 1)
+    assert resumed["resumed"] and not whole["resumed"] and output.read_bytes() == (tmp_path / "whole.gguf").read_bytes()
+
+
+def test_what_cannot_work_is_refused_and_leaves_nothing(files, tmp_path, tiny_model):
+    model, output = files / "model", ("-o", tmp_path / "out.gguf")
+    for words, code, cause in [((model, *output, "--type", "Q3_K"), 2, "--type must be Q4_0"),
+                               ((model, *output, "--type", "Q4_0", "--max-kl", 1), 2, "remove --type"),
+                               ((model, *output, "--max-size", "1kB"), 1, "--max-size is too small"),
+                               ((model, *output, "--text", tmp_path / "absent.txt"), 1, "absent.txt"),
+                               ((model, "-o", tmp_path / "absent/out.gguf"), 1, "cannot write to"),
+                               ((model, "-o", tmp_path), 1, "is not a regular file"),
+                               ((tiny_model, *output), 1, "is already quantised (Q8_0)")]:
+        done = shoal("quantize", *words)
+        assert done.returncode == code and cause in done.stderr and not list(tmp_path.iterdir()), done.stderr
