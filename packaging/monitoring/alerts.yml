@@ -4,18 +4,27 @@ groups:
   - name: shoal
     rules:
       - alert: ShoalProgramDown
-        expr: up{job="shoal"} == 0
+        expr: up{job="shoal"} == 0 unless on (instance) label_replace(shoal_node_sleep, "instance", "$1", "node", "(.*)")
         for: 2m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.role }} {{ $labels.instance }} does not respond"
 
       - alert: ShoalNothingServed
-        expr: max by (model) (shoal_replicas{state="ready"}) == 0 and on (model) max by (model) (shoal_replicas_wanted) > 0
+        expr: >-
+          max by (model) (shoal_replicas{state="ready"}) == 0 and on (model) max by (model) (shoal_replicas_wanted) > 0
+          unless on (model) shoal_model_rest
         for: 1m
         labels: {severity: page}
         annotations:
           summary: "no replica of {{ $labels.model }} is ready"
+
+      - alert: ShoalWakeStalls
+        expr: max by (model) (shoal_model_rest{state="waking"})
+        for: 15m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.model }} is needed, but does not wake"
 
       - alert: ShoalNoRouter
         expr: sum(up{job="shoal", role="router"}) == 0
@@ -33,7 +42,8 @@ groups:
 
       - alert: ShoalRequestsFail
         expr: >-
-          sum by (model) (rate(shoal_model_requests_total{code=~"5.."}[5m]))
+          (sum by (model) (rate(shoal_model_requests_total{code=~"5.."}[5m]))
+          - (sum by (model) (rate(shoal_wake_refusals_total[5m])) or 0 * sum by (model) (shoal_model_requests_total)))
           / sum by (model) (rate(shoal_model_requests_total[5m])) > 0.05
         for: 2m
         labels: {severity: page}
@@ -112,11 +122,19 @@ groups:
           summary: "engines of {{ $labels.instance }} keep restarting"
 
       - alert: ShoalNodeDown
-        expr: max(shoal_nodes{state="down"}) > 0 and min(up{job="shoal", role="node"}) == 1
+        expr: >-
+          max(shoal_nodes{state="down"}) > 0 and min(up{job="shoal", role="node"}
+          unless on (instance) label_replace(shoal_node_sleep, "instance", "$1", "node", "(.*)")) == 1
         for: 5m
         labels: {severity: ticket}
         annotations:
           summary: "all agents are running, but the coordinators have marked {{ $value }} nodes as down"
+
+      - alert: ShoalNodeStuck
+        expr: max by (node) (shoal_node_sleep{state="stuck"})
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.node }} did not power on, and is passed over"
 
       - alert: ShoalNodeUnfit
         expr: shoal_node_checks{level="fail"} > 0

@@ -101,6 +101,39 @@ tests:
           - exp_labels: {severity: page, model: m}
             exp_annotations: {summary: "25% of the requests to m fail"}
 
+  - name: a model that rests and then wakes, and a node that sleeps
+    interval: 1m
+    input_series:
+      - {series: 'up{job="shoal", role="node", instance="n1"}', values: '0x30'}
+      - {series: 'shoal_node_sleep{instance="c1", node="n1", state="asleep"}', values: '1x30'}
+      - {series: 'shoal_model_rest{instance="c1", model="m", state="waking"}', values: '_x10 1x20'}
+      - {series: 'shoal_replicas_wanted{instance="c1", model="m"}', values: '0x9 1x20'}
+      - {series: 'shoal_replicas{instance="c1", model="m", state="ready"}', values: '0x30'}
+      - {series: 'shoal_model_requests_total{instance="r1", model="m", code="503"}', values: '0x10 0+15x20'}
+      - {series: 'shoal_wake_refusals_total{instance="r1", model="m"}', values: '0x10 0+15x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m, exp_samples: []}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 20m, exp_samples: []}
+    alert_rule_test:
+      - {alertname: ShoalWakeStalls, eval_time: 20m}
+      - alertname: ShoalWakeStalls
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: page, model: m}
+            exp_annotations: {summary: "m is needed, but does not wake"}
+
+  - name: ShoalNodeStuck
+    interval: 1m
+    input_series:
+      - {series: 'shoal_node_sleep{instance="c1", node="n1", state="stuck"}', values: '_x15 1x15'}
+    alert_rule_test:
+      - {alertname: ShoalNodeStuck, eval_time: 10m}
+      - alertname: ShoalNodeStuck
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: ticket, node: n1}
+            exp_annotations: {summary: "n1 did not power on, and is passed over"}
+
   - name: ShoalNoLeader
     interval: 1m
     input_series:

@@ -169,6 +169,8 @@ static void random_state(struct fsm *fsm, struct rng *rng, bool rotates)
         assert_int_equal(apply(fsm, PROTO_CMD_NODE_LABELS, &labels), STATUS_OK);
         const struct proto_cmd_node_copies copies = {.name = bytes_of_text(nodes[i]), .copies = below(rng, 3)};
         assert_int_equal(apply(fsm, PROTO_CMD_NODE_COPIES, &copies), STATUS_OK);
+        const struct proto_cmd_node_power power = {.name = bytes_of_text(nodes[i]), .power = below(rng, 2)};
+        assert_int_equal(apply(fsm, PROTO_CMD_NODE_POWER, &power), STATUS_OK);
     }
     for (unsigned i = (unsigned)below(rng, 6); i > 0; i--) {
         random_model(fsm, rng, i);
