@@ -59,10 +59,15 @@ static double backlog_s(const struct scale_config *config)
     return fmin(BACKLOG_S, config->window_s);
 }
 
+static double smooth_s(const struct scale_config *config)
+{
+    return SMOOTH_S * backlog_s(config) / BACKLOG_S;
+}
+
 /* Moves a mean towards `value`. It may fall below 0 for a moment, when queued work is cancelled. */
 static double smooth(double *mean, double value, const struct scale_config *config, double seconds)
 {
-    *mean += (value - *mean) * fmin(1, seconds / (SMOOTH_S * backlog_s(config) / BACKLOG_S));
+    *mean += (value - *mean) * fmin(1, seconds / smooth_s(config));
     return *mean > NOTHING ? *mean : 0;
 }
 
@@ -88,8 +93,8 @@ static double done_s(const struct scale_config *config, enum scale_pool pool, co
                                    : sample->decode_s;
 }
 
-/* While every replica has a queue, what the busier pool does is all that it can do. Returns that pool; SCALE_POOLS: there is
- * no such queue. */
+/* While every replica has a queue, what the busier pool does is all that it can do. New replicas first get time to work off
+ * the queue that they found. Returns that pool; SCALE_POOLS: there is no such queue. */
 static enum scale_pool adapt_efficiency(struct scale *scale, const struct scale_config *config,
                                         const struct scale_sample *sample)
 {
@@ -101,7 +106,10 @@ static enum scale_pool adapt_efficiency(struct scale *scale, const struct scale_
         full = its > busiest ? pool : full;
         busiest = fmax(busiest, its);
     }
-    const bool is_full = serving > 0 && sample->waiting >= serving && !sample->is_partial &&
+    scale->grown_s = serving > scale->serving ? scale->now_s : scale->grown_s;
+    scale->serving = serving;
+    const bool is_full = serving > 0 && scale->now_s >= scale->grown_s + smooth_s(config) &&
+                         sample->waiting >= serving && !sample->is_partial &&
                          scale->late + scale->refused > FULL_LATE_SHARE * (scale->taken + scale->refused) + NOTHING;
     const double span_s = is_full ? backlog_s(config) : FORGET_WINDOWS * config->window_s;
     scale->efficiency += ((is_full ? busiest / FULL_WORK : 1) - scale->efficiency) * fmin(1, sample->seconds / span_s);

@@ -74,6 +74,7 @@ struct scale {
     double taken, late, refused; /* requests a second, smoothed */
     double kv, slots;            /* smoothed */
     double queued_s;             /* at the last sample */
+    double serving, grown_s;     /* likewise, of both pools; when that last rose */
     double efficiency;
     double headroom, headroom_max, headroom_max_until_s;
     struct scale_peak memory; /* what KV blocks and batch slots ask for */

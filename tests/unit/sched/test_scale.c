@@ -139,6 +139,10 @@ static void replicas_that_do_less_than_they_promise_get_help(void **state)
     observe(3, sample);
     assert_int_equal(size_from(1), 2);
     assert_explains("every replica had a queue");
+    sample.serving[SCALE_PREFILL] = 2;
+    observe(9, sample);
+    assert_int_equal(size_from(2), 2); /* the new one may yet clear the queue */
+    sample.serving[SCALE_PREFILL] = 1;
     observe(120, sample);
     observe(60, (struct scale_sample){.requests = 40, .prefill_s = 1, .serving = {4}});
     assert_in_range(size_from(1), 4, 5); /* for four times the load */
