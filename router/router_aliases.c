@@ -56,9 +56,9 @@ const struct proto_view_model *aliases_draw(const struct router *router, const s
     const struct bytes together = json_string(json_get(request->asked.root, "prompt_cache_key"));
     struct rng rng;
     rng_init(&rng, together.length > 0 ? crypto_mark(request->tenant_secret, together) : request->seed);
-    const struct alias_part *part = parts.list;
-    for (uint64_t drawn = rng_below(&rng, parts.weights); drawn >= part->weight; part++) {
-        drawn -= part->weight;
+    size_t i = 0;
+    for (uint64_t drawn = rng_below(&rng, parts.weights); i + 1 < parts.count && drawn >= parts.list[i].weight; i++) {
+        drawn -= parts.list[i].weight;
     }
-    return part->model;
+    return parts.list[i].model;
 }

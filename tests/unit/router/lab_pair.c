@@ -4,6 +4,17 @@
 #include <stdlib.h>
 #include <string.h>
 
+void lab_offer_view(struct lab *lab, struct proto_view view)
+{
+    struct buf frame;
+    struct error why;
+    view.index = ++lab->view_index;
+    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    assert_int_equal(proto_encode(&frame, PROTO_VIEW, &view, &why), STATUS_OK);
+    lab_step(lab, &(struct router_event){.kind = ROUTER_VIEW, .frame = buf_bytes(&frame)});
+    buf_free(&frame);
+}
+
 void pair_view(struct pair *pair)
 {
     struct proto_view view = *router_view(pair->lab->router);
@@ -16,18 +27,12 @@ void pair_view(struct pair *pair)
     replicas[1].model = BYTES_LITERAL("o");
     replicas[1].endpoint = bytes_of_text(pair->lab->engines[1].endpoint);
     replicas[1].epoch = pair->lab->engines[1].epoch;
-    view.index = ++pair->lab->view_index;
     view.models = pair->models;
     view.models_count = 2;
     view.replicas = replicas;
     view.replicas_count = 2;
     view.tenants = pair->tenants;
-    struct buf frame;
-    struct error why;
-    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
-    assert_int_equal(proto_encode(&frame, PROTO_VIEW, &view, &why), STATUS_OK);
-    lab_step(pair->lab, &(struct router_event){.kind = ROUTER_VIEW, .frame = buf_bytes(&frame)});
-    buf_free(&frame);
+    lab_offer_view(pair->lab, view);
 }
 
 void pair_open(struct pair *pair)

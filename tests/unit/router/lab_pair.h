@@ -10,6 +10,7 @@ struct pair {
     struct proto_view_tenant tenants[2]; /* but their names and secrets */
 };
 
+void lab_offer_view(struct lab *lab, struct proto_view view); /* as the next one, to any lab */
 void pair_open(struct pair *pair);
 void pair_view(struct pair *pair);
 /* The engine that has the request answers it. Returns that engine. */

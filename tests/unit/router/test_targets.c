@@ -154,6 +154,34 @@ static void a_tenants_target_sheds_and_is_counted(void **state)
     lab_free(pair.lab);
 }
 
+/* The replica that has the prompt cached has 10 s of work queued. */
+static void a_tenants_target_steers_the_choice_of_a_replica(void **state)
+{
+    (void)state;
+    const char *prompt = "a prompt of more than two blocks, which one of the engines has computed";
+    for (size_t is_strict = 0; is_strict < 2; is_strict++) {
+        struct lab *lab = lab_new(2);
+        struct proto_view view = *router_view(lab->router);
+        struct proto_view_tenant tenants[2] = {view.tenants[0], view.tenants[1]};
+        const uint64_t first = lab_complete(lab, prompt, "");
+        lab_stored(lab, 0, lab_last(lab, 0), 0, 4);
+        lab_client(lab, first, ROUTER_CLIENT_GONE);
+        tenants[0].ttft_ms = is_strict ? 5000 : 120000;
+        view.tenants = tenants;
+        lab_offer_view(lab, view);
+        const struct proto_load load = {.epoch = lab->engines[0].epoch,
+                                        .incarnation = lab->engines[0].incarnation,
+                                        .step = 5000,
+                                        .queued_tokens = 1000,
+                                        .step_token_s = 1e-2,
+                                        .blocks_total = lab->engines[0].blocks,
+                                        .kv_sequence = lab->engines[0].kv_sequence};
+        lab_frame(lab, 0, PROTO_LOAD, &load);
+        assert_int_equal(lab_where(lab, lab_complete(lab, prompt, "")), is_strict);
+        lab_free(lab);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -163,6 +191,7 @@ int main(void)
         cmocka_unit_test(a_fallback_that_is_late_itself_gets_no_more),
         cmocka_unit_test(a_model_without_a_replica_falls_back),
         cmocka_unit_test(a_tenants_target_sheds_and_is_counted),
+        cmocka_unit_test(a_tenants_target_steers_the_choice_of_a_replica),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
