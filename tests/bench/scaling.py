@@ -38,13 +38,13 @@ def repeat(hour: Path, to: Path, times: int = 72) -> Path:
 
 
 def add_up(clients: Path, to: Path, cv: float = 1.5) -> Path:
-    """One client with the rate of all."""
+    """One client with a sixteenth of the rate of all."""
     rates: defaultdict[str, float] = defaultdict(float)
     for path in clients.glob("chunk-*-trace.csv"):
         for row in csv.reader(path.read_text().splitlines()):
             rates[row[0]] += float(row[1])
     to.mkdir()
-    (to / "chunk-0-trace.csv").write_text("".join(f"{at_s},{rate},{cv}\n" for at_s, rate in rates.items()))
+    (to / "chunk-0-trace.csv").write_text("".join(f"{at_s},{rate / 16},{cv}\n" for at_s, rate in rates.items()))
     return to
 
 
@@ -55,7 +55,7 @@ def loads(traces: Path, scratch: Path) -> dict[str, list[object]]:
             if (file := archive.extractfile(member)) is not None:
                 (scratch / Path(member.name).name).write_bytes(file.read())
     azure, days = traces / "AzureLLMInferenceTrace_code.csv.gz", ["--from", "6d", "--for", "3d"]
-    return {"daily": ["--trace", add_up(scratch, scratch / "all"), *days, "--lengths", azure, "--growth", 1 / 16],
+    return {"daily": ["--trace", add_up(scratch, scratch / "all"), *days, "--lengths", azure],
             "mixed": ["--trace", scratch, *days, "--growth", 4],
             "bursts": ["--trace", repeat(azure, scratch / "bursts.csv"), "--growth", 8]}
 
