@@ -231,6 +231,9 @@ int command_deploy(int argc, char **argv)
     if (!manage_parse(&manage, deploy_opts(&options), argc, argv, &options, &exit_code)) {
         return exit_code;
     }
+    if (!served_numbers_are_valid(manage.command, &options.model.served)) {
+        return EXIT_USAGE;
+    }
     const bool changes = served_is_said(&options.model.served) || options.model.path != NULL;
     const int verb = setting_word_position("status|pause|resume|promote|abort", bytes_of_text(manage.words[0]));
     const bool begins = manage.words_count == 1 && changes; /* a model may be called "status" */

@@ -209,10 +209,13 @@ static int model_add(int argc, char **argv)
     struct model_command options = {0};
     struct manage manage;
     int exit_code;
-    return manage_parse(&manage, served_opts(&opts, 1, false, &options, &options.served), argc, argv, &options,
-                        &exit_code)
+    if (!manage_parse(&manage, served_opts(&opts, 1, false, &options, &options.served), argc, argv, &options,
+                      &exit_code)) {
+        return exit_code;
+    }
+    return served_numbers_are_valid(manage.command, &options.served)
                ? rolling_perform(&manage, &options.manage, SERVED_TIMEOUT_S, add)
-               : exit_code;
+               : EXIT_USAGE;
 }
 
 /* Shows all models, or the one that was named. */
@@ -450,6 +453,7 @@ static int model_set(int argc, char **argv)
             "Replicas on nodes without the --on labels move, each once its replacement is serving.\n"
             "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal model set small --replicas 3\n"
+                    "  shoal model set small --replicas 0..8 --ttft 2s --idle 30m\n"
                     "  shoal model set small --path qwen3-1.7b",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
@@ -461,6 +465,9 @@ static int model_set(int argc, char **argv)
     if (!manage_parse(&manage, served_opts(&opts, 1, false, &options, &options.served), argc, argv, &options,
                       &exit_code)) {
         return exit_code;
+    }
+    if (!served_numbers_are_valid(manage.command, &options.served)) {
+        return EXIT_USAGE;
     }
     if (!served_is_said(&options.served) && options.path == NULL) {
         fprintf(stderr, "shoal model set: nothing to change: pass an option such as --replicas 3; see --help\n");

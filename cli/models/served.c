@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "base/value.h"
 #include "cli/client/manage.h"
+#include "cli/common/command.h"
 #include "cli/common/layout.h"
 #include "cli/local/pull.h"
 #include "sched/labels.h"
@@ -187,7 +188,7 @@ static enum status take_replicas(const struct setting *setting, const char *text
 {
     uint64_t least = 0, most = 0;
     const bool is_range = value_range(text, &least, &most);
-    if ((!is_range && !value_count(text, &most)) || most < setting->least || most > setting->most) {
+    if ((!is_range && !value_count(text + (text[0] == '+'), &most)) || most < setting->least || most > setting->most) {
         return error_set(error, STATUS_INVALID,
                          "--replicas must be a number from %" PRIu64 " to %" PRIu64
                          ", or a range from the fewest to the most such as 0..8, not '%s'",
@@ -374,6 +375,21 @@ enum status served_apply(const struct served_options *options, struct served_lis
         record->memory_bytes = 0; /* the nodes reckon it: what was pending for want of memory may fit */
     }
     return status == STATUS_OK ? settings_check_engine(record, error) : status;
+}
+
+bool served_numbers_are_valid(const char *command, const struct served_options *options)
+{
+    struct proto_view_model record = {0};
+    struct error error = {0};
+    for (size_t i = 0; i < settings_count; i++) {
+        const bool is_number = is_replicas(&settings[i]) || settings[i].flag_unit_us != 0;
+        if (is_number && options->values[i].text != NULL &&
+            take(&settings[i], &options->values[i], NULL, &record, &error) != STATUS_OK) {
+            (void)command_fail(command, STATUS_INVALID, &error);
+            return false;
+        }
+    }
+    return true;
 }
 
 bool served_is_said(const struct served_options *options)
