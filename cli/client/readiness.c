@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "sched/rollout.h"
+
 enum {
     STRAGGLERS_MAX_US = 10000000, /* what serves already doesn't wait longer for a node that doesn't come */
     FAILING_MAX_US = 2000000      /* an agent has then tried three times to start an engine that ends at once */
@@ -15,6 +17,24 @@ static void say_row(char *out, size_t out_size, const struct proto_status_row *r
     snprintf(out, out_size, "%.*s is %.*s: %.*s", (int)row->name.length, (const char *)row->name.data,
              (int)row->state.length, (const char *)row->state.data, (int)row->reason.length,
              (const char *)row->reason.data);
+}
+
+static bool is_in_rollout(const struct proto_status *status, const char *model)
+{
+    bool is = false;
+    for (size_t i = 0; i < status->rollouts_count && !is; i++) {
+        const struct proto_rollout *rollout = &status->rollouts[i];
+        is = bytes_equal(rollout->model, bytes_of_text(model)) && rollout->at < rollout->steps_count &&
+             rollout->steps[rollout->at].phase != ROLLOUT_ALL && rollout->steps[rollout->at].outcome < ROLLOUT_FAILED;
+    }
+    return is;
+}
+
+static void count_files(const struct proto_status_row *row, struct readiness *out)
+{
+    out->files_done += row->files_done;
+    out->files_bytes += row->files_bytes;
+    out->is_checking |= row->files_done > 0 && row->state.length > 8 && memcmp(row->state.data, "checking", 8) == 0;
 }
 
 void readiness_read(const struct proto_status *status, const char *model, struct readiness *out)
@@ -32,6 +52,7 @@ void readiness_read(const struct proto_status *status, const char *model, struct
                      (const char *)withdrawal->reason.data);
         }
     }
+    out->in_rollout = is_in_rollout(status, model);
     for (size_t i = 0; i < status->rows_count; i++) {
         const struct proto_status_row *row = &status->rows[i];
         const bool is_unfit = bytes_equal(row->state, bytes_of_text("unfit"));
@@ -47,7 +68,11 @@ void readiness_read(const struct proto_status *status, const char *model, struct
         }
         out->replicas++;
         out->requests += row->requests;
-        if (row->is_outdated) {
+        if (out->in_rollout && row->on_trial) {
+            count_files(row, out);
+            continue;
+        }
+        if (row->is_outdated && (!out->in_rollout || row->is_retired)) {
             *(row->is_retired ? &out->retired : &out->outdated) += 1;
             continue;
         }
@@ -58,9 +83,7 @@ void readiness_read(const struct proto_status *status, const char *model, struct
         out->ready += bytes_equal(row->state, bytes_of_text("ready")) && row->has_load;
         out->pending += bytes_equal(row->state, bytes_of_text("pending"));
         out->failed += bytes_equal(row->state, bytes_of_text("failed"));
-        out->files_done += row->files_done;
-        out->files_bytes += row->files_bytes;
-        out->is_checking |= row->files_done > 0 && row->state.length > 8 && memcmp(row->state.data, "checking", 8) == 0;
+        count_files(row, out);
         if (row->reason.length > 0) {
             say_row(out->reason, sizeof(out->reason), row);
         }
@@ -78,7 +101,7 @@ void readiness_print(const struct readiness *state, const char *model, uint64_t 
         fprintf(to, "; %" PRIu64 " old one%s", state->outdated,
                 state->outdated == 1 ? " still serves" : "s still serve");
     }
-    fputc('\n', to);
+    fputs(state->in_rollout ? "; its rollout goes on, see `shoal deploy status`\n" : "\n", to);
 }
 
 static uint64_t since(uint64_t *begin_us, bool holds, uint64_t now_us)

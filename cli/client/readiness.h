@@ -13,6 +13,8 @@
 struct readiness {
     uint64_t ready, pending, failed, loading, on_trial; /* replicas of the current version */
     uint64_t outdated, retired; /* of former ones: those that take requests, and those that only finish theirs */
+    bool
+        in_rollout; /* which may take hours: its old version counts as the current one, and of the new one only files */
     uint64_t nodes;
     uint64_t replicas, requests; /* of all versions, in any state */
     bool rests;

@@ -10,7 +10,6 @@
 #include "base/mem.h"
 #include "cli/client/readiness.h"
 #include "cli/models/model_memory.h"
-#include "cli/models/rollout_view.h"
 #include "cli/models/rollout_watch.h"
 #include "cli/models/served.h"
 #include "proto/levels.h"
@@ -121,11 +120,6 @@ static enum status wait_for_model(struct manage *manage, const struct rolling_mo
         enum status status = manage_status(manage, &answer, error);
         if (status != STATUS_OK) {
             return status;
-        }
-        const struct proto_rollout *rollout = rollout_view_find(answer, model->name);
-        if (rollout != NULL && rollout_view_is_judging(rollout)) { /* an earlier one, which may take hours */
-            fprintf(stderr, "The rollout of %s goes on: `shoal deploy status %s` shows it\n", model->name, model->name);
-            return STATUS_OK;
         }
         readiness_read(answer, model->name, &state);
         giving_follow(manage, &state, &progress);

@@ -187,8 +187,11 @@ def test_too_little_traffic_holds_the_rollout_until_it_is_promoted(tmp_path, tin
     try:
         held = cluster.shoal("deploy", cluster.model_name, "--path", other_weights, check=False)
         assert held.returncode == 6 and "too little traffic: a verdict needs about" in held.stderr, held.stderr
+        cluster.down()
+        assert "its rollout goes on" in cluster.shoal("up").stderr
+        cluster.shoal("model set", cluster.model_name, "--priority", 1)
         with Terminal(tmp_path, [BIN / "shoal", "deploy", "status", cluster.model_name, "--watch", "--dir", cluster.folder]) as terminal:
-            terminal.until("canary 10%    held")
+            terminal.until("canary 10%    held", timeout=60)
             steer(cluster, "promote")
             terminal.until("takes all requests")
             assert terminal.text().count("Rollout of") == 1

@@ -55,14 +55,22 @@ def why_unsettled(now: Any) -> str:
     return "; ".join(reasons + [f"{row['name']} still runs the old version" for row in replicas if row.get("rollout") in serving])
 
 
-def settle(module: Any, seconds: int) -> Any:
+def without_rollouts(now: Any) -> Any:
+    """The status as if the old versions of models in a rollout were their only ones."""
+    judged = {one["model"] for one in now.get("rollouts", []) if one["phase"] != "all" and one["state"] != "rolled back"}
+    rows = [{**row, "rollout": None} if row.get("model") in judged else row for row in now["rows"]
+            if row.get("model") not in judged or row.get("rollout") != "trial"]
+    return {**now, "rows": rows, "rollouts": []}
+
+
+def settle(module: Any, seconds: int, awaits_rollouts: bool = True) -> Any:
     """Waits until what is placed serves, and nothing more will come of the rest. Returns the last status.
 
     The time starts again whenever a rollout makes progress.
     """
     deadline, progress = time.monotonic() + seconds, []
     while True:
-        now = status(module)
+        now = status(module) if awaits_rollouts else without_rollouts(status(module))
         why = why_unsettled(now)
         if not why:
             return now

@@ -95,7 +95,7 @@ def main() -> None:
         else:
             for node in nodes:
                 ask(module, "node", "undrain", node, "--timeout", LEADER_S)
-            settle(module, module.params["wait"])
+            settle(module, module.params["wait"], awaits_rollouts=False)
     after = "drained" if is_out else "up"
     module.exit_json(changed=bool(nodes), nodes=nodes, diff={"before": "".join(f"{node} {states[node]}\n" for node in nodes),
                                                 "after": "".join(f"{node} {after}\n" for node in nodes)})
