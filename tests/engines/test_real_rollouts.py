@@ -81,7 +81,7 @@ def test_a_damaged_one_is_stopped_by_the_golden_set(cluster, files):
 def test_one_that_fails_only_in_live_traffic_goes_back_in_the_canary(cluster, files):
     """Its context has room for the golden set's answers, and cuts those of the users' longer question."""
     question = [{"role": "user", "content": "I am planning my first trip to Europe, and I do not know much about it. What is the capital of France?"}]
-    with bench(cluster), Traffic(lambda: post(cluster, "/chat/completions", messages=question), pause_s=0.05) as traffic:
+    with bench(cluster), Traffic(lambda: post(cluster, "/chat/completions", messages=question, stop="."), pause_s=0.05) as traffic:
         failed = cluster.shoal("deploy", cluster.model_name, "--path", files / "good.gguf", "--context", 58, "--golden", files / "set.jsonl",
                                "--canary", "25%,50%", check=False, timeout=900)
         await_one_version(cluster)

@@ -300,7 +300,13 @@ static void change_setting(size_t row, struct proto_view_model *model)
     static struct proto_name items[SETTINGS_MAX];
     const struct setting *setting = &settings[row];
     void *field = setting_field(setting, model);
-    snprintf(texts[row], sizeof(texts[row]), setting->syntax == SETTING_LABEL ? "key=%zu" : "/text%zu", row);
+    const bool is_fraction =
+        setting->syntax == SETTING_SHARE || setting->syntax == SETTING_SHARES || setting->syntax == SETTING_DECIMAL;
+    snprintf(texts[row], sizeof(texts[row]),
+             is_fraction                        ? "0.%zu"
+             : setting->syntax == SETTING_LABEL ? "key=%zu"
+                                                : "/text%zu",
+             row);
     items[row].name = bytes_of_text(texts[row]);
     if (setting->type == SETTING_LIST) {
         setting_set_list(setting, model, &items[row], 1);
