@@ -1,6 +1,7 @@
 /* bench_drafts: what it costs to verify drafts: steps of 2 to 16 tokens of one stream, each with its logits, against a step
  * of one token. The sizes alternate, so that a change of the machine's speed reaches all alike. One line of medians. */
 #include <stdio.h>
+#include <time.h>
 
 #include "base/check.h"
 #include "base/clock.h"
@@ -29,8 +30,14 @@ static const struct opts OPTS = {.usage = "bench_drafts [options] MODEL",
                                  .positional_min = 1,
                                  .positional_max = 1};
 
+/* One thread's own time counts, which others on the machine hardly change. */
+static double now_ms(bool is_alone)
+{
+    return is_alone ? (double)clock() * 1e3 / CLOCKS_PER_SEC : (double)clock_mono_ns() * 1e-6;
+}
+
 /* Milliseconds for `count` rows of one token each; the slot's table has their blocks already. */
-static double verify(struct stepper *stepper, uint32_t position, uint32_t count)
+static double verify(struct stepper *stepper, uint32_t position, uint32_t count, bool is_alone)
 {
     struct plan_row rows[TOKENS_MAX];
     uint32_t ids[TOKENS_MAX], out[TOKENS_MAX];
@@ -41,10 +48,10 @@ static double verify(struct stepper *stepper, uint32_t position, uint32_t count)
     }
     const struct plan plan = {.epoch = 1, .step = ++stepper->step, .rows = rows, .rows_count = count, .tokens = count};
     struct plan_result result = {.ids = out};
-    const uint64_t begin_ns = clock_mono_ns();
+    const double begin_ms = now_ms(is_alone);
     if (decoder_run(stepper->decoder, &plan, &result, &error) != STATUS_OK)
         stepper_die(&error);
-    return (double)(clock_mono_ns() - begin_ns) * 1e-6;
+    return now_ms(is_alone) - begin_ms;
 }
 
 static void prefill(struct stepper *stepper, uint32_t tokens, size_t vocab)
@@ -86,7 +93,7 @@ int main(int argc, char **argv)
     prefill(&stepper, depth + TOKENS_MAX, desc->vocab_size);
     for (int64_t run = 0; run < options.runs; run++) {
         for (size_t i = 0; i < COUNT_OF(sizes); i++)
-            times_ms[i][run] = verify(&stepper, depth, sizes[i]);
+            times_ms[i][run] = verify(&stepper, depth, sizes[i], options.threads == 1);
     }
     const double one_ms = stepper_median(times_ms[0], (size_t)options.runs);
     printf("depth=%u one_ms=%.2f", depth, one_ms);

@@ -465,14 +465,18 @@ static enum status check_plan(const struct decoder *decoder, const struct plan *
     return STATUS_OK;
 }
 
-/* A row's tokens in tiles that attend together. */
-static void add_tiles(struct decoder *decoder, uint32_t row, size_t token, uint32_t count)
+/* The row's token `i`, which is the step's next, joins the last tile or begins one. Drafts are rows of their own. */
+static void add_to_tile(struct decoder *decoder, const struct plan *plan, uint32_t row, uint32_t i)
 {
     const size_t per_kv = decoder->shape.q_heads / decoder->shape.kv_heads;
-    const uint32_t each = (uint32_t)MAX_OF(BACKEND_QUERIES_MAX / per_kv, (size_t)1);
-    for (uint32_t i = 0; i < count; i += each)
-        decoder->tiles[decoder->tiles_count++] =
-            (struct decoder_tile){.row = row, .token = (uint32_t)token + i, .count = MIN_OF(each, count - i)};
+    const struct plan_row *own = &plan->rows[row];
+    const bool goes_on =
+        i > 0 || (row > 0 && own[-1].slot == own->slot && own[-1].position + own[-1].count == own->position);
+    if (!goes_on || (decoder->tiles[decoder->tiles_count - 1].count + 1) * per_kv > BACKEND_QUERIES_MAX)
+        decoder->tiles[decoder->tiles_count++] = (struct decoder_tile){.row = row, .token = (uint32_t)decoder->tokens};
+    struct decoder_tile *tile = &decoder->tiles[decoder->tiles_count - 1];
+    tile->count++;
+    tile->is_wanted = tile->is_wanted || (own->want_token && i + 1 == own->count);
 }
 
 /* Extends the slots' tables and lists tokens, tiles and wanted rows. */
@@ -491,11 +495,11 @@ static void take_plan(struct decoder *decoder, const struct plan *plan)
             *count = 0;
         for (uint32_t i = 0; i < row->new_blocks_count; i++)
             table[(*count)++] = row->new_blocks[i];
-        add_tiles(decoder, r, decoder->tokens, row->count);
         for (uint32_t i = 0; i < row->count; i++, decoder->tokens++) {
             decoder->token_id[decoder->tokens] = row->ids[i];
             decoder->token_position[decoder->tokens] = row->position + i;
             decoder->token_row[decoder->tokens] = r;
+            add_to_tile(decoder, plan, r, i);
         }
         if (row->want_token)
             decoder->wanted[decoder->wanted_count++] = r;

@@ -195,14 +195,6 @@ static void join_spans(struct walk *walk, size_t layer)
 
 /* ── together, or by head ────────────────────────────────────────────────────────────────────────────────────── */
 
-static bool is_needed(const struct walk *walk, size_t tile)
-{
-    const struct decoder *decoder = walk->decoder;
-    const uint32_t row = decoder->tiles[tile].row;
-    const bool ends_row = tile + 1 == decoder->tiles_count || decoder->tiles[tile + 1].row != row;
-    return !walk->is_last_layer || (ends_row && decoder->plan->rows[row].want_token);
-}
-
 static void attend_tiles(struct walk *walk, size_t layer, bool together)
 {
     struct decoder *decoder = walk->decoder;
@@ -214,7 +206,7 @@ static void attend_tiles(struct walk *walk, size_t layer, bool together)
     struct pool_range range;
     while (walk_next(&dealer, &range)) {
         for (size_t item = range.first; item < range.last; item++) {
-            if (!is_needed(walk, item / units))
+            if (walk->is_last_layer && !decoder->tiles[item / units].is_wanted)
                 continue;
             const size_t unit = item % units;
             const size_t kv_head = together ? unit : (slices->q_heads.first + unit) / per_kv - slices->kv_heads.first;

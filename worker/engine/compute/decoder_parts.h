@@ -22,11 +22,12 @@ enum {
     DECODER_PHASES_PER_LAYER = 8 /* at most, that deal items dynamically */
 };
 
-/* Up to how many tokens of one row attend together: each brings the q heads of one kv head. */
+/* Tokens of one slot, one after the other, that attend together: each brings the q heads of one kv head. */
 struct decoder_tile {
     uint32_t row;
     uint32_t token; /* index in the step */
     uint32_t count;
+    bool is_wanted; /* the logits of one of them are */
 };
 
 /* One thread's own memory. */

@@ -21,11 +21,12 @@
 #define KERNEL_ROLLED _Pragma("GCC unroll 1")
 #endif
 
-/* For a product of one token, which reads each weight once and waits for nothing else: the processor's own prefetching
+/* For a product of few tokens, which reads each weight once and mostly waits for that: the processor's own prefetching
  * ends at each page. Where the `bytes` at `from` are read, asks for as many further on; beyond the weights it does nothing. */
 KERNEL_INLINE void kernel_read_ahead(const uint8_t *from, size_t bytes)
 {
     enum { AHEAD = 2048, LINE = 64 };
+    KERNEL_UNROLL
     for (size_t at = 0; at < bytes; at += LINE)
         __builtin_prefetch(from + AHEAD + at);
 }

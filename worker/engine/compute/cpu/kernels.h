@@ -90,7 +90,7 @@ KERNEL_INLINE void panel(const int tokens, const enum panel_type type, const uin
     const size_t element_bytes = type == PANEL_F32 ? 4 : 2;
     for (size_t k = 0; k < k_count; k++) {
         const vf16 row = panel_load(type, w, k * stride);
-        if (tokens == 1)
+        if (tokens < VEC_TILE_FLOAT) /* whole tiles are mostly a prompt's */
             kernel_read_ahead(w + k * stride * element_bytes, 1);
         KERNEL_UNROLL
         for (int t = 0; t < tokens; t++)
@@ -169,12 +169,17 @@ KERNEL_INLINE void panel_pair(const enum panel_type type, const struct backend_m
 {
     const uint8_t *w = call->matrix->data + pack * call->matrix->pack_bytes, *w_next = w + call->matrix->pack_bytes;
     const float *x = call->x + token * call->x_stride;
+    const bool is_first = token == call->token_first;
     vf16 acc[2][VEC_TILE_FLOAT];
     KERNEL_UNROLL
     for (int t = 0; t < VEC_TILE_FLOAT; t++)
         acc[0][t] = acc[1][t] = vf_set1(0.0f);
     for (size_t k = 0; k < call->matrix->columns; k++) {
         const vf16 row = panel_load(type, w, k * BACKEND_PACK), row_next = panel_load(type, w_next, k * BACKEND_PACK);
+        if (is_first) {
+            kernel_read_ahead(w + k * BACKEND_PACK * (type == PANEL_F32 ? 4 : 2), 1);
+            kernel_read_ahead(w_next + k * BACKEND_PACK * (type == PANEL_F32 ? 4 : 2), 1);
+        }
         KERNEL_UNROLL
         for (int t = 0; t < VEC_TILE_FLOAT; t++) {
             const vf16 a = vf_set1(x[t * call->x_stride + k]);
@@ -187,7 +192,7 @@ KERNEL_INLINE void panel_pair(const enum panel_type type, const struct backend_m
 }
 
 /* Where there are registers enough, pairs of packs take whole tiles of tokens, as many at a time as stay in the core's
- * cache. What is left over of either goes pack by pack. */
+ * cache. The tokens that are left over follow while the pair is in that cache, too. */
 KERNEL_INLINE void matmul_floats(const enum panel_type type, panel_function *function,
                                  const struct backend_matmul *call, size_t first, size_t last)
 {
@@ -196,66 +201,76 @@ KERNEL_INLINE void matmul_floats(const enum panel_type type, panel_function *fun
     const size_t most = MAX_OF(CACHED_FLOATS / VEC_TILE_FLOAT / call->matrix->columns, (size_t)4) * VEC_TILE_FLOAT;
     struct backend_matmul rest = *call;
     rest.token_first = call->token_last - (call->token_last - call->token_first) % VEC_TILE_FLOAT;
-    for (size_t begin = call->token_first; begin < rest.token_first; begin += most) {
+    for (size_t begin = call->token_first; begin < call->token_last; begin += most) {
         for (size_t pack = first; pack < paired; pack += 2) {
             for (size_t token = begin; token < MIN_OF(begin + most, rest.token_first); token += VEC_TILE_FLOAT)
                 panel_pair(type, call, pack, token);
+            if (begin + most >= call->token_last) {
+                matmul_float(&rest, function, pack);
+                matmul_float(&rest, function, pack + 1);
+            }
         }
     }
-    for (size_t pack = first; pack < last; pack++)
-        matmul_float(pack < paired ? &rest : call, function, pack);
+    for (size_t pack = paired; pack < last; pack++)
+        matmul_float(call, function, pack);
 }
 
-#define TILE_CASE(n, call_tile)                                                                                        \
-    case n: {                                                                                                          \
-        vf16 acc[n];                                                                                                   \
-        KERNEL_UNROLL                                                                                                  \
-        for (int t = 0; t < (n); t++)                                                                                  \
-            acc[t] = vf_set1(0.0f);                                                                                    \
-        call_tile;                                                                                                     \
-        tile_store(call, pack, token, n, acc);                                                                         \
-        break;                                                                                                         \
-    }
+KERNEL_INLINE int tile_tokens_max(const struct type_form form)
+{
+    return form.bits == 8 ? VEC_TILE_Q8 : VEC_TILE_Q4;
+}
 
-#define MATMUL_Q4(name, with_min)                                                                                      \
-    static void name(const struct backend_matmul *call, size_t pack)                                                   \
-    {                                                                                                                  \
-        const uint8_t *w = call->matrix->data + pack * call->matrix->pack_bytes;                                       \
-        size_t step;                                                                                                   \
-        for (size_t token = call->token_first; token < call->token_last; token += step) {                              \
-            step = MIN_OF(call->token_last - token, (size_t)VEC_TILE_Q4);                                              \
-            switch (step) {                                                                                            \
-                TILE_CASE(1, tile_q4(1, with_min, w, call->act, token, acc))                                           \
-                TILE_CASE(2, tile_q4(2, with_min, w, call->act, token, acc))                                           \
-                TILE_CASE(3, tile_q4(3, with_min, w, call->act, token, acc))                                           \
-                TILE_CASE(4, tile_q4(4, with_min, w, call->act, token, acc))                                           \
-                TILE_CASE(5, tile_q4(5, with_min, w, call->act, token, acc))                                           \
-                TILE_CASE(6, tile_q4(6, with_min, w, call->act, token, acc))                                           \
-            default:                                                                                                   \
-                UNREACHABLE();                                                                                         \
-            }                                                                                                          \
-        }                                                                                                              \
-    }
-
-MATMUL_Q4(matmul_q4_0, 0)
-MATMUL_Q4(matmul_q4_1, 1)
-
-static void matmul_q8_0(const struct backend_matmul *call, size_t pack)
+/* Sizes beyond the path's largest tile are not compiled. */
+KERNEL_INLINE void narrow_tile(const int tokens, const struct type_form form, const struct backend_matmul *call,
+                               size_t pack, size_t token)
 {
     const uint8_t *w = call->matrix->data + pack * call->matrix->pack_bytes;
-    size_t step;
-    for (size_t token = call->token_first; token < call->token_last; token += step) {
-        step = MIN_OF(call->token_last - token, (size_t)VEC_TILE_Q8);
-        switch (step) {
-            TILE_CASE(1, tile_q8(1, w, call->act, token, acc))
-            TILE_CASE(2, tile_q8(2, w, call->act, token, acc))
-            TILE_CASE(3, tile_q8(3, w, call->act, token, acc))
-            TILE_CASE(4, tile_q8(4, w, call->act, token, acc))
+    vf16 acc[VEC_TILE_Q4 > VEC_TILE_Q8 ? VEC_TILE_Q4 : VEC_TILE_Q8];
+    if (tokens > tile_tokens_max(form))
+        return;
+    KERNEL_UNROLL
+    for (int t = 0; t < tokens; t++)
+        acc[t] = vf_set1(0.0f);
+    if (form.bits == 8)
+        tile_q8(tokens, w, call->act, token, acc);
+    else
+        tile_q4(tokens, form.minimum, w, call->act, token, acc);
+    tile_store(call, pack, token, (size_t)tokens, acc);
+}
+
+#define TILE_CASE(n)                                                                                                   \
+    case n:                                                                                                            \
+        narrow_tile(n, form, call, pack, token);                                                                       \
+        break;
+
+/* Q4_0, Q4_1 and Q8_0. */
+KERNEL_INLINE void matmul_narrow(const struct type_form form, const struct backend_matmul *call, size_t pack)
+{
+    const size_t most = (size_t)tile_tokens_max(form);
+    for (size_t token = call->token_first; token < call->token_last; token += most) {
+        switch (MIN_OF(call->token_last - token, most)) {
+            TILE_CASE(1)
+            TILE_CASE(2)
+            TILE_CASE(3)
+            TILE_CASE(4)
+            TILE_CASE(5)
+            TILE_CASE(6)
+            TILE_CASE(7)
+            TILE_CASE(8)
         default:
             UNREACHABLE();
         }
     }
 }
+
+#define MATMUL_NARROW(name)                                                                                            \
+    static void matmul_##name(const struct backend_matmul *call, size_t pack)                                          \
+    {                                                                                                                  \
+        matmul_narrow(name##_form(), call, pack);                                                                      \
+    }
+MATMUL_NARROW(q4_0)
+MATMUL_NARROW(q4_1)
+MATMUL_NARROW(q8_0)
 
 /* ── the other quantised types: some blocks of a pack become bytes and floats, which serve many tokens ── */
 
@@ -354,8 +369,10 @@ KERNEL_INLINE void matmul_wide(const struct type_form form, const struct backend
             acc[t] = vf_set1(0.0f);
         for (size_t block = 0; block < blocks; block += WIDE_BLOCKS) {
             const size_t count = MIN_OF(blocks - block, (size_t)WIDE_BLOCKS), t = 0;
-            for (size_t b = 0; b < count; b++)
+            for (size_t b = 0; b < count; b++) {
+                kernel_read_ahead(w + type_block_at(form, block + b), type_block_bytes(form));
                 widen(form, w, block + b, &wide[b]);
+            }
             switch (tokens) {
                 WIDE_CASE(1, false)
                 WIDE_CASE(2, false)

@@ -97,6 +97,7 @@ KERNEL_INLINE void tile_q4(const int tokens, const int with_min, const uint8_t *
     for (size_t b = 0; b < blocks; b++, pack += bytes) {
         const uint8_t *w = pack + bytes - 256;
         __m512i sums[VEC_TILE_Q4];
+        kernel_read_ahead(pack, bytes);
         KERNEL_UNROLL
         for (int t = 0; t < tokens; t++)
             sums[t] = dots_begin(form, act, (token + (size_t)t) * blocks + b, 0);
@@ -131,6 +132,7 @@ KERNEL_INLINE void tile_q8(const int tokens, const uint8_t *pack, const struct b
     const size_t blocks = act->columns / 32;
     for (size_t b = 0; b < blocks; b++, pack += 544) {
         __m512i sums[VEC_TILE_Q8];
+        kernel_read_ahead(pack, 544);
         KERNEL_UNROLL
         for (int t = 0; t < tokens; t++)
             sums[t] = dots_begin(form, act, (token + (size_t)t) * blocks + b, 0);

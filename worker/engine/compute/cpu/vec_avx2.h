@@ -274,8 +274,7 @@ KERNEL_INLINE void tile_q4(const int tokens, const int with_min, const uint8_t *
     const __m256i ones = _mm256_set1_epi16(1);
     for (size_t b = 0; b < blocks; b++, pack += bytes) {
         __m256i low[VEC_TILE_Q4], high[VEC_TILE_Q4]; /* pairs of outputs 0..7 and 8..15 */
-        if (tokens == 1)
-            kernel_read_ahead(pack, bytes);
+        kernel_read_ahead(pack, bytes);
         KERNEL_UNROLL
         for (int t = 0; t < tokens; t++)
             low[t] = high[t] = _mm256_setzero_si256();
@@ -306,8 +305,7 @@ KERNEL_INLINE void tile_q8(const int tokens, const uint8_t *pack, const struct b
     const __m256i ones = _mm256_set1_epi16(1);
     for (size_t b = 0; b < blocks; b++, pack += 544) {
         __m256i low[VEC_TILE_Q8], high[VEC_TILE_Q8];
-        if (tokens == 1)
-            kernel_read_ahead(pack, 544);
+        kernel_read_ahead(pack, 544);
         KERNEL_UNROLL
         for (int t = 0; t < tokens; t++)
             low[t] = high[t] = _mm256_setzero_si256();

@@ -11,7 +11,7 @@
 #include "worker/engine/compute/cpu/inline.h"
 #include "worker/engine/compute/cpu/wide.h"
 
-enum { VEC_TILE_FLOAT = 6, VEC_TILE_Q4 = 6, VEC_TILE_Q8 = 4, VEC_TILE_WIDE = 6 };
+enum { VEC_TILE_FLOAT = 6, VEC_TILE_Q4 = 8, VEC_TILE_Q8 = 8, VEC_TILE_WIDE = 6 };
 enum { VEC_REGISTERS = 32 }; /* of 16 floats */
 
 typedef __m512 vf16;
