@@ -205,7 +205,8 @@ static const struct opts *deploy_opts(struct deploy_options *options)
                    "Exit codes: 0 done, 1 refused or rolled back, 2 usage, 4 no coordinator responded, 5 conflict with "
                    "a concurrent "
                    "change, 6 held or past the deadline, and still going on.",
-        .examples = "  shoal deploy small --path small-q4.gguf --golden set.jsonl --shadow 5% --canary 10%,50%\n"
+        .examples = "  shoal deploy small --path q4.gguf --golden set.jsonl --canary 10%,50%\n"
+                    "  shoal deploy small --engine vllm --shadow 5% --min-top1 90%\n"
                     "  shoal deploy status small\n"
                     "  shoal deploy abort small",
         .entries = entries,
