@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "coordinator/consensus/rpc.h"
+#include "net/child.h"
 #include "net/loop.h"
 #include "net/scrape.h"
 #include "net/service.h"
@@ -177,6 +178,26 @@ struct scrape *scrape_open(struct loop *loop, const struct scrape_config *config
 void scrape_close(struct scrape *scrape)
 {
     (void)scrape;
+}
+
+/* ---- children: simulated hosts run no program -------------------------------------------------------------------- */
+
+enum status child_start(struct loop *loop, const struct child_config *config, struct child **out, struct error *error)
+{
+    (void)loop;
+    (void)out;
+    return error_set(error, STATUS_UNSUPPORTED, "%s: a simulated host runs no program", config->argv[0]);
+}
+
+void child_signal(const struct child *child, int number)
+{
+    (void)child;
+    (void)number;
+}
+
+void child_close(struct child *child)
+{
+    (void)child;
 }
 
 /* ---- the bus ----------------------------------------------------------------------------------------------------- */
