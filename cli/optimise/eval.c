@@ -70,14 +70,13 @@ static const struct opts opts = {
         "Each line of a golden set is a request with at least one check: contains, not_contains, pattern, schema, "
         "call\nor number. MODEL fails if it misses a case marked \"must\", or if it loses more cases against "
         "REFERENCE than\nchance explains:\n"
-        "  {\"prompt\": \"What is the capital of France?\", \"max_tokens\": 32, \"contains\": \"Paris\", \"must\": "
-        "true}\n"
+        "  {\"prompt\": \"Name France's capital.\", \"contains\": \"Paris\", \"must\": true}\n"
         "\n"
         "Exit codes: 0 all gates passed, 1 a gate or the run failed, 2 usage, 4 the server does not respond.",
     .examples = "  shoal eval small.gguf --against model.gguf --text sample.txt --max-kl 0.05\n"
                 "  shoal eval model.gguf --kv-type int8 --against model.gguf\n"
                 "  shoal eval small.gguf --against model.gguf --golden set.jsonl\n"
-                "  shoal eval small.gguf --against qwen3-8b --url http://localhost:8000/v1 --golden set.csv",
+                "  shoal eval new.gguf --against qwen3-8b --url http://h1/v1 --golden set.csv",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
     .positional_min = 1,

@@ -56,7 +56,7 @@ static const struct opts opts = {
                "\n"
                "Finished layers are kept in FILE.shoal-work, so the same command resumes after an interruption. FILE\n"
                "appears only when it is complete.",
-    .examples = "  shoal quantize HuggingFaceTB/SmolLM2-135M-Instruct --type Q4_K_M -o small.gguf\n"
+    .examples = "  shoal quantize Qwen/Qwen3-0.6B --type Q4_K_M -o small.gguf\n"
                 "  shoal quantize model.gguf --max-kl 0.03 --text chats.jsonl -o small.gguf\n"
                 "  shoal quantize ./my-model --max-size 4GB -o small.gguf",
     .entries = entries,
