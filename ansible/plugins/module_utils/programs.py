@@ -68,7 +68,8 @@ def settle(module: Any, seconds: int, awaits_rollouts: bool = True) -> Any:
 
     The time starts again whenever a rollout makes progress.
     """
-    deadline, progress = time.monotonic() + seconds, []
+    deadline = time.monotonic() + seconds
+    progress: list[Any] = []
     while True:
         now = status(module) if awaits_rollouts else without_rollouts(status(module))
         why = why_unsettled(now)
