@@ -131,7 +131,7 @@ static void set_scales(struct plot *plot, const struct chart *chart, int width)
 {
     plot->x = (struct scale){.axis = &chart->x, .low = INFINITY, .high = -INFINITY, .from = LEFT, .to = width - RIGHT};
     plot->y = (struct scale){.axis = &chart->y, .low = INFINITY, .high = -INFINITY, .from = HEIGHT - BOTTOM, .to = TOP};
-    cover(&plot->y, 0);
+    cover(&plot->y, chart->y.omits_zero ? NAN : 0);
     for (const struct chart_series *series = chart->series; series < chart->series + CHART_SERIES_MAX; series++) {
         for (size_t i = 0; series->points != NULL && i < series->count; i++) {
             cover(&plot->x, series->points[i].x);

@@ -47,6 +47,7 @@ struct chart_axis {
     const char *label; /* of x only; a chart's title names y */
     enum unit unit;
     bool is_log;
+    bool omits_zero; /* of y */
     struct chart_mark marks[CHART_MARKS_MAX];
 };
 

@@ -31,7 +31,7 @@ static double read_number(struct reader *reader, const struct json *object, cons
 {
     const struct json *value = json_get(object, key);
     const double number = json_number(value, NAN);
-    if ((value == NULL || json_kind(value) != JSON_NULL) && !(number >= 0 && number < 1e15)) {
+    if ((value == NULL || json_kind(value) != JSON_NULL) && !(number == 0 || (number > 1e-15 && number < 1e15))) {
         reader->fault = reader->fault != NULL ? reader->fault : key;
         return NAN;
     }
@@ -93,6 +93,7 @@ enum status compare_read(const struct json *root, struct compare_side *out, stru
     if (search != NULL) {
         out->rate_low = read_number(&reader, search, "rate_low");
         out->rate_high = read_number(&reader, search, "rate_high");
+        reader.fault = out->rate_high < out->rate_low ? "rate_high" : reader.fault;
     }
     return reader.fault == NULL
                ? STATUS_OK

@@ -9,7 +9,7 @@
 #include "bench/page.h"
 #include "bench/report.h"
 
-enum { TIMELINE_MAX = 90, TIMELINE_REQUESTS = 12, CURVE_POINTS = 101, SUBTITLE_BYTES = 4096 };
+enum { TIMELINE_MAX = 60, TIMELINE_REQUESTS = 30, CURVE_POINTS = 101, SUBTITLE_BYTES = 4096 };
 
 static const enum chart_colour percentile_colours[SUMMARY_PERCENTILES] = {CHART_BLUE, CHART_TEAL, CHART_AMBER};
 
@@ -162,7 +162,7 @@ static void write_timeline(struct buf *out, const struct report *report)
     const struct samples *samples = &report->runs[0].samples;
     struct summary_part parts[TIMELINE_MAX];
     struct course course = {.axis = {.label = "time", .unit = UNIT_CLOCK},
-                            .count = MIN_OF(MAX_OF(samples->count / TIMELINE_REQUESTS, 8U), (size_t)TIMELINE_MAX)};
+                            .count = MIN_OF(MAX_OF(samples->count / TIMELINE_REQUESTS, 10U), (size_t)TIMELINE_MAX)};
     course.axis.marks[0] = (struct chart_mark){report->warmup_s > 0 ? "warm-up ends" : NULL, report->warmup_s};
     summary_divide(samples, &report->target, 0, parts, course.count);
     for (size_t i = 0; i < course.count; i++) {
@@ -218,31 +218,33 @@ static void write_search_charts(struct buf *out, const struct report *report)
     struct chart_point in_time[SEARCH_STEPS_MAX];
     struct chart_point failed[SEARCH_STEPS_MAX];
     struct chart_point costs[SEARCH_STEPS_MAX];
-    struct course course = {.axis = {.label = "requests/s"}, .style = CHART_DOTTED_LINE, .count = search->count};
+    struct course course = {.axis = {.label = "requests/s"}, .style = CHART_DOTTED_LINE};
     course.axis.marks[0] = (struct chart_mark){best != NULL ? "highest rate" : NULL, best != NULL ? best->rate : 0};
     for (size_t i = 0; i < search->count; i++) {
         steps[i] = &search->steps[i];
     }
     qsort((void *)steps, search->count, sizeof(steps[0]), by_rate);
     for (size_t i = 0; i < search->count; i++) {
-        const struct summary *summary = &steps[i]->summary;
-        course.x[i] = steps[i]->rate;
-        course.parts[i] = &summary->all;
-        in_time[i] = (struct chart_point){course.x[i], summary->in_time, 0};
-        failed[i] = (struct chart_point){course.x[i], steps[i]->has_passed ? NAN : summary->in_time, 0};
-        costs[i] =
-            (struct chart_point){course.x[i], steps[i]->has_passed ? report_cost(report, summary).of_all : NAN, 0};
+        const struct search_step *step = steps[i];
+        const size_t at = i > 0 && steps[i - 1]->rate == step->rate ? course.count - 1 : course.count++;
+        course.x[at] = step->rate; /* of two steps at one rate, the later counts */
+        course.parts[at] = &step->summary.all;
+        in_time[at] = (struct chart_point){step->rate, step->summary.in_time, 0};
+        failed[at] = (struct chart_point){step->rate, step->has_passed ? NAN : step->summary.in_time, 0};
+        costs[at] =
+            (struct chart_point){step->rate, step->has_passed ? report_cost(report, &step->summary).of_all : NAN, 0};
     }
     write_percentiles(out, report, &course, SUMMARY_TTFT);
     write_percentiles(out, report, &course, SUMMARY_TPOT);
-    chart_write(out, &(struct chart){.title = "Share in time",
-                                     .x = course.axis,
-                                     .y = {.unit = UNIT_PERCENT, .marks = {{"target", report->share}}},
-                                     .series = {{"passed", CHART_DOTTED_LINE, CHART_TEAL, in_time, course.count},
-                                                {"failed", CHART_DOTS, CHART_RED, failed, course.count}}});
+    chart_write(out,
+                &(struct chart){.title = "Share in time",
+                                .x = course.axis,
+                                .y = {.unit = UNIT_PERCENT, .omits_zero = true, .marks = {{"target", report->share}}},
+                                .series = {{"passed", CHART_DOTTED_LINE, CHART_TEAL, in_time, course.count},
+                                           {"failed", CHART_DOTS, CHART_RED, failed, course.count}}});
     chart_write(out, &(struct chart){.title = "Cost per 1,000 tokens",
                                      .note = report->price_hour > 0 ? NULL : "For each 1.00 that an hour costs",
-                                     .x = course.axis,
+                                     .x = {.label = course.axis.label},
                                      .series = {{NULL, CHART_DOTTED_LINE, CHART_VIOLET, costs, course.count}}});
 }
 

@@ -92,6 +92,29 @@ static void take_event(struct response *response, const struct json *event, uint
     }
 }
 
+/* What follows the first `text` in the event; NULL data: it is not there. */
+static struct bytes after(struct bytes event, struct bytes text)
+{
+    const uint8_t *at = memmem(event.data, event.length, text.data, text.length);
+    return at == NULL ? (struct bytes){0}
+                      : bytes_of(at + text.length, event.length - text.length - (size_t)(at - event.data));
+}
+
+/* Nearly every event has some text and nothing else of interest. Searching tells that ten times as fast as parsing, and
+ * can't be misled by the text, in which quotes are escaped. */
+static bool is_only_text(struct bytes event)
+{
+    const struct bytes others[] = {BYTES_LITERAL("\"usage\""), BYTES_LITERAL("\"finish_reason\""),
+                                   BYTES_LITERAL("\"error\"")};
+    const struct bytes text = after(event, BYTES_LITERAL("\"delta\":{\"content\":\""));
+    bool is_so = text.length > 0 && text.data[0] != '"';
+    for (size_t i = 0; i < COUNT_OF(others) && is_so; i++) {
+        const struct bytes value = after(event, others[i]);
+        is_so = value.data == NULL || bytes_starts_with(value, BYTES_LITERAL(":null"));
+    }
+    return is_so;
+}
+
 static void take_line(struct response *response, struct bytes line, uint64_t now_us)
 {
     const struct bytes field = BYTES_LITERAL("data:");
@@ -107,6 +130,8 @@ static void take_line(struct response *response, struct bytes line, uint64_t now
     if (bytes_equal(data, BYTES_LITERAL("[DONE]"))) {
         response->is_done = true;
         response->sample.end_us = now_us;
+    } else if (is_only_text(data)) {
+        take_output(&response->sample, now_us);
     } else if (json_parse(data, &event, &error) == STATUS_OK) {
         take_event(response, event, now_us);
         json_free(event);

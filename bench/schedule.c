@@ -48,6 +48,11 @@ uint64_t schedule_due_us(const struct schedule *schedule, uint64_t now_us)
     return due_us < schedule->until_us ? due_us : SCHEDULE_NEVER;
 }
 
+void schedule_stop(struct schedule *schedule)
+{
+    schedule->has_request = false;
+}
+
 void schedule_on_sent(struct schedule *schedule)
 {
     if (schedule->starting > 0) {
@@ -71,4 +76,23 @@ void schedule_on_ended(struct schedule *schedule, bool has_failed, uint64_t now_
         schedule->ready_us[at % schedule->users] = schedule->ready_us[(at - 1) % schedule->users];
     }
     schedule->ready_us[at % schedule->users] = ready_us;
+}
+
+struct workload_play schedule_exact(struct workload *workload, struct workload_play play)
+{
+    struct workload_play counted = play;
+    struct workload_request request;
+    double last_s = 0;
+    double next_s = 0; /* of the first request that is too many */
+    counted.for_s = 0;
+    counted.requests = (uint64_t)fmax(1, round(play.rate * play.for_s)) + 1;
+    workload_start(workload, &counted);
+    while (workload_next(workload, &request)) {
+        last_s = next_s;
+        next_s = request.at_s;
+    }
+    if (next_s > 0) {
+        play.rate *= (last_s + next_s) / 2 / play.for_s;
+    }
+    return play;
 }

@@ -34,7 +34,13 @@ void schedule_free(struct schedule *schedule);
 
 /* Of schedule->request. SCHEDULE_NEVER: none is, at least until a request ends. */
 uint64_t schedule_due_us(const struct schedule *schedule, uint64_t now_us);
+/* Nothing more is due. */
+void schedule_stop(struct schedule *schedule);
 void schedule_on_sent(struct schedule *schedule);
 void schedule_on_ended(struct schedule *schedule, bool has_failed, uint64_t now_us);
+
+/* The play, sped up or slowed down so that it has play.rate * play.for_s requests. A few hundred random arrivals miss
+ * their rate by 5 %, and the first minutes of a trace may have any rate. */
+struct workload_play schedule_exact(struct workload *workload, struct workload_play play);
 
 #endif

@@ -69,8 +69,7 @@ static double rounded(double rate)
 
 static struct search_step plan_step(const struct search *search, enum search_phase phase, double rate)
 {
-    /* A fifth more than is needed, since arrivals are random. */
-    const double requests = 1.2 * (double)interval_requests_for(search->share);
+    const double requests = 1 + (double)interval_requests_for(search->share);
     const double steady_s = LATENCIES * search->latency_s;
     const double full_s = search->step_s > 0 ? search->step_s : ceil(fmax(fmax(STEP_S, steady_s), requests / rate));
     const double scout_s = ceil(fmax(fmax(SCOUT_S, steady_s), SCOUT_REQUESTS / rate));

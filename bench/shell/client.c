@@ -53,7 +53,12 @@ static void finish(struct connection *connection, unsigned status, const struct 
 static void on_received(void *context, unsigned status, struct bytes data)
 {
     struct connection *connection = context;
-    response_feed(&connection->response, status, data, client_now_us(connection->client));
+    const struct client *client = connection->client;
+    const uint64_t now_us = client_now_us(client);
+    response_feed(&connection->response, status, data, now_us);
+    if (client->heard != NULL) {
+        client->heard(client->context, now_us);
+    }
 }
 
 static void on_ended(void *context, unsigned status, const struct error *error)

@@ -22,6 +22,7 @@ struct client {
     double timeout_s;   /* the longest silence within a request */
     void *context;
     void (*ended)(void *context, size_t number, const struct response *response); /* must not send or close */
+    void (*heard)(void *context, uint64_t now_us); /* after each piece of a response; may send. NULL: none */
     /* To be read: */
     size_t open_count;
     uint64_t resent;

@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "base/server_url.h"
 #include "base/terminal.h"
+#include "base/url.h"
 #include "bench/prompt.h"
 #include "bench/shell/client.h"
 
@@ -45,7 +46,7 @@ struct endpoint {
     struct endpoint_config config;
     struct endpoint_facts facts;
     struct server_url url;
-    char address[NI_MAXHOST], path[PATH_BYTES];
+    char address[NI_MAXHOST], base[SERVER_URL_BYTES_MAX + 8], path[PATH_BYTES];
     struct tls_side *tls;
     char *model;
     struct json *extra;
@@ -151,7 +152,7 @@ static void on_list_timeout(struct loop_timer *timer)
 static void list_models(const struct endpoint *endpoint, struct listing *listing)
 {
     char path[PATH_BYTES];
-    (void)snprintf(path, sizeof(path), "%s/v1/models", endpoint->url.prefix);
+    (void)snprintf(path, sizeof(path), "%s/models", endpoint->base);
     struct http1_call_config config = call_with(endpoint, 0);
     config.path = path;
     config.context = listing;
@@ -241,10 +242,9 @@ static enum status find_model(struct endpoint *endpoint, struct error *error)
     if (status == STATUS_OK && listing.status == HTTP_UNAUTHORIZED) {
         status = refuse_key(endpoint, 0, listing.status, error);
     } else if (status == STATUS_OK && !is_listed && endpoint->config.model == NULL) {
-        status =
-            error_set(error, STATUS_NOT_FOUND,
-                      "%s/v1/models returned HTTP %u and no list of models; check the URL, or name a model with -m",
-                      endpoint->url.prefix, listing.status);
+        status = error_set(error, STATUS_NOT_FOUND,
+                           "%s/models returned HTTP %u and no list of models; check the URL, or name a model with -m",
+                           endpoint->base, listing.status);
     } else if (status == STATUS_OK) {
         status = choose_model(endpoint, json_get(root, "data"), error);
     }
@@ -378,7 +378,11 @@ static enum status read_config(struct endpoint *endpoint, struct error *error)
             }
         }
     }
-    (void)snprintf(endpoint->path, sizeof(endpoint->path), "%s/v1/%scompletions", endpoint->url.prefix,
+    /* As in OpenAI's clients the path is taken as it is, since not every API is under /v1; but it may be left out. */
+    const char *prefix = endpoint->url.prefix;
+    const bool is_v1 = prefix[0] == '\0' || strlen(config->url) > url_host_length(config->url) + strlen(prefix) + 1;
+    (void)snprintf(endpoint->base, sizeof(endpoint->base), "%s%s", prefix, is_v1 ? "/v1" : "");
+    (void)snprintf(endpoint->path, sizeof(endpoint->path), "%s/%scompletions", endpoint->base,
                    config->completes ? "" : "chat/");
     const enum status status = config->extra != NULL ? read_extra(endpoint, error) : STATUS_OK;
     return status == STATUS_OK && endpoint->url.is_tls

@@ -34,9 +34,8 @@ struct runner {
     const struct part *part;
     struct schedule schedule;
     struct client client;
-    struct progress progress;
     uint64_t misses;
-    bool is_cut; /* it ended before its time */
+    uint64_t stopped_us; /* when it stopped sending before its time; SCHEDULE_NEVER: it has not */
 };
 
 /* A run, or one round of it. */
@@ -45,14 +44,15 @@ struct part {
     const struct runner_config *config;
     uint64_t salt, from_us, until_us;
     struct samples *samples;
+    struct progress *progress;
 };
 
 /* ---- playing one part */
 
-static void cut(struct runner *runner)
+static void stop_sending(struct runner *runner)
 {
-    runner->is_cut = true;
-    loop_stop(&runner->loop);
+    schedule_stop(&runner->schedule);
+    runner->stopped_us = MIN_OF(runner->stopped_us, client_now_us(&runner->client));
 }
 
 static void set_alarm(struct runner *runner)
@@ -67,14 +67,19 @@ static void set_alarm(struct runner *runner)
     }
 }
 
-static void send_next(struct runner *runner, uint64_t due_us)
+/* False: none is due. */
+static bool send_next(struct runner *runner, uint64_t now_us)
 {
     const struct part *part = runner->part;
     const struct workload_request *request = &runner->schedule.request;
+    const uint64_t due_us = schedule_due_us(&runner->schedule, now_us);
+    if (due_us > now_us) {
+        return false;
+    }
     struct sample *sample = samples_add(part->samples);
     if (sample == NULL) {
-        cut(runner);
-        return;
+        stop_sending(runner);
+        return false;
     }
     *sample = (struct sample){.due_us = due_us,
                               .asked_prompt_tokens = request->prompt_tokens,
@@ -83,6 +88,13 @@ static void send_next(struct runner *runner, uint64_t due_us)
     const struct http1_call_config call = endpoint_call(part->endpoint, request, part->salt);
     schedule_on_sent(&runner->schedule);
     client_send(&runner->client, &call, part->samples->count - 1, sample);
+    return true;
+}
+
+/* With a thousand busy streams, one turn of the loop takes many milliseconds. Requests can't wait for its end. */
+static void on_heard(void *context, uint64_t now_us)
+{
+    (void)send_next(context, now_us);
 }
 
 static void on_alarm(struct loop_poll *poll)
@@ -92,13 +104,7 @@ static void on_alarm(struct loop_poll *poll)
     if (read(runner->alarm_fd, &expirations, sizeof(expirations)) < 0) {
         return; /* it was set again meanwhile */
     }
-    for (int i = 0; i < SENDS_PER_TURN && !runner->is_cut; i++) {
-        const uint64_t now_us = client_now_us(&runner->client);
-        const uint64_t due_us = schedule_due_us(&runner->schedule, now_us);
-        if (due_us > now_us) {
-            break;
-        }
-        send_next(runner, due_us);
+    for (int i = 0; i < SENDS_PER_TURN && send_next(runner, client_now_us(&runner->client)); i++) {
     }
     set_alarm(runner);
 }
@@ -114,9 +120,9 @@ static void on_ended(void *context, size_t number, const struct response *respon
         memcpy(samples->messages[sample->end], response->message, SAMPLES_MESSAGE_BYTES);
     }
     runner->misses += summary_is_miss(sample, &runner->part->config->target);
-    progress_count(&runner->progress, sample);
+    progress_count(runner->part->progress, sample);
     schedule_on_ended(&runner->schedule, sample_has_failed(sample), client_now_us(&runner->client));
-    if (!runner->is_cut && (samples->users > 0 || runner->client.open_count == 0)) {
+    if (!runner->is_interrupted && (samples->users > 0 || runner->client.open_count == 0)) {
         set_alarm(runner);
     }
 }
@@ -125,10 +131,11 @@ static void on_tick(struct loop_timer *timer)
 {
     struct runner *runner = timer->context;
     const struct runner_config *config = runner->part->config;
-    progress_show(&runner->progress, runner->client.open_count, client_now_us(&runner->client));
+    progress_show(runner->part->progress, runner->client.open_count, client_now_us(&runner->client));
     if (config->misses_stop > 0 &&
         runner->misses + client_count_misses(&runner->client, &config->target) >= config->misses_stop) {
-        cut(runner);
+        stop_sending(runner);
+        set_alarm(runner);
     }
 }
 
@@ -138,7 +145,8 @@ static void on_signal(struct loop_signals *signals, int number)
     (void)number;
     runner->is_interrupted = true;
     if (runner->part != NULL) {
-        cut(runner);
+        stop_sending(runner);
+        loop_stop(&runner->loop);
     }
 }
 
@@ -156,14 +164,23 @@ static double planned_s(const struct runner_config *config)
     return workload_span_s(config->workload, &config->play);
 }
 
+/* Not by running out of requests. */
+static bool ends_by_time(const struct runner_config *config)
+{
+    return config->play.for_s > 0 && planned_s(config) >= config->play.for_s;
+}
+
 /* Where the requests ran out before the time did, the last one stands for a mean gap, like each before it. */
-static uint64_t offered_until_us(const struct part *part, bool is_cut, uint64_t now_us)
+static uint64_t offered_until_us(const struct part *part, uint64_t stopped_us)
 {
     const struct samples *samples = part->samples;
     const bool ran_out =
         part->until_us == SCHEDULE_NEVER || (samples->round_us == 0 && samples->count == part->config->play.requests);
-    if (is_cut || !ran_out || samples->count == 0) {
-        return is_cut || ran_out ? MIN_OF(now_us, part->until_us) : part->until_us;
+    if (stopped_us != SCHEDULE_NEVER || !ran_out) {
+        return MIN_OF(stopped_us, part->until_us);
+    }
+    if (samples->count == 0) {
+        return 0;
     }
     const uint64_t last_us = samples->list[samples->count - 1].due_us;
     return MIN_OF(last_us + last_us / MAX_OF(samples->count - 1, 1U) + 1, part->until_us);
@@ -179,25 +196,27 @@ static void play(struct runner *runner, const struct part *part)
     const struct runner_config *config = part->config;
     runner->part = part;
     runner->misses = 0;
-    runner->is_cut = false;
-    runner->progress = (struct progress){.label = config->label, .span_s = planned_s(config)};
+    runner->stopped_us = SCHEDULE_NEVER;
+    part->progress->label = config->label;
+    part->progress->span_s = planned_s(config);
     part->samples->users = config->users;
     schedule_init(&runner->schedule, config->workload, &config->play, config->users, part->from_us, part->until_us);
     runner->client = (struct client){.loop = &runner->loop,
                                      .timeout_s = endpoint_facts(part->endpoint)->timeout_s,
                                      .context = runner,
-                                     .ended = on_ended};
+                                     .ended = on_ended,
+                                     .heard = on_heard};
     client_init(&runner->client);
     runner->client.origin_us = loop_now_us(&runner->loop) - part->from_us;
     loop_timer_start(&runner->tick, TICK_MS, TICK_MS);
     set_alarm(runner);
     loop_run(&runner->loop);
     loop_timer_stop(&runner->tick);
-    part->samples->span_us = offered_until_us(part, runner->is_cut, client_now_us(&runner->client));
+    part->samples->span_us = offered_until_us(part, runner->stopped_us);
     client_close(&runner->client);
     part->samples->resent += runner->client.resent;
     part->samples->is_interrupted = runner->is_interrupted || part->samples->count == SAMPLES_MAX;
-    progress_erase(&runner->progress);
+    progress_erase(part->progress);
     CHECK(timerfd_settime(runner->alarm_fd, 0, &(struct itimerspec){0}, NULL) == 0);
     runner->part = NULL;
     loop_release(&runner->loop, &runner->loop, stop_loop); /* the next part needs the client's memory */
@@ -240,13 +259,12 @@ static uint64_t new_salt(void)
 static void play_whole(struct runner *runner, struct endpoint *endpoint, const struct runner_config *config,
                        struct samples *out)
 {
-    const double for_s = config->play.for_s;
-    const bool ends_by_time = for_s > 0 && planned_s(config) >= for_s * (1 - 1e-9);
     play(runner, &(struct part){.endpoint = endpoint,
                                 .config = config,
                                 .salt = new_salt(),
-                                .until_us = ends_by_time ? to_us(for_s) : SCHEDULE_NEVER,
-                                .samples = out});
+                                .until_us = ends_by_time(config) ? to_us(config->play.for_s) : SCHEDULE_NEVER,
+                                .samples = out,
+                                .progress = &(struct progress){0}});
 }
 
 enum status runner_run(struct endpoint *endpoint, const struct runner_config *config, struct samples *out,
@@ -271,21 +289,24 @@ enum status runner_alternate(struct endpoint *const endpoints[2], const struct r
         return status;
     }
     const uint64_t salts[2] = {new_salt(), new_salt()};
-    const uint64_t round_us = (to_us(planned_s(config)) + SUMMARY_BLOCKS) / SUMMARY_BLOCKS;
+    const uint64_t span_us = to_us(planned_s(config)) + !ends_by_time(config); /* a trace ends with a request */
+    const uint64_t round_us = MAX_OF((span_us + SUMMARY_BLOCKS - 1) / SUMMARY_BLOCKS, 1U);
     char label[LABEL_BYTES];
+    struct progress progress[2] = {0};
     struct runner_config labelled = *config;
     labelled.label = config->label != NULL ? label : NULL;
     for (unsigned turn = 0; turn < 2 * SUMMARY_BLOCKS && !runner.is_interrupted; turn++) {
         const unsigned round = turn / 2;
         const unsigned side = (turn + round) % 2;
-        (void)snprintf(label, sizeof(label), "round %u of %d, %s", round + 1, SUMMARY_BLOCKS, side == 0 ? "A" : "B");
+        (void)snprintf(label, sizeof(label), "round %u, %s", round + 1, side == 0 ? "before" : "after");
         out[side].round_us = round_us;
         play(&runner, &(struct part){.endpoint = endpoints[side],
                                      .config = &labelled,
                                      .salt = salts[side],
                                      .from_us = round * round_us,
                                      .until_us = (round + 1) * round_us,
-                                     .samples = &out[side]});
+                                     .samples = &out[side],
+                                     .progress = &progress[side]});
     }
     out[0].is_interrupted = out[1].is_interrupted = runner.is_interrupted;
     close_runner(&runner);
@@ -294,16 +315,14 @@ enum status runner_alternate(struct endpoint *const endpoints[2], const struct r
 
 /* ---- the search */
 
-/* One at a time. After an overload, this also waits until the server has worked off its queue. */
 static void play_alone(struct runner *runner, struct endpoint *endpoint, const struct runner_config *config,
-                       uint64_t requests, struct samples *out)
+                       struct samples *out)
 {
     struct runner_config alone = *config;
     alone.users = 1;
-    alone.play.requests = requests;
+    alone.play.requests = ALONE_REQUESTS;
     alone.play.for_s = 0;
     alone.label = config->label != NULL ? "without load" : NULL;
-    samples_free(out);
     play_whole(runner, endpoint, &alone, out);
 }
 
@@ -319,6 +338,7 @@ static void play_step(struct runner *runner, struct endpoint *endpoint, const st
     stepped.play.for_s = step->for_s;
     stepped.play.repeats = true;
     stepped.play.seed += step->phase == SEARCH_CONFIRM ? number : 0; /* the others differ in nothing but their rate */
+    stepped.play = schedule_exact(config->workload, stepped.play);
     samples_free(out);
     play_whole(runner, endpoint, &stepped, out);
     summary_compute(out, &config->target, 0, &step->summary);
@@ -340,7 +360,7 @@ enum status runner_find(struct endpoint *endpoint, const struct runner_config *c
         return status;
     }
     struct samples last = {0};
-    play_alone(&runner, endpoint, config, ALONE_REQUESTS, out);
+    play_alone(&runner, endpoint, config, out);
     status = runner.is_interrupted ? STATUS_OK : search_begin(search, &config->target, out, error);
     struct search_step step;
     while (status == STATUS_OK && !runner.is_interrupted && search_next(search, &step)) {
@@ -356,9 +376,6 @@ enum status runner_find(struct endpoint *endpoint, const struct runner_config *c
         }
         if (recorded == search->shown) {
             swap(out, &last);
-        }
-        if (!recorded->has_passed) {
-            play_alone(&runner, endpoint, config, 1, &last);
         }
     }
     out->is_interrupted = runner.is_interrupted;

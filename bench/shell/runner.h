@@ -21,7 +21,7 @@ struct runner_config {
     uint32_t users;    /* not 0: a closed loop; each of so many sends its next request when its last has ended */
     const char *label; /* begins the line of progress; NULL: no such line */
     struct summary_target target;
-    uint64_t misses_stop; /* not 0: the run stops when so many requests have missed the target */
+    uint64_t misses_stop; /* not 0: no more are sent once so many have missed the target */
 };
 
 /* *out is zeroed before, and the caller's to free in any case. Failed requests are results, not errors. */

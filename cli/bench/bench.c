@@ -166,7 +166,7 @@ static void describe_workload(struct bench *bench)
                        options->users > 1 ? "s" : "", lengths != NULL ? "" : ", requests",
                        lengths != NULL ? lengths : after_rate);
     } else {
-        (void)snprintf(bench->workload, TEXT_BYTES, "%s%s", options->finds ? "requests" : "",
+        (void)snprintf(bench->workload, TEXT_BYTES, "%s%s", options->finds ? "each step's rate" : "",
                        options->finds ? after_rate : text);
     }
     terminal_clean_line(bench->workload);
