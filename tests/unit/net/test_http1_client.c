@@ -150,6 +150,54 @@ static void calls_wait_for_room_in_the_backlog(void **state)
     }
 }
 
+static void on_ended_open(void *context, unsigned status, const struct error *error)
+{
+    struct heard *heard = context;
+    heard->status = status;
+    heard->ending = error != NULL ? error->status : STATUS_OK;
+}
+
+/* Answers on `connection` once the request is there. */
+static void answer_open(struct heard *heard, int connection, const char *text)
+{
+    heard->status = 0;
+    memset(heard->body, 0, sizeof(heard->body));
+    assert_int_equal(write(connection, text, strlen(text)), strlen(text));
+    WAIT_UNTIL(&loop, heard->status != 0);
+    assert_int_equal(heard->ending, STATUS_OK);
+    assert_string_equal(heard->body, "one two");
+}
+
+static void a_connection_is_reused_until_the_server_closes_it(void **state)
+{
+    static const char last[] = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 7\r\n\r\none two";
+    struct heard heard = {0};
+    const struct http1_call_config config = {.address = address.sun_path,
+                                             .bearer = "k",
+                                             .path = "/path",
+                                             .body = BYTES_LITERAL("{}"),
+                                             .keeps_alive = true,
+                                             .context = &heard,
+                                             .received = on_received,
+                                             .ended = on_ended_open};
+    (void)state;
+    for (int says_so = 0; says_so < 2; says_so++) {
+        char request[256] = {0};
+        heard.call = http1_call_open(&loop, &config);
+        const int connection = take_request(listener);
+        assert_false(http1_call_again(heard.call, &config)); /* it is in use */
+        answer_open(&heard, connection, chunked);
+        assert_true(http1_call_again(heard.call, &config));
+        WAIT_UNTIL(&loop, request[0] != '\0' || read(connection, request, sizeof(request) - 1) > 0);
+        assert_true(strstr(request, "POST /path") == request && strstr(request, "Connection: close") == NULL);
+        answer_open(&heard, connection, says_so ? last : chunked);
+        assert_true(says_so || shutdown(connection, SHUT_WR) == 0);
+        assert_false(http1_call_again(heard.call, &config));
+        http1_call_close(heard.call);
+        close(connection);
+    }
+}
+
 static void it_speaks_tcp_too(void **state)
 {
     static const char text[] = "HTTP/1.0 404 Not Found\r\n\r\nuntil the end";
@@ -174,6 +222,7 @@ int main(void)
         cmocka_unit_test(other_endings_have_their_status),
         cmocka_unit_test(nothing_comes_after_a_close),
         cmocka_unit_test(calls_wait_for_room_in_the_backlog),
+        cmocka_unit_test(a_connection_is_reused_until_the_server_closes_it),
         cmocka_unit_test(it_speaks_tcp_too),
     };
     CHECK(loop_init(&loop, NULL) == STATUS_OK && mkdtemp(folder) != NULL);
