@@ -79,13 +79,16 @@ static uint64_t watched_s(const struct judge *judge)
                   (judge->now_us - MIN_OF(control->leading_since_us, judge->now_us)) / 1000000);
 }
 
-static void lack_requests(struct judge *judge, uint64_t seen, uint64_t missing)
+/* `clean`: the requests that a step without bad events needs. `missing` grows as a version nears its failure, which is no reason to
+ * hold it; so it counts only once the step has had its time. */
+static void lack_requests(struct judge *judge, uint64_t seen, uint64_t missing, uint64_t clean)
 {
     const uint64_t elapsed_s = watched_s(judge);
     judge->missing = missing;
-    judge->is_held = rollout_is_starved(seen, missing, elapsed_s);
-    SAY(judge->waits_for, "%sa verdict needs about %" PRIu64 " more requests",
-        judge->is_held ? "too little traffic: " : "", missing);
+    judge->is_held =
+        rollout_is_starved(seen, elapsed_s < ROLLOUT_PATIENCE_S ? MIN_OF(missing, clean) : missing, elapsed_s);
+    SAY(judge->waits_for, "%sa verdict needs %s %" PRIu64 " more requests",
+        judge->is_held ? "too little traffic: " : "", missing > clean ? "up to" : "about", missing);
     if (judge->is_held) {
         SAY(judge->waits_for, ", and %" PRIu64 " came in %" PRIu64 " s", seen, elapsed_s);
     }
@@ -356,7 +359,7 @@ static void judge_shadow(struct judge *judge, uint32_t share)
         judge->look.verdict = GATE_GOOD;
     } else {
         lack_requests(judge, sum->shadows * ROLLOUT_SHARE_ALL / share,
-                      (wanted - sum->shadows) * ROLLOUT_SHARE_ALL / share);
+                      (wanted - sum->shadows) * ROLLOUT_SHARE_ALL / share, UINT64_MAX);
     }
     if (sum->tokens > 0) {
         judge_scores(judge);
@@ -396,11 +399,18 @@ static void judge_canary(struct judge *judge, uint32_t share)
         return;
     }
     const uint64_t ends_s = rollout->began_s[rollout->state.at] + rollout->step_s;
-    SAY(judge->result.detail, "%" PRIu64 " requests on the new version, %" PRIu64 " on the old one; no signal is worse",
-        test->requests[SIDE_CANDIDATE], test->requests[SIDE_OTHERS]);
-    if (gate_judge(test).result != GATE_GOOD) {
+    const struct gate_finding finding = gate_judge(test);
+    if (finding.result != GATE_GOOD && finding.events[SIDE_CANDIDATE] > 0) {
+        gate_describe(&finding, judge->result.detail, sizeof(judge->result.detail));
+    } else {
+        SAY(judge->result.detail,
+            "%" PRIu64 " requests on the new version, %" PRIu64 " on the old one; no signal is worse",
+            test->requests[SIDE_CANDIDATE], test->requests[SIDE_OTHERS]);
+    }
+    if (finding.result != GATE_GOOD) {
         lack_requests(judge, test->requests[SIDE_CANDIDATE] + test->requests[SIDE_OTHERS],
-                      MAX_OF(gate_missing(test, ppm_of(share)), (uint64_t)1));
+                      MAX_OF(gate_missing(test, ppm_of(share)), (uint64_t)1),
+                      gate_missing(&(struct gate_test){0}, ppm_of(share)));
     } else if (judge->control->time_s < ends_s) {
         SAY(judge->waits_for, "%" PRIu64 " s of the step's time are left", ends_s - judge->control->time_s);
     } else {

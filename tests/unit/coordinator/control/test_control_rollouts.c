@@ -257,6 +257,28 @@ static void too_little_traffic_holds_until_more_comes(void **state)
     assert_true(rollout_is_done(&rollout()->state));
 }
 
+static void a_version_that_nears_its_failure_is_not_held(void **state)
+{
+    (void)state;
+    open_with(1, 1, SMALL);
+    DEPLOY(CANARY("25%"));
+    run(4 * SECOND);
+    struct proto_signals_row rows[] = {{.count = 240},
+                                       {.is_candidate = true, .count = 76},
+                                       {.is_candidate = true, .signals = 1U << SIGNAL_LENGTH, .count = 5}};
+    for (size_t i = 0; i < COUNT_OF(rows); i++) {
+        rows[i].model = BYTES_LITERAL("m");
+        rows[i].trial = rollout()->trial;
+        rows[i].share_ppm = 250000;
+    }
+    const struct proto_signals_report report = {
+        .router = BYTES_LITERAL("r2"), .number = 1, .rows = rows, .rows_count = COUNT_OF(rows)};
+    signals_take(&cluster.control.signals, &report, cluster.now_us);
+    run(90 * SECOND);
+    assert_true(rollout_is_starved(321, told()->missing, 90) && !told()->is_held);
+    assert_says(told()->steps[told()->at].result.detail, "answers cut by length: 5 of 81");
+}
+
 static void a_threshold_that_cannot_be_measured_holds(void **state)
 {
     (void)state;
@@ -402,6 +424,7 @@ int main(void)
         cmocka_unit_test_teardown(a_version_that_cannot_load_or_has_no_room_goes_back, close_cluster),
         cmocka_unit_test_teardown(a_later_step_without_room_holds_at_the_share_that_it_has, close_cluster),
         cmocka_unit_test_teardown(too_little_traffic_holds_until_more_comes, close_cluster),
+        cmocka_unit_test_teardown(a_version_that_nears_its_failure_is_not_held, close_cluster),
         cmocka_unit_test_teardown(a_threshold_that_cannot_be_measured_holds, close_cluster),
         cmocka_unit_test_teardown(a_paused_rollout_stays_but_can_still_fail, close_cluster),
         cmocka_unit_test_teardown(no_other_version_begins_until_a_rollout_is_aborted, close_cluster),
