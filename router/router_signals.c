@@ -364,21 +364,45 @@ void signals_end(struct router *router, struct request *request, const struct op
 
 /* ---- feedback */
 
-static bool take_feedback(struct router *router, const struct view_caller *caller, const struct json *body,
-                          struct openai_error *error)
+static bool read_fields(struct feedback *feedback, struct openai_error *error)
 {
-    const struct json *id = json_get(body, "id"), *rating = json_get(body, "rating");
-    const uint8_t *secret = caller->tenant->secret.data;
-    uint64_t halves[2] = {0};
+    const struct json *id = json_get(feedback->root, "id"), *rating = json_get(feedback->root, "rating");
     if (id == NULL || rating == NULL) {
         return openai_missing(error, id == NULL ? "id" : "rating");
     }
     if (!json_is_string(rating, "good") && !json_is_string(rating, "bad")) {
         return openai_fail(error, 400, "invalid_value", "rating", "Invalid 'rating': it must be \"good\" or \"bad\".");
     }
-    if (!read_id(json_string(id), halves)) {
+    if (!read_id(json_string(id), feedback->id)) {
         return openai_fail(error, 400, "invalid_value", "id", "Invalid 'id': it must be the id of a response.");
     }
+    feedback->is_bad = json_is_string(rating, "bad");
+    return true;
+}
+
+bool signals_read_feedback(struct bytes body, struct feedback *out, struct openai_error *error)
+{
+    struct feedback feedback = {0};
+    struct error why;
+    if (body.length > FEEDBACK_BYTES_MAX) {
+        return openai_fail(error, 413, NULL, NULL, "Feedback may have at most %d bytes.", FEEDBACK_BYTES_MAX);
+    }
+    if (json_parse(body, &feedback.root, &why) != STATUS_OK) {
+        return openai_fail(error, 400, NULL, NULL, "The body is not valid JSON: %.200s", why.text);
+    }
+    if (!read_fields(&feedback, error)) {
+        json_free(feedback.root);
+        return false;
+    }
+    *out = feedback;
+    return true;
+}
+
+static bool take_feedback(struct router *router, const struct view_caller *caller, const struct feedback *feedback,
+                          struct openai_error *error)
+{
+    const uint8_t *secret = caller->tenant->secret.data;
+    const uint64_t *halves = feedback->id;
     struct request_signals drawn = {.alias = (uint8_t)((halves[0] >> SHARES_BITS) % (1U << ALIAS_BITS)),
                                     .shares = (uint16_t)(halves[0] % (1U << SHARES_BITS)),
                                     .unit = (uint32_t)(halves[1] >> 32)};
@@ -391,7 +415,7 @@ static bool take_feedback(struct router *router, const struct view_caller *calle
         return openai_fail(error, 404, "response_not_found", "id",
                            "No response to this tenant had this id, or its version of the model is no longer served.");
     }
-    if (json_is_string(rating, "bad")) {
+    if (feedback->is_bad) {
         struct comparisons comparisons;
         count_signals(counts, 1U << SIGNAL_FEEDBACK);
         drawn.canary = versions_canary(router, counts->model, counts->version);
@@ -404,26 +428,18 @@ static bool take_feedback(struct router *router, const struct view_caller *calle
 
 void signals_feedback(struct router *router, const struct router_event *event, const struct api_call *call)
 {
-    struct json *body = NULL;
+    struct feedback feedback = {0};
     struct openai_error error;
-    struct error why;
-    bool is_taken = false;
-    if (event->http->body.length > FEEDBACK_BYTES_MAX) {
-        openai_fail(&error, 413, NULL, NULL, "Feedback may have at most %d bytes.", FEEDBACK_BYTES_MAX);
-    } else if (json_parse(event->http->body, &body, &why) != STATUS_OK) {
-        openai_fail(&error, 400, NULL, NULL, "The body is not valid JSON: %.200s", why.text);
-    } else {
-        is_taken = take_feedback(router, &call->caller, body, &error);
-    }
-    if (is_taken) {
+    if (signals_read_feedback(event->http->body, &feedback, &error) &&
+        take_feedback(router, &call->caller, &feedback, &error)) {
         struct buf answer;
         buf_init(&answer, (size_t)2 * FEEDBACK_BYTES_MAX);
         buf_append_text(&answer, "{\"object\":\"feedback\",\"id\":");
-        json_write_value(&answer, json_get(body, "id"));
-        buf_printf(&answer, ",\"rating\":\"%s\"}", json_text(json_get(body, "rating")));
+        json_write_value(&answer, json_get(feedback.root, "id"));
+        buf_printf(&answer, ",\"rating\":\"%s\"}", feedback.is_bad ? "bad" : "good");
         replies_ok(router, event, "application/json", &answer);
     } else {
         replies_refuse(router, event, call, &error);
     }
-    json_free(body);
+    json_free(feedback.root);
 }

@@ -28,6 +28,13 @@ void signals_begin(struct router *router, struct request *request, const struct 
 /* It is over. `error`: what its client was told; NULL: it was answered, or the client left. */
 void signals_end(struct router *router, struct request *request, const struct openai_error *error);
 
+struct feedback {
+    struct json *root; /* the caller frees it */
+    uint64_t id[2];    /* the halves of the id's digits */
+    bool is_bad;
+};
+/* Reads the body of POST /v1/feedback. Writes `out` only on success. Pure. */
+bool signals_read_feedback(struct bytes body, struct feedback *out, struct openai_error *error);
 api_handler signals_feedback; /* POST /v1/feedback */
 
 #endif

@@ -1,13 +1,16 @@
 /* Fuzz target: request bodies. The first byte chooses the endpoint. What is taken keeps its bounds and has what the
  * endpoint needs; what is refused has a status, a sentence, and a body that is JSON itself. */
+#include <inttypes.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "router/dialects/dialects.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_request.h"
+#include "router/router_signals.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t length);
 
@@ -42,9 +45,29 @@ static void check_request(const struct openai_request *request)
     }
 }
 
+static void check_feedback(struct bytes body)
+{
+    struct feedback feedback;
+    struct openai_error error = {0};
+    if (signals_read_feedback(body, &feedback, &error)) {
+        const struct bytes id = json_string(json_get(feedback.root, "id"));
+        char digits[33];
+        (void)snprintf(digits, sizeof(digits), "%016" PRIx64 "%016" PRIx64, feedback.id[0], feedback.id[1]);
+        CHECK(id.length > 32 && memcmp(id.data + id.length - 32, digits, 32) == 0);
+        CHECK(json_is_string(json_get(feedback.root, "rating"), feedback.is_bad ? "bad" : "good"));
+        json_free(feedback.root);
+    } else if (error.http_status != 413) {
+        check_refusal(&error);
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t length)
 {
     if (length == 0) {
+        return 0;
+    }
+    if (data[0] == 'f') {
+        check_feedback(bytes_of(data + 1, length - 1));
         return 0;
     }
     struct openai_request request;
