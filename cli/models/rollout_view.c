@@ -10,7 +10,7 @@
 #include "cli/common/json_member.h"
 #include "sched/rollout.h"
 
-enum { LINE_BYTES = 2048, DETAIL_COLUMN = 25 };
+enum { LINE_BYTES = 2048, DETAIL_COLUMN = 25, DETAIL_WIDTH_MIN = 12 };
 
 const struct proto_rollout *rollout_view_find(const struct proto_status *status, const char *model)
 {
@@ -113,7 +113,8 @@ void rollout_view_print(const struct proto_rollout *rollout, size_t columns, boo
         write_detail(rollout, i, &detail);
         fprintf(to, "  %-13s %s%-*s%s", label, has_colour ? colours[rollout->steps[i].outcome] : "",
                 detail.length > 0 ? 9 : 0, outcome_of(rollout, i), has_colour ? "\033[0m" : "");
-        print_detail(buf_text(&detail), columns > 2 * DETAIL_COLUMN ? columns - DETAIL_COLUMN - 1 : 0, to);
+        print_detail(buf_text(&detail), columns > DETAIL_COLUMN + DETAIL_WIDTH_MIN ? columns - DETAIL_COLUMN - 1 : 0,
+                     to);
     }
     buf_free(&detail);
 }

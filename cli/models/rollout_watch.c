@@ -38,7 +38,8 @@ static void redraw(struct screen *screen, const struct proto_rollout *rollout)
         }
         screen->lines = 0;
         for (const char *line = text; *line != '\0'; line += strcspn(line, "\n") + 1, screen->lines++) {
-            fprintf(stderr, "%.*s\033[K\n", (int)strcspn(line, "\n"), line);
+            /* Without autowrap: a line that took two rows would upset the count. */
+            fprintf(stderr, "\033[?7l\033[2K%.*s\033[?7h\n", (int)strcspn(line, "\n"), line);
         }
         fputs("\033[J", stderr);
     }
