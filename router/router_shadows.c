@@ -118,11 +118,10 @@ static void copy_ended(struct router *router, struct request *request, unsigned 
 {
     struct shadow *shadow = request->watch.context;
     struct proto_rollout_counts *counts = &shadow->phase->counts;
-    const bool is_shed =
-        shadow->is_scored ? http_status != 200 : http_status == 499 || http_status == 503 || http_status == 504;
+    const bool is_shed = http_status == 499 || http_status == 503 || http_status == 504;
     (void)router;
     counts->shed += is_shed;
-    counts->shadows += !is_shed && shadow->is_scored; /* the leader counts the others as their signals arrive */
+    counts->shadows += !is_shed;
     for (size_t i = 0; http_status == 200 && shadow->is_scored && i < TOKEN_NOTES_MAX; i++) {
         const struct token_note *old = &shadow->notes[SIDE_OTHERS].list[i],
                                 *new = &shadow->notes[SIDE_CANDIDATE].list[i];
@@ -172,10 +171,12 @@ void shadows_tick(struct router *router)
 
 /* ---- the original */
 
-/* A request for the scores of the prompt with the start of its answer. */
-static void write_scoring(struct shadow *shadow, const struct stream *stream)
+/* A request for the scores of the prompt with the start of its answer. An answer may fill the context, but a prompt may not. */
+static void write_scoring(const struct router *router, struct shadow *shadow, const struct stream *stream)
 {
-    const size_t count = MIN_OF(stream->ids.count, (size_t)stream->prompt_tokens + TOKEN_NOTES_MAX);
+    const bool is_full =
+        stream->ids.count >= fleet_version_capacity(&router->fleet, stream_model(stream), stream->version);
+    const size_t count = MIN_OF(stream->ids.count - is_full, (size_t)stream->prompt_tokens + TOKEN_NOTES_MAX);
     buf_append_text(&shadow->body, "{\"model\":");
     json_write_text(&shadow->body, stream_model(stream));
     buf_append_text(&shadow->body, ",\"echo\":true,\"logprobs\":1,\"max_tokens\":0,\"prompt\":[");
@@ -189,7 +190,7 @@ static void original_ended(struct router *router, struct request *request, unsig
 {
     struct shadow *shadow = request->watch.context;
     if (http_status == 200 && shadow->is_scored) {
-        write_scoring(shadow, request->streams[0]);
+        write_scoring(router, shadow, request->streams[0]);
     }
     if (http_status != 200 || shadow->body.overflow) {
         drop(shadow);
@@ -262,15 +263,16 @@ void shadows_draw(struct router *router, struct request *request)
     list_push_back(&phase->shadows, &shadow->node);
     phase->count++;
     request->watch = (struct request_watch){.ended = original_ended, .context = shadow};
+    /* Each version gets it once, which is a canary of one half. */
+    request->signals.canary = (struct signals_canary){.trial = phase->trial, .share_ppm = GATE_SHARE_ALL / 2};
+    shadow->copy.canary = request->signals.canary;
+    shadow->copy.canary.is_candidate = true;
     if (shadow->is_scored) {
         shadow->notes[SIDE_OTHERS].from = shadow->notes[SIDE_CANDIDATE].from = request->streams[0]->prompt_tokens;
         request->watch.notes = &shadow->notes[SIDE_OTHERS];
-    } else { /* each version answers it once, which is a canary of one half */
+    } else {
         const struct openai_request *asked = &request->asked;
         json_write_value(&shadow->body,
                          asked->kind != OPENAI_CHAT && asked->original != NULL ? asked->original : asked->root);
-        request->signals.canary = (struct signals_canary){.trial = phase->trial, .share_ppm = GATE_SHARE_ALL / 2};
-        shadow->copy.canary = request->signals.canary;
-        shadow->copy.canary.is_candidate = true;
     }
 }

@@ -1,8 +1,9 @@
 /* router/router_shadows: a rollout's shadow phase: some requests are copied to the new version, after the old one has answered.
  *
  * Where both have the same vocabulary, the new version scores the old one's answer: one prefill, which gives its first choice
- * and its log-probability at each token. Otherwise, and for constrained answers and embeddings, it answers the request itself, and
- * the signals of both answers are compared. Either way its result goes nowhere. A copy that would have to wait is shed. */
+ * and its log-probability at each token. Otherwise, and for constrained answers and embeddings, it answers the request itself.
+ * Either way its result goes nowhere, and the signals of copy and original are compared; scoring can show only errors.
+ * A copy that would have to wait is shed. */
 #ifndef SHOAL_ROUTER_ROUTER_SHADOWS_H
 #define SHOAL_ROUTER_ROUTER_SHADOWS_H
 

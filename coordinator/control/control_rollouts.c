@@ -350,11 +350,14 @@ static void judge_shadow(struct judge *judge, uint32_t share)
         }
     }
     const struct gate_test *test = take_live(judge);
-    sum->shadows += test->requests[SIDE_CANDIDATE]; /* those that were answered, not scored */
+    sum->shadows = MIN_OF(sum->shadows, test->requests[SIDE_CANDIDATE]); /* scores and signals arrive apart */
     if (fails_on(judge, test)) {
         return;
     }
     SAY(judge->result.detail, "%" PRIu64 " copied, %" PRIu64 " shed", sum->shadows, sum->shed);
+    if (test->events[SIGNAL_ERROR][SIDE_CANDIDATE] > 0) {
+        SAY(judge->result.detail, ", %" PRIu64 " failed", test->events[SIGNAL_ERROR][SIDE_CANDIDATE]);
+    }
     if (sum->shadows >= wanted) {
         judge->look.verdict = GATE_GOOD;
     } else {

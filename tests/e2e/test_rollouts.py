@@ -34,8 +34,9 @@ def cluster(tmp_path_factory, tiny_model):
     cluster.down()
 
 
-def post(cluster, path, **body):
-    request = urllib.request.Request(cluster.url + path, json.dumps({"model": cluster.model_name, "temperature": 0, **body}).encode(),
+def post(cluster, path, url=None, **body):
+    request = urllib.request.Request((url or cluster.url) + path,
+                                     json.dumps({"model": cluster.model_name, "temperature": 0, **body}).encode(),
                                      {"Authorization": f"Bearer {cluster.api_key}", "Content-Type": "application/json"})
     with urllib.request.urlopen(request, timeout=60) as answer:
         return json.load(answer)
@@ -134,6 +135,13 @@ def test_a_good_version_passes_every_gate_and_costs_nothing(cluster, tiny_model,
     assert counted() == (requests + len(traffic.answers), tokens + sum(answer["usage"]["total_tokens"] for answer in traffic.answers))
 
 
+def test_copies_that_the_new_version_cannot_score_are_errors(cluster):
+    with Traffic(lambda: chat(cluster, "The small fish swims in the sea. " * 4)) as traffic:
+        failed = deploy(cluster, "--context", 64, "--shadow", "100%")
+        await_one_version(cluster)
+    assert failed.returncode == 1 and "shadow 100% failed: errors: " in failed.stderr and not traffic.refusals, failed.stderr
+
+
 @pytest.mark.parametrize("gate", ["golden", "top1"])
 def test_a_damaged_version_is_stopped_before_any_user_sees_it(cluster, other_weights, golden, gate):
     before = settings(cluster)["path"]
@@ -190,10 +198,11 @@ def test_too_little_traffic_holds_the_rollout_until_it_is_promoted(tmp_path, tin
         cluster.down()
         assert "its rollout goes on" in cluster.shoal("up").stderr
         cluster.shoal("model set", cluster.model_name, "--priority", 1)
-        with Terminal(tmp_path, [BIN / "shoal", "deploy", "status", cluster.model_name, "--watch", "--dir", cluster.folder]) as terminal:
+        with Terminal(tmp_path, [BIN / "shoal", "deploy", "status", cluster.model_name, "--watch", "--dir", cluster.folder],
+                      columns=44) as terminal:
             terminal.until("canary 10%    held", timeout=60)
             steer(cluster, "promote")
-            terminal.until("takes all requests")
+            assert terminal.end() == 0 and "all           passed" in terminal.screen()
             assert terminal.text().count("Rollout of") == 1
         assert "go back with `shoal revert`" in cluster.shoal("deploy abort", cluster.model_name, check=False).stderr
     finally:
@@ -210,6 +219,17 @@ def test_shadows_are_answered_where_the_vocabularies_differ(tmp_path, tmp_path_f
             done = deploy(cluster, "--path", other, "--shadow", "100%")
         assert failed.returncode == 1 and "shadow 100% failed: errors: " in failed.stderr, failed.stderr
         assert done.returncode == 0 and "answered unseen" in done.stderr and not traffic.refusals, done.stderr
+    finally:
+        cluster.down()
+
+
+@pytest.mark.long
+def test_an_answer_that_fills_the_context_can_be_scored(tmp_path, tiny_model):
+    cluster = Cluster(tmp_path / "cluster", tiny_model, "--coordinators", 1, "--nodes", 1, "--context", 48).up()
+    try:
+        with Traffic(lambda: post(cluster, "/chat/completions", messages=[{"role": "user", "content": "fish"}], ignore_eos=True)):
+            done = deploy(cluster, "--path", copy_of(tiny_model, tmp_path), "--shadow", "100%", "--min-top1", "90%", "-o", "json")
+        assert done.returncode == 0 and json.loads(done.stdout)["steps"][1]["new"]["error"] == 0, done.stderr
     finally:
         cluster.down()
 

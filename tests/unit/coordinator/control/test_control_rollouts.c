@@ -73,6 +73,21 @@ static void report_traffic(void)
     signals_take(&cluster.control.signals, &report, cluster.now_us);
 }
 
+/* The signals of the copies that the routers have counted, and this leader has not heard of. */
+static void report_copies(void)
+{
+    const struct gate_test *test =
+        signals_test(&cluster.control.signals, BYTES_LITERAL("m"), (struct bytes){0}, rollout()->trial);
+    struct proto_signals_row row = {.model = BYTES_LITERAL("m"),
+                                    .trial = rollout()->trial,
+                                    .share_ppm = GATE_SHARE_ALL / 2,
+                                    .is_candidate = true,
+                                    .count = 2 * play.counts.shadows - test->requests[SIDE_CANDIDATE]};
+    const struct proto_signals_report report = {
+        .router = BYTES_LITERAL("r1"), .number = ++play.batch, .rows = &row, .rows_count = 1};
+    signals_take(&cluster.control.signals, &report, cluster.now_us);
+}
+
 static void run(uint64_t duration_us)
 {
     static const char *const names[] = {"r1", "r2"};
@@ -90,6 +105,8 @@ static void run(uint64_t duration_us)
         }
         if (rollout() != NULL && step()->phase == ROLLOUT_CANARY) {
             report_traffic();
+        } else if (rollout() != NULL && step()->phase == ROLLOUT_SHADOW) {
+            report_copies();
         }
         cluster.control.time_s = 1000000 + cluster.now_us / SECOND;
         little_cluster_run(&cluster, LITTLE_STEP_US);
