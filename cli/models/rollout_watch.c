@@ -31,6 +31,9 @@ static void redraw(struct screen *screen, const struct proto_rollout *rollout)
         return;
     }
     rollout_view_print(rollout, screen->columns, terminal_has_colour(stderr), page);
+    if (rollout_view_is_judging(rollout)) {
+        fputs("Ctrl-C leaves it running; `shoal deploy abort` rolls it back.\n", page);
+    }
     if (fclose(page) == 0 && hash_xx64(text, length, 0) != screen->shown) {
         screen->shown = hash_xx64(text, length, 0);
         if (screen->lines > 0) {
