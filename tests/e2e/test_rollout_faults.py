@@ -14,8 +14,6 @@ from tests.e2e.conftest import make_model
 from tests.e2e.event_client import BROKEN, come_back, events_of, open_stream
 from tests.e2e.test_changing_models import await_one_version
 
-PHASES = ["loading", "golden", "shadow", "canary", "all"]
-
 
 def router_urls(cluster):
     port = urllib.parse.urlsplit(cluster.url).port
@@ -93,19 +91,23 @@ def kill_each(cluster):
 
 
 def deploy_under_kills(cluster, *words):
-    """Each phase is paused until everything was killed in it, while its gate goes on judging. Returns the rollout at its end."""
+    """Each phase is paused until everything was killed in it, while its gate goes on judging. After a rollback, everything is killed once
+    more. Returns the rollout at its end."""
     cluster.shoal("deploy", cluster.model_name, *words, "--detach")
-    for phase in PHASES:
+    for phase in dict.fromkeys(step["phase"] for step in rollout_of(cluster)["steps"]):
         reached = wait_for(phase, lambda phase=phase: (now := rollout_of(cluster))["state"] == "rolled back"
                            or (now["phase"] == phase and now), timeout=600)
         if reached is True:
             break
-        cluster.shoal("deploy pause", cluster.model_name, check=phase != "all")
+        paused = cluster.shoal("deploy pause", cluster.model_name, check=False)
+        assert paused.returncode == 0 or phase == "all" or "was rolled back" in paused.stderr, paused.stderr
         if phase == "loading":
             wait_for("the new engine", lambda: len(engines_of(cluster)) > len(list(cluster.folder.glob("n*/agent.json"))))
         kill_each(cluster)
         cluster.shoal("deploy resume", cluster.model_name, "--timeout", 60, check=False)
-    wait_for("the end", lambda: rollout_of(cluster)["state"] in ("done", "rolled back"))
+    wait_for("the end", lambda: rollout_of(cluster)["state"] in ("done", "rolled back"), timeout=600)
+    if rollout_of(cluster)["state"] == "rolled back":
+        kill_each(cluster)
     await_one_version(cluster)
     return rollout_of(cluster)
 

@@ -1,6 +1,6 @@
 """Rollouts of real models under `shoal bench`: a good quantisation, a damaged one, and a version that fails only in live traffic.
 
-They need llama.cpp for its llama-quantize.
+Routers, leaders, agents and engines are killed in each phase. The tests need llama.cpp for its llama-quantize.
 """
 
 import contextlib
@@ -12,7 +12,6 @@ import subprocess
 import pytest
 
 from tests.e2e.cluster import BIN, Cluster
-from tests.e2e.test_changing_models import await_one_version
 from tests.e2e.test_rollout_faults import Streams, deploy_under_kills, router_urls
 from tests.e2e.test_rollouts import Traffic, post
 from tests.engines.servers import fetched
@@ -60,7 +59,7 @@ def bench(cluster):
     assert report["requests"]["ok"] > 0 and report["requests"]["failed"] == 0, report["failures"]
 
 
-def test_a_good_quantisation_goes_to_all_whatever_is_killed(cluster, files):
+def test_a_good_quantisation_goes_to_all(cluster, files):
     with bench(cluster), Streams(cluster, STREAM) as streams:
         old = streams.answer(0)
         rollout = deploy_under_kills(cluster, "--path", files / "good.gguf", "--golden", files / "set.jsonl", "--shadow", "20%",
@@ -71,19 +70,22 @@ def test_a_good_quantisation_goes_to_all_whatever_is_killed(cluster, files):
 
 def test_a_damaged_one_is_stopped_by_the_golden_set(cluster, files):
     with bench(cluster), Streams(cluster, STREAM) as streams:
-        failed = cluster.shoal("deploy", cluster.model_name, "--path", files / "damaged.gguf", "--golden", files / "set.jsonl",
-                               "--shadow", "5%", "--canary", "10%,50%", check=False, timeout=900)
-        await_one_version(cluster)
-    assert failed.returncode == 1 and "golden failed: 0 gained, " in failed.stderr, failed.stderr
+        rollout = deploy_under_kills(cluster, "--path", files / "damaged.gguf", "--golden", files / "set.jsonl", "--shadow", "5%",
+                                     "--canary", "10%,50%")
+    assert (rollout["state"], rollout["phase"], rollout["signal"]) == ("rolled back", "golden", "golden"), rollout
     assert len(streams.answers) == 1
 
 
 def test_one_that_fails_only_in_live_traffic_goes_back_in_the_canary(cluster, files):
     """Its context has room for the golden set's answers, and cuts those of the users' longer question."""
     question = [{"role": "user", "content": "I am planning my first trip to Europe, and I do not know much about it. What is the capital of France?"}]
-    with bench(cluster), Traffic(lambda: post(cluster, "/chat/completions", messages=question, stop="."), pause_s=0.05) as traffic:
-        failed = cluster.shoal("deploy", cluster.model_name, "--path", files / "good.gguf", "--context", 58, "--golden", files / "set.jsonl",
-                               "--canary", "25%,50%", check=False, timeout=900)
-        await_one_version(cluster)
-    assert failed.returncode == 1 and "golden passed" in failed.stderr and "canary 25% failed: answers cut" in failed.stderr, failed.stderr
-    assert not traffic.refusals and traffic.answers[-1]["choices"][0]["finish_reason"] == "stop"
+
+    def ask():
+        return post(cluster, "/chat/completions", url=router_urls(cluster)[1], messages=question, stop=".")
+
+    with bench(cluster), Streams(cluster, STREAM), Traffic(ask, pause_s=0.05) as traffic:
+        rollout = deploy_under_kills(cluster, "--path", files / "good.gguf", "--context", 58, "--golden", files / "set.jsonl",
+                                     "--canary", "25%,50%")
+        after = ask()
+    assert (rollout["state"], rollout["phase"], rollout["signal"]) == ("rolled back", "canary", "length"), rollout
+    assert not traffic.refusals and after["choices"][0]["finish_reason"] == "stop"
