@@ -5,18 +5,18 @@
 
 #include "base/check.h"
 
-static void add_length(struct profile_lengths *lengths, uint32_t tokens)
+void profile_count(struct profile_lengths *lengths, uint32_t value)
 {
     unsigned shift = 0;
-    while (tokens >> shift >= 256)
+    while (value >> shift >= 256)
         shift++;
-    const size_t bin = 128 * shift + (tokens >> shift);
+    const size_t bin = 128 * shift + (value >> shift);
     CHECK(bin < PROFILE_BINS);
     lengths->counts[bin]++;
-    lengths->sums[bin] += tokens;
+    lengths->sums[bin] += value;
     lengths->count++;
-    lengths->sum += tokens;
-    lengths->most = MAX_OF(lengths->most, tokens);
+    lengths->sum += value;
+    lengths->most = MAX_OF(lengths->most, value);
 }
 
 void profile_add(struct profile *profile, const struct workload_request *request)
@@ -30,8 +30,8 @@ void profile_add(struct profile *profile, const struct workload_request *request
     profile->minute = minute;
     profile->minute_requests_max = MAX_OF(profile->minute_requests_max, profile->minute_requests);
     profile->shared_tokens += request->shared_tokens;
-    add_length(&profile->prompts, request->prompt_tokens);
-    add_length(&profile->answers, request->new_tokens);
+    profile_count(&profile->prompts, request->prompt_tokens);
+    profile_count(&profile->answers, request->new_tokens);
 }
 
 double profile_rate(const struct profile *profile)

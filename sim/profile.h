@@ -31,6 +31,7 @@ double profile_peak_rate(const struct profile *profile); /* in the busiest minut
 double profile_cv(const struct profile *profile);        /* the gaps' standard deviation over their mean */
 double profile_shared(const struct profile *profile);    /* the share of prompt tokens that a prefix cache could have */
 
+void profile_count(struct profile_lengths *lengths, uint32_t value); /* up to TRACE_TOKENS_MAX */
 double profile_mean(const struct profile_lengths *lengths);
 double profile_quantile(const struct profile_lengths *lengths, double quantile); /* to within 1 % */
 

@@ -44,7 +44,7 @@ struct replica {
     double slowness, price;
     double until_s;  /* the step under way ends; INFINITY: there is none */
     double report_s; /* the next report is due */
-    uint64_t prefill_tokens;
+    size_t streams;  /* running or waiting */
 };
 
 struct sim {
@@ -59,6 +59,7 @@ struct sim {
     double tick_s; /* the next look at them */
     struct hedge hedges[SIM_ROUTERS_MAX];
     double now_s;
+    bool is_stopped;
     struct sim_result *result;
 };
 
@@ -173,11 +174,44 @@ static double pause_s(const struct sim *sim, size_t number, double step_s)
     return sim->now_s + step_s <= begin_s ? 0 : PAUSE_S - fmax(sim->now_s - begin_s, 0);
 }
 
+static double measured_step_s(struct sim *sim, const struct batch_plan *plan)
+{
+    const double *terms_s = sim->config->measured->terms_s;
+    double prefill_s = 0, decode_s = 0;
+    bool has_prompt = false;
+    for (const struct batch_row *row = plan->rows; row < plan->rows + plan->rows_count; row++) {
+        const uint32_t prompt_tokens = sim->trace->requests[row->handle].prompt_tokens,
+                       end = row->position + row->count;
+        if (row->count == 1 && row->position >= prompt_tokens) {
+            decode_s += terms_s[SIM_DECODE_TOKEN] + terms_s[SIM_DECODE_KV] * end;
+            continue;
+        }
+        const uint32_t from = MIN_OF(MAX_OF(row->position, sim->config->measured->template_tokens), end - 1);
+        prefill_s += terms_s[SIM_PREFILL_TOKEN] * (end - from) +
+                     terms_s[SIM_PREFILL_KV] * (double)cost_kv_tokens(from, end - from) +
+                     (row->want_token ? terms_s[SIM_REQUEST] : 0);
+        has_prompt = true;
+    }
+    prefill_s += has_prompt ? terms_s[SIM_PREFILL_STEP] : 0;
+    const double step_s = has_prompt || plan->rows_count == 0 ? 0 : terms_s[SIM_DECODE_STEP];
+    sim->result->prefill_share += prefill_s;
+    sim->result->decode_step_share += step_s;
+    return prefill_s + decode_s + step_s;
+}
+
+static enum sim_wait wait_in(const struct sim_config *config, const struct batch_plan *plan)
+{
+    if (plan->rows_count >= config->slots)
+        return SIM_WAIT_SLOT;
+    return plan->tokens + KV_BLOCK_TOKENS > config->step_tokens ? SIM_WAIT_STEP : SIM_WAIT_MEMORY;
+}
+
 static void begin_step(struct sim *sim, struct replica *replica)
 {
     struct batch_plan plan;
     batch_plan(replica->batch, &replica->cost, &plan);
-    const double step_s = cost_predict(&replica->cost, plan.tokens, plan.kv_tokens);
+    const double step_s = sim->config->measured != NULL ? measured_step_s(sim, &plan) * replica->slowness
+                                                        : cost_predict(&replica->cost, plan.tokens, plan.kv_tokens);
     const size_t number = (size_t)(replica - sim->replicas);
     replica->until_s = plan.rows_count > 0 ? sim->now_s + step_s + pause_s(sim, number, step_s) : INFINITY;
     for (size_t i = 0; i < plan.rows_count; i++) {
@@ -188,7 +222,17 @@ static void begin_step(struct sim *sim, struct replica *replica)
     if (plan.rows_count > 0) {
         sim->result->busy += step_s;
         sim->result->price += step_s * replica->price;
+        sim->result->waits_s[wait_in(sim->config, &plan)] += step_s * (double)(replica->streams - plan.rows_count);
     }
+}
+
+static void tell_end(struct sim *sim, size_t index, double first_s, double last_s)
+{
+    const struct sim_config *config = sim->config;
+    const double from_s = sim->trace->requests[index].at_s / config->speed -
+                          (config->measured != NULL ? config->measured->terms_s[SIM_LATENCY] : 0);
+    if (config->on_end != NULL && !config->on_end(config->context, index, first_s - from_s, last_s - from_s))
+        sim->is_stopped = true;
 }
 
 /* Nothing of the prompt is left to compute there, or nobody needs it. */
@@ -213,6 +257,8 @@ static void take_event(struct sim *sim, size_t number, const struct batch_event 
         view->streams--;
         view->own_tokens--;
         sim->replicas[number].all.tokens -= sim->trace->requests[event->handle].prompt_tokens;
+        sim->replicas[number].streams--;
+        tell_end(sim, event->handle, request->first_s, sim->now_s);
         return;
     }
     if (request->first_s > 0)
@@ -233,7 +279,8 @@ static void end_step(struct sim *sim, size_t number, const uint32_t *ids)
     const struct batch_event *events = batch_events(replica->batch, &count);
     for (size_t i = 0; i < count; i++)
         take_event(sim, number, &events[i]);
-    tell_blocks(replica);
+    if (sim->trace->parts_count > 0) /* else no router will find any */
+        tell_blocks(replica);
     batch_events_clear(replica->batch);
     begin_step(sim, replica);
     if (isinf(replica->until_s))
@@ -286,6 +333,7 @@ static bool send_request(struct sim *sim, size_t index, enum policy policy, stru
         return false;
     request->expected_s = request->sent_count == 0 ? answer.first_s : request->expected_s;
     note_sent(sim, index, &answer);
+    replica->streams++;
     if (isinf(replica->until_s)) {
         begin_step(sim, replica);
         tell_load(sim, answer.replica);
@@ -299,6 +347,7 @@ static void arrive(struct sim *sim, size_t index)
     sim->requests[index].router = index % sim->config->routers;
     if (!send_request(sim, index, sim->policy, &question)) {
         sim->result->left_out++;
+        tell_end(sim, index, INFINITY, INFINITY);
         return;
     }
     sim->result->prompt_tokens += sim->trace->requests[index].prompt_tokens;
@@ -346,7 +395,7 @@ static void look_at_waiting(struct sim *sim)
 static void run(struct sim *sim)
 {
     uint32_t *ids = mem_new_array(uint32_t, sim->config->slots); /* whatever is sampled: traces say how long it is */
-    for (size_t next = 0;;) {
+    for (size_t next = 0; !sim->is_stopped;) {
         double first_s = next < sim->trace->count ? sim->trace->requests[next].at_s / sim->config->speed : INFINITY;
         size_t number = SIZE_MAX;
         for (size_t i = 0; i < sim->config->replicas; i++) {
@@ -405,6 +454,8 @@ static void sum_up(struct sim *sim)
         result->prediction_error = errors[count / 2];
     }
     result->span_s = sim->now_s;
+    result->prefill_share /= MAX_OF(result->busy, 1e-9);
+    result->decode_step_share /= MAX_OF(result->busy, 1e-9);
     result->busy /= MAX_OF(sim->now_s, 1e-9) * (double)sim->config->replicas;
     mem_free(waits_s);
     mem_free(errors);
@@ -415,7 +466,7 @@ void sim_routes(const struct sim_config *config, const struct trace *trace, enum
 {
     CHECK(config->replicas > 0 && config->replicas <= SIM_REPLICAS_MAX && config->routers > 0 && config->speed > 0);
     CHECK(config->slow + config->dear <= config->replicas && config->report_s > 0 && config->slots > 0);
-    CHECK(config->pausing <= config->replicas);
+    CHECK(config->pausing <= config->replicas && (config->on_end == NULL || !config->hedges));
     *result = (struct sim_result){0};
     struct sim sim = {.config = config,
                       .trace = trace,

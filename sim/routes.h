@@ -13,6 +13,25 @@
 #include "sim/policies.h"
 #include "sim/trace.h"
 
+/* What a measured replica's time consists of. This is finer than sched/cost, since decoding a token has another price
+ * than computing one of a prompt. */
+enum sim_term {
+    SIM_LATENCY,       /* of a request outside the engine, which is free meanwhile */
+    SIM_REQUEST,       /* of a request in the engine */
+    SIM_PREFILL_STEP,  /* of a step with a prompt in it, */
+    SIM_PREFILL_TOKEN, /* of each such token, */
+    SIM_PREFILL_KV,    /* and of each KV token that these read */
+    SIM_DECODE_STEP,   /* of a step without one; the next two count in every step */
+    SIM_DECODE_TOKEN,
+    SIM_DECODE_KV,
+    SIM_TERMS
+};
+
+struct sim_speed {
+    double terms_s[SIM_TERMS];
+    uint32_t template_tokens; /* the first so many of every prompt are always cached */
+};
+
 struct sim_config {
     size_t replicas, routers;
     size_t slow;       /* of the replicas take twice the time for a step */
@@ -26,7 +45,15 @@ struct sim_config {
     double report_s;
     size_t pausing; /* of the replicas stand still for 2 s in each minute, one after the other; their reports go on */
     bool hedges;    /* policy shoal: with sched/hedge */
+    const struct sim_speed *measured; /* what steps take; NULL: what the scheduler expects by `step` */
+    /* Told of each request when it has ended: the times from its arrival to its first and last token, or INFINITY if it
+     * was left out. False ends the simulation. May be NULL; not with hedges. */
+    bool (*on_end)(void *context, size_t index, double first_s, double last_s);
+    void *context;
 };
+
+/* Why a stream is not in a step. */
+enum sim_wait { SIM_WAIT_STEP, SIM_WAIT_SLOT, SIM_WAIT_MEMORY, SIM_WAITS };
 
 struct sim_result {
     size_t requests; /* that were served */
@@ -39,6 +66,9 @@ struct sim_result {
     double price;             /* of that time, in replica-seconds of the cheaper kind */
     double prediction_error;  /* median, as a share of the time to the first token */
     size_t hedged;            /* requests that were sent to a second replica */
+    /* Shares of the time in which replicas computed, with `measured`: */
+    double prefill_share, decode_step_share; /* the latter is SIM_DECODE_STEP, which larger batches would save */
+    double waits_s[SIM_WAITS];               /* of all streams together */
 };
 
 void sim_routes(const struct sim_config *config, const struct trace *trace, enum policy policy,

@@ -63,6 +63,7 @@ struct workload {
     struct workload_play play; /* with its defaults, and the speed that its rate asks for */
     struct rng rng;
     uint64_t given, chats;
+    double owed; /* of a request, to `part` */
     struct arrival *heap;
     size_t heap_count, heap_capacity;
     struct place place;
@@ -81,6 +82,11 @@ static uint64_t mix(uint64_t a, uint64_t b)
     x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9U;
     x = (x ^ (x >> 27)) * 0x94d049bb133111ebU;
     return x ^ (x >> 31);
+}
+
+static double unit_of(uint64_t hash)
+{
+    return ldexp((double)(hash >> 11), -53);
 }
 
 static double draw_exponential(struct rng *rng)
@@ -305,6 +311,12 @@ static void start_chats(struct workload *workload)
 
 /* ---- ServeGen's clients */
 
+/* A share of a client's requests has only that share of each burst. */
+static double thinned_cv(double cv, double growth)
+{
+    return cv > 1 ? sqrt(1 + fmin(growth, 1) * (cv * cv - 1)) : cv > 0 ? cv : 1;
+}
+
 /* A gap is drawn as a number of mean gaps, and spent over as many periods as it takes. */
 static void push_client(struct workload *workload, uint32_t index, double after_s, bool is_first)
 {
@@ -318,7 +330,7 @@ static void push_client(struct workload *workload, uint32_t index, double after_
         at_s = fmax(at_s, state->lap_s + period->from_s);
         if (rate <= 0 || at_s >= until_s)
             continue;
-        gaps = gaps >= 0 ? gaps : draw_gamma(&workload->rng, period->cv > 0 ? period->cv : 1);
+        gaps = gaps >= 0 ? gaps : draw_gamma(&workload->rng, thinned_cv(period->cv, play->growth));
         if (at_s + gaps / rate < until_s) {
             at_s = (at_s + gaps / rate - play->from_s) / play->speed;
             push(workload, (struct arrival){.at_s = at_s, .kind = ARRIVAL_CLIENT, .index = index});
@@ -470,18 +482,23 @@ static bool is_common(const struct workload *workload, uint32_t content)
            bsearch(&content, workload->common, workload->common_count, sizeof(content), by_content) != NULL;
 }
 
+/* The requests of a chat have the same first content that is not common. 0: it has none. */
+static uint64_t chat_of(const struct workload *workload, struct arrival arrival)
+{
+    const struct trace *trace = workload->config.trace;
+    const struct trace_request *request = &trace->requests[arrival.index];
+    for (uint32_t i = 0; i < request->parts_count; i++)
+        if (!is_common(workload, trace->parts[request->parts_first + i].content))
+            return mix(arrival.own, trace->parts[request->parts_first + i].content);
+    return 0;
+}
+
 /* A copy stands for another user. Where the growth is not whole, the last copy is made of some chats, and whole. */
 static void push_copies(struct workload *workload, struct arrival original)
 {
-    const struct trace *trace = workload->config.trace;
-    const struct trace_request *request = &trace->requests[original.index];
     const double whole = floor(workload->play.growth);
-    uint64_t chat = mix(1, original.index);
-    for (uint32_t i = request->parts_count; i-- > 0 && whole < workload->play.growth;) {
-        const uint32_t content = trace->parts[request->parts_first + i].content;
-        chat = is_common(workload, content) ? chat : content;
-    }
-    const double chance = ldexp((double)(mix(original.own, chat) >> 11), -53);
+    const uint64_t chat = chat_of(workload, original);
+    const double chance = unit_of(chat != 0 ? chat : mix(original.own, original.index));
     const uint64_t copies = (uint64_t)whole + (chance < workload->play.growth - whole);
     for (uint64_t i = 0; i < copies; i++) {
         const double delay_s = i > 0 ? COPY_SPREAD_S * rng_unit(&workload->rng) / workload->play.speed : 0;
@@ -631,6 +648,7 @@ void workload_start(struct workload *workload, const struct workload_play *play)
 {
     workload->play = with_defaults(workload, *play);
     workload->given = workload->chats = workload->heap_count = 0;
+    workload->owed = 0.5;
     rng_init(&workload->rng, play->seed);
     mem_free(workload->seen);
     workload->seen = mem_new_array(struct workload_part, SEEN_SLOTS);
@@ -642,20 +660,47 @@ void workload_start(struct workload *workload, const struct workload_play *play)
         start_chats(workload);
 }
 
+static bool is_in_part(struct workload *workload, struct arrival arrival)
+{
+    const double part = workload->play.part;
+    if (part <= 0 || part >= 1)
+        return true;
+    const uint64_t chat = workload->config.trace != NULL                               ? chat_of(workload, arrival)
+                          : arrival.kind == ARRIVAL_TURN && workload->config.turns > 1 ? arrival.own
+                                                                                       : 0;
+    if (chat != 0)
+        return unit_of(mix(chat, 2)) < part;
+    workload->owed += part;
+    const bool is_due = workload->owed >= 1;
+    workload->owed -= is_due;
+    return is_due;
+}
+
+static bool take(struct workload *workload, struct arrival arrival, struct workload_request *out)
+{
+    *out = (struct workload_request){.at_s = arrival.at_s};
+    if (arrival.kind == ARRIVAL_TURN)
+        return take_turn(workload, arrival, out);
+    return arrival.kind == ARRIVAL_CLIENT ? take_client(workload, arrival, out) : take_recorded(workload, arrival, out);
+}
+
 bool workload_next(struct workload *workload, struct workload_request *out)
 {
     const struct workload_play *play = &workload->play;
     while (workload->heap_count > 0 && (play->for_s <= 0 || workload->heap[0].at_s < play->for_s) &&
            (play->requests == 0 || workload->given < play->requests)) {
         const struct arrival arrival = pop(workload);
-        *out = (struct workload_request){.at_s = arrival.at_s};
-        if (arrival.kind == ARRIVAL_TURN     ? take_turn(workload, arrival, out)
-            : arrival.kind == ARRIVAL_CLIENT ? take_client(workload, arrival, out)
-                                             : take_recorded(workload, arrival, out)) {
-            count_shared(workload, out);
-            workload->given++;
-            return true;
+        if (!take(workload, arrival, out))
+            continue;
+        workload->given++;
+        if (!is_in_part(workload, arrival))
+            continue;
+        if (play->shares_nothing) {
+            out->parts_count = 0;
+            end_alone(workload, out, out->prompt_tokens);
         }
+        count_shared(workload, out);
+        return true;
     }
     return false;
 }

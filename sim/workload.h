@@ -52,13 +52,15 @@ struct workload_config {
 /* Zero is the default of each. */
 struct workload_play {
     uint64_t seed;
-    double speed;      /* time passes so much faster; the pauses of made-up chats stay as they are */
-    double rate;       /* not 0: at the speed that gives this mean of requests a second */
-    double growth;     /* so many times the requests in the same time, as from more users */
-    double from_s;     /* where in the trace to begin, in the trace's own time */
-    double for_s;      /* 0: until the trace ends; made-up requests never do */
-    uint64_t requests; /* at most */
-    bool repeats;      /* a trace begins again at its end, with new text */
+    double speed;        /* time passes so much faster; the pauses of made-up chats stay as they are */
+    double rate;         /* not 0: at the speed that gives this mean of requests a second */
+    double growth;       /* so many times the requests in the same time, as from more users */
+    double from_s;       /* where in the trace to begin, in the trace's own time */
+    double for_s;        /* 0: until the trace ends; made-up requests never do */
+    uint64_t requests;   /* at most */
+    bool repeats;        /* a trace begins again at its end, with new text */
+    double part;         /* only this share of the play's requests, evenly and with whole chats; 0: all */
+    bool shares_nothing; /* every prompt is like no other */
 };
 
 struct workload_part {
@@ -89,7 +91,7 @@ void workload_start(struct workload *workload, const struct workload_play *play)
 /* False: the play is over. */
 bool workload_next(struct workload *workload, struct workload_request *out);
 
-/* Mean requests a second of such a play, from from_s to the trace's end. */
+/* Mean requests a second of such a play, from from_s to the trace's end; `part` does not count here or below. */
 double workload_rate(const struct workload *workload, const struct workload_play *play);
 /* How long such a play lasts; INFINITY: it never ends. An estimate where `requests` ends it. */
 double workload_span_s(const struct workload *workload, const struct workload_play *play);

@@ -253,9 +253,10 @@ static void summarize(const struct workload_options *options, struct workload_lo
     struct buf text;
     buf_init(&text, 1 << 16);
     const double rate = workload_rate(loaded->workload, &loaded->play);
-    buf_printf(&text, rate < 1000 ? "%.3g requests/s" : "%.0f requests/s", rate);
+    const bool is_part = options->trace != NULL && (options->duration != NULL || options->requests > 0);
+    buf_printf(&text, is_part ? "requests" : rate < 1000 ? "%.3g requests/s" : "%.0f requests/s", rate);
     if (loaded->is_recorded)
-        buf_printf(&text, " %s %s", options->like != NULL ? "like" : "from", name_of(source_of(options)));
+        buf_printf(&text, " %s %s", options->like != NULL ? "like" : "from", basename(name_of(source_of(options))));
     else if (options->lengths != NULL)
         buf_printf(&text, " (%s), lengths from %s", arrivals_of(options), name_of(options->lengths));
     else

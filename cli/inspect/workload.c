@@ -33,7 +33,7 @@ static const struct opts opts = {
                "\n" WORKLOAD_DETAILS,
     .examples = "  shoal workload --like hour.jsonl --for 24h > day.jsonl\n"
                 "  shoal workload --rate 5 --prompt lognormal:1000,800 --prefix 500 --turns 4 --for 1h > chats.jsonl\n"
-                "  shoal logs router | shoal workload --trace - -o table",
+                "  shoal logs r1 | shoal workload --trace - -o table",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
 };

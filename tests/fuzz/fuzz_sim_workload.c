@@ -1,4 +1,4 @@
-/* Fuzzes the readers of traces, routers' logs, ServeGen's files and lengths, and plays what they take. Requests come in
+/* Fuzzes the readers of traces, routers' logs, ServeGen's files, calibrations and lengths, and plays what they take. Requests come in
  * the order of their times, and their parts add up to their prompts. */
 #include <stddef.h>
 #include <stdint.h>
@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/value.h"
+#include "sim/calibration.h"
 #include "sim/servegen.h"
 #include "sim/workload.h"
 
@@ -46,6 +47,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         servegen_add_lengths(&clients, bytes_of(brace, size - split), "json", &error) == STATUS_OK)
         play((struct workload_config){.clients = &clients});
     servegen_free(&clients);
+    struct calibration replica;
+    CHECK(calibration_read(text, &replica, &error) != STATUS_OK || calibration_decode_s(&replica, 1, 1) > 0);
     char *word = mem_strndup(size > 0 ? (const char *)data : "", size);
     struct workload_length length;
     double seconds;

@@ -98,6 +98,8 @@ static void only_the_sharing_that_was_asked_for_remains(void **state)
     play(config, (struct workload_play){.requests = 100});
     assert_int_equal(profile.shared_tokens, 97 * 600);
     assert_int_equal(profile.prompts.most, 1000);
+    play(config, (struct workload_play){.requests = 100, .shares_nothing = true});
+    assert_int_equal(profile.shared_tokens, 0);
     config.prefixes = 1;
     struct workload *workload = workload_new(&config);
     uint64_t contents[3];
@@ -153,6 +155,7 @@ static void a_trace_keeps_its_statistics(void **state)
     } cases[] = {{false, {.speed = 3}, 8000},
                  {false, {.growth = 2.5}, 20000},
                  {false, {.growth = 0.5}, 4000},
+                 {false, {.growth = 8, .part = 0.25}, 16000},
                  {false, {.repeats = true, .for_s = 7200}, 16000},
                  {true, {0}, 8000},
                  {true, {.for_s = 10800}, 24000},
@@ -189,6 +192,8 @@ static void servegen_clients_follow_their_periods(void **state)
     assert_near(profile_rate(&profile), 120, 0.04);
     assert_near(profile_cv(&profile), 2, 0.05);
     assert_near(profile_mean(&profile.prompts), 900, 0);
+    play(config, (struct workload_play){.from_s = 1200, .growth = 0.5});
+    assert_near(profile_cv(&profile), sqrt(2.5), 0.05); /* half of each burst */
     play(config, (struct workload_play){.for_s = 3600, .repeats = true});
     assert_near((double)profile.requests, 48000, 0.04);
     assert_int_equal(servegen_add(&all, bytes_of_text("0,1,1\n600,x,1\n"), "b.csv", &error), STATUS_INVALID);
