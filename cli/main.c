@@ -47,6 +47,7 @@ static const struct command commands[] = {
     {"backup", "Save the cluster's state to an encrypted backup", command_backup},
     {"restore", "Restore from a backup", command_restore},
     {"bench", "Load test an OpenAI-compatible server", command_bench},
+    {"capacity", "Find how many replicas a workload needs", command_capacity},
     {"simulate", "Compare routing and scaling policies on a simulated fleet", NULL},
     {"workload", "Write a synthetic request trace", command_workload},
     {"logs", "Print the logs of programs and engines", command_logs},

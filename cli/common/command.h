@@ -80,6 +80,7 @@ int command_doctor(int argc, char **argv);
 int command_trace(int argc, char **argv);
 int command_bench(int argc, char **argv);
 int command_workload(int argc, char **argv);
+int command_capacity(int argc, char **argv);
 int command_completion(int argc, char **argv);
 int command_help(int argc, char **argv);
 int command_version(int argc, char **argv);

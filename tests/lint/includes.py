@@ -62,7 +62,7 @@ DIALECTS = ["responses", "anthropic"]
 # Room -> its folders, lowest first. A folder may include what its room may, and the folders before it. The room's own files
 # come last, or where the list has a ".". A folder with a row in ROOMS is a room, not a layer.
 LAYERS = {
-    "cli": "common client local chat bench run optimise tenants models cluster inspect preflight manifest up".split(),
+    "cli": "common client local chat bench capacity run optimise tenants models cluster inspect preflight manifest up".split(),
     "coordinator": "state control accounting".split(),
     "router": ["openai", *DIALECTS, "dialects", "fleet", "accounting", "request"],
 }

@@ -1,0 +1,77 @@
+/* cli/capacity/deployed.c: see deployed.h. */
+#include "cli/capacity/deployed.h"
+
+#include "base/mem.h"
+#include "cli/client/home.h"
+#include "cli/client/operator.h"
+
+enum { TIMEOUT_MS = 10000 };
+
+#define MONEY_UNIT 1e10
+
+static size_t stages_on(const struct proto_view_replica *replica, struct bytes node)
+{
+    size_t count = replica->stages_count == 0 && bytes_equal(replica->node, node);
+    for (size_t i = 0; i < replica->stages_count; i++)
+        count += bytes_equal(replica->stages[i].node, node);
+    return count;
+}
+
+static double price_of(const struct proto_fleet *fleet, const struct proto_view_replica *replica)
+{
+    double price = 0;
+    for (const struct proto_view_node *node = fleet->nodes; node < fleet->nodes + fleet->nodes_count; node++) {
+        const size_t own = stages_on(replica, node->name);
+        size_t all = 0;
+        for (size_t i = 0; i < fleet->replicas_count && own > 0; i++)
+            all += stages_on(&fleet->replicas[i], node->name);
+        price += own > 0 ? (double)node->price_hour / MONEY_UNIT * (double)own / (double)all : 0;
+    }
+    return price;
+}
+
+static enum status take_model(const struct proto_fleet *fleet, const char *name, struct deployed *out,
+                              struct error *error)
+{
+    const struct proto_view_model *model = NULL;
+    for (size_t i = 0; i < fleet->models_count; i++)
+        model = bytes_equal(fleet->models[i].name, bytes_of_text(name)) ? &fleet->models[i] : model;
+    if (model == NULL)
+        return error_set(error, STATUS_NOT_FOUND, "%s is an alias; name one of its models", name);
+    if (model->prefill_replicas > 0 || model->decode_replicas > 0)
+        return error_set(
+            error, STATUS_UNSUPPORTED,
+            "%s has prefill or decode replicas, which are not simulated; measure it with `shoal bench --find`", name);
+    *out = (struct deployed){.start_s = (double)model->start_ms / 1e3};
+    uint32_t priced = 0;
+    for (const struct proto_view_replica *at = fleet->replicas; at < fleet->replicas + fleet->replicas_count; at++) {
+        if (!bytes_equal(at->model, model->name) || at->state != PROTO_REPLICA_READY || at->leaving ||
+            at->retired_index != 0)
+            continue;
+        const double price = price_of(fleet, at);
+        out->replicas++;
+        out->pool_tokens = at->pool_tokens;
+        out->context_tokens = at->context_tokens;
+        out->price_hour += price;
+        priced += price > 0;
+    }
+    out->price_hour /= priced > 0 ? priced : 1;
+    return out->replicas > 0 ? STATUS_OK
+                             : error_set(error, STATUS_NOT_FOUND, "%s has no ready replica; see `shoal status`", name);
+}
+
+enum status deployed_read(const char *dir, const char *model, struct deployed *out, struct error *error)
+{
+    char *folder = home_folder(dir);
+    struct operator_channel *channel = NULL;
+    const struct proto_fleet *fleet;
+    enum status status = operator_open_dir(folder, &channel, error);
+    if (status == STATUS_OK) {
+        status = operator_fleet(channel, false, TIMEOUT_MS, &fleet, error);
+        if (status == STATUS_OK)
+            status = take_model(fleet, model, out, error);
+        operator_close(channel);
+    }
+    mem_free(folder);
+    return status;
+}
