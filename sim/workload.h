@@ -17,17 +17,12 @@
 #include <stdint.h>
 
 #include "base/status.h"
+#include "sim/draw.h"
 #include "sim/trace.h"
 
 enum { WORKLOAD_TURNS_MAX = 1000 };
 
 enum workload_arrivals { WORKLOAD_POISSON, WORKLOAD_EVEN, WORKLOAD_GAMMA };
-
-/* A distribution of token counts. */
-struct workload_length {
-    enum { WORKLOAD_UNIFORM, WORKLOAD_NORMAL, WORKLOAD_LOGNORMAL, WORKLOAD_EXPONENTIAL } kind;
-    double a, b; /* uniform: least and most, which are equal for a fixed length; else mean and standard deviation */
-};
 
 struct servegen;
 
@@ -41,12 +36,12 @@ struct workload_config {
     /* Made-up requests; ServeGen's clients without lengths of their own take these lengths, too: */
     double rate; /* a second, later turns of chats included */
     enum workload_arrivals arrivals;
-    double cv;                             /* Gamma: the gaps' standard deviation over their mean */
-    struct workload_length prompt, answer; /* a prompt's length includes its prefix; a later turn adds one without */
-    const struct trace *lengths;           /* not NULL: pairs of lengths are drawn from it instead */
-    uint32_t prefix_tokens, prefixes;      /* each prompt begins with one of so many shared prefixes */
-    uint32_t turns;                        /* of a chat; each repeats the earlier ones and their answers. 0 is 1 */
-    double pause_s;                        /* mean time from one turn to the next */
+    double cv;                         /* Gamma: the gaps' standard deviation over their mean */
+    struct draw_length prompt, answer; /* a prompt's length includes its prefix; a later turn adds one without */
+    const struct trace *lengths;       /* not NULL: pairs of lengths are drawn from it instead */
+    uint32_t prefix_tokens, prefixes;  /* each prompt begins with one of so many shared prefixes */
+    uint32_t turns;                    /* of a chat; each repeats the earlier ones and their answers. 0 is 1 */
+    double pause_s;                    /* mean time from one turn to the next */
 };
 
 /* Zero is the default of each. */
@@ -79,9 +74,6 @@ struct workload_request {
 };
 
 struct workload;
-
-/* "1000", "500..1500", "normal:1000,200", "lognormal:1000,800" or "exponential:1000". */
-MUST_CHECK enum status workload_length_parse(const char *text, struct workload_length *out, struct error *error);
 
 struct workload *workload_new(const struct workload_config *config);
 void workload_free(struct workload *workload); /* NULL is fine */

@@ -160,9 +160,9 @@ static enum status take_time(const char *name, const char *text, double *out, st
                      text);
 }
 
-static enum status take_length(const char *name, const char *text, struct workload_length *out, struct error *error)
+static enum status take_length(const char *name, const char *text, struct draw_length *out, struct error *error)
 {
-    const enum status status = workload_length_parse(text, out, error);
+    const enum status status = draw_length_parse(text, out, error);
     if (status != STATUS_OK)
         error_prefix(error, "--%s", name);
     return status;

@@ -50,9 +50,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct calibration replica;
     CHECK(calibration_read(text, &replica, &error) != STATUS_OK || calibration_decode_s(&replica, 1, 1) > 0);
     char *word = mem_strndup(size > 0 ? (const char *)data : "", size);
-    struct workload_length length;
+    struct draw_length length;
     double seconds;
-    if (workload_length_parse(word, &length, &error) == STATUS_OK)
+    if (draw_length_parse(word, &length, &error) == STATUS_OK)
         play((struct workload_config){.rate = 1, .prompt = length, .answer = length, .turns = 2});
     CHECK(!value_seconds(word, &seconds) || seconds >= 0);
     mem_free(word);

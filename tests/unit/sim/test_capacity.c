@@ -8,7 +8,7 @@
 #define assert_near(value, wanted, share) assert_float_equal((value), (wanted), (float)((double)(wanted) * (share)))
 
 static const struct calibration known = {
-    .speed = {{3e-3, 2e-3, 8e-3, 400e-6, 50e-9, 20e-3, 900e-6, 300e-9}}, .slots = 8, .step_tokens = 128};
+    .speed = {.terms_s = {3e-3, 2e-3, 8e-3, 400e-6, 50e-9, 20e-3, 900e-6, 300e-9}}, .slots = 8, .step_tokens = 128};
 
 static struct capacity_load load;
 static struct capacity capacity;

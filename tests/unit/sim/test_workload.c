@@ -13,10 +13,10 @@
 
 static struct profile profile;
 
-static struct workload_length length_of(const char *text)
+static struct draw_length length_of(const char *text)
 {
-    struct workload_length length;
-    assert_int_equal(workload_length_parse(text, &length, NULL), STATUS_OK);
+    struct draw_length length;
+    assert_int_equal(draw_length_parse(text, &length, NULL), STATUS_OK);
     return length;
 }
 
@@ -86,7 +86,7 @@ static void lengths_have_their_distribution(void **state)
     }
     static const char *const bad[] = {"", "0", "-5", "9..3", "1..", "1.5", "normal:5", "99999999", "5 ", "zipf:3"};
     for (size_t i = 0; i < COUNT_OF(bad); i++)
-        assert_int_equal(workload_length_parse(bad[i], &(struct workload_length){0}, NULL), STATUS_INVALID);
+        assert_int_equal(draw_length_parse(bad[i], &(struct draw_length){0}, NULL), STATUS_INVALID);
 }
 
 static void only_the_sharing_that_was_asked_for_remains(void **state)
