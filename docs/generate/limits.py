@@ -85,6 +85,14 @@ LIMITS = {
         "EVENT_IDS_CHOICES_MAX": "Choices in a resumable stream",
         "KEEP_BYTES_MAX": "Size of the streams that an engine keeps for resumption",
     },
+    "Speculative decoding": {
+        "PREDICTION_IDS_MAX": "Tokens of a `prediction` that are used",
+        "DRAFT_COST_STREAMS_MAX": "Streams in a step that has drafts",
+        "DRAFT_TENANTS_MAX": "Tenants whose earlier answers an engine drafts from",
+        "DRAFT_HISTORY_TOKENS": "Tokens of a tenant's earlier answers",
+        "DRAFTER_SLOTS": "Streams that a draft model serves at once",
+        "DRAFTER_TOKENS": "Context of a draft model",
+    },
     "Tools and structured output": {
         "OPENAI_TOOLS_MAX": "Tools in a chat completion",
         "OPENAI_AGENT_TOOLS_MAX": "Tools in a request to `/v1/responses` or `/v1/messages`",

@@ -37,6 +37,8 @@ ELSEWHERE = {
     "shoal model add /srv/models/qwen3-8b.gguf": "test_swarm has such nodes, and test_supply such sources",
     "shoal model set qwen3-8b --path": "test_changing_models does, with tiny models",
     "shoal deploy qwen3-8b": "test_rollouts does, with tiny models",
+    "shoal model set qwen3-8b --draft": "test_speculation does, with tiny models",
+    "shoal model set qwen3-8b --speculation": "likewise",
     "cp qwen3-8b-v2.gguf": "likewise",
     "shoal identity /etc/shoal": "test_members makes such a cluster",
     '{"cluster_id"': "test_members writes such a file",
@@ -61,7 +63,7 @@ SEARCHES = {
     "quorum": "members", "rate limit": "rate-limits", "budget": "budgets", "prefix cache": "caching",
     "response cache": "caching", "TTFT": "sizing", "load shedding": "rate-limits", "mTLS": "tls",
     "rolling upgrade": "upgrade", "backup": "backup", "tensor parallel": "parallelism", "disaggregation": "parallelism",
-    "vLLM": "engines",
+    "vLLM": "engines", "speculative decoding": "speculation",
 }
 GUIDE_WORDS_MAX = 2000
 GUIDES = sorted((ROOT / "docs/guides").glob("*.md"))
