@@ -410,6 +410,9 @@ static bool matters_less(const struct place_run *run, const struct place_seen *a
     if (a->holds != b->holds) {
         return b->holds;
     }
+    if (a->replica->is_out != b->replica->is_out) {
+        return a->replica->is_out;
+    }
     if (a->replica->serves != b->replica->serves) {
         return b->replica->serves;
     }

@@ -29,7 +29,7 @@
  * that serves, the old replica *leaves*: its engine ends in order. Whatever takes its room waits for that at the agent.
  * Where no node has room for the substitute, the old one stays, unless the node accepts the loss; at the drain's deadline
  * whatever is left goes at once. A replica on a node without the labels that its model asks for goes likewise, but never without a
- * substitute; spreading moves nothing. Where a model has more replicas than it wants, those leave that matter least: what does not run, then
+ * substitute; spreading moves nothing. Where a model has more replicas than it wants, those leave that matter least: what does not run or is out, then
  * what does not serve, then substitutes of those that stay after all, then the last ones by number.
  *
  * Room is granted in this order: the replicas within their models' minimums, then the first replica of each model that may

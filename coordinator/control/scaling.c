@@ -268,8 +268,10 @@ static void count_replica(const struct control *control, const struct fsm *fsm, 
     census->ready++;
     census->engine_streams += engine->running + engine->waiting;
     const bool prefills = fsm_replica_role(fsm, replica) == PROTO_ROLE_PREFILL;
+    const struct proto_view_model *spec = fsm_model(fsm, model->name)->spec;
+    const bool is_extra = spec->on_trial && replica->version == spec->version; /* the size is the old version's */
     model->sample.serving[model->config.has_roles && !prefills ? SCALE_DECODE : SCALE_PREFILL] +=
-        replica->retired_index == 0;
+        replica->retired_index == 0 && !is_extra;
     if (!prefills && engine->running > 0) {
         model->sample.streams += (double)engine->running;
         model->sample.kv +=
@@ -507,7 +509,8 @@ uint64_t scaling_needed(const struct scaling *scaling, const struct fsm_model *m
 {
     const struct scaled *scaled = fsm_table_find(&scaling->models, model->name);
     const bool is_known = scaled != NULL && scaled->scale.now_s > 0 && model->spec->rest != PROTO_REST_RESTING;
-    return is_known ? scaled->needed : settings_replicas_wanted(model->spec);
+    const uint64_t least = model->spec->rest == PROTO_REST_WAKING; /* the requests that wait are not counted yet */
+    return is_known ? MAX_OF(scaled->needed, least) : settings_replicas_wanted(model->spec);
 }
 
 uint64_t scaling_headroom_permille(const struct proto_view_model *model)

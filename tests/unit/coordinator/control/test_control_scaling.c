@@ -33,6 +33,7 @@ static void run(int seconds)
         for (size_t i = 0; i < ROUTERS; i++) {
             routers[i].counts.model = BYTES_LITERAL("m");
             routers[i].counts.came += routers[i].prefill + routers[i].decode > 0;
+            routers[i].counts.late += routers[i].counts.waiting > 0;
             routers[i].counts.prefill_us += (uint64_t)(routers[i].prefill * REPORT_US);
             routers[i].counts.decode_us += (uint64_t)(routers[i].decode * REPORT_US);
             const struct proto_router_report report = {.name = bytes_of_text(i == 0 ? "r1" : "r2"),
@@ -221,6 +222,48 @@ static void replicas_without_a_node_hold_up_no_step(void **state)
     assert_metric("shoal_nodes_needed 3\n");
 }
 
+/* As in a rolling upgrade. */
+static void shrinking_keeps_a_replica_that_serves_while_another_node_restarts(void **state)
+{
+    (void)state;
+    grow_to_three();
+    assert_int_equal(drain_and_stay(&cluster.fsm, fsm_replica_node(fsm_replica(&cluster.fsm, "m/1"))), STATUS_OK);
+    set_range(1, 1, 0, 0); /* m/1 is still ready */
+    run(5);
+    const struct fsm_replica *kept = fsm_replica(&cluster.fsm, "m/2");
+    assert_true(kept != NULL && kept->state == PROTO_REPLICA_READY && !kept->leaving);
+}
+
+static void a_full_model_grows_by_one_replica_also_beside_a_canary(void **state)
+{
+    (void)state;
+    routers[0].prefill = 1.4;
+    run(20);
+    struct proto_cmd_model_put deploy = {.model = *model(), .policy.canary = BYTES_LITERAL("50%")};
+    deploy.model.path = BYTES_LITERAL("/new");
+    assert_int_equal(apply(&cluster.fsm, PROTO_CMD_MODEL_PUT, &deploy), STATUS_OK);
+    run(10);
+    assert_true(model()->on_trial && model()->replicas == 2 && count_ready(PROTO_ROLE_BOTH) == 3);
+    routers[0].counts.waiting = 10;
+    run(2);
+    assert_int_equal(model()->replicas, 3);
+}
+
+static void a_waking_model_needs_a_replica(void **state)
+{
+    (void)state;
+    struct proto_cmd_model_rest rest = {.name = BYTES_LITERAL("m"), .rest = PROTO_REST_RESTING};
+    set_range(0, 8, 0, 0);
+    assert_int_equal(apply(&cluster.fsm, PROTO_CMD_MODEL_REST, &rest), STATUS_OK);
+    run(2 * WINDOW_S);
+    assert_metric("shoal_replicas_needed{model=\"m\"} 0\n");
+    rest.rest = PROTO_REST_WAKING;
+    cluster.load_us = 60 * SECOND;
+    assert_int_equal(apply(&cluster.fsm, PROTO_CMD_MODEL_REST, &rest), STATUS_OK);
+    run(3);
+    assert_metric("shoal_replicas_needed{model=\"m\"} 1\n");
+}
+
 static void the_size_outlasts_changes_and_their_withdrawal(void **state)
 {
     (void)state;
@@ -322,6 +365,9 @@ int main(void)
         TEST(a_router_that_starts_again_or_returns_brings_no_burst),
         TEST(missing_reports_shrink_nothing),
         TEST(replicas_without_a_node_hold_up_no_step),
+        TEST(shrinking_keeps_a_replica_that_serves_while_another_node_restarts),
+        TEST(a_full_model_grows_by_one_replica_also_beside_a_canary),
+        TEST(a_waking_model_needs_a_replica),
         TEST(the_size_outlasts_changes_and_their_withdrawal),
         TEST(an_operators_range_applies_at_once_and_a_fixed_size_stays),
         TEST(roles_grow_apart_within_the_range),
