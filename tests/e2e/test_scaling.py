@@ -7,6 +7,8 @@ import subprocess
 import pytest
 
 from tests.e2e.cluster import Cluster, wait_for
+from tests.e2e.test_engine_kinds import running
+from tests.support.scripted_server import TEXT
 
 WINDOW_S = 6
 
@@ -102,3 +104,24 @@ def test_it_grows_shrinks_rests_and_wakes_over_the_leaders_death(tmp_path, slow_
         assert saved["replicas_peak"] == 3 and 0 < saved["saved_share"] < 1 and float(saved["saved_amount"]) > 0
     finally:
         cluster.down()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind, two_slots", [("vllm", ["--max-num-seqs=2"]), ("sglang", ["--max-running-requests=2"]),
+                                             ("llama.cpp", ["--parallel", "2"])])
+def test_other_engine_kinds_follow_their_load_too(tmp_path, tiny_model, kind, two_slots):
+    """A stream lasts about 1.5 s, so the lone user has one open when a replica leaves."""
+    with running(tmp_path, tiny_model, kind) as cluster:
+        model, lengths = cluster.model_name, ("--prompt", 16, "--answer", 50)
+        cluster.script(step_s=0.03)
+        cluster.shoal("model set", model, "--replicas", 1)
+        cluster.shoal("model set", model, *(f"--engine-arg={word}" for word in two_slots))
+        cluster.shoal("model set", model, "--replicas", "0..2", "--shrink-after", f"{WINDOW_S}s", "--idle", "3s")
+        with Bench(cluster, "--users", 1, *lengths):
+            with Bench(cluster, "--users", 6, *lengths):
+                wait_for("a step up", lambda: scaling(cluster).get("replicas") == 2, every=0.5)
+                cluster.ready(2)
+            wait_for("one replica", lambda: len(cluster.rows("replica")) == 1, timeout=120, every=0.5)
+        wait_for("no replica", lambda: not cluster.rows("replica"), every=0.5)
+        cluster.script()
+        assert cluster.chat().choices[0].message.content == TEXT

@@ -96,7 +96,8 @@ static inline enum status set_state(struct fsm *fsm, const char *replica, uint64
 /* As `shoal node drain --stay`. */
 static inline enum status drain_and_stay(struct fsm *fsm, const char *node)
 {
-    const struct proto_cmd_node_wish wish = {.name = bytes_of_text(node), .wish = PROTO_WISH_RESTING, .deadline_s = 600};
+    const struct proto_cmd_node_wish wish = {
+        .name = bytes_of_text(node), .wish = PROTO_WISH_RESTING, .deadline_s = 600};
     struct buf frame;
     buf_init(&frame, 1 << 16);
     assert_int_equal(proto_encode(&frame, PROTO_CMD_NODE_WISH, &wish, &(struct error){0}), STATUS_OK);
