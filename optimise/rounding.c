@@ -41,7 +41,14 @@ struct tile {
 void rounding_read_row(const struct model_tensor *tensor, size_t row, float *out)
 {
     const uint8_t *from = tensor->data + gguf_tensor_bytes(tensor->type, row, tensor->columns);
-    CHECK(model_type_block(tensor->type) == 1);
+    if (backend_type_is_integer(tensor->type)) {
+        const uint8_t *const rows[BACKEND_PACK] = {from};
+        uint8_t *pack = mem_alloc(types_pack_bytes(tensor->type, tensor->columns));
+        types_pack(tensor->type, rows, tensor->columns, pack);
+        types_unpack(tensor->type, pack, 0, tensor->columns, out);
+        mem_free(pack);
+        return;
+    }
     if (tensor->type == MODEL_F32) {
         memcpy(out, from, tensor->columns * sizeof(float));
         return;

@@ -9,7 +9,7 @@
 
 #include "optimise/hessian.h"
 
-/* Row `row` of a tensor in F32, F16 or BF16. */
+/* Row `row` of a tensor of any type. */
 void rounding_read_row(const struct model_tensor *tensor, size_t row, float *out);
 
 /* Writes the tensor as `type`. `hessian` is factorised; NULL: all inputs count alike. *loss is the squared error of the

@@ -33,11 +33,24 @@ static uint64_t visit_entries(const struct store *store, bool removes)
     return bytes;
 }
 
-enum status store_open(struct store *store, const char *output, struct bytes key, struct error *error)
+static char *folder_of(const char *output)
 {
     const size_t size = strlen(output) + sizeof(SUFFIX);
     char *folder = mem_alloc(size);
     (void)snprintf(folder, size, "%s%s", output, SUFFIX);
+    return folder;
+}
+
+char *store_path(const char *output, const char *name)
+{
+    char *folder = folder_of(output), *path = file_join(folder, name);
+    mem_free(folder);
+    return path;
+}
+
+enum status store_open(struct store *store, const char *output, struct bytes key, struct error *error)
+{
+    char *folder = folder_of(output);
     char *lock = file_join(folder, LOCK);
     *store = (struct store){0};
     enum status status = mkdir(folder, 0700) == 0 || errno == EEXIST
@@ -88,7 +101,8 @@ bool store_map(const struct store *store, const char *name, size_t length, struc
 {
     char *path = file_join(store->folder, name);
     struct error ignored;
-    const bool is_mapped = file_map(path, out, &ignored) == STATUS_OK, is_there = is_mapped && out->length == length;
+    const bool is_mapped = file_map(path, out, &ignored) == STATUS_OK;
+    const bool is_there = is_mapped && (length == STORE_ANY_LENGTH || out->length == length);
     if (is_mapped && !is_there) {
         file_unmap(out);
     }
