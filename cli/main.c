@@ -24,6 +24,7 @@ static const struct command commands[] = {
     {"render", "Render a chat template", command_render},
     {"eval", "Measure a model's quality, or compare two models", command_eval},
     {"quantize", "Quantise a model to a smaller GGUF file", command_quantize},
+    {"distill", "Teach a small model one task of a large one", command_distill},
     {"models", "List the models being served", command_models},
     {"model", "Manage the cluster's models", NULL},
     {"deploy", "Roll out a new version of a model through quality gates", command_deploy},

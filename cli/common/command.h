@@ -75,6 +75,7 @@ int command_detokenize(int argc, char **argv);
 int command_render(int argc, char **argv);
 int command_eval(int argc, char **argv);
 int command_quantize(int argc, char **argv);
+int command_distill(int argc, char **argv);
 int command_preflight(int argc, char **argv);
 int command_doctor(int argc, char **argv);
 int command_trace(int argc, char **argv);
