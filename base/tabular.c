@@ -329,6 +329,21 @@ static enum status match_header(struct tabular *table, size_t *found, const char
     return *missing == NULL ? STATUS_OK : STATUS_NOT_FOUND;
 }
 
+/* The row that was read is the header. */
+static void note_others(struct tabular *table)
+{
+    const char *cell = buf_text(&table->row);
+    for (size_t i = 0; i < table->cells_count; i++, cell = next_cell(cell)) {
+        bool is_wanted = false;
+        for (size_t column = 0; column < table->columns_count; column++) {
+            is_wanted |= table->places[column] == i;
+        }
+        if (!is_wanted) {
+            buf_append(&table->others, cell, strlen(cell) + 1);
+        }
+    }
+}
+
 static enum status find_header(struct tabular *table, struct error *error)
 {
     size_t most = 0, best_line = 1;
@@ -406,6 +421,7 @@ enum status tabular_open(struct tabular *table, struct bytes text, const struct 
     CHECK(count > 0 && count <= TABULAR_COLUMNS_MAX);
     *table = (struct tabular){.line = 1, .columns = columns, .columns_count = count, .rest = text, .rest_line = 1};
     buf_init(&table->row, text.length + 1);
+    buf_init(&table->others, text.length + 1);
     if (text.length > 0 && memchr(text.data, 0, text.length) != NULL) {
         return error_set(error, STATUS_INVALID,
                          "it is not text, or it is UTF-16 without a byte-order mark: save it as UTF-8");
@@ -414,17 +430,20 @@ enum status tabular_open(struct tabular *table, struct bytes text, const struct 
     if (status != STATUS_OK) {
         return status;
     }
+    note_others(table);
     const struct bytes rows = table->rest;
-    const size_t line = table->rest_line;
+    const size_t line = table->rest_line, header_line = table->line;
     table->has_row_names = finds_row_names(table);
     table->rest = rows;
     table->decimal_mark = find_decimal_mark(table);
     table->rest = rows;
     table->rest_line = line;
+    table->line = header_line;
     return STATUS_OK;
 }
 
 void tabular_close(struct tabular *table)
 {
     buf_free(&table->row);
+    buf_free(&table->others);
 }

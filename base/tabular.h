@@ -18,7 +18,7 @@
 #include "base/bytes.h"
 #include "base/status.h"
 
-enum { TABULAR_COLUMNS_MAX = 16 /* that a caller wants */, TABULAR_TITLE_ROWS_MAX = 32 };
+enum { TABULAR_COLUMNS_MAX = 32 /* that a caller wants */, TABULAR_TITLE_ROWS_MAX = 32 };
 
 enum tabular_kind { TABULAR_TEXT, TABULAR_NUMBER, TABULAR_COUNT /* a whole number */ };
 
@@ -29,7 +29,8 @@ struct tabular_column {
 };
 
 struct tabular {
-    size_t line; /* from 1 */
+    size_t line;       /* from 1 */
+    struct buf others; /* the names of the header's other columns, each with a zero after it */
     /* Private: */
     const struct tabular_column *columns;
     size_t columns_count;

@@ -30,8 +30,8 @@ static const struct field {
     enum shape shape;
     bool is_sent; /* as it is, in the request */
 } FIELDS[] = {
-    {"messages", LIST, true},
     {"prompt", TEXT, false},
+    {"messages", LIST, true},
     {"system", TEXT, false},
     {"must", SWITCH, false},
     {"max_tokens", COUNT, true},
@@ -60,6 +60,8 @@ static const struct field {
     {"model", TEXT, false},
     {"stream", SWITCH, false},
 };
+
+enum { FIELDS_USED = COUNT_OF(FIELDS) - 6 /* from "id" on */ };
 
 static bool has(const struct json *root, const char *name)
 {
@@ -201,38 +203,37 @@ static enum status read_lines(struct bytes text, struct golden_set *set, struct 
 
 /* ---- CSV ---- */
 
-enum cell { CELL_TEXT, CELL_NUMBER, CELL_COUNT, CELL_SWITCH, CELL_JSON, CELL_CALL /* a name, false or JSON */ };
+/* In a table, "contains" is one text and never a list. */
+static const struct field CHECK_COLUMNS[] = {
+    {"contains", TEXT, false}, {"not_contains", TEXT, false}, {"pattern", TEXT, false},     {"schema", OBJECT, false},
+    {"call", ANY, false},      {"number", NUMBER, false},     {"tolerance", NUMBER, false}, {"id", TEXT, false},
+};
+
+enum { COLUMNS = FIELDS_USED + COUNT_OF(CHECK_COLUMNS) };
 
 /* A table needs one of the first two. */
-static const struct {
-    const char *name;
-    enum cell cell;
-} COLUMNS[] = {
-    {"prompt", CELL_TEXT},       {"messages", CELL_JSON},        {"id", CELL_TEXT},
-    {"system", CELL_TEXT},       {"max_tokens", CELL_COUNT},     {"temperature", CELL_NUMBER},
-    {"tools", CELL_JSON},        {"response_format", CELL_JSON}, {"contains", CELL_TEXT},
-    {"not_contains", CELL_TEXT}, {"pattern", CELL_TEXT},         {"schema", CELL_JSON},
-    {"call", CELL_CALL},         {"number", CELL_NUMBER},        {"tolerance", CELL_NUMBER},
-    {"must", CELL_SWITCH},
-};
+static const struct field *column_at(size_t column)
+{
+    return column < FIELDS_USED ? &FIELDS[column] : &CHECK_COLUMNS[column - FIELDS_USED];
+}
 
 static enum status read_cell(const struct tabular *table, size_t column, struct json **out, struct error *error)
 {
-    const char *text = tabular_text(table, column), *name = COLUMNS[column].name;
-    const enum cell cell = COLUMNS[column].cell;
+    const char *text = tabular_text(table, column), *name = column_at(column)->name;
+    const enum shape shape = column_at(column)->shape;
     bool is_on = false;
     const bool is_switch = value_switch(text, &is_on);
     char spelled[32];
-    if (cell == CELL_SWITCH || (cell == CELL_CALL && is_switch)) {
+    if (shape == SWITCH || (is_switch && strcmp(name, "call") == 0)) {
         *out = is_switch ? json_new_bool(is_on) : NULL;
         return is_switch ? STATUS_OK
                          : error_set(error, STATUS_INVALID, "%s: expected true or false, not \"%.40s\"", name, text);
     }
-    if (cell == CELL_TEXT || (cell == CELL_CALL && text[0] != '{')) {
+    if (shape == TEXT || (shape == ANY && text[0] != '{' && text[0] != '[')) {
         *out = json_new_text(bytes_of_text(text));
         return STATUS_OK;
     }
-    if (cell == CELL_NUMBER || cell == CELL_COUNT) {
+    if (shape == NUMBER || shape == WHOLE || shape == COUNT) {
         double number = 0;
         if (tabular_number(table, column, &number, error) != STATUS_OK) {
             return STATUS_INVALID;
@@ -250,7 +251,7 @@ static enum status read_cell(const struct tabular *table, size_t column, struct 
 static enum status read_row(const struct tabular *table, struct golden_set *set, struct error *error)
 {
     struct json *root = json_new_object();
-    for (size_t column = 0; column < COUNT_OF(COLUMNS); column++) {
+    for (size_t column = 0; column < COLUMNS; column++) {
         struct json *value = NULL;
         if (tabular_text(table, column)[0] == '\0') {
             continue;
@@ -259,24 +260,46 @@ static enum status read_row(const struct tabular *table, struct golden_set *set,
             json_free(root);
             return STATUS_INVALID;
         }
-        json_put(root, bytes_of_text(COLUMNS[column].name), value);
+        json_put(root, bytes_of_text(column_at(column)->name), value);
     }
     return add_case(set, root, table->line, error);
+}
+
+/* Spreadsheets have columns for people, which are ignored. One that is a slip away from a check or "must" is not. */
+static enum status check_other_column(const char *name, struct error *error)
+{
+    char lower[32] = {0};
+    for (size_t i = 0; name[i] != '\0' && i + 1 < sizeof(lower); i++) {
+        lower[i] = (char)tolower((unsigned char)name[i]);
+    }
+    struct nearest nearest = nearest_begin(lower, strlen(lower));
+    nearest_offer(&nearest, "must");
+    for (size_t i = 0; checks_name(i) != NULL; i++) {
+        nearest_offer(&nearest, checks_name(i));
+    }
+    if (nearest.word != NULL && nearest.slips <= 1 && nearest.length + 1 >= strlen(nearest.word)) {
+        return error_set(error, STATUS_INVALID, "unknown column \"%.40s\"; did you mean \"%s\"? If not, rename it",
+                         name, nearest.word);
+    }
+    return STATUS_OK;
 }
 
 /* NOT_FOUND: no header has the column `required`. */
 static enum status read_table(struct bytes text, size_t required, struct golden_set *set, struct error *error)
 {
-    struct tabular_column columns[COUNT_OF(COLUMNS)];
-    for (size_t i = 0; i < COUNT_OF(COLUMNS); i++) {
-        const enum cell cell = COLUMNS[i].cell;
-        const enum tabular_kind kind = cell == CELL_NUMBER  ? TABULAR_NUMBER
-                                       : cell == CELL_COUNT ? TABULAR_COUNT
-                                                            : TABULAR_TEXT;
-        columns[i] = (struct tabular_column){COLUMNS[i].name, kind, i != required};
+    struct tabular_column columns[COLUMNS];
+    for (size_t i = 0; i < COLUMNS; i++) {
+        const enum shape shape = column_at(i)->shape;
+        const enum tabular_kind kind = shape == WHOLE || shape == COUNT ? TABULAR_COUNT : TABULAR_NUMBER;
+        const bool is_number = shape == NUMBER || kind == TABULAR_COUNT;
+        columns[i] = (struct tabular_column){column_at(i)->name, is_number ? kind : TABULAR_TEXT, i != required};
     }
     struct tabular table;
-    enum status status = tabular_open(&table, text, columns, COUNT_OF(columns), error);
+    enum status status = tabular_open(&table, text, columns, COLUMNS, error);
+    const char *others = buf_text(&table.others);
+    for (size_t at = 0; status == STATUS_OK && at < table.others.length; at += strlen(others + at) + 1) {
+        status = check_other_column(others + at, error);
+    }
     while (status == STATUS_OK && (status = tabular_next(&table, error)) == STATUS_OK) {
         status = read_row(&table, set, error);
     }

@@ -40,7 +40,8 @@ static void every_form_gives_the_same_case(void **state)
         "\xef\xbb\xbf[\n{\"prompt\": \"a, b\",\n \"max_tokens\": 8, \"number\": 1.5, \"must\": true}\n]",
         "Prompt,Max Tokens,Number,Must,Owner\r\n\"a, b\",8,1.5,TRUE,me\r\n",
         "must;prompt;number;max_tokens;contains\nyes;a, b;1,5;8;\n",
-        "messages\tmax_tokens\tnumber\tmust\n\"[{\"\"role\"\":\"\"user\"\",\"\"content\"\":\"\"a, b\"\"}]\"\t8\t1.5\t1\n",
+        ("messages\tmax_tokens\tnumber\tmust\n\"[{\"\"role\"\":\"\"user\"\",\"\"content\"\":\"\"a, "
+         "b\"\"}]\"\t8\t1.5\t1\n"),
     };
     for (size_t i = 0; i < COUNT_OF(forms); i++) {
         struct golden_set set = read_set(bytes_of_text(forms[i]));
@@ -48,16 +49,31 @@ static void every_form_gives_the_same_case(void **state)
         assert_int_equal(set.cases[0].line, 2);
         assert_true(set.cases[0].must && json_number(json_get(set.cases[0].root, "number"), 0) == 1.5);
         assert_request(set.cases, true, "/v1/chat/completions",
-                       "{\"model\":\"m\",\"messages\":[{\"role\":\"user\",\"content\":\"a, b\"}],\"max_tokens\":8,\"temperature\":0}");
+                       "{\"model\":\"m\",\"messages\":[{\"role\":\"user\",\"content\":\"a, "
+                       "b\"}],\"max_tokens\":8,\"temperature\":0}");
         golden_free(&set);
     }
+}
+
+static void a_table_has_every_field_of_a_request_and_columns_for_people(void **state)
+{
+    (void)state;
+    struct golden_set set = read_set(BYTES_LITERAL("No,prompt,Top P,seed,stop,logit_bias,call,Cost,Notes\n"
+                                                   "1,a,0.5,3,no,\"{\"\"7\"\":1}\",no,2,b\n"));
+    assert_request(
+        set.cases, false, "/v1/completions",
+        "{\"model\":\"m\",\"prompt\":\"a\",\"top_p\":0.5,\"seed\":3,\"stop\":\"no\",\"logit_bias\":{\"7\":1},"
+        "\"max_tokens\":256,\"temperature\":0}");
+    golden_free(&set);
 }
 
 static void a_request_is_bounded_repeatable_and_not_streamed(void **state)
 {
     (void)state;
-    struct golden_set set = read_set(BYTES_LITERAL("{\"prompt\":\"a\",\"temperature\":1,\"stream\":true,\"model\":\"x\",\"contains\":\"b\"}"));
-    assert_request(set.cases, false, "/v1/completions", "{\"model\":\"m\",\"prompt\":\"a\",\"temperature\":1,\"max_tokens\":256,\"seed\":1}");
+    struct golden_set set = read_set(
+        BYTES_LITERAL("{\"prompt\":\"a\",\"temperature\":1,\"stream\":true,\"model\":\"x\",\"contains\":\"b\"}"));
+    assert_request(set.cases, false, "/v1/completions",
+                   "{\"model\":\"m\",\"prompt\":\"a\",\"temperature\":1,\"max_tokens\":256,\"seed\":1}");
     golden_free(&set);
 }
 
@@ -77,10 +93,12 @@ static void a_bad_line_is_refused_with_its_place_and_cause(void **state)
         {"{\"prompt\":\"a\",\"tolerance\":1}", "beside a \"number\""},
         {"{\"prompt\":\"a\",\"call\":\"g\"," TOOLS "}", "\"g\" is not among the case's \"tools\""},
         {"{\"prompt\":\"a\",\"call\":{\"name\":\"f\",\"args\":{}}," TOOLS "}", "call: expected"},
-        {"{\"prompt\":\"a\",\"schema\":{\"properties\":{\"x\":{\"typ\":\"string\"}}}}", "schema: properties: x: unknown keyword \"typ\""},
+        {"{\"prompt\":\"a\",\"schema\":{\"properties\":{\"x\":{\"typ\":\"string\"}}}}",
+         "schema: properties: x: unknown keyword \"typ\""},
         {"{\"prompt\":\"a\",\"schema\":{\"$ref\":\"#/$defs/x\"}}", "schema: $ref: expected"},
         {"{\"prompt\":\"a\",\"schema\":{\"patternProperties\":{}}}", "is not supported"},
-        {"{\"messages\":[{\"role\":\"usr\",\"content\":\"a\"}],\"contains\":\"b\"}", "messages[0]: expected a \"role\""},
+        {"{\"messages\":[{\"role\":\"usr\",\"content\":\"a\"}],\"contains\":\"b\"}",
+         "messages[0]: expected a \"role\""},
         {"{\"messages\":[{\"role\":\"user\"}],\"contains\":\"b\"}", "messages[0]: expected a text"},
         {"{\"prompt\":\"a\",\"contains\":\"b\",}", "column"},
         {"17", "expected an object"},
@@ -109,6 +127,8 @@ static void a_bad_table_is_refused_likewise(void **state)
         {"prompt,number\na,four\n", "line 2: number is not a number"},
         {"prompt,number,must\na,4,maybe\n", "line 2: must: expected true or false"},
         {"prompt,schema\na,{type}\n", "line 2: the cell under schema"},
+        {"Title\nprompt,number,Musst\na,4,yes\nb,5,\n", "line 2: unknown column \"Musst\"; did you mean \"must\"?"},
+        {"prompt,number,contain\na,4,b\n", "line 1: unknown column \"contain\""},
     };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct golden_set set;
@@ -178,7 +198,10 @@ static void texts_patterns_and_numbers_are_judged(void **state)
     assert_texts(cases, COUNT_OF(cases));
 }
 
-#define PERSON "\"schema\":{\"type\":\"object\",\"required\":[\"name\"],\"additionalProperties\":false,\"properties\":{\"name\":{\"type\":\"string\",\"maxLength\":2},\"age\":{\"type\":[\"integer\",\"null\"],\"minimum\":0},\"kids\":{\"items\":{\"$ref\":\"#\"}}}}"
+#define PERSON                                                                                                         \
+    "\"schema\":{\"type\":\"object\",\"required\":[\"name\"],\"additionalProperties\":false,\"properties\":{\"name\":" \
+    "{\"type\":\"string\",\"maxLength\":2},\"age\":{\"type\":[\"integer\",\"null\"],\"minimum\":0},\"kids\":{"         \
+    "\"items\":{\"$ref\":\"#\"}}}}"
 
 static void schemas_are_judged_whatever_the_order_and_spacing(void **state)
 {
@@ -188,12 +211,15 @@ static void schemas_are_judged_whatever_the_order_and_spacing(void **state)
         {PERSON, "Sure! {\"name\": \"Al\"}", "is not JSON"},
         {PERSON, "{}", "lacks \"name\""},
         {PERSON, "{\"name\": \"Al\", \"pet\": 1}", "pet: is not allowed"},
-        {PERSON, "{\"name\": \"Al\", \"kids\": [{\"name\": \"B\", \"age\": -1}]}", "kids: item 0: age: breaks \"minimum\": 0"},
+        {PERSON, "{\"name\": \"Al\", \"kids\": [{\"name\": \"B\", \"age\": -1}]}",
+         "kids: item 0: age: breaks \"minimum\": 0"},
         {"\"schema\":{\"oneOf\":[{\"multipleOf\":2},{\"multipleOf\":3}]}", "9", ""},
-        {"\"schema\":{\"oneOf\":[{\"multipleOf\":2},{\"multipleOf\":3}]}", "6", "breaks \"oneOf\": [{\"multipleOf\":2},{\"multipleOf\":3}]"},
+        {"\"schema\":{\"oneOf\":[{\"multipleOf\":2},{\"multipleOf\":3}]}", "6",
+         "breaks \"oneOf\": [{\"multipleOf\":2},{\"multipleOf\":3}]"},
         {"\"schema\":{\"enum\":[{\"a\":1,\"b\":[2]}]}", "{\"b\": [2.0], \"a\": 1}", ""},
         {"\"schema\":{\"uniqueItems\":true}", "[1, 2, 1.0]", "breaks \"uniqueItems\": true"},
-        {"\"schema\":{\"prefixItems\":[{\"pattern\":\"^a\"}],\"items\":false}", "[\"ab\", 1]", "item 1: is not allowed"},
+        {"\"schema\":{\"prefixItems\":[{\"pattern\":\"^a\"}],\"items\":false}", "[\"ab\", 1]",
+         "item 1: is not allowed"},
         {"\"schema\":{\"not\":{\"$ref\":\"#\"}}", "1", "takes too many steps to validate"},
     };
     assert_texts(cases, COUNT_OF(cases));
@@ -202,8 +228,9 @@ static void schemas_are_judged_whatever_the_order_and_spacing(void **state)
 static void calls_are_judged_by_name_and_the_arguments_that_matter(void **state)
 {
     (void)state;
-    static const char called[] = "{\"content\":null,\"tool_calls\":[{\"function\":{\"name\":\"g\",\"arguments\":\"{}\"}},"
-                                 "{\"function\":{\"name\":\"f\",\"arguments\":\"{\\\"a\\\":1,\\\"b\\\":2}\"}}]}";
+    static const char called[] =
+        "{\"content\":null,\"tool_calls\":[{\"function\":{\"name\":\"g\",\"arguments\":\"{}\"}},"
+        "{\"function\":{\"name\":\"f\",\"arguments\":\"{\\\"a\\\":1,\\\"b\\\":2}\"}}]}";
     assert_verdict(TOOLS ",\"call\":\"f\"", called, "");
     assert_verdict(TOOLS ",\"call\":{\"name\":\"f\",\"arguments\":{\"b\":2}}", called, "");
     assert_verdict(TOOLS ",\"call\":{\"name\":\"f\",\"arguments\":{\"b\":3}}", called, "calls f with another \"b\"");
@@ -217,6 +244,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_form_gives_the_same_case),
+        cmocka_unit_test(a_table_has_every_field_of_a_request_and_columns_for_people),
         cmocka_unit_test(a_request_is_bounded_repeatable_and_not_streamed),
         cmocka_unit_test(a_bad_line_is_refused_with_its_place_and_cause),
         cmocka_unit_test(a_bad_table_is_refused_likewise),
