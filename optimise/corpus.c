@@ -175,28 +175,48 @@ static enum status read_document(const struct reader *reader, const struct json 
                                     : read_chat_as_text(reader, json_get(line, "messages"), error);
 }
 
-/* AGAIN: the first line is not a document, so this is plain text. */
+/* False: the text cannot be split into records. To be freed in any case. */
+static bool split_lines(struct bytes text, struct records *records)
+{
+    records_init(records, CORPUS_BYTES_MAX);
+    uint8_t *room = records_room(records, text.length);
+    CHECK(room != NULL);
+    memcpy(room, text.data, text.length);
+    struct error ignored;
+    return records_took(records, text.length, &ignored) == STATUS_OK && records_took(records, 0, &ignored) == STATUS_OK;
+}
+
+/* The second line counts too, so that records of another shape, or a broken first one, are not taken for plain text. */
+static bool is_json_lines(struct bytes text)
+{
+    struct records records;
+    struct bytes record;
+    struct error ignored;
+    bool may_be = split_lines(text, &records), is_lines = false;
+    for (size_t i = 0; i < 2 && may_be && !is_lines && records_next(&records, &record) == STATUS_OK; i++) {
+        struct json *line = NULL;
+        const bool is_object =
+            records_json(&records, record, &line, &ignored) == STATUS_OK && json_kind(line) == JSON_OBJECT;
+        may_be = bytes_starts_with(record, BYTES_LITERAL("{"));
+        is_lines = i == 0 ? is_document(line) : is_object;
+        json_free(line);
+    }
+    records_free(&records);
+    return is_lines;
+}
+
 static enum status read_lines(const struct reader *reader, struct bytes text, struct error *error)
 {
     struct records records;
-    records_init(&records, CORPUS_BYTES_MAX);
-    uint8_t *room = records_room(&records, text.length);
-    CHECK(room != NULL);
-    memcpy(room, text.data, text.length);
-    const bool is_read =
-        records_took(&records, text.length, error) == STATUS_OK && records_took(&records, 0, error) == STATUS_OK;
-    enum status status = STATUS_AGAIN;
-    for (struct bytes record; is_read && records_next(&records, &record) == STATUS_OK;) {
+    CHECK(split_lines(text, &records));
+    enum status status = STATUS_OK;
+    for (struct bytes record; status == STATUS_OK && records_next(&records, &record) == STATUS_OK;) {
         struct json *line = NULL;
-        const enum status parsed = records_json(&records, record, &line, error);
-        if (status == STATUS_OK || is_document(line)) {
-            status = parsed == STATUS_OK ? read_document(reader, line, error) : parsed;
+        if ((status = records_json(&records, record, &line, error)) != STATUS_OK ||
+            (status = read_document(reader, line, error)) != STATUS_OK) {
+            records_place(&records, error);
         }
         json_free(line);
-        if (status != STATUS_OK) {
-            records_place(&records, error);
-            break;
-        }
     }
     records_free(&records);
     return status;
@@ -225,7 +245,9 @@ enum status corpus_read(struct corpus *corpus, struct bytes text, const struct m
     if (status == STATUS_OK && desc->chat_template != NULL) {
         status = template_parse(bytes_of(desc->chat_template, desc->chat_template_length), &reader.template, error);
     }
-    if (status == STATUS_OK && text.length > 0 && (status = read_lines(&reader, text, error)) == STATUS_AGAIN) {
+    if (status == STATUS_OK && text.length > 0 && is_json_lines(text)) {
+        status = read_lines(&reader, text, error);
+    } else if (status == STATUS_OK && text.length > 0) {
         text.length -= text.data[text.length - 1] == '\n'; /* as llama-perplexity reads a file */
         status = read_text(&reader, text, false, error);
     }

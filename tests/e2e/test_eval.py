@@ -135,10 +135,13 @@ def test_what_cannot_be_measured_is_refused(files, tmp_path):
     damaged.tensors["lm_head.weight"][7, 7] = np.nan
     damaged.write(tmp_path / "damaged.gguf")
     (tmp_path / "empty.txt").write_text("")
+    (tmp_path / "cut.jsonl").write_text('{"text": "the small fish\n{"text": "swim together"}\n')
     for words, code, cause in [((full, "--max-kl", 1), 2, "need --against"),
                                ((tmp_path / "other.gguf", "--against", full), 1, "different vocabularies"),
                                ((tmp_path / "damaged.gguf", "--against", full, "--max-kl", 1), 1, "not numbers"),
                                ((full, "--text", tmp_path / "empty.txt"), 1, "empty.txt: the text has fewer than"),
+                               ((full, "--text", tmp_path / "cut.jsonl"), 1, "cut.jsonl: line 1"),
+                               ((full, "--text", write_lines(tmp_path / "set.jsonl", [PARIS] * 2)), 1, "line 1: expected an object"),
                                ((full, "--text", write_lines(tmp_path / "bad.jsonl", [{"text": CORPUS}, {}])), 1, "line 2")]:
         done = shoal("eval", *words)
         assert done.returncode == code and cause in done.stderr, done.stderr
