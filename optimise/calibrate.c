@@ -267,7 +267,7 @@ enum status calibrate_run(struct job *job, struct error *error)
     }
     enum status status = STATUS_OK;
     for (; status == STATUS_OK && layer < end; layer++) {
-        progress_tell(job->config->progress, "quantising layer", MIN_OF(layer, layers - 1), layers);
+        progress_tell(job->config->progress, "quantizing layer", MIN_OF(layer, layers - 1), layers);
         status = do_layer(job, layer, stream, error);
         if (status == STATUS_OK && stream != NULL && layer < layers) {
             store_u64le((uint8_t *)stream + bytes, layer + 1);

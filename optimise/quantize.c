@@ -27,13 +27,13 @@ enum status quantize_check(const struct quantize_config *config, struct error *e
     struct stat facts;
     if (desc->pooling != MODEL_POOLING_NONE) {
         return error_set(error, STATUS_UNSUPPORTED,
-                         "%s is an embedding model or a reranker; only models that generate text can be quantised",
+                         "%s is an embedding model or a reranker; only models that generate text can be quantized",
                          desc->path);
     }
     for (enum model_type type = 0; type < MODEL_TYPE_COUNT; type++) {
         if ((model_types(desc) >> type & 1) != 0 && backend_type_is_integer(type)) {
             return error_set(error, STATUS_UNSUPPORTED,
-                             "%s is already quantised (%s), and rounding again would add to its errors: start from "
+                             "%s is already quantized (%s), and rounding again would add to its errors: start from "
                              "the publisher's folder, or a GGUF in F16, BF16 or F32",
                              desc->path, model_type_name(type));
         }

@@ -48,7 +48,7 @@ static const struct opts_entry entries[] = {
 
 static const struct opts opts = {
     .usage = "shoal quantize [options] MODEL -o FILE",
-    .summary = "Quantises a model to a GGUF file, and measures what that costs. MODEL is a Hugging Face folder,\n"
+    .summary = "Quantizes a model to a GGUF file, and measures what that costs. MODEL is a Hugging Face folder,\n"
                "a name (see shoal pull), or a GGUF in F16, BF16 or F32.",
     .details = "Each weight is rounded so that it cancels the errors of the others on a calibration text. The command "
                "ends by\n"
@@ -150,6 +150,12 @@ static enum status read_texts(const struct options *options, struct texts *texts
     for (size_t i = 0; i < all.count; i++) {
         const bool is_held_out = options->text != NULL && options->eval_text == NULL && (i + 1) % HELD_OUT_EVERY == 0;
         corpus_add(&parts[is_held_out], all.ids.data, all.chunks[i]);
+    }
+    /* With fewer tokens than a matrix has inputs, rounding fits chance correlations and can end worse than --quick. */
+    if (status == STATUS_OK && options->text != NULL && parts[0].ids.count < config->desc->hidden) {
+        (void)fprintf(stderr, "shoal quantize: --text has only %zu tokens, so the built-in text is added to it\n",
+                      parts[0].ids.count);
+        status = read_text(NULL, corpus_calibration(), config->desc, &parts[0], error);
     }
     take_evenly(&parts[0], (size_t)options->tokens, &texts->calibration);
     take_evenly(&parts[1], HELD_OUT_TOKENS, &texts->held_out);

@@ -67,6 +67,14 @@ def test_calibration_lowers_the_divergence_that_eval_confirms(files, tmp_path):
     assert report(tmp_path / "out.gguf", "--against", files / "model", "--text", files / "text.txt")["kl"] == said["kl"]
 
 
+def test_a_text_that_is_too_short_to_calibrate_on_does_no_harm(files, tmp_path):
+    (tmp_path / "short.txt").write_text(CORPUS[:40])
+    quick = quantize(files, files / "model", tmp_path / "quick.gguf", "--type", "Q4_0", "--quick")
+    done = shoal("quantize", files / "model", "-o", tmp_path / "out.gguf", "--type", "Q4_0", "--text", tmp_path / "short.txt",
+                 "--eval-text", files / "text.txt", "--tokens", 2048, "--json")
+    assert "the built-in text is added" in done.stderr and json.loads(done.stdout)["kl"] < quick["kl"]
+
+
 def test_bounds_hold_and_choose_the_types(files, tmp_path):
     preset = quantize(files, files / "model", tmp_path / "preset.gguf", "--type", "Q5_K_M")
     sized = quantize(files, files / "model", tmp_path / "sized.gguf", "--max-size", preset["bytes"])
@@ -103,6 +111,6 @@ def test_what_cannot_work_is_refused_and_leaves_nothing(files, tmp_path, tiny_mo
                                ((model, *output, "--text", tmp_path / "absent.txt"), 1, "absent.txt"),
                                ((model, "-o", tmp_path / "absent/out.gguf"), 1, "cannot write to"),
                                ((model, "-o", tmp_path), 1, "is not a regular file"),
-                               ((tiny_model, *output), 1, "is already quantised (Q8_0)")]:
+                               ((tiny_model, *output), 1, "is already quantized (Q8_0)")]:
         done = shoal("quantize", *words)
         assert done.returncode == code and cause in done.stderr and not list(tmp_path.iterdir()), done.stderr
