@@ -258,7 +258,7 @@ static void leave_out_ramp(const struct samples *samples, double warmup_s, struc
     if (samples->round_us > 0 || isnan(latency_s)) {
         return; /* every round has its ramp, on both servers */
     }
-    out->is_short = to_s - from_s < latency_s;
+    out->is_short = to_s - from_s < latency_s || out->ok < SUMMARY_BLOCKS;
     if (out->is_short) {
         from_s = warmup_s;
         for (size_t i = 0; i < samples->count; i++) {

@@ -63,7 +63,7 @@ struct summary {
     } prompt, cached, answer;
     bool is_growing; /* open requests pile up: the server is overloaded, whatever the latencies say so far */
     bool is_client_limited;
-    bool is_short; /* under two latencies: it has no steady state, so its rates are means up to the last response */
+    bool is_short; /* under two latencies or ten responses: without a steady state, its rates are means of all of it */
 };
 
 /* Requests that were due in the first `warmup_s` are only counted. */

@@ -35,7 +35,7 @@ struct bench_options {
 static const struct opts_entry entries[] = {
     ENDPOINT_OPTIONS_ENTRIES(struct bench_options, server),
     {"model", 'm', OPTS_TEXT, AT(server.model), NULL, 0, 0, NULL, "NAME",
-     "Model to load (default: the cluster's own, or the server's only one)"},
+     "Model to test (default: the cluster's own, or the server's only one)"},
     {"api", 0, OPTS_CHOICE, AT(api), "chat", 0, 0, "chat|completions", NULL,
      "Endpoint to call; completions is for models without a chat template"},
     {"extra", 0, OPTS_TEXT, AT(server.extra), NULL, 0, 0, NULL, "JSON", "Add this object's fields to each request"},
@@ -166,7 +166,7 @@ static void describe_workload(struct bench *bench)
                        options->users > 1 ? "s" : "", lengths != NULL ? "" : ", requests",
                        lengths != NULL ? lengths : after_rate);
     } else {
-        (void)snprintf(bench->workload, TEXT_BYTES, "%s%s", options->finds ? "each step's rate" : "",
+        (void)snprintf(bench->workload, TEXT_BYTES, "%s%s", options->finds ? "requests at each step's rate" : "",
                        options->finds ? after_rate : text);
     }
     terminal_clean_line(bench->workload);

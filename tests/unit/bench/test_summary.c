@@ -45,6 +45,17 @@ static void a_burst_has_the_rates_of_its_whole_length(void **state)
     assert_near(summary.all.requests_per_s, 10, 0.1);
 }
 
+static void a_few_requests_all_count_in_the_rates(void **state)
+{
+    struct queue few = steady;
+    (void)state;
+    few.rate = 0.1;
+    const struct summary summary = summarize(queue_play(&few), (struct summary_target){0}, 0);
+    assert_true(summary.sent == 1 && summary.is_short);
+    assert_near(summary.all.requests_per_s, 0.1, 0.001);
+    assert_near(summary.all.prompt_tokens_per_s, 10, 0.1);
+}
+
 static void a_stall_shows_in_the_p99_unless_it_is_in_the_warmup(void **state)
 {
     struct queue stalling = steady;
@@ -129,6 +140,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(rates_leave_out_the_ramp_and_the_tail),
         cmocka_unit_test(a_burst_has_the_rates_of_its_whole_length),
+        cmocka_unit_test(a_few_requests_all_count_in_the_rates),
         cmocka_unit_test(a_stall_shows_in_the_p99_unless_it_is_in_the_warmup),
         cmocka_unit_test(a_late_client_counts_and_is_named),
         cmocka_unit_test(refusals_are_misses_and_have_no_times),
