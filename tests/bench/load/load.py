@@ -17,6 +17,7 @@ On a busy machine, run `delays` and `alarms` under `chrt -r 1`: a wait for a cor
 import argparse
 import json
 import os
+import re
 import signal
 import statistics
 import subprocess
@@ -24,22 +25,23 @@ import sys
 import tempfile
 import threading
 import urllib.request
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT))
 
-from tests.e2e.cluster import BIN, Cluster, wait_for  # noqa: E402
+from tests.e2e.cluster import BIN, PATIENCE, Cluster, wait_for  # noqa: E402
 from tests.e2e.fleet import free_port  # noqa: E402
 
 CLIENT_CORE, SERVER_CORE = sorted(os.sched_getaffinity(0))[:2]
 ON_CLIENT_CORE, ON_SERVER_CORE = ["taskset", "-c", str(CLIENT_CORE)], ["taskset", "-c", str(SERVER_CORE)]
 GUIDELLM_SETTINGS = {"HF_HUB_OFFLINE": "1", "HF_HUB_DISABLE_TELEMETRY": "1", "DO_NOT_TRACK": "1", "GUIDELLM__MAX_WORKER_PROCESSES": "1"}
 TOKENIZER = "HuggingFaceTB/SmolLM2-135M-Instruct"
+ANSWER_TOKENS = 16  # against real servers
 missed: list[str] = []
 
 
@@ -72,16 +74,15 @@ def bench(url: str, options: str, key: str = "none") -> Any:
     return json.loads(done.stdout)
 
 
-def guidellm(url: str, profile: str, requests: int, lengths: tuple[int, int], seed: int = 1, key: str = "none",
-             within: Sequence[str] = ()) -> Any:
-    """The metrics of its one benchmark. It has several processes, and uses both cores unless `within` says otherwise."""
+def guidellm(url: str, profile: str, requests: int, lengths: tuple[int, int], seed: int = 1, key: str = "none") -> Any:
+    """The metrics of its one benchmark. It has several processes, and may use both cores: confined to one, it did not finish."""
     program = fetched("fetch-load-tool", "guidellm")
     download = f"import huggingface_hub as h; print(h.snapshot_download('{TOKENIZER}', allow_patterns=['*.json', '*.txt']))"
     tokenizer = subprocess.check_output([program.with_name("python"), "-c", download], text=True, stderr=subprocess.DEVNULL,
                                         env={**os.environ, "HF_HUB_DISABLE_TELEMETRY": "1"}).strip()
     with tempfile.TemporaryDirectory() as folder:
         done = subprocess.run(
-            [*within, "timeout", "-k", "5", "90", program, "run",
+            ["timeout", "-k", "5", f"{120 * PATIENCE:.0f}", program, "run",
              "--backend", f"kind=openai_http,target={url.removesuffix('/v1')},api_key={key}",
              "--profile", profile, "--constraint", f"kind=max_requests,count={requests}", "--seed", f"kind=static,value={seed}",
              "--data", f"kind=synthetic_text,prompt_tokens={lengths[0]},output_tokens={lengths[1]}",
@@ -168,20 +169,26 @@ def rates(_rounds: int) -> None:
                 f"with a send delay of {result['send_delay_ms']['p99']:.2f} ms at p99")
 
 
+class Server(NamedTuple):
+    url: str
+    key: str = "none"
+    logs: Path | None = None  # the folder with a router's log
+
+
 @contextmanager
-def shoal_server(model: Path) -> Iterator[tuple[str, str]]:
+def shoal_server(model: Path) -> Iterator[Server]:
     with tempfile.TemporaryDirectory() as folder:
         cluster = Cluster(folder, model, "--nodes", 1, "--coordinators", 1, "--port", free_port())
         cluster.within = ON_SERVER_CORE
         cluster.up()
         try:
-            yield cluster.url, cluster.api_key
+            yield Server(cluster.url, cluster.api_key, cluster.folder / "logs")
         finally:
             cluster.down()
 
 
 @contextmanager
-def llama_server(model: Path) -> Iterator[tuple[str, str]]:
+def llama_server(model: Path) -> Iterator[Server]:
     port = free_port()
     words = [*ON_SERVER_CORE, fetched("fetch-engine", "llama.cpp"), "-m", model, "--host", "127.0.0.1", "--port", port,
              "--threads", 1, "--parallel", 1, "--ctx-size", 1024, "--cache-ram", 0]
@@ -196,44 +203,67 @@ def llama_server(model: Path) -> Iterator[tuple[str, str]]:
     with subprocess.Popen(list(map(str, words)), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server:
         try:
             wait_for("llama-server", is_up)
-            yield f"http://127.0.0.1:{port}/v1", "none"
+            yield Server(f"http://127.0.0.1:{port}/v1")
         finally:
             server.kill()
 
 
-def beside_guidellm(server: Callable[[Path], AbstractContextManager[tuple[str, str]]], rounds: int) -> None:
+def logged(logs: Path, count: int) -> dict[str, list[float]]:
+    """The router's own times of the answers of ANSWER_TOKENS, once there are so many."""
+    def rows() -> list[tuple[str, str]] | None:
+        text = "".join(path.read_text() for path in logs.glob("r*.log"))
+        found = re.findall(rf"event=request .* completion={ANSWER_TOKENS} .*first_ms=(\d+) total_ms=(\d+)", text)
+        return found if len(found) >= count else None
+
+    first, total = ([float(ms) for ms in column] for column in zip(*wait_for("the router's log", rows), strict=True))
+    return {"ttft_ms": first, "latency_ms": total,
+            "tpot_ms": [(end - begin) / (ANSWER_TOKENS - 1) for begin, end in zip(first, total, strict=True)]}
+
+
+def require_alike(what: str, pairs: list[tuple[float, float]]) -> None:
+    ours, theirs = (statistics.median(column) for column in zip(*pairs, strict=True))
+    require(abs(ours / theirs - 1) <= 0.05, f"{what} {ours:.4g}; GuideLLM {theirs:.4g} ({ours / theirs - 1:+.1%}); rounds: "
+            + ", ".join(f"{a:.4g}/{b:.4g}" for a, b in pairs))
+
+
+def beside_guidellm(start: Callable[[Path], AbstractContextManager[Server]], requests: int, rounds: int) -> None:
     """One user, so that both make the same load. The two take turns, and ours asks for the prompt length that theirs got.
-    GuideLLM stays off the server's core, where its polling would slow the server down."""
+
+    A shared machine changes its speed by more than 5 % between turns. Dividing each median by the router's own, of the same
+    requests, tells that apart from a difference between the tools."""
     names = {"ttft_ms": ("time_to_first_token_ms", 1), "tpot_ms": ("inter_token_latency_ms", 1),
              "latency_ms": ("request_latency", 1000)}
     pairs: dict[str, list[tuple[float, float]]] = {name: [] for name in names}
-    with server(fetched("fetch-model")) as (url, key):
+    with start(fetched("fetch-model")) as server:
         for number in range(rounds):
-            theirs = guidellm(url, "kind=synchronous", 12, (64, 16), seed=number + 1, key=key, within=ON_CLIENT_CORE)
+            theirs = guidellm(server.url, "kind=synchronous", requests, (64, ANSWER_TOKENS), seed=number + 1, key=server.key)
             prompt = round(theirs["prompt_token_count"]["successful"]["median"])
-            ours = bench(url, f"--users 1 --prompt {prompt} --answer 16 --requests 12", key)
+            ours = bench(server.url, f"--users 1 --prompt {prompt} --answer {ANSWER_TOKENS} --requests {requests}", server.key)
             for name, (their_name, scale) in names.items():
                 pairs[name].append((ours[name]["p50"], theirs[their_name]["successful"]["median"] * scale))
+        own = logged(server.logs, 2 * rounds * requests) if server.logs is not None else {}
     for name, values in pairs.items():
-        ours_ms, theirs_ms = (statistics.median(column) for column in zip(*values, strict=True))
-        require(abs(ours_ms / theirs_ms - 1) <= 0.05,
-                f"{name} {ours_ms:.1f}; GuideLLM {theirs_ms:.1f} ({ours_ms / theirs_ms - 1:+.1%}); rounds: "
-                + ", ".join(f"{a:.1f}/{b:.1f}" for a, b in values))
+        require_alike(name, values)
+    for name, times in own.items():
+        assert len(times) == 2 * rounds * requests
+        turns = [statistics.median_low(times[at:at + requests]) for at in range(0, len(times), requests)]
+        require_alike(f"{name} over the router's own", [(ours_ms / turns[2 * number + 1], theirs_ms / turns[2 * number])
+                                                        for number, (ours_ms, theirs_ms) in enumerate(pairs[name])])
 
 
 def shoal(rounds: int) -> None:
-    beside_guidellm(shoal_server, rounds)
+    beside_guidellm(shoal_server, 25, rounds)
 
 
 def llama(rounds: int) -> None:
-    beside_guidellm(llama_server, rounds)
+    beside_guidellm(llama_server, 12, rounds)
 
 
 def main() -> int:
     parts = {part.__name__: part for part in (delays, find, alarms, speed, rates, shoal, llama)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART")
-    parser.add_argument("--rounds", type=int, default=3, help="of shoal and llama")
+    parser.add_argument("--rounds", type=int, default=2, help="of shoal and llama")
     options = parser.parse_args()
     if set(options.parts) - set(parts):
         parser.error(f"the parts are {', '.join(parts)}")
