@@ -10,7 +10,7 @@ enum {
     WIDTH = 510,
     WIDE_WIDTH = 1074,
     HEIGHT = 250,
-    LEFT = 58,
+    LEFT = 64,
     RIGHT = 22,
     TOP = 14,
     BOTTOM = 42,
