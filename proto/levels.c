@@ -147,6 +147,9 @@ static const struct entry entries[] = {
     {2, "view_node", 20},   /* power */
     {2, "view_node", 21},   /* sleep */
     {2, "view_node", 22},   /* boot_ms */
+    /* LoRA adapters */
+    {2, "view_model", 125}, /* base */
+    {2, "view_model", 126}, /* adapter_mib */
     /* speculative decoding */
     {2, "view_model", 95}, /* draft */
     {2, "view_model", 96}, /* never_drafts */
