@@ -4,6 +4,7 @@
 
 #include "base/crypto.h"
 #include "base/file.h"
+#include "model/adapter.h"
 #include "model/config.h"
 #include "model/desc.h"
 #include "model/gguf.h"
@@ -60,6 +61,9 @@ enum status model_open(const char *path, const struct model_options *options, st
         snprintf(desc->path, sizeof desc->path, "%s", path);
         model_id_of_path(path, desc->id, sizeof desc->id);
         status = load(path, options, desc, error);
+        if (status != STATUS_OK && adapter_is_at(path))
+            status = error_set(error, STATUS_INVALID,
+                               "it is a LoRA adapter, not a model: use `shoal run MODEL --adapter ADAPTER`");
         if (status == STATUS_OK)
             status = check_pooling(desc, options, error);
         if (status != STATUS_OK && (error == NULL || strstr(error->text, path) == NULL))
