@@ -26,3 +26,10 @@ void prefix_cache_key(uint8_t out[32], const uint8_t tenant_secret[32], const ch
     const struct bytes parts[] = {BYTES_LITERAL("shoal prefix cache key 1"), bytes_of_text(model)};
     crypto_blake2b(out, bytes_of(tenant_secret, 32), parts, COUNT_OF(parts));
 }
+
+void prefix_adapt_key(uint8_t cache_key[32], const uint8_t adapter_digest[32])
+{
+    uint8_t mixed[32];
+    crypto_blake2b(mixed, bytes_of(cache_key, 32), &(struct bytes){adapter_digest, 32}, 1);
+    memcpy(cache_key + 8, mixed, 24);
+}

@@ -16,5 +16,7 @@ void prefix_hash_next(uint8_t out[PREFIX_HASH_BYTES], const uint8_t parent[PREFI
                       const uint32_t ids[PREFIX_BLOCK_TOKENS]);
 /* The key of a tenant's blocks of one model, from the tenant's secret: what SUBMIT carries. */
 void prefix_cache_key(uint8_t out[32], const uint8_t tenant_secret[32], const char *model);
+/* Makes it the key of streams with that LoRA adapter. Its first 8 bytes stay, since they name the tenant in queues. */
+void prefix_adapt_key(uint8_t cache_key[32], const uint8_t adapter_digest[32]);
 
 #endif

@@ -96,16 +96,23 @@ enum status engine_submit(struct engine *engine, const struct engine_request *re
     enum status status = engine_check_request(request, error);
     if (status == STATUS_OK)
         status = engine_vectors_check(engine, request, error);
+    uint32_t stream, adapter = 0;
+    if (status == STATUS_OK)
+        status = engine_adapters_take(engine, request, &adapter, error);
     if (status != STATUS_OK)
         return status;
-    uint32_t stream;
     struct batch_request for_batch = request->stream;
+    if (adapter != 0)
+        prefix_adapt_key(for_batch.cache_key, request->adapter);
     for_batch.apart = request->scores > 0 && request->scores_prompt;
     if (for_batch.apart || engine->desc->encoder) /* a key that nobody else has: nothing of it is cached */
         crypto_random(for_batch.cache_key, sizeof for_batch.cache_key);
     status = batch_submit(engine->batch, &for_batch, &stream, error);
-    if (status != STATUS_OK)
+    if (status != STATUS_OK) {
+        engine_adapters_release(engine, adapter);
         return status;
+    }
+    engine->adapters.of_stream[stream] = adapter;
     engine->sampling[stream] = request->sampling;
     engine->scores[stream] = request->scores;
     engine->scores_prompt[stream] = for_batch.apart;
@@ -150,6 +157,7 @@ static void follow_events(struct engine *engine)
         engine_drafts_note(engine, &events[i]);
         if (events[i].kind == BATCH_FINISHED) {
             engine_free_shaped(map_remove_u64(&engine->shaped, events[i].handle));
+            engine_adapters_release(engine, engine->adapters.of_stream[events[i].stream]);
             continue;
         }
         struct engine_shaped *shaped = engine_shaped_of(engine, events[i].handle);
@@ -189,7 +197,8 @@ static void fill_rows(struct engine *engine, const struct batch_plan *plan)
                                 .new_blocks = row->new_blocks,
                                 .new_blocks_count = row->new_blocks_count,
                                 .want_token = row->want_token,
-                                .sampling = engine->sampling[row->stream]};
+                                .sampling = engine->sampling[row->stream],
+                                .adapter = engine->adapters.of_stream[row->stream]};
         shape_row(engine, row->handle, to);
         ask_scores(engine, row, to);
         engine_drafts_fill(engine, row, to);
@@ -264,12 +273,14 @@ static enum status launch(struct engine *engine, const struct batch_plan *batch_
         *begun_us = *begun_us != 0 ? *begun_us : flight->begin_us;
         flight->kv_tokens += cost_kv_tokens(row->position + row->count, row->drafts);
     }
-    const struct plan plan = {.step = flight->step,
-                              .rows = engine->rows,
-                              .rows_count = flight->rows_count,
-                              .tokens = flight->tokens,
-                              .expected_us =
-                                  (uint64_t)(1e6 * cost_predict(&engine->cost, flight->tokens, flight->kv_tokens))};
+    struct plan_adapter news[PLAN_ADAPTERS_MAX];
+    struct plan plan = {.step = flight->step,
+                        .rows = engine->rows,
+                        .rows_count = flight->rows_count,
+                        .tokens = flight->tokens,
+                        .expected_us =
+                            (uint64_t)(1e6 * cost_predict(&engine->cost, flight->tokens, flight->kv_tokens))};
+    engine_adapters_tell(engine, news, &plan);
     note_asked(engine, batch_plan, flight);
     engine_vectors_note(engine, batch_plan, flight);
     struct plan_result result = result_of(engine, flight);
@@ -387,5 +398,6 @@ void engine_load(const struct engine *engine, struct engine_load *out)
 {
     *out = (struct engine_load){.step = engine->step, .cost = engine->cost.model};
     batch_load(engine->batch, &out->batch);
+    engine_adapters_list(engine, out);
     out->prompt_room = batch_prompt_room(engine->batch, &engine->cost, &out->batch);
 }

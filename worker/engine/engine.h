@@ -26,6 +26,8 @@
 struct engine;
 struct kvpool;
 
+enum { ENGINE_ADAPTER_BYTES = 1 << 30 };
+
 struct engine_config {
     const struct model_desc *desc;
     const struct model_desc *draft; /* a smaller model that proposes tokens (drafter.h); NULL: look-up alone does */
@@ -40,6 +42,7 @@ struct engine_config {
     uint32_t waiting_max;     /* admitted but outside the batch; 0: 4 · streams_max */
     uint32_t step_tokens_max; /* 0: engine_defaults'; at least streams_max */
     uint64_t step_budget_us;  /* predicted time of a step with prefill in it: 100,000 when serving, 0: no bound */
+    uint64_t adapter_bytes;   /* for the LoRA adapters that it holds at once; 0: ENGINE_ADAPTER_BYTES */
     unsigned ranks, stages;   /* in-process group of threads, for tests; 0 means 1 */
     struct pipe *pipe;        /* to the other stages of this replica, whose head we are; NULL: there are none */
     struct crew *crew;        /* the other ranks of this stage, processes whose rank 0 we are; NULL: there are none */
@@ -81,13 +84,19 @@ struct engine_request {
     struct binding *binding;    /* what its output is bound to; the engine's when engine_submit is OK; NULL: nothing */
     const uint32_t *prediction; /* text that the answer is expected to repeat: a source of drafts */
     uint32_t prediction_count;
+    /* The LoRA adapter to apply, by its digest (model/adapter.h). Unless the engine holds it, engine_submit reads it from
+     * the path. */
+    const char *adapter_path; /* NULL: none */
+    uint8_t adapter[32];
 };
 
 struct engine_load {
     uint64_t step; /* the last one's number */
     struct batch_load batch;
-    struct cost_model cost; /* of a step */
-    uint32_t prompt_room;   /* prompt tokens that a step takes */
+    struct cost_model cost;               /* of a step */
+    uint32_t prompt_room;                 /* prompt tokens that a step takes */
+    uint32_t adapters[PLAN_ADAPTERS_MAX]; /* that it holds: the first 4 bytes of each digest */
+    uint32_t adapters_count;
 };
 
 MUST_CHECK enum status engine_open(const struct engine_config *config, struct engine **out, struct error *error);
@@ -176,6 +185,7 @@ struct engine_step {
 MUST_CHECK enum status engine_step(struct engine *engine, uint64_t (*clock_us)(void), struct engine_step *out,
                                    struct error *error);
 void engine_load(const struct engine *engine, struct engine_load *out);
+bool engine_holds_adapter(struct engine *engine, const uint8_t digest[32]);
 /* Calls `each` for every findable block. */
 void engine_kv_snapshot(const struct engine *engine, void *context,
                         void (*each)(void *context, const uint8_t hash[16]));

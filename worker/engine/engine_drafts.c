@@ -65,7 +65,8 @@ void engine_drafts_fill(const struct engine *engine, const struct batch_row *fro
                                     .want_token = true,
                                     .sampling = rows[0].sampling,
                                     .scores = rows[0].scores,
-                                    .scored = UINT32_MAX};
+                                    .scored = UINT32_MAX,
+                                    .adapter = rows[0].adapter};
         if (shaped != NULL && shaped->binding != NULL)
             rows[i].mask = binding_mask_ahead(shaped->binding, i);
         if (shaped != NULL && shaped->adjust != NULL)

@@ -79,6 +79,7 @@ static void take_arrays(struct engine *engine, const struct engine_sizes *sizes)
     engine->scores = mem_new_array(uint32_t, sizes->streams);
     engine->scores_prompt = mem_new_array(bool, sizes->streams);
     engine->scores_told = mem_new_array(uint32_t, sizes->streams);
+    engine->adapters.of_stream = mem_new_array(uint32_t, sizes->streams);
     engine->begun_us = mem_new_array(uint64_t, sizes->streams);
     engine->scored = mem_new_array(struct engine_score, sizes->rows);
     engine->rows = mem_new_array(struct plan_row, sizes->rows);
@@ -109,6 +110,7 @@ enum status engine_open(const struct engine_config *config, struct engine **out,
     struct engine *engine = mem_new(struct engine);
     const unsigned ranks = config->crew != NULL ? config->crew->ranks : MAX_OF(config->ranks, 1u);
     engine->pipe = config->pipe;
+    engine->adapters.bytes_max = config->adapter_bytes != 0 ? config->adapter_bytes : ENGINE_ADAPTER_BYTES;
     engine->evicted = config->evicted;
     engine->evicted_context = config->evicted_context;
     engine->flights_max = config->pipe != NULL ? config->pipe->stages : 1;
@@ -169,6 +171,7 @@ void engine_close(struct engine *engine)
         mem_free(engine->flights[i].asked);
     }
     engine_vectors_close(engine);
+    engine_adapters_close(engine);
     mem_free(engine->scores);
     mem_free(engine->scores_prompt);
     mem_free(engine->scores_told);

@@ -42,11 +42,27 @@ struct engine_shaped {
     struct adjust *adjust;   /* NULL: no rules for single ids */
 };
 
+struct engine_adapter {
+    char *path; /* NULL: the number is free */
+    uint8_t digest[32];
+    uint64_t bytes;
+    uint32_t streams;   /* that use it */
+    uint64_t used_step; /* when the last one ended */
+    bool is_news;       /* no plan has told of it yet */
+};
+
+struct engine_adapters {
+    struct engine_adapter held[PLAN_ADAPTERS_MAX]; /* by number, from 1 */
+    uint64_t bytes_max;
+    uint32_t *of_stream; /* by the batch's stream index: as in struct plan_row */
+};
+
 struct engine {
     struct engine_info info;
     struct ranks *ranks;
     struct batch *batch;
     struct cost cost;
+    struct engine_adapters adapters;
     struct draft *draft;     /* NULL: it never drafts */
     struct drafter *drafter; /* NULL: there is no draft model */
     uint64_t step;
@@ -94,6 +110,15 @@ struct cost_model engine_cost_prior(const struct decoder_info *info);
 /* engine.c: */
 struct engine_shaped *engine_shaped_of(const struct engine *engine, uint64_t handle); /* NULL: its tokens are free */
 void engine_free_shaped(struct engine_shaped *shaped);                                /* NULL is fine */
+
+/* engine_adapters.c. *number, 0 for a request without an adapter, is held until it is released. */
+MUST_CHECK enum status engine_adapters_take(struct engine *engine, const struct engine_request *request,
+                                            uint32_t *number, struct error *error);
+void engine_adapters_release(struct engine *engine, uint32_t number);
+/* Adds what has changed since the last plan, which then points to `out`. */
+void engine_adapters_tell(struct engine *engine, struct plan_adapter out[PLAN_ADAPTERS_MAX], struct plan *plan);
+void engine_adapters_list(const struct engine *engine, struct engine_load *out);
+void engine_adapters_close(struct engine *engine);
 
 /* engine_drafts.c: */
 void engine_drafts_open(struct engine *engine, const struct engine_config *config, const struct engine_sizes *sizes);

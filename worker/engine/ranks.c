@@ -353,6 +353,11 @@ void ranks_info(const struct ranks *ranks, struct decoder_info *out)
     decoder_info(ranks->members[0].decoder, out);
 }
 
+enum status ranks_adapt(struct ranks *ranks, uint32_t number, const struct adapter *adapter, struct error *error)
+{
+    return decoder_adapt(ranks->members[0].decoder, number, adapter, error);
+}
+
 /* This process's part. */
 static enum status run_own(struct ranks *ranks, const struct plan *plan, struct plan_result *result,
                            struct error *error)

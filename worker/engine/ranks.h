@@ -49,6 +49,9 @@ MUST_CHECK enum status ranks_result(struct ranks *ranks, uint64_t step, struct p
 /* Runs the plan on all of them; the result is the last stage's. */
 MUST_CHECK enum status ranks_run(struct ranks *ranks, const struct plan *plan, struct plan_result *result,
                                  struct error *error);
+/* decoder_adapt on the head alone: a plan tells the others. */
+MUST_CHECK enum status ranks_adapt(struct ranks *ranks, uint32_t number, const struct adapter *adapter,
+                                   struct error *error);
 /* decoder.h's, over all of them: a block is sealed on every member of every stage, and counts as kept when all of them
  * agree. */
 struct pipe_seal;

@@ -363,6 +363,7 @@ void decoder_close(struct decoder *decoder)
     }
     mem_free(decoder->thread);
     decoder_device_close(decoder->device);
+    decoder_adapters_close(decoder->adapters);
     for (size_t i = 0; i < decoder->memory_count; i++)
         mem_free(decoder->memory[i]);
     kvpool_close(&decoder->kv);
@@ -563,6 +564,8 @@ enum status decoder_run(struct decoder *decoder, const struct plan *plan, struct
                         struct error *error)
 {
     enum status status = check_plan(decoder, plan, error);
+    if (status == STATUS_OK)
+        status = decoder_adapters_plan(decoder, plan, error);
     if (status != STATUS_OK)
         return status;
     /* The last stage writes ids after it got activations from the first, so the head's clearing comes before. */

@@ -1,7 +1,7 @@
 /* decoder: one rank of one stage of the model: executes plans against its weights and its KV pool.
  *
  * decoder_run is collective over the group: every rank calls it with an equal plan (rank 0 of stage 0 is given it by
- * the batch, the others by the group). It computes only; it allocates nothing, waits for nothing but its group.
+ * the batch, the others by the group). It computes only; it allocates nothing but adapters, and waits for nothing but its group.
  * Results are a function of (weights, ids, sampling, seed, position) within a numerics class:
  * docs/internals/numerics.md. */
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_DECODER_H
@@ -15,6 +15,7 @@
 #include "model/desc.h"
 #include "worker/engine/group/plan.h"
 
+struct adapter;
 struct decoder;
 struct device_products;
 struct group;
@@ -84,6 +85,10 @@ void decoder_sift(struct decoder *decoder);
 /* The block came from elsewhere: whoever has copies of its kv heads gets them. */
 void decoder_spread(struct decoder *decoder, uint32_t block);
 const struct kvpool *decoder_pool(const struct decoder *decoder);
+/* Holds this member's part of a LoRA adapter under a number of plan.h; NULL: none any more. Members that aren't told so
+ * read the adapter when a plan names it. Not during decoder_run. */
+MUST_CHECK enum status decoder_adapt(struct decoder *decoder, uint32_t number, const struct adapter *adapter,
+                                     struct error *error);
 MUST_CHECK enum status decoder_run(struct decoder *decoder, const struct plan *plan, struct plan_result *result,
                                    struct error *error);
 

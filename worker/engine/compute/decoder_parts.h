@@ -69,9 +69,10 @@ struct decoder {
     uint64_t expected_us;            /* the plan's */
     struct weights weights;
     struct kvpool kv;
-    size_t first_place, other_places; /* in the pool: of kv head 0 of the slice; of head h > 0, less h */
-    struct decoder_device *device;    /* NULL: the pool's threads compute */
-    struct encoder *encoder;          /* NULL: the model is a decoder */
+    size_t first_place, other_places;  /* in the pool: of kv head 0 of the slice; of head h > 0, less h */
+    struct decoder_device *device;     /* NULL: the pool's threads compute */
+    struct encoder *encoder;           /* NULL: the model is a decoder */
+    struct decoder_adapters *adapters; /* NULL: it never had one */
     struct decoder_info info;
     size_t ropes;        /* the model's rotations: one, or MODEL_ROPES */
     double *frequencies; /* [ropes][rope_dim / 2] */
@@ -130,6 +131,10 @@ void decoder_forward(void *decoder, unsigned thread);
 void decoder_sample(void *decoder, unsigned thread);
 /* Tells who watches what this rank is at, and in which of its stage's layers. */
 void decoder_note(const struct decoder *decoder, size_t layer, enum group_operation operation);
+
+/* decoder_adapt.c. `plan` loads what the plan says, and finds each token's adapter. */
+MUST_CHECK enum status decoder_adapters_plan(struct decoder *decoder, const struct plan *plan, struct error *error);
+void decoder_adapters_close(struct decoder_adapters *adapters); /* NULL is fine */
 
 /* decoder_texts.c: of encoders. `run` takes the plan in decoder->plan. */
 struct kvpool_shape decoder_texts_shape(void);

@@ -164,7 +164,8 @@ struct product {
     const struct backend_matrix *matrix;
     float *y;
     size_t y_stride;
-    const float *bias; /* [rows] or NULL */
+    const float *bias;    /* [rows] or NULL */
+    enum model_role role; /* ROLE_COUNT: it is not of a layer */
 };
 
 static void add_bias(float *y, const float *bias, size_t n)
@@ -220,6 +221,9 @@ static void multiply(struct walk *walk, const struct input *input, size_t tokens
                                                 .add = add};
             walk->decoder->backend->matmul(&call, first - begin, last - begin);
             add_biases(&products[i], first - begin, last - begin, tokens);
+            if (products[i].role != ROLE_COUNT)
+                decoder_adapters_expand(walk, products[i].role, first - begin, last - begin,
+                                        products[i].y + (first - begin) * BACKEND_PACK, products[i].y_stride);
             walk_beat(walk);
         }
     }
@@ -296,10 +300,11 @@ static void part_heads(void *context, size_t layer)
     const struct weights_layer *weights = &decoder->weights.layer[layer];
     const struct backend_matrix *matrix = weights->matrix;
     const struct product qkv[] = {
-        {&matrix[ROLE_Q], decoder->q, matrix[ROLE_Q].rows, weights->vector[ROLE_Q_BIAS]},
-        {&matrix[ROLE_K], decoder->k, matrix[ROLE_K].rows, weights->vector[ROLE_K_BIAS]},
-        {&matrix[ROLE_V], decoder->v, matrix[ROLE_V].rows, weights->vector[ROLE_V_BIAS]},
+        {&matrix[ROLE_Q], decoder->q, matrix[ROLE_Q].rows, weights->vector[ROLE_Q_BIAS], ROLE_Q},
+        {&matrix[ROLE_K], decoder->k, matrix[ROLE_K].rows, weights->vector[ROLE_K_BIAS], ROLE_K},
+        {&matrix[ROLE_V], decoder->v, matrix[ROLE_V].rows, weights->vector[ROLE_V_BIAS], ROLE_V},
     };
+    decoder_adapters_shrink(walk, ROLE_Q, ROLE_V);
     multiply(walk, &walk->input, decoder->tokens, qkv, COUNT_OF(qkv), false);
     walk_meet(walk);
     const struct pool_range tokens = pool_share(decoder->tokens, walk->thread, walk->threads);
@@ -333,6 +338,8 @@ static void gate_packs(const struct walk *walk, const struct backend_matrix *mat
     call.matrix = &up_rows;
     call.y = up;
     decoder->backend->matmul(&call, 0, up_rows.packs);
+    decoder_adapters_expand(walk, ROLE_GATE, first, last, gate, rows);
+    decoder_adapters_expand(walk, ROLE_UP, first, last, up, rows);
     decoder->activate(gate, up, walk->tokens * rows);
     float *to = decoder->gate + decoder->weights.slices.ffn.first + first * BACKEND_PACK;
     for (size_t token = 0; token < walk->tokens; token++)
@@ -346,6 +353,7 @@ static void part_gate(void *context, size_t layer)
     const struct backend_matrix *matrix = decoder->weights.layer[layer].matrix;
     const size_t packs = matrix[ROLE_GATE].packs;
     const size_t fitting = decoder->config.tokens_max / MAX_OF(walk->tokens, (size_t)1) * DECODER_GATING_PACKS;
+    decoder_adapters_shrink(walk, ROLE_GATE, ROLE_UP);
     struct dealer dealer = walk_deal(walk, packs, 2, many_tokens(walk));
     struct pool_range range;
     while (next_packs(walk, &dealer, &range)) {
@@ -392,7 +400,10 @@ static bool part_add(void *context, const struct backend_matrix *matrix, const f
     const struct decoder *decoder = walk->decoder;
     const size_t first = decoder->weights.slices.hidden.first;
     float *to = norm != NULL ? decoder->block : walk->x;
-    const struct product product = {matrix, to + first, decoder->shape.hidden, bias != NULL ? bias + first : NULL};
+    const enum model_role role = (enum model_role)(matrix - decoder->weights.layer[walk->layer].matrix);
+    const struct product product = {matrix, to + first, decoder->shape.hidden, bias != NULL ? bias + first : NULL,
+                                    role};
+    decoder_adapters_shrink(walk, role, role);
     multiply(walk, &walk->input, walk->tokens, &product, 1, norm == NULL);
     walk->post_norm = norm;
     gather(walk);
@@ -506,7 +517,7 @@ static void finish(struct walk *walk)
         const struct input input =
             prepare(walk, NULL, decoder->shape.hidden, walk->tokens, decoder->weights.output_norm, is_integer(output));
         const struct product product = {output, decoder->logits + decoder->weights.slices.vocab.first,
-                                        decoder->shape.vocab_size, NULL};
+                                        decoder->shape.vocab_size, NULL, ROLE_COUNT};
         multiply(walk, &input, walk->tokens, &product, 1, false);
     }
     gather(walk);
@@ -545,6 +556,7 @@ void decoder_forward(void *context, unsigned thread)
     note(&walk, 0, GROUP_ENTER);
     enter(&walk);
     for (size_t layer = 0; layer < layers; layer++) {
+        walk.layer = layer;
         walk.is_last_layer = group_is_last_stage(decoder->group) && layer + 1 == layers;
         (void)layer_walk(&parts, &walk, &decoder->weights.layer[layer], layer);
     }

@@ -1,5 +1,5 @@
 /* decoder_walk: how the threads of one rank go through a step together: each calls the same functions in the same order,
- * and gets its part of every phase's items. Private to decoder_step.c and decoder_attend.c. */
+ * and gets its part of every phase's items. Private to decoder_step.c, decoder_attend.c and decoder_adapt.c. */
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_DECODER_WALK_H
 #define SHOAL_WORKER_ENGINE_COMPUTE_DECODER_WALK_H
 
@@ -19,6 +19,7 @@ struct walk {
     unsigned thread, threads;
     size_t counter;         /* the next dynamic counter; the same on all threads */
     size_t tokens;          /* all of the step's; behind the last layer's attention those whose logits are wanted */
+    size_t layer;           /* of the stage */
     bool is_last_layer;     /* of the model */
     float *x;               /* the residual stream, of those tokens */
     const float *post_norm; /* not NULL: decoder->block, normed by it, is still to be added to the stream */
@@ -80,5 +81,11 @@ void decoder_attend(struct walk *walk, size_t layer);
 /* Partial results that it keeps at its most. */
 size_t decoder_attend_partials(const struct decoder_config *config, const struct weights_slices *slices,
                                size_t threads);
+
+/* The adapters' A·x for the layer's products that read walk->input; all threads call it. */
+void decoder_adapters_shrink(struct walk *walk, enum model_role first_role, enum model_role last_role);
+/* Adds B times that to the outputs of packs [first, last), which begin at y. */
+void decoder_adapters_expand(const struct walk *walk, enum model_role role, size_t first, size_t last, float *y,
+                             size_t y_stride);
 
 #endif

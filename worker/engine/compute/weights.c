@@ -205,19 +205,24 @@ static void copy_vector(const struct job *job)
         job->vector[i] = element_of(job->tensor, source_row(job, job->row_first + i)) + job->more;
 }
 
-void weights_pack(const struct model_tensor *tensor, uint8_t *data, struct backend_matrix *out)
+static struct backend_matrix pack_job(struct job job, size_t rows, uint8_t *data)
 {
-    const struct job job = {.tensor = tensor,
-                            .matrix = {.type = tensor->type,
-                                       .rows = tensor->rows,
-                                       .columns = tensor->columns,
-                                       .packs = backend_packs(tensor->rows),
-                                       .pack_bytes = types_pack_bytes(tensor->type, tensor->columns),
-                                       .data = data}};
-    memset(data, 0, weights_matrix_bytes(tensor->type, tensor->rows, tensor->columns));
+    const struct model_tensor *tensor = job.tensor;
+    job.matrix = (struct backend_matrix){.type = tensor->type,
+                                         .rows = rows,
+                                         .columns = tensor->columns,
+                                         .packs = backend_packs(rows),
+                                         .pack_bytes = types_pack_bytes(tensor->type, tensor->columns),
+                                         .data = data};
+    memset(data, 0, weights_matrix_bytes(tensor->type, rows, tensor->columns));
     for (size_t pack = 0; pack < job.matrix.packs; pack++)
         pack_one(&job, pack);
-    *out = job.matrix;
+    return job.matrix;
+}
+
+void weights_pack(const struct model_tensor *tensor, uint8_t *data, struct backend_matrix *out)
+{
+    *out = pack_job((struct job){.tensor = tensor}, tensor->rows, data);
 }
 
 /* ── the walk ────────────────────────────────────────────────────────────────────────────────────────────────── */
@@ -285,6 +290,19 @@ static struct group_slice part_of(const struct model_desc *desc, const struct we
     default:
         return is_matrix(role) ? slices->hidden : (struct group_slice){0, model_dim(desc, row->columns)};
     }
+}
+
+void weights_pack_slice(const struct model_desc *desc, const struct weights_slices *slices, enum model_role role,
+                        const struct model_tensor *tensor, enum model_rope_layout layout, uint8_t *data,
+                        struct backend_matrix *out)
+{
+    const struct group_slice part = part_of(desc, slices, role);
+    const bool is_permuted = model_role(role)->rotated && layout == MODEL_ROPE_PAIRS;
+    const struct job job = {.tensor = tensor,
+                            .row_first = part.first,
+                            .rope_head_dim = is_permuted ? desc->head_dim : 0,
+                            .rope_dim = desc->rope_dim};
+    *out = pack_job(job, part.count, data);
 }
 
 static void add_layer(struct builder *builder, const struct weights_slices *slices, const struct model_layer *from,

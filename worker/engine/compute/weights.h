@@ -61,8 +61,12 @@ MUST_CHECK enum status weights_open(struct weights *weights, const struct model_
 void weights_move(struct weights *weights, uint8_t *to);
 void weights_close(struct weights *weights);
 
-/* Packs one matrix; for tests of the kernels. `data` must hold weights_matrix_bytes and be aligned to 64. */
+/* Packs one matrix, as of an adapter. `data` must hold weights_matrix_bytes and be aligned to 64. */
 size_t weights_matrix_bytes(enum model_type type, size_t rows, size_t columns);
 void weights_pack(const struct model_tensor *tensor, uint8_t *data, struct backend_matrix *out);
+/* The same for the rows that a member has of that role's matrix; those of q and k lie as `layout` says. */
+void weights_pack_slice(const struct model_desc *desc, const struct weights_slices *slices, enum model_role role,
+                        const struct model_tensor *tensor, enum model_rope_layout layout, uint8_t *data,
+                        struct backend_matrix *out);
 
 #endif

@@ -279,7 +279,8 @@ static enum status shm_send(struct group *group, const float *x, size_t count)
 /* The largest frame that the limits allow, by pipe_codec.h's layout. */
 static size_t frame_bytes_max(const struct pipe_limits *limits)
 {
-    return 64 + (size_t)limits->rows * (64 + 4 * (size_t)limits->blocks_per_row) + 4 * (size_t)limits->tokens;
+    return 64 + (size_t)limits->rows * (64 + 4 * (size_t)limits->blocks_per_row) + 4 * (size_t)limits->tokens +
+           (size_t)PLAN_ADAPTERS_MAX * (64 + PLAN_ADAPTER_PATH_MAX);
 }
 
 enum status group_shm_open(void *mapping, size_t bytes, unsigned rank, unsigned ranks, const struct pipe_limits *limits,

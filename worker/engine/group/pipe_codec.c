@@ -6,11 +6,13 @@
 #include "base/check.h"
 #include "base/mem.h"
 
-enum { FLAG_RESET = 1, FLAG_WANT_TOKEN = 2, FLAG_MASK = 4, FLAG_ADJUSTS = 8, FLAGS = 15, SCORES_SHIFT = 8 };
+enum { FLAG_RESET = 1, FLAG_WANT_TOKEN = 2, FLAG_MASK = 4, FLAG_ADJUSTS = 8, FLAG_ADAPTER = 16 };
+enum { FLAGS = 31, SCORES_SHIFT = 8 };
 
 void pipe_plan_open(struct pipe_plan *plan, const struct pipe_limits *limits)
 {
     *plan = (struct pipe_plan){.limits = *limits};
+    buf_init(&plan->paths, (size_t)PLAN_ADAPTERS_MAX * (PLAN_ADAPTER_PATH_MAX + 64));
     plan->rows = mem_new_array(struct plan_row, limits->rows);
     plan->ids = mem_new_array(uint32_t, limits->tokens);
     plan->blocks = mem_new_array(uint32_t, (size_t)limits->rows * limits->blocks_per_row);
@@ -24,6 +26,7 @@ void pipe_plan_close(struct pipe_plan *plan)
     mem_free(plan->blocks);
     mem_free(plan->masks);
     mem_free(plan->adjusts);
+    buf_free(&plan->paths);
     *plan = (struct pipe_plan){0};
 }
 
@@ -72,7 +75,8 @@ static void write_row(struct buf *out, const struct plan_row *row, uint32_t mask
     const bool masked = row->mask != NULL && mask_words > 0, adjusted = row->adjusts_count > 0 && mask_words > 0;
     append_u32(out, row->slot);
     append_u32(out, (row->reset ? FLAG_RESET : 0) | (row->want_token ? FLAG_WANT_TOKEN : 0) | (masked ? FLAG_MASK : 0) |
-                        (adjusted ? FLAG_ADJUSTS : 0) | row->scores << SCORES_SHIFT);
+                        (adjusted ? FLAG_ADJUSTS : 0) | (row->adapter != 0 ? FLAG_ADAPTER : 0) |
+                        row->scores << SCORES_SHIFT);
     append_u32(out, row->position);
     append_u32(out, row->count);
     append_u32(out, row->new_blocks_count);
@@ -92,6 +96,8 @@ static void write_row(struct buf *out, const struct plan_row *row, uint32_t mask
         write_adjusts(out, row);
     if (row->scores > 0)
         append_u32(out, row->scored);
+    if (row->adapter != 0)
+        append_u32(out, row->adapter);
 }
 
 void pipe_plan_write(struct buf *out, const struct plan *plan, uint32_t mask_words)
@@ -103,6 +109,14 @@ void pipe_plan_write(struct buf *out, const struct plan *plan, uint32_t mask_wor
     append_u32(out, (uint32_t)plan->tokens);
     for (size_t i = 0; i < plan->rows_count; i++)
         write_row(out, &plan->rows[i], mask_words);
+    for (size_t i = 0; i < plan->adapters_count; i++) {
+        const struct plan_adapter *adapter = &plan->adapters[i];
+        const size_t length = strlen(adapter->path) + 1;
+        append_u32(out, adapter->number);
+        buf_append(out, adapter->digest, sizeof(adapter->digest));
+        append_u32(out, (uint32_t)length);
+        buf_append(out, adapter->path, length);
+    }
 }
 
 /* Room for a row's arrays behind those of the rows before it. */
@@ -187,6 +201,9 @@ static enum status read_row(struct cursor *cursor, struct pipe_plan *out, size_t
             return status;
     }
     row->scored = row->scores > 0 ? cursor_u32le(cursor) : UINT32_MAX;
+    row->adapter = (flags & FLAG_ADAPTER) != 0 ? cursor_u32le(cursor) : 0;
+    if ((flags & FLAG_ADAPTER) != 0 && (row->adapter == 0 || row->adapter > PLAN_ADAPTERS_MAX))
+        return error_set(error, STATUS_INVALID, "row %zu of a plan has adapter %u", index, row->adapter);
     *tokens += row->count;
     return cursor->bad ? error_set(error, STATUS_INVALID, "row %zu of a plan is cut short", index) : STATUS_OK;
 }
@@ -255,6 +272,28 @@ bool pipe_seal_read(struct cursor *cursor, uint32_t blocks, struct pipe_seal *ou
     return true;
 }
 
+/* All that is left of a plan's bytes. */
+static bool read_adapters(struct cursor *rest, struct pipe_plan *out, size_t *count)
+{
+    buf_clear(&out->paths);
+    if (cursor_left(rest) == 0)
+        return true;
+    buf_append_bytes(&out->paths, cursor_take(rest, cursor_left(rest)));
+    struct cursor cursor = cursor_of(buf_bytes(&out->paths));
+    while (cursor_left(&cursor) > 0 && *count < PLAN_ADAPTERS_MAX) {
+        struct plan_adapter *adapter = &out->adapters[(*count)++];
+        adapter->number = cursor_u32le(&cursor);
+        const struct bytes digest = cursor_take(&cursor, sizeof(adapter->digest));
+        const struct bytes path = cursor_take(&cursor, cursor_u32le(&cursor));
+        if (cursor.bad || adapter->number == 0 || adapter->number > PLAN_ADAPTERS_MAX || path.length == 0 ||
+            memchr(path.data, 0, path.length) != path.data + path.length - 1)
+            return false;
+        memcpy(adapter->digest, digest.data, digest.length);
+        adapter->path = (const char *)path.data;
+    }
+    return !out->paths.overflow && cursor_left(&cursor) == 0;
+}
+
 enum status pipe_plan_read(struct bytes bytes, struct pipe_plan *out, struct error *error)
 {
     struct cursor cursor = cursor_of(bytes);
@@ -273,11 +312,14 @@ enum status pipe_plan_read(struct bytes bytes, struct pipe_plan *out, struct err
         if (status != STATUS_OK)
             return status;
     }
-    if (seen != tokens || cursor_left(&cursor) != 0)
+    size_t adapters = 0;
+    if (seen != tokens || !read_adapters(&cursor, out, &adapters))
         return error_set(error, STATUS_INVALID, "a plan's rows don't add up to what it says");
     place_adjusts(out, rows);
     out->plan.rows = out->rows;
     out->plan.rows_count = rows;
     out->plan.tokens = tokens;
+    out->plan.adapters = out->adapters;
+    out->plan.adapters_count = adapters;
     return STATUS_OK;
 }

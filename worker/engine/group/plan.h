@@ -52,8 +52,18 @@ struct plan_row {
                              all */
     const struct plan_adjust *adjusts; /* [adjusts_count], each id once; as long */
     uint32_t adjusts_count;
-    uint32_t scores; /* 0: none wanted; else 1, for one token, + how many of the likeliest */
-    uint32_t scored; /* that token, if it is known: of a prompt; UINT32_MAX: the drawn one */
+    uint32_t scores;  /* 0: none wanted; else 1, for one token, + how many of the likeliest */
+    uint32_t scored;  /* that token, if it is known: of a prompt; UINT32_MAX: the drawn one */
+    uint32_t adapter; /* its number, as in struct plan_adapter; 0: the base model alone */
+};
+
+enum { PLAN_ADAPTERS_MAX = 64, PLAN_ADAPTER_PATH_MAX = 4096 };
+
+/* From this plan on, every member holds that LoRA adapter under this number. */
+struct plan_adapter {
+    uint32_t number;    /* from 1 to PLAN_ADAPTERS_MAX */
+    uint8_t digest[32]; /* model/adapter.h */
+    const char *path;   /* "": none any more */
 };
 
 struct plan {
@@ -61,8 +71,10 @@ struct plan {
     uint64_t step;
     const struct plan_row *rows;
     size_t rows_count;
-    size_t tokens;        /* sum of counts, at most the decoder's tokens_max */
-    uint64_t expected_us; /* what the step is predicted to take, for who watches; 0: unknown */
+    size_t tokens;                       /* sum of counts, at most the decoder's tokens_max */
+    uint64_t expected_us;                /* what the step is predicted to take, for who watches; 0: unknown */
+    const struct plan_adapter *adapters; /* changes since the last plan */
+    size_t adapters_count;
 };
 
 struct plan_result {
