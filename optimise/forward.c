@@ -123,10 +123,21 @@ static enum status run_step(struct forward *forward, const struct corpus_chunk *
                                     .new_blocks = forward->blocks,
                                     .new_blocks_count = from + i == 0 ? forward->blocks_count : 0,
                                     .want_token = logits != NULL,
-                                    .sampling = {.top_p = 1}};
+                                    .sampling = {.top_p = 1},
+                                    .adapter = config->adapter_path != NULL};
         places[i] = logits != NULL ? logits + i * config->desc->vocab_size : NULL;
     }
-    const struct plan plan = {.step = ++forward->step, .rows = rows, .rows_count = rows_count, .tokens = count};
+    struct plan_adapter adapter = {.number = 1, .path = config->adapter_path};
+    const bool loads = adapter.path != NULL && forward->step == 0;
+    if (loads) {
+        memcpy(adapter.digest, config->adapter_digest, sizeof(adapter.digest));
+    }
+    const struct plan plan = {.step = ++forward->step,
+                              .rows = rows,
+                              .rows_count = rows_count,
+                              .tokens = count,
+                              .adapters = &adapter,
+                              .adapters_count = loads};
     struct plan_result result = {.ids = drawn, .logits = places};
     if (forward->ranks != NULL) {
         return ranks_run(forward->ranks, &plan, &result, error);

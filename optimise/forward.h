@@ -17,7 +17,9 @@ struct forward_config {
     unsigned threads; /* 0: all cores */
     /* For the whole model only: */
     const char *device;
-    unsigned ranks, stages; /* 0 means 1 */
+    unsigned ranks, stages;   /* 0 means 1 */
+    const char *adapter_path; /* of a LoRA adapter; NULL: none */
+    const uint8_t *adapter_digest;
     /* For one layer. `stream` is [the corpus's tokens][hidden]: its input, unless it is layer 0, and its output. */
     float *stream; /* NULL: the whole model */
     size_t layer;

@@ -49,6 +49,10 @@ static const struct opts_entry entries[] = {
      "Run MODEL on cuda, cuda-fast or cuda:N (default: the CPU)"},
     {"layout", 0, OPTS_TEXT, AT(sides[EVAL_MODEL].layout), NULL, 0, 0, NULL, "tp=N,pp=N",
      "Run MODEL with these ranks and stages"},
+    {"adapter", 0, OPTS_TEXT, AT(sides[EVAL_MODEL].adapter), NULL, 0, 0, NULL, "PATH",
+     "Apply this LoRA adapter to MODEL: a PEFT folder or a .gguf file"},
+    {"against-adapter", 0, OPTS_TEXT, AT(sides[EVAL_REFERENCE].adapter), NULL, 0, 0, NULL, "PATH",
+     "Like --adapter, for REFERENCE"},
     {"against-kv-type", 0, OPTS_CHOICE, AT(sides[EVAL_REFERENCE].kv_type), SETTING_KV_TYPE_DEFAULT, 0, 0,
      SETTING_KV_TYPES, "TYPE", "Like --kv-type, for REFERENCE"},
     {"against-device", 0, OPTS_TEXT, AT(sides[EVAL_REFERENCE].device), NULL, 0, 0, NULL, "DEVICE",
@@ -76,6 +80,7 @@ static const struct opts opts = {
     .examples = "  shoal eval small.gguf --against model.gguf --text sample.txt --max-kl 0.05\n"
                 "  shoal eval model.gguf --kv-type int8 --against model.gguf\n"
                 "  shoal eval small.gguf --against model.gguf --golden set.jsonl\n"
+                "  shoal eval model.gguf --adapter ./lora --against model.gguf\n"
                 "  shoal eval new.gguf --against qwen3-8b --url http://h1/v1 --golden set.csv",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
@@ -109,8 +114,9 @@ static const char *settle_options(struct eval_options *options)
 {
     struct eval_side_options *model = &options->sides[EVAL_MODEL], *reference = &options->sides[EVAL_REFERENCE];
     const bool has_text_gate = !isnan(options->max_kl) || !isnan(options->min_top1);
-    if (reference->name == NULL && (has_text_gate || reference->url != NULL || reference->device != NULL ||
-                                    reference->layout != NULL || reference->kv_type != DECODER_KV_F16)) {
+    if (reference->name == NULL &&
+        (has_text_gate || reference->url != NULL || reference->device != NULL || reference->layout != NULL ||
+         reference->adapter != NULL || reference->kv_type != DECODER_KV_F16)) {
         return "--max-kl, --min-top1 and the --against-… options need --against REFERENCE";
     }
     if (has_text_gate && !scores_texts(options)) {
@@ -126,6 +132,9 @@ static const char *settle_options(struct eval_options *options)
         unsigned ranks = 0, stages = 0;
         if (!layout_parse(side->layout, &ranks, &stages)) {
             return "a layout must be tp=N, pp=N or tp=N,pp=N, each from 1 to 64";
+        }
+        if (side->url != NULL && side->adapter != NULL) {
+            return "a served adapter is a model of its own: give its name instead of --adapter";
         }
         if (side->url != NULL && scores_texts(options)) {
             return "a served model can only run a --golden set: texts need its logits";

@@ -35,7 +35,8 @@ static enum status open_local(struct eval_side *side, const struct eval_options 
                                      .jsonl = true,
                                      .threads = options->threads,
                                      .kv_type = own->kv_type,
-                                     .device = own->device};
+                                     .device = own->device,
+                                     .adapter = own->adapter};
     CHECK(layout_parse(own->layout, &side->run.ranks, &side->run.stages));
     return status == STATUS_OK ? run_model_open(&side->run, &side->model, error) : status;
 }

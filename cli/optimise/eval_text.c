@@ -52,6 +52,8 @@ static enum status score(const struct eval_side *sides, const struct corpus *cor
                                              .kv_type = (enum decoder_kv_type)run->kv_type,
                                              .threads = (unsigned)run->threads,
                                              .device = run->device,
+                                             .adapter_path = sides[i].model.adapter_path,
+                                             .adapter_digest = sides[i].model.adapter,
                                              .ranks = run->ranks,
                                              .stages = run->stages};
     }

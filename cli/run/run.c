@@ -53,6 +53,8 @@ static const struct opts_entry entries[] = {
      "Speculative decoding, used only while it saves time; the output is the same"},
     {"draft", 0, OPTS_TEXT, offsetof(struct run_options, draft), NULL, 0, 0, NULL, "MODEL",
      "Draft model for speculative decoding: a smaller model with the same tokenizer"},
+    {"adapter", 0, OPTS_TEXT, offsetof(struct run_options, adapter), NULL, 0, 0, NULL, "PATH",
+     "LoRA adapter to apply: a PEFT folder or a .gguf file"},
     {"context", 0, OPTS_INT, offsetof(struct run_options, context), "0", 0, 4294967295.0, NULL, "N",
      "Context length, prompt plus response; 0: the model's own"},
     {"pool-tokens", 0, OPTS_INT, offsetof(struct run_options, pool_tokens), "0", 0, 1e12, NULL, "N",
@@ -88,6 +90,7 @@ static const struct opts opts = {
         "{\"custom_id\", \"method\", \"url\", \"body\"}, gets a response in that format.",
     .examples = "  shoal run model.gguf\n"
                 "  shoal run model.gguf \"Why is exercise good for you?\"\n"
+                "  shoal run model.gguf --adapter ./support-lora \"Where is my order?\"\n"
                 "  cat report.txt | shoal run model.gguf \"Summarise:\"\n"
                 "  echo '{\"id\": 1, \"prompt\": \"Once upon a time\"}' | shoal run model.gguf --jsonl",
     .entries = entries,

@@ -10,6 +10,7 @@
 #include "base/json.h"
 #include "base/opts.h"
 #include "base/status.h"
+#include "model/adapter.h"
 #include "model/desc.h"
 #include "text/chat/stop.h"
 #include "text/chat/template.h"
@@ -26,7 +27,7 @@ struct run_options {
     double temperature, top_p, min_p, presence_penalty, frequency_penalty, repetition_penalty;
     struct opts_list stop;
     int kv_type, speculates, output; /* indices of their choices */
-    const char *cpu, *device, *layout, *draft;
+    const char *cpu, *device, *layout, *draft, *adapter;
     unsigned ranks, stages; /* from layout */
 };
 enum { RUN_OUTPUT_TEXT, RUN_OUTPUT_JSON };
@@ -34,7 +35,9 @@ enum { RUN_OUTPUT_TEXT, RUN_OUTPUT_JSON };
 /* run_model.c: the model's parts. */
 struct run_model {
     struct model_desc *desc;
-    struct model_desc *draft;    /* NULL: none */
+    struct model_desc *draft; /* NULL: none */
+    char *adapter_path;       /* NULL: none */
+    uint8_t adapter[ADAPTER_DIGEST_BYTES];
     struct tokenizer *tokenizer; /* NULL: the model brings none, ids in and out only */
     struct template *template;   /* NULL: no chat template */
     char *bos_text, *eos_text;   /* NULL: none */
@@ -44,6 +47,9 @@ struct run_model {
 /* Its files and texts; there is no engine yet. */
 MUST_CHECK enum status run_model_open(const struct run_options *options, struct run_model *out, struct error *error);
 MUST_CHECK enum status run_model_start(const struct run_options *options, struct run_model *model, struct error *error);
+/* engine_submit, with the model's adapter. */
+MUST_CHECK enum status run_model_submit(const struct run_model *model, struct engine_request request,
+                                        struct error *error);
 void run_model_close(struct run_model *model);
 /* A raw prompt's ids. */
 MUST_CHECK enum status run_model_encode_prompt(const struct run_model *model, struct bytes prompt, struct ids *out,

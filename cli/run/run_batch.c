@@ -229,7 +229,7 @@ static bool submit(const struct run_batch *batch, const struct run_batch_line *l
             binding_new(engine_grammars(batch->model->engine), batch->model->desc, &binding, &request.binding, &why);
     }
     if (status == STATUS_OK)
-        status = engine_submit(batch->model->engine, &request, &why);
+        status = run_model_submit(batch->model, request, &why);
     mem_free(biases);
     if (status == STATUS_OK)
         return true;

@@ -1,5 +1,6 @@
 /* run_model: opens a model's files, tokenizer, chat template and engine, and turns prompts and chats into ids. */
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 #include "base/clock.h"
@@ -35,6 +36,7 @@ static enum status open_engine(const struct run_options *options, struct run_mod
     struct engine_config config = {
         .desc = model->desc,
         .draft = model->draft,
+        .adapter_bytes = UINT64_MAX,
         .never_drafts = !options->speculates,
         .cpu_path = options->cpu,
         .device = options->device,
@@ -63,6 +65,22 @@ static enum status open_draft(const char *name, struct run_model *model, struct 
     return status;
 }
 
+static enum status open_adapter(const struct run_options *options, struct run_model *model, struct error *error)
+{
+    if (options->device != NULL)
+        return error_set(error, STATUS_UNSUPPORTED, "LoRA adapters run on the CPU, not on %s", options->device);
+    struct adapter *adapter = NULL;
+    enum status status = adapter_open(options->adapter, NULL, &adapter, error);
+    if (status == STATUS_OK)
+        status = adapter_check(adapter, model->desc, error);
+    if (status == STATUS_OK) {
+        model->adapter_path = mem_strdup(options->adapter);
+        memcpy(model->adapter, adapter->digest, sizeof(model->adapter));
+    }
+    adapter_close(adapter);
+    return status;
+}
+
 enum status run_model_open(const struct run_options *options, struct run_model *out, struct error *error)
 {
     *out = (struct run_model){0};
@@ -84,6 +102,8 @@ enum status run_model_open(const struct run_options *options, struct run_model *
     if (status == STATUS_OK)
         status = open_text(out, error);
     out->load_s = (double)(clock_mono_us() - begin_us) / 1e6;
+    if (status == STATUS_OK && options->adapter != NULL)
+        status = open_adapter(options, out, error);
     if (status == STATUS_OK && options->draft != NULL)
         status = open_draft(options->draft, out, error);
     if (status != STATUS_OK)
@@ -99,6 +119,13 @@ enum status run_model_start(const struct run_options *options, struct run_model 
     return status;
 }
 
+enum status run_model_submit(const struct run_model *model, struct engine_request request, struct error *error)
+{
+    request.adapter_path = model->adapter_path;
+    memcpy(request.adapter, model->adapter, sizeof(request.adapter));
+    return engine_submit(model->engine, &request, error);
+}
+
 void run_model_close(struct run_model *model)
 {
     if (model->engine != NULL)
@@ -111,6 +138,7 @@ void run_model_close(struct run_model *model)
         model_close(model->desc);
     if (model->draft != NULL)
         model_close(model->draft);
+    mem_free(model->adapter_path);
     mem_free(model->bos_text);
     mem_free(model->eos_text);
     *model = (struct run_model){0};

@@ -57,7 +57,7 @@ enum status run_stream_submit(struct run_stream *stream, const struct run_model 
                                                              .ignore_eos = request->ignore_eos},
                                                   .sampling = request->sampling,
                                                   .rules = request->rules};
-    return engine_submit(model->engine, &engine_request, error);
+    return run_model_submit(model, engine_request, error);
 }
 
 /* A stop id ends the stream and is no part of its text (the model's own end ids are control tokens: no text anyway). */
