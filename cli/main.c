@@ -23,7 +23,7 @@ static const struct command commands[] = {
     {"detokenize", "Convert token ids to text", command_detokenize},
     {"render", "Render a chat template", command_render},
     {"eval", "Measure a model's quality, or compare two models", command_eval},
-    {"quantize", "Quantise a model to a smaller GGUF file", command_quantize},
+    {"quantize", "Quantize a model to a smaller GGUF file", command_quantize},
     {"distill", "Teach a small model one task of a large one", command_distill},
     {"models", "List the models being served", command_models},
     {"model", "Manage the cluster's models", NULL},
