@@ -12,6 +12,7 @@ import subprocess
 import pytest
 
 from tests.e2e.cluster import BIN, Cluster
+from tests.e2e.test_changing_models import await_one_version, settings
 from tests.e2e.test_rollout_faults import Streams, deploy_under_kills, router_urls
 from tests.e2e.test_rollouts import Traffic, post
 from tests.engines.servers import fetched
@@ -89,3 +90,24 @@ def test_one_that_fails_only_in_live_traffic_goes_back_in_the_canary(cluster, fi
         after = ask()
     assert (rollout["state"], rollout["phase"], rollout["signal"]) == ("rolled back", "canary", "length"), rollout
     assert not traffic.refusals and after["choices"][0]["finish_reason"] == "stop"
+
+
+def test_another_engine_takes_over(tmp_path):
+    """llama.cpp does not score prompts, so it answers its shadows."""
+    golden = tmp_path / "set.jsonl"
+    golden.write_text('{"prompt": "Say yes", "max_tokens": 1, "pattern": ".", "must": true}\n')
+    cluster = Cluster(tmp_path / "cluster", fetched("fetch-model"), "--coordinators", 1, "--nodes", 1, "--context", 512,
+                      "--engine-path", f"llama.cpp={fetched('fetch-engine', 'llama.cpp')}").up("--timeout", 300)
+
+    def ask():
+        return post(cluster, "/completions", prompt="fish", max_tokens=1)
+
+    try:
+        with Traffic(ask, pause_s=0.5) as traffic:
+            done = cluster.shoal("deploy", cluster.model_name, "--engine", "llama.cpp", "--engine-arg=--threads=1", "--golden", golden,
+                                 "--shadow", "100%", "--shadow-requests", 3, timeout=900)
+            await_one_version(cluster)
+        assert "golden passed" in done.stderr and "answered unseen" in done.stderr and not traffic.refusals, done.stderr
+        assert settings(cluster)["engine"] == "llama.cpp" and ask()["usage"]["completion_tokens"] == 1
+    finally:
+        cluster.down()
