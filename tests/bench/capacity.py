@@ -58,7 +58,9 @@ def measure(cluster: Cluster, options: argparse.Namespace, calibration: Path) ->
         for time, percentile in ("ttft_ms", "p50"), ("ttft_ms", "p90"), ("tpot_ms", "p50"):
             compare(f"{time} {percentile}", check["predicted"][time][percentile], check["measured"][time][percentile])
     if options.find:
-        compare("highest rate", plan["rate_max"], shoal("bench", "--find")["find"]["rate"])
+        found = shoal("bench", "--find")["find"]
+        print("steps:", *(f"{step['rate']:g}{'' if step['passed'] else ' (failed)'}" for step in found["steps"]), sep="  ")
+        compare("highest rate", plan["rate_max"], found["rate_low"])
 
 
 def main() -> None:
