@@ -126,6 +126,7 @@ static const struct entry entries[] = {
     {2, "view_model", 124}, /* demoted_reason */
     {2, "view_tenant", 20}, /* ttft_ms */
     {2, "view_tenant", 21}, /* takes_fallback */
+    {2, "view_tenant", 22}, /* record_s */
     /* other inference servers as engines */
     {2, "view_model", 41}, /* engine */
     {2, "view_model", 42}, /* engine_args */
