@@ -39,6 +39,7 @@ ELSEWHERE = {
     "# inventory.yml": "tests/fleet has such a file",
     "shoal model add /srv/models/qwen3-8b.gguf": "test_swarm has such nodes, and test_supply such sources",
     "shoal model set qwen3-8b --path": "test_changing_models does, with tiny models",
+    "shoal capacity llama-8b": "test_capacity does, with a tiny model",
     "shoal deploy qwen3-8b": "test_rollouts does, with tiny models",
     "shoal model set qwen3-8b --draft": "test_speculation does, with tiny models",
     "shoal model set qwen3-8b --speculation": "likewise",
