@@ -1,5 +1,6 @@
 /* cli/capacity/capacity: `shoal capacity`: how many replicas a workload needs, and what they cost. It reads the workload,
  * measures a replica or reads its calibration, searches (sim/capacity), perhaps checks the result, and shows it. */
+#include <libgen.h>
 #include <math.h>
 #include <signal.h>
 #include <stdio.h>
@@ -142,6 +143,14 @@ static enum status read_calibration(const char *path, const char *model, struct 
     return status;
 }
 
+static enum status expect_writable(const char *path, struct error *error)
+{
+    char *copy = mem_strdup(path);
+    const bool is_writable = !file_is_dir(path) && access(dirname(copy), W_OK) == 0;
+    mem_free(copy);
+    return is_writable ? STATUS_OK : error_set(error, STATUS_INVALID, "--save: can't write a file at %s", path);
+}
+
 /* All that can be wrong without a server. */
 static enum status take_input(struct planning *planning, struct error *error)
 {
@@ -153,6 +162,8 @@ static enum status take_input(struct planning *planning, struct error *error)
     if (options->replicas > 0 && options->server.url == NULL)
         return error_set(error, STATUS_INVALID, "--replicas needs --url; the local cluster tells how many it runs");
     enum status status = take_times(planning, error);
+    if (status == STATUS_OK && options->save != NULL)
+        status = expect_writable(options->save, error);
     if (status == STATUS_OK && options->calibration != NULL)
         status = read_calibration(options->calibration, options->server.model, &findings->replica, error);
     if (options->server.model == NULL && findings->replica.model[0] != '\0')
@@ -205,6 +216,22 @@ static enum status open_server(struct planning *planning, struct error *error)
     return status;
 }
 
+/* Times that were measured on another number of replicas than was thought mean nothing. */
+static enum status expect_same_replicas(const struct planning *planning, struct error *error)
+{
+    const char *model = endpoint_facts(planning->endpoint)->model;
+    struct deployed now;
+    if (planning->options.server.url != NULL)
+        return STATUS_OK;
+    const enum status status = deployed_read(planning->options.server.dir, model, &now, error);
+    if (status != STATUS_OK || now.replicas == planning->running)
+        return status;
+    return error_set(error, STATUS_LIMIT,
+                     "%s went from %u to %u ready replicas while it was measured. Try again with a fixed number: "
+                     "shoal model set %s --replicas N",
+                     model, planning->running, now.replicas, model);
+}
+
 static enum status save(const char *path, const struct calibration *replica, struct error *error)
 {
     struct buf text;
@@ -233,6 +260,7 @@ static enum status know_replica(struct planning *planning, struct error *error)
         fprintf(stderr, "Calibrating %s on %u replica%s\n", replica->model, planning->running,
                 planning->running > 1 ? "s" : "");
         status = calibrate(planning->endpoint, planning->running, &findings->load.profile, replica, error);
+        status = status == STATUS_OK ? expect_same_replicas(planning, error) : status;
     }
     if (status == STATUS_OK && options->save != NULL)
         status = save(options->save, replica, error);
@@ -307,8 +335,10 @@ static int plan(struct planning *planning)
     if (status == STATUS_OK)
         status = search(findings, &error);
     if (status == STATUS_OK) {
-        if (planning->check_s > 0 && !findings->is_interrupted)
+        if (planning->check_s > 0 && !findings->is_interrupted) {
             status = check_run(planning->endpoint, planning->running, planning->check_s, findings, &error);
+            status = status == STATUS_OK ? expect_same_replicas(planning, &error) : status;
+        }
         const enum status shown = show(findings, planning->options.output, &error); /* even if the check failed */
         status = shown != STATUS_OK ? shown : status;
     }

@@ -1,7 +1,7 @@
 """capacity: what `shoal capacity` predicts, beside what `shoal bench --find` and its own --check measure.
 
     .venv/bin/python tests/bench/capacity.py shoal|llama.cpp [--model FILE] [--prompt LENGTH] [--answer LENGTH]
-                                             [--ttft TIME] [--find] [--check SECONDS]
+                                             [--ttft TIME] [--find] [--check SECONDS] [--rounds N]
 
 One replica computes on one thread, which leaves a core to the router and the client. The check runs at 60 % of the
 predicted highest rate. Without --model it is a seeded one of a size at which a search takes two
@@ -44,10 +44,10 @@ def compare(name: str, predicted: float, measured: float) -> None:
     print(f"{name:22} predicted {predicted:8.2f}  measured {measured:8.2f}  error {predicted / measured - 1:+.0%}", flush=True)
 
 
-def measure(cluster: Cluster, options: argparse.Namespace, calibration: Path) -> None:
+def measure(cluster: Cluster, options: argparse.Namespace, calibration: Path, seed: int) -> None:
     def shoal(command: str, *words: object) -> Any:
         common = ["--dir", cluster.folder, "--prompt", options.prompt, "--answer", options.answer, "--ttft", options.ttft,
-                  "--extra", json.dumps({} if options.model else ONLY_TEXT)]
+                  "--seed", seed, "--extra", json.dumps({} if options.model else ONLY_TEXT)]
         return json.loads(subprocess.check_output([options.client, command, *map(str, [*common, *words]), "-o", "json"]))
 
     plan = shoal("capacity", "--rate", 0.5, "--requests", 5000, "--save", calibration)
@@ -72,12 +72,14 @@ def main() -> None:
     parser.add_argument("--ttft", default="300ms")
     parser.add_argument("--find", action="store_true")
     parser.add_argument("--check", type=int, default=20, metavar="SECONDS")
+    parser.add_argument("--rounds", type=int, default=1, help="each with a calibration and arrivals of its own")
     parser.add_argument("--client", default=BIN / "shoal")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
         cluster = start(Path(folder), options.engine, options.model)
         try:
-            measure(cluster, options, Path(folder, "replica.json"))
+            for seed in range(1, options.rounds + 1):
+                measure(cluster, options, Path(folder, "replica.json"), seed)
         finally:
             cluster.down()
 

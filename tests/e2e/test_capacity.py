@@ -10,6 +10,7 @@ import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
 from tests.e2e.fleet import free_port
+from tests.e2e.test_bench import Server
 
 # A prompt of 100 tokens takes 1.01 s.
 REPLICA = {"model": "m", "prefill_step_ms": 10, "prefill_token_us": 10000, "decode_step_ms": 10, "decode_token_us": 100,
@@ -42,7 +43,7 @@ def replica(tmp_path):
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory, tiny_model):
-    cluster = Cluster(tmp_path_factory.mktemp("capacity"), tiny_model, "--nodes", 1, "--coordinators", 1).up()
+    cluster = Cluster(tmp_path_factory.mktemp("capacity"), tiny_model, "--nodes", 2, "--replicas", 1, "--coordinators", 1).up()
     yield cluster
     cluster.down()
 
@@ -102,6 +103,7 @@ def test_bad_input_is_said_at_once(replica, tmp_path):
         (("--calibration", replica, "--trace", trace), 2, "day.csv:3: ContextTokens is not a token count"),
         (("--calibration", replica), 2, "there is no workload"),
         (("other", "--calibration", replica, *STEADY), 2, "a calibration of m, not of other"),
+        (("--save", tmp_path / "missing/replica.json", *STEADY), 2, "--save: can't write"),
         (("--calibration", trace, *STEADY), 2, "day.csv: "),
         (("--calibration", replica, *STEADY, "--ttft", "1s"), 1, "prefill is in the way"),
         (("--calibration", replica, "--rate", 1, "--requests", 9, "--tpot", "5ms"), 1, "the decode step is in the way"),
@@ -111,9 +113,16 @@ def test_bad_input_is_said_at_once(replica, tmp_path):
         assert why in refused.stderr and refused.stdout == ""
 
 
+def test_a_server_without_usage_is_not_measured():
+    with Server(has_usage=False) as silent:
+        refused = shoal("capacity", "--url", silent.url, *LIGHT, code=1)
+    assert "no `usage`" in refused.stderr and "Calibrating" not in refused.stderr
+
+
 def test_it_calibrates_on_a_cluster_and_checks_itself(cluster, tmp_path):
     saved = tmp_path / "tiny.json"
-    cluster.shoal("node set", "n1", "--price", "3")
+    for node in "n1", "n2":
+        cluster.shoal("node set", node, "--price", "3")
     plan = as_json("capacity", cluster.model_name, "--dir", cluster.folder, *LIGHT, "--save", saved, "--check-for", "2s")
     assert plan["replicas"] == 1 and plan["cost"]["month"] == 3 * 730
     assert plan["calibration"] == json.loads(saved.read_text())
@@ -148,3 +157,17 @@ def test_an_interrupted_check_prints_what_it_has(cluster, tmp_path):
         plan = json.loads(running.communicate(timeout=60)[0])
     assert running.returncode == 130 and plan["interrupted"] and plan["replicas"] == 1
     assert 0 < plan["check"]["requests"] < 250
+
+
+def test_a_check_during_which_the_replicas_change_does_not_count(cluster, tmp_path):
+    replica = tmp_path / "replica.json"
+    replica.write_text(json.dumps({**REPLICA, "model": cluster.model_name, "prefill_token_us": 100}))
+    words = ["capacity", "--dir", cluster.folder, "--calibration", replica, *LIGHT, "--check"]
+    lines = cluster.shoal("logs", "r1").stdout.count(" completion=4 ")
+    with subprocess.Popen([BIN / "shoal", *map(str, words)], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as running:
+        try:
+            wait_for("a request", lambda: cluster.shoal("logs", "r1").stdout.count(" completion=4 ") > lines + 1)
+            cluster.shoal("model set", cluster.model_name, "--replicas", 2)
+        finally:
+            os.kill(running.pid, signal.SIGINT)
+        assert "went from 1 to 2 ready replicas" in running.communicate(timeout=60)[1]
