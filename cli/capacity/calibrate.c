@@ -246,7 +246,10 @@ static enum status probe_batches(struct calibrating *state, struct error *error)
         if (replica->slots == seen || (took_s > PROBE_S && at_once == size))
             break;
     }
-    replica->slots = replica->slots > 0 ? replica->slots : MAX_OF(seen, (uint32_t)SLOTS_UNSEEN);
+    if (replica->slots == 0) {
+        replica->slots = MAX_OF(seen, (uint32_t)SLOTS_UNSEEN);
+        fprintf(stderr, "  no limit of streams showed; assuming %u, unless --streams gives it\n", replica->slots);
+    }
     return STATUS_OK;
 }
 

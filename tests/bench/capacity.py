@@ -50,7 +50,8 @@ def measure(cluster: Cluster, options: argparse.Namespace, calibration: Path, se
                   "--seed", seed, "--extra", json.dumps({} if options.model else ONLY_TEXT)]
         return json.loads(subprocess.check_output([options.client, command, *map(str, [*common, *words]), "-o", "json"]))
 
-    plan = shoal("capacity", "--rate", 0.5, "--requests", 5000, "--save", calibration)
+    plan = shoal("capacity", "--rate", 0.05, "--requests", 5000, "--save", calibration)
+    assert plan["replicas"] == 1, "one replica is too slow for this --ttft"
     print(json.dumps(plan["calibration"]), f"highest rate {plan['rate_max']:.2f}", sep="\n", flush=True)
     if options.check:
         check = shoal("capacity", "--calibration", calibration, "--rate", 0.6 * plan["rate_max"], "--for", f"{options.check}s",
