@@ -34,6 +34,7 @@ struct search {
     double weight;         /* see weigh_stretch */
     double speed;          /* see record */
     double work;           /* fewer replicas can't keep up with the window, whatever a stretch of it shows */
+    bool fills_slots;      /* a replica runs out of these before it runs out of KV memory */
     struct trace requests; /* of the warm-up and the stretch */
     size_t warm_up;        /* of these */
     bool is_ended;         /* by goes_on */
@@ -288,6 +289,8 @@ static enum status prepare(struct search *search, uint32_t *guess, struct error 
     search->work = load->is_steady
                        ? rate * sums.work_s / sums.requests
                        : question->target.share * sums.work_s / (length_s(window) + question->target.ttft_s + settle_s);
+    search->fills_slots = streams_max(question->replica, sums.requests, sums.computed_tokens, sums.new_tokens) >=
+                          question->replica->slots;
     *guess = (uint32_t)fmin(fmax(fmax(ceil(search->work), search->fluid_size), 1), 1e6);
     out->part = choose_part(question, *guess, effort * (fmin(least_s, length_s(window)) + settle_s));
     const struct fluid_load stretch = choose_stretch(question, window, out->part, least_s);
@@ -514,22 +517,26 @@ static uint32_t fewest(struct search *search, double slowness, uint32_t guess, u
 }
 
 /* Of a run that just fails. */
-static enum capacity_limit limit_of(const struct capacity_target *target, const struct capacity_run *beyond,
+static enum capacity_limit limit_of(const struct search *search, const struct capacity_run *beyond,
                                     double *prefill_share)
 {
+    const struct capacity_target *target = &search->question->target;
     const struct sim_result *result = &beyond->result;
     const double *waits_s = result->waits_s;
     const size_t p99 = CAPACITY_PERCENTILES - 1;
+    /* No request has waited yet, but they will once the batches are full. */
+    const bool fills_up = beyond->is_growing && beyond->in_time >= target->share;
     const bool is_ttft =
-        target->tpot_s <= 0 ||
+        fills_up || target->tpot_s <= 0 ||
         (target->ttft_s > 0 && !(beyond->tpot_s[p99] / target->tpot_s > beyond->ttft_s[p99] / target->ttft_s));
-    const bool lacks_room = waits_s[SIM_WAIT_SLOT] + waits_s[SIM_WAIT_MEMORY] > waits_s[SIM_WAIT_STEP];
+    const bool lacks_room = fills_up || waits_s[SIM_WAIT_SLOT] + waits_s[SIM_WAIT_MEMORY] > waits_s[SIM_WAIT_STEP];
     /* The fixed time of decode steps fills the gaps between prompts, but delays none of them. */
     *prefill_share = result->prefill_share / fmax(is_ttft && !lacks_room ? 1 - result->decode_step_share : 1, 1e-9);
     /* Requests also wait for slots and memory on a replica that is simply too slow. These are the limit only where larger
      * batches would save time. */
+    const bool lacks_slots = fills_up ? search->fills_slots : waits_s[SIM_WAIT_SLOT] > waits_s[SIM_WAIT_MEMORY];
     if (is_ttft && lacks_room && result->decode_step_share >= BATCHING_SHARE)
-        return waits_s[SIM_WAIT_SLOT] > waits_s[SIM_WAIT_MEMORY] ? CAPACITY_SLOTS : CAPACITY_MEMORY;
+        return lacks_slots ? CAPACITY_SLOTS : CAPACITY_MEMORY;
     return *prefill_share >= 0.5 ? CAPACITY_PROMPTS : CAPACITY_DECODING;
 }
 
@@ -550,7 +557,7 @@ static void find_headroom(struct search *search)
         return;
     const struct capacity_run *beyond = run(search, out->replicas, failed > 0 ? failed : carried, 1, true);
     out->headroom = carried;
-    out->limit = limit_of(&search->question->target, beyond, &out->prefill_share);
+    out->limit = limit_of(search, beyond, &out->prefill_share);
 }
 
 /* The fluid model knows no chance, so its sizes are raised by what it lacks in the window. */

@@ -140,6 +140,7 @@ static void the_limit_is_named(void **state)
     } cases[] = {{steady(2, 400, 4), within(&known, 1, 0), CAPACITY_PROMPTS},
                  {steady(5, 20, 40), within(&known, 1, 0), CAPACITY_SLOTS},
                  {steady(2, 60, 40), within(&small, 1, 0), CAPACITY_MEMORY},
+                 {steady(2, 60, 40), within(&small, 600, 0), CAPACITY_MEMORY}, /* by its work: none is late yet */
                  {steady(5, 20, 40), within(&wide, 1, 0.04), CAPACITY_DECODING}};
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         assert_int_equal(find(cases[i].config, 100, cases[i].question), STATUS_OK);
