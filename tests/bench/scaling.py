@@ -3,7 +3,8 @@
     .venv/bin/python tests/bench/scaling.py TRACES [--load daily mixed bursts] [--start 10s 2m] [--policy shoal]
 
 TRACES is a folder with Azure's AzureLLMInferenceTrace_code.csv.gz and ServeGen's servegen-language-m-small.tar.gz. Nothing is
-timed. The load `mixed` has half a billion requests, and takes minutes. SHOAL_BIN names the programs.
+timed. The load `mixed` has half a billion requests, and takes about four minutes for each start-up time.
+SHOAL_BIN names the programs.
 """
 
 import argparse
