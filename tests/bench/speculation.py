@@ -1,10 +1,12 @@
 """speculation: decode speed with and without speculative decoding, beside llama-server's n-gram speculation.
 
     .venv/bin/python tests/bench/speculation.py MODEL [--draft MODEL] [--llama TYPE ...] [--requests N] [--only KIND ...]
+                                                [--cpu-time]
 
-Every server gets the same requests, one at a time, and the servers take turns. Only the time from an answer's first token to
-its last counts. Each TYPE is a --spec-type of llama-server, and is compared with `none`. shoal's answers must be equal. The
-prompts are HumanEval's and MT-bench's, from the shared data. SHOAL_BIN names the programs.
+Every server gets the same requests, one at a time, and the servers take turns. Each has one compute thread, since threads that
+wait for each other suffer unequally from other work on the machine. Only the time from an answer's first token to its last
+counts. Each TYPE is a --spec-type of llama-server, and is compared with `none`. shoal's answers must be equal. The prompts are
+HumanEval's and MT-bench's, from the shared data. SHOAL_BIN names the programs.
 """
 
 import argparse
@@ -29,7 +31,7 @@ sys.path.insert(0, str(ROOT))
 from tests.e2e.cluster import Cluster, wait_for  # noqa: E402
 
 PROMPTS = Path(os.environ.get("SHOAL_SHARED_DATA") or ROOT.parent / "shared/data") / "prompts"
-THREADS, TURN_TOKENS, COPY_TOKENS = 2, 96, 200
+TURN_TOKENS, COPY_TOKENS = 96, 200
 Request = dict[str, Any]
 
 
@@ -40,6 +42,7 @@ class Server:
     url: str
     key: str = ""
     model: str = ""
+    pid: int = 0
 
 
 def chat(*turns: str, temperature: float, max_tokens: int = TURN_TOKENS) -> Request:
@@ -83,12 +86,21 @@ def workloads(count: int) -> dict[str, list[Request]]:
             "first-sampled": [chat(turn, temperature=1) for turn in spread(others, count)]}
 
 
+def only_engine(cluster: Cluster, nodes: int) -> int | None:
+    pids = [pid for number in range(1, nodes + 1) if (pid := cluster.engine(f"n{number}"))]
+    return pids[0] if len(pids) == 1 else None
+
+
 @contextmanager
 def shoal(name: str, model: str, *options: str) -> Iterator[Server]:
     with tempfile.TemporaryDirectory() as folder:
-        cluster = Cluster(folder, model, "--nodes", 1, "--coordinators", 1, "--context", 2048, *options).up()
+        nodes = os.cpu_count() or 1  # so that each has one core
+        cluster = Cluster(folder, model, "--nodes", nodes, "--coordinators", 1, "--context", 2048, *options).up()
         try:
-            yield Server(name, "shoal off", cluster.url, cluster.api_key, cluster.model_name)
+            cluster.shoal("model set", cluster.model_name, "--replicas", 1)
+            wait_for("one replica", lambda: cluster.metric_or_none("shoal_replicas_serving") == 1)
+            yield Server(name, "shoal off", cluster.url, cluster.api_key, cluster.model_name,
+                         wait_for("one engine", lambda: only_engine(cluster, nodes)))
         finally:
             cluster.down()
 
@@ -107,17 +119,21 @@ def llama(kind: str, model: str) -> Iterator[Server]:
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
     url = f"http://127.0.0.1:{port}"
-    with subprocess.Popen([program, "-m", model, "--host", "127.0.0.1", "--port", str(port), "--threads", str(THREADS),
+    with subprocess.Popen([program, "-m", model, "--host", "127.0.0.1", "--port", str(port), "--threads", "1",
                            "--parallel", "1", "--ctx-size", "2048", "--spec-type", kind],
                           stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
         try:
             wait_for("llama-server", lambda: is_healthy(url))
-            yield Server(f"llama {kind}", "llama none", f"{url}/v1")
+            yield Server(f"llama {kind}", "llama none", f"{url}/v1", pid=process.pid)
         finally:
             process.terminate()
 
 
-def ask(server: Server, request: Request) -> tuple[str, int, float]:
+def cpu_seconds(server: Server) -> float:
+    return time.clock_gettime(~server.pid << 3 | 2)  # what clock_getcpuclockid(3) returns on Linux
+
+
+def ask(server: Server, request: Request, cpu_time: bool) -> tuple[str, int, float]:
     """The answer, its tokens after the first, and their seconds."""
     body = {**request, "model": server.model, "stream": True, "stream_options": {"include_usage": True}}
     headers = {"Authorization": f"Bearer {server.key}", "Content-Type": "application/json"}
@@ -130,15 +146,15 @@ def ask(server: Server, request: Request) -> tuple[str, int, float]:
             text += piece
             tokens = (chunk.get("usage") or {}).get("completion_tokens", tokens)
             if text:
-                times.append(time.monotonic())
+                times.append(cpu_seconds(server) if cpu_time else time.monotonic())
     return text, tokens - 1, times[-1] - times[0]
 
 
-def compare(kind: str, requests: list[Request], servers: list[Server]) -> None:
+def compare(kind: str, requests: list[Request], servers: list[Server], cpu_time: bool) -> None:
     runs: dict[str, list[tuple[str, int, float]]] = {server.name: [] for server in servers}
     for i, request in enumerate(requests):
         for server in servers[::-1 if i % 2 else 1]:
-            runs[server.name].append(ask(server, request))
+            runs[server.name].append(ask(server, request, cpu_time))
     rates = {name: sum(run[1] for run in its) / sum(run[2] for run in its) for name, its in runs.items()}
     for server in servers:
         same = sum(a[0] == b[0] for a, b in zip(runs[server.name], runs[server.plain], strict=True))
@@ -155,6 +171,7 @@ def main() -> None:
     parser.add_argument("--llama", nargs="+", default=[], metavar="TYPE")
     parser.add_argument("--requests", type=int, default=8, choices=range(1, 16), metavar="N")
     parser.add_argument("--only", nargs="+", metavar="KIND")
+    parser.add_argument("--cpu-time", action="store_true", help="count the servers' CPU time, on a busy machine")
     options = parser.parse_args()
     openers = [shoal("shoal off", options.model, "--speculation", "off"), shoal("shoal look-up", options.model)]
     openers += [shoal("shoal --draft", options.model, "--draft", options.draft)] if options.draft else []
@@ -163,7 +180,7 @@ def main() -> None:
         servers = [stack.enter_context(opener) for opener in openers]
         for kind, requests in workloads(options.requests).items():
             if options.only is None or kind in options.only:
-                compare(kind, requests, servers)
+                compare(kind, requests, servers, options.cpu_time)
 
 
 if __name__ == "__main__":
