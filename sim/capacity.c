@@ -10,8 +10,7 @@
 enum {
     PART_REPLICAS_MAX = 24, /* a larger fleet gains little more from sharing one queue */
     PART_REPLICAS_LEAST = 6,
-    WINDOW_REQUESTS = 300, /* fewer show no p99 */
-    EFFORT_MAX = 8000000   /* of one simulation, in prompt tokens: about a second */
+    EFFORT_MAX = 8000000 /* of one simulation, in prompt tokens: about a second */
 };
 
 #define WINDOW_S        600.0
@@ -195,7 +194,7 @@ static struct fluid_load choose_window(const struct capacity_question *question)
     if (question->window_s > 0 || question->load->is_steady)
         return busiest(question, whole, question->window_s > 0 ? question->window_s : INFINITY);
     struct fluid_load window = busiest(question, whole, WINDOW_S);
-    while (window.count < whole.count && sum_up(question->replica, window).requests < WINDOW_REQUESTS)
+    while (window.count < whole.count && sum_up(question->replica, window).requests < CAPACITY_REQUESTS_LEAST)
         window = busiest(question, whole, 2 * length_s(window));
     return window;
 }
@@ -227,7 +226,7 @@ static struct fluid_load choose_stretch(const struct capacity_question *question
     struct fluid_load stretch = window;
     while (!question->is_exact && length_s(stretch) > least_s + FLUID_TICK_S) {
         const struct sums sums = sum_up(question->replica, stretch);
-        if (sums.effort / part <= EFFORT_MAX || sums.requests / part <= 2 * WINDOW_REQUESTS)
+        if (sums.effort / part <= EFFORT_MAX || sums.requests / part <= 2 * CAPACITY_REQUESTS_LEAST)
             break;
         const double shorter_s = 0.8 * length_s(stretch), round_s = shorter_s >= 180 ? 60 : 10;
         stretch = busiest(question, window, fmax(round_s * floor(shorter_s / round_s), least_s));
@@ -300,7 +299,7 @@ static enum status prepare(struct search *search, uint32_t *guess, struct error 
     out->from_s = begin_s(question, window);
     out->window_s = length_s(window);
     out->played_from_s = fmax(begin_s(question, stretch), warm_up_s);
-    out->played_s = fmax(length_s(stretch), load->is_steady ? WINDOW_REQUESTS / rate : 0);
+    out->played_s = fmax(length_s(stretch), load->is_steady ? CAPACITY_REQUESTS_LEAST / rate : 0);
     return record(search, warm_up_s,
                   load->is_steady ? effort : sum_up(question->replica, stretch).effort / length_s(stretch), error);
 }

@@ -23,7 +23,11 @@
 #define CAPACITY_SCALING_S    1800.0 /* a shorter workload says nothing about scaling */
 #define CAPACITY_HEADROOM_MAX 1e6
 
-enum { CAPACITY_RUNS_MAX = 160, CAPACITY_PERCENTILES = 3 /* p50, p90, p99 */ };
+enum {
+    CAPACITY_RUNS_MAX = 160,
+    CAPACITY_PERCENTILES = 3,     /* p50, p90, p99 */
+    CAPACITY_REQUESTS_LEAST = 300 /* fewer show no p99 */
+};
 
 struct capacity_target {
     double ttft_s, tpot_s; /* 0: no limit */

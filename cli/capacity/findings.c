@@ -202,6 +202,10 @@ void findings_warnings(const struct findings *findings, struct findings_lines *o
     if (replica->probed_tokens > 0 && long_tokens > 2.0 * replica->probed_tokens)
         say(out, "", "Prompts were measured up to %s tokens; the times of the workload's, up to %s, are extrapolated.",
             NUMBER(replica->probed_tokens), NUMBER(long_tokens));
+    if (!findings->load.is_steady && findings->load.profile.requests < CAPACITY_REQUESTS_LEAST)
+        say(out, "",
+            "The trace is too short to show a p99 or a rate that can be kept up. `--like FILE --for 1h` makes a longer "
+            "one.");
     if (replica->pool_tokens == 0)
         say(out, "", "A replica's KV memory is not known and was taken to be enough; --pool-tokens gives it.");
     if (findings->load.play.shares_nothing)

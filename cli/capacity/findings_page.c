@@ -50,7 +50,7 @@ static void write_timeline(const struct findings *findings, struct buf *out)
 {
     const struct fluid_load *load = &findings->load.fluid;
     const struct capacity *capacity = &findings->capacity;
-    const size_t ticks = (load->count + TIMELINE_POINTS - 1) / TIMELINE_POINTS;
+    const size_t ticks = MAX_OF((load->count + TIMELINE_POINTS - 1) / TIMELINE_POINTS, (size_t)1);
     struct chart_point points[TIMELINE_POINTS] = {{0}};
     double most = 0;
     for (size_t i = 0; i < load->count; i++) {

@@ -89,6 +89,11 @@ def test_size_range_and_cost_follow_from_the_calibration(replica):
     assert [size["in_time"] >= 0.99 for size in plan["sizes"]] == [False, True, True]
 
 
+def test_a_short_trace_gets_a_warning(replica):
+    plan = as_json("capacity", "--calibration", replica, "--trace", "-", text="TIMESTAMP,ContextTokens,GeneratedTokens\n0,5,5\n")
+    assert plan["replicas"] == 1 and "too short" in plan["warnings"][0]
+
+
 def test_table_and_page_say_the_same(replica):
     table, page = (shoal("capacity", "--calibration", replica, *STEADY, "--ttft", "3s", "--key", "sk-mine", "-o", form).stdout
                    for form in ("table", "html"))
