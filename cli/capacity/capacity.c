@@ -88,8 +88,8 @@ static const struct opts opts = {
         "\n"
         "Exit codes: 0 done, 1 failed or no size meets the target, 2 usage, 4 the server is down, 130 interrupted.",
     .examples = "  shoal capacity smollm2 --trace day.jsonl --ttft 2s --growth 2 --lose 1\n"
-                "  shoal capacity --rate 20 --prompt 1000 --answer 200 --tpot 50ms --save replica.json --check\n"
-                "  shoal capacity --calibration replica.json --trace day.jsonl --price-hour 2.5 -o html > plan.html",
+                "  shoal capacity --rate 20 --prompt 1000 --tpot 50ms --save gpu.json --check\n"
+                "  shoal capacity --calibration gpu.json --trace day.jsonl -o html > plan.html",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
     .positional_max = 1,

@@ -59,7 +59,7 @@ static const struct opts opts = {
                "and ERROR the median error of the predicted TTFT.",
     .examples = "  shoal simulate routes --trace day.jsonl --replicas 12 --policy shoal\n"
                 "  shoal simulate routes --trace day.jsonl --speed 3 --replicas 16 --routers 8\n"
-                "  shoal simulate routes --rate 30 --prompt 4000 --prefix 3000 --prefixes 50 --turns 4 --replicas 8",
+                "  shoal simulate routes --rate 30 --prompt 4000 --prefix 3000 --replicas 8",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
 };

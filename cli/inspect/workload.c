@@ -32,7 +32,7 @@ static const struct opts opts = {
                "Without a trace, --for or --requests, the workload lasts one minute.\n"
                "\n" WORKLOAD_DETAILS,
     .examples = "  shoal workload --like hour.jsonl --for 24h > day.jsonl\n"
-                "  shoal workload --rate 5 --prompt lognormal:1000,800 --prefix 500 --turns 4 --for 1h > chats.jsonl\n"
+                "  shoal workload --rate 5 --prompt 600..2000 --turns 4 --for 1h > chats.jsonl\n"
                 "  shoal logs r1 | shoal workload --trace - -o table",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
