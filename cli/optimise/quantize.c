@@ -15,11 +15,12 @@
 #include "cli/local/pull.h"
 #include "cli/optimise/figures.h"
 #include "cli/optimise/meter.h"
+#include "optimise/merge.h"
 
 enum { HELD_OUT_EVERY = 10, HELD_OUT_TOKENS = 4096, SPEED_WARM_TOKENS = 2, SPEED_TOKENS = 64, SPEED_US = 1000000 };
 
 struct options {
-    const char *output, *type, *max_size, *text, *eval_text;
+    const char *output, *type, *max_size, *text, *eval_text, *adapter;
     double max_kl;
     int64_t tokens, threads;
     bool quick, json;
@@ -40,6 +41,8 @@ static const struct opts_entry entries[] = {
      "Calibrate on at most this many tokens, spread over the text"},
     {"eval-text", 0, OPTS_TEXT, AT(eval_text), NULL, 0, 0, NULL, "FILE",
      "Measure the result on this text (default: a built-in text, and a part of --text that is held out)"},
+    {"adapter", 0, OPTS_TEXT, AT(adapter), NULL, 0, 0, NULL, "PATH",
+     "First merge this LoRA adapter into MODEL, in memory: a PEFT folder or a .gguf file"},
     {"quick", 0, OPTS_FLAG, AT(quick), NULL, 0, 0, NULL, NULL, "Round without calibration: faster, but less accurate"},
     {"threads", 0, OPTS_INT, AT(threads), "0", 0, 1024, NULL, "N",
      "Compute threads; 0: one per core. The file is the same with any number"},
@@ -297,6 +300,22 @@ static enum status quantize(const struct options *options, struct quantize_confi
     return status;
 }
 
+/* The figures are then against the model with its adapter. */
+static enum status quantize_merged(const struct options *options, struct quantize_config config, struct error *error)
+{
+    struct adapter *adapter = NULL;
+    struct merge merge = {0};
+    enum status status = quantize_check(&config, error);
+    if (status == STATUS_OK && (status = adapter_open(options->adapter, NULL, &adapter, error)) == STATUS_OK &&
+        (status = merge_init(&merge, config.desc, adapter, error)) == STATUS_OK) {
+        config.desc = &merge.desc;
+        status = quantize(options, config, error);
+    }
+    merge_free(&merge);
+    adapter_close(adapter);
+    return status;
+}
+
 int command_quantize(int argc, char **argv)
 {
     struct options options = {0};
@@ -319,7 +338,7 @@ int command_quantize(int argc, char **argv)
     enum status status = pull_model("quantize", positional[0], &path, &error);
     if (status == STATUS_OK && (status = model_open(path, NULL, &desc, &error)) == STATUS_OK) {
         config.desc = desc;
-        status = quantize(&options, config, &error);
+        status = (options.adapter != NULL ? quantize_merged : quantize)(&options, config, &error);
         model_close(desc);
     }
     mem_free(path);
