@@ -4,3 +4,5 @@ foreach(path ${optimise_tests})
     string(REPLACE "test_" "" name ${name})
     shoal_unit_test(optimise ${name} LIBS shoal_optimise)
 endforeach()
+set_tests_properties(unit.optimise.student PROPERTIES FIXTURES_REQUIRED tiny_models
+    ENVIRONMENT "SHOAL_TINY_MODELS=${CMAKE_BINARY_DIR}/tiny")
