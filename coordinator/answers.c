@@ -430,6 +430,7 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     add_scalings(&answer, fsm, control, &arena);
     control_tell_demotions(fsm, &arena, &answer);
     control_tell_rollouts(control, fsm, now_us, &arena, &answer);
+    control_tell_adapters(control, fsm, now_us, &arena, &answer);
     add_names_of_routers(leader->roster, &arena, &answer);
     add_awaited(fsm, &arena, &answer);
     enum status status = proto_encode(out, PROTO_STATUS, &answer, error);

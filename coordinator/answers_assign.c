@@ -94,6 +94,7 @@ static void add_assignments(const struct fsm *fsm, const struct fsm_replica *rep
             .shares_cache = model->spec->shares_cache,
             .draft = model->spec->draft,
             .never_drafts = model->spec->never_drafts,
+            .adapter_mib = model->spec->adapter_mib,
             .stall_s = model->spec->stall_s,
             .url = bytes_of_text(replica->url),
             .served_name = model->spec->served_name,
@@ -101,6 +102,27 @@ static void add_assignments(const struct fsm *fsm, const struct fsm_replica *rep
         };
         assignment->peers_count = assignment->peers != NULL ? replica->stages_count : 0;
         add_siblings(fsm, replica, arena, assignment);
+    }
+}
+
+/* All versions of the adapters of the models that it runs. */
+static void add_adapters(const struct fsm *fsm, struct arena *arena, struct proto_assign *assign)
+{
+    const size_t count = fsm->models.count + fsm->formers.count;
+    assign->adapters = room_for(arena, count, sizeof(*assign->adapters));
+    for (size_t i = 0; assign->adapters != NULL && i < count; i++) {
+        const struct proto_view_model *model =
+            (i < fsm->models.count ? FSM_AT(fsm->models, fsm_model, i)
+                                   : FSM_AT(fsm->formers, fsm_model, i - fsm->models.count))
+                ->spec;
+        bool is_needed = false;
+        for (size_t j = 0; settings_are_of_adapter(model) && j < assign->assignments_count; j++) {
+            is_needed = is_needed || bytes_equal(assign->assignments[j].model, model->base);
+        }
+        if (is_needed) {
+            assign->adapters[assign->adapters_count++] = (struct proto_assigned_adapter){
+                .name = model->name, .path = model->path, .source = model->source, .files = model->files};
+        }
     }
 }
 
@@ -126,7 +148,8 @@ static struct bytes archived_lists(const struct fsm *fsm, struct arena *arena)
     size_t bytes = 0;
     for (size_t i = 0; ids != NULL && i < fsm->models.count; i++) {
         const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
-        if (settings_may_rest(model->spec) && model->spec->files.length > 0 &&
+        const struct fsm_model *host = fsm_model(fsm, fsm_host(fsm, model->name));
+        if (host != NULL && settings_may_rest(host->spec) && model->spec->files.length > 0 &&
             crypto_unhex(ids + bytes, LIST_ID_BYTES, model->files_id) == STATUS_OK) {
             bytes += LIST_ID_BYTES;
         }
@@ -148,6 +171,7 @@ enum status answer_assign(const struct fsm *fsm, const struct roster *roster, co
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         add_assignments(fsm, FSM_AT(fsm->replicas, fsm_replica, i), node, &arena, &assign);
     }
+    add_adapters(fsm, &arena, &assign);
     add_guests(fsm, roster, &arena, &assign);
     assign.archived = archived_lists(fsm, &arena);
     enum status status = proto_encode(out, PROTO_ASSIGN, &assign, error);

@@ -147,12 +147,14 @@ void facts_of_cluster(const struct fsm *fsm, struct metrics *out)
     count_nodes(fsm, out);
     for (size_t i = 0; i < fsm->models.count; i++) {
         const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
-        metric_set(metrics_gauge(out, "shoal_replicas_wanted", "desired number of replicas", "model", model->name),
-                   (double)settings_replicas_wanted(model->spec));
         for (size_t j = 0; j < model->spec->demoted_count; j++) {
             tell_demotion(out, model->name, (const char *)model->spec->demoted[j].name.data);
         }
-        (void)replicas(out, model->name, PROTO_REPLICA_READY); /* 0 is what one wants to know of */
+        if (!settings_are_of_adapter(model->spec)) {
+            metric_set(metrics_gauge(out, "shoal_replicas_wanted", "desired number of replicas", "model", model->name),
+                       (double)settings_replicas_wanted(model->spec));
+            (void)replicas(out, model->name, PROTO_REPLICA_READY); /* 0 is what one wants to know of */
+        }
     }
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
@@ -220,6 +222,9 @@ void facts_of_scaling(const struct fsm *fsm, const struct scaling *scaling, stru
 {
     for (size_t i = 0; i < fsm->models.count; i++) {
         const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
+        if (settings_are_of_adapter(model->spec)) {
+            continue;
+        }
         metric_set(metrics_gauge(out, "shoal_replicas_needed",
                                  "replicas that the model's load asks for, before any limit; only on the leader",
                                  "model", model->name),

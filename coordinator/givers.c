@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/mem.h"
 #include "coordinator/state/fsm_table.h"
 
 enum {
@@ -20,12 +21,15 @@ struct giver {
     uint8_t token[16];
     bool handshakes;
     uint64_t places, heard_us;
-    uint8_t lists[1024]; /* as in its inventory */
+    uint8_t *lists; /* of models, as in its inventory, and of adapters */
     size_t lists_bytes;
 };
 
 void givers_free(struct givers *givers)
 {
+    for (size_t i = 0; i < givers->nodes.count; i++) {
+        mem_free(FSM_AT(givers->nodes, giver, i)->lists);
+    }
     fsm_table_free(&givers->nodes);
 }
 
@@ -35,19 +39,24 @@ void givers_heard(struct givers *givers, const struct proto_heartbeat *heartbeat
     const struct proto_giver_report *report = &heartbeat->giver;
     const struct bytes lists = heartbeat->inventory.models;
     fsm_text_set(name, sizeof(name), heartbeat->node);
-    if (report->link.length == 0 || report->token.length != sizeof(((struct giver *)0)->token)) {
+    struct giver *giver = fsm_table_put(&givers->nodes, name, sizeof(*giver));
+    if (report->link.length == 0 || report->token.length != sizeof(giver->token)) {
+        mem_free(giver->lists);
         fsm_table_remove(&givers->nodes, name);
         return;
     }
-    struct giver *giver = fsm_table_put(&givers->nodes, name, sizeof(*giver));
     FSM_SET(giver->link, report->link);
     memcpy(giver->token, report->token.data, sizeof(giver->token));
     giver->handshakes = report->handshakes;
     giver->places = report->places;
     giver->heard_us = now_us;
-    giver->lists_bytes = MIN_OF(lists.length, sizeof(giver->lists));
+    giver->lists_bytes = lists.length + heartbeat->adapters.length;
+    giver->lists = mem_realloc_array(giver->lists, giver->lists_bytes + 1, 1);
     if (lists.length > 0) {
-        memcpy(giver->lists, lists.data, giver->lists_bytes);
+        memcpy(giver->lists, lists.data, lists.length);
+    }
+    if (heartbeat->adapters.length > 0) {
+        memcpy(giver->lists + lists.length, heartbeat->adapters.data, heartbeat->adapters.length);
     }
 }
 

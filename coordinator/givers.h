@@ -16,7 +16,7 @@
 #include "coordinator/state/fsm.h"
 #include "proto/proto.h"
 
-enum { GIVERS_OFFERS_MAX = 64, GIVERS_ID_BYTES = 16 };
+enum { GIVERS_OFFERS_MAX = 1024, GIVERS_ID_BYTES = 16 };
 
 /* An operator's machine has the files of one list. */
 struct givers_offer {

@@ -41,6 +41,9 @@ static const char *const known_to_others[] = {
 };
 static const char *const endings_of_others[] = {".json", ".py", ".model", ".tiktoken", ".jinja"};
 
+/* PEFT's, in the order of an adapter's digest (model/adapter.h). */
+static const char *const known_of_adapters[] = {"adapter_config.json", "adapter_model.safetensors"};
+
 /* By which a GGUF is chosen when nobody says which. */
 static const char *const preferred[] = {"Q4_K_M", "Q4_K_XL", "Q4_K_S", "Q4_1", "Q4_0", "Q5_K_M", "Q5_K_S", "Q5_1",
                                         "Q5_0",   "Q6_K",    "Q8_0",   "BF16", "F16",  "FP16",   "F32"};
@@ -53,6 +56,8 @@ static size_t known_count(enum hub_use use)
 
 const char *hub_known_file(size_t index, enum hub_use use)
 {
+    if (use == HUB_FOR_ADAPTER)
+        return index < COUNT_OF(known_of_adapters) ? known_of_adapters[index] : NULL;
     if (index < known_count(use))
         return known[index];
     index -= known_count(use);
@@ -338,13 +343,29 @@ static enum status no_model(const struct hub_files *files, const struct hub_name
                             struct error *error)
 {
     if (has(files, choice, "adapter_config.json"))
-        return error_set(error, STATUS_UNSUPPORTED, "%s is an adapter for another model, which shoal doesn't support",
-                         name->repo);
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "%s is an adapter for another model: add it with `shoal model add --base MODEL`", name->repo);
     if (has(files, choice, "config.json"))
         return error_set(error, STATUS_UNSUPPORTED,
                          "%s has neither safetensors nor GGUF files, the only weights that shoal reads", name->repo);
     return error_set(error, STATUS_NOT_FOUND, "%s%s%s has no model: found neither config.json nor a GGUF", name->repo,
                      choice->opens[0] != '\0' ? "/" : "", choice->opens);
+}
+
+static enum status choose_adapter(const struct hub_files *files, const struct hub_name *name, struct hub_choice *out,
+                                  struct error *error)
+{
+    enum status status = STATUS_OK;
+    for (size_t i = 0; i < COUNT_OF(known_of_adapters) && status == STATUS_OK; i++) {
+        char path[HUB_PATH_MAX];
+        hub_choice_path(out, known_of_adapters[i], path);
+        const struct hub_file *file = hub_files_find(files, path);
+        status = file != NULL
+                     ? add(out, file, error)
+                     : error_set(error, STATUS_NOT_FOUND, "%s is not a LoRA adapter that shoal reads: it has no %s",
+                                 name->repo, known_of_adapters[i]);
+    }
+    return status;
 }
 
 static enum status choose(const struct hub_files *files, const struct hub_name *name, struct hub_choice *out,
@@ -363,10 +384,14 @@ static enum status choose(const struct hub_files *files, const struct hub_name *
         char *slash = strrchr(out->opens, '/');
         *(slash != NULL ? slash : out->opens) = '\0';
     }
+    if (name->use == HUB_FOR_ADAPTER &&
+        (has(files, out, known_of_adapters[0]) || best_gguf(files, out->opens, NULL) == NULL))
+        return choose_adapter(files, name, out, error);
     const bool has_weights = has(files, out, "model.safetensors") || has(files, out, "model.safetensors.index.json");
     const bool has_words = name->use == HUB_FOR_TOKENIZER &&
                            (has(files, out, "tokenizer.json") || has(files, out, "tokenizer_config.json"));
-    if (name->tag[0] == '\0' && (has_words || (has_weights && has(files, out, "config.json"))))
+    if (name->use != HUB_FOR_ADAPTER && name->tag[0] == '\0' &&
+        (has_words || (has_weights && has(files, out, "config.json"))))
         return choose_folder(files, name->use, out, error);
     char folder[HUB_PATH_MAX];
     snprintf(folder, sizeof folder, "%s", out->opens);

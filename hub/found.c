@@ -66,7 +66,8 @@ static enum status find(const struct hub_name *name, struct hub_found *out)
     if (status == STATUS_OK && out->choice.sharded)
         status = hub_found_shards(out->folder, out->commit, &files, false, &out->choice, NULL);
     hub_files_free(&files);
-    return status == STATUS_OK && has_tokenizer(&out->choice) ? STATUS_OK : STATUS_NOT_FOUND;
+    return status == STATUS_OK && (name->use == HUB_FOR_ADAPTER || has_tokenizer(&out->choice)) ? STATUS_OK
+                                                                                                : STATUS_NOT_FOUND;
 }
 
 enum status hub_find(const struct hub_settings *settings, const struct hub_name *name, struct hub_found *out)

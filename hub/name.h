@@ -15,8 +15,9 @@ enum { HUB_REPO_MAX = 200, HUB_REVISION_MAX = 256, HUB_PATH_MAX = 1024, HUB_TAG_
 /* What a model's files are wanted for. */
 enum hub_use {
     HUB_FOR_SHOAL,
-    HUB_FOR_OTHERS,   /* another inference server, which may know what shoal doesn't */
-    HUB_FOR_TOKENIZER /* the weights are elsewhere: a folder needs none */
+    HUB_FOR_OTHERS,    /* another inference server, which may know what shoal doesn't */
+    HUB_FOR_TOKENIZER, /* the weights are elsewhere: a folder needs none */
+    HUB_FOR_ADAPTER    /* it is a LoRA adapter */
 };
 
 struct hub_name {

@@ -408,6 +408,21 @@ static enum status take_ours(struct supply *supply, const struct error *why, cha
     return status;
 }
 
+/* Files that are all right at the path have that as their source. */
+static enum status take_copy(struct supply *supply, bool is_at_path, const struct error *why, char **opens,
+                             struct error *error)
+{
+    const struct hub_supply *asked = supply->wanted;
+    struct hub_supply wanted = *asked;
+    wanted.source = is_at_path ? supply->base : wanted.source;
+    supply->wanted = &wanted;
+    supply->done = 0;
+    memset(supply->has, 0, supply->listing->count * sizeof(*supply->has));
+    const enum status status = take_ours(supply, why, opens, error);
+    supply->wanted = asked;
+    return status;
+}
+
 enum status hub_supply(const struct hub_supply *wanted, const struct hub_watch *watch, char **opens,
                        struct error *error)
 {
@@ -420,10 +435,12 @@ enum status hub_supply(const struct hub_supply *wanted, const struct hub_watch *
     struct error why = {0};
     hub_sums_open(wanted->sums, &supply.sums);
     enum status status = look_at_path(&supply, &why);
-    if (status == STATUS_OK)
-        *opens = mem_strdup(wanted->path);
-    else if (status == STATUS_CANCELLED)
+    if (status == STATUS_CANCELLED)
         *error = why;
+    else if (wanted->copies)
+        status = take_copy(&supply, status == STATUS_OK, &why, opens, error);
+    else if (status == STATUS_OK)
+        *opens = mem_strdup(wanted->path);
     else
         status = take_ours(&supply, &why, opens, error);
     hub_sums_close(&supply.sums);

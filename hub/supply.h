@@ -22,6 +22,7 @@ struct hub_supply {
     const char *folder; /* ours, for this list alone; it need not be there */
     const char *sums;   /* the file of hub/sums; NULL: none */
     uint64_t spare_bytes;
+    bool copies; /* also files that are right at `path`, so that they stay as they are when those are overwritten */
     const struct hub_settings *settings;
     void (*fetches)(void *context); /* the watch's: files are missing, and come from now on */
 };

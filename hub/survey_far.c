@@ -116,7 +116,7 @@ static enum status read_shards(struct far *far, struct error *error)
 static enum status read_folder(struct far *far, enum hub_use use, struct error *error)
 {
     const char *name;
-    bool has_config = false, has_weights = false;
+    bool has_config = use == HUB_FOR_ADAPTER, has_weights = false;
     for (size_t i = 0; (name = hub_known_file(i, use)) != NULL; i++) {
         const bool is_index = strcmp(name, "model.safetensors.index.json") == 0;
         if (is_index && has_weights)
@@ -124,7 +124,7 @@ static enum status read_folder(struct far *far, enum hub_use use, struct error *
         enum status status = read_file(far, name, is_index, error);
         if (status == STATUS_OK && is_index)
             status = read_shards(far, error);
-        if (status != STATUS_OK && (status != STATUS_NOT_FOUND || is_index))
+        if (status != STATUS_OK && (status != STATUS_NOT_FOUND || is_index || use == HUB_FOR_ADAPTER))
             return status;
         has_config = has_config || (status == STATUS_OK && strcmp(name, "config.json") == 0);
         has_weights = has_weights || (status == STATUS_OK && strcmp(name, "model.safetensors") == 0);

@@ -369,6 +369,13 @@ bool adapter_is_at(const char *path)
     return is_adapter;
 }
 
+char *adapter_place(const char *folder, const uint8_t digest[ADAPTER_DIGEST_BYTES])
+{
+    char name[2 * ADAPTER_DIGEST_BYTES + 1];
+    crypto_hex(name, digest, ADAPTER_DIGEST_BYTES);
+    return file_join(folder, name);
+}
+
 uint64_t adapter_bytes_at(const char *path)
 {
     struct stat info;

@@ -29,6 +29,8 @@ struct adapter {
 
 /* Whether the path has an adapter rather than a model. */
 bool adapter_is_at(const char *path);
+/* Where a node's folder of adapters has the one with that digest; mem_free. */
+char *adapter_place(const char *folder, const uint8_t digest[ADAPTER_DIGEST_BYTES]);
 /* The size of the file with its weights, which is about the memory that it takes; 0: there is none. */
 uint64_t adapter_bytes_at(const char *path);
 /* With a `digest`, CORRUPT: the files are others. */

@@ -63,7 +63,8 @@ enum status model_open(const char *path, const struct model_options *options, st
         status = load(path, options, desc, error);
         if (status != STATUS_OK && adapter_is_at(path))
             status = error_set(error, STATUS_INVALID,
-                               "it is a LoRA adapter, not a model: use `shoal run MODEL --adapter ADAPTER`");
+                               "it is a LoRA adapter, not a model: give `shoal run` its base and --adapter, or `shoal "
+                               "model add` a --base");
         if (status == STATUS_OK)
             status = check_pooling(desc, options, error);
         if (status != STATUS_OK && (error == NULL || strstr(error->text, path) == NULL))

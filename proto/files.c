@@ -42,15 +42,38 @@ static uint64_t size_in(struct bytes line)
     return size;
 }
 
+/* Takes it from the list. */
+static struct bytes next_line(struct bytes *files)
+{
+    const uint8_t *end = memchr(files->data, '\n', files->length);
+    const struct bytes line = bytes_of(files->data, end != NULL ? (size_t)(end - files->data) + 1 : files->length);
+    *files = bytes_of(files->data + line.length, files->length - line.length);
+    return line;
+}
+
+void proto_files_digest(struct bytes files, uint8_t out[32])
+{
+    const struct bytes kind = BYTES_LITERAL("file ");
+    uint8_t sums[2][DIGEST_DIGITS / 2];
+    size_t count = 0;
+    while (files.length > 0 && count < 2) {
+        const struct bytes line = next_line(&files);
+        char digits[DIGEST_DIGITS + 1] = "";
+        if (bytes_starts_with(line, kind) && line.length > kind.length + DIGEST_DIGITS) {
+            memcpy(digits, line.data + kind.length, DIGEST_DIGITS);
+            count += crypto_unhex(sums[count], sizeof(sums[count]), digits) == STATUS_OK;
+        }
+    }
+    const struct bytes all = bytes_of(sums, count * sizeof(sums[0]));
+    crypto_blake2b(out, (struct bytes){0}, &all, 1);
+}
+
 uint64_t proto_files_bytes(struct bytes files)
 {
     uint64_t sum = 0;
     while (files.length > 0) {
-        const uint8_t *end = memchr(files.data, '\n', files.length);
-        const size_t length = end != NULL ? (size_t)(end - files.data) + 1 : files.length;
-        const uint64_t size = size_in(bytes_of(files.data, length));
+        const uint64_t size = size_in(next_line(&files));
         sum = size > UINT64_MAX - sum ? UINT64_MAX : sum + size;
-        files = bytes_of(files.data + length, files.length - length);
     }
     return sum;
 }

@@ -169,6 +169,17 @@ bool settings_are_attached(const struct proto_view_model *model)
     return model->urls_count > 0;
 }
 
+bool settings_are_of_adapter(const struct proto_view_model *model)
+{
+    return model->base.length > 0;
+}
+
+bool setting_applies(const struct setting *setting, const struct proto_view_model *model)
+{
+    return !settings_are_of_adapter(model) || setting->for_adapters || setting->effect == SETTING_ROLLOUT ||
+           setting->type == SETTING_PRICE;
+}
+
 bool settings_scale(const struct proto_view_model *model)
 {
     return model->replicas_max > 0;
@@ -197,7 +208,9 @@ uint64_t settings_ttft_ms(const struct proto_view_model *model)
 
 void settings_imply(struct proto_view_model *model, bool says_replicas)
 {
-    if (settings_scale(model)) {
+    if (settings_are_of_adapter(model)) {
+        model->replicas = says_replicas ? model->replicas : 0;
+    } else if (settings_scale(model)) {
         model->replicas = MIN_OF(settings_replicas_floor(model), model->replicas_max);
     } else if (settings_are_attached(model) && !says_replicas) {
         model->replicas = model->urls_count;
@@ -238,8 +251,9 @@ static const char *needs_own(const struct proto_view_model *model)
            : model->prefill_replicas + model->decode_replicas > 0 ? "prefill and decode roles (--roles) yet"
            : model->draft.length > 0 || model->never_drafts
                ? "--draft or --speculation; pass the server's own flags with --engine-arg"
-           : has_kv_type ? "a KV type (--kv-type); pass the server's own flag with --engine-arg"
-                         : NULL;
+           : model->adapter_mib > 0 ? "--adapter-mib; pass the server's own flags with --engine-arg"
+           : has_kv_type            ? "a KV type (--kv-type); pass the server's own flag with --engine-arg"
+                                    : NULL;
 }
 
 /* The first that only concerns a server that shoal starts. */
@@ -289,6 +303,50 @@ static enum status check_attached(const struct proto_view_model *model, struct e
                                                             model->urls_count, model->replicas);
 }
 
+static enum status check_adapter(const struct proto_view_model *model, struct error *error)
+{
+    struct proto_view_model usual = {0};
+    for (const struct setting *setting = settings; setting < settings + settings_count; setting++) {
+        setting_reset(setting, &usual);
+        usual.replicas = 0;
+        if (!setting_applies(setting, model) && !setting_equal(setting, model, &usual)) {
+            return error_set(error, STATUS_INVALID,
+                             "an adapter has no setting '%s' of its own: it has that of its base, %.*s",
+                             setting->group != NULL ? setting->group : setting->name, (int)model->base.length,
+                             (const char *)model->base.data);
+        }
+    }
+    return STATUS_OK;
+}
+
+enum status settings_check_base(const struct proto_view_model *adapter, const struct proto_view_model *base,
+                                struct error *error)
+{
+    const int length = (int)adapter->base.length;
+    const char *name = (const char *)adapter->base.data;
+    if (base == NULL || settings_are_of_adapter(base)) {
+        return error_set(error, STATUS_INVALID,
+                         base == NULL ? "its base %.*s is not a model of the cluster"
+                                      : "its base %.*s is an adapter itself",
+                         length, name);
+    }
+    if (!settings_are_foreign(base)) {
+        return STATUS_OK;
+    }
+    if (setting_word_position(SETTING_ADAPTING_ENGINES, base->engine) < 0) {
+        return error_set(error, STATUS_INVALID,
+                         "its base %.*s runs on the engine %.*s; adapters need shoal, vllm or sglang", length, name,
+                         (int)base->engine.length, (const char *)base->engine.data);
+    }
+    bool is_enabled = settings_are_attached(base);
+    for (size_t i = 0; i < base->engine_args_count; i++) {
+        is_enabled = is_enabled || bytes_equal(base->engine_args[i].name, BYTES_LITERAL(SETTING_ADAPTING_ARGUMENT));
+    }
+    return is_enabled ? STATUS_OK
+                      : error_set(error, STATUS_INVALID, "its base %.*s needs --engine-arg=" SETTING_ADAPTING_ARGUMENT,
+                                  length, name);
+}
+
 enum status settings_check_engine(const struct proto_view_model *model, struct error *error)
 {
     for (size_t i = 0; i < model->quality_aliases_count; i++) {
@@ -297,6 +355,9 @@ enum status settings_check_engine(const struct proto_view_model *model, struct e
             return error_set(error, STATUS_INVALID, "--route-by-quality names %.*s, which is not an alias of the model",
                              (int)alias.length, (const char *)alias.data);
         }
+    }
+    if (settings_are_of_adapter(model)) {
+        return check_adapter(model, error);
     }
     if (model->replicas_min > model->replicas_max) {
         return error_set(error, STATUS_INVALID, "replicas_min is %" PRIu64 ", so replicas_max must be at least that",

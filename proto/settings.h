@@ -22,6 +22,9 @@
 #define SETTING_ENGINES "shoal|vllm|llama.cpp|sglang|tensorrt-llm|completions"
 /* Those that can run one replica on several nodes. */
 #define SETTING_PIPELINED_ENGINES "shoal|vllm|sglang"
+/* Those that apply LoRA adapters, and the argument without which the other servers among them don't. */
+#define SETTING_ADAPTING_ENGINES  "shoal|vllm|sglang"
+#define SETTING_ADAPTING_ARGUMENT "--enable-lora"
 
 enum { SETTINGS_MAX = 64, SETTING_STAGES_MAX = 16, SETTING_ALIASES_MAX = 16, SETTING_URLS_MAX = 64 };
 enum { SETTING_ARGUMENTS_MAX = 64, SETTING_ARGUMENTS_BYTES_MAX = 4096 }; /* together, with a zero after each */
@@ -81,8 +84,9 @@ struct setting {
     const char *words;       /* "a|b|c" */
     uint64_t otherwise;      /* the default: a number, or the position of a word */
     enum setting_syntax syntax;
-    bool is_plus_one; /* stored as the number + 1, so that 0 can mean none */
-    bool is_always;   /* exported even where it is the default */
+    bool is_plus_one;  /* stored as the number + 1, so that 0 can mean none */
+    bool is_always;    /* exported even where it is the default */
+    bool for_adapters; /* a LoRA adapter has it, too; of the others, its base's apply */
 
     const char *flag;  /* of `shoal model add` and `set`; NULL: none. The group's name: one flag for the whole group */
     const char *value; /* what --help calls its value */
@@ -132,6 +136,10 @@ bool settings_names_have(const struct proto_name *names, size_t count, struct by
 bool settings_are_foreign(const struct proto_view_model *model);
 /* Whether others run its servers, so that shoal needs only the tokenizer and takes no devices. */
 bool settings_are_attached(const struct proto_view_model *model);
+/* Whether it is a LoRA adapter, which runs on the replicas of its base and has none of its own. */
+bool settings_are_of_adapter(const struct proto_view_model *model);
+/* False for what an adapter leaves to its base. */
+bool setting_applies(const struct setting *setting, const struct proto_view_model *model);
 /* Whether it has a range of replicas. Then `replicas` is no setting: the state machine writes it with each scaling step. */
 bool settings_scale(const struct proto_view_model *model);
 /* Its range; both are `replicas` for a fixed size. */
@@ -144,7 +152,7 @@ uint64_t settings_replicas_wanted(const struct proto_view_model *model);
 /* Whether its range begins at 0. */
 bool settings_may_rest(const struct proto_view_model *model);
 uint64_t settings_ttft_ms(const struct proto_view_model *model);
-/* Sets what follows from other settings: an attached model has one replica per URL, and a model with a range begins at its
+/* Sets what follows from other settings: an adapter has no replicas, an attached model has one per URL, and a model with a range begins at its
  * floor. `says_replicas`: they were given in the same change and stay, for settings_check_engine to compare. */
 void settings_imply(struct proto_view_model *model, bool says_replicas);
 /* What placement counts for one replica: declared for another server, else as the nodes reckoned it. */
@@ -153,6 +161,9 @@ size_t settings_arguments_bytes(const struct proto_argument *arguments, size_t c
 /* STATUS_INVALID: a setting doesn't go with the model's engine; the error names both. For operators' tools. The state
  * machine doesn't ask, so that a release can allow more without a new format level. */
 MUST_CHECK enum status settings_check_engine(const struct proto_view_model *model, struct error *error);
+/* STATUS_INVALID: that model, which has the name of the adapter's base, can't run it. NULL: there is no such model. */
+MUST_CHECK enum status settings_check_base(const struct proto_view_model *adapter, const struct proto_view_model *base,
+                                           struct error *error);
 /* The enum setting_effect bits of all that differs, the list of files included. */
 unsigned settings_effects(const struct proto_view_model *before, const struct proto_view_model *after);
 /* Whether the two have other weights or another tokenizer, as far as their records show, or run in other kinds of server: a

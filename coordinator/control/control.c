@@ -23,6 +23,7 @@ static void forget_nodes(struct control *control)
     for (size_t i = 0; i < control->nodes.count; i++) {
         mem_free(FSM_AT(control->nodes, control_node, i)->engines);
         mem_free(FSM_AT(control->nodes, control_node, i)->checks);
+        control_adapters_free(&FSM_AT(control->nodes, control_node, i)->adapters);
     }
     fsm_table_free(&control->nodes);
 }
@@ -33,6 +34,7 @@ void control_forget_node(struct control *control, const char *name)
     if (node != NULL) {
         mem_free(node->engines);
         mem_free(node->checks);
+        control_adapters_free(&node->adapters);
         fsm_table_remove(&control->nodes, name);
     }
 }
@@ -243,6 +245,7 @@ void control_heartbeat(struct control *control, const struct proto_heartbeat *he
     }
     node->incarnation = heartbeat->incarnation;
     take_inventory(node, &heartbeat->inventory);
+    control_take_adapters(&node->adapters, heartbeat);
     if (take_kinds(node, &heartbeat->inventory)) { /* placement may decide otherwise in the same state */
         control->placed_index = control->idle_index = 0;
     }
@@ -603,6 +606,7 @@ void control_step(struct control *control, const struct fsm *fsm, uint64_t now_u
     step_rests(control, fsm, commands);
     step_replicas(control, fsm, commands);
     control_step_rollouts(control, fsm, now_us, commands);
+    control_step_adapters(control, fsm, commands);
     control_step_rest(control, fsm, now_us, &restless, commands);
     control_step_chains(control, fsm, now_us, commands, &restless);
     if (!control->frozen && !nodes_go && !numbers_change) {

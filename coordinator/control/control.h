@@ -83,6 +83,26 @@ struct control_check {
     char name[33], found[201], advice[201];
 };
 
+/* Why a node lacks an adapter. */
+struct control_adapter_fault {
+    uint8_t files[PROTO_FILES_ID_BYTES / 2];
+    char reason[401];
+};
+
+/* What a node says of its adapters. */
+struct control_adapters {
+    uint8_t *lists; /* of those that it has */
+    size_t lists_bytes;
+    struct control_adapter_fault *faults;
+    size_t faults_count;
+};
+
+/* How far a version of an adapter has got. */
+struct control_reach {
+    uint32_t nodes, nodes_ready;       /* that run its base and can apply it; of those, the ones that have its files */
+    char reason[PLACE_REASON_MAX + 1]; /* why it won't get further by itself; "": it may */
+};
+
 struct control_node {
     char name[FSM_NAME_MAX + 1];
     char host[129];
@@ -99,6 +119,7 @@ struct control_node {
     uint64_t models_free_bytes;                  /* room for models' files */
     struct control_lists models, models_missing; /* that it has whole; that it lately could not have */
     bool gives_files;                            /* to other nodes */
+    struct control_adapters adapters;
     struct control_kind kinds[PLACE_KINDS_MAX];
     size_t kinds_count;
     char dials[SERVER_PATTERNS_BYTES_MAX + 1]; /* servers that it may attach to */
@@ -326,6 +347,8 @@ bool control_versions_ask(struct control *control, const struct fsm *fsm, uint64
                           struct place_replica *replicas);
 /* Whether every router has the model's current version, and its tokenizer. */
 bool control_routers_know(const struct control *control, const struct proto_view_model *model, uint64_t now_us);
+/* Whether a router that is there lacks the view of that index. */
+bool control_is_news_to_a_router(const struct control *control, uint64_t index, uint64_t now_us);
 /* control_rollouts.c */
 void control_take_rollouts(struct control_router *router, const struct proto_router_report *report);
 void control_step_rollouts(const struct control *control, const struct fsm *fsm, uint64_t now_us,
@@ -334,6 +357,14 @@ void control_step_rollouts(const struct control *control, const struct fsm *fsm,
 void control_size_rollouts(const struct fsm *fsm, struct place_model *models);
 /* The state's rollouts, with how far their steps are. */
 void control_tell_rollouts(const struct control *control, const struct fsm *fsm, uint64_t now_us, struct arena *arena,
+                           struct proto_status *status);
+/* control_adapters.c */
+void control_take_adapters(struct control_adapters *adapters, const struct proto_heartbeat *heartbeat);
+void control_adapters_free(struct control_adapters *adapters);
+struct control_reach control_adapter_reach(const struct control *control, const struct fsm *fsm,
+                                           const struct fsm_model *adapter);
+void control_step_adapters(const struct control *control, const struct fsm *fsm, struct control_commands *commands);
+void control_tell_adapters(const struct control *control, const struct fsm *fsm, uint64_t now_us, struct arena *arena,
                            struct proto_status *status);
 /* control_quality.c */
 void control_step_quality(struct control *control, const struct fsm *fsm, uint64_t now_us,

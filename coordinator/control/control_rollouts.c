@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "coordinator/control/control.h"
 #include "coordinator/state/fsm_table.h"
+#include "proto/settings.h"
 #include "sched/paired.h"
 
 enum { RUNNER_GONE_US = 3000000, SAID_BYTES = 481 };
@@ -106,7 +107,7 @@ void control_size_rollouts(const struct fsm *fsm, struct place_model *models)
 {
     for (size_t i = 0; fsm->formers.count > 0 && i < fsm->models.count; i++) {
         const struct proto_view_model *model = FSM_AT(fsm->models, fsm_model, i)->spec;
-        const struct fsm_rollout *rollout = fsm_rollout_of_trial(fsm, model);
+        const struct fsm_rollout *rollout = settings_are_of_adapter(model) ? NULL : fsm_rollout_of_trial(fsm, model);
         for (size_t j = 0; rollout != NULL && j < fsm->formers.count; j++) {
             const struct proto_view_model *former = FSM_AT(fsm->formers, fsm_model, j)->spec;
             if (former->version == model->fallback && bytes_equal(former->name, model->name)) {
@@ -182,12 +183,33 @@ static void judge_loading(struct judge *judge, const struct census *census)
     }
 }
 
+/* An adapter has the nodes of its base in place of replicas. Only its first step waits for all of them. */
+static void judge_adapter(struct judge *judge, const struct rollout_step *step)
+{
+    const struct control_reach reach =
+        control_adapter_reach(judge->control, judge->fsm, fsm_model(judge->fsm, judge->rollout->name));
+    const bool is_first = step->phase == ROLLOUT_LOADING;
+    const bool is_there = reach.nodes_ready >= MAX_OF(is_first ? reach.nodes : 0, 1U);
+    judge->look.has_replicas = is_there && control_routers_know(judge->control, judge->model, judge->now_us);
+    if (!is_there) {
+        judge->waits_for[0] = '\0';
+        judge->is_held = reach.nodes == 0;
+        SAY(judge->waits_for, "%u of the %u nodes that run its base have the new files", reach.nodes_ready,
+            reach.nodes);
+    } else if (is_first && step->outcome == ROLLOUT_RUNNING && judge->look.has_replicas) {
+        judge->look.verdict = GATE_GOOD;
+        SAY(judge->result.detail, "the nodes have the new files");
+    }
+}
+
 static void judge_all(struct judge *judge, const struct census *census)
 {
     const bool is_done = !judge->model->on_trial && census->old_active == 0;
     judge->look.verdict = is_done ? GATE_GOOD : GATE_UNDECIDED;
     if (is_done) {
         SAY(judge->result.detail, "the new version takes all requests");
+    } else if (settings_are_of_adapter(judge->model)) {
+        SAY(judge->waits_for, "not all nodes of its base have the new files");
     } else {
         SAY(judge->waits_for, "%u of %" PRIu64 " new replicas ready, %u old still serving", census->ready,
             judge->model->replicas, census->old_active);
@@ -462,7 +484,9 @@ static struct judge judge_step(const struct control *control, const struct fsm *
         judge.missing = 0;
         judge.is_held = false;
     }
-    if (step->phase != ROLLOUT_ALL) {
+    if (step->phase != ROLLOUT_ALL && settings_are_of_adapter(judge.model)) {
+        judge_adapter(&judge, step);
+    } else if (step->phase != ROLLOUT_ALL) {
         judge_replicas(&judge, &census);
     }
     end_whole(judge.result.detail);

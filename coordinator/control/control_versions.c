@@ -64,7 +64,7 @@ static struct objection find_objection(const struct control *control, const stru
     return (struct objection){0};
 }
 
-static bool is_news_to_a_router(const struct control *control, uint64_t index, uint64_t now_us)
+bool control_is_news_to_a_router(const struct control *control, uint64_t index, uint64_t now_us)
 {
     bool is = false;
     for (size_t i = 0; i < control->routers.count && !is; i++) {
@@ -184,7 +184,7 @@ bool control_versions_ask(struct control *control, const struct fsm *fsm, uint64
         if (fsm_replica_is_outdated(fsm, replica)) {
             replicas[i].is_idle = is_idle(control, replica);
             /* Commands end when all is settled, and the next request must not get the old version. */
-            is_due = is_due || is_news_to_a_router(control, replica->retired_index, now_us);
+            is_due = is_due || control_is_news_to_a_router(control, replica->retired_index, now_us);
         } else if (has_formers(fsm, replica->model)) {
             const struct proto_view_model *model = fsm_model(fsm, replica->model)->spec;
             const struct objection objection = find_objection(control, model, model->version, now_us);

@@ -389,6 +389,8 @@ void fsm_hash(const struct fsm *fsm, uint8_t out[32]);
 
 const struct fsm_node *fsm_node(const struct fsm *fsm, const char *name);
 const struct fsm_model *fsm_model(const struct fsm *fsm, const char *name);
+/* The name of the model whose replicas run that one: an adapter's base, or else itself. */
+const char *fsm_host(const struct fsm *fsm, const char *name);
 const struct fsm_replica *fsm_replica(const struct fsm *fsm, const char *name);
 /* The model's current version or a former one; NULL: it is gone. */
 const struct fsm_model *fsm_version(const struct fsm *fsm, const char *model, uint64_t version);

@@ -24,7 +24,7 @@ static size_t texts_bytes(const struct proto_view_model *spec)
         urls_bytes += 2 * (spec->urls[i].name.length + 1); /* its replica has it, too */
     }
     return spec->path.length + spec->golden.length + spec->source.length + spec->files.length +
-           spec->served_name.length + spec->draft.length + urls_bytes +
+           spec->served_name.length + spec->draft.length + spec->base.length + urls_bytes +
            settings_arguments_bytes(spec->engine_args, spec->engine_args_count);
 }
 
@@ -39,8 +39,9 @@ static void forget_processes(struct fsm_replica *replica)
     }
 }
 
-static bool runs_somewhere(const struct fsm *fsm, const char *model)
+static bool runs_somewhere(const struct fsm *fsm, const char *name)
 {
+    const char *model = fsm_host(fsm, name);
     size_t i = 0;
     while (i < fsm->replicas.count && (FSM_AT(fsm->replicas, fsm_replica, i)->stages_count == 0 ||
                                        strcmp(FSM_AT(fsm->replicas, fsm_replica, i)->model, model) != 0)) {
@@ -246,6 +247,18 @@ static void change(struct fsm *fsm, uint64_t index, struct fsm_model *model, str
     }
 }
 
+/* Whether its base exists is for operators' tools to ask, so that the changes of one cmd_apply may come in any order. */
+static bool adapter_is_sound(const struct fsm_model *known, const struct proto_view_model *from,
+                             struct fsm_outcome *outcome)
+{
+    if (known != NULL && !bytes_equal(known->spec->base, from->base)) {
+        fsm_refuse(outcome, STATUS_INVALID, "the base of %s can't be changed: remove it and add it again", known->name);
+    } else if (settings_are_of_adapter(from) && (from->replicas + from->replicas_max > 0 || from->files.length == 0)) {
+        fsm_refuse(outcome, STATUS_INVALID, "an adapter has no replicas, and needs a list of its files");
+    }
+    return outcome->status == STATUS_OK;
+}
+
 void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd_model_put *command,
                          struct fsm_outcome *outcome)
 {
@@ -281,8 +294,8 @@ void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd
     settings_copy_state(&after, known != NULL ? known->spec : NULL);
     const bool begins = begins_version(fsm, known, &after, command), rolls = begins && fsm_version_rolls(fsm, known);
     if (!fsm_labels_read(from->on, from->on_count, &on, outcome) || !model_is_as_seen(known, name, command, outcome) ||
-        !fsm_names_are_free(fsm, name, from, outcome) || !texts_fit(fsm, name, from, rolls, outcome) ||
-        (begins && !fsm_rollout_allows(fsm, known, command, outcome))) {
+        !adapter_is_sound(known, from, outcome) || !fsm_names_are_free(fsm, name, from, outcome) ||
+        !texts_fit(fsm, name, from, rolls, outcome) || (begins && !fsm_rollout_allows(fsm, known, command, outcome))) {
         return;
     }
     struct fsm_model *model = fsm_put(&fsm->models, name, sizeof(*model), FSM_MODELS_MAX, outcome);
@@ -382,13 +395,13 @@ void fsm_apply_model_remove(struct fsm *fsm, uint64_t index, const struct proto_
     if (settings_may_rest(fsm_model(fsm, name)->spec)) {
         fsm_reassign_all(fsm); /* any node may be keeping its files */
     }
+    if (runs_somewhere(fsm, name)) {
+        fsm_reassign(fsm, index, name);
+    }
     mem_free(fsm_model(fsm, name)->spec);
     fsm_table_remove(&fsm->models, name);
     fsm_table_remove(&fsm->rollouts, name);
     fsm_touch(fsm);
-    if (runs_somewhere(fsm, name)) {
-        fsm_reassign(fsm, index, name);
-    }
     for (size_t i = fsm->replicas.count; i-- > 0;) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
         if (strcmp(replica->model, name) == 0) {

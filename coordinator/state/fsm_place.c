@@ -28,12 +28,21 @@ bool fsm_assign_is_current(const struct fsm *fsm, const char *name, uint64_t inc
            (node != NULL && index != 0 && index >= node->assign_index && index < fsm->placement_index);
 }
 
+const char *fsm_host(const struct fsm *fsm, const char *name)
+{
+    const struct fsm_model *model = fsm_model(fsm, name);
+    return model != NULL && model->spec != NULL && settings_are_of_adapter(model->spec)
+               ? (const char *)model->spec->base.data
+               : name;
+}
+
 void fsm_reassign(struct fsm *fsm, uint64_t index, const char *model)
 {
+    const char *host = fsm_host(fsm, model);
     fsm->placement_index = index;
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
-        for (size_t stage = 0; strcmp(replica->model, model) == 0 && stage < replica->stages_count; stage++) {
+        for (size_t stage = 0; strcmp(replica->model, host) == 0 && stage < replica->stages_count; stage++) {
             struct fsm_node *node = fsm_table_find(&fsm->nodes, replica->stages[stage].node);
             if (node != NULL) {
                 node->assign_index = index;

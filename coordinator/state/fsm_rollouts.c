@@ -162,6 +162,7 @@ bool fsm_rollout_allows(const struct fsm *fsm, const struct fsm_model *model, co
     const struct fsm_rollout *running = fsm_rollout_of_trial(fsm, model->spec);
     const struct proto_rollout_policy policy = policy_for(command);
     const char *fault = plan(&policy, &(struct rollout){0});
+    const struct fsm_model *host = fsm_model(fsm, fsm_host(fsm, model->name));
     if (running != NULL) {
         fsm_refuse(outcome, STATUS_BUSY,
                    "%s is being rolled out already (change %" PRIu64
@@ -170,10 +171,11 @@ bool fsm_rollout_allows(const struct fsm *fsm, const struct fsm_model *model, co
                    model->name);
     } else if (fault != NULL) {
         fsm_refuse(outcome, STATUS_INVALID, "the rollout policy of %s has a value that %s", model->name, fault);
-    } else if (policy_has_gates(&policy) && model->spec->rest == PROTO_REST_RESTING) { /* the gates would be skipped */
+    } else if (policy_has_gates(&policy) && host != NULL &&
+               host->spec->rest == PROTO_REST_RESTING) { /* the gates would be skipped */
         fsm_refuse(outcome, STATUS_BUSY,
-                   "%s rests, and its rollout needs the old version: run `shoal model wake %s` first", model->name,
-                   model->name);
+                   "%s rests, and its rollout needs the old version: run `shoal model wake %s` first", host->name,
+                   host->name);
     }
     return outcome->status == STATUS_OK;
 }

@@ -8,7 +8,7 @@
  *
  * The model's own record is always the version that is wanted, so all that reads models needs to know nothing of this. A
  * former version is a copy of the record as it was. A replica runs one version for life. The leader decides when to promote,
- * withdraw and retire (sched/place_roll.c). */
+ * withdraw and retire (sched/place_roll.c; for an adapter, which has no replicas, control/control_adapters.c). */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -98,10 +98,11 @@ void fsm_formers_sweep(struct fsm *fsm)
 
 bool fsm_version_rolls(const struct fsm *fsm, const struct fsm_model *model)
 {
+    const char *host = fsm_host(fsm, model->name);
     bool rolls = model->spec->on_trial;
     for (size_t i = 0; i < fsm->replicas.count && !rolls; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
-        rolls = strcmp(replica->model, model->name) == 0 && replica->stages_count > 0 && !replica->leaving &&
+        rolls = strcmp(replica->model, host) == 0 && replica->stages_count > 0 && !replica->leaving &&
                 replica->state != PROTO_REPLICA_FAILED;
     }
     return rolls;

@@ -373,6 +373,7 @@ static void test_every_setting_survives_a_snapshot_a_backup_and_an_export(void *
         assert_false(setting_equal(&settings[i], &before, &put.model));
         assert_int_equal(settings_effects(&before, &put.model), settings[i].effect);
     }
+    put.model.base = (struct bytes){0}; /* an adapter has few of the others: test_adapters_served.py exports one */
     start(&fsm);
     assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
     buf_init(&snapshot, PROTO_FRAME_BYTES_MAX);
@@ -407,6 +408,11 @@ static void test_engines_restart_where_the_table_says_so(void **state)
         assert_int_equal(place(&fsm, "m/1", "m", "n1", 0), STATUS_OK);
         change_setting(i, &put.model);
         put.model.replicas_max = MAX_OF(put.model.replicas_max, put.model.replicas_min);
+        if (settings_are_of_adapter(&put.model)) {
+            assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_INVALID); /* a model never becomes one */
+            fsm_free(&fsm);
+            continue;
+        }
         assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
         assert_int_equal(fsm_model(&fsm, "m")->spec->changed_index, fsm.index);
         assert_int_equal(fsm_replica_is_outdated(&fsm, fsm_replica(&fsm, "m/1")),
