@@ -388,6 +388,7 @@ static void take_job(struct agent_job *job, const struct proto_assignment *from)
                               .devices = from->devices,
                               .shares_cache = from->shares_cache,
                               .never_drafts = from->never_drafts,
+                              .adapter_mib = from->adapter_mib,
                               .is_outgoing = from->is_outgoing,
                               .stall_s = from->stall_s,
                               .stage = from->stage,

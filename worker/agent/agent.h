@@ -76,6 +76,7 @@ struct agent_job {
     char kv_type[9];
     char draft[4097]; /* the draft model's path; "": none */
     bool never_drafts;
+    uint64_t adapter_mib;
     char kind[17];                         /* of another inference server; "": shoal's own engine */
     char arguments[AGENT_ARGUMENTS_BYTES]; /* for that server, with a zero after each */
     size_t arguments_bytes;

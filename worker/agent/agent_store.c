@@ -30,6 +30,7 @@ static void save_job(struct buf *out, const char *name, const struct agent_job *
                job->ranks, job->stage, job->stages, job->device, job->devices);
     buf_printf(out, ",\"never_drafts\":%s,\"draft\":", job->never_drafts ? "true" : "false");
     json_write_text(out, job->draft);
+    buf_printf(out, ",\"adapter_mib\":%" PRIu64, job->adapter_mib);
     buf_append_text(out, ",\"kind\":");
     json_write_text(out, job->kind);
     buf_append_text(out, ",\"url\":");
@@ -100,6 +101,7 @@ static bool load_job(struct agent_job *job, const struct json *from)
     job->devices = (uint64_t)json_integer(json_get(from, "devices"), 0);
     job->shares_cache = json_bool(json_get(from, "shares_cache"), false);
     job->never_drafts = json_bool(json_get(from, "never_drafts"), false);
+    job->adapter_mib = (uint64_t)json_integer(json_get(from, "adapter_mib"), 0);
     job->stall_s = (uint64_t)json_integer(json_get(from, "stall_s"), 0);
     const struct json *arguments = json_get(from, "arguments");
     for (size_t i = 0; i < json_count(arguments); i++) {

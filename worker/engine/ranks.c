@@ -464,6 +464,25 @@ static bool obey(struct ranks *ranks, const struct ranks_follower *follower, con
     return true;
 }
 
+/* The head's plan has the paths of its own node. */
+static enum status run_here(struct ranks *ranks, const char *folder, const struct plan *plan,
+                            struct plan_result *result, struct error *error)
+{
+    struct plan_adapter adapters[PLAN_ADAPTERS_MAX];
+    char *paths[PLAN_ADAPTERS_MAX];
+    struct plan own = *plan;
+    for (size_t i = 0; i < plan->adapters_count; i++) {
+        adapters[i] = plan->adapters[i];
+        paths[i] = folder != NULL && adapters[i].path[0] != '\0' ? adapter_place(folder, adapters[i].digest) : NULL;
+        adapters[i].path = paths[i] != NULL ? paths[i] : adapters[i].path;
+    }
+    own.adapters = adapters;
+    const enum status status = run_own(ranks, &own, result, error);
+    for (size_t i = 0; i < plan->adapters_count; i++)
+        mem_free(paths[i]);
+    return status;
+}
+
 static enum status follow_pipe(struct ranks *ranks, const struct ranks_follower *follower, struct plan_result *result,
                                struct error *error)
 {
@@ -482,7 +501,7 @@ static enum status follow_pipe(struct ranks *ranks, const struct ranks_follower 
         for (size_t i = 0; status == STATUS_OK && i < plan->rows_count; i++)
             result->scores[i].count = 0;
         if (status == STATUS_OK)
-            status = run_own(ranks, plan, result, error);
+            status = run_here(ranks, follower->adapters, plan, result, error);
         if (status == STATUS_OK && pipe->stage + 1 == pipe->stages)
             status = pipe->ops->result_put(pipe, plan->step, result, plan->rows_count, error);
         if (status != STATUS_OK)

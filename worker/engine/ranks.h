@@ -7,6 +7,7 @@
 #define SHOAL_WORKER_ENGINE_RANKS_H
 
 #include "base/status.h"
+#include "model/adapter.h"
 #include "worker/engine/compute/decoder.h"
 #include "worker/engine/group/plan.h"
 
@@ -32,6 +33,7 @@ struct ranks_follower {
     unsigned rank_count;
     struct crew *crew;
     struct pipe *pipe;
+    const char *adapters; /* the folder in which this stage finds them (adapter_place); NULL: where the head does */
     void (*ready)(void *context, const struct decoder_info *info, const struct kvpool *pool);
     bool (*travel)(void *context, struct bytes order); /* PIPE_ORDER_TRAVEL; false: it makes no sense */
     bool (*evicted)(void *context, const uint8_t hash[16], uint32_t block); /* engine.h */

@@ -207,3 +207,37 @@ enum status kind_read_scores(const struct kind *kind, const struct kind_event *e
     out->count = MIN_OF(given, MIN_OF(count, (uint32_t)KIND_SCORES_MAX));
     return is_sound ? STATUS_OK : error_set(error, STATUS_CORRUPT, "a log-probability has no token id");
 }
+
+void kind_write_adapter(const char *name, const char *path, struct buf *body)
+{
+    buf_append_text(body, "{\"lora_name\":");
+    json_write_text(body, name);
+    parts_write_text(body, "lora_path", bytes_of_text(path != NULL ? path : ""));
+    buf_append_u8(body, '}');
+}
+
+static bool says(struct bytes answer, const char *words)
+{
+    return answer.length > 0 && memmem(answer.data, answer.length, words, strlen(words)) != NULL;
+}
+
+enum status kind_read_adapter(unsigned http_status, struct bytes answer, struct error *error)
+{
+    if (http_status == 200 || says(answer, "has already been loaded") || says(answer, "it is already loaded")) {
+        return STATUS_OK;
+    }
+    struct json *json = NULL;
+    const bool is_json = json_parse(answer, &json, &(struct error){0}) == STATUS_OK;
+    const char *message = is_json ? json_text(json_get(json, "error_message")) : NULL;
+    message = message == NULL && is_json ? json_text(json_get(json_get(json, "error"), "message")) : message;
+    if (message != NULL) {
+        (void)error_set(error, STATUS_UNSUPPORTED, "it can't load the LoRA adapter: %.300s", message);
+    } else {
+        (void)error_set(error, STATUS_UNSUPPORTED,
+                        "it answers the load of a LoRA adapter with status %u; it needs --enable-lora, and vLLM also "
+                        "VLLM_ALLOW_RUNTIME_LORA_UPDATING=1",
+                        http_status);
+    }
+    json_free(json);
+    return STATUS_UNSUPPORTED;
+}

@@ -90,6 +90,7 @@ struct kind_request {
     uint32_t ids_count;
     struct bytes text;               /* of the ids, for KIND_TEXT_PROMPTS */
     const char *model;               /* the server's name for it; "": it has only one */
+    const char *adapter;             /* the name under which it has loaded the LoRA adapter to apply; NULL: none */
     uint32_t max_tokens, min_tokens; /* of this request */
     float temperature, top_p, min_p;
     uint32_t top_k; /* 0: off */
@@ -166,6 +167,8 @@ struct kind {
     const char *generate_path;
     void (*write_request)(const struct kind_request *request, struct buf *body);
     enum status (*read_event)(const struct json *event, struct kind_event *out, struct error *error);
+    /* POST, with what kind_write_adapter writes; NULL: it takes no LoRA adapters. */
+    const char *adapter_load_path, *adapter_unload_path;
 };
 
 const struct kind *kind_find(struct bytes name); /* NULL: there is none, as for KIND_OWN */
@@ -185,6 +188,11 @@ void kind_words_free(struct kind_words *words);
 #define KIND_EMBED_PATH "/v1/embeddings"
 void kind_write_embed(const struct kind_request *request, struct buf *body);
 const struct json *kind_read_embed(const struct json *answer);
+
+/* To load an adapter, or without a `path` to unload it. */
+void kind_write_adapter(const char *name, const char *path, struct buf *body);
+/* The answer to a load. That the server has it already is no failure. */
+MUST_CHECK enum status kind_read_adapter(unsigned http_status, struct bytes answer, struct error *error);
 
 /* Of an HTTP status that isn't 200. STATUS_INVALID: the request is at fault. STATUS_NOT_FOUND: the server doesn't offer
  * that endpoint or model. STATUS_FULL: it is overloaded. STATUS_IO: it is at fault. */

@@ -22,9 +22,15 @@ static const char *const allowed_arguments[] = {
     "--disable-radix-cache",
     "--dtype",
     "--enable-deterministic-inference",
+    "--enable-lora",
     "--enable-mixed-chunk",
     "--ep-size",
     "--kv-cache-dtype",
+    "--lora-backend",
+    "--lora-target-modules",
+    "--max-loaded-loras",
+    "--max-lora-rank",
+    "--max-loras-per-batch",
     "--max-prefill-tokens",
     "--max-running-requests",
     "--max-total-tokens",
@@ -121,6 +127,7 @@ static void write_request(const struct kind_request *request, struct buf *body)
     parts_write_ids(body, request->ids, request->ids_count);
     parts_write_number(body, "priority", request->priority);
     parts_write_text(body, "cache_salt", bytes_of_text(request->cache_salt));
+    parts_write_text(body, "lora_path", bytes_of_text(request->adapter != NULL ? request->adapter : ""));
     if (request->scores > 0) {
         parts_write_bool(body, "return_logprob", true);
         parts_write_number(body, "top_logprobs_num", request->scores - 1);
@@ -182,4 +189,6 @@ const struct kind kind_sglang = {
     .generate_path = "/generate",
     .write_request = write_request,
     .read_event = read_event,
+    .adapter_load_path = "/load_lora_adapter",
+    .adapter_unload_path = "/unload_lora_adapter",
 };

@@ -3,6 +3,7 @@
  * It answers a bad request with status 200 and an error event. It tells the cached tokens only after the last id, which
  * is too late for billing; they come from its KV events instead. */
 #include <inttypes.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "base/hash.h"
@@ -17,6 +18,7 @@ static const char *const allowed_arguments[] = {
     "--dtype",
     "--enable-chunked-prefill",
     "--enable-expert-parallel",
+    "--enable-lora",
     "--enable-prefix-caching",
     "--enforce-eager",
     "--gpu-memory-utilization",
@@ -24,6 +26,10 @@ static const char *const allowed_arguments[] = {
     "--kv-cache-memory-bytes",
     "--language-model-only",
     "--long-prefill-token-threshold",
+    "--lora-dtype",
+    "--max-cpu-loras",
+    "--max-lora-rank",
+    "--max-loras",
     "--max-model-len",
     "--max-num-batched-tokens",
     "--max-num-seqs",
@@ -61,6 +67,11 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
     if (!launch->embeds) {
         kind_words_split(arguments, "--enable-scale-out --generation-config=vllm --scheduling-policy=priority");
         parts_add_kv_events(launch, "\"enable_kv_cache_events\":true", arguments);
+    }
+    for (size_t i = 0; i < launch->arguments_count; i++) {
+        if (strcmp(launch->arguments[i], "--enable-lora") == 0) { /* only we can reach its socket */
+            kind_words_add(environment, "VLLM_ALLOW_RUNTIME_LORA_UPDATING=1");
+        }
     }
     parts_add_arguments(launch, arguments);
 }
@@ -105,7 +116,7 @@ static void write_request(const struct kind_request *request, struct buf *body)
 {
     buf_append_text(body, "{\"stream\":true,\"token_ids\":");
     parts_write_ids(body, request->ids, request->ids_count);
-    parts_write_text(body, "model", bytes_of_text(request->model));
+    parts_write_text(body, "model", bytes_of_text(request->adapter != NULL ? request->adapter : request->model));
     parts_write_number(body, "priority", request->priority);
     buf_printf(body, ",\"cache_salt\":\"%s\",\"sampling_params\":", request->cache_salt);
     write_sampling(request, body);
@@ -143,4 +154,6 @@ const struct kind kind_vllm = {
     .generate_path = "/inference/v1/generate",
     .write_request = write_request,
     .read_event = parts_read_completion,
+    .adapter_load_path = "/v1/load_lora_adapter",
+    .adapter_unload_path = "/v1/unload_lora_adapter",
 };

@@ -95,6 +95,14 @@ static void add_server(struct engine_command *command, const struct shell *shell
     }
 }
 
+static void add_adapters(struct engine_command *command, const struct shell *shell, const struct agent_job *running)
+{
+    add_text(command, "--adapters", shell->adapters.folder);
+    if (running->adapter_mib > 0) {
+        add_number(command, "--adapter-mib", running->adapter_mib);
+    }
+}
+
 static void add_speculation(struct engine_command *command, const struct agent_job *running)
 {
     if (running->never_drafts) {
@@ -140,6 +148,7 @@ void engine_command_build(struct shell *shell, const struct agent_job *running, 
     add_number(command, "--context", running->context_tokens);
     add_text(command, "--kv-type", running->kv_type[0] != '\0' ? running->kv_type : SETTING_KV_TYPE_DEFAULT);
     add_speculation(command, running);
+    add_adapters(command, shell, running);
     if (shell->options.device != SHELL_DEVICE_CPU && !agent_job_is_attached(running)) {
         name_devices(shell, running, command);
         add_text(command, "--device", command->device);

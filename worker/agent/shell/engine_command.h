@@ -5,7 +5,7 @@
 #include "proto/settings.h"
 #include "worker/agent/shell/shell.h"
 
-enum { ENGINE_ARGS_MAX = 100 + 2 * SETTING_ARGUMENTS_MAX, ENGINE_NUMBERS_MAX = 15 };
+enum { ENGINE_ARGS_MAX = 100 + 2 * SETTING_ARGUMENTS_MAX, ENGINE_NUMBERS_MAX = 16 };
 
 struct engine_command {
     const char *argv[ENGINE_ARGS_MAX];

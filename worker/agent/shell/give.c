@@ -56,8 +56,10 @@ static int open_file(void *context, const uint8_t list[SWARM_ID_BYTES], const ch
     crypto_hex(id, list, SWARM_ID_BYTES);
     buf_init(&folder, FOLDER_BYTES_MAX);
     buf_init(&text, HUB_LISTING_BYTES_MAX);
-    if (read_small(shell, id, ".here", &folder) == STATUS_OK && folder.length > 0 &&
-        read_small(shell, id, ".files", &text) == STATUS_OK &&
+    if (read_small(shell, id, ".here", &folder) != STATUS_OK) { /* an adapter's are always in our own folder */
+        buf_printf(&folder, "%s/%s", shell->models, id);
+    }
+    if (folder.length > 0 && read_small(shell, id, ".files", &text) == STATUS_OK &&
         hub_listing_read(buf_bytes(&text), false, &listing, NULL) == STATUS_OK) {
         for (size_t i = 0; i < listing.count && file < 0; i++) {
             if (strcmp(listing.list[i].name, name) == 0) {
@@ -97,7 +99,8 @@ void shell_give_tick(struct shell *shell)
 {
     const uint64_t now_us = loop_now_us(&shell->loop);
     struct buf frame;
-    if (shell->giver == NULL && shell->models_here.bytes > 0 && shell->options.models_rate_mib > 0 &&
+    if (shell->giver == NULL && shell->models_here.bytes + shell->adapters.here.length > 0 &&
+        shell->options.models_rate_mib > 0 &&
         (shell->giver_tried_us == 0 || now_us - shell->giver_tried_us >= AGAIN_US)) {
         open_giver(shell, now_us);
     }

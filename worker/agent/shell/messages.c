@@ -163,6 +163,7 @@ void shell_coordinator_received(void *context, struct bytes frame)
         if (status == STATUS_OK) {
             shell_take_guests(shell, &message.any.assign); /* before engines start, which read them */
             shell_supply_archive(shell, message.any.assign.archived);
+            shell_take_adapters(shell, &message.any.assign);
         }
         LOG_I("agent", "assign", "from=%s index=%llu replicas=%zu status=%s", from->one.name,
               (unsigned long long)message.any.assign.index, message.any.assign.assignments_count, status_name(status));
@@ -196,6 +197,7 @@ void shell_send_heartbeat(struct shell *shell)
     struct proto_check checks[EXAM_CHECKS_MAX];
     struct proto_device devices[SHELL_DEVICES_MAX];
     struct proto_engine_kind kinds[SHELL_KINDS_MAX];
+    struct proto_adapter_fault faults[SHELL_ADAPTER_FAULTS_MAX];
     struct proto_heartbeat heartbeat;
     if (shell->coordinators_count == 0 || shell->stopping) {
         return;
@@ -216,6 +218,7 @@ void shell_send_heartbeat(struct shell *shell)
     shell_devices_tell(shell, devices, &heartbeat.inventory);
     shell_programs_tell(shell, kinds, &heartbeat.inventory);
     shell_supply_tell(shell, &heartbeat.inventory);
+    shell_adapters_tell(shell, faults, &heartbeat);
     shell_give_tell(shell, &heartbeat.giver);
     heartbeat.engines_key = bytes_of(shell->engines_identity.keys.public_key, CURVE_KEY_BYTES);
     clock_probe_asked(&shell->clock, heartbeat.sequence, clock_wall_us());

@@ -37,7 +37,9 @@ enum {
     SHELL_DEVICE_CPU = 0,
     SHELL_DEVICE_CUDA_FAST = 2,
     SHELL_DEVICES_MAX = 16,
-    SHELL_KINDS_MAX = 8
+    SHELL_KINDS_MAX = 8,
+    SHELL_ADAPTER_FETCHES_MAX = 4,
+    SHELL_ADAPTER_FAULTS_MAX = 16
 };
 
 struct shell_options {
@@ -156,6 +158,14 @@ struct shell_lists {
     size_t bytes;
 };
 
+/* The LoRA adapters that are assigned. */
+struct shell_adapters {
+    char *folder; /* where engines find them by their digests */
+    struct shell_adapter *list;
+    size_t count, fetches;
+    struct buf here; /* as the heartbeat tells it */
+};
+
 struct shell {
     struct shell_options options;
     char host[64]; /* options.host as a number */
@@ -182,7 +192,8 @@ struct shell {
     struct shell_pool pools[AGENT_ENGINES_MAX];
     struct shell_weights weights[AGENT_ENGINES_MAX];
     char *models; /* owned */
-    struct shell_supply *supplies[AGENT_ENGINES_MAX];
+    struct shell_supply *supplies[AGENT_ENGINES_MAX + SHELL_ADAPTER_FETCHES_MAX];
+    struct shell_adapters adapters;
     struct loop_wake supplied;
     uint64_t swept_us;
     struct shell_lists models_here, models_missing; /* as the inventory tells them */
@@ -257,6 +268,21 @@ void shell_supply_archive(struct shell *shell, struct bytes lists); /* as in ass
 void shell_supply_tell(const struct shell *shell, struct proto_inventory *inventory);
 /* Writes down the lists of files that come with assignments. Before the core takes them. */
 void shell_keep_lists(struct shell *shell, const struct proto_assign *assign);
+/* Copies or fetches an adapter's files; shell_adapter_supplied is told the result. */
+void shell_supply_adapter(struct shell *shell,
+                          const struct proto_assigned_adapter *adapter); /* its texts end with a zero */
+
+/* adapters.c: the LoRA adapters of the models that run here. */
+void shell_open_adapters(struct shell *shell);
+void shell_close_adapters(struct shell *shell);
+void shell_take_adapters(struct shell *shell, const struct proto_assign *assign);
+void shell_adapters_tick(struct shell *shell);
+/* opens: NULL, and `error` says why not. */
+void shell_adapter_supplied(struct shell *shell, const char *files, const char *opens, const struct error *error);
+void shell_adapters_sweep(struct shell *shell); /* after files were removed */
+bool shell_adapter_is_assigned(const struct shell *shell, const char *files);
+/* `faults`: [SHELL_ADAPTER_FAULTS_MAX], for the heartbeat. */
+void shell_adapters_tell(struct shell *shell, struct proto_adapter_fault *faults, struct proto_heartbeat *heartbeat);
 
 /* give.c: models' files from other nodes, and for them. */
 void shell_give_tick(struct shell *shell);

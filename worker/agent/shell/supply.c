@@ -4,6 +4,7 @@
  *   ID.files   a list of files, as the coordinators have it
  *   ID/        the files of that list which this agent has fetched
  *   ID.here    the folder in which all its files were, fetched or not: placement prefers such nodes, and others get them there
+ *   adapters/  see adapters.c
  *   sums       digests of files that have not changed since (hub/sums)
  *
  * What no engine here has used for a while is removed, and at once where a fetch lacks the room. The files of models that
@@ -36,12 +37,13 @@ enum { SWEEP_S = 60, ID_LENGTH = PROTO_FILES_ID_BYTES - 1, NICE = 5 };
 
 static const char GONE[] = ".gone-";
 
-/* One engine's files on their way. The loop's thread reads the atomics, and the rest when it is over. */
+/* One engine's files on their way, or an adapter's. The loop's thread reads the atomics, and the rest when it is over. */
 struct shell_supply {
     struct shell *shell;
     pthread_t thread;
     char job[AGENT_JOB_NAME_MAX], files[PROTO_FILES_ID_BYTES];
     char *path, *source, *list, *folder, *sums;
+    bool is_adapter; /* `job` is its name */
     atomic_bool cancelled, is_over;
     atomic_uint step;
     atomic_ullong done, bytes;
@@ -136,6 +138,7 @@ static enum status have_files(struct shell_supply *supply, struct error *error)
                                           .sums = supply->sums,
                                           .spare_bytes = (uint64_t)supply->shell->options.models_spare_mib << 20,
                                           .settings = &settings,
+                                          .copies = supply->is_adapter,
                                           .fetches = fetches};
         status = hub_supply(&wanted, &watch, &supply->opens, error);
         swarm_take_free(others);
@@ -161,19 +164,24 @@ static void *run(void *context)
 
 /* ---- the loop's thread ------------------------------------------------------------------------------------------- */
 
+static void keep_list(struct shell *shell, struct bytes files)
+{
+    char id[PROTO_FILES_ID_BYTES];
+    struct error error = {0};
+    proto_files_id(files, id);
+    char *path = place_of(shell, id, ".files");
+    if (id[0] != '\0' && !file_exists(path) &&
+        (file_make_dirs(shell->models, 0755, &error) != STATUS_OK ||
+         file_write_atomic(path, files, 0600, &error) != STATUS_OK)) {
+        LOG_E("agent", "list_unwritable", "detail=%s", log_quoted(error.text)); /* the engine will miss it */
+    }
+    mem_free(path);
+}
+
 void shell_keep_lists(struct shell *shell, const struct proto_assign *assign)
 {
     for (size_t i = 0; i < assign->assignments_count; i++) {
-        char id[PROTO_FILES_ID_BYTES];
-        struct error error = {0};
-        proto_files_id(assign->assignments[i].files, id);
-        char *path = place_of(shell, id, ".files");
-        if (id[0] != '\0' && !file_exists(path) &&
-            (file_make_dirs(shell->models, 0755, &error) != STATUS_OK ||
-             file_write_atomic(path, assign->assignments[i].files, 0600, &error) != STATUS_OK)) {
-            LOG_E("agent", "list_unwritable", "detail=%s", log_quoted(error.text)); /* the engine will miss it */
-        }
-        mem_free(path);
+        keep_list(shell, assign->assignments[i].files);
     }
 }
 
@@ -189,42 +197,54 @@ static void free_supply(struct shell_supply *supply)
     mem_free(supply);
 }
 
-static struct shell_supply **find_supply(struct shell *shell, const char *job)
+/* Not started yet. */
+static struct shell_supply *new_supply(struct shell *shell, const char *job, const char *files, const char *path,
+                                       const char *source)
 {
-    size_t i = 0;
-    while (i < COUNT_OF(shell->supplies) && (shell->supplies[i] == NULL || strcmp(shell->supplies[i]->job, job) != 0)) {
-        i++;
-    }
-    return i < COUNT_OF(shell->supplies) ? &shell->supplies[i] : NULL;
-}
-
-void shell_supply(struct shell *shell, const struct agent_engine *engine)
-{
-    const struct agent_job *job = &engine->job;
     struct shell_supply *supply = mem_new(struct shell_supply), **slot = shell->supplies;
-    while (*slot != NULL) { /* there is one for each engine */
+    while (*slot != NULL) { /* there is one for each engine, and some for adapters */
         slot++;
         CHECK(slot < shell->supplies + COUNT_OF(shell->supplies));
     }
     *slot = supply;
     supply->shell = shell;
-    snprintf(supply->job, sizeof(supply->job), "%s", job->name);
-    snprintf(supply->files, sizeof(supply->files), "%s", job->files);
-    supply->path = mem_strdup(job->path);
-    supply->source = mem_strdup(job->source);
-    supply->list = place_of(shell, job->files, ".files");
-    supply->folder = place_of(shell, job->files, "");
+    snprintf(supply->job, sizeof(supply->job), "%s", job);
+    snprintf(supply->files, sizeof(supply->files), "%s", files);
+    supply->path = mem_strdup(path);
+    supply->source = mem_strdup(source);
+    supply->list = place_of(shell, files, ".files");
+    supply->folder = place_of(shell, files, "");
     supply->sums = file_join(shell->models, "sums");
     CHECK(pthread_mutex_init(&supply->lock, NULL) == 0);
     atomic_store(&supply->step, PROTO_FILES_CHECK);
+    return supply;
+}
+
+void shell_supply(struct shell *shell, const struct agent_engine *engine)
+{
+    const struct agent_job *job = &engine->job;
+    struct shell_supply *supply = new_supply(shell, job->name, job->files, job->path, job->source);
+    CHECK(pthread_create(&supply->thread, NULL, run, supply) == 0);
+}
+
+void shell_supply_adapter(struct shell *shell, const struct proto_assigned_adapter *adapter)
+{
+    char files[PROTO_FILES_ID_BYTES];
+    proto_files_id(adapter->files, files);
+    keep_list(shell, adapter->files);
+    struct shell_supply *supply = new_supply(shell, (const char *)adapter->name.data, files,
+                                             (const char *)adapter->path.data, (const char *)adapter->source.data);
+    supply->is_adapter = true;
     CHECK(pthread_create(&supply->thread, NULL, run, supply) == 0);
 }
 
 void shell_end_supply(struct shell *shell, const struct agent_engine *engine)
 {
-    struct shell_supply **slot = find_supply(shell, engine->job.name);
-    if (slot != NULL) {
-        atomic_store(&(*slot)->cancelled, true);
+    for (size_t i = 0; i < COUNT_OF(shell->supplies); i++) {
+        struct shell_supply *supply = shell->supplies[i];
+        if (supply != NULL && !supply->is_adapter && strcmp(supply->job, engine->job.name) == 0) {
+            atomic_store(&supply->cancelled, true);
+        }
     }
 }
 
@@ -334,6 +354,15 @@ static void take(struct shell *shell, struct shell_supply *supply)
     shell_perform(shell, &actions);
 }
 
+static void take_adapter(struct shell *shell, struct shell_supply *supply)
+{
+    if (supply->error.status == STATUS_FULL) {
+        sweep(shell, true);
+    }
+    shell_adapter_supplied(shell, supply->files, supply->opens, &supply->error);
+    free_supply(supply);
+}
+
 static void woken(struct loop_wake *wake)
 {
     struct shell *shell = wake->context;
@@ -342,7 +371,7 @@ static void woken(struct loop_wake *wake)
         if (supply != NULL && atomic_load(&supply->is_over)) {
             CHECK(pthread_join(supply->thread, NULL) == 0);
             shell->supplies[i] = NULL;
-            take(shell, supply);
+            (supply->is_adapter ? take_adapter : take)(shell, supply);
         }
     }
 }
@@ -353,6 +382,7 @@ void shell_open_supplies(struct shell *shell)
         shell->options.models != NULL ? mem_strdup(shell->options.models) : file_join(shell->options.state, "models");
     shell->swarm = swarm_new(shell->options.links == LINKS_PLAIN);
     loop_wake_init(&shell->loop, &shell->supplied, shell, woken);
+    shell_open_adapters(shell);
 }
 
 void shell_close_supplies(struct shell *shell)
@@ -368,6 +398,7 @@ void shell_close_supplies(struct shell *shell)
             free_supply(shell->supplies[i]);
         }
     }
+    shell_close_adapters(shell);
     loop_wake_close(&shell->supplied);
     swarm_giver_close(shell->giver);
     swarm_free(shell->swarm);
@@ -383,7 +414,7 @@ static bool is_id(const char *name)
 
 static bool is_used(const struct shell *shell, const char *id)
 {
-    bool used = false;
+    bool used = shell_adapter_is_assigned(shell, id);
     for (size_t i = 0; i < shell->agent.engines_count && !used; i++) {
         const struct agent_engine *engine = shell->agent.engines[i];
         used = strcmp(engine->job.files, id) == 0 || (engine->pid != 0 && strcmp(engine->running.files, id) == 0);
@@ -497,6 +528,7 @@ static void sweep(struct shell *shell, bool lacks_room)
         let_go(shell, oldest.id);
         any_gone = true;
     }
+    shell_adapters_sweep(shell);
     measure_disk(shell);
     pthread_t thread;
     if (any_gone && pthread_create(&thread, NULL, remove_gone, mem_strdup(shell->models)) == 0) {
@@ -509,7 +541,10 @@ void shell_supply_tick(struct shell *shell)
     const uint64_t now_us = loop_now_us(&shell->loop), keep_s = (uint64_t)shell->options.models_keep_s;
     for (size_t i = 0; i < COUNT_OF(shell->supplies); i++) {
         struct shell_supply *supply = shell->supplies[i];
-        struct agent_engine *engine = supply != NULL ? find_engine(shell, supply->job) : NULL;
+        struct agent_engine *engine = supply != NULL && !supply->is_adapter ? find_engine(shell, supply->job) : NULL;
+        if (supply != NULL && supply->is_adapter && !shell_adapter_is_assigned(shell, supply->files)) {
+            atomic_store(&supply->cancelled, true);
+        }
         if (engine != NULL) {
             engine->supply.step = (enum proto_files_step)atomic_load(&supply->step);
             engine->supply.done = atomic_load(&supply->done);
@@ -519,6 +554,7 @@ void shell_supply_tick(struct shell *shell)
             pthread_mutex_unlock(&supply->lock);
         }
     }
+    shell_adapters_tick(shell);
     if (now_us - shell->missing_us >= MISSING_US) {
         shell->models_missing.bytes = 0; /* somebody may have laid them there */
     }

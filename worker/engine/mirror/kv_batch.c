@@ -10,6 +10,7 @@ enum { DEPTH_MAX = 8 };
 struct reading {
     struct kv_batch_event event;
     bool is_other;
+    bool has_adapter, is_our_adapter;
 };
 
 static bool read_as(struct cursor *cursor, enum codec_type type, struct codec_item *out)
@@ -20,6 +21,11 @@ static bool read_as(struct cursor *cursor, enum codec_type type, struct codec_it
 static bool is_text(const struct codec_item *item, const char *text)
 {
     return item->type == CODEC_STR && bytes_equal(item->bytes, bytes_of_text(text));
+}
+
+static bool names_our_adapter(const struct codec_item *item)
+{
+    return item->type == CODEC_STR && bytes_starts_with(item->bytes, BYTES_LITERAL(KV_BATCH_ADAPTER_PREFIX));
 }
 
 static bool is_integer(const struct codec_item *item)
@@ -46,7 +52,8 @@ static bool read_list(const struct codec_item *value, struct cursor items, uint6
     return true;
 }
 
-/* For each block nil, or what else its hash covers. A lone string on a chain's first block is the salt. */
+/* For each block nil, or what else its hash covers. Apart from our adapter's name, a lone string on a chain's first
+ * block is the salt. */
 static bool read_extra_keys(struct reading *reading, const struct codec_item *value, struct cursor items)
 {
     if (value->type != CODEC_ARRAY)
@@ -55,9 +62,14 @@ static bool read_extra_keys(struct reading *reading, const struct codec_item *va
         struct codec_item keys, salt;
         if (codec_read(&items, &keys) != STATUS_OK)
             return false;
-        if (block == 0 && keys.type == CODEC_ARRAY && keys.count == 1 && read_as(&items, CODEC_STR, &salt))
+        struct cursor rest = items;
+        const bool is_adapted =
+            keys.type == CODEC_ARRAY && keys.count > 0 && read_as(&rest, CODEC_STR, &salt) && names_our_adapter(&salt);
+        items = is_adapted ? rest : items;
+        if (block == 0 && keys.type == CODEC_ARRAY && keys.count == 1U + is_adapted &&
+            read_as(&items, CODEC_STR, &salt))
             reading->event.salt = salt.bytes;
-        else if (keys.type != CODEC_NIL)
+        else if (keys.type != CODEC_NIL && !(is_adapted && keys.count == 1))
             reading->is_other = true;
     }
     return true;
@@ -97,7 +109,8 @@ static bool read_field(struct reading *reading, const struct codec_item *key, co
     } else if (is_text(key, "kv_cache_spec_kind")) {
         reading->is_other |= !is_text(value, "full_attention") && !is_text(value, "mla_attention");
     } else if (is_text(key, "lora_id") || is_text(key, "lora_name")) {
-        reading->is_other = true;
+        reading->has_adapter = true;
+        reading->is_our_adapter |= names_our_adapter(value);
     }
     return true;
 }
@@ -136,7 +149,7 @@ enum status kv_batch_next(struct kv_batch_list *events, struct kv_batch_event *o
             misfit = key;
     }
     struct kv_batch_event *event = &reading.event;
-    if (reading.is_other && event->type != KV_BATCH_CLEARED)
+    if ((reading.is_other || reading.has_adapter != reading.is_our_adapter) && event->type != KV_BATCH_CLEARED)
         event->type = KV_BATCH_OTHER;
     if (event->type != KV_BATCH_OTHER && misfit.type == CODEC_STR)
         return error_set(error, STATUS_INVALID, "A KV event's %.*s has an unexpected type or range.",

@@ -14,6 +14,9 @@
 #include "base/bytes.h"
 #include "base/status.h"
 
+/* Of the LoRA adapters that shoal loads. Their requests have salts of their own, so their blocks count like any others. */
+#define KV_BATCH_ADAPTER_PREFIX "shoal-"
+
 enum kv_batch_type {
     KV_BATCH_STORED,
     KV_BATCH_REMOVED,

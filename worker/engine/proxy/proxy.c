@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
-#include "worker/engine/proxy/answer.h"
+#include "worker/engine/proxy/proxy_state.h"
 
 enum {
     STREAMS_MAX = 1 << 17,
@@ -29,40 +29,6 @@ enum {
 static const uint64_t CANARY = 0; /* the handle of our own request for one token */
 static const struct cost_model COST_PRIOR = {.base_s = 0.01, .token_s = 1e-4, .kv_token_s = 1e-8};
 
-/* A stream, in one of the proxy's three lists. */
-struct entry {
-    struct list node;
-    struct proxy_stream stream;
-    uint64_t call; /* 0: none is open */
-    struct answer answer;
-    bool had_no_queue;  /* no other prompt was being computed when it was sent */
-    uint32_t first_end; /* the number of its ids after the first event that had some; 0: there was none */
-    uint64_t since_us;  /* of that event, or of its fault */
-    struct error fault;
-};
-
-struct proxy {
-    struct proxy_config config;
-    struct target *target;
-    enum proxy_phase phase;
-    struct error failure;
-    struct engine_info info;
-    struct mirror *mirror;
-    uint64_t now_us, ticked_us;
-    uint64_t calls;                     /* the last number */
-    struct map by_handle, by_call;      /* entries */
-    struct list waiting, sent, faulted; /* entries */
-    struct list results, canary_results;
-    struct buf body; /* of the request that is being written */
-    /* The question to the target. */
-    enum target_question question;
-    uint64_t question_call, answered_us;
-    struct buf reply;
-    /* Progress. */
-    uint64_t step, stalled_us;
-    struct cost cost;
-};
-
 struct proxy *proxy_new(const struct proxy_config *config)
 {
     struct proxy *proxy = mem_new(struct proxy);
@@ -76,6 +42,7 @@ struct proxy *proxy_new(const struct proxy_config *config)
     list_init(&proxy->canary_results);
     buf_init(&proxy->body, BODY_BYTES_MAX);
     buf_init(&proxy->reply, ANSWER_BYTES_MAX);
+    buf_init(&proxy->adapter_reply, ANSWER_BYTES_MAX);
     cost_init(&proxy->cost, COST_PRIOR);
     return proxy;
 }
@@ -86,7 +53,7 @@ static void note_progress(struct proxy *proxy)
     proxy->stalled_us = 0;
 }
 
-static uint64_t open_call(struct proxy *proxy, const char *path)
+uint64_t proxy_open_call(struct proxy *proxy, const char *path)
 {
     CHECK(!proxy->body.overflow); /* a context's ids and a grammar are far less */
     proxy->config.open(proxy->config.context, ++proxy->calls, path, buf_bytes(&proxy->body));
@@ -95,11 +62,6 @@ static uint64_t open_call(struct proxy *proxy, const char *path)
 }
 
 /* ---- streams ---- */
-
-static struct entry *entry_of(struct list *node)
-{
-    return LIST_ENTRY(node, struct entry, node);
-}
 
 static void close_call(struct proxy *proxy, struct entry *entry)
 {
@@ -147,9 +109,12 @@ static void report_error(struct proxy *proxy, struct entry *entry, const struct 
     forget(proxy, entry);
 }
 
-static void fail_stream(struct proxy *proxy, struct entry *entry, const struct error *error)
+void proxy_fail_stream(struct proxy *proxy, struct entry *entry, const struct error *error)
 {
     (void)error_set(&entry->fault, error->status, "%s: %.400s", proxy->target->kind->name, error->text);
+    if (entry->stream.request.adapter_path != NULL) { /* a server that was restarted has lost it */
+        proxy_adapters_forget(&proxy->adapters, entry->stream.request.adapter);
+    }
     if (proxy_is_refusal(error)) {
         report_error(proxy, entry, &entry->fault);
         return;
@@ -215,10 +180,10 @@ static void follow(struct proxy *proxy, struct entry *entry, enum proxy_next nex
         note_last_id(proxy, entry);
         forget(proxy, entry);
     } else if (next == PROXY_FAILED) {
-        fail_stream(proxy, entry, error);
+        proxy_fail_stream(proxy, entry, error);
     } else if (entry->call == 0) {
         const struct target *target = proxy->target;
-        entry->call = open_call(proxy, target_embeds(target) ? KIND_EMBED_PATH : target->kind->generate_path);
+        entry->call = proxy_open_call(proxy, target_embeds(target) ? KIND_EMBED_PATH : target->kind->generate_path);
         CHECK(map_put_u64(&proxy->by_call, entry->call, entry) == STATUS_OK);
     }
 }
@@ -232,6 +197,7 @@ static uint32_t running_of_tenant(const struct proxy *proxy, const uint8_t cache
     return count;
 }
 
+/* NULL: all wait for their adapters. */
 static struct entry *next_in_line(const struct proxy *proxy)
 {
     struct entry *best = NULL;
@@ -239,7 +205,7 @@ static struct entry *next_in_line(const struct proxy *proxy)
     LIST_FOR_EACH (node, &proxy->waiting) {
         const struct batch_request *known = &entry_of(node)->stream.request.stream;
         const uint64_t rank = (uint64_t)known->priority << 32 | running_of_tenant(proxy, known->cache_key);
-        if (rank < best_rank) {
+        if (rank < best_rank && !proxy_lacks_adapter(proxy, entry_of(node))) {
             best = entry_of(node);
             best_rank = rank;
         }
@@ -250,8 +216,7 @@ static struct entry *next_in_line(const struct proxy *proxy)
 static void send_waiting(struct proxy *proxy)
 {
     const uint32_t slots = proxy->target->facts.slots;
-    while (!list_empty(&proxy->waiting) && (slots == 0 || proxy->by_call.count < slots)) {
-        struct entry *entry = next_in_line(proxy);
+    for (struct entry *entry; (slots == 0 || proxy->by_call.count < slots) && (entry = next_in_line(proxy)) != NULL;) {
         const struct batch_request *known = &entry->stream.request.stream;
         struct error error = {0};
         entry->had_no_queue = true;
@@ -261,6 +226,9 @@ static void send_waiting(struct proxy *proxy)
         list_remove(&entry->node);
         list_push_back(&proxy->sent, &entry->node);
         entry->stream.begun_us = proxy->now_us;
+        if (entry->stream.request.adapter_path != NULL) {
+            proxy_adapters_use(&proxy->adapters, entry->stream.request.adapter);
+        }
         if (has_kv_events(proxy)) {
             entry->stream.cached_tokens =
                 (uint32_t)mirror_cached_tokens(proxy->mirror, known->cache_key, known->ids, known->ids_count);
@@ -381,7 +349,7 @@ static void ask(struct proxy *proxy)
 {
     buf_clear(&proxy->reply);
     target_write(proxy->target, proxy->question, &proxy->body);
-    proxy->question_call = open_call(proxy, target_path(proxy->target, proxy->question));
+    proxy->question_call = proxy_open_call(proxy, target_path(proxy->target, proxy->question));
 }
 
 static void ask_next(struct proxy *proxy)
@@ -462,6 +430,7 @@ static void take_canary(struct proxy *proxy, const struct proxy_result *result)
 static void settle(struct proxy *proxy)
 {
     send_waiting(proxy);
+    proxy_load_adapter(proxy);
     LIST_FOR_EACH (node, &proxy->canary_results) {
         take_canary(proxy, LIST_ENTRY(node, struct proxy_result, node));
         proxy_result_free(LIST_ENTRY(node, struct proxy_result, node));
@@ -471,7 +440,8 @@ static void settle(struct proxy *proxy)
 static void watch_progress(struct proxy *proxy, uint64_t passed_us)
 {
     struct error error = {0};
-    proxy->stalled_us += proxy->by_call.count > 0 ? passed_us : 0; /* it adds up over streams that gave up */
+    proxy->stalled_us +=
+        proxy->by_call.count > 0 || proxy->adapter_call != 0 ? passed_us : 0; /* it adds up over streams that gave up */
     if (proxy->stalled_us >= proxy->config.stall_us) {
         (void)error_set(&error, STATUS_TIMEOUT,
                         "%s hangs: no progress for %" PRIu64 " s; if a step can take that long, raise --stall-s",
@@ -517,6 +487,8 @@ void proxy_received(struct proxy *proxy, uint64_t call, unsigned status, struct 
     if (entry != NULL) {
         answer_add(&entry->answer, part);
         follow(proxy, entry, read_answer(proxy, entry, status, false, &error), &error);
+    } else if (call == proxy->adapter_call) {
+        buf_append_bytes(&proxy->adapter_reply, part);
     } else {
         CHECK(call == proxy->question_call);
         buf_append_bytes(&proxy->reply, part);
@@ -533,6 +505,9 @@ void proxy_ended(struct proxy *proxy, uint64_t call, unsigned status, const stru
     proxy->now_us = now_us;
     if (entry != NULL) {
         end_answer(proxy, entry, status, broken);
+    } else if (call == proxy->adapter_call) {
+        note_progress(proxy);
+        proxy_end_adapter_call(proxy, status, broken);
     } else {
         CHECK(call == proxy->question_call);
         end_question(proxy, status, broken);
@@ -626,6 +601,9 @@ void proxy_load(const struct proxy *proxy, struct engine_load *out)
     struct batch_load *load = &out->batch;
     uint64_t blocks = 0;
     *out = (struct engine_load){.step = proxy->step, .cost = proxy->cost.model};
+    for (size_t i = 0; i < proxy->adapters.count; i++) {
+        out->adapters[out->adapters_count++] = load_u32le(proxy->adapters.digests[i]);
+    }
     LIST_FOR_EACH (node, &proxy->sent) {
         const struct entry *entry = entry_of(node);
         const uint32_t tokens = entry->stream.request.stream.ids_count;
@@ -661,11 +639,15 @@ void proxy_free(struct proxy *proxy)
     LIST_FOR_EACH (node, &proxy->results) {
         proxy_result_free(LIST_ENTRY(node, struct proxy_result, node));
     }
+    if (proxy->adapter_call != 0) {
+        proxy->config.close(proxy->config.context, proxy->adapter_call);
+    }
     close_question(proxy);
     mirror_free(proxy->mirror);
     map_free(&proxy->by_handle);
     map_free(&proxy->by_call);
     buf_free(&proxy->body);
     buf_free(&proxy->reply);
+    buf_free(&proxy->adapter_reply);
     mem_free(proxy);
 }

@@ -11,6 +11,7 @@
  * stream, a request for one token shows whether the fault is the whole server's.
  *
  * Streams beyond the server's slots wait here, the most important first, then those of the tenant that runs fewest.
+ * So do those whose LoRA adapter the server is still to load.
  * Memory is bounded by the streams that the caller admits. Pure; one thread. */
 #ifndef SHOAL_WORKER_ENGINE_PROXY_PROXY_H
 #define SHOAL_WORKER_ENGINE_PROXY_PROXY_H

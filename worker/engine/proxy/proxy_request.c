@@ -68,6 +68,7 @@ static enum status check_features(const struct kind *kind, const struct engine_r
          kind->features & KIND_GRAMMARS},
         {"'logit_bias'", request->rules.biases_count > 0, has_biases},
         {"'min_tokens'", request->rules.min_tokens > 0, has_biases},
+        {"a LoRA adapter", request->adapter_path != NULL, kind->adapter_load_path != NULL},
     };
     for (size_t i = 0; i < COUNT_OF(needs); i++) {
         if (needs[i].is_asked && !needs[i].is_offered) {
@@ -204,6 +205,7 @@ static void write_request(struct proxy_stream *stream, const char *cache_salt, s
         .ids_count = request->stream.ids_count,
         .text = text,
         .model = target->served_name[0] != '\0' ? target->served_name : target->facts.model,
+        .adapter = request->adapter_path != NULL ? stream->adapter : NULL,
         .max_tokens = stream->call.max_tokens,
         .min_tokens = stream->call.suppresses_ends ? 0 : MIN_OF(lacking, stream->call.max_tokens),
         .temperature = sampling->temperature >= TEMPERATURE_MIN ? sampling->temperature : 0,

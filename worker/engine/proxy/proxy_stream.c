@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "sched/prefix.h"
 
 enum {
     MISFITS_MAX = 256,       /* each costs a call, and a prefill where nothing is cached */
@@ -43,12 +44,18 @@ void proxy_stream_init(struct proxy_stream *stream, const struct target *target,
     stream->request.stream.stop_ids = copy_of(known->stop_ids, known->stop_ids_count, sizeof(*known->stop_ids));
     stream->request.rules.biases =
         copy_of(request->rules.biases, request->rules.biases_count, sizeof(*request->rules.biases));
+    if (request->adapter_path != NULL) {
+        stream->request.adapter_path = mem_strdup(request->adapter_path);
+        proxy_adapters_name(request->adapter, stream->adapter);
+        prefix_adapt_key(stream->request.stream.cache_key, request->adapter);
+    }
 }
 
 void proxy_stream_free(struct proxy_stream *stream)
 {
     binding_free(stream->request.binding);
     mem_free(stream->ids);
+    mem_free((void *)stream->request.adapter_path);
     mem_free((void *)stream->request.stream.stop_ids);
     mem_free((void *)stream->request.rules.biases);
 }

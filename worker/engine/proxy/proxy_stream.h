@@ -16,6 +16,7 @@
 
 #include "base/list.h"
 #include "worker/engine/engine.h"
+#include "worker/engine/proxy/proxy_adapters.h"
 #include "worker/engine/proxy/target.h"
 
 enum { PROXY_BANS_MAX = 8 };
@@ -54,6 +55,7 @@ struct proxy_stream {
     struct list *results;          /* where it puts them */
     struct engine_request request; /* owns its binding and arrays; `ids` grows */
     uint32_t *ids;
+    char adapter[PROXY_ADAPTER_NAME_BYTES]; /* the server's name for the request's */
     uint32_t cached_tokens;
     uint64_t begun_us;
     uint32_t calls;

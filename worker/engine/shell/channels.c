@@ -124,7 +124,7 @@ static enum status check_submit(const struct shell *shell, const struct proto_su
                          submit->ids_count);
     if (submit->stop_ids_count > COMMAND_STOP_IDS_MAX)
         return error_set(error, STATUS_LIMIT, "%zu stop ids are too many", submit->stop_ids_count);
-    return STATUS_OK;
+    return shell_check_adapter(shell, submit, error);
 }
 
 /* By its trace, whoever looks into a request finds it here. */
@@ -138,7 +138,7 @@ static void log_submit(const struct shell_router *router, const struct proto_sub
 static enum status begin_stream(struct shell *shell, struct shell_router *router, const struct proto_submit *submit,
                                 struct bytes frame, struct error *error)
 {
-    struct command *command = shell_command(submit, ++shell->handles);
+    struct command *command = shell_command(shell, submit, ++shell->handles);
     struct shell_stream *stream = mem_new(struct shell_stream);
     *stream = (struct shell_stream){.handle = shell->handles,
                                     .router = router,
@@ -231,7 +231,8 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
                                       .block_tokens = shell->info.block_tokens,
                                       .cache_salt = bytes_of(shell->info.cache_salt, 32),
                                       .submits_end = credits_tell(&router->credits),
-                                      .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS,
+                                      .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS |
+                                                  (shell_adapts(shell) ? PROTO_FEATURE_ADAPTERS : 0),
                                       .lacks = shell->kind != NULL ? PROTO_FEATURE_PROMPT_SCORES : 0,
                                       .engine = text_of(shell->kind != NULL ? shell->kind->name : ""),
                                       .stall_ms = (uint64_t)shell->options.stall_s * 1000};
@@ -394,6 +395,8 @@ static void send_load(struct shell *shell, struct shell_router *router)
                                     .submits_uncounted = first_uncounted(shell, router),
                                     .pull_token_s = shell->pull_token_s,
                                     .idle_ms = shell->idle_ms,
+                                    .adapters = shell->load.adapters,
+                                    .adapters_count = shell->load.adapters_count,
                                     .queued_by_size = shell->load.batch.queued_by_size,
                                     .queued_by_size_count = BATCH_SIZES};
     (void)shell_tell(shell, router, PROTO_LOAD, &load);

@@ -14,20 +14,13 @@
 #include "worker/engine/compute/weights.h"
 #include "worker/engine/links/pull_wire.h"
 #include "worker/engine/ranks.h"
+#include "worker/engine/shell/runner_adapters.h"
 #include "worker/engine/threads/pool.h"
 #include "worker/engine/threads/timeline.h"
 
 enum { COMMANDS_MAX = 4096, REPORTS_MAX = 64, AHEAD_MAX = 8 };
 
 static const uint64_t AHEAD = 1ull << 63; /* in the handle of a pull that no stream waits for */
-
-void command_free(struct command *command)
-{
-    binding_free(command->request.binding);
-    mem_free(command->hashes);
-    mem_free(command->biases);
-    mem_free(command);
-}
 
 void report_free(struct report *report)
 {
@@ -195,7 +188,8 @@ static void hear_stages(struct runner *runner)
     while (chain_hear(&runner->chain, &stage, &data, &length)) {
         if (length == 0)
             push_leaving(runner, stage);
-        else if (!pulls_hear(runner->pulls, stage, bytes_of(data, length)))
+        else if (!runner_adapters_hear(runner, bytes_of(data, length)) &&
+                 !pulls_hear(runner->pulls, stage, bytes_of(data, length)))
             chain_give_up(&runner->chain, "a stage sent an invalid report");
         mem_free(data);
     }
@@ -342,7 +336,8 @@ static uint16_t start_pulls(struct runner *runner, const struct kvpool *pool, co
 static void submit(struct runner *runner, struct command *command)
 {
     struct error error = {0};
-    if (engine_submit(runner->replica.engine, &command->request, &error) == STATUS_OK) {
+    if (runner_adapters_ask(runner, &command->request, &error) == STATUS_OK &&
+        engine_submit(runner->replica.engine, &command->request, &error) == STATUS_OK) {
         command->request.binding = NULL; /* the engine's now */
         if (is_early(runner, command)) {
             list_push_back(&runner->put_aside, &command->node);
@@ -406,15 +401,21 @@ static void perform(struct runner *runner, struct command *command)
     command_free(command);
 }
 
-static void wait_for_work(struct runner *runner)
+static void wait_for_work(struct runner *runner, bool takes_commands)
 {
     chain_flush(&runner->chain);
     timeline_mark(0, TIMELINE_SLEEP, 0, 0);
     pthread_mutex_lock(&runner->mutex);
-    while (ring_count(&runner->commands) == 0 && !runner->pulls_ready && !runner->chain_lost)
+    while ((!takes_commands || ring_count(&runner->commands) == 0) && !runner->pulls_ready && !runner->chain_lost)
         pthread_cond_wait(&runner->changed, &runner->mutex);
     pthread_mutex_unlock(&runner->mutex);
     timeline_mark(0, GROUP_IDLE, 0, 0);
+}
+
+void runner_await_notes(struct runner *runner)
+{
+    wait_for_work(runner, false);
+    runner->has_news |= take_pulls(runner);
 }
 
 static void copy_vectors(struct report *report, const struct engine_step *step, size_t length)
@@ -465,7 +466,7 @@ static enum status step(struct runner *runner, struct error *error)
     bool nothing = out.tokens == 0 && out.events_count == 0;
     push(runner, report);
     if (nothing && !engine_idle(runner->replica.engine)) /* all there is waits for blocks that travel */
-        wait_for_work(runner);
+        wait_for_work(runner, true);
     return STATUS_OK;
 }
 
@@ -521,7 +522,7 @@ static void on_stage_ready(void *context, const struct decoder_info *info, const
 
 static bool on_travel(void *context, struct bytes note)
 {
-    return pulls_obey(((struct runner *)context)->pulls, note);
+    return runner_adapters_answer(context, note) || pulls_obey(((struct runner *)context)->pulls, note);
 }
 
 /* Nobody may write to the pool any more. */
@@ -552,6 +553,7 @@ static enum status follow_head(struct runner *runner, struct error *error)
                                             .pipe = pipe_link_pipe(runner->chain.pipe),
                                             .ready = on_stage_ready,
                                             .travel = on_travel,
+                                            .adapters = runner->link.adapters,
                                             .evicted = on_evicted,
                                             .over = on_stage_over,
                                             .context = runner};
@@ -572,7 +574,8 @@ static void serve(struct runner *runner)
     for (;;) {
         for (struct command *command; (command = ring_pop(&runner->commands)) != NULL;)
             perform(runner, command);
-        const bool changed = take_pulls(runner); /* which a step tells of, though there be nothing to compute */
+        const bool changed = take_pulls(runner) || runner->has_news; /* which a step tells of, even an empty one */
+        runner->has_news = false;
         if (lost(runner))
             return;
         if (changed || !engine_idle(runner->replica.engine)) {
@@ -587,7 +590,7 @@ static void serve(struct runner *runner)
             push(runner, report_new(REPORT_ENDED));
             return;
         } else {
-            wait_for_work(runner);
+            wait_for_work(runner, true);
         }
     }
 }

@@ -51,7 +51,7 @@ struct command {
     uint8_t (*hashes)[16]; /* FETCH */
     uint32_t ids[];        /* SUBMIT: the stream's, then the prediction's */
 };
-void command_free(struct command *command); /* with its request's binding */
+void command_free(struct command *command); /* with its request's binding and adapter_path */
 
 enum report_kind {
     REPORT_LISTENING,
@@ -102,6 +102,7 @@ struct runner_link {
     const char *tier_path; /* file of the tier below the pool; NULL: it is the host's memory */
     uint64_t tier_bytes;   /* 0: there is none */
     const char *host, *devices, *replica;
+    const char *adapters;       /* the folder in which this stage finds them; NULL: none */
     uint16_t port;              /* 0: a free one */
     const char *fabric_devices; /* fabric.h; NULL: TCP only */
     bool plain;                 /* link.h */
@@ -132,8 +133,10 @@ struct runner {
     uint32_t ahead;        /* of them, those that no stream waits for */
     uint64_t ahead_last;   /* number of the newest */
     struct list put_aside; /* submits whose prefix another pull brings in part: then they look for the rest */
-    struct tier *tier;     /* the engine's thread's; NULL: there is none */
-    int nice;              /* of the computing threads only: who moves messages must not wait behind them */
+    unsigned stages_asked, stages_lacking; /* for an adapter: those that have not answered; those that have no files */
+    bool has_news;                         /* of pulls, that came while it waited for those answers */
+    struct tier *tier;                     /* the engine's thread's; NULL: there is none */
+    int nice; /* of the computing threads only: who moves messages must not wait behind them */
     struct engine_config config;
     struct loop_wake *wake; /* the loop's: there are reports */
     struct ring commands, reports;
@@ -142,8 +145,9 @@ struct runner {
     struct pool_thread *thread;
     struct replica replica; /* the engine thread's */
     bool stopping;          /* the engine thread's, like */
-    uint64_t handle_last;   /* of the submits that it took */
-    double pull_token_s;    /* by the last link that it thought of, or as long as there was none, by what to expect */
+
+    uint64_t handle_last; /* of the submits that it took */
+    double pull_token_s;  /* by the last link that it thought of, or as long as there was none, by what to expect */
 };
 
 MUST_CHECK enum status runner_start(struct runner *runner, const char *model_path, const char *draft_path,

@@ -498,6 +498,7 @@ static enum status start_engine(struct shell *shell, struct error *error)
     shell->tier_path = tier_path(options);
     const struct engine_config config = {.cpu_path = options->cpu,
                                          .never_drafts = !options->speculates,
+                                         .adapter_bytes = (uint64_t)options->adapter_mib << 20,
                                          .device = options->device,
                                          .threads = (unsigned)options->threads,
                                          .kv_type = (enum decoder_kv_type)options->kv_type,
@@ -508,7 +509,8 @@ static enum status start_engine(struct shell *shell, struct error *error)
                                          .step_tokens_max = (uint32_t)options->step_tokens,
                                          .step_budget_us = (uint64_t)options->step_ms * 1000,
                                          .pool_file = open_pool_file(options->pool_file)};
-    const struct runner_link link = shell_runner_link(shell);
+    struct runner_link link = shell_runner_link(shell);
+    link.adapters = options->adapters;
     struct chain_config chain = {.crew = {.job = options->job,
                                           .replica = options->replica,
                                           .epoch = (uint64_t)options->epoch,

@@ -34,6 +34,8 @@ struct shell_options {
         *engine_program;
     int64_t epoch, link_port, ranks, stage, stages, threads, nice, pool_tokens, context, streams, step_tokens, step_ms,
         tier_mib, stall_s;
+    const char *adapters;
+    int64_t adapter_mib;
     struct opts_list engine_args;
     const char *url, *served_name, *key_file; /* of a server that others run */
     bool shared_cache;
@@ -170,7 +172,11 @@ void gate_note(struct shell *shell, const struct shell_stream *stream, bool is_o
 void gate_forget(struct shell *shell);
 
 /* submits.c */
-struct command *shell_command(const struct proto_submit *submit, uint64_t handle);
+bool shell_adapts(const struct shell *shell); /* whether it can apply LoRA adapters */
+/* STATUS_BUSY: the submit's adapter has not reached this node. */
+MUST_CHECK enum status shell_check_adapter(const struct shell *shell, const struct proto_submit *submit,
+                                           struct error *error);
+struct command *shell_command(const struct shell *shell, const struct proto_submit *submit, uint64_t handle);
 struct proto_draft_verdicts shell_verdicts(const struct batch_verdicts *verdicts); /* as the wire has them */
 
 /* keeps.c: streams that outlive their router. */

@@ -2,7 +2,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/file.h"
 #include "base/mem.h"
+#include "proto/settings.h"
+#include "worker/engine/ranks.h"
 #include "worker/engine/shell/shell.h"
 
 /* The biases are the command's. */
@@ -21,7 +24,43 @@ static struct adjust_rules rules_of(const struct proto_submit *submit, struct co
                                  .biases_count = (uint32_t)submit->biases_count};
 }
 
-struct command *shell_command(const struct proto_submit *submit, uint64_t handle)
+bool shell_adapts(const struct shell *shell)
+{
+    const struct shell_options *options = &shell->options;
+    bool is_enabled = shell->kind == NULL ? options->device == NULL : options->url != NULL;
+    for (size_t i = 0; i < options->engine_args.count; i++) {
+        is_enabled = is_enabled || strcmp(options->engine_args.items[i], SETTING_ADAPTING_ARGUMENT) == 0;
+    }
+    return is_enabled && options->adapters != NULL && (shell->kind == NULL || shell->kind->adapter_load_path != NULL);
+}
+
+/* A server that others run does not see this node's copy. */
+static char *adapter_path_of(const struct shell *shell, const struct proto_submit *submit)
+{
+    return shell->options.url != NULL
+               ? mem_strndup((const char *)submit->adapter_path.data, submit->adapter_path.length)
+               : adapter_place(shell->options.adapters, submit->adapter.data);
+}
+
+enum status shell_check_adapter(const struct shell *shell, const struct proto_submit *submit, struct error *error)
+{
+    if (submit->adapter.length == 0) {
+        return STATUS_OK;
+    }
+    if (submit->adapter.length != ADAPTER_DIGEST_BYTES || submit->adapter_path.length == 0) {
+        return error_set(error, STATUS_INVALID, "an adapter needs a digest of %d bytes and a path",
+                         ADAPTER_DIGEST_BYTES);
+    }
+    if (!shell_adapts(shell)) {
+        return error_set(error, STATUS_UNSUPPORTED, "this engine applies no LoRA adapters");
+    }
+    char *path = adapter_path_of(shell, submit);
+    const bool is_here = shell->options.url != NULL || file_exists(path);
+    mem_free(path);
+    return is_here ? STATUS_OK : error_set(error, STATUS_BUSY, "the adapter has not reached this node yet");
+}
+
+struct command *shell_command(const struct shell *shell, const struct proto_submit *submit, uint64_t handle)
 {
     struct command *command =
         mem_alloc(sizeof(*command) + (submit->ids_count + submit->prediction_count) * sizeof(*submit->ids));
@@ -58,6 +97,10 @@ struct command *shell_command(const struct proto_submit *submit, uint64_t handle
                                 .prediction = command->ids + submit->ids_count,
                                 .prediction_count = (uint32_t)submit->prediction_count};
     memcpy(command->request.stream.cache_key, submit->cache_key.data, sizeof(command->request.stream.cache_key));
+    if (submit->adapter.length > 0) {
+        command->request.adapter_path = adapter_path_of(shell, submit);
+        memcpy(command->request.adapter, submit->adapter.data, sizeof(command->request.adapter));
+    }
     command->holders_count = (uint32_t)MIN_OF(submit->holders_count, (size_t)COMMAND_HOLDERS_MAX);
     for (uint32_t i = 0; i < command->holders_count; i++) {
         const struct proto_holder *holder = &submit->holders[i];
@@ -67,6 +110,15 @@ struct command *shell_command(const struct proto_submit *submit, uint64_t handle
         to->blocks = (uint32_t)holder->blocks;
     }
     return command;
+}
+
+void command_free(struct command *command)
+{
+    binding_free(command->request.binding);
+    mem_free((void *)command->request.adapter_path);
+    mem_free(command->hashes);
+    mem_free(command->biases);
+    mem_free(command);
 }
 
 struct proto_draft_verdicts shell_verdicts(const struct batch_verdicts *verdicts)

@@ -1,0 +1,64 @@
+/* worker/engine/proxy/proxy_state: what proxy.c and proxy_adapters.c share. */
+#ifndef SHOAL_WORKER_ENGINE_PROXY_PROXY_STATE_H
+#define SHOAL_WORKER_ENGINE_PROXY_PROXY_STATE_H
+
+#include "base/map.h"
+#include "worker/engine/proxy/answer.h"
+#include "worker/engine/proxy/proxy.h"
+
+/* A stream, in one of the proxy's three lists. */
+struct entry {
+    struct list node;
+    struct proxy_stream stream;
+    uint64_t call; /* 0: none is open */
+    struct answer answer;
+    bool had_no_queue;  /* no other prompt was being computed when it was sent */
+    uint32_t first_end; /* the number of its ids after the first event that had some; 0: there was none */
+    uint64_t since_us;  /* of that event, or of its fault */
+    struct error fault;
+};
+
+struct proxy {
+    struct proxy_config config;
+    struct target *target;
+    enum proxy_phase phase;
+    struct error failure;
+    struct engine_info info;
+    struct mirror *mirror;
+    uint64_t now_us, ticked_us;
+    uint64_t calls;                     /* the last number */
+    struct map by_handle, by_call;      /* entries */
+    struct list waiting, sent, faulted; /* entries */
+    struct list results, canary_results;
+    struct buf body; /* of the request that is being written */
+    /* The question to the target. */
+    enum target_question question;
+    uint64_t question_call, answered_us;
+    struct buf reply;
+    /* LoRA adapters, which it loads and unloads one at a time. */
+    struct proxy_adapters adapters;
+    uint64_t adapter_call; /* 0: none is open */
+    uint8_t adapter[32];   /* that the call is about */
+    bool is_loading;
+    struct buf adapter_reply;
+    /* Progress. */
+    uint64_t step, stalled_us;
+    struct cost cost;
+};
+
+static inline struct entry *entry_of(struct list *node)
+{
+    return LIST_ENTRY(node, struct entry, node);
+}
+
+/* proxy.c */
+uint64_t proxy_open_call(struct proxy *proxy, const char *path); /* with proxy->body */
+void proxy_fail_stream(struct proxy *proxy, struct entry *entry, const struct error *error);
+
+/* proxy_adapters.c */
+bool proxy_lacks_adapter(const struct proxy *proxy, const struct entry *entry);
+/* For the first stream that waits for one, unless a call is open; a full list loses an unused one first. */
+void proxy_load_adapter(struct proxy *proxy);
+void proxy_end_adapter_call(struct proxy *proxy, unsigned status, const struct error *broken);
+
+#endif
