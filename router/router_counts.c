@@ -124,7 +124,7 @@ void counts_call(const struct router *router, const char *model, unsigned http_s
 void counts_submission(const struct router *router, const struct stream *stream)
 {
     if (stream->attempt == 1 && !stream->request->is_internal) {
-        const struct model_words *model = router_model(router, stream_model(stream));
+        const struct model_words *model = router_model(router, stream->request->model);
         metric_observe(model != NULL ? model->queued : queued(router, "other"),
                        (double)(router->now_us - stream->queue.queued_us) / 1e6);
     }
@@ -156,7 +156,7 @@ void router_count_chats(struct router *router, struct model_words *model)
 
 static void count_first_token(const struct router *router, const struct stream *stream)
 {
-    const struct model_words *model = router_model(router, stream_model(stream));
+    const struct model_words *model = router_model(router, stream->request->model);
     metric_observe(model != NULL ? model->first_token : first_token(router, "other"),
                    (double)(router->now_us - stream->request->arrived_us) / 1e6);
 }
@@ -184,7 +184,7 @@ void counts_ids(struct router *router, struct stream *stream, uint64_t count)
 void counts_drafts(const struct router *router, struct stream *stream, const struct proto_draft_verdicts *verdicts)
 {
     const struct model_words *model =
-        verdicts->accepted + verdicts->rejected > 0 ? router_model(router, stream_model(stream)) : NULL;
+        verdicts->accepted + verdicts->rejected > 0 ? router_model(router, stream->request->model) : NULL;
     openai_drafts_add(&stream->drafts, verdicts);
     if (model != NULL) {
         metric_add(model->drafts_accepted, (double)verdicts->accepted);

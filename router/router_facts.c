@@ -78,6 +78,11 @@ static const char *why_not_ready(const struct router *router, const char *model)
         return NULL;
     }
     const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(model));
+    const struct proto_view_model *host = view_host(&router->view, entry);
+    if (host != NULL && host != entry) {
+        entry = host;
+        model = ((const struct model_words *)map_get(&router->models_by_name, host->name))->name;
+    }
     const bool wakes = entry != NULL && entry->rest != PROTO_REST_AWAKE; /* only if requests get here */
     if (!wakes && fleet_serving(&router->fleet, model) == 0) {
         return "No replica of the model is ready.";

@@ -71,7 +71,7 @@ void gates_retry_tokenizer(struct router *router, const char *model)
 {
     LIST_FOR_EACH (node, &router->requests) {
         struct request *request = LIST_ENTRY(node, struct request, node);
-        if (strcmp(request->model, model) == 0) {
+        if (strcmp(request->host, model) == 0) {
             gates_retry(router, request, GATE_TOKENIZER);
         }
     }

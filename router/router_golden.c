@@ -174,11 +174,10 @@ static void ended(struct router *router, struct request *request, unsigned http_
 static void send_case(struct router *router, const struct golden_run *run, struct attempt *attempt,
                       const struct proto_view_model *version, int64_t wall_s)
 {
-    const struct model_words *words = router_words(router, run->model, version->weights);
-    if (words == NULL || words->state != WORDS_READY ||
-        fleet_active(&router->fleet, run->model, version->version) == 0) {
+    if (versions_replicas(router, version) == 0) {
         return;
     }
+    const struct model_words *words = versions_words(router, version);
     struct buf body;
     buf_init(&body, GOLDEN_BYTES_MAX);
     const char *path = golden_request(attempt->item, run->model, words->words->template != NULL, &body);

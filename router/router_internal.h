@@ -27,7 +27,7 @@
 
 enum { ROUTER_RETRY_AFTER_S = 2 };
 
-enum words_state { WORDS_LOADING, WORDS_READY, WORDS_FAILED };
+enum words_state { WORDS_LOADING, WORDS_READY, WORDS_FAILED, WORDS_OF_BASE /* an adapter has none */ };
 
 /* A model of the view, and its texts; or only the texts of former weights of one, while a version has those. */
 struct model_words {

@@ -12,7 +12,8 @@
 static uint64_t context_of(const struct router *router, const struct proto_view_model *model)
 {
     char name[97];
-    (void)snprintf(name, sizeof(name), "%.*s", (int)model->name.length, (const char *)model->name.data);
+    const struct bytes host = model->base.length > 0 ? model->base : model->name;
+    (void)snprintf(name, sizeof(name), "%.*s", (int)host.length, (const char *)host.data);
     return fleet_capacity(&router->fleet, name);
 }
 
@@ -99,7 +100,8 @@ static const struct text_model *find_words(struct router *router, const struct a
                     "Name the model with ?model=NAME, or use a key for one model: shoal key create --models NAME.");
         return NULL;
     }
-    const struct proto_view_model *model = is_name ? view_model_for(&router->view, call->caller.key, called) : NULL;
+    const struct proto_view_model *model =
+        is_name ? view_host(&router->view, view_model_for(&router->view, call->caller.key, called)) : NULL;
     if (model == NULL) {
         openai_fail(error, 404, "model_not_found", "model", "The model '%.*s' does not exist", (int)called.length,
                     called.data);

@@ -23,7 +23,7 @@ void moves_remember_holder(struct stream *stream)
     stream->copies.holder_blocks =
         stream->ids.count > stream->ids_at_submit
             ? (stream->ids.count - 1) / PREFIX_BLOCK_TOKENS
-            : replica_blocks(replica, &stream->chain, stream->ids.data, stream->ids.count, stream->request->cache_key);
+            : replica_blocks(replica, &stream->chain, stream->ids.data, stream->ids.count, stream->request->blocks_key);
     snprintf(stream->copies.holder, sizeof(stream->copies.holder), "%s",
              stream->copies.holder_blocks > 0 ? replica->name : "");
 }

@@ -92,7 +92,7 @@ enum gate_verdict overload_gate(struct router *router, struct request *request, 
     const uint64_t left_us =
         request->until_us != 0 ? request->until_us - MIN_OF(router->now_us, request->until_us) : router->config.wait_us;
     const double limit_s = MIN_OF(WAIT_SHARE * (double)router->config.wait_us, (double)left_us) / 1e6;
-    struct model_words *model = router_model(router, request->model);
+    struct model_words *model = router_model(router, request->host);
     if (model == NULL || request->asked.wish != OPENAI_WISH_ANSWER || wait_s(model, model->waiting) <= limit_s) {
         return GATE_PASS;
     }

@@ -16,8 +16,9 @@
 
 uint64_t own_start(struct router *router, const struct own_request *wanted)
 {
+    const struct proto_view_model *host = versions_host(router, wanted->version);
     const bool is_busy = router->admit.open >= router->admit.open_max / 2; /* the rest is for clients */
-    if (router->ending || is_busy || !admit_enter(&router->admit, wanted->body.length)) {
+    if (host == NULL || router->ending || is_busy || !admit_enter(&router->admit, wanted->body.length)) {
         return 0;
     }
     struct request *request = request_new(FIRST_NUMBER + router->own_last++, router->now_us);
@@ -25,18 +26,16 @@ uint64_t own_start(struct router *router, const struct own_request *wanted)
     CHECK(map_put_u64(&router->requests_by_number, request->number, request) == STATUS_OK);
     request->is_internal = true;
     request->body_bytes = wanted->body.length;
-    request->version = wanted->version->version;
-    request->weights = wanted->version->weights;
     request->seed = wanted->seed;
     request->wall_s = wanted->wall_s;
     request->class = FAIR_FLEX;
     request->signals.canary = wanted->canary;
     request->watch = wanted->watch;
-    memcpy(request->model, wanted->version->name.data, wanted->version->name.length);
+    versions_give(request, wanted->version, host);
     if (wanted->tenant_secret != NULL) {
         memcpy(request->tenant_secret, wanted->tenant_secret, sizeof(request->tenant_secret));
     }
-    prefix_cache_key(request->cache_key, request->tenant_secret, request->model);
+    request_set_keys(request);
     (void)format_into(request->answer_id, sizeof(request->answer_id), "rollout-%032" PRIx64, request->number);
     (void)format_into(request->access.id, sizeof(request->access.id), "rollout-%" PRIu64, router->own_last);
     request_begin_answer(request, wanted->endpoint, (uint64_t)wanted->wall_s);
@@ -52,7 +51,7 @@ uint64_t own_start(struct router *router, const struct own_request *wanted)
 void own_parsed(struct router *router, struct request *request)
 {
     struct openai_request *asked = &request->asked;
-    const struct proto_view_model *version = versions_find(router, bytes_of_text(request->model), request->version);
+    const struct proto_view_model *version = versions_find(router, bytes_of_text(request->host), request->version);
     if (version == NULL) {
         ends_abort(router, request);
         return;

@@ -80,10 +80,11 @@ static const struct proto_view_model *choose_model(const struct router *router, 
         const struct proto_view_model *model = router->view.has_shared && view_model(&router->view, text) != NULL
                                                    ? aliases_draw(router, key, request, text)
                                                    : view_model_for(&router->view, key, text);
-        if (model == NULL || model->name.length >= sizeof(name)) {
+        const struct proto_view_model *host = view_host(&router->view, model);
+        if (host == NULL || model->name.length >= sizeof(name)) {
             continue;
         }
-        (void)format_into(name, sizeof(name), "%.*s", (int)model->name.length, (const char *)model->name.data);
+        (void)format_into(name, sizeof(name), "%.*s", (int)host->name.length, (const char *)host->name.data);
         const int fitness = fleet_takes(&router->fleet, name, false) ? 2 : fleet_serving(&router->fleet, name) > 0;
         if (fitness > best) {
             chosen = model;
@@ -121,7 +122,7 @@ enum gate_verdict prepare_gate_model(struct router *router, struct request *requ
     for (size_t i = 0; router->view.has_shared && asked->other_models == NULL && i < entry->aliases_count; i++) {
         request->signals.alias = bytes_equal(entry->aliases[i].name, model) ? (uint8_t)(i + 1) : request->signals.alias;
     }
-    memcpy(request->model, entry->name.data, entry->name.length);
+    request_set_model(request, entry);
     request->answer.model = asked->model.length > 0 ? model : bytes_of_text(request->model);
     return GATE_PASS;
 }
@@ -131,7 +132,8 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     struct openai_request *asked = &request->asked;
     struct view_caller caller;
     const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(request->model));
-    if (entry == NULL || !find_caller(router, request, &caller)) { /* only after a gate before this one has waited */
+    const struct proto_view_model *host = view_host(&router->view, entry);
+    if (host == NULL || !find_caller(router, request, &caller)) { /* only after a gate before this one has waited */
         return refuse_model(request->answer.model, error);
     }
     const struct proto_view_model *version = versions_draw(router, request, entry);
@@ -145,9 +147,9 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     request->answer.include_usage = asked->include_usage;
     request->shared.keep_s = entry->keep_answers_s;
     request->hedges = entry->hedges;
-    request->target_us = 1000 * settings_ttft_ms(entry);
+    request->target_us = 1000 * settings_ttft_ms(host);
     request->seed = asked->sampling.has_seed ? asked->sampling.seed : request->seed;
-    prefix_cache_key(request->cache_key, request->tenant_secret, request->model);
+    request_set_keys(request);
     return GATE_PASS;
 }
 
@@ -216,7 +218,7 @@ static bool check_model(const struct router *router, const struct request *reque
 
 enum gate_verdict prepare_gate_tokenizer(struct router *router, struct request *request, struct openai_error *error)
 {
-    const struct model_words *model = router_words(router, request->model, request->weights);
+    const struct model_words *model = router_words(router, request->host, request->weights);
     if (!request->admission.waits) {
         request->state = REQUEST_ENCODING;
         spans_enter(request->spans, 0, SPAN_ENCODE, NULL, router->now_us);
@@ -234,9 +236,10 @@ enum gate_verdict prepare_gate_tokenizer(struct router *router, struct request *
     }
     request->words = text_model_hold(model->words);
     request->shared.words_number = model->number;
-    request->asked.context_tokens = fleet_capacity(&router->fleet, request->model);
+    request->asked.context_tokens = fleet_capacity(&router->fleet, request->host);
     openai_rerank_settle(&request->asked, request->words->desc);
     request->files_mark = model->files[0] != '\0' ? hash_xx64(model->files, strlen(model->files), 0) : 0;
+    request->files_mark ^= load_u64le(request->adapter.digest);
     request_settle_answer(request);
     openai_sampling_settle(&request->asked.sampling, &request->words->desc->sampling);
     return GATE_PASS;
@@ -289,7 +292,14 @@ const char *prepare_field_that_needs(const struct request *request, uint64_t fea
 enum gate_verdict prepare_gate_features(struct router *router, struct request *request, struct openai_error *error)
 {
     const char *engine;
-    const uint64_t lacks = fleet_lacks(&router->fleet, request->model, request->version, &engine);
+    const uint64_t lacks = fleet_lacks(&router->fleet, request->host, request->version, &engine);
+    if (request->adapter.path != NULL && (lacks & PROTO_FEATURE_ADAPTERS) != 0) {
+        openai_fail(error, 400, "unsupported_parameter", "model",
+                    "The model `%s` is a LoRA adapter, which no replica of its base can apply. That needs shoal's "
+                    "engine of release 0.3.0 or later on a CPU, or vLLM or SGLang with --enable-lora.",
+                    request->model);
+        return GATE_REFUSE;
+    }
     const char *field = lacks != 0 ? prepare_field_that_needs(request, lacks) : NULL;
     if (field == NULL) {
         return GATE_PASS;

@@ -341,8 +341,10 @@ void queue_tick(struct router *router)
         if (overload_is_over(router, stream, &error)) {
             ends_fail(router, stream, &error);
             clock.model = NULL;
-        } else if (stream_new_tokens(stream) == 0 && router_model(router, stream_model(stream)) == NULL) {
-            openai_fail(&error, 404, "model_not_found", NULL, "The model `%s` has been removed.", stream_model(stream));
+        } else if (stream_new_tokens(stream) == 0 && (router_model(router, stream_model(stream)) == NULL ||
+                                                      router_model(router, stream->request->model) == NULL)) {
+            openai_fail(&error, 404, "model_not_found", NULL, "The model `%s` has been removed.",
+                        stream->request->model);
             ends_fail(router, stream, &error);
             clock.model = NULL;
         } else if (!versions_follow(router, stream)) {

@@ -136,7 +136,7 @@ void requests_encoded(struct router *router, const struct router_event *event)
         return;
     }
     if (request->asked.wish != OPENAI_WISH_ANSWER) {
-        const uint64_t capacity = fleet_capacity(&router->fleet, request->model);
+        const uint64_t capacity = fleet_capacity(&router->fleet, request->host);
         openai_tokens_end(&request->asked, capacity != 0 ? capacity : request->words->desc->context_tokens,
                           &encoded->tokens);
         ends_answer(router, request, buf_bytes(&encoded->tokens));

@@ -61,7 +61,8 @@ static void ask_engines(struct router *router, struct request *request, const st
     LIST_FOR_EACH (node, &router->fleet.replicas) {
         const struct replica *replica = LIST_ENTRY(node, struct replica, node);
         if (replica->state < REPLICA_SERVING || (replica->features & PROTO_FEATURE_KEEPS) == 0 ||
-            !view_key_may_use(key, bytes_of_text(replica->model)) || ask_of(resume, replica->link) != NULL) {
+            !view_key_may_reach(&router->view, key, bytes_of_text(replica->model)) ||
+            ask_of(resume, replica->link) != NULL) {
             continue;
         }
         if (resume->asks_count == resume->asks_capacity) {
@@ -111,15 +112,15 @@ static bool settle(struct router *router, struct request *request, const struct 
                    const struct view_caller *caller)
 {
     const struct proto_view_model *entry = view_model(&router->view, record->model);
-    if (entry == NULL || entry->name.length >= sizeof(request->model) || !view_key_may_use(caller->key, entry->name)) {
+    if (entry == NULL || (entry->base.length > 0) != (request->adapter.path != NULL) ||
+        !view_key_may_use(caller->key, entry->name)) {
         return false;
     }
-    memcpy(request->model, entry->name.data, entry->name.length);
-    request->model[entry->name.length] = '\0';
+    request_set_model(request, entry);
     meter_admit(&request->account, caller, entry);
     money_admit(request, caller);
     limits_admit(router, request, caller);
-    prefix_cache_key(request->cache_key, request->tenant_secret, request->model);
+    request_set_keys(request);
     return true;
 }
 
@@ -282,7 +283,7 @@ static bool restore(struct router *router, struct request *request, const struct
 static void begin(struct router *router, struct request *request)
 {
     const struct record_stream *record = &request->resume->record;
-    const struct model_words *model = router_words(router, request->model, request->weights);
+    const struct model_words *model = router_words(router, request->host, request->weights);
     struct openai_error error;
     if (model != NULL && model->state == WORDS_LOADING && router->now_us - request->arrived_us < WORDS_US) {
         return; /* this router has only just begun */

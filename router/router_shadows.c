@@ -153,9 +153,10 @@ void shadows_tick(struct router *router)
     LIST_FOR_EACH (at, &router->shadow_phases) {
         struct shadow_phase *phase = LIST_ENTRY(at, struct shadow_phase, node);
         const struct proto_view_model *version = versions_compared(router, bytes_of_text(phase->model)).new;
-        const bool clients_wait = router_model(router, phase->model)->waiting > 0;
-        const size_t most =
-            clients_wait ? 0 : RUNNING_MAX * fleet_active(&router->fleet, phase->model, version->version);
+        const size_t replicas = versions_replicas(router, version);
+        const bool clients_wait =
+            replicas > 0 && router_model(router, versions_words(router, version)->name)->waiting > 0;
+        const size_t most = clients_wait ? 0 : RUNNING_MAX * replicas;
         LIST_FOR_EACH (node, &phase->shadows) {
             struct shadow *shadow = LIST_ENTRY(node, struct shadow, node);
             if (shadow->state == SHADOW_WAITING && phase->running < most) {
@@ -178,7 +179,7 @@ static void write_scoring(const struct router *router, struct shadow *shadow, co
         stream->ids.count >= fleet_version_capacity(&router->fleet, stream_model(stream), stream->version);
     const size_t count = MIN_OF(stream->ids.count - is_full, (size_t)stream->prompt_tokens + TOKEN_NOTES_MAX);
     buf_append_text(&shadow->body, "{\"model\":");
-    json_write_text(&shadow->body, stream_model(stream));
+    json_write_text(&shadow->body, stream->request->model);
     buf_append_text(&shadow->body, ",\"echo\":true,\"logprobs\":1,\"max_tokens\":0,\"prompt\":[");
     for (size_t i = 0; i < count; i++) {
         buf_printf(&shadow->body, "%s%u", i > 0 ? "," : "", stream->ids.data[i]);
@@ -214,16 +215,16 @@ static bool has_same_vocab(const struct text_model *one, const struct text_model
 static bool can_score(const struct router *router, struct shadow_phase *phase, const struct request *request,
                       const struct comparison *now)
 {
-    const struct model_words *new = router_words(router, request->model, now->new->weights);
+    const struct model_words *new = versions_words(router, now->new);
     const char *engine;
     if (!phase->knows_vocab && new != NULL &&new->state == WORDS_READY) {
         phase->knows_vocab = true;
         phase->has_same_vocab = has_same_vocab(request->words, new->words);
     }
-    return phase->has_same_vocab && request->asked.kind != OPENAI_EMBEDDING && !request->asked.only_scores &&
-           request->bound.kind == PROTO_GRAMMAR_NONE &&
-           (fleet_lacks(&router->fleet, request->model, now->old->version, &engine) & PROTO_FEATURE_SCORES) == 0 &&
-           (fleet_lacks(&router->fleet, request->model, now->new->version, &engine) &
+    return new != NULL && phase->has_same_vocab && request->asked.kind != OPENAI_EMBEDDING &&
+           !request->asked.only_scores && request->bound.kind == PROTO_GRAMMAR_NONE &&
+           (fleet_lacks(&router->fleet, request->host, request->version, &engine) & PROTO_FEATURE_SCORES) == 0 &&
+           (fleet_lacks(&router->fleet, request->host, versions_host(router, now->new)->version, &engine) &
             (PROTO_FEATURE_SCORES | PROTO_FEATURE_PROMPT_SCORES)) == 0;
 }
 
@@ -243,7 +244,7 @@ void shadows_draw(struct router *router, struct request *request)
     }
     const struct comparison now = versions_compared(router, bytes_of_text(request->model));
     const uint64_t drawn = hash_xx64(request->answer_id, strlen(request->answer_id), phase->trial) % 1000;
-    if (drawn >= now.rollout->shadow_permille || request->version != now.old->version) {
+    if (drawn >= now.rollout->shadow_permille || request_version(request) != now.old->version) {
         return;
     }
     if (phase->count == SHADOWS_MAX) {

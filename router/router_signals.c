@@ -306,7 +306,7 @@ static uint64_t chat_of(const uint8_t *secret, uint32_t unit)
 void signals_begin(struct router *router, struct request *request, const struct proto_view_key *key)
 {
     struct request_signals *drawn = &request->signals;
-    struct version_counts *counts = counts_of(router, request->model, request->version);
+    struct version_counts *counts = counts_of(router, request->model, request_version(request));
     uint64_t halves[2] = {0};
     if (counts == NULL || request->asked.wish != OPENAI_WISH_ANSWER ||
         !read_id(bytes_of_text(request->answer_id), halves)) {
@@ -319,9 +319,9 @@ void signals_begin(struct router *router, struct request *request, const struct 
     drawn->has_chat = comparisons.count > 0 && chat.length > 0;
     drawn->unit = (uint32_t)(drawn->has_chat ? crypto_mark(request->tenant_secret, chat) : halves[1]);
     halves[0] = (halves[0] << ALIAS_BITS | drawn->alias) << SHARES_BITS | drawn->shares;
-    (void)format_into(request->answer_id + strlen(request->answer_id) - ID_DIGITS, ID_DIGITS + 1,
-                      "%016" PRIx64 "%016" PRIx64, halves[0],
-                      mark_id(request->tenant_secret, halves[0], drawn->unit, request->model, request->version));
+    (void)format_into(
+        request->answer_id + strlen(request->answer_id) - ID_DIGITS, ID_DIGITS + 1, "%016" PRIx64 "%016" PRIx64,
+        halves[0], mark_id(request->tenant_secret, halves[0], drawn->unit, request->model, request_version(request)));
 }
 
 /* A 400 counts, because a version's template, context or engine may reject what another one accepts. */
@@ -347,7 +347,7 @@ void signals_end(struct router *router, struct request *request, const struct op
     if (!counts_at_all || !drawn->has_version) {
         return;
     }
-    struct version_counts *counts = counts_of(router, request->model, request->version);
+    struct version_counts *counts = counts_of(router, request->model, request_version(request));
     if (counts != NULL) {
         counts->requests++;
         count_signals(counts, signals);

@@ -120,20 +120,23 @@ static bool can_stand_in(const struct router *router, const struct request *requ
                          const struct proto_view_model *entry, const struct model_words *fallback)
 {
     const char *engine;
-    const struct proto_view_model *own = view_model(&router->view, bytes_of_text(request->model));
+    const struct proto_view_model *own = view_model(&router->view, bytes_of_text(request->host));
     const uint64_t room = fleet_capacity(&router->fleet, fallback->name);
-    const uint64_t lacks = fleet_lacks(&router->fleet, fallback->name, entry->version, &engine) &
-                           ~fleet_lacks(&router->fleet, request->model, own->version, &engine);
-    return entry->demoted_count == 0 && fallback->state == WORDS_READY &&
+    const uint64_t its_lacks =
+        fleet_lacks(&router->fleet, fallback->name, view_host(&router->view, entry)->version, &engine);
+    const uint64_t lacks = its_lacks & ~fleet_lacks(&router->fleet, request->host, own->version, &engine);
+    return (!settings_are_of_adapter(entry) || (its_lacks & PROTO_FEATURE_ADAPTERS) == 0) &&
+           entry->demoted_count == 0 && fallback->state == WORDS_READY &&
            fallback->words->desc->pooling == MODEL_POOLING_NONE && prepare_field_that_needs(request, lacks) == NULL &&
            (request->asked.tools.choice == OPENAI_CHOOSE_NONE ||
             ((lacks & PROTO_FEATURE_GRAMMARS) == 0 && fallback->words->toolcall != TOOLCALL_NONE)) &&
            (request->body_bytes + request->asked.max_tokens <= room ||
-            room >= MAX_OF(fleet_capacity(&router->fleet, request->model), (uint64_t)1));
+            room >= MAX_OF(fleet_capacity(&router->fleet, request->host), (uint64_t)1));
 }
 
-static void fall_back(struct router *router, struct request *request, const struct model_words *fallback)
+static void fall_back(struct router *router, struct request *request, const struct proto_view_model *entry)
 {
+    const struct model_words *fallback = map_get(&router->models_by_name, entry->name);
     const struct metrics_label labels[] = {{"model", request->model}, {"fallback", fallback->name}};
     metric_add(metrics_series(router->config.metrics, METRIC_COUNTER, "shoal_fallbacks_total",
                               "requests that went to the model's fallback because they would have been late", labels,
@@ -143,8 +146,8 @@ static void fall_back(struct router *router, struct request *request, const stru
     buf_printf(&router->actions->payload, "x-shoal-fallback-from: %.*s\r\n", (int)request->answer.model.length,
                (const char *)request->answer.model.data);
     actions_close(router->actions);
-    memcpy(request->admission.instead_of, request->model, sizeof(request->model));
-    memcpy(request->model, fallback->name, sizeof(request->model));
+    memcpy(request->admission.instead_of, request->host, sizeof(request->host));
+    request_set_model(request, entry);
     request->answer.model = bytes_of_text(request->model);
     request->signals.alias = 0;
 }
@@ -154,17 +157,19 @@ enum gate_verdict targets_gate_fallback(struct router *router, struct request *r
     (void)error;
     struct view_caller caller;
     const struct proto_view_model *own = view_model(&router->view, bytes_of_text(request->model));
-    const bool has_fallback = own != NULL && own->fallback_model.length > 0 && own->rest == PROTO_REST_AWAKE;
+    const struct proto_view_model *host = view_host(&router->view, own);
+    const bool has_fallback = host != NULL && own->fallback_model.length > 0 && host->rest == PROTO_REST_AWAKE;
     const struct proto_view_model *entry = has_fallback ? view_model(&router->view, own->fallback_model) : NULL;
-    if (entry == NULL || entry == own || !is_portable(&request->asked) ||
+    if (view_host(&router->view, entry) == NULL || entry == own || !is_portable(&request->asked) ||
         !view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, &caller) ||
         !caller.tenant->takes_fallback || !view_key_may_use(caller.key, entry->name)) {
         return GATE_PASS;
     }
-    const struct model_words *fallback = map_get(&router->models_by_name, entry->name);
-    const double target_s = (double)(caller.tenant->ttft_ms > 0 ? caller.tenant->ttft_ms : settings_ttft_ms(own)) / 1e3;
+    const struct model_words *fallback = map_get(&router->models_by_name, view_host(&router->view, entry)->name);
+    const double target_s =
+        (double)(caller.tenant->ttft_ms > 0 ? caller.tenant->ttft_ms : settings_ttft_ms(host)) / 1e3;
     request->class = openai_class(&request->asked, caller.key->tier);
-    const struct outlook here = look_ahead(router, router_model(router, request->model), request);
+    const struct outlook here = look_ahead(router, router_model(router, request->host), request);
     const double limit_s = fallback_shares[request->class] * target_s;
     if (!is_late(here, limit_s) || !can_stand_in(router, request, entry, fallback)) {
         return GATE_PASS;
@@ -172,7 +177,7 @@ enum gate_verdict targets_gate_fallback(struct router *router, struct request *r
     /* If both are overloaded, two long queues would make everybody late; a short one keeps the fallback's part in time. */
     const struct outlook there = look_ahead(router, fallback, request);
     if (isinf(here.wait_s) ? !isinf(there.wait_s) : !is_late(there, fallback_shares[FAIR_PRIORITY] * target_s)) {
-        fall_back(router, request, fallback);
+        fall_back(router, request, entry);
     }
     return GATE_PASS;
 }
@@ -182,7 +187,7 @@ enum gate_verdict targets_gate_fallback(struct router *router, struct request *r
 enum gate_verdict targets_gate(struct router *router, struct request *request, struct openai_error *error)
 {
     struct view_caller caller;
-    struct model_words *model = router_model(router, request->model);
+    struct model_words *model = router_model(router, request->host);
     if (model == NULL || request->asked.wish != OPENAI_WISH_ANSWER ||
         !view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, &caller) ||
         caller.tenant->ttft_ms == 0) {

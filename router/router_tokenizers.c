@@ -75,7 +75,9 @@ static void take_model(struct router *router, const struct proto_view_model *see
         model->traffic = last != NULL ? last->traffic : model->traffic; /* the counts go on with other weights */
         CHECK(map_put(&router->models_by_name, seen->name, model) == STATUS_OK);
     }
-    if (is_new) {
+    if (seen->base.length > 0) {
+        model->state = WORDS_OF_BASE;
+    } else if (is_new || model->state == WORDS_OF_BASE) {
         load_words(router, model);
     }
 }

@@ -9,7 +9,7 @@
 /* NULL: the request does not count. */
 static struct model_words *model_of(const struct router *router, const struct request *request)
 {
-    return request->asked.wish == OPENAI_WISH_ANSWER && !request->is_internal ? router_model(router, request->model)
+    return request->asked.wish == OPENAI_WISH_ANSWER && !request->is_internal ? router_model(router, request->host)
                                                                               : NULL;
 }
 

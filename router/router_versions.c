@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/rng.h"
+#include "proto/settings.h"
 #include "sched/gate.h"
 #include "sched/keep.h"
 
@@ -61,6 +62,46 @@ struct signals_canary versions_canary(const struct router *router, const char *m
                                    .is_candidate = version == now.new->version};
 }
 
+const struct proto_view_model *versions_host(const struct router *router, const struct proto_view_model *version)
+{
+    const struct proto_view *view = &router->view.now;
+    const struct proto_view_model *host = view_host(&router->view, version);
+    if (host == NULL || host == version) {
+        return host;
+    }
+    const struct comparison now = versions_compared(router, host->name);
+    const char *name = name_of(router, host);
+    for (size_t i = 0; now.rollout == NULL && i < view->formers_count && part_of(router, name, host) == 0; i++) {
+        host = part_of(router, name, &view->formers[i]) > 0 ? &view->formers[i] : host;
+    }
+    return now.rollout != NULL ? now.old : host;
+}
+
+size_t versions_replicas(const struct router *router, const struct proto_view_model *version)
+{
+    const struct proto_view_model *host = versions_host(router, version);
+    return host != NULL ? part_of(router, name_of(router, host), host) : 0;
+}
+
+struct model_words *versions_words(const struct router *router, const struct proto_view_model *version)
+{
+    const struct proto_view_model *host = versions_host(router, version);
+    return host != NULL ? router_words(router, name_of(router, host), host->weights) : NULL;
+}
+
+void versions_give(struct request *request, const struct proto_view_model *version, const struct proto_view_model *host)
+{
+    request_set_model(request, version);
+    request->version = host->version;
+    request->weights = host->weights;
+    if (settings_are_of_adapter(version)) {
+        uint8_t digest[sizeof(request->adapter.digest)];
+        proto_files_digest(version->files, digest);
+        request_set_adapter(request, version->path, digest, version->version);
+        request->adapter.bytes = proto_files_bytes(version->files);
+    }
+}
+
 /* Requests with the same prompt_cache_key draw alike. */
 static uint64_t draw_below(const struct request *request, uint64_t salt, uint64_t end)
 {
@@ -75,7 +116,7 @@ static uint64_t draw_below(const struct request *request, uint64_t salt, uint64_
 static const struct proto_view_model *draw_canary(const struct router *router, struct request *request,
                                                   const struct comparison *now)
 {
-    if (now->rollout->canary_permille == 0 || part_of(router, request->model, now->new) == 0) {
+    if (now->rollout->canary_permille == 0 || versions_replicas(router, now->new) == 0) {
         return now->old;
     }
     const bool is_new = draw_below(request, now->new->version, 1000) < now->rollout->canary_permille;
@@ -90,14 +131,14 @@ static const struct proto_view_model *draw(const struct router *router, const st
     const struct proto_view *view = &router->view.now;
     size_t formers = 0;
     for (size_t i = 0; i < view->formers_count; i++) {
-        formers += part_of(router, request->model, &view->formers[i]);
+        formers += part_of(router, request->host, &view->formers[i]);
     }
     if (formers == 0) {
         return current;
     }
-    uint64_t drawn = draw_below(request, 0, formers + part_of(router, request->model, current));
+    uint64_t drawn = draw_below(request, 0, formers + part_of(router, request->host, current));
     for (size_t i = 0; i < view->formers_count; i++) {
-        const size_t part = part_of(router, request->model, &view->formers[i]);
+        const size_t part = part_of(router, request->host, &view->formers[i]);
         if (drawn < part) {
             return &view->formers[i];
         }
@@ -106,28 +147,45 @@ static const struct proto_view_model *draw(const struct router *router, const st
     return current;
 }
 
+/* Not all nodes may have the files of a version on trial. */
+static const struct proto_view_model *proven(const struct router *router, const struct proto_view_model *adapter)
+{
+    const struct proto_view_model *old =
+        adapter->on_trial ? versions_find(router, adapter->name, adapter->fallback) : NULL;
+    return old != NULL ? old : adapter;
+}
+
 const struct proto_view_model *versions_draw(const struct router *router, struct request *request,
                                              const struct proto_view_model *current)
 {
+    const struct proto_view_model *base = view_host(&router->view, current);
+    if (base == NULL) {
+        return NULL;
+    }
     const struct comparison now = versions_compared(router, current->name);
-    const struct proto_view_model *version =
-        now.rollout != NULL ? draw_canary(router, request, &now) : draw(router, request, current);
-    request->version = version->version;
-    request->weights = version->weights;
-    return version->weights == current->weights ? current : version;
+    const struct proto_view_model *version = now.rollout != NULL ? draw_canary(router, request, &now)
+                                             : base != current   ? proven(router, current)
+                                                                 : draw(router, request, current);
+    const struct proto_view_model *host = version;
+    if (base != current) {
+        host = versions_compared(router, base->name).old;
+        host = host != NULL ? host : draw(router, request, base);
+    }
+    versions_give(request, version, host);
+    return host->weights == base->weights ? base : host;
 }
 
 bool versions_follow(const struct router *router, struct stream *stream)
 {
     const struct request *request = stream->request;
-    const struct proto_view_model *current = view_model(&router->view, bytes_of_text(request->model));
+    const struct proto_view_model *current = view_model(&router->view, bytes_of_text(request->host));
     if (current == NULL || versions_find(router, current->name, stream->version) != NULL) {
         return true;
     }
     if (current->weights != request->weights) {
-        return router_words(router, request->model, request->weights) != NULL;
+        return router_words(router, request->host, request->weights) != NULL;
     }
-    const uint64_t capacity = fleet_version_capacity(&router->fleet, request->model, current->version);
+    const uint64_t capacity = fleet_version_capacity(&router->fleet, request->host, current->version);
     if (capacity == 0) {
         return true; /* none of its replicas is ready yet */
     }
@@ -163,7 +221,7 @@ static bool is_in_use(const struct router *router, const char *model, uint64_t v
 {
     LIST_FOR_EACH (node, &router->requests) {
         const struct request *request = LIST_ENTRY(node, struct request, node);
-        if (strcmp(request->model, model) == 0 && uses(request, version)) {
+        if (strcmp(request->host, model) == 0 && uses(request, version)) {
             return true;
         }
     }

@@ -5,7 +5,10 @@
  * keeps that version's weights: its tokenizer and template are theirs, and its streams go only to replicas that have them.
  * During a rollout the new version gets only its canary's share, whatever replicas there are.
  * The leader lets the last old replicas go when no router has a request for their version, and no old one before every router
- * has the new tokenizer. */
+ * has the new tokenizer.
+ *
+ * A request for a LoRA adapter has two versions: the adapter's, and that of its base, the host. An adapter's new version gets no
+ * requests before it is promoted, other than a canary's. While a rollout judges the host, adapters stay on its old version. */
 #ifndef SHOAL_ROUTER_ROUTER_VERSIONS_H
 #define SHOAL_ROUTER_ROUTER_VERSIONS_H
 
@@ -23,9 +26,17 @@ const struct proto_view_model *versions_find(const struct router *router, struct
 struct signals_canary versions_canary(const struct router *router, const char *model, uint64_t version);
 
 /* Gives the request a version of its model, whose current one is `current`. Returns the record whose settings of chats and tools
- * go with those weights. */
+ * go with those weights, which is the host's; NULL: an adapter's base is gone. */
 const struct proto_view_model *versions_draw(const struct router *router, struct request *request,
                                              const struct proto_view_model *current);
+/* The version whose replicas run the router's own requests for that one: itself, unless it is an adapter's. NULL: as above. */
+const struct proto_view_model *versions_host(const struct router *router, const struct proto_view_model *version);
+void versions_give(struct request *request, const struct proto_view_model *version,
+                   const struct proto_view_model *host);
+/* The replicas of the host that take new requests, if the router has its tokenizer. */
+size_t versions_replicas(const struct router *router, const struct proto_view_model *version);
+struct model_words *versions_words(const struct router *router,
+                                   const struct proto_view_model *version); /* the host's, or NULL */
 /* A waiting stream whose version is gone takes the current one, and ends where that one's context does. False: that has other
  * weights, and no replica can ever go on with the stream. */
 bool versions_follow(const struct router *router, struct stream *stream);

@@ -31,13 +31,13 @@ static enum gate_verdict refuse(struct router *router, struct request *request, 
         openai_unavailable(error, UNKNOWN_RETRY_S, "The model `%s` is still starting.", request->model);
     }
     error->code = "model_waking";
-    counts_too_early(router, request->model);
+    counts_too_early(router, request->host);
     return GATE_REFUSE;
 }
 
 enum gate_verdict wake_gate(struct router *router, struct request *request, struct openai_error *error)
 {
-    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(request->model));
+    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(request->host));
     const uint64_t now_us = router->now_us;
     const bool is_resumed = request->record != NULL; /* another router has admitted it */
     if (entry == NULL || entry->rest == PROTO_REST_AWAKE || is_resumed) {
@@ -54,7 +54,7 @@ enum gate_verdict wake_gate(struct router *router, struct request *request, stru
         overload_say_over(router, error);
         return GATE_REFUSE;
     }
-    const struct model_wake *wake = &router_model(router, request->model)->wake;
+    const struct model_wake *wake = &router_model(router, request->host)->wake;
     const bool is_told = wake->told_us >= request->held_us;
     const uint64_t ready_us = is_told ? MAX_OF(wake->ready_us, now_us) : now_us;
     const uint64_t end_us = request->held_us + router->config.wake_us;
@@ -91,7 +91,7 @@ void wake_ask(struct router *router)
     LIST_FOR_EACH (node, &router->requests) {
         const struct request *request = LIST_ENTRY(node, struct request, node);
         struct model_words *model =
-            request->held_us != 0 && !request->is_started ? router_model(router, request->model) : NULL;
+            request->held_us != 0 && !request->is_started ? router_model(router, request->host) : NULL;
         if (model != NULL && !model->wake.is_listed) {
             model->wake.is_listed = true;
             ask.wakes[ask.wakes_count++].model = bytes_of_text(model->name);

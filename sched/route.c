@@ -13,6 +13,8 @@
 #define OVERTAKING_MAX     0.3
 #define OVERTAKING_SHORTER 6
 
+#define LOAD_BYTES_PER_S 1e8 /* of an adapter: read, verified and packed */
+
 /* A replica keeps a chat while it runs at most twice the streams of the alternative, and this many more. */
 enum { AFFINITY_STREAMS = 4 };
 
@@ -62,7 +64,7 @@ double route_score(const struct route_candidate *candidate, const struct route_n
     const double wait_s = token_s_of(candidate) * (double)(queued_by_all(candidate) + uncached(candidate, need));
     const double own_s = token_s_of(candidate) * (double)uncached(candidate, need);
     const double dearer_s = 2 * (expense(candidate, need) - own_s);
-    return wait_s + 2 * own_s + MIN_OF(MAX_OF(dearer_s, -ROUTE_PRICE_S), ROUTE_PRICE_S);
+    return wait_s + 2 * own_s + candidate->load_s + MIN_OF(MAX_OF(dearer_s, -ROUTE_PRICE_S), ROUTE_PRICE_S);
 }
 
 void route_look_ahead(struct route_candidate *candidate, const struct route_load *load, uint64_t tokens)
@@ -114,7 +116,7 @@ static double badness(const struct route_candidate *candidate, const struct rout
     }
     /* Those who meet the time come before all others, by what they cost. */
     const double first_s = route_predict(candidate, need);
-    return first_s <= need->first_s ? expense(candidate, need) - 1e9 : first_s;
+    return first_s <= need->first_s ? expense(candidate, need) + candidate->load_s - 1e9 : first_s;
 }
 
 /* What decides between equals: all that there is to do; if nothing is known of it, own streams, then what is cached. */
@@ -141,6 +143,19 @@ static bool is_tied(const struct route_candidate *candidate, const struct route_
 static bool has_room(const struct route_candidate *candidate)
 {
     return candidate->batch_streams == 0 || candidate->streams < candidate->batch_streams;
+}
+
+void route_prefer_holders(struct route_candidate *candidates, size_t count, uint64_t adapter_bytes)
+{
+    uint64_t fewest[2] = {UINT32_MAX, UINT32_MAX}; /* streams, of those with room that hold it, and that lack it */
+    for (const struct route_candidate *it = candidates; it < candidates + count; it++) {
+        fewest[it->lacks_adapter] =
+            has_room(it) ? MIN_OF(fewest[it->lacks_adapter], it->streams) : fewest[it->lacks_adapter];
+    }
+    const bool are_enough = fewest[false] <= 2 * fewest[true] + AFFINITY_STREAMS;
+    for (struct route_candidate *it = candidates; it < candidates + count; it++) {
+        it->load_s = it->lacks_adapter && are_enough ? 2 * ROUTE_TIE_S + (double)adapter_bytes / LOAD_BYTES_PER_S : 0;
+    }
 }
 
 /* Two of the equal ones by the hash; with seed 0 all of them take part. */

@@ -52,6 +52,8 @@ struct route_candidate {
     struct route_report last; /* what else the engine said; its cost.token_s 0: not known */
     double price;             /* of its time, over the mean one; 0: not known, 1 is taken */
     bool stale;               /* the report is too old to be believed */
+    bool lacks_adapter;       /* it would have to load the stream's LoRA adapter, */
+    double load_s;            /* which counts for so much: route_prefer_holders */
 };
 
 struct route_need {
@@ -66,6 +68,9 @@ struct route_need {
  * of this router's, ROUTE_OTHERS_MAX at most. Nothing is presumed of a replica that has more of the prompt than another:
  * a guess shall not tear a chat from its prefix. */
 void route_allow_for_others(struct route_candidate *candidates, size_t count);
+/* Fills in load_s, for an adapter of that size. Those that lack it get none once all that hold it are full or run far more
+ * streams, so that a popular adapter spreads. */
+void route_prefer_holders(struct route_candidate *candidates, size_t count, uint64_t adapter_bytes);
 /* Fills in what a prediction for a stream of so many tokens needs beside the report; after cached_tokens. */
 void route_look_ahead(struct route_candidate *candidate, const struct route_load *load, uint64_t tokens);
 

@@ -265,7 +265,8 @@ void fleet_hello(struct fleet *fleet, struct replica *replica, const struct prot
     replica->batch_streams = hello->batch_streams;
     replica->weights_id = hello->weights_id;
     replica->features = hello->features;
-    replica->lacks = hello->lacks;
+    replica->lacks = hello->lacks | (PROTO_FEATURE_ADAPTERS & ~hello->features);
+    replica->adapters_count = 0;
     (void)format_into(replica->engine, sizeof(replica->engine), "%.*s", (int)hello->engine.length,
                       hello->engine.length > 0 ? (const char *)hello->engine.data : "");
     replica->stall_us = hello->stall_ms != 0 ? hello->stall_ms * 1000 : fleet->config.stall_us;
@@ -339,6 +340,10 @@ void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto
     replica->blocks_cached = load->blocks_cached;
     replica->blocks_pulled = load->pulled_blocks;
     replica->blocks_lent = load->lent_blocks;
+    replica->adapters_count = MIN_OF(load->adapters_count, COUNT_OF(replica->adapters));
+    for (size_t i = 0; i < replica->adapters_count; i++) {
+        replica->adapters[i] = load->adapters[i];
+    }
     replica->draining = load->draining;
     replica->submits_end = load->submits_end;
     if (load->step != replica->step || replica->running == 0) {
@@ -618,6 +623,7 @@ void fleet_print(const struct fleet *fleet, struct buf *out)
          offsetof(struct replica, blocks_pulled), 0},
         {"shoal_replica_blocks_lent", "deprecated name of shoal_replica_lent_blocks_total",
          offsetof(struct replica, blocks_lent), 0},
+        {"shoal_replica_adapters", "LoRA adapters that are loaded", offsetof(struct replica, adapters_count), 0},
         {"shoal_replica_step_seconds", "predicted fixed time per engine step", offsetof(struct replica, base_us), 1e6},
         {"shoal_replica_token_seconds", "time per token computed", offsetof(struct replica, token_ns), 1e9},
         {"shoal_replica_kv_token_seconds", "predicted time per KV token read", offsetof(struct replica, kv_token_ps),

@@ -67,6 +67,8 @@ struct replica {
     uint64_t base_us, token_ns, kv_token_ps; /* of a step, for the metrics */
     uint64_t running;                        /* streams of everybody, in the batch or waiting */
     uint64_t queued_tokens, blocks_total, blocks_used, blocks_cached, blocks_pulled, blocks_lent;
+    uint32_t adapters[64]; /* that it holds, as in load */
+    uint64_t adapters_count;
     /* Submits since the attach, and the number of the first one that must wait (sched/credits); 0: none need wait. */
     uint64_t submits, submits_end;
     uint64_t heard_us;      /* the last load, or when it was given a new chance */
@@ -160,9 +162,11 @@ struct fleet_need {
     struct route_chain *chain; /* the ids', kept by the caller; NULL: there is none */
     uint64_t capacity_tokens;
     uint64_t class_id;
-    double first_s;            /* the first token is wanted within so long; 0: any time */
-    uint64_t features;         /* that the replica must have */
-    const uint8_t *cache_key;  /* 32 bytes */
+    double first_s;           /* the first token is wanted within so long; 0: any time */
+    uint64_t features;        /* that the replica must have */
+    const uint8_t *cache_key; /* 32 bytes */
+    const uint8_t *adapter;   /* its digest; NULL: none */
+    uint64_t adapter_bytes;
     const uint64_t *not_links; /* that refused it */
     size_t not_links_count;
     const void *alone; /* not NULL: this suspect wants to be the only one that may be harmful */

@@ -209,6 +209,15 @@ static size_t find_options(struct fleet *fleet, const struct fleet_need *need, s
     return count;
 }
 
+static bool lacks_adapter(const struct replica *replica, const uint8_t *digest)
+{
+    bool lacks = digest != NULL;
+    for (size_t i = 0; lacks && i < replica->adapters_count; i++) {
+        lacks = replica->adapters[i] != load_u32le(digest);
+    }
+    return lacks;
+}
+
 /* usual: NULL, nobody knows. */
 static void rate(const struct fleet *fleet, const struct fleet_need *need, const struct cost_model *usual,
                  struct option *options, size_t count, struct route_candidate *candidates)
@@ -225,6 +234,7 @@ static void rate(const struct fleet *fleet, const struct fleet_need *need, const
             .own_streams = replica->streams_count,
             .last = replica->load.report,
             .price = replica->price,
+            .lacks_adapter = lacks_adapter(replica, need->adapter),
             .stale = fleet->tick_us >= replica->heard_us + ROUTE_STALE_US,
         };
         if (usual != NULL && !knows_cost(replica)) {
@@ -236,6 +246,7 @@ static void rate(const struct fleet *fleet, const struct fleet_need *need, const
         route_look_ahead(&candidates[i], &options[i].replica->load, need->ids_count);
     }
     route_allow_for_others(candidates, count);
+    route_prefer_holders(candidates, count, need->adapter_bytes);
 }
 
 static uint64_t seed_of(const struct fleet *fleet, const struct fleet_need *need)

@@ -276,3 +276,22 @@ const struct proto_view_model *view_model(const struct view *view, struct bytes 
 {
     return map_get(&view->models, name);
 }
+
+const struct proto_view_model *view_host(const struct view *view, const struct proto_view_model *model)
+{
+    if (model == NULL || model->base.length == 0) {
+        return model;
+    }
+    const struct proto_view_model *base = view_model(view, model->base);
+    return base != NULL && base->base.length == 0 && bytes_equal(base->name, model->base) ? base : NULL;
+}
+
+bool view_key_may_reach(const struct view *view, const struct proto_view_key *key, struct bytes host)
+{
+    bool may = view_key_may_use(key, host);
+    for (size_t i = 0; i < key->models_count && !may; i++) {
+        const struct proto_view_model *model = view_model(view, key->models[i].name);
+        may = model != NULL && bytes_equal(model->base, host);
+    }
+    return may;
+}

@@ -66,6 +66,10 @@ const struct proto_view_model *view_model_for(const struct view *view, const str
 struct bytes view_only_model(const struct view *view, const struct proto_view_key *key);
 bool view_key_may_use(const struct proto_view_key *key, struct bytes model);
 const struct proto_view_model *view_model(const struct view *view, struct bytes name);
+/* The model whose replicas run that one: an adapter's base, or else itself. NULL: the base is gone, or `model` is NULL. */
+const struct proto_view_model *view_host(const struct view *view, const struct proto_view_model *model);
+/* Whether the key may use that model, or an adapter of it. */
+bool view_key_may_reach(const struct view *view, const struct proto_view_key *key, struct bytes host);
 /* Whether clients may call the model so with this key. */
 bool view_answers_to(const struct proto_view_key *key, const struct proto_view_model *model, struct bytes name);
 

@@ -79,6 +79,7 @@ static bool write_record(const struct stream *stream, struct buf *out)
         .version = stream->version,
         .weights = request->weights,
         .weights_id = stream->weights_id,
+        .adapter_version = request->adapter.version,
         .thoughts = asked->thoughts,
         .wants_thoughts = asked->wants_thoughts,
         .repeated = buf_bytes(&repeated),
@@ -234,6 +235,9 @@ bool record_read(struct request *request, const struct proto_submit *submit, str
     request->answer.fingerprint = record->class_id;
     request->version = record->version;
     request->weights = record->weights;
+    if (submit->adapter.length == sizeof(request->adapter.digest) && submit->adapter_path.length > 0) {
+        request_set_adapter(request, submit->adapter_path, submit->adapter.data, record->adapter_version);
+    }
     request->answer.include_usage = record->include_usage;
     request->answer.tier = record->tells_tier ? openai_tier_name(request->class) : NULL;
     *out = (struct record_stream){.model = record->model,

@@ -6,10 +6,12 @@
 
 #include "base/arena.h"
 #include "base/check.h"
+#include "base/format.h"
 #include "base/mem.h"
 #include "router/request/resume_state.h"
 #include "router/request/spans.h"
 #include "router/request/stream.h"
+#include "sched/prefix.h"
 
 struct request *request_new(uint64_t number, uint64_t now_us)
 {
@@ -47,7 +49,38 @@ void request_free(struct request *request)
         arena_free(request->record);
         mem_free(request->record);
     }
+    mem_free(request->adapter.path);
     mem_free(request);
+}
+
+void request_set_model(struct request *request, const struct proto_view_model *model)
+{
+    const struct bytes host = model->base.length > 0 ? model->base : model->name;
+    (void)format_into(request->model, sizeof(request->model), "%.*s", (int)model->name.length,
+                      (const char *)model->name.data);
+    (void)format_into(request->host, sizeof(request->host), "%.*s", (int)host.length, (const char *)host.data);
+}
+
+void request_set_adapter(struct request *request, struct bytes path, const uint8_t digest[32], uint64_t version)
+{
+    mem_free(request->adapter.path);
+    request->adapter =
+        (struct request_adapter){.path = mem_strndup((const char *)path.data, path.length), .version = version};
+    memcpy(request->adapter.digest, digest, sizeof(request->adapter.digest));
+}
+
+void request_set_keys(struct request *request)
+{
+    prefix_cache_key(request->cache_key, request->tenant_secret, request->host);
+    memcpy(request->blocks_key, request->cache_key, sizeof(request->blocks_key));
+    if (request->adapter.path != NULL) {
+        prefix_adapt_key(request->blocks_key, request->adapter.digest);
+    }
+}
+
+uint64_t request_version(const struct request *request)
+{
+    return request->adapter.path != NULL ? request->adapter.version : request->version;
 }
 
 void request_begin_answer(struct request *request, const struct dialect_endpoint *endpoint, uint64_t created_s)

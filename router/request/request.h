@@ -41,6 +41,13 @@ struct resume;
 
 enum request_state { REQUEST_READING, REQUEST_ENCODING, REQUEST_SEEKING, REQUEST_OPEN, REQUEST_OVER };
 
+/* The LoRA adapter that a request's model is. */
+struct request_adapter {
+    char *path; /* NULL: the model is not one */
+    uint8_t digest[32];
+    uint64_t version, bytes;
+};
+
 struct request {
     struct list node; /* in the router's list; OVER: in that of those who are */
     uint64_t number;  /* the shell's */
@@ -62,11 +69,13 @@ struct request {
     struct openai_request asked;
     struct openai_answer answer;
     char answer_id[48];
-    char model[97];
-    uint64_t version, weights; /* of that model: router_versions.h */
-    uint64_t files_mark;       /* of the list of its files, for the fingerprint; 0: there is none */
-    size_t body_bytes;         /* as admitted, */
-    size_t admitted;           /* with so many streams */
+    char model[97];            /* that answers it, and that keys, prices and metrics go by */
+    char host[97];             /* whose tokenizer, queue and replicas it uses: an adapter's base, or else the same */
+    uint64_t version, weights; /* of the host: router_versions.h */
+    struct request_adapter adapter;
+    uint64_t files_mark; /* of the list of its files, for the fingerprint; 0: there is none */
+    size_t body_bytes;   /* as admitted, */
+    size_t admitted;     /* with so many streams */
     int64_t wall_s;
     bool hedges; /* its model's entry says that its streams may be sent twice */
     struct admission admission;
@@ -79,6 +88,7 @@ struct request {
     uint8_t key_hash[32]; /* whose models it may use */
     enum fair_class class;
     uint8_t cache_key[32];
+    uint8_t blocks_key[32]; /* what engines make of it and the adapter */
     struct text_model *words;
     struct bound bound;    /* what the answers are bound to */
     struct ids prediction; /* what the client expects them to be; lost when another router resumes them */
@@ -96,6 +106,10 @@ struct request {
 struct request *request_new(uint64_t number, uint64_t now_us);
 void request_free(
     struct request *request); /* nobody works on it, it has no money or limits, and its streams are on no replica */
+void request_set_model(struct request *request, const struct proto_view_model *model); /* and its host */
+void request_set_adapter(struct request *request, struct bytes path, const uint8_t digest[32], uint64_t version);
+void request_set_keys(struct request *request);          /* once it has its tenant, model and adapter */
+uint64_t request_version(const struct request *request); /* of its model */
 /* An answer of that endpoint, whose answer_id and access are there; in place of an earlier one. */
 void request_begin_answer(struct request *request, const struct dialect_endpoint *endpoint, uint64_t created_s);
 /* How its answers are to be read: calls, thoughts. Its words are there. */

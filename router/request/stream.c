@@ -79,7 +79,7 @@ void stream_free(struct stream *stream)
 
 const char *stream_model(const struct stream *stream)
 {
-    return stream->request->model;
+    return stream->request->host;
 }
 
 uint64_t stream_fingerprint(const struct stream *stream)
@@ -161,7 +161,7 @@ bool stream_fit(struct stream *stream, const struct fleet *fleet, struct openai_
 {
     const struct request *request = stream->request;
     uint64_t prompt = stream->ids.count;
-    uint64_t capacity = fleet_version_capacity(fleet, request->model, stream->version);
+    uint64_t capacity = fleet_version_capacity(fleet, request->host, stream->version);
     if (capacity == 0) {
         capacity = request->words->desc->context_tokens;
     }
@@ -265,7 +265,7 @@ static uint32_t scores_of(const struct openai_request *asked)
 struct fleet_need stream_need(struct stream *stream)
 {
     return (struct fleet_need){
-        .model = stream->request->model,
+        .model = stream->request->host,
         .weights = stream->request->weights,
         .weights_id = stream_new_tokens(stream) > 0 ? stream->weights_id : 0,
         .version = stream->version,
@@ -282,8 +282,11 @@ struct fleet_need stream_need(struct stream *stream)
         .class_id = stream->class_id,
         .first_s = stream_new_tokens(stream) == 0 ? stream->request->asked.first_token_ms / 1e3 : 0,
         .features = (openai_sampling_has_rules(&stream->request->asked.sampling) ? PROTO_FEATURE_RULES : 0U) |
-                    (scores_of(&stream->request->asked) > 0 ? PROTO_FEATURE_SCORES : 0U),
-        .cache_key = stream->request->cache_key,
+                    (scores_of(&stream->request->asked) > 0 ? PROTO_FEATURE_SCORES : 0U) |
+                    (stream->request->adapter.path != NULL ? PROTO_FEATURE_ADAPTERS : 0U),
+        .cache_key = stream->request->blocks_key,
+        .adapter = stream->request->adapter.path != NULL ? stream->request->adapter.digest : NULL,
+        .adapter_bytes = stream->request->adapter.bytes,
         .not_links = stream->failover.refused_links,
         .not_links_count = stream->failover.refused_count,
         .alone = stream_is_suspect(stream) ? stream : NULL,
@@ -314,6 +317,9 @@ struct proto_submit stream_question(const struct stream *stream)
         .biases_count = sampling->biases_count,
         .choice = stream->choice % request->asked.best_of,
         .cache_key = bytes_of(request->cache_key, sizeof(request->cache_key)),
+        .adapter =
+            bytes_of(request->adapter.digest, request->adapter.path != NULL ? sizeof(request->adapter.digest) : 0),
+        .adapter_path = bytes_of_text(request->adapter.path != NULL ? request->adapter.path : ""),
         .ignore_eos = sampling->ignore_eos,
         .grammar = bound->kind,
         .grammar_source = buf_bytes(&bound->source),
