@@ -37,6 +37,17 @@ static void count_files(const struct proto_status_row *row, struct readiness *ou
     out->is_checking |= row->files_done > 0 && row->state.length > 8 && memcmp(row->state.data, "checking", 8) == 0;
 }
 
+static void read_adapter(const struct proto_adapter_status *adapter, struct readiness *out)
+{
+    out->is_adapter = true;
+    out->ready = adapter->nodes_ready;
+    out->pending = adapter->nodes - adapter->nodes_ready;
+    out->failed = adapter->reason.length > 0;
+    out->on_trial = (adapter->on_trial && !out->in_rollout) || !adapter->is_routed;
+    snprintf(out->reason, sizeof(out->reason), "%.*s", (int)adapter->reason.length,
+             adapter->reason.length > 0 ? (const char *)adapter->reason.data : "");
+}
+
 void readiness_read(const struct proto_status *status, const char *model, struct readiness *out)
 {
     *out = (struct readiness){0};
@@ -53,6 +64,11 @@ void readiness_read(const struct proto_status *status, const char *model, struct
         }
     }
     out->in_rollout = is_in_rollout(status, model);
+    for (size_t i = 0; i < status->adapters_count; i++) {
+        if (bytes_equal(status->adapters[i].model, bytes_of_text(model))) {
+            read_adapter(&status->adapters[i], out);
+        }
+    }
     for (size_t i = 0; i < status->rows_count; i++) {
         const struct proto_status_row *row = &status->rows[i];
         const bool is_unfit = bytes_equal(row->state, bytes_of_text("unfit"));
@@ -96,6 +112,11 @@ void readiness_print(const struct readiness *state, const char *model, uint64_t 
         fprintf(to, "%s is resting; the next request wakes it\n", model);
         return;
     }
+    if (state->is_adapter) {
+        fprintf(to, "%s is on %" PRIu64 " of the %" PRIu64 " nodes that run its base\n", model, state->ready,
+                state->ready + state->pending);
+        return;
+    }
     fprintf(to, "%" PRIu64 " of %" PRIu64 " replicas of %s are ready", state->ready, replicas, model);
     if (state->outdated > 0) {
         fprintf(to, "; %" PRIu64 " old one%s", state->outdated,
@@ -110,11 +131,27 @@ static uint64_t since(uint64_t *begin_us, bool holds, uint64_t now_us)
     return holds ? now_us - *begin_us : 0;
 }
 
+static enum status judge_adapter(const struct readiness *state, bool is_late, bool is_settled,
+                                 struct readiness_watch *watch, uint64_t now_us, struct error *error)
+{
+    if (state->pending + state->failed + state->on_trial == 0 && (state->ready > 0 || is_settled || is_late)) {
+        return STATUS_OK;
+    }
+    if (since(&watch->failing_us, state->failed > 0 && state->on_trial == 0, now_us) < FAILING_MAX_US && !is_late) {
+        return STATUS_AGAIN;
+    }
+    return error_set(error, is_late ? STATUS_TIMEOUT : STATUS_LIMIT, "%s",
+                     state->reason[0] != '\0' ? state->reason : "not all nodes of its base have its files");
+}
+
 enum status readiness_judge(const struct readiness *state, const struct readiness_wanted *wanted, bool is_settled,
                             struct readiness_watch *watch, uint64_t now_us, struct error *error)
 {
     if (wanted->index != 0 && state->withdrawn >= wanted->index) {
         return error_set(error, STATUS_CANCELLED, "the change was withdrawn: %s", state->withdrawn_reason);
+    }
+    if (state->is_adapter) {
+        return judge_adapter(state, wanted->is_late, is_settled, watch, now_us, error);
     }
     if (state->rests) {
         return is_settled || wanted->is_late ? STATUS_OK : STATUS_AGAIN;

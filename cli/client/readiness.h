@@ -18,6 +18,7 @@ struct readiness {
     uint64_t nodes;
     uint64_t replicas, requests; /* of all versions, in any state */
     bool rests;
+    bool is_adapter;    /* then ready, pending and failed count the nodes of its base, by whether they have its files */
     uint64_t withdrawn; /* the index of the last change that was; 0: none */
     char withdrawn_reason[481];
     uint64_t files_done, files_bytes; /* of the model's files, on all nodes that check or fetch them */

@@ -15,6 +15,7 @@
 #include "cli/common/table.h"
 #include "cli/common/times.h"
 #include "cli/inspect/show.h"
+#include "cli/inspect/status_adapters.h"
 #include "cli/inspect/status_rest.h"
 #include "cli/inspect/status_scaling.h"
 #include "cli/inspect/status_view.h"
@@ -125,6 +126,7 @@ void show_status_json(const struct proto_status *status, FILE *to)
     }
     buf_append_u8(&out, ']');
     status_scaling_write_json(status, &out);
+    status_adapters_write_json(status, &out);
     status_rest_write_json(status, &out);
     write_demotions(&out, status);
     buf_append_text(&out, ", \"awaited\": [");

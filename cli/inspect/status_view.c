@@ -11,6 +11,7 @@
 #include "cli/common/disk_space.h"
 #include "cli/common/table.h"
 #include "cli/common/times.h"
+#include "cli/inspect/status_adapters.h"
 #include "cli/inspect/status_rest.h"
 #include "cli/inspect/status_scaling.h"
 #include "cli/models/rollout_view.h"
@@ -261,6 +262,22 @@ static void show_scalings(const struct proto_status *status, const struct status
     }
 }
 
+static void show_adapters(const struct proto_status *status, const struct status_look *look, FILE *to)
+{
+    struct buf text;
+    buf_init(&text, PROTO_FRAME_BYTES_MAX);
+    status_adapters_describe(status, &text);
+    fputs(text.length > 0 ? "\n" : "", to);
+    for (char *line = (char *)buf_text(&text), *end; (end = strchr(line, '\n')) != NULL; line = end + 1) {
+        struct fill fill = {.to = to, .width = look->columns > 0 ? look->columns : ANY_COLUMNS};
+        *end = '\0';
+        terminal_clean_line(line);
+        fill_words(&fill, line, strlen(line));
+        fputc('\n', to);
+    }
+    buf_free(&text);
+}
+
 static void show_demotions(const struct proto_status *status, const struct status_look *look, FILE *to)
 {
     for (size_t i = 0; i < status->demotions_count; i++) {
@@ -372,6 +389,7 @@ void status_view(const struct proto_status *status, const struct status_look *lo
     show_awaited(status, to);
     show_restings(status, look, to);
     show_scalings(status, look, to);
+    show_adapters(status, look, to);
     show_rollouts(status, look, to);
     show_withdrawals(status, look, to);
     show_demotions(status, look, to);

@@ -174,6 +174,7 @@ static enum status list_files(struct manage *manage, struct difference *differen
             error_prefix(error, "%.*s", (int)item->name.length, (const char *)item->name.data);
         }
     }
+    status = status == STATUS_OK ? manifest_check_adapters(difference->state, changes, error) : status;
     manage->deadline_us += clock_mono_us() - begin_us; /* much to read takes its time */
     return status == STATUS_OK ? manifest_check_goldens(manage->dir, changes, &difference->present.arena, error)
                                : status;

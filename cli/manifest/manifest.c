@@ -394,6 +394,9 @@ enum status manifest_read(struct manifest *manifest, struct bytes text, struct e
  * a range. */
 static bool is_written(const struct setting *field, const struct manifest_record *record)
 {
+    if (field->is_always && field->effect == SETTING_SCALE && settings_are_of_adapter(&record->model)) {
+        return false; /* it has no replicas */
+    }
     return field->is_always || !manifest_field_is_default(field, record) ||
            (field->effect == SETTING_SCALE && field->type == SETTING_NUMBER && settings_scale(&record->model)) ||
            (field->type == SETTING_PRICE &&

@@ -49,7 +49,7 @@ static bool is_implied(const struct setting *field, const struct manifest_change
 {
     const struct proto_view_model *model = &change->record.model;
     if (field->offset == offsetof(struct manifest_record, model.replicas)) {
-        return settings_are_attached(model) || settings_scale(model);
+        return settings_are_attached(model) || settings_scale(model) || settings_are_of_adapter(model);
     }
     return field->type == SETTING_PRICE && field->offset == offsetof(struct manifest_record, model.price_cached) &&
            change->wanted != NULL && is_said(change->wanted, &change->wanted->record.model.price_input) &&
@@ -98,7 +98,8 @@ static void settle(const struct manifest_item *present, const struct manifest_it
     for (size_t i = 0; i < fields->count; i++) {
         const struct setting *field = &fields->list[i];
         const uint64_t bit = UINT64_C(1) << i;
-        const bool differs = present == NULL ? !manifest_field_is_default(field, &change->record)
+        const bool applies = kind != MANIFEST_MODEL || setting_applies(field, &change->record.model);
+        const bool differs = present == NULL ? applies && !manifest_field_is_default(field, &change->record)
                                              : !setting_equal(field, &change->record, &present->record);
         const bool is_kept = present != NULL && (said & bit) == 0 && field->type != SETTING_HASH &&
                              !manifest_field_is_default(field, &present->record) && !is_implied(field, change);

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "cli/local/pull.h"
 #include "cli/models/golden_file.h"
+#include "cli/models/model_adapters.h"
 #include "cli/models/model_files.h"
 #include "cli/models/model_memory.h"
 #include "proto/files.h"
@@ -178,26 +179,55 @@ static void change_node(const struct manifest_change *change, struct proto_view_
     }
 }
 
+/* The cluster's models after the changes; mem_free. */
+static struct proto_view_model *models_after(const struct proto_fleet *state, const struct manifest_changes *changes,
+                                             size_t *count)
+{
+    struct proto_view_model *models = mem_new_array(struct proto_view_model, state->models_count + changes->count + 1);
+    for (*count = 0; *count < state->models_count; ++*count) {
+        models[*count] = state->models[*count];
+    }
+    for (const struct manifest_change *change = changes->list; change < changes->list + changes->count; change++) {
+        if (item_of(change)->kind == MANIFEST_MODEL && change->action != MANIFEST_STAY) {
+            change_model(change, models, count);
+        }
+    }
+    return models;
+}
+
+enum status manifest_check_adapters(const struct proto_fleet *state, const struct manifest_changes *changes,
+                                    struct error *error)
+{
+    size_t count;
+    struct proto_view_model *models = models_after(state, changes, &count);
+    enum status status = STATUS_OK;
+    for (size_t i = 0; i < changes->count && status == STATUS_OK; i++) {
+        const struct manifest_change *change = &changes->list[i];
+        struct proto_view_model model = change->record.model;
+        model.name = item_of(change)->name;
+        if (puts_model(change)) {
+            status = model_adapters_check(
+                models, count, change->present != NULL ? &change->present->record.model : NULL, &model, error);
+        } else if (item_of(change)->kind == MANIFEST_MODEL && change->action == MANIFEST_REMOVE) {
+            status = model_adapters_check_removal(models, count, model.name, error);
+        }
+    }
+    mem_free(models);
+    return status;
+}
+
 void manifest_foresee(const struct proto_fleet *state, const struct forecast_disks *disks,
                       const struct manifest_changes *changes, struct forecast *out)
 {
-    size_t most = state->models_count, count = state->models_count;
-    for (size_t i = 0; i < changes->count; i++) {
-        most += puts_model(&changes->list[i]);
-    }
-    struct proto_view_model *models = mem_new_array(struct proto_view_model, most);
+    size_t count;
+    struct proto_view_model *models = models_after(state, changes, &count);
     struct proto_view_node *nodes = mem_new_array(struct proto_view_node, state->nodes_count);
-    for (size_t i = 0; i < state->models_count; i++) {
-        models[i] = state->models[i];
-    }
     for (size_t i = 0; i < state->nodes_count; i++) {
         nodes[i] = state->nodes[i];
     }
     for (size_t i = 0; i < changes->count; i++) {
         const struct manifest_change *change = &changes->list[i];
-        if (item_of(change)->kind == MANIFEST_MODEL && change->action != MANIFEST_STAY) {
-            change_model(change, models, &count);
-        } else if (item_of(change)->kind == MANIFEST_NODE) {
+        if (item_of(change)->kind == MANIFEST_NODE) {
             change_node(change, nodes, state->nodes_count);
         }
     }

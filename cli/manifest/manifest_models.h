@@ -27,5 +27,8 @@ void manifest_warn_of_paths(const struct manifest_changes *changes, const struct
                             struct forecast *forecast);
 /* Adds the models whose replicas the changes concern. */
 void manifest_await(const struct manifest_changes *changes, struct rolling *rolling);
+/* Whether adapters and their bases still go together after the changes. */
+MUST_CHECK enum status manifest_check_adapters(const struct proto_fleet *state, const struct manifest_changes *changes,
+                                               struct error *error);
 
 #endif

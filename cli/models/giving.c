@@ -192,6 +192,16 @@ bool giving_is_alone(const struct giving *giving, struct bytes model)
     return false;
 }
 
+bool giving_is_needed(const struct giving *giving, struct bytes model)
+{
+    bool is = false;
+    for (size_t i = 0; giving != NULL && i < giving->count; i++) {
+        const struct given *given = &giving->list[i];
+        is = is || (bytes_equal(model, bytes_of_text(given->model)) && is_alone(given) && !given->has_source);
+    }
+    return is;
+}
+
 void giving_follow(struct manage *manage, const struct readiness *state, struct giving_progress *progress)
 {
     const uint64_t limit_us = clock_mono_us() + (uint64_t)(manage->options->timeout_s * 1e6);
@@ -224,7 +234,8 @@ enum status giving_hand_over(struct manage *manage, struct giving *giving, struc
             if (status == STATUS_OK) {
                 readiness_read(answer, given->model, &state);
                 giving_follow(manage, &state, &progress);
-                has_no_node = answer->is_settled && state.pending > 0 && state.files_bytes == 0;
+                has_no_node = answer->is_settled && (state.is_adapter ? state.ready + state.pending == 0
+                                                                      : state.pending > 0 && state.files_bytes == 0);
             }
             if (has_no_node || manage_is_late(manage)) {
                 fprintf(stderr,

@@ -21,6 +21,7 @@ struct giving *giving_open(struct manage *manage, const struct proto_view_model 
 void giving_close(struct giving *giving); /* NULL is fine */
 /* Whether no node has that model's files, as far as the leader knows. */
 bool giving_is_alone(const struct giving *giving, struct bytes model);
+bool giving_is_needed(const struct giving *giving, struct bytes model); /* … and they have no source */
 
 /* How far files are, for people: a line for each tenth. Begins with zeros. */
 struct giving_progress {

@@ -15,6 +15,7 @@
 #include "cli/local/pull.h"
 #include "cli/models/giving.h"
 #include "cli/models/golden_file.h"
+#include "cli/models/model_adapters.h"
 #include "cli/models/model_files.h"
 #include "cli/models/model_rest.h"
 #include "cli/models/model_view.h"
@@ -68,7 +69,9 @@ static enum status look_at(const struct manage *manage, const char *model, const
         return STATUS_OK;
     }
     enum status status = pull_served_model(manage->command, model, use, path, error);
-    if (status == STATUS_OK && (status = model_open(*path, &how, &desc, error)) == STATUS_OK) {
+    if (status == STATUS_OK && use == HUB_FOR_ADAPTER) {
+        model_id_of_path(*path, name, MODEL_NAME_MAX + 1);
+    } else if (status == STATUS_OK && (status = model_open(*path, &how, &desc, error)) == STATUS_OK) {
         snprintf(name, MODEL_NAME_MAX + 1, "%s", desc->id);
         model_close(desc);
     }
@@ -122,6 +125,23 @@ static enum status check_fallback(struct manage *manage, const char *name, struc
                                                                        : unknown_model(wanted, fallback, error);
 }
 
+static enum status check_adapters(struct manage *manage, const struct proto_view_model *before,
+                                  const struct proto_view_model *model, struct error *error)
+{
+    const struct proto_wanted *wanted;
+    const enum status status = manage_wanted_without_keys(manage, &wanted, error);
+    const unsigned level = proto_level_of_field("view_model", 125);
+    if (status == STATUS_OK && settings_are_of_adapter(model) && wanted->level < level) {
+        return error_set(error, STATUS_UNSUPPORTED, "adapters need every member to run shoal %s or newer",
+                         proto_level_version(level));
+    }
+    const uint64_t begin_us = clock_mono_us();
+    const enum status fits =
+        status == STATUS_OK ? model_adapters_check(wanted->models, wanted->models_count, before, model, error) : status;
+    manage->deadline_us += clock_mono_us() - begin_us;
+    return fits;
+}
+
 static enum status add(struct manage *manage, struct error *error)
 {
     const struct model_command *options = (const void *)manage->options;
@@ -149,16 +169,19 @@ static enum status add(struct manage *manage, struct error *error)
     command.model.path = bytes_of_text(path);
     command.model.source = bytes_of_text(from != NULL ? from : "");
     status = model_files_complete("model add", manage->dir, &command.model, &files, error);
-    if (status != STATUS_OK) {
-        model_files_free(&files);
-        mem_free(path);
-        return status;
-    }
     manage->deadline_us += clock_mono_us() - begin_us; /* a download takes the time that it takes */
     if (options->name != NULL) {
         snprintf(name, sizeof(name), "%s", options->name);
     }
     command.model.name = bytes_of_text(name);
+    if (status == STATUS_OK && use == HUB_FOR_ADAPTER) {
+        status = check_adapters(manage, NULL, &command.model, error);
+    }
+    if (status != STATUS_OK) {
+        model_files_free(&files);
+        mem_free(path);
+        return status;
+    }
     const struct proto_view_model *const given = &command.model;
     struct giving *giving = giving_open(manage, &given, 1);
     status = manage_propose(manage, PROTO_CMD_MODEL_PUT, &command, error);
@@ -199,8 +222,10 @@ static int model_add(int argc, char **argv)
             "from this machine. It may also be a path that exists only on the nodes or, with --from, the path to fetch "
             "it to.\n"
             "With --url, only MODEL's tokenizer and chat template are used.\n"
+            "With --base, MODEL is a LoRA adapter: a PEFT folder, a .gguf file or a name.\n"
             "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal model add qwen3-0.6b --name small --replicas 2\n"
+                    "  shoal model add ./support-lora --base small --name support\n"
                     "  shoal model add Qwen/Qwen3-8B --engine vllm --url http://gpu1:8000",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
@@ -382,7 +407,9 @@ static enum status propose(struct manage *manage, uint64_t level, const struct p
     if (status == STATUS_OK && restarts) {
         after->memory_bytes = 0; /* the nodes reckon it */
         status = golden_file_policy(manage->dir, after, &golden, &command.policy, error);
-        status = status == STATUS_OK ? rolling_confirm_model(manage, level, after, has_new_files, error) : status;
+        status = status == STATUS_OK && !settings_are_of_adapter(after)
+                     ? rolling_confirm_model(manage, level, after, has_new_files, error)
+                     : status;
     }
     if (status != STATUS_OK) {
         return status;
@@ -411,8 +438,10 @@ static enum status change_once(struct manage *manage, struct error *error)
     }
     struct proto_view_model *before = settings_clone(model), *after; /* they outlive the answer */
     struct giving *giving = NULL;
+    const uint64_t level = wanted->level;
     if ((status = change_record(manage, before, &after, error)) == STATUS_OK &&
-        (status = propose(manage, wanted->level, before, after, &giving, error)) == STATUS_OK) {
+        (status = check_adapters(manage, before, after, error)) == STATUS_OK &&
+        (status = propose(manage, level, before, after, &giving, error)) == STATUS_OK) {
         status = wait_for(manage, giving, name, after->replicas, error);
     }
     giving_close(giving);
@@ -488,7 +517,9 @@ static enum status remove_model(struct manage *manage, struct error *error)
     if (status != STATUS_OK || find_model(wanted, name) == NULL) {
         return status != STATUS_OK ? status : unknown_model(wanted, name, error);
     }
-    if ((status = manage_status(manage, &answer, error)) != STATUS_OK) {
+    if ((status = model_adapters_check_removal(wanted->models, wanted->models_count, bytes_of_text(name), error)) !=
+            STATUS_OK ||
+        (status = manage_status(manage, &answer, error)) != STATUS_OK) {
         return status;
     }
     readiness_read(answer, name, &state);
@@ -502,6 +533,9 @@ static enum status remove_model(struct manage *manage, struct error *error)
              "Model %s will be removed, with %" PRIu64 " ready replica%s and %" PRIu64
              " open request%s: requests for it will get 404.",
              name, state.ready, state.ready == 1 ? "" : "s", requests, requests == 1 ? "" : "s");
+    if (state.is_adapter) {
+        snprintf(what_goes, sizeof(what_goes), "Adapter %s will be removed: requests for it will get 404.", name);
+    }
     status = manage_confirm(manage, what_goes, error);
     const struct proto_cmd_model_remove command = {.name = bytes_of_text(name)};
     if (status == STATUS_OK &&

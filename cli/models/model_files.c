@@ -30,6 +30,9 @@ static bool is_file(const char *path)
 
 enum hub_use model_files_use(const struct proto_view_model *record)
 {
+    if (settings_are_of_adapter(record)) {
+        return HUB_FOR_ADAPTER;
+    }
     if (settings_are_attached(record)) {
         return HUB_FOR_TOKENIZER;
     }
@@ -121,7 +124,13 @@ enum status model_files_complete(const char *command, const char *dir, struct pr
         from = origin_of(path);
     }
     enum status status = STATUS_OK;
-    if (record->files.length == 0 && (from != NULL || (elsewhere && file_exists(path)))) {
+    const bool is_adapter = settings_are_of_adapter(record); /* it is known by its files */
+    if (record->files.length == 0 && is_adapter && from == NULL && !file_exists(path)) {
+        status = error_set(
+            error, STATUS_NOT_FOUND,
+            "the adapter %s is not on this machine: run this command where it is, or give its source with --from",
+            path);
+    } else if (record->files.length == 0 && (from != NULL || is_adapter || (elsewhere && file_exists(path)))) {
         status = model_files_find(command, path, from, model_files_use(record), out, error);
         model_files_put(out, record);
     }
@@ -155,7 +164,8 @@ enum status model_files_renew(const char *command, const char *dir, const struct
     const bool was_listed = record->files.length > 0;
     enum status status = STATUS_OK;
     *out = (struct model_files){0};
-    if (use != model_files_use(before) && use != HUB_FOR_TOKENIZER && !is_file(path)) {
+    const bool is_refused = settings_are_of_adapter(record) != settings_are_of_adapter(before); /* by the leader */
+    if (use != model_files_use(before) && use != HUB_FOR_TOKENIZER && !is_refused && !is_file(path)) {
         record->files = (struct bytes){0};
         status = top_up(command, path, use, error);
         status = status == STATUS_OK ? model_files_complete(command, dir, record, out, error) : status;

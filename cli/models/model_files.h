@@ -25,7 +25,7 @@ MUST_CHECK enum status model_files_find(const char *command, const char *path, c
 MUST_CHECK enum status model_files_source(const char *path, const char *from, struct model_files *out,
                                           struct error *error);
 /* The same for a model that a cluster is to serve, whose record has path, source and perhaps a list already: nothing is done
- * where its programs are all on this machine, and open the same files. What was fetched from a hub has that as its source,
+ * where its programs are all on this machine, and open the same files, unless it is an adapter. What was fetched from a hub has that as its source,
  * unless it has another. The record's texts then point to *out. */
 MUST_CHECK enum status model_files_complete(const char *command, const char *dir, struct proto_view_model *record,
                                             struct model_files *out, struct error *error);

@@ -37,7 +37,8 @@ uint64_t model_memory_bytes(const struct proto_fleet *state, const struct proto_
     uint64_t largest = 0;
     struct model_desc *desc = NULL;
     snprintf(path, sizeof(path), "%.*s", (int)model->path.length, (const char *)model->path.data);
-    if (settings_are_foreign(model) || !file_exists(path) || model_open(path, &whole, &desc, NULL) != STATUS_OK) {
+    if (settings_are_foreign(model) || settings_are_of_adapter(model) || !file_exists(path) ||
+        model_open(path, &whole, &desc, NULL) != STATUS_OK) {
         return 0;
     }
     config.desc = desc;

@@ -45,8 +45,10 @@ void model_ready_free(struct model_ready *ready)
     mem_free(ready->list);
 }
 
-static uint64_t ready_of(const struct model_ready *ready, struct bytes model)
+/* An adapter has the replicas of its base. */
+static uint64_t ready_of(const struct model_ready *ready, const struct proto_view_model *record)
 {
+    const struct bytes model = settings_are_of_adapter(record) ? record->base : record->name;
     for (size_t i = 0; i < ready->count; i++) {
         if (bytes_equal(bytes_of_text(ready->list[i].model), model)) {
             return ready->list[i].ready;
@@ -133,7 +135,7 @@ static void write_json(struct buf *out, const struct proto_view_model *model, co
         buf_append_text(out, setting->group != NULL && !setting_continues_group(i + 1) ? "}" : "");
     }
     write_files(out, model);
-    buf_printf(out, ", \"ready\": %" PRIu64 ", \"memory_bytes\": %" PRIu64 ", ", ready_of(ready, model->name),
+    buf_printf(out, ", \"ready\": %" PRIu64 ", \"memory_bytes\": %" PRIu64 ", ", ready_of(ready, model),
                model->memory_bytes);
     buf_printf(out, "\"state\": \"%s\", ", rest_of(model));
     json_member_time(out, "created", model->created_s);
@@ -164,11 +166,13 @@ static void show_table(const struct proto_wanted *wanted, const struct model_rea
     table_add(table, head);
     for (size_t i = 0; i < wanted->models_count; i++) {
         const struct proto_view_model *model = &wanted->models[i];
-        char name[97], path[PATH_BYTES], is_ready[24], replicas[72], layout[LAYOUT_BYTES], memory[32];
+        char name[97], path[PATH_BYTES], is_ready[24], replicas[104], layout[LAYOUT_BYTES], memory[32];
         copy(name, sizeof(name), model->name);
         copy(path, sizeof(path), model->path);
-        snprintf(is_ready, sizeof(is_ready), "%" PRIu64, ready_of(ready, model->name));
-        if (settings_scale(model)) {
+        snprintf(is_ready, sizeof(is_ready), "%" PRIu64, ready_of(ready, model));
+        if (settings_are_of_adapter(model)) {
+            snprintf(replicas, sizeof(replicas), "on %.*s", (int)model->base.length, (const char *)model->base.data);
+        } else if (settings_scale(model)) {
             snprintf(replicas, sizeof(replicas), "%" PRIu64 " (%" PRIu64 "..%" PRIu64 ")",
                      settings_replicas_wanted(model), model->replicas_min, model->replicas_max);
         } else {
@@ -177,7 +181,7 @@ static void show_table(const struct proto_wanted *wanted, const struct model_rea
         const char *const cells[] = {name,
                                      model->rest != PROTO_REST_AWAKE ? rest_of(model) : is_ready,
                                      replicas,
-                                     describe_layout(model, layout),
+                                     settings_are_of_adapter(model) ? "adapter" : describe_layout(model, layout),
                                      describe_memory(model, memory),
                                      path};
         table_add(table, cells);
@@ -230,7 +234,7 @@ static void add_settings(struct table *table, const struct proto_view_model *mod
     buf_init(&line, OUTPUT_MAX);
     for (size_t i = 0; i < settings_count; i++) {
         const struct setting *setting = &settings[i];
-        if (!is_shown(setting)) {
+        if (!is_shown(setting) || !setting_applies(setting, model)) {
             continue;
         }
         if (setting->effect == SETTING_ROLLOUT) {
@@ -279,9 +283,11 @@ static void show_lines(const struct proto_view_model *model, const struct model_
     add_line(table, "model", text);
     add_settings(table, model);
     add_files(table, model);
-    snprintf(text, sizeof(text), "%" PRIu64 " of %" PRIu64, ready_of(ready, model->name), model->replicas);
-    add_line(table, "ready", model->rest != PROTO_REST_AWAKE ? rest_of(model) : text);
-    add_line(table, "memory", describe_memory(model, memory));
+    snprintf(text, sizeof(text), "%" PRIu64 " of %" PRIu64, ready_of(ready, model), model->replicas);
+    if (!settings_are_of_adapter(model)) {
+        add_line(table, "ready", model->rest != PROTO_REST_AWAKE ? rest_of(model) : text);
+        add_line(table, "memory", describe_memory(model, memory));
+    }
     add_line(table, "created", model->created_s > 0 ? times_write(model->created_s, created) : "-");
     table_print(table, stdout);
     table_free(table);

@@ -137,7 +137,14 @@ static enum status wait_for_model(struct manage *manage, const struct rolling_mo
         const struct readiness_wanted wanted = {
             .replicas = model->replicas, .index = index, .is_late = now_us - moved_us >= patience_us(manage, &state)};
         status = readiness_judge(&state, &wanted, answer->is_settled, &watch, now_us, error);
-        if (status == STATUS_OK && (answer->is_settled || wanted.is_late)) {
+        if (status == STATUS_OK && state.is_adapter && state.ready == 0 &&
+            giving_is_needed(giving, bytes_of_text(model->name))) {
+            return error_set(error, STATUS_TIMEOUT,
+                             "the settings of %s are saved, but no node runs its base, and only this machine has its "
+                             "files: start the base and run this command again, or give a source with --from",
+                             model->name);
+        }
+        if (status == STATUS_OK && (answer->is_settled || wanted.is_late || state.is_adapter)) {
             if (state.retired > 0) {
                 fprintf(stderr, "The old replicas of %s leave once their streams have ended\n", model->name);
             }

@@ -12,6 +12,8 @@ from tests.e2e.cluster import BIN, ROOT, Cluster
 from tests.e2e.conftest import make_model
 from tests.e2e.hub import Hub
 from tests.e2e.test_changing_models import Traffic, answer
+from tests.support.tiny_adapter import TinyAdapter
+from tests.support.tiny_model import TinyModel
 
 pytestmark = [pytest.mark.outside, pytest.mark.long]
 
@@ -99,3 +101,21 @@ def test_the_parts_of_a_gguf_keep_their_names(tmp_path, tiny_model):
         hub.close()
     path = Path((tmp_path / "path").read_text())
     assert path.name == names[0] and path.with_name(names[1]).exists()
+
+
+def test_an_adapter_that_was_trained_again_is_a_new_version(tmp_path, tiny_model):
+    def site():
+        return desk.play(WEIGHTS, SERVE, shoal_model=str(tiny_model), model_name="tiny", model_adapters={"support": "lora/"})
+
+    desk, answers = Desk(tmp_path), set()
+    desk.play(WEIGHTS, shoal_model=str(tiny_model))
+    cluster = Cluster(tmp_path / "cluster", desk.models / tiny_model.name, "--coordinators", 1, "--nodes", 1).up()
+    try:
+        cluster.model_name = "support"
+        for seed in (1, 2):
+            TinyAdapter(TinyModel(3), seed).write(tmp_path / "lora")
+            site()
+            answers.add(answer(cluster))
+        assert len(answers) == 2 and "changed=0" in site()
+    finally:
+        cluster.down()

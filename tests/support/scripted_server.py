@@ -20,6 +20,8 @@ As their documentation and source say:
 A test may start one by hand, with --host and --port, and --api-key or --served-model-name. All have /v1/completions.
 With --nnodes, vLLM and SGLang listen only when their followers have come, and none of them exits when another is lost.
 
+With --enable-lora they load up to 64 adapters of rank 16 or less. An adapter's log-probabilities are minus its alpha.
+
 The script's keys: step_s (between tokens, but for the first `quick` ones); version; shift (added to the ids of /tokenize);
 crash (a line to die with at the start); faults ({name of a fault: how many requests of several tokens get it}, counted by
 each server).
@@ -237,7 +239,7 @@ class WithWorker(Server):
 
     def __init__(self, folder, model, flags):
         super().__init__(folder, model, flags)
-        self.worker, self.peers = os.fork(), []
+        self.worker, self.peers, self.adapters = os.fork(), [], {}
         while self.worker == 0:
             signal.pause()
         self.sequence, self.zmq = itertools.count(), ctypes.CDLL("libzmq.so.5")
@@ -264,11 +266,22 @@ class WithWorker(Server):
         while Path(f"/proc/{self.worker}/stat").read_text().rsplit(") ", 1)[1][0] == "T":
             await asyncio.sleep(0.05)
 
-    def store(self, salt, prompt):
+    def adapter_routes(self, prefix, fault):
+        def load(body):
+            config = json.loads((Path(body["lora_path"]) / "adapter_config.json").read_text())
+            if config["r"] > 16 or len(self.adapters) == 64:
+                return 400, fault(f"rank {config['r']} is too large, or there are too many")
+            self.adapters[body["lora_name"]] = config["lora_alpha"]
+            return 200, "Success"
+
+        return {f"{prefix}/load_lora_adapter": load,
+                f"{prefix}/unload_lora_adapter": lambda body: (200, self.adapters.pop(body["lora_name"]))}
+
+    def store(self, salt, prompt, adapter=None):
         """Returns how many tokens were cached."""
         cached, keys = self.use_cache(salt, prompt)
         event = {"type": "BlockStored", "block_hashes": keys, "parent_block_hash": None, "block_size": BLOCK,
-                 "token_ids": prompt[:BLOCK * len(keys)], "medium": "GPU", **self.salted(salt, len(keys))}
+                 "token_ids": prompt[:BLOCK * len(keys)], "medium": "GPU", **self.salted(salt, len(keys), adapter)}
         parts = [b"", struct.pack(">Q", next(self.sequence)), frames.pack([time.time(), [event], 0])] \
             if BLOCK * len(keys) > cached else []
         for part in parts:
@@ -288,11 +301,15 @@ class Vllm(WithWorker):
         return self.flags["--master-addr"], int(self.flags["--master-port"])
 
     @staticmethod
-    def salted(salt, blocks):
+    def salted(salt, blocks, adapter):
+        if adapter:
+            return {"lora_id": 1, "lora_name": adapter, "extra_keys": [[adapter, salt], *[[adapter]] * (blocks - 1)]}
         return {"extra_keys": [[salt], *[None] * (blocks - 1)]}
 
     def routes(self):
+        loads = "--enable-lora" in self.flags and os.environ.get("VLLM_ALLOW_RUNTIME_LORA_UPDATING") == "1"
         return {**super().routes(),
+                **(self.adapter_routes("/v1", lambda why: {"error": {"message": why}}) if loads else {}),
                 "/version": lambda _: (200, {"version": self.script.get("version", self.version)}),
                 "/tokenize": lambda body: (200, {"tokens": self.tokenize(body["prompt"]), "max_model_len": CONTEXT}),
                 "/metrics": lambda _: (200, f'vllm:iteration_tokens_total_count{{engine="0"}} {self.steps}\n'
@@ -309,9 +326,10 @@ class Vllm(WithWorker):
         if more["temperature"] > 2 or abs(more["presence_penalty"]) > 2 or len(prompt) + more["max_tokens"] > CONTEXT:
             yield {"error": {"message": "a value is out of range", "code": 400}}
             return
-        cached = self.store(body["cache_salt"], prompt)
+        adapter = body.get("model") if body.get("model") != self.name else None
+        cached = self.store(body["cache_salt"], prompt, adapter)
         async for id_, reason in self.sample(prompt, **more, **more.get("structured_outputs", {})):
-            score = {"token_id": id_, "logprob": -0.5}
+            score = {"token_id": id_, "logprob": -self.adapters[adapter] if adapter else -0.5}
             scores = {"content": [{**score, "top_logprobs": [score]}]} if "logprobs" in more else None
             yield {"choices": [{"token_ids": [id_], "finish_reason": reason, "logprobs": scores}]}
         yield {"choices": [], "usage": {"prompt_tokens_details": {"cached_tokens": cached}}}
@@ -333,11 +351,12 @@ class Sglang(WithWorker):
         return host.strip("[]"), int(port)
 
     @staticmethod
-    def salted(salt, _):
+    def salted(salt, *_):
         return {"cache_salt": salt}
 
     def routes(self):
         return {**super().routes(),
+                **(self.adapter_routes("", lambda why: {"error_message": why}) if "--enable-lora" in self.flags else {}),
                 "/server_info": lambda _: (200, {
                     "version": self.script.get("version", self.version), "max_req_input_len": CONTEXT - 6,
                     "max_total_num_tokens": 65536, "incremental_streaming_output": self.is_incremental,
@@ -355,7 +374,8 @@ class Sglang(WithWorker):
         async for id_, reason in self.sample(prompt, max_new_tokens, sampling_seed, min_new_tokens, grammar=ebnf, **more):
             made = [id_] if self.is_incremental else [*made, id_]
             if body.get("return_logprob"):
-                about |= {"output_token_logprobs": [[-0.5, id_, None]], "output_top_logprobs": [[[-0.5, id_, None]]]}
+                score = [-self.adapters[body["lora_path"]] if "lora_path" in body else -0.5, id_, None]
+                about |= {"output_token_logprobs": [score], "output_top_logprobs": [[score]]}
             yield {"output_ids": made, "meta_info": {**about, "finish_reason": reason and {"type": reason}}}
         yield b"[DONE]"
 

@@ -52,6 +52,8 @@ def why_unsettled(now: Any) -> str:
     serving = ("old",) if now["settled"] else ("old", "retired")  # a router may not know of a retirement yet
     reasons += [f"the rollout of {one['model']} is {one['state']} in phase {one['phase']}: {one['waits_for'] or 'its gate has passed'}"
                 for one in now.get("rollouts", []) if one["state"] in ("running", "held", "paused")]
+    reasons += [f"the adapter {one['model']} is on {one['nodes_ready']} of {one['nodes']} nodes{': ' if one['reason'] else ''}{one['reason']}"
+                for one in now.get("adapters", []) if one["nodes_ready"] < one["nodes"] or one["reason"] or one["on_trial"]]
     return "; ".join(reasons + [f"{row['name']} still runs the old version" for row in replicas if row.get("rollout") in serving])
 
 
@@ -60,7 +62,7 @@ def without_rollouts(now: Any) -> Any:
     judged = {one["model"] for one in now.get("rollouts", []) if one["phase"] != "all" and one["state"] != "rolled back"}
     rows = [{**row, "rollout": None} if row.get("model") in judged else row for row in now["rows"]
             if row.get("model") not in judged or row.get("rollout") != "trial"]
-    return {**now, "rows": rows, "rollouts": []}
+    return {**now, "rows": rows, "rollouts": [], "adapters": []}
 
 
 def settle(module: Any, seconds: int, awaits_rollouts: bool = True) -> Any:

@@ -17,6 +17,9 @@ model_replicas_max: 0
 # Its other settings, as in a fleet file, such as {engine: vllm, layout: {tp: 2}} or {engine: vllm, urls: ["http://gpu1:8000"]}.
 model_settings: {}
 
+# Its LoRA adapters, by name: PEFT folders or GGUF files beside the inventory, or names that are fetched, such as {support: lora/support}.
+model_adapters: {}
+
 # Models, tenants, budgets and prices, as `shoal export` prints them: by default fleet.yaml beside the inventory, if it is there.
 model_fleet: "{{ query('ansible.builtin.fileglob', (inventory_dir | default('.', true)) ~ '/fleet.yaml') | first | default('') }}"
 

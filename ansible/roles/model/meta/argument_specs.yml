@@ -31,6 +31,12 @@ argument_specs:
         description: >-
           The model's other settings, as in a fleet file, such as C({engine: vllm, layout: {tp: 2}}). With C(urls), hosts fetch only
           the tokenizer, and there is one replica per URL.
+      model_adapters:
+        type: dict
+        default: {}
+        description: >-
+          The model's LoRA adapters, by their names for clients: PEFT folders or GGUF files next to the inventory, or Hugging Face
+          repositories. Their prices and other settings go into the fleet file.
       model_fleet:
         type: str
         description: >-

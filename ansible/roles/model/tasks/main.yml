@@ -26,6 +26,10 @@
       {{ {'path': model_paths | first}
       | combine(model_size if model_fleet == '' and not model_settings.urls | default([]) else {}, model_settings, model_policy) }}
 
+- name: Serve the adapters
+  ansible.builtin.include_tasks: adapters.yml
+  when: model_adapters | length > 0
+
 - name: Apply the fleet file
   shoal.fleet.manifest:
     content: >-

@@ -1,0 +1,40 @@
+---
+# Only one coordinator gets a copy, and passes it on to the nodes. Its folder is named after its digest, so that changed files are a
+# new version of the adapter.
+- name: Compute the adapters' digests
+  shoal.fleet.digest:
+    path: "{{ [inventory_dir | default('.', true), item.value] | path_join }}"
+  loop: "{{ model_adapters | dict2items }}"
+  register: model_adapter_digests
+  run_once: true
+  delegate_to: localhost
+  vars:
+    ansible_become: false
+    ansible_connection: local
+    ansible_python_interpreter: "{{ ansible_playbook_python }}"
+
+- name: Copy the adapters
+  ansible.builtin.copy:
+    src: "{{ [inventory_dir | default('.', true), item.item.value] | path_join | normpath }}"
+    dest: "{{ model_folder }}/adapters/{{ item.digest[:12] }}/"
+    mode: "0644"
+    directory_mode: "0755"
+  loop: "{{ model_adapter_digests.results | selectattr('digest') | list }}"
+  loop_control:
+    label: "{{ item.item.key }}"
+  delegate_to: "{{ model_lister }}"
+  run_once: true
+
+- name: Add the adapters
+  shoal.fleet.manifest:
+    content: "{{ {'models': {item.item.key: {'base': model_name, 'path': model_adapter_path}}} | to_json }}"
+    wait: "{{ model_wait }}"
+  loop: "{{ model_adapter_digests.results }}"
+  loop_control:
+    label: "{{ item.item.key }}"
+  delegate_to: "{{ model_lister }}"
+  run_once: true
+  vars:
+    model_adapter_path: >-
+      {{ [model_folder, 'adapters', item.digest[:12], item.item.value | normpath | basename] | path_join
+      if item.digest else item.item.value }}
