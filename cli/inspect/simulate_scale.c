@@ -62,7 +62,7 @@ static const struct opts opts = {
         "MEAN includes replicas that are starting or draining. TURNS/H counts changes between growing and\n"
         "shrinking.",
     .examples = "  shoal simulate scale --trace day.jsonl\n"
-                "  shoal simulate scale --trace day.jsonl --growth 4 --start 2m --replicas 2..32 --policy shoal",
+                "  shoal simulate scale --trace day.jsonl --growth 4 --start 2m --policy shoal",
     .entries = entries,
     .entries_count = COUNT_OF(entries),
 };
