@@ -43,15 +43,15 @@ class Steps:
         self.llama = Path(fetch.stdout.splitlines()[-1]).parent
         self.model, self.folder, self.chunks = model.resolve(), folder, chunks
 
-    def run(self, name: str, *command: object) -> tuple[str, float]:
-        """The command's output, and its seconds."""
+    def run(self, name: str, *command: object, result: str = "") -> tuple[str, float]:
+        """The command's output, and its seconds. llama.cpp's programs may exit before they have printed their `result`."""
         log = self.folder / f"{name}.log"
         if not log.exists():
             print(name, file=sys.stderr, flush=True)
             begun = time.monotonic()
             done = subprocess.run([str(word) for word in command], cwd=self.folder, capture_output=True, text=True,
                                   errors="replace", check=False)
-            if done.returncode != 0:
+            if done.returncode != 0 or result not in done.stderr + done.stdout:
                 sys.exit(f"{name} failed:\n{done.stderr}")
             log.write_text(f"{time.monotonic() - begun:.1f}\n{done.stderr}{done.stdout}")
         seconds, output = log.read_text().split("\n", 1)
@@ -72,13 +72,13 @@ class Steps:
     def perplexity(self, text: str) -> float:
         """The original's. Its logits are kept for `judge`."""
         output = self.run(f"logits-{text}", self.llama / "llama-perplexity", "-m", self.model, "-f", f"{text}.txt", "-b", 512,
-                          "-t", 1, "--chunks", self.chunks, "--kl-divergence-base", f"{text}.logits")[0]
+                          "-t", 1, "--chunks", self.chunks, "--kl-divergence-base", f"{text}.logits", result="Final estimate")[0]
         return float(re.findall(r"Final estimate: PPL = ([\d.]+)", output)[0])
 
     def judge(self, file: File, text: str) -> dict[str, float]:
         self.perplexity(text)
         output = self.run(f"{file.path.stem}-{text}", self.llama / "llama-perplexity", "-m", file.path.name, "-b", 512, "-t", 1,
-                          "--kl-divergence-base", f"{text}.logits", "--kl-divergence")[0]
+                          "--kl-divergence-base", f"{text}.logits", "--kl-divergence", result="Same top p:")[0]
         labels = {"perplexity": r"Mean PPL\(Q\)", "kl": "Mean +KLD", "top1": "Same top p"}
         figures = {name: float(re.findall(rf"{label} *: *(-?[\d.]+)", output)[0]) for name, label in labels.items()}
         return {**figures, "top1": figures["top1"] / 100}
