@@ -286,7 +286,7 @@ def test_find_ends_with_a_confirmed_range():
 
 
 def run_example(cluster, tool, *words, key=None):
-    program = subprocess.run([ROOT / "tools/fetch-load-tool", tool], capture_output=True, text=True)
+    program = subprocess.run([ROOT / "tools/fetch-test-tool", tool], capture_output=True, text=True)
     if program.returncode != 0:
         pytest.skip(program.stderr.strip())
     environment = {**os.environ, "OPENAI_BASE_URL": cluster.url, "OPENAI_API_KEY": key or cluster.api_key, "PROMPT_WORDS": "10",

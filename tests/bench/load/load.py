@@ -76,7 +76,7 @@ def bench(url: str, options: str, key: str = "none") -> Any:
 
 def guidellm(url: str, profile: str, requests: int, lengths: tuple[int, int], seed: int = 1, key: str = "none") -> Any:
     """The metrics of its one benchmark. It has several processes, and may use both cores: confined to one, it did not finish."""
-    program = fetched("fetch-load-tool", "guidellm")
+    program = fetched("fetch-test-tool", "guidellm")
     download = f"import huggingface_hub as h; print(h.snapshot_download('{TOKENIZER}', allow_patterns=['*.json', '*.txt']))"
     tokenizer = subprocess.check_output([program.with_name("python"), "-c", download], text=True, stderr=subprocess.DEVNULL,
                                         env={**os.environ, "HF_HUB_DISABLE_TELEMETRY": "1"}).strip()
