@@ -4,6 +4,7 @@
 #include "router/router_counts.h"
 #include <string.h>
 
+#include "router/request/recording.h"
 #include "router/router_ends.h"
 #include "router/router_limits.h"
 #include "router/router_money.h"
@@ -37,6 +38,7 @@ static void start(struct router *router, struct request *request)
     request->is_started = true;
     counts_admitted(router, request);
     traffic_start(router, request);
+    recording_take(request, &router->view, router->actions);
     shared_begin(router, request);
     for (size_t i = 0; i < request->streams_count && request->state == REQUEST_OPEN; i++) {
         queue_enter(router, request->streams[i]);

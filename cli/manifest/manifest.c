@@ -123,6 +123,7 @@ void manifest_take(struct manifest *manifest, const struct proto_fleet *state)
         record->grace = (struct purse_grace){tenant->grace_money, tenant->grace_tokens};
         record->ttft_ms = tenant->ttft_ms;
         record->takes_fallback = tenant->takes_fallback;
+        record->record_s = tenant->record_s;
     }
     for (size_t i = 0; i < state->keys_count; i++) {
         const struct proto_view_key *key = &state->keys[i];

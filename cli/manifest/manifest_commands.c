@@ -239,8 +239,10 @@ static void put_target(struct writing *writing, const struct manifest_change *ch
                                                    .ttft_ms = change->record.ttft_ms,
                                                    .sets_fallback =
                                                        change->record.takes_fallback != before->takes_fallback,
-                                                   .takes_fallback = change->record.takes_fallback};
-    if (target.sets_ttft || target.sets_fallback) {
+                                                   .takes_fallback = change->record.takes_fallback,
+                                                   .sets_record = change->record.record_s != before->record_s,
+                                                   .record_s = change->record.record_s};
+    if (target.sets_ttft || target.sets_fallback || target.sets_record) {
         put(writing, PROTO_CMD_TENANT_TARGET, &target);
     }
 }

@@ -51,6 +51,8 @@ static const struct setting tenant_fields[] = {
      .help = "TTFT target in milliseconds, for routing, load shedding and scaling; 0: each model's own"},
     {.name = "fallback", .type = SETTING_SWITCH, .offset = AT(takes_fallback), .words = SETTING_OFF_ON,
      .help = "whether a model's fallback may answer the requests that would miss their TTFT target"},
+    {.name = "record_s", .type = SETTING_NUMBER, .offset = AT(record_s), .most = 7776000,
+     .help = "seconds for which routers keep its prompts on their disks, for `shoal distill`; 0: they are not recorded"},
     BUDGETS, LIMITS};
 static const struct setting key_fields[] = {
     {.name = "label", .type = SETTING_TEXT, .offset = AT(key.label), .most = LABEL_MAX_BYTES, .help = "description of the key"},

@@ -26,8 +26,9 @@ enum manifest_kind { MANIFEST_MODEL, MANIFEST_TENANT, MANIFEST_KEY, MANIFEST_NOD
 struct manifest_record {
     struct proto_view_model model;
     struct proto_view_key key;
-    uint64_t ttft_ms; /* of a tenant, like the next one */
+    uint64_t ttft_ms; /* of a tenant, like the next two */
     bool takes_fallback;
+    uint64_t record_s;
     uint64_t budgets[BUDGET_KINDS]; /* the limit + 1; 0: none */
     uint64_t limits[LIMIT_KINDS];   /* 0: none */
     struct purse_grace grace;       /* of its budgets */

@@ -17,7 +17,7 @@
 #include "cli/common/times.h"
 #include "cli/tenants/key_list.h"
 
-enum { TENANT_NAME_MAX = 64, TTFT_S_MAX = 3600, TENANTS_OUTPUT_MAX = 64 << 20 };
+enum { TENANT_NAME_MAX = 64, TTFT_S_MAX = 3600, RECORD_S_MAX = 90 * 86400, TENANTS_OUTPUT_MAX = 64 << 20 };
 
 static const struct proto_view_tenant *find_tenant(const struct proto_wanted *wanted, const char *name)
 {
@@ -92,9 +92,9 @@ static int tenant_add(int argc, char **argv)
 
 struct set_options {
     struct manage_options manage;
-    const char *ttft;
+    const char *ttft, *record;
     int fallback; /* -1: not given */
-    uint64_t ttft_ms;
+    uint64_t ttft_ms, record_s;
 };
 
 static enum status set(struct manage *manage, struct error *error)
@@ -111,7 +111,9 @@ static enum status set(struct manage *manage, struct error *error)
                                                     .sets_ttft = options->ttft != NULL,
                                                     .ttft_ms = options->ttft_ms,
                                                     .sets_fallback = options->fallback >= 0,
-                                                    .takes_fallback = options->fallback > 0};
+                                                    .takes_fallback = options->fallback > 0,
+                                                    .sets_record = options->record != NULL,
+                                                    .record_s = options->record_s};
     status = status == STATUS_OK ? manage_propose(manage, PROTO_CMD_TENANT_TARGET, &command, error) : status;
     if (status == STATUS_OK && (status = manage_tell_routers(manage, error)) == STATUS_OK) {
         fprintf(stderr, "tenant %s is changed\n", name);
@@ -122,8 +124,14 @@ static enum status set(struct manage *manage, struct error *error)
 static enum status read_target(struct set_options *options, struct error *error)
 {
     double seconds = 0;
-    if (options->ttft == NULL && options->fallback < 0) {
-        return error_set(error, STATUS_INVALID, "nothing to change: give --ttft or --fallback");
+    if (options->ttft == NULL && options->fallback < 0 && options->record == NULL) {
+        return error_set(error, STATUS_INVALID, "nothing to change: give --ttft, --fallback or --record");
+    }
+    if (options->record != NULL && strcmp(options->record, "off") != 0 &&
+        (!times_parse_length(options->record, &options->record_s) || options->record_s > RECORD_S_MAX)) {
+        return error_set(error, STATUS_INVALID,
+                         "--record must be how long prompts are kept, such as 7d and at most 90d, or off; not '%s'",
+                         options->record);
     }
     if (options->ttft != NULL && options->ttft[0] != '\0' &&
         (!value_seconds(options->ttft, &seconds) || seconds < 0.001 || seconds > TTFT_S_MAX)) {
@@ -142,17 +150,20 @@ static int tenant_set(int argc, char **argv)
          "Target for the time to first token, in place of each model's own; '' removes it"},
         {"fallback", 0, OPTS_CHOICE, offsetof(struct set_options, fallback), NULL, 0, 0, "off|on", "HOW",
          "Let a model's fallback answer the requests that would miss the target"},
+        {"record", 0, OPTS_TEXT, offsetof(struct set_options, record), NULL, 0, 0, NULL, "TIME",
+         "Keep the tenant's prompts on the routers' disks for this long, for `shoal distill`; off deletes them"},
         MANAGE_DIR,
         MANAGE_TOLD_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal tenant set [options] NAME",
-        .summary = "Changes a tenant's TTFT target, and whether it accepts fallback models.",
+        .summary = "Changes a tenant's TTFT target, fallback and recording.",
         .details =
             "Routers pick a replica that meets the target. Under load they shed the requests that would miss it,\n"
             "except at the priority tier. Late requests make a model with a range of replicas grow.\n"
             "\n" COMMAND_EXIT_CODES,
-        .examples = "  shoal tenant set search --ttft 500ms --fallback on",
+        .examples = "  shoal tenant set search --ttft 500ms --fallback on\n"
+                    "  shoal tenant set support --record 7d",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
@@ -181,31 +192,50 @@ static void show_json(const struct proto_wanted *wanted, const size_t *counts)
         if (wanted->tenants[i].ttft_ms > 0) {
             buf_printf(&out, ", \"ttft_ms\": %" PRIu64, wanted->tenants[i].ttft_ms);
         }
+        if (wanted->tenants[i].record_s > 0) {
+            buf_printf(&out, ", \"record_s\": %" PRIu64, wanted->tenants[i].record_s);
+        }
         buf_append_text(&out, wanted->tenants[i].takes_fallback ? ", \"fallback\": true}" : "}");
     }
     printf("%s]\n", buf_text(&out));
     buf_free(&out);
 }
 
+/* In the largest unit that divides it; returns `out`. */
+static const char *write_retention(uint64_t seconds, char out[24])
+{
+    static const uint64_t units[] = {86400, 3600, 60, 1};
+    size_t unit = 0;
+    while (seconds % units[unit] != 0) {
+        unit++;
+    }
+    snprintf(out, 24, "%" PRIu64 "%c", seconds / units[unit], "dhms"[unit]);
+    return out;
+}
+
 static void show_table(const struct proto_wanted *wanted, const size_t *counts)
 {
-    bool has_targets = false;
+    bool has_targets = false, has_recording = false;
     for (size_t i = 0; i < wanted->tenants_count; i++) {
         has_targets |= wanted->tenants[i].ttft_ms > 0 || wanted->tenants[i].takes_fallback;
+        has_recording |= wanted->tenants[i].record_s > 0;
     }
-    struct table *table = table_new(has_targets ? 5 : 3);
-    const char *const head[] = {"TENANT", "KEYS", "CREATED", "TTFT", "FALLBACK"};
+    struct table *table = table_new(has_recording ? 6 : has_targets ? 5 : 3);
+    const char *const head[] = {"TENANT", "KEYS", "CREATED", "TTFT", "FALLBACK", "RECORD"};
     table->is_number[1] = true;
     table_add(table, head);
     for (size_t i = 0; i < wanted->tenants_count; i++) {
         const struct proto_view_tenant *tenant = &wanted->tenants[i];
-        char name[TENANT_NAME_MAX + 1], keys[24], ttft[24], created[TIMES_BYTES] = "-";
+        char name[TENANT_NAME_MAX + 1], keys[24], ttft[24], record[24], created[TIMES_BYTES] = "-";
         snprintf(name, sizeof(name), "%.*s", (int)tenant->name.length, (const char *)tenant->name.data);
         snprintf(keys, sizeof(keys), "%zu", counts[i]);
         snprintf(ttft, sizeof(ttft), "%" PRIu64 "ms", tenant->ttft_ms);
-        const char *const cells[] = {name, keys,
+        const char *const cells[] = {name,
+                                     keys,
                                      tenant->created_s != 0 ? times_write(tenant->created_s, created) : created,
-                                     tenant->ttft_ms > 0 ? ttft : "-", tenant->takes_fallback ? "on" : "off"};
+                                     tenant->ttft_ms > 0 ? ttft : "-",
+                                     tenant->takes_fallback ? "on" : "off",
+                                     tenant->record_s > 0 ? write_retention(tenant->record_s, record) : "off"};
         table_add(table, cells);
     }
     table_print(table, stdout);
@@ -285,7 +315,7 @@ static int tenant_remove(int argc, char **argv)
 const struct command tenant_commands[] = {
     {"add", "Add a tenant", tenant_add},
     {"ls", "List tenants", tenant_ls},
-    {"set", "Change a tenant's TTFT target and fallback", tenant_set},
+    {"set", "Change a tenant's TTFT target, fallback and recording", tenant_set},
     {"remove", "Remove a tenant and its keys", tenant_remove},
     {NULL, NULL, NULL},
 };

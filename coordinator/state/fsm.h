@@ -179,6 +179,7 @@ struct fsm_tenant {
     struct purse_grace grace;
     uint64_t ttft_ms; /* 0: each model's own */
     bool takes_fallback;
+    uint64_t record_s; /* 0: its prompts are not recorded */
 };
 
 /* What became of an operator's command. */

@@ -75,6 +75,9 @@ void fsm_apply_tenant_target(struct fsm *fsm, const struct proto_cmd_tenant_targ
         tenant->takes_fallback = command->takes_fallback;
         fsm_touch(fsm);
     }
+    if (command->sets_record && fsm_take(&tenant->record_s, command->record_s)) {
+        fsm_touch(fsm);
+    }
 }
 
 void fsm_apply_tenant_remove(struct fsm *fsm, const struct proto_cmd_tenant_remove *command,

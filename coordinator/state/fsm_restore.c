@@ -160,6 +160,7 @@ static bool take_tenants(struct fsm *fsm, const struct proto_view_tenant *list, 
         tenant->grace = (struct purse_grace){from->grace_money, from->grace_tokens};
         tenant->ttft_ms = from->ttft_ms;
         tenant->takes_fallback = from->takes_fallback;
+        tenant->record_s = from->record_s;
     }
     return true;
 }

@@ -119,6 +119,7 @@ struct proto_view_tenant fsm_view_tenant(const struct fsm_tenant *from)
                                       .grace_tokens = from->grace.tokens,
                                       .ttft_ms = from->ttft_ms,
                                       .takes_fallback = from->takes_fallback,
+                                      .record_s = from->record_s,
                                       .limit_requests = from->limits[LIMIT_REQUESTS],
                                       .limit_tokens = from->limits[LIMIT_TOKENS],
                                       .limit_streams = from->limits[LIMIT_STREAMS]};

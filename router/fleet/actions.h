@@ -41,6 +41,7 @@ enum router_action_kind {
     ROUTER_STREAM_END,   /* request: the stream is whole; the request is over */
     ROUTER_ABORT,        /* request: close its connection; the request is over */
     ROUTER_SPANS,        /* payload is `spans` of them, of a request that is over: spans_write */
+    ROUTER_RECORD,       /* payload is a tenant's name, a zero, and a prompt as the members of a JSON object: keep it */
     ROUTER_SAVE_VIEW,    /* payload is the newest view's frame: keep it on disk */
     ROUTER_ASK_LEADER    /* payload is a frame for the leading coordinator; dropped where none is known. Then SAID */
 };

@@ -84,10 +84,14 @@ static void perform(struct shell *shell, const struct router_action *action, boo
     case ROUTER_SPANS:
         tracer_take(shell->tracer, payload, action->spans);
         break;
+    case ROUTER_RECORD:
+        recorder_take(shell->recorder, payload);
+        break;
     case ROUTER_SAVE_VIEW:
         if (!shell->handover.is_over) { /* its successor may have a newer one */
             keeper_keep(shell->keeper, payload);
         }
+        recorder_follow(shell->recorder, router_view(shell->router));
         break;
     case ROUTER_ASK_LEADER:
         links_ask_leader(shell, payload);
@@ -381,6 +385,7 @@ static void open_core(struct shell *shell)
     shell->words = words_open(shell);
     char *path = file_join(shell->options.state, "view");
     shell->keeper = keeper_open(path);
+    shell->recorder = recorder_open(shell->options.state, shell->metrics);
     mem_free(path);
 }
 
@@ -455,6 +460,7 @@ void shell_close(struct shell *shell)
     http_close(shell->http);
     words_close(shell->words);
     keeper_close(shell->keeper);
+    recorder_close(shell->recorder);
     tracer_close(shell->tracer);
     bus_close(shell->bus);
     links_close(shell);

@@ -24,6 +24,7 @@
 #include "router/router.h"
 #include "router/shell/keeper.h"
 #include "router/shell/ledger.h"
+#include "router/shell/recorder.h"
 #include "router/shell/tracer.h"
 
 struct shell_options {
@@ -97,6 +98,7 @@ struct shell {
     struct http *http;
     struct words *words;
     struct keeper *keeper; /* of the view */
+    struct recorder *recorder;
     struct tracer *tracer; /* NULL: nobody gets spans */
     struct ledger *ledger; /* the core counts in its book */
     struct map links;      /* number → struct link (links.c) */

@@ -92,8 +92,10 @@ struct lab {
     struct router_action held_parse;
     uint64_t cached_told; /* with tokens, and */
     uint64_t waited_told;
-    size_t dropped;   /* requests that were too long for the core to free */
-    bool hold_encode; /* ENCODE waits for lab_encode */
+    size_t records;     /* prompts that were recorded, */
+    char recorded[256]; /* and the last one's tenant and members */
+    size_t dropped;     /* requests that were too long for the core to free */
+    bool hold_encode;   /* ENCODE waits for lab_encode */
     uint64_t held_encode;
     bool hold_text; /* LOAD_TEXT is left to the test: */
     uint64_t held_text;

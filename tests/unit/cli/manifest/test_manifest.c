@@ -123,7 +123,8 @@ static void random_tenant(struct fsm *fsm, struct rng *rng, bool rotates)
     assert_int_equal(apply(fsm, PROTO_CMD_TENANT_PUT, &put), STATUS_OK);
     snprintf(owner, sizeof(owner), "tenant/%.*s", (int)name.length, (const char *)name.data);
     random_bounds(fsm, rng, owner);
-    const struct proto_cmd_tenant_target target = {name, true, some(rng, 5000), true, below(rng, 2) == 0};
+    const struct proto_cmd_tenant_target target = {name, true,           some(rng, 5000), true, below(rng, 2) == 0,
+                                                   true, some(rng, 5000)};
     assert_int_equal(apply(fsm, PROTO_CMD_TENANT_TARGET, &target), STATUS_OK);
     for (size_t i = below(rng, 4); i > 0; i--) {
         uint8_t hash[32];

@@ -1,0 +1,300 @@
+/* recorder: see recorder.h. The loop's thread only appends to a buffer; the other one does all that touches the disk. */
+#include "router/shell/recorder.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/file.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "base/process_facts.h"
+
+enum { FILES_MIN = 10, FILE_S_MAX = 3600, SWEEP_S_MAX = 60, COMPLAIN_S = 60 };
+
+struct retention {
+    char tenant[65];
+    uint64_t seconds;
+};
+
+/* Of the tenants that are recorded, by name. */
+struct retentions {
+    struct retention *items; /* NULL: they are not known */
+    size_t count;
+};
+
+struct recorder {
+    char *folder;
+    uint64_t process; /* no other one appends to its files, so only a file's last line can be torn */
+    struct metric *written, *full, *failed;
+    pthread_t thread;
+    pthread_mutex_t lock;
+    pthread_cond_t changed;
+    /* Under the lock: */
+    struct buf waiting; /* records, each followed by a zero */
+    struct retentions next;
+    bool is_closing;
+    /* The thread's own: */
+    struct retentions retentions;
+    uint64_t sweep_s, complained_s;
+};
+
+static int by_tenant(const void *a, const void *b)
+{
+    return strcmp(a, b); /* a retention begins with its name */
+}
+
+/* 0: the tenant is not recorded. */
+static uint64_t retention_of(const struct recorder *recorder, const char *tenant)
+{
+    const struct retentions *all = &recorder->retentions;
+    const struct retention *found =
+        all->count > 0 ? bsearch(tenant, all->items, all->count, sizeof(*found), by_tenant) : NULL;
+    return found != NULL ? found->seconds : 0;
+}
+
+static void complain(struct recorder *recorder, const char *event, const char *path, uint64_t now_s)
+{
+    if (now_s - recorder->complained_s >= COMPLAIN_S) {
+        LOG_E("router", event, "path=%s error=%s", log_quoted(path), log_quoted(strerror(errno)));
+        recorder->complained_s = now_s;
+    }
+}
+
+/* ---- expiry ---- */
+
+/* False: it is not the name of a recording. */
+static bool read_name(const char *name, uint64_t *begin_s, uint64_t *expiry_s)
+{
+    char *end = NULL;
+    *begin_s = strtoull(name, &end, 10);
+    if (end == name || *end != '-') {
+        return false;
+    }
+    *expiry_s = strtoull(end + 1, &end, 10);
+    return *end == '-';
+}
+
+static void sweep_tenant(struct recorder *recorder, const char *tenant, uint64_t now_s)
+{
+    const uint64_t retention_s = retention_of(recorder, tenant);
+    char *path = file_join(recorder->folder, tenant);
+    DIR *folder = opendir(path);
+    for (const struct dirent *entry; folder != NULL && (entry = readdir(folder)) != NULL;) {
+        uint64_t begin_s = 0, expiry_s = 0;
+        if (!read_name(entry->d_name, &begin_s, &expiry_s)) {
+            continue;
+        }
+        if (recorder->retentions.items != NULL) {
+            expiry_s = retention_s > 0 ? MIN_OF(expiry_s, begin_s + retention_s) : 0;
+        }
+        if (expiry_s > now_s) {
+            recorder->sweep_s = MIN_OF(recorder->sweep_s, expiry_s);
+        } else if (unlinkat(dirfd(folder), entry->d_name, 0) != 0 && errno != ENOENT) {
+            complain(recorder, "recording_not_deleted", path, now_s);
+        }
+    }
+    if (folder != NULL) {
+        (void)closedir(folder);
+        (void)rmdir(path); /* if it is empty */
+    }
+    mem_free(path);
+}
+
+static void sweep(struct recorder *recorder, uint64_t now_s)
+{
+    recorder->sweep_s = now_s + SWEEP_S_MAX; /* for a predecessor's last files, and for those that would not go */
+    DIR *folder = opendir(recorder->folder);
+    for (const struct dirent *entry; folder != NULL && (entry = readdir(folder)) != NULL;) {
+        if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0) {
+            sweep_tenant(recorder, entry->d_name, now_s);
+        }
+    }
+    if (folder != NULL) {
+        (void)closedir(folder);
+    }
+}
+
+/* ---- writing ---- */
+
+/* Whole or not at all. FULL: the file would exceed `bytes_max`. IO: errno says why. */
+static enum status append(const char *path, struct bytes line, uint64_t bytes_max)
+{
+    const int fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        return STATUS_IO;
+    }
+    const off_t before = lseek(fd, 0, SEEK_END);
+    enum status status = (uint64_t)before + line.length > bytes_max ? STATUS_FULL : STATUS_OK;
+    errno = ENOSPC; /* which a short write does not set */
+    if (status == STATUS_OK && write(fd, line.data, line.length) != (ssize_t)line.length) {
+        const int cause = errno;
+        status = STATUS_IO;
+        errno = ftruncate(fd, before) == 0 ? cause : errno;
+    }
+    (void)close(fd);
+    return status;
+}
+
+static void write_record(struct recorder *recorder, const char *tenant, const char *members, uint64_t now_s)
+{
+    const uint64_t retention_s = retention_of(recorder, tenant);
+    if (retention_s == 0) {
+        return; /* it was switched off meanwhile, or its name is not one for a folder */
+    }
+    const uint64_t file_s = MIN_OF(MAX_OF(retention_s / FILES_MIN, (uint64_t)1), (uint64_t)FILE_S_MAX);
+    const uint64_t begin_s = now_s - now_s % file_s, expiry_s = begin_s + retention_s;
+    const uint64_t bytes_max = RECORDER_TENANT_BYTES_MAX / ((retention_s + file_s - 1) / file_s);
+    char name[80];
+    (void)snprintf(name, sizeof(name), "%" PRIu64 "-%" PRIu64 "-%" PRIx64 ".jsonl", begin_s, expiry_s, recorder->process);
+    char *folder = file_join(recorder->folder, tenant), *path = file_join(folder, name);
+    struct buf line;
+    buf_init(&line, RECORDER_QUEUE_BYTES_MAX);
+    buf_printf(&line, "{\"expires_at\":%" PRIu64 ",%s}\n", expiry_s, members);
+    (void)mkdir(recorder->folder, 0700);
+    (void)mkdir(folder, 0700);
+    uint64_t size_bytes = 0, free_bytes = UINT64_MAX;
+    (void)process_facts_disk(folder, &size_bytes, &free_bytes);
+    const enum status status = free_bytes < RECORDER_DISK_BYTES_MIN
+                                   ? STATUS_FULL
+                                   : append(path, buf_bytes(&line), MIN_OF(bytes_max, (uint64_t)RECORDER_FILE_BYTES_MAX));
+    if (status == STATUS_IO) {
+        complain(recorder, "recording_not_written", path, now_s);
+    }
+    metric_add(status == STATUS_OK ? recorder->written : status == STATUS_FULL ? recorder->full : recorder->failed, 1);
+    recorder->sweep_s = MIN_OF(recorder->sweep_s, expiry_s);
+    buf_free(&line);
+    mem_free(folder);
+    mem_free(path);
+}
+
+/* Waits for work and takes it. False: this is the last. */
+static bool take_work(struct recorder *recorder, struct buf *records)
+{
+    const struct timespec until = {.tv_sec = (time_t)recorder->sweep_s};
+    pthread_mutex_lock(&recorder->lock);
+    if (recorder->waiting.length == 0 && recorder->next.items == NULL && !recorder->is_closing) {
+        (void)pthread_cond_timedwait(&recorder->changed, &recorder->lock, &until);
+    }
+    *records = recorder->waiting;
+    buf_init(&recorder->waiting, RECORDER_QUEUE_BYTES_MAX);
+    if (recorder->next.items != NULL) {
+        struct retentions *own = &recorder->retentions;
+        if (own->items == NULL || own->count != recorder->next.count ||
+            memcmp(own->items, recorder->next.items, own->count * sizeof(struct retention)) != 0) {
+            recorder->sweep_s = 0;
+        }
+        mem_free(own->items);
+        *own = recorder->next;
+        recorder->next = (struct retentions){0};
+    }
+    const bool goes_on = !recorder->is_closing;
+    pthread_mutex_unlock(&recorder->lock);
+    return goes_on;
+}
+
+static void *run(void *context)
+{
+    struct recorder *recorder = context;
+    for (bool goes_on = true; goes_on;) {
+        struct buf records;
+        goes_on = take_work(recorder, &records);
+        const uint64_t now_s = clock_wall_us() / 1000000;
+        for (const char *tenant = buf_text(&records); *tenant != '\0';) {
+            const char *members = strchr(tenant, '\0') + 1;
+            write_record(recorder, tenant, members, now_s);
+            tenant = strchr(members, '\0') + 1;
+        }
+        buf_free(&records);
+        if (recorder->sweep_s <= now_s) {
+            sweep(recorder, now_s);
+        }
+    }
+    return NULL;
+}
+
+/* ---- the loop's side ---- */
+
+static struct metric *counter(struct metrics *metrics, const char *result)
+{
+    return metrics_counter(metrics, "shoal_recorded_prompts_total",
+                           "prompts of tenants that are recorded, by result: written, full, failed", "result", result);
+}
+
+struct recorder *recorder_open(const char *state, struct metrics *metrics)
+{
+    struct recorder *recorder = mem_new(struct recorder);
+    recorder->folder = file_join(state, "recordings");
+    recorder->process = clock_wall_us();
+    recorder->written = counter(metrics, "written");
+    recorder->full = counter(metrics, "full");
+    recorder->failed = counter(metrics, "failed");
+    buf_init(&recorder->waiting, RECORDER_QUEUE_BYTES_MAX);
+    CHECK(pthread_mutex_init(&recorder->lock, NULL) == 0 && pthread_cond_init(&recorder->changed, NULL) == 0);
+    CHECK(pthread_create(&recorder->thread, NULL, run, recorder) == 0);
+    return recorder;
+}
+
+void recorder_follow(struct recorder *recorder, const struct proto_view *view)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < view->tenants_count; i++) {
+        count += view->tenants[i].record_s > 0;
+    }
+    struct retentions next = {.items = mem_new_array(struct retention, count)};
+    for (size_t i = 0; i < view->tenants_count; i++) {
+        const struct bytes name = view->tenants[i].name;
+        const bool is_folder_name = name.length > 0 && memchr(name.data, '/', name.length) == NULL &&
+                                    !bytes_equal(name, BYTES_LITERAL(".")) && !bytes_equal(name, BYTES_LITERAL(".."));
+        if (view->tenants[i].record_s > 0 && is_folder_name) {
+            struct retention *item = &next.items[next.count++];
+            memcpy(item->tenant, name.data, MIN_OF(name.length, sizeof(item->tenant) - 1));
+            item->seconds = view->tenants[i].record_s;
+        }
+    }
+    qsort(next.items, next.count, sizeof(struct retention), by_tenant);
+    pthread_mutex_lock(&recorder->lock);
+    mem_free(recorder->next.items);
+    recorder->next = next;
+    pthread_cond_signal(&recorder->changed);
+    pthread_mutex_unlock(&recorder->lock);
+}
+
+void recorder_take(struct recorder *recorder, struct bytes record)
+{
+    pthread_mutex_lock(&recorder->lock);
+    if (recorder->waiting.length + record.length < RECORDER_QUEUE_BYTES_MAX) {
+        buf_append_bytes(&recorder->waiting, record);
+        buf_append_u8(&recorder->waiting, 0);
+    } else {
+        metric_add(recorder->full, 1);
+    }
+    pthread_cond_signal(&recorder->changed);
+    pthread_mutex_unlock(&recorder->lock);
+}
+
+void recorder_close(struct recorder *recorder)
+{
+    if (recorder == NULL) {
+        return;
+    }
+    pthread_mutex_lock(&recorder->lock);
+    recorder->is_closing = true;
+    pthread_cond_signal(&recorder->changed);
+    pthread_mutex_unlock(&recorder->lock);
+    CHECK(pthread_join(recorder->thread, NULL) == 0);
+    pthread_cond_destroy(&recorder->changed);
+    pthread_mutex_destroy(&recorder->lock);
+    buf_free(&recorder->waiting);
+    mem_free(recorder->retentions.items);
+    mem_free(recorder->folder);
+    mem_free(recorder);
+}
