@@ -245,18 +245,9 @@ static void perform(struct lab *lab, const struct router_action *action)
         break;
     }
     case ROUTER_SPANS:
-        buf_clear(&lab->spans);
-        buf_append_bytes(&lab->spans, payload);
-        lab->spans_count = action->spans;
-        break;
     case ROUTER_RECORD:
-        (void)snprintf(lab->recorded, sizeof(lab->recorded), "%s %.*s", (const char *)payload.data,
-                       (int)(payload.length - strlen((const char *)payload.data) - 1),
-                       strchr((const char *)payload.data, 0) + 1);
-        lab->records++;
-        break;
     case ROUTER_SAVE_VIEW:
-        lab->views_saved++;
+        lab_keep(lab, action, payload);
         break;
     default:
         perform_for_client(&lab->clients[action->target % LAB_REQUESTS], action, payload);

@@ -195,6 +195,8 @@ void assert_text(struct lab *lab, uint64_t request, const char *expected); /* of
 bool said(struct lab *lab, uint64_t request, const char *part);            /* to the client, anywhere */
 /* The text of all deltas in an event stream, in order. */
 void lab_text(const struct lab_client *client, char *out, size_t out_size);
+/* For the lab itself: takes what a shell would store or export. */
+void lab_keep(struct lab *lab, const struct router_action *action, struct bytes payload);
 double lab_metric(struct lab *lab, const char *name);
 
 #endif

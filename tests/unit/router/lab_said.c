@@ -1,4 +1,4 @@
-/* lab_said: what clients got to hear; see lab.h. */
+/* lab_said: what clients got to hear, and what the router wanted kept; see lab.h. */
 #include <string.h>
 
 #include "tests/unit/router/lab.h"
@@ -49,4 +49,20 @@ void assert_text(struct lab *lab, uint64_t request, const char *expected)
 bool said(struct lab *lab, uint64_t request, const char *part)
 {
     return strstr(buf_text(&lab_of(lab, request)->text), part) != NULL;
+}
+
+void lab_keep(struct lab *lab, const struct router_action *action, struct bytes payload)
+{
+    if (action->kind == ROUTER_SPANS) {
+        buf_clear(&lab->spans);
+        buf_append_bytes(&lab->spans, payload);
+        lab->spans_count = action->spans;
+    } else if (action->kind == ROUTER_RECORD) {
+        const char *tenant = (const char *)payload.data;
+        (void)snprintf(lab->recorded, sizeof(lab->recorded), "%s %.*s", tenant,
+                       (int)(payload.length - strlen(tenant) - 1), tenant + strlen(tenant) + 1);
+        lab->records++;
+    } else {
+        lab->views_saved++;
+    }
 }
