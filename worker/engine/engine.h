@@ -36,6 +36,7 @@ struct engine_config {
     const char *device; /* "cuda" or "cuda-fast:N" computes (device.h); NULL: the CPU */
     unsigned threads;   /* 0: all cores */
     enum decoder_kv_type kv_type;
+    enum decoder_attention attention;
     uint64_t pool_tokens;     /* 0: a sensible size for the model and the machine's memory */
     uint32_t context_tokens;  /* 0: the model's own, at most what the pool holds */
     uint32_t streams_max;     /* running at once; 0: engine_defaults' */

@@ -101,6 +101,7 @@ enum status engine_open(const struct engine_config *config, struct engine **out,
                                      .device = config->device,
                                      .threads = config->threads,
                                      .kv_type = config->kv_type,
+                                     .attention = config->attention,
                                      .progress = config->progress,
                                      .pool_file = config->pool_file};
     struct engine_sizes sizes = {0};

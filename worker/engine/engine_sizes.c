@@ -186,6 +186,8 @@ enum status engine_choose_sizes(const struct engine_config *config, struct decod
     if (config->context_tokens > own)
         return error_set(error, STATUS_LIMIT, "a context of %u tokens exceeds the model's %" PRIu64,
                          config->context_tokens, own);
+    if (decoder_check(decoder, error) != STATUS_OK)
+        return STATUS_UNSUPPORTED;
     if (config->draft != NULL && drafter_check(config, error) != STATUS_OK)
         return STATUS_INVALID;
     decoder->tokens_max = MAX_OF(step_tokens, streams);
@@ -224,8 +226,11 @@ static enum status choose_stage_sizes(const struct engine_config *config, struct
 enum status engine_estimate(const struct engine_config *config, unsigned stage, struct engine_needs *out,
                             struct error *error)
 {
-    struct decoder_config decoder = {
-        .desc = config->desc, .device = config->device, .threads = config->threads, .kv_type = config->kv_type};
+    struct decoder_config decoder = {.desc = config->desc,
+                                     .device = config->device,
+                                     .threads = config->threads,
+                                     .kv_type = config->kv_type,
+                                     .attention = config->attention};
     struct engine_sizes sizes = {0};
     const enum status status = choose_stage_sizes(config, &decoder, &sizes, error);
     struct group group = group_self();

@@ -17,6 +17,7 @@ enum { RUNNER_SLOTS_MAX = 64 };
 struct runner_options {
     const char *cpu_path, *device;
     enum decoder_kv_type kv_type;
+    enum decoder_attention attention;
     unsigned threads, ranks, stages;
     uint32_t slots, context, tokens_max;
 };
@@ -52,6 +53,7 @@ static inline struct runner runner_open(const struct model_desc *desc, const str
                                           .device = options->device,
                                           .threads = options->threads,
                                           .kv_type = options->kv_type,
+                                          .attention = options->attention,
                                           .blocks = runner.blocks_per_slot * runner.slots,
                                           .slots = runner.slots,
                                           .tokens_max = options->tokens_max,

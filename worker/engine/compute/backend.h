@@ -21,7 +21,7 @@
 
 #include "base/status.h"
 #include "model/desc.h"
-#include "worker/engine/compute/decoder.h"
+#include "worker/engine/compute/kv_format.h"
 #include "worker/engine/compute/types/types.h"
 
 enum {
@@ -60,14 +60,15 @@ struct backend_act {
 };
 
 /* Where one layer's keys and values of one kv head lie inside every block of the pool:
- *   keys   [head_dim][16 tokens], values [16 tokens][head_dim_padded], int8: scales [16 tokens] of each as f32. */
+ *   keys   [head_dim][16 tokens], values [16 tokens][head_dim_padded], int8: scales [16 tokens] of each as f32.
+ * For sparse attention also a summary of the keys: centres [head_dim_padded], then reaches likewise, as bf16. */
 struct backend_kv {
     uint8_t *blocks;
     size_t block_bytes;
     enum decoder_kv_type type;
     size_t head_dim;
-    size_t head_dim_padded;                        /* a multiple of 16 */
-    size_t keys, values, key_scales, value_scales; /* offsets in the block */
+    size_t head_dim_padded;                                 /* a multiple of 16 */
+    size_t keys, values, key_scales, value_scales, summary; /* offsets in the block */
 };
 
 /* One query head of one token; q is rotated and scaled. */
@@ -82,6 +83,16 @@ struct backend_partial {
     float max;
     float sum;
     float *acc;
+};
+
+/* Which of a stream's complete blocks one token reads, for one kv head. */
+struct backend_choice {
+    const float *q; /* [heads][head_dim]: all q heads of the kv head */
+    size_t heads;
+    const uint32_t *blocks; /* [count], by position */
+    size_t count, wanted;   /* wanted <= count */
+    uint32_t *chosen;       /* [wanted], by position */
+    float *scratch;         /* [BACKEND_QUERIES_MAX + 1][count, rounded up to 16] */
 };
 
 struct backend_matmul {
@@ -122,6 +133,10 @@ struct backend {
     void (*softcap)(float *values, size_t n, float cap);
     /* Rounds one token's key and value, [head_dim] each, to the pool's type. */
     void (*kv_store)(const struct backend_kv *kv, uint32_t block, size_t offset, const float *key, const float *value);
+    /* Writes the summary of a complete block, from its keys as they are stored. */
+    void (*kv_summarize)(const struct backend_kv *kv, uint32_t block);
+    /* Rates each block by the head that rates it highest, and takes the best; of equals, the earlier ones. */
+    void (*kv_choose)(const struct backend_kv *kv, const struct backend_choice *choice);
     /* One span's partial results for up to BACKEND_QUERIES_MAX queries, positions ascending, each of which sees some of
      * it. table: block ids of the stream from position 0. */
     void (*attend)(const struct backend_kv *kv, const uint32_t *table, size_t span, const struct backend_query *queries,

@@ -27,7 +27,8 @@ static struct kvpool_shape kv_shape(const struct decoder_config *config, const s
                                  .layers = slices->layers.count,
                                  .kv_heads = slices->kv_heads.count,
                                  .head_dim = config->desc->head_dim,
-                                 .type = config->kv_type};
+                                 .type = config->kv_type,
+                                 .has_summaries = config->attention != DECODER_DENSE};
 }
 
 static size_t columns_max(const struct model_desc *desc)
@@ -109,9 +110,9 @@ size_t decoder_shared_bytes(const struct decoder_config *config)
     const struct model_desc *desc = config->desc;
     const size_t tokens = config->tokens_max, width = desc->q_heads * desc->head_dim;
     const size_t streams = has_post_norms(desc) ? 3 : 1;
-    const size_t floats =
-        tokens * ((streams + 1) * desc->hidden + width + desc->ffn) + config->slots * desc->vocab_size;
-    return floats * sizeof(float) + act_bytes(config, tokens) + 13 * 64; /* each of the thirteen begins at a line */
+    const size_t floats = tokens * ((streams + 1) * desc->hidden + width + desc->ffn) +
+                          config->slots * desc->vocab_size + decoder_sparse_sizes(config, desc, 0).queries;
+    return floats * sizeof(float) + act_bytes(config, tokens) + 14 * 64; /* each of the fourteen begins at a line */
 }
 
 static void take_partials(struct decoder *decoder)
@@ -123,6 +124,16 @@ static void take_partials(struct decoder *decoder)
     float *found = take(decoder, decoder->partials_count * width, sizeof(float), false);
     for (size_t i = 0; i < decoder->partials_count; i++)
         decoder->partials[i].acc = found + i * width;
+}
+
+static void take_sparse(struct decoder *decoder)
+{
+    const struct decoder_sparse_sizes sizes =
+        decoder_sparse_sizes(&decoder->config, &decoder->shape, decoder->weights.slices.kv_heads.count);
+    decoder->sparse.queries = take(decoder, sizes.queries, sizeof(float), true);
+    decoder->sparse.tables = take(decoder, sizes.tables, sizeof(uint32_t), false);
+    decoder->sparse.scratch = take(decoder, sizes.thread_floats * pool_threads(decoder->pool), sizeof(float), false);
+    decoder->sparse.thread_floats = sizes.thread_floats;
 }
 
 /* Activations that threads compute with. */
@@ -143,6 +154,8 @@ static void take_activations(struct decoder *decoder)
     decoder->k = take(decoder, tokens * slices->kv_heads.count * shape->head_dim, sizeof(float), false);
     decoder->v = take(decoder, tokens * slices->kv_heads.count * shape->head_dim, sizeof(float), false);
     take_partials(decoder);
+    if (decoder->config.attention != DECODER_DENSE)
+        take_sparse(decoder);
     decoder->counters_count = slices->layers.count * DECODER_PHASES_PER_LAYER + DECODER_PHASES_PER_LAYER;
     decoder->counters = take(decoder, decoder->counters_count, sizeof(_Atomic size_t), false);
 }
@@ -214,6 +227,18 @@ static void layout_hash(const struct decoder *decoder, const struct model_desc *
     crypto_blake2b(out, bytes_of(NULL, 0), parts, COUNT_OF(parts));
 }
 
+enum status decoder_check(const struct decoder_config *config, struct error *error)
+{
+    if (config->desc->pooling != MODEL_POOLING_NONE && config->device != NULL)
+        return error_set(error, STATUS_UNSUPPORTED, "Embedding models run on the CPU, not on %s.", config->device);
+    if (config->attention != DECODER_DENSE && config->device != NULL)
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "--attention sparse runs on the CPU, not on %s; use --attention dense.", config->device);
+    if (config->attention != DECODER_DENSE && config->desc->encoder)
+        return error_set(error, STATUS_UNSUPPORTED, "--attention sparse needs a KV cache, and an encoder has none.");
+    return STATUS_OK;
+}
+
 static enum status check_config(const struct decoder_config *config, struct error *error)
 {
     CHECK(config->desc != NULL);
@@ -221,9 +246,7 @@ static enum status check_config(const struct decoder_config *config, struct erro
         return error_set(error, STATUS_INVALID, "A decoder needs blocks, slots and tokens.");
     if (config->desc->layer == NULL || config->desc->embedding.data == NULL || config->desc->output.data == NULL)
         return error_set(error, STATUS_INVALID, "The model was opened without its weights.");
-    if (config->desc->pooling != MODEL_POOLING_NONE && config->device != NULL)
-        return error_set(error, STATUS_UNSUPPORTED, "Embedding models run on the CPU, not on %s.", config->device);
-    return STATUS_OK;
+    return decoder_check(config, error);
 }
 
 /* One pool for all ranks of the stage. A rank's first kv head may be the last one of the rank before: then it is a
@@ -325,6 +348,8 @@ enum status decoder_open(const struct decoder_config *config, struct decoder **o
     for (unsigned i = 0; i < decoder->ropes; i++)
         rope_frequencies(config->desc, i, decoder->frequencies + i * config->desc->rope_dim / 2);
     decoder->info.class_id = probe_class(decoder->backend, model_types(config->desc));
+    if (config->attention != DECODER_DENSE)
+        decoder->info.class_id = decoder_sparse_class(decoder, decoder->info.class_id);
     if (decoder->device != NULL && config->device_probed != NULL)
         decoder->device->products = *config->device_probed;
     else if (decoder->device != NULL)
@@ -402,8 +427,10 @@ void decoder_estimate(const struct decoder_config *config, uint64_t *fixed_bytes
     const uint64_t threads = config->threads != 0 ? config->threads : pool_cores();
     const uint64_t partials = decoder_attend_partials(config, &slices, threads) *
                               (sizeof(struct backend_partial) + sizeof(float) * (desc->head_dim + 15));
+    const struct decoder_sparse_sizes sparse = decoder_sparse_sizes(config, desc, slices.kv_heads.count);
     *fixed_bytes = weights_bytes(desc, &slices) + per_token * config->tokens_max + per_slot * config->slots + partials +
-                   tiles_bytes(config, config->tokens_max) +
+                   tiles_bytes(config, config->tokens_max) + sizeof(uint32_t) * sparse.tables +
+                   sizeof(float) * (sparse.queries + threads * sparse.thread_floats) +
                    threads * (gating_bytes(config) + desc->vocab_size * 2 * (sizeof(float) + sizeof(uint64_t)));
 }
 

@@ -13,6 +13,7 @@
 
 #include "base/status.h"
 #include "model/desc.h"
+#include "worker/engine/compute/kv_format.h"
 #include "worker/engine/group/plan.h"
 
 struct adapter;
@@ -21,9 +22,10 @@ struct device_products;
 struct group;
 struct kvpool;
 
-enum decoder_kv_type { DECODER_KV_F32, DECODER_KV_F16, DECODER_KV_BF16, DECODER_KV_INT8 };
+/* The share of its context that a token reads: all, a quarter, a half or an eighth (decoder_sparse.c). */
+enum decoder_attention { DECODER_DENSE, DECODER_SPARSE, DECODER_SPARSE_HALF, DECODER_SPARSE_EIGHTH };
 
-enum { DECODER_BLOCK_TOKENS = 16 };
+enum { DECODER_DENSE_TOKENS = 2048 /* a stream's first ones read everything in any case */ };
 
 /* Sees what a layer's matrices are multiplied with, [tokens][columns]: four calls a layer, in the order of layer.h, on the
  * thread that runs the plan. Only on the CPU. */
@@ -41,6 +43,7 @@ struct decoder_config {
     unsigned threads;     /* of this rank; 0: the cores that the process may use */
     const struct device_products *device_probed; /* what probe_device found; NULL: decoder_open asks it */
     enum decoder_kv_type kv_type;
+    enum decoder_attention attention;
     uint32_t blocks;     /* KV blocks in the pool */
     uint32_t slots;      /* streams at once */
     uint32_t tokens_max; /* tokens in one plan */
@@ -52,7 +55,7 @@ struct decoder_config {
 };
 
 struct decoder_info {
-    uint64_t class_id;       /* numerics class: hash of a fixed probe of the kernels in use */
+    uint64_t class_id;       /* numerics class: hash of a fixed probe of the kernels in use, and of sparse settings */
     uint8_t layout_hash[32]; /* what besides ids and class decides the pool's content: model hash, KV type, layout */
     char cpu_path[16];
     uint64_t block_bytes;   /* of one KV block over all layers of this rank's stage */
@@ -63,6 +66,8 @@ struct decoder_info {
         *weights; /* "found" where another process had packed them, "shared" where others will find them, "own" */
 };
 
+/* UNSUPPORTED: the model or the device can't do what the configuration asks for. decoder_open checks that, too. */
+MUST_CHECK enum status decoder_check(const struct decoder_config *config, struct error *error);
 MUST_CHECK enum status decoder_open(const struct decoder_config *config, struct decoder **out, struct error *error);
 void decoder_close(struct decoder *decoder);
 void decoder_info(const struct decoder *decoder, struct decoder_info *out);

@@ -6,7 +6,9 @@
  *   together   a token's or a tile's q heads of one kv head, over all spans: keys and values are read once
  *   apart      one span for the q heads of one kv head; the partial results are put together behind a meeting. For steps
  *              of few tokens with long contexts, where there are fewer kv heads than work for all threads
- *   by head    one q head over all spans: few tokens, short contexts */
+ *   by head    one q head over all spans: few tokens, short contexts
+ *
+ * Positions are those of a token's context, which sparse attention (decoder_sparse.c) makes shorter than its stream. */
 #include "worker/engine/compute/decoder_walk.h"
 
 /* Queries of one kv head that share a pass: positions ascending. */
@@ -49,8 +51,7 @@ static uint32_t first_seen(uint32_t position, size_t window)
 static void attend_tile(struct decoder *decoder, size_t layer, const struct decoder_tile *tile, size_t kv_head,
                         size_t first, size_t last)
 {
-    const struct plan_row *row = &decoder->plan->rows[tile->row];
-    const uint32_t *table = decoder->tables + (size_t)row->slot * decoder->config.blocks_per_slot_max;
+    const uint32_t *table = NULL;
     const struct backend_kv view = kvpool_view(&decoder->kv, layer, decoder_place(decoder, kv_head));
     const struct weights_slices *slices = &decoder->weights.slices;
     const size_t d = decoder->shape.head_dim, width = decoder->shape.q_heads * d;
@@ -58,15 +59,17 @@ static void attend_tile(struct decoder *decoder, size_t layer, const struct deco
     float *outs[BACKEND_QUERIES_MAX];
     size_t count = 0;
     for (size_t token = tile->token; token < tile->token + tile->count; token++) {
+        const struct decoder_context context = decoder_context_of(decoder, layer, token, kv_head);
         for (size_t h = first; h < last; h++) {
-            queries[count].q = decoder->q + (token * slices->q_heads.count + h) * d;
-            queries[count].position = decoder->token_position[token];
-            queries[count].first = first_seen(decoder->token_position[token], decoder->weights.layer[layer].window);
-            outs[count++] = decoder->attended + token * width + (slices->q_heads.first + h) * d;
-            if (count == BACKEND_QUERIES_MAX) {
+            if (count == BACKEND_QUERIES_MAX || (count > 0 && context.table != table)) {
                 attend_queries(decoder, &view, table, queries, outs, count);
                 count = 0;
             }
+            table = context.table;
+            queries[count].q = decoder->q + (token * slices->q_heads.count + h) * d;
+            queries[count].position = context.position;
+            queries[count].first = first_seen(context.position, decoder->weights.layer[layer].window);
+            outs[count++] = decoder->attended + token * width + (slices->q_heads.first + h) * d;
         }
     }
     if (count > 0)
@@ -102,7 +105,7 @@ size_t decoder_attend_partials(const struct decoder_config *config, const struct
 
 static struct pool_range spans_of(const struct decoder *decoder, size_t layer, size_t token)
 {
-    const uint32_t position = decoder->token_position[token];
+    const uint32_t position = decoder_context_of(decoder, layer, token, 0).position;
     return (struct pool_range){first_seen(position, decoder->weights.layer[layer].window) / BACKEND_SPAN,
                                position / BACKEND_SPAN + 1};
 }
@@ -122,12 +125,10 @@ static size_t count_spans(const struct decoder *decoder, size_t layer)
 static void attend_span(struct decoder *decoder, size_t layer, size_t token, size_t kv_head, size_t span,
                         struct backend_partial *partials)
 {
-    const struct plan_row *row = &decoder->plan->rows[decoder->token_row[token]];
-    const uint32_t *table = decoder->tables + (size_t)row->slot * decoder->config.blocks_per_slot_max;
+    const struct decoder_context context = decoder_context_of(decoder, layer, token, kv_head);
     const struct backend_kv view = kvpool_view(&decoder->kv, layer, decoder_place(decoder, kv_head));
     const struct pool_range spans = spans_of(decoder, layer, token), heads = heads_of(decoder, kv_head);
     const size_t d = decoder->shape.head_dim, q_heads = decoder->weights.slices.q_heads.count;
-    const uint32_t position = decoder->token_position[token];
     struct backend_query queries[BACKEND_QUERIES_MAX];
     struct backend_partial found[BACKEND_QUERIES_MAX];
     for (size_t first = heads.first; first < heads.last; first += BACKEND_QUERIES_MAX) {
@@ -135,11 +136,11 @@ static void attend_span(struct decoder *decoder, size_t layer, size_t token, siz
         struct backend_partial *own = partials + first * (spans.last - spans.first) + span - spans.first;
         for (size_t i = 0; i < count; i++) {
             queries[i].q = decoder->q + (token * q_heads + first + i) * d;
-            queries[i].position = position;
-            queries[i].first = first_seen(position, decoder->weights.layer[layer].window);
+            queries[i].position = context.position;
+            queries[i].first = first_seen(context.position, decoder->weights.layer[layer].window);
             found[i] = own[i * (spans.last - spans.first)];
         }
-        decoder->backend->attend(&view, table, span, queries, count, found);
+        decoder->backend->attend(&view, context.table, span, queries, count, found);
         for (size_t i = 0; i < count; i++)
             own[i * (spans.last - spans.first)] = found[i];
     }

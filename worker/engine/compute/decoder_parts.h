@@ -58,6 +58,14 @@ struct decoder_device {
     struct device_draw *draws;
 };
 
+/* Of sparse attention, for one layer of a step. */
+struct decoder_sparse {
+    float *queries;   /* shared [tokens_max][q_heads · head_dim] */
+    uint32_t *tables; /* [tokens_max][kv heads of the slice][the most blocks that a token reads] */
+    float *scratch;   /* [threads][thread_floats] */
+    size_t thread_floats;
+};
+
 struct decoder {
     struct decoder_config config;
     struct model_desc shape; /* the description without its tensors: sizes only */
@@ -113,9 +121,10 @@ struct decoder {
     float *q, *k, *v;                 /* [tokens_max][rows of the slice] */
     struct backend_partial *partials; /* of attention, where spans are dealt one by one */
     size_t partials_count;
+    struct decoder_sparse sparse;
     float *cosines, *sines; /* [ropes][tokens_max][rope_dim / 2] */
     struct decoder_thread *thread;
-    void *memory[32]; /* what the decoder itself allocated, to be freed */
+    void *memory[40]; /* what the decoder itself allocated, to be freed */
     size_t memory_count;
 };
 
@@ -135,6 +144,14 @@ void decoder_note(const struct decoder *decoder, size_t layer, enum group_operat
 /* decoder_adapt.c. `plan` loads what the plan says, and finds each token's adapter. */
 MUST_CHECK enum status decoder_adapters_plan(struct decoder *decoder, const struct plan *plan, struct error *error);
 void decoder_adapters_close(struct decoder_adapters *adapters); /* NULL is fine */
+
+/* decoder_sparse.c: the numerics class of a sparse decoder, and the elements of struct decoder_sparse; none if it is dense. */
+uint64_t decoder_sparse_class(const struct decoder *decoder, uint64_t dense_class);
+struct decoder_sparse_sizes {
+    size_t queries, tables, thread_floats;
+};
+struct decoder_sparse_sizes decoder_sparse_sizes(const struct decoder_config *config, const struct model_desc *desc,
+                                                 size_t kv_heads);
 
 /* decoder_texts.c: of encoders. `run` takes the plan in decoder->plan. */
 struct kvpool_shape decoder_texts_shape(void);

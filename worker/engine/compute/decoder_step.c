@@ -315,6 +315,10 @@ static void part_heads(void *context, size_t layer)
 
 static void part_attend(void *context, size_t layer)
 {
+    if (decoder_sparse_prepare(context, layer)) {
+        gather(context);
+        decoder_sparse_choose(context, layer);
+    }
     decoder_attend(context, layer);
 }
 

@@ -76,6 +76,17 @@ static inline bool walk_next(struct dealer *dealer, struct pool_range *range)
     return range->first < range->last;
 }
 
+/* What a token attends to in a layer, for a kv head: a block table, and the token's position in it. */
+struct decoder_context {
+    const uint32_t *table;
+    uint32_t position;
+};
+struct decoder_context decoder_context_of(const struct decoder *decoder, size_t layer, size_t token, size_t kv_head);
+/* Summarises the blocks that the step completes. True, on all ranks alike: some tokens read only a part of their streams, and
+ * after a gather decoder_sparse_choose must make their contexts. That ends with a meeting. */
+bool decoder_sparse_prepare(struct walk *walk, size_t layer);
+void decoder_sparse_choose(struct walk *walk, size_t layer);
+
 /* The layer's attention: decoder->q and the pool to this rank's heads in decoder->attended. */
 void decoder_attend(struct walk *walk, size_t layer);
 /* Partial results that it keeps at its most. */

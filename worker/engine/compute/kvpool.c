@@ -59,7 +59,8 @@ static size_t unit_layout(const struct kvpool_shape *shape, struct backend_kv *v
     view->values = round_up(shape->head_dim * DECODER_BLOCK_TOKENS * element, 64);
     view->key_scales = view->values + round_up(view->head_dim_padded * DECODER_BLOCK_TOKENS * element, 64);
     view->value_scales = view->key_scales + scales;
-    return view->value_scales + scales;
+    view->summary = view->value_scales + scales;
+    return view->summary + (shape->has_summaries ? 2 * view->head_dim_padded * sizeof(uint16_t) : 0);
 }
 
 size_t kvpool_block_bytes(const struct kvpool_shape *shape)
@@ -170,6 +171,7 @@ struct backend_kv kvpool_view(const struct kvpool *pool, size_t layer, size_t pl
     view.values += unit;
     view.key_scales += unit;
     view.value_scales += unit;
+    view.summary += unit;
     return view;
 }
 

@@ -3,7 +3,7 @@
  * A block holds 16 tokens of all the stage's layers and the rank's kv heads, contiguously:
  *   block[layer][kv head]{ keys [head_dim][16], values [16][head_dim_padded], int8: key scales [16], value scales [16]
  * } so that (block, layer, kv head) is one range of bytes: the unit of checksums and pulls. Every unit starts at a
- * multiple of 64 bytes. Who uses which block is not known here: plans say it. Opening fails with NO_MEMORY.
+ * multiple of 64 bytes, and may end with a summary of its keys. Who uses which block is not known here: plans say it. Opening fails with NO_MEMORY.
  *
  * The ranks of a stage may share one pool, in a memory file: a block then is that of a single rank, bit for bit, and
  * each rank writes the kv heads that it computes. Where q heads are dealt so that a kv head is computed by two ranks,
@@ -59,6 +59,7 @@ struct kvpool {
 struct kvpool_shape {
     size_t first_layer, layers, kv_heads, head_dim;
     enum decoder_kv_type type;
+    bool has_summaries;                  /* of each unit's keys, for sparse attention (backend.h) */
     size_t copies;                       /* per layer; of a pool that ranks share */
     uint32_t copy_of[KVPOOL_COPIES_MAX]; /* [copies]: kv heads */
     bool

@@ -122,6 +122,41 @@ static void probe_attention(struct probe *probe, enum decoder_kv_type type)
     mem_free(blocks);
 }
 
+uint64_t probe_choosing(const struct backend *backend)
+{
+    enum { SUMMARY = HEAD_DIM * 16 * 4 * 2 + 128, UNIT = SUMMARY + HEAD_DIM * 4, BLOCKS = 20, HEADS = 7, WANTED = 6 };
+    struct probe probe = {.backend = backend};
+    struct backend_kv kv = {.blocks = mem_alloc((size_t)UNIT * BLOCKS),
+                            .block_bytes = UNIT,
+                            .head_dim = HEAD_DIM,
+                            .head_dim_padded = HEAD_DIM,
+                            .values = HEAD_DIM * 16 * 4,
+                            .key_scales = SUMMARY - 128,
+                            .value_scales = SUMMARY - 64,
+                            .summary = SUMMARY};
+    uint32_t blocks[BLOCKS], chosen[WANTED];
+    float key[HEAD_DIM], q[HEADS * HEAD_DIM], scratch[BACKEND_QUERIES_MAX + 1][32];
+    const unsigned mode = float_mode_enter();
+    rng_init(&probe.rng, 1);
+    for (kv.type = DECODER_KV_F32; kv.type <= DECODER_KV_INT8; kv.type++) {
+        for (uint32_t b = 0; b < BLOCKS; b++) {
+            for (size_t offset = 0; offset < DECODER_BLOCK_TOKENS; offset++) {
+                fill(&probe, key, HEAD_DIM);
+                backend->kv_store(&kv, b, offset, key, key);
+            }
+            blocks[b] = b;
+            backend->kv_summarize(&kv, b);
+        }
+        fill(&probe, q, COUNT_OF(q));
+        backend->kv_choose(&kv, &(struct backend_choice){q, HEADS, blocks, BLOCKS, WANTED, chosen, scratch[0]});
+        absorb(&probe, scratch[0], BLOCKS); /* the ratings */
+        probe.hash = hash_xx64(chosen, sizeof(chosen), probe.hash);
+    }
+    float_mode_leave(mode);
+    mem_free(kv.blocks);
+    return probe.hash;
+}
+
 uint64_t probe_class(const struct backend *backend, uint32_t types)
 {
     struct probe probe = {.backend = backend};

@@ -12,6 +12,8 @@
 /* types: those of the model's weights (model_types). One that the model lacks doesn't count, so that a new type changes
  * no other model's class, and kept KV pools stay good. */
 uint64_t probe_class(const struct backend *backend, uint32_t types);
+/* The same for the kernels of sparse attention, which count only for engines that use them. */
+uint64_t probe_choosing(const struct backend *backend);
 /* Where the other path's bits differ from the reference's, in words; NULL: nowhere. Compares the classes of all types,
  * and products of so many tokens that every kernel of a path has its turn. Some milliseconds, most of them plain C's. */
 const char *probe_difference(const struct backend *other, const struct backend *reference);
