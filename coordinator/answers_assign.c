@@ -102,6 +102,11 @@ static void add_assignments(const struct fsm *fsm, const struct fsm_replica *rep
         };
         assignment->peers_count = assignment->peers != NULL ? replica->stages_count : 0;
         add_siblings(fsm, replica, arena, assignment);
+        if (settings_attention(model->spec) > 0) { /* an older agent skips unknown fields, and would serve it densely */
+            assignment->attention = model->spec->attention;
+            assignment->sparse_kv_type = model->spec->kv_type;
+            assignment->kv_type = BYTES_LITERAL("sparse");
+        }
     }
 }
 

@@ -78,6 +78,7 @@ enum status forward_open(const struct forward_config *config, struct forward **o
                                            .device = config->device,
                                            .threads = config->threads,
                                            .kv_type = config->kv_type,
+                                           .attention = config->attention,
                                            .blocks = forward->blocks_count,
                                            .blocks_per_slot_max = forward->blocks_count,
                                            .slots = FORWARD_LOGITS_MAX,

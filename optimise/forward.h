@@ -14,6 +14,7 @@ struct forward_config {
     const struct model_desc *desc;
     const struct corpus *corpus;
     enum decoder_kv_type kv_type;
+    enum decoder_attention attention;
     unsigned threads; /* 0: all cores */
     /* For the whole model only: */
     const char *device;

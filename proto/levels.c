@@ -154,6 +154,8 @@ static const struct entry entries[] = {
     /* speculative decoding */
     {2, "view_model", 95}, /* draft */
     {2, "view_model", 96}, /* never_drafts */
+    /* sparse attention */
+    {2, "view_model", 97}, /* attention */
     /* versions of models */
     {2, "cmd_replica_retire", 0},
     {2, "cmd_model_promote", 0},

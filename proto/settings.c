@@ -251,9 +251,10 @@ static const char *needs_own(const struct proto_view_model *model)
            : model->prefill_replicas + model->decode_replicas > 0 ? "prefill and decode roles (--roles) yet"
            : model->draft.length > 0 || model->never_drafts
                ? "--draft or --speculation; pass the server's own flags with --engine-arg"
-           : model->adapter_mib > 0 ? "--adapter-mib; pass the server's own flags with --engine-arg"
-           : has_kv_type            ? "a KV type (--kv-type); pass the server's own flag with --engine-arg"
-                                    : NULL;
+           : model->adapter_mib > 0        ? "--adapter-mib; pass the server's own flags with --engine-arg"
+           : settings_attention(model) > 0 ? "sparse attention (--attention)"
+           : has_kv_type                   ? "a KV type (--kv-type); pass the server's own flag with --engine-arg"
+                                           : NULL;
 }
 
 /* The first that only concerns a server that shoal starts. */
@@ -422,11 +423,18 @@ unsigned settings_effects(const struct proto_view_model *before, const struct pr
     return effects;
 }
 
+unsigned settings_attention(const struct proto_view_model *model)
+{
+    const int position = setting_word_position(SETTING_ATTENTIONS, model->attention);
+    return position > 0 ? (unsigned)position : 0;
+}
+
 bool settings_change_weights(const struct proto_view_model *before, const struct proto_view_model *after)
 {
     const bool are_listed = before->files.length > 0 && after->files.length > 0;
     return !bytes_equal(before->path, after->path) || (are_listed && !bytes_equal(before->files, after->files)) ||
-           !bytes_equal(before->engine, after->engine) || !bytes_equal(before->served_name, after->served_name);
+           !bytes_equal(before->engine, after->engine) || !bytes_equal(before->served_name, after->served_name) ||
+           settings_attention(before) != settings_attention(after);
 }
 
 uint64_t settings_replicas_wanted(const struct proto_view_model *model)

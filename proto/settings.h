@@ -17,7 +17,12 @@
 /* In the order of enum decoder_kv_type. */
 #define SETTING_KV_TYPES        "f32|f16|bf16|int8"
 #define SETTING_KV_TYPE_DEFAULT "f16"
-#define SETTING_OFF_ON          "off|on"
+/* In the order of enum decoder_attention. */
+#define SETTING_ATTENTIONS "dense|sparse|sparse-half|sparse-eighth"
+#define SETTING_ATTENTION_HELP                                                                                         \
+    "With sparse, tokens read only a quarter of a long context (or a half, or an eighth); faster, but the output "     \
+    "changes"
+#define SETTING_OFF_ON "off|on"
 /* shoal's own engine, then the rows of worker/kinds. */
 #define SETTING_ENGINES "shoal|vllm|llama.cpp|sglang|tensorrt-llm|completions"
 /* Those that can run one replica on several nodes. */
@@ -166,8 +171,10 @@ MUST_CHECK enum status settings_check_base(const struct proto_view_model *adapte
                                            struct error *error);
 /* The enum setting_effect bits of all that differs, the list of files included. */
 unsigned settings_effects(const struct proto_view_model *before, const struct proto_view_model *after);
-/* Whether the two have other weights or another tokenizer, as far as their records show, or run in other kinds of server: a
- * stream that began with the one can't go on with the other. */
+/* The position among SETTING_ATTENTIONS; 0 is dense. */
+unsigned settings_attention(const struct proto_view_model *model);
+/* Whether the two have other weights or another tokenizer, as far as their records show, other attention, or run in other kinds
+ * of server: a stream that began with the one can't go on with the other. */
 bool settings_change_weights(const struct proto_view_model *before, const struct proto_view_model *after);
 /* Copies the fields that only the state machine writes: changed_index, and those about versions and scaling. `from`
  * NULL clears them. */

@@ -75,6 +75,8 @@ const struct setting settings[] = {
     {ROW("kv_type", kv_type, WORD, RESTART), .words = SETTING_KV_TYPES, .otherwise = 1,
      .flag = "kv-type", .value = "TYPE", .is_in_up = true, .flag_is_verbatim = true, .label = "KV type",
      .help = "KV cache data type"},
+    {ROW("attention", attention, WORD, RESTART), .words = SETTING_ATTENTIONS, .flag = "attention", .value = "KIND", .is_in_up = true,
+     .help = SETTING_ATTENTION_HELP},
     {ROW("speculation", never_drafts, SWITCH, RESTART), .words = "on|off", .flag = "speculation", .value = "HOW", .is_in_up = true,
      .help = "Speculative decoding, used only while it saves time; the output is the same"},
     {ROW("draft", draft, TEXT, RESTART), .most = 4096, .flag = "draft", .value = "MODEL", .is_in_up = true,

@@ -27,6 +27,7 @@ uint64_t model_memory_bytes(const struct proto_fleet *state, const struct proto_
     char path[PATH_BYTES];
     static const struct model_options whole = {0};
     struct engine_config config = {.kv_type = model_facts_kv_type(model->kv_type),
+                                   .attention = (enum decoder_attention)settings_attention(model),
                                    .pool_tokens = model->pool_tokens,
                                    .context_tokens = (uint32_t)model->context_tokens,
                                    .streams_max = STREAMS,

@@ -45,6 +45,8 @@ static const struct opts_entry entries[] = {
     {"concurrency", 0, OPTS_INT, AT(concurrency), "8", 1, 256, NULL, "N", "Requests that a server gets at once"},
     {"kv-type", 0, OPTS_CHOICE, AT(sides[EVAL_MODEL].kv_type), SETTING_KV_TYPE_DEFAULT, 0, 0, SETTING_KV_TYPES, "TYPE",
      "Data type of MODEL's KV cache"},
+    {"attention", 0, OPTS_CHOICE, AT(sides[EVAL_MODEL].attention), "dense", 0, 0, SETTING_ATTENTIONS, "KIND",
+     "Run MODEL with this attention; sparse needs a long --context"},
     {"device", 0, OPTS_TEXT, AT(sides[EVAL_MODEL].device), NULL, 0, 0, NULL, "DEVICE",
      "Run MODEL on cuda, cuda-fast or cuda:N (default: the CPU)"},
     {"layout", 0, OPTS_TEXT, AT(sides[EVAL_MODEL].layout), NULL, 0, 0, NULL, "tp=N,pp=N",
@@ -55,6 +57,8 @@ static const struct opts_entry entries[] = {
      "Like --adapter, for REFERENCE"},
     {"against-kv-type", 0, OPTS_CHOICE, AT(sides[EVAL_REFERENCE].kv_type), SETTING_KV_TYPE_DEFAULT, 0, 0,
      SETTING_KV_TYPES, "TYPE", "Like --kv-type, for REFERENCE"},
+    {"against-attention", 0, OPTS_CHOICE, AT(sides[EVAL_REFERENCE].attention), "dense", 0, 0, SETTING_ATTENTIONS,
+     "KIND", "Like --attention, for REFERENCE"},
     {"against-device", 0, OPTS_TEXT, AT(sides[EVAL_REFERENCE].device), NULL, 0, 0, NULL, "DEVICE",
      "Like --device, for REFERENCE"},
     {"against-layout", 0, OPTS_TEXT, AT(sides[EVAL_REFERENCE].layout), NULL, 0, 0, NULL, "tp=N,pp=N",
@@ -116,7 +120,7 @@ static const char *settle_options(struct eval_options *options)
     const bool has_text_gate = !isnan(options->max_kl) || !isnan(options->min_top1);
     if (reference->name == NULL &&
         (has_text_gate || reference->url != NULL || reference->device != NULL || reference->layout != NULL ||
-         reference->adapter != NULL || reference->kv_type != DECODER_KV_F16)) {
+         reference->adapter != NULL || reference->kv_type != DECODER_KV_F16 || reference->attention != DECODER_DENSE)) {
         return "--max-kl, --min-top1 and the --against-… options need --against REFERENCE";
     }
     if (has_text_gate && !scores_texts(options)) {
@@ -139,8 +143,9 @@ static const char *settle_options(struct eval_options *options)
         if (side->url != NULL && scores_texts(options)) {
             return "a served model can only run a --golden set: texts need its logits";
         }
-        if (side->url != NULL && (side->device != NULL || side->layout != NULL || side->kv_type != DECODER_KV_F16)) {
-            return "the KV type, device and layout of a served model cannot be set here";
+        if (side->url != NULL && (side->device != NULL || side->layout != NULL || side->kv_type != DECODER_KV_F16 ||
+                                  side->attention != DECODER_DENSE)) {
+            return "the KV type, attention, device and layout of a served model cannot be set here";
         }
     }
     return NULL;

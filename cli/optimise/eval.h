@@ -14,7 +14,7 @@ enum { EVAL_MODEL, EVAL_REFERENCE, EVAL_SIDES };
 struct eval_side_options {
     const char *name; /* NULL: there is no such side */
     const char *url, *key, *device, *layout, *adapter;
-    int kv_type;
+    int kv_type, attention;
 };
 
 struct eval_options {

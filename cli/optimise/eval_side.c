@@ -35,6 +35,7 @@ static enum status open_local(struct eval_side *side, const struct eval_options 
                                      .jsonl = true,
                                      .threads = options->threads,
                                      .kv_type = own->kv_type,
+                                     .attention = own->attention,
                                      .device = own->device,
                                      .adapter = own->adapter};
     CHECK(layout_parse(own->layout, &side->run.ranks, &side->run.stages));

@@ -47,9 +47,16 @@ static enum status score(const struct eval_side *sides, const struct corpus *cor
             return error_set(error, STATUS_INVALID, "%s has a context of only %zu tokens: lower --context",
                              sides[i].name, desc->context_tokens);
         }
+        if (run->attention != DECODER_DENSE && corpus->longest <= DECODER_DENSE_TOKENS + 1) {
+            return error_set(error, STATUS_INVALID,
+                             "attention is sparse only after %d tokens, and the longest chunk has %u: give a longer "
+                             "--text and a --context such as 8192",
+                             DECODER_DENSE_TOKENS, corpus->longest);
+        }
         configs[i] = (struct forward_config){.desc = desc,
                                              .corpus = corpus,
                                              .kv_type = (enum decoder_kv_type)run->kv_type,
+                                             .attention = (enum decoder_attention)run->attention,
                                              .threads = (unsigned)run->threads,
                                              .device = run->device,
                                              .adapter_path = sides[i].model.adapter_path,

@@ -49,6 +49,8 @@ static const struct opts_entry entries[] = {
      "Compute threads; 0: one per core"},
     {"kv-type", 0, OPTS_CHOICE, offsetof(struct run_options, kv_type), SETTING_KV_TYPE_DEFAULT, 0, 0, SETTING_KV_TYPES,
      "TYPE", "Data type of the KV cache"},
+    {"attention", 0, OPTS_CHOICE, offsetof(struct run_options, attention), "dense", 0, 0, SETTING_ATTENTIONS, "KIND",
+     SETTING_ATTENTION_HELP},
     {"speculation", 0, OPTS_CHOICE, offsetof(struct run_options, speculates), "on", 0, 0, SETTING_OFF_ON, "HOW",
      "Speculative decoding, used only while it saves time; the output is the same"},
     {"draft", 0, OPTS_TEXT, offsetof(struct run_options, draft), NULL, 0, 0, NULL, "MODEL",

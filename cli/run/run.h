@@ -26,7 +26,7 @@ struct run_options {
     int64_t top_k, seed, threads, context, pool_tokens;
     double temperature, top_p, min_p, presence_penalty, frequency_penalty, repetition_penalty;
     struct opts_list stop;
-    int kv_type, speculates, output; /* indices of their choices */
+    int kv_type, attention, speculates, output; /* indices of their choices */
     const char *cpu, *device, *layout, *draft, *adapter;
     unsigned ranks, stages; /* from layout */
 };

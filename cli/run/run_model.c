@@ -42,6 +42,7 @@ static enum status open_engine(const struct run_options *options, struct run_mod
         .device = options->device,
         .threads = (unsigned)options->threads,
         .kv_type = (enum decoder_kv_type)options->kv_type,
+        .attention = (enum decoder_attention)options->attention,
         .pool_tokens = (uint64_t)options->pool_tokens,
         .context_tokens = (uint32_t)options->context,
         .streams_max = options->jsonl ? 0 : 1,

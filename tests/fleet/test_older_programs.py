@@ -184,6 +184,27 @@ def test_changes_roll_once_the_last_old_member_has_gone(tmp_path, slow_model):  
         cluster.shoal("down", check=False)
 
 
+@pytest.mark.parametrize("programs", [["shoal-engine"], ["shoal-engine", "shoal-worker"]], ids=["engine", "node"])
+def test_the_last_release_refuses_sparse_attention(tmp_path, slow_model, programs):  # noqa: F811
+    """A node may go back to it after the format level has risen. Its agent skips the setting, which it does not know."""
+    older = built_release("0.2.0") / "bin"
+    cluster = Cluster(tmp_path / "state", slow_model, "--nodes", 1, "--coordinators", 1)
+    cluster.bin = tmp_path / "bin"
+    cluster.bin.mkdir()
+    for name in ["shoal", *(f"shoal-{kind}" for kind in KINDS)]:
+        shutil.copy(BIN / name, cluster.bin)
+    try:
+        cluster.up()
+        for name in programs:
+            (cluster.bin / name).unlink()
+            shutil.copy(older / name, cluster.bin)
+        Mixed.restart(cluster, "n1")
+        cluster.shoal("model add", slow_model, "--name", "long", "--attention", "sparse", "--detach")
+        wait_for("the refusal", lambda: cluster.rows("replica").get("long/1", {}).get("state") == "failed")
+    finally:
+        cluster.shoal("down", check=False)
+
+
 def test_nodes_of_the_last_release_give_and_take_files(nodes, source):  # noqa: F811
     """That release knows no encryption. Its n2 takes from n1, and is then the only one to give to n3."""
     right = (source.folder / "far.gguf").read_bytes()

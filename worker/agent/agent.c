@@ -398,7 +398,8 @@ static void take_job(struct agent_job *job, const struct proto_assignment *from)
     set_text(job->path, sizeof(job->path), from->path);
     set_text(job->source, sizeof(job->source), from->source);
     proto_files_id(from->files, job->files);
-    set_text(job->kv_type, sizeof(job->kv_type), from->kv_type);
+    set_text(job->kv_type, sizeof(job->kv_type), from->attention.length > 0 ? from->sparse_kv_type : from->kv_type);
+    set_text(job->attention, sizeof(job->attention), from->attention);
     set_text(job->draft, sizeof(job->draft), from->draft);
     set_text(job->kind, sizeof(job->kind), from->engine);
     set_text(job->url, sizeof(job->url), from->url);

@@ -74,7 +74,8 @@ struct agent_job {
     char opens[4097];                 /* where they were found; "": at `path` */
     uint64_t pool_tokens, context_tokens, threads;
     char kv_type[9];
-    char draft[4097]; /* the draft model's path; "": none */
+    char attention[17]; /* "": dense */
+    char draft[4097];   /* the draft model's path; "": none */
     bool never_drafts;
     uint64_t adapter_mib;
     char kind[17];                         /* of another inference server; "": shoal's own engine */

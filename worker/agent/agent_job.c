@@ -43,8 +43,9 @@ bool agent_job_add_argument(struct agent_job *job, struct bytes argument)
 bool agent_runs_alike(const struct agent_job *a, const struct agent_job *b)
 {
     return strcmp(a->kind, b->kind) == 0 && a->shares_cache == b->shares_cache && a->stall_s == b->stall_s &&
-           strcmp(a->draft, b->draft) == 0 && a->never_drafts == b->never_drafts && a->adapter_mib == b->adapter_mib &&
-           strcmp(a->url, b->url) == 0 && strcmp(a->served_name, b->served_name) == 0 &&
+           strcmp(a->draft, b->draft) == 0 && a->never_drafts == b->never_drafts &&
+           strcmp(a->attention, b->attention) == 0 && a->adapter_mib == b->adapter_mib && strcmp(a->url, b->url) == 0 &&
+           strcmp(a->served_name, b->served_name) == 0 &&
            bytes_equal(bytes_of(a->arguments, a->arguments_bytes), bytes_of(b->arguments, b->arguments_bytes));
 }
 

@@ -30,6 +30,8 @@ static void save_job(struct buf *out, const char *name, const struct agent_job *
                job->ranks, job->stage, job->stages, job->device, job->devices);
     buf_printf(out, ",\"never_drafts\":%s,\"draft\":", job->never_drafts ? "true" : "false");
     json_write_text(out, job->draft);
+    buf_append_text(out, ",\"attention\":");
+    json_write_text(out, job->attention);
     buf_printf(out, ",\"adapter_mib\":%" PRIu64, job->adapter_mib);
     buf_append_text(out, ",\"kind\":");
     json_write_text(out, job->kind);
@@ -117,6 +119,7 @@ static bool load_job(struct agent_job *job, const struct json *from)
         !load_text(job->source, sizeof(job->source), json_get(from, "source")) ||
         !load_text(job->files, sizeof(job->files), json_get(from, "files")) ||
         !load_text(job->draft, sizeof(job->draft), json_get(from, "draft")) ||
+        !load_text(job->attention, sizeof(job->attention), json_get(from, "attention")) ||
         !load_text(job->kind, sizeof(job->kind), json_get(from, "kind")) ||
         !load_text(job->url, sizeof(job->url), json_get(from, "url")) ||
         !load_text(job->served_name, sizeof(job->served_name), json_get(from, "served_name")) ||

@@ -147,6 +147,9 @@ void engine_command_build(struct shell *shell, const struct agent_job *running, 
     add_number(command, "--pool-tokens", running->pool_tokens);
     add_number(command, "--context", running->context_tokens);
     add_text(command, "--kv-type", running->kv_type[0] != '\0' ? running->kv_type : SETTING_KV_TYPE_DEFAULT);
+    if (running->attention[0] != '\0') {
+        add_text(command, "--attention", running->attention);
+    }
     add_speculation(command, running);
     add_adapters(command, shell, running);
     if (shell->options.device != SHELL_DEVICE_CPU && !agent_job_is_attached(running)) {

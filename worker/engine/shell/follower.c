@@ -17,8 +17,11 @@ static enum status join(const struct shell_options *options, struct crew_link *l
     enum status status = model_open(options->model, &how, &desc, error);
     if (status != STATUS_OK)
         return status;
-    const struct decoder_config config = {
-        .desc = desc, .cpu_path = options->cpu, .device = options->device, .threads = (unsigned)options->threads};
+    const struct decoder_config config = {.desc = desc,
+                                          .cpu_path = options->cpu,
+                                          .device = options->device,
+                                          .attention = (enum decoder_attention)options->attention,
+                                          .threads = (unsigned)options->threads};
     status = crew_join(crew_link_crew(link), &config, out, error);
     model_close(desc); /* our slice is copied; the file's pages needn't stay mapped */
     return status;

@@ -76,6 +76,8 @@ static const struct opts_entry entries[] = {
      "Maximum tokens per step; 0: 512, or up to 2048 on a GPU"},
     {"step-ms", 0, OPTS_INT, offsetof(struct shell_options, step_ms), "100", 0, 60000, NULL, "MS",
      "Target duration of a step that includes prefill; 0: no limit"},
+    {"attention", 0, OPTS_CHOICE, offsetof(struct shell_options, attention), "dense", 0, 0, SETTING_ATTENTIONS, "KIND",
+     SETTING_ATTENTION_HELP},
     {"speculation", 0, OPTS_CHOICE, offsetof(struct shell_options, speculates), "on", 0, 0, SETTING_OFF_ON, "HOW",
      "Speculative decoding, used only while it saves time; the output is the same"},
     {"draft", 0, OPTS_TEXT, offsetof(struct shell_options, draft), NULL, 0, 0, NULL, "PATH",
@@ -147,6 +149,8 @@ static enum status check(const struct shell_options *options, unsigned *rank, st
         return error_set(error, STATUS_INVALID, "--stage %d of --stages %d", (int)options->stage, (int)options->stages);
     if (options->draft != NULL && (is_foreign(options) || !options->speculates))
         return error_set(error, STATUS_INVALID, "--draft needs --engine shoal and --speculation on");
+    if (options->attention != DECODER_DENSE && is_foreign(options))
+        return error_set(error, STATUS_INVALID, "--attention sparse needs --engine shoal");
     if (is_foreign(options))
         return check_foreign(options, error);
     if (options->engine_program != NULL || options->engine_args.count > 0 || options->url != NULL)

@@ -20,6 +20,7 @@ static enum status reckon(const struct shell_options *options, struct engine_nee
                                          .never_drafts = !options->speculates,
                                          .threads = (unsigned)options->threads,
                                          .kv_type = (enum decoder_kv_type)options->kv_type,
+                                         .attention = (enum decoder_attention)options->attention,
                                          .pool_tokens = (uint64_t)options->pool_tokens,
                                          .context_tokens = (uint32_t)options->context,
                                          .streams_max = (uint32_t)options->streams,

@@ -546,6 +546,7 @@ static enum status follow_head(struct runner *runner, struct error *error)
                                           .cpu_path = runner->config.cpu_path,
                                           .device = runner->config.device,
                                           .threads = runner->config.threads,
+                                          .attention = runner->config.attention,
                                           .pool_file = runner->config.pool_file,
                                           .progress = &runner->chain.progress};
     const struct ranks_follower follower = {.rank_count = runner->chain.config.crew.ranks,

@@ -502,6 +502,7 @@ static enum status start_engine(struct shell *shell, struct error *error)
                                          .device = options->device,
                                          .threads = (unsigned)options->threads,
                                          .kv_type = (enum decoder_kv_type)options->kv_type,
+                                         .attention = (enum decoder_attention)options->attention,
                                          .pool_tokens = (uint64_t)options->pool_tokens,
                                          .context_tokens = (uint32_t)options->context,
                                          .streams_max = (uint32_t)options->streams,

@@ -39,7 +39,7 @@ struct shell_options {
     struct opts_list engine_args;
     const char *url, *served_name, *key_file; /* of a server that others run */
     bool shared_cache;
-    int kv_type, speculates, links, fabric, log_level; /* indices of their choices */
+    int kv_type, attention, speculates, links, fabric, log_level; /* indices of their choices */
     struct opts_config config;
     struct service_origin origin;
 };
