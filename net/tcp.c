@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include "base/buf.h"
 #include "base/check.h"
@@ -340,15 +341,9 @@ void tcp_close_after_write(struct tcp *tcp)
 /* ---- listening ----------------------------------------------------------------------------------------------------
  */
 
-static void accept_one(struct tcp_listener *listener)
+static void hand_in(struct tcp_listener *listener, struct tcp *tcp)
 {
-    struct tcp *tcp = tcp_new(listener->loop, listener->config.queue_max);
     int send_buffer = SEND_BUFFER_BYTES;
-    listener->held = false;
-    if (uv_accept((uv_stream_t *)&listener->uv, (uv_stream_t *)&tcp->uv) != 0) {
-        tcp_close(tcp);
-        return;
-    }
     /* Best effort: a connection that broke meanwhile shows at the first read. */
     (void)uv_tcp_nodelay(&tcp->uv, 1);
     (void)uv_tcp_keepalive(&tcp->uv, 1, KEEPALIVE_S);
@@ -356,6 +351,17 @@ static void accept_one(struct tcp_listener *listener)
     listener->accepts_left--;
     listener->config.incoming(listener->config.context, tcp);
     if (tcp->events == NULL) {
+        tcp_close(tcp);
+    }
+}
+
+static void accept_one(struct tcp_listener *listener)
+{
+    struct tcp *tcp = tcp_new(listener->loop, listener->config.queue_max);
+    listener->held = false;
+    if (uv_accept((uv_stream_t *)&listener->uv, (uv_stream_t *)&tcp->uv) == 0) {
+        hand_in(listener, tcp);
+    } else {
         tcp_close(tcp);
     }
 }
@@ -471,6 +477,25 @@ void tcp_listener_pause(struct tcp_listener *listener, bool paused)
     listener->paused = paused;
     if (!paused && listener->held) {
         loop_timer_start(&listener->resume, 0, 0); /* not within this call */
+    }
+}
+
+void tcp_listener_drain(struct tcp_listener *listener)
+{
+    int listening;
+    CHECK(uv_fileno((uv_handle_t *)&listener->uv, &listening) == 0);
+    for (int i = 0; i <= listener->config.backlog; i++) {
+        const int fd = accept4(listening, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+        if (fd < 0) {
+            return;
+        }
+        struct tcp *tcp = tcp_new(listener->loop, listener->config.queue_max);
+        if (uv_tcp_open(&tcp->uv, fd) == 0) {
+            hand_in(listener, tcp);
+        } else {
+            (void)close(fd);
+            tcp_close(tcp);
+        }
     }
 }
 

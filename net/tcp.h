@@ -45,6 +45,8 @@ MUST_CHECK enum status tcp_listen(struct loop *loop, const struct tcp_listen_con
 uint16_t tcp_listener_port(const struct tcp_listener *listener);
 /* While paused, connections wait in the kernel's backlog. */
 void tcp_listener_pause(struct tcp_listener *listener, bool paused);
+/* Takes the connections that wait in the backlog, which closing would reset. `incoming` runs within this call. */
+void tcp_listener_drain(struct tcp_listener *listener);
 void tcp_listener_close(struct tcp_listener *listener);
 
 /* Events may be NULL except `received` and `ended`. */

@@ -195,6 +195,9 @@ enum status http_open(struct shell *shell, struct http **out, struct error *erro
 void http_stop_listening(struct http *http)
 {
     if (http->listener != NULL) {
+        if (http->shell->stopping && !http->shell->succeeded) { /* a successor shares the backlog */
+            tcp_listener_drain(http->listener);
+        }
         tcp_listener_close(http->listener);
         http->listener = NULL;
     }
