@@ -105,6 +105,13 @@ size_t crypto_base64_bytes(size_t length)
     return sodium_base64_encoded_len(length, sodium_base64_VARIANT_ORIGINAL);
 }
 
+size_t crypto_unbase64(void *out, size_t out_size, const char *text, size_t length)
+{
+    size_t made = 0;
+    return sodium_base642bin(out, out_size, text, length, NULL, &made, NULL, sodium_base64_VARIANT_ORIGINAL) == 0 ? made
+                                                                                                                  : 0;
+}
+
 void crypto_base64(char *out, const void *data, size_t length)
 {
     sodium_bin2base64(out, crypto_base64_bytes(length), data, length, sodium_base64_VARIANT_ORIGINAL);

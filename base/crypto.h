@@ -43,6 +43,8 @@ MUST_CHECK enum status crypto_unhex(uint8_t *out, size_t out_length,
 /* out: crypto_base64_bytes(length), with a zero at the end. */
 size_t crypto_base64_bytes(size_t length);
 void crypto_base64(char *out, const void *data, size_t length);
+/* Returns the length; 0: the text is not base64, or too long for `out`. */
+size_t crypto_unbase64(void *out, size_t out_size, const char *text, size_t length);
 /* A CURVE25519 key pair as libzmq's CURVE takes it, raw and as Z85 text (40 characters and a zero). */
 void crypto_curve_keypair(uint8_t public_key[CURVE_KEY_BYTES], uint8_t secret_key[CURVE_KEY_BYTES]);
 /* The public key that belongs to a secret one. */

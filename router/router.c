@@ -376,7 +376,8 @@ static bool authenticate(struct router *router, const struct router_event *event
                          struct openai_error *error)
 {
     struct bytes key;
-    if (!api_key(event->http, &key, error)) {
+    uint8_t room[API_BASIC_BYTES_MAX];
+    if (!api_basic_key(event->http, room, &key) && !api_key(event->http, &key, error)) {
         return false;
     }
     if (router_view_index(router) == 0) {

@@ -4,6 +4,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/crypto.h"
+
 #include "base/check.h"
 
 struct bytes api_header(const struct api_http *http, const char *name)
@@ -27,6 +29,20 @@ bool api_key(const struct api_http *http, struct bytes *key, struct openai_error
     }
     *key = bytes_of(value.data + length, value.length - length);
     return true;
+}
+
+bool api_basic_key(const struct api_http *http, uint8_t room[API_BASIC_BYTES_MAX], struct bytes *key)
+{
+    static const char scheme[] = "Basic ";
+    const size_t start = sizeof(scheme) - 1;
+    const char *value = (const char *)http->authorization.data;
+    if (http->api_key.length > 0 || http->authorization.length <= start || strncasecmp(value, scheme, start) != 0) {
+        return false;
+    }
+    const size_t length = crypto_unbase64(room, API_BASIC_BYTES_MAX, value + start, http->authorization.length - start);
+    const uint8_t *colon = memchr(room, ':', length);
+    *key = colon != NULL ? bytes_of(colon + 1, (size_t)(room + length - colon - 1)) : (struct bytes){0};
+    return key->length > 0;
 }
 
 bool api_timeout(const struct api_http *http, uint64_t *ms, struct openai_error *error)

@@ -12,7 +12,7 @@
 
 struct trace_context;
 
-enum { API_TIMEOUT_MS_MAX = 86400000 };
+enum { API_TIMEOUT_MS_MAX = 86400000, API_BASIC_BYTES_MAX = 512 };
 
 /* A request as the shell's HTTP parser saw it; views. */
 struct api_http {
@@ -37,6 +37,9 @@ struct api_http {
 struct bytes api_header(const struct api_http *http, const char *name);
 /* The key of "Authorization: Bearer KEY", or of "x-api-key: KEY". */
 bool api_key(const struct api_http *http, struct bytes *key, struct openai_error *error);
+/* The password of "Authorization: Basic", in `room`, for clients that can put a key only into a URL. False: there is none,
+ * or there is an x-api-key, so that the password may be a proxy's. */
+bool api_basic_key(const struct api_http *http, uint8_t room[API_BASIC_BYTES_MAX], struct bytes *key);
 void api_wrong_key(struct openai_error *error);
 /* How long the client waits for the first token; 0: it does not say. */
 bool api_timeout(const struct api_http *http, uint64_t *ms, struct openai_error *error);

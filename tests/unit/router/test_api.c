@@ -87,6 +87,21 @@ static void keys_are_bearer_tokens(void **state)
     }
 }
 
+static void a_key_may_be_a_password(void **state)
+{
+    (void)state;
+    uint8_t room[API_BASIC_BYTES_MAX];
+    struct bytes key;
+    struct api_http http = {.authorization = BYTES_LITERAL("Basic dTpzay0x")}; /* u:sk-1 */
+    assert_true(api_basic_key(&http, room, &key) && bytes_equal(key, BYTES_LITERAL("sk-1")));
+    http.api_key = BYTES_LITERAL("sk-2");
+    assert_false(api_basic_key(&http, room, &key));
+    static const char *const bad[] = {"", "Basic ", "Basic abc", "Basic dTo=", "Basic c2stMQ==", "Bearer dTpzay0x"};
+    for (size_t i = 0; i < COUNT_OF(bad); i++) {
+        assert_false(api_basic_key(&(struct api_http){.authorization = bytes_of_text(bad[i])}, room, &key));
+    }
+}
+
 static void names_are_unescaped(void **state)
 {
     (void)state;
@@ -122,11 +137,9 @@ static void parameters_are_found_in_a_query(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(endpoints_are_found),
-        cmocka_unit_test(what_does_not_fit_is_said),
-        cmocka_unit_test(keys_are_bearer_tokens),
-        cmocka_unit_test(names_are_unescaped),
-        cmocka_unit_test(parameters_are_found_in_a_query),
+        cmocka_unit_test(endpoints_are_found),    cmocka_unit_test(what_does_not_fit_is_said),
+        cmocka_unit_test(keys_are_bearer_tokens), cmocka_unit_test(a_key_may_be_a_password),
+        cmocka_unit_test(names_are_unescaped),    cmocka_unit_test(parameters_are_found_in_a_query),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
