@@ -634,6 +634,11 @@ enum http1_result http1_next(struct http1 *http1)
     return go_on(http1);
 }
 
+struct bytes http1_target(const struct http1 *http1)
+{
+    return http1->request.target;
+}
+
 const struct http_request *http1_request(const struct http1 *http1)
 {
     CHECK(http1->state == WHOLE || http1->judging);

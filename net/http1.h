@@ -36,6 +36,8 @@ enum http1_result http1_keep_body(struct http1 *http1);
 enum http1_result http1_skip_body(struct http1 *http1);
 /* Forgets the request that was handed out and goes on with what is buffered. */
 enum http1_result http1_next(struct http1 *http1);
+/* In any state, also of a refused request; empty: not known. */
+struct bytes http1_target(const struct http1 *http1);
 const struct http_request *http1_request(const struct http1 *http1); /* views live until http1_next or free */
 struct buf http1_move_body(struct http1 *http1);                     /* of a whole request: the caller's from now on */
 bool http1_is_whole(const struct http1 *http1);                      /* a request is out, with its body */

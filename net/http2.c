@@ -534,6 +534,11 @@ void *http2_owner(const struct http2_stream *stream)
     return stream->owner;
 }
 
+struct bytes http2_target(const struct http2_stream *stream)
+{
+    return stream->head != NULL ? stream->head->request.target : (struct bytes){0};
+}
+
 const struct http_request *http2_request(const struct http2_stream *stream)
 {
     CHECK(stream->head != NULL);

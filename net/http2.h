@@ -75,6 +75,8 @@ void http2_leave(struct http2 *http2);
 void http2_set_owner(struct http2_stream *stream, void *owner);
 void *http2_owner(const struct http2_stream *stream); /* NULL until it is set */
 
+/* In any state, also of a refused request; empty: not known. */
+struct bytes http2_target(const struct http2_stream *stream);
 const struct http_request *http2_request(const struct http2_stream *stream);  /* from HEAD or WHOLE on */
 unsigned http2_refusal(const struct http2_stream *stream, const char **text); /* its status */
 

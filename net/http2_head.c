@@ -129,7 +129,7 @@ unsigned http2_head_end(struct http2_head_draft *draft, size_t body_bytes_max, s
         status = judge(&head->request, body_bytes_max, text);
     }
     http2_head_drop(draft);
-    if (status == 0) {
+    if (status == 0 || status == 413) { /* the form of that refusal depends on the path */
         *out = head;
     } else {
         mem_free(head);

@@ -19,7 +19,7 @@ struct http2_head_draft;
 struct http2_head_draft *http2_head_begin(void);
 /* What is beyond the limits is counted and dropped. False: so much that it can't be a mistake. */
 bool http2_head_add(struct http2_head_draft *draft, struct bytes name, struct bytes value);
-/* Ends the draft. 0: *out is the caller's, in one piece; otherwise the status with which it is refused, and why. */
+/* Ends the draft. Returns 0, or the status with which it is refused, and why. With 0 and 413, *out is the caller's. */
 unsigned http2_head_end(struct http2_head_draft *draft, size_t body_bytes_max, struct http2_head **out,
                         const char **text);
 void http2_head_drop(struct http2_head_draft *draft); /* NULL: nothing */

@@ -306,7 +306,7 @@ static void refuse(struct conn1 *conn, const struct openai_error *error)
     struct buf body;
     char extra[OPENAI_RETRY_HEADERS_MAX];
     buf_init(&body, 4096);
-    exchange_refuse(&conn->exchange, error, &body);
+    exchange_refuse(&conn->exchange, http1_target(conn->http1), error, &body);
     openai_retry_headers(error->http_status, error->retry_after_s, extra, sizeof(extra));
     const struct http1_answer answer = {
         .status = error->http_status, .content_type = "application/json", .body = buf_bytes(&body)};

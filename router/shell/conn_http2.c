@@ -111,7 +111,7 @@ static void refuse(struct call *call, const struct openai_error *error)
     struct buf body;
     char headers[OPENAI_RETRY_HEADERS_MAX];
     buf_init(&body, 4096);
-    exchange_refuse(&call->exchange, error, &body);
+    exchange_refuse(&call->exchange, http2_target(call->stream), error, &body);
     openai_retry_headers(error->http_status, error->retry_after_s, headers, sizeof(headers));
     const struct http2_answer answer = {
         .status = error->http_status, .content_type = "application/json", .body = buf_bytes(&body)};

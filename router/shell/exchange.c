@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/crypto.h"
+#include "router/dialects/dialects.h"
 #include "router/shell/headers.h"
 #include "router/shell/http.h"
 
@@ -140,15 +141,15 @@ void exchange_write_headers(struct exchange *exchange, const char *extra, struct
     buf_clear(&exchange->headers);
 }
 
-void exchange_refuse(struct exchange *exchange, const struct openai_error *error, struct buf *body)
+void exchange_refuse(struct exchange *exchange, struct bytes target, const struct openai_error *error, struct buf *body)
 {
     struct access access = {0};
-    openai_write_error(body, error);
     if (exchange->number == 0) { /* the id is the last request's */
         draw_id(exchange, (struct bytes){0});
         draw_trace(exchange, &(struct http_request){0});
     }
     const struct api_http http = {.request_id = bytes_of_text(exchange->id), .trace = &exchange->trace};
+    dialects_guess(&http, target)->error(body, error, exchange->id);
     access_begin(&access, &http, (struct bytes){0});
     access_tell_answer(&access, error->http_status);
     metric_add(exchange->http->refused, 1);

@@ -68,7 +68,8 @@ void exchange_tell_whole(struct exchange *exchange, const struct http_request *r
 
 /* The lines that all answers have, those that the core added, and `extra`, which are this answer's. */
 void exchange_write_headers(struct exchange *exchange, const char *extra, struct buf *out);
-/* For an answer in the API's own error body that the core knows nothing of: writes the body, counts it, and logs it. */
-void exchange_refuse(struct exchange *exchange, const struct openai_error *error, struct buf *body);
+/* For an answer in the dialect of `target` that the core knows nothing of: writes the body, counts it, and logs it. */
+void exchange_refuse(struct exchange *exchange, struct bytes target, const struct openai_error *error,
+                     struct buf *body);
 
 #endif
