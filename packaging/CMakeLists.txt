@@ -39,6 +39,7 @@ install(FILES coordinator.conf router.conf worker.conf DESTINATION ${CMAKE_INSTA
 install(FILES monitoring/prometheus.yml monitoring/alerts.yml monitoring/alertmanager.yml monitoring/collector.yml
     monitoring/fleet.json monitoring/model.json monitoring/node.json monitoring/cost.json monitoring/quality.json
     DESTINATION ${CMAKE_INSTALL_DATADIR}/shoal/monitoring) # not with the documentation, which some hosts leave out
+install(FILES proxies/nginx.conf proxies/haproxy.cfg proxies/envoy.yaml DESTINATION ${CMAKE_INSTALL_DATADIR}/shoal/proxies)
 
 # `cpack --config build/release/CPackConfig.cmake -G DEB` makes packages of it in the current folder, a component each; TGZ makes
 # one archive. Installing them starts nothing; removing them keeps /etc/shoal and /var/lib/shoal, and purging takes the state.
