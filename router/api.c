@@ -31,8 +31,15 @@ static const struct endpoint {
     {.path = "/metrics", .method = "GET", .answer = facts_metrics},
 };
 
-/* What the dialects' endpoints have in common. */
-static const struct endpoint model_call = {.method = "POST", .answer = requests_receive, .needs_key = true};
+/* How the dialects' endpoints are served. */
+static const struct endpoint tasks[] = {
+    [DIALECT_CALL] = {.method = "POST", .answer = requests_receive, .needs_key = true},
+    [DIALECT_MODEL] = {.method = "GET", .answer = models_tell, .needs_key = true},
+    [DIALECT_MODEL_READY] = {.method = "GET", .answer = facts_for_dialect, .needs_key = true},
+    [DIALECT_SERVER] = {.method = "GET", .answer = facts_for_dialect},
+    [DIALECT_LIVE] = {.method = "GET", .answer = facts_for_dialect},
+    [DIALECT_READY] = {.method = "GET", .answer = facts_for_dialect},
+};
 
 static const struct endpoint *find_endpoint(struct bytes path)
 {
@@ -95,9 +102,9 @@ bool api_resolve(const struct api_http *http, struct api_call *call, struct open
             path.length = i;
         }
     }
-    call->endpoint = dialects_find_endpoint(path);
+    call->endpoint = dialects_match(path, &call->rest);
     call->dialect = call->endpoint != NULL ? call->endpoint->dialect : dialects_guess(http, path);
-    const struct endpoint *endpoint = call->endpoint != NULL ? &model_call : find_endpoint(path);
+    const struct endpoint *endpoint = call->endpoint != NULL ? &tasks[call->endpoint->task] : find_endpoint(path);
     if (endpoint == NULL) {
         return openai_fail(error, 404, "unknown_url", NULL, "Unknown request URL: %.*s %.*s.",
                            (int)MIN_OF(http->method.length, 16U), http->method.data, (int)MIN_OF(path.length, 200U),
@@ -111,14 +118,15 @@ bool api_resolve(const struct api_http *http, struct api_call *call, struct open
                            path.data, endpoint->method);
     }
     bool post = bytes_equal(http->method, BYTES_LITERAL("POST"));
-    if (post && !is_json(http->content_type)) {
+    if (post && call->dialect->read_head == NULL && !is_json(http->content_type)) {
         return openai_fail(error, 415, "unsupported_content_type", NULL,
                            "Unsupported Content-Type: the body must be application/json.");
     }
-    size_t known = call->endpoint != NULL ? path.length : strlen(endpoint->path);
+    if (call->endpoint == NULL) {
+        call->rest = bytes_of(path.data + strlen(endpoint->path), path.length - strlen(endpoint->path));
+    }
     call->answer = endpoint->answer;
     call->makes_text = call->endpoint != NULL && call->endpoint->is_batchable;
     call->needs_key = endpoint->needs_key;
-    call->rest = bytes_of(path.data + known, path.length - known);
     return true;
 }

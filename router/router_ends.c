@@ -288,6 +288,24 @@ static void prepare_next_turn(struct router *router, struct stream *stream)
     }
 }
 
+/* For an endpoint that has a writer of its own. */
+static void answer_result(struct router *router, const struct request *request, const struct dialect_result *result)
+{
+    struct router_actions *actions = router->actions;
+    struct buf body;
+    buf_init(&body, actions->payload.max);
+    actions_open(actions, ROUTER_ADD_HEADER, request->number);
+    const char *content_type = request->endpoint->write(&body, &actions->payload, &request->answer, result);
+    actions_close(actions);
+    actions->count -= actions->items[actions->count - 1].payload_length == 0;
+    struct router_action *action = actions_open(actions, ROUTER_ANSWER, request->number);
+    action->http_status = 200;
+    action->content_type = content_type;
+    buf_append_bytes(&actions->payload, buf_bytes(&body));
+    actions_close(actions);
+    buf_free(&body);
+}
+
 static void answer_whole(struct router *router, const struct request *request, const struct openai_usage *usage)
 {
     struct stream **chosen = mem_new_array(struct stream *, request->streams_count);
@@ -296,11 +314,15 @@ static void answer_whole(struct router *router, const struct request *request, c
     for (size_t i = 0; i < count; i++) {
         choices[i] = choice_of(chosen[i], i);
     }
-    struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, request->number);
-    action->http_status = 200;
-    action->content_type = "application/json";
-    request->answer.dialect->whole(&router->actions->payload, &request->answer, choices, count, usage);
-    actions_close(router->actions);
+    if (request->endpoint->write != NULL) {
+        answer_result(router, request, &(struct dialect_result){.choices = choices, .count = count, .usage = usage});
+    } else {
+        struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, request->number);
+        action->http_status = 200;
+        action->content_type = "application/json";
+        request->answer.dialect->whole(&router->actions->payload, &request->answer, choices, count, usage);
+        actions_close(router->actions);
+    }
     mem_free(choices);
     mem_free(chosen);
 }
@@ -321,12 +343,19 @@ static void answer_vectors(struct router *router, const struct request *request,
     actions_close(router->actions);
 }
 
-static void answer_ranking(struct router *router, const struct request *request, const struct openai_usage *usage)
+/* The caller frees the array. */
+static struct openai_vector *vectors_of(const struct request *request)
 {
     struct openai_vector *vectors = mem_new_array(struct openai_vector, request->streams_count);
     for (size_t i = 0; i < request->streams_count; i++) {
         vectors[i] = (struct openai_vector){request->streams[i]->vector, request->streams[i]->vector_length};
     }
+    return vectors;
+}
+
+static void answer_ranking(struct router *router, const struct request *request, const struct openai_usage *usage)
+{
+    struct openai_vector *vectors = vectors_of(request);
     struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, request->number);
     action->http_status = 200;
     action->content_type = "application/json";
@@ -349,6 +378,11 @@ static void complete(struct router *router, struct request *request)
         actions_open(router->actions, ROUTER_STREAM_END, request->number);
     } else if (request->asked.rerank.is_asked) {
         answer_ranking(router, request, &usage);
+    } else if (request->asked.kind == OPENAI_EMBEDDING && request->endpoint->write != NULL) {
+        struct openai_vector *vectors = vectors_of(request);
+        answer_result(router, request,
+                      &(struct dialect_result){.vectors = vectors, .count = request->streams_count, .usage = &usage});
+        mem_free(vectors);
     } else if (request->asked.kind == OPENAI_EMBEDDING) {
         answer_vectors(router, request, &usage);
     } else {

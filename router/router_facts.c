@@ -7,6 +7,7 @@
 
 #include "base/format.h"
 #include "router/router_counts.h"
+#include "router/router_models.h"
 #include "router/router_replies.h"
 #include "router/router_signals.h"
 #include "text/unicode/utf8.h"
@@ -109,6 +110,31 @@ void facts_ready(struct router *router, const struct router_event *event, const 
     struct buf body;
     buf_init(&body, PROTO_FRAME_BYTES_MAX);
     buf_append_text(&body, "{\"status\":\"ready\"}");
+    replies_ok(router, event, "application/json", &body);
+}
+
+void facts_for_dialect(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    const enum dialect_task task = call->endpoint->task;
+    char called[97], model[97] = "";
+    struct openai_error error;
+    if (task == DIALECT_MODEL_READY) {
+        const struct proto_view_model *entry = models_named(router, call, called, &error);
+        if (entry == NULL) {
+            replies_refuse(router, event, call, &error);
+            return;
+        }
+        (void)format_into(model, sizeof(model), "%.*s", (int)entry->name.length, (const char *)entry->name.data);
+    }
+    const char *why = task == DIALECT_READY || task == DIALECT_MODEL_READY ? why_not_ready(router, model) : NULL;
+    if (why != NULL) {
+        openai_unavailable(&error, 1, "%s", why);
+        replies_refuse(router, event, call, &error);
+        return;
+    }
+    struct buf body;
+    buf_init(&body, PROTO_FRAME_BYTES_MAX);
+    call->dialect->fact(&body, task, task == DIALECT_MODEL_READY ? called : router->config.version);
     replies_ok(router, event, "application/json", &body);
 }
 

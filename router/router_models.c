@@ -65,23 +65,54 @@ void models_list(struct router *router, const struct router_event *event, const 
     mem_free(offers.list);
 }
 
-void models_tell(struct router *router, const struct router_event *event, const struct api_call *call)
+const struct proto_view_model *models_named(const struct router *router, const struct api_call *call, char name[97],
+                                            struct openai_error *error)
 {
-    char name[97];
     const struct proto_view_model *model = NULL;
-    if (api_unescape(call->rest, name, sizeof(name))) {
+    if (api_unescape(call->rest, name, 97)) {
         model = view_model_for(&router->view, call->caller.key, bytes_of_text(name));
     }
     if (model == NULL) {
-        struct openai_error error;
-        openai_fail(&error, 404, "model_not_found", "model", "The model '%.*s' does not exist",
+        openai_fail(error, 404, "model_not_found", "model", "The model '%.*s' does not exist",
                     (int)MIN_OF(call->rest.length, 96U), call->rest.data);
+    }
+    return model;
+}
+
+/* NULL: *error says why not. */
+static const struct text_model *words_of(struct router *router, const struct proto_view_model *model,
+                                         struct openai_error *error)
+{
+    char name[97];
+    const struct bytes host = model->base.length > 0 ? model->base : model->name;
+    (void)snprintf(name, sizeof(name), "%.*s", (int)host.length, (const char *)host.data);
+    const struct model_words *words = router_model(router, name);
+    if (words == NULL || words->state != WORDS_READY) {
+        openai_unavailable(error, ROUTER_RETRY_AFTER_S, "The router can't read the model's tokenizer: %.300s",
+                           words != NULL && words->state == WORDS_FAILED ? words->why : "it is still loading");
+        return NULL;
+    }
+    return words->words;
+}
+
+void models_tell(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    char name[97];
+    struct openai_error error;
+    const struct proto_view_model *model = models_named(router, call, name, &error);
+    const bool tells_kind = model != NULL && call->endpoint != NULL; /* which only the model's files have */
+    const struct text_model *words = tells_kind ? words_of(router, model, &error) : NULL;
+    if (model == NULL || (tells_kind && words == NULL)) {
         replies_refuse(router, event, call, &error);
         return;
     }
+    struct dialect_model offer = offer_of(router, bytes_of_text(name), model);
+    if (words != NULL && words->desc->pooling != MODEL_POOLING_NONE) {
+        offer.vector_length = model_vector_length(words->desc);
+        offer.only_ranks = words->desc->pooling == MODEL_POOLING_SCORE;
+    }
     struct buf body;
     buf_init(&body, PROTO_FRAME_BYTES_MAX);
-    const struct dialect_model offer = offer_of(router, bytes_of_text(name), model);
     call->dialect->model(&body, &offer);
     replies_ok(router, event, "application/json", &body);
 }
@@ -107,14 +138,7 @@ static const struct text_model *find_words(struct router *router, const struct a
                     called.data);
         return NULL;
     }
-    (void)snprintf(name, sizeof(name), "%.*s", (int)model->name.length, (const char *)model->name.data);
-    const struct model_words *words = router_model(router, name);
-    if (words == NULL || words->state != WORDS_READY) {
-        openai_unavailable(error, ROUTER_RETRY_AFTER_S, "The router can't read the model's tokenizer: %.300s",
-                           words != NULL && words->state == WORDS_FAILED ? words->why : "it is still loading");
-        return NULL;
-    }
-    return words->words;
+    return words_of(router, model, error);
 }
 
 void models_tokenizer(struct router *router, const struct router_event *event, const struct api_call *call)

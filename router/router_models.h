@@ -5,5 +5,8 @@
 #include "router/router_internal.h"
 
 api_handler models_list, models_tell, models_tokenizer;
+/* The model that the call's path names, if its key may use it, and `name` as the client has it. NULL: *error is a 404. */
+const struct proto_view_model *models_named(const struct router *router, const struct api_call *call, char name[97],
+                                            struct openai_error *error);
 
 #endif

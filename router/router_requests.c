@@ -49,7 +49,9 @@ void requests_receive(struct router *router, const struct router_event *event, c
     const enum fair_class class = openai_class(&(struct openai_request){0}, call->caller.key->tier);
     struct openai_error error;
     uint64_t timeout_ms;
-    if (!api_timeout(event->http, &timeout_ms, &error)) {
+    struct dialect_head head = {0};
+    if (!api_timeout(event->http, &timeout_ms, &error) ||
+        (call->dialect->read_head != NULL && !call->dialect->read_head(event->http, call->rest, &head, &error))) {
         replies_refuse(router, event, call, &error);
         return;
     }
@@ -80,6 +82,8 @@ void requests_receive(struct router *router, const struct router_event *event, c
     memcpy(request->key_hash, call->caller.key->hash.data, sizeof(request->key_hash));
     struct router_action *action = prepare_open_work(router, request, ROUTER_PARSE);
     action->endpoint = call->endpoint;
+    request->head = head;
+    action->head = &request->head;
     action->parsed = &request->asked;
 }
 
@@ -97,6 +101,9 @@ void requests_parsed(struct router *router, const struct router_event *event)
     struct request *request = work_done(router, event);
     if (request == NULL) {
         return;
+    }
+    if (request->asked.kind == OPENAI_EMBEDDING) { /* some endpoints take both kinds */
+        request->answer.kind = OPENAI_EMBEDDING;
     }
     if (event->parsed->ok && request->is_internal) {
         own_parsed(router, request);

@@ -231,9 +231,12 @@ static bool can_score(const struct router *router, struct shadow_phase *phase, c
 /* The body of another dialect's request was rewritten as one of these. */
 static const struct dialect_endpoint *endpoint_of(const struct request *request, bool is_scored)
 {
-    return is_scored                            ? dialects_find_endpoint(BYTES_LITERAL("/v1/completions"))
-           : request->asked.kind == OPENAI_CHAT ? dialects_find_endpoint(BYTES_LITERAL("/v1/chat/completions"))
-                                                : request->endpoint;
+    static const char *const paths[] = {[OPENAI_CHAT] = "/v1/chat/completions",
+                                        [OPENAI_COMPLETION] = "/v1/completions",
+                                        [OPENAI_EMBEDDING] = "/v1/embeddings"};
+    return request->asked.rerank.is_asked
+               ? request->endpoint
+               : dialects_find_endpoint(bytes_of_text(paths[is_scored ? OPENAI_COMPLETION : request->asked.kind]));
 }
 
 void shadows_draw(struct router *router, struct request *request)
@@ -274,6 +277,6 @@ void shadows_draw(struct router *router, struct request *request)
     } else {
         const struct openai_request *asked = &request->asked;
         json_write_value(&shadow->body,
-                         asked->kind != OPENAI_CHAT && asked->original != NULL ? asked->original : asked->root);
+                         asked->rerank.is_asked && asked->original != NULL ? asked->original : asked->root);
     }
 }

@@ -11,6 +11,8 @@ extern const struct dialect *const dialects[]; /* NULL ends it */
 
 /* NULL: no dialect has it. */
 const struct dialect_endpoint *dialects_find_endpoint(struct bytes path);
+/* Likewise; *model is what stands for the '*' of its path, or empty. */
+const struct dialect_endpoint *dialects_match(struct bytes path, struct bytes *model);
 const struct dialect_endpoint *dialects_find_record(uint64_t record_kind);
 /* For any other path: the dialect that claims the request, or else OpenAI's. */
 const struct dialect *dialects_guess(const struct api_http *http, struct bytes path);

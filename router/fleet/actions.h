@@ -17,6 +17,7 @@
 #include "router/openai/text_model.h"
 
 struct dialect_endpoint;
+struct dialect_head;
 struct next_turn;
 
 /* Requests up to this length cost the loop's thread little enough. */
@@ -64,6 +65,7 @@ struct router_action {
     uint8_t key[CURVE_KEY_BYTES];            /* DIAL */
     const struct dialect_endpoint *endpoint; /* PARSE */
     struct openai_request *parsed;           /* PARSE: to be filled; lives until PARSED */
+    const struct dialect_head *head;         /* PARSE, of a client's request; lives as long */
     struct router_remains *remains;          /* DROP: the performer's */
     const struct text_model *text;           /* ENCODE: these two live until ENCODED */
     const struct openai_request *request;    /* ENCODE */

@@ -74,18 +74,15 @@ static double scale_of(const float *vector, size_t count)
     return sum > 0 ? 1 / sqrt(sum) : 0;
 }
 
-void openai_write_embedding(struct buf *out, size_t index, const float *vector, size_t length, uint32_t dimensions,
-                            bool base64)
+size_t openai_write_vector(struct buf *out, const float *vector, size_t length, uint32_t dimensions, bool is_binary)
 {
     const bool cut = dimensions > 0 && dimensions < length;
     const size_t count = cut ? dimensions : length;
     const double scale = cut ? scale_of(vector, count) : 1;
-    uint8_t *bytes = base64 ? mem_new_array(uint8_t, FLOAT_BYTES * count) : NULL;
-    buf_printf(out, "%s{\"object\":\"embedding\",\"index\":%zu,\"embedding\":%s", index > 0 ? "," : "", index,
-               base64 ? "\"" : "[");
+    uint8_t *bytes = is_binary ? mem_new_array(uint8_t, FLOAT_BYTES * count) : NULL;
     for (size_t i = 0; i < count; i++) {
         const float value = cut ? (float)((double)vector[i] * scale) : vector[i];
-        if (base64) {
+        if (is_binary) {
             uint32_t bits;
             memcpy(&bits, &value, sizeof(bits));
             store_u32le(bytes + FLOAT_BYTES * i, bits);
@@ -95,10 +92,24 @@ void openai_write_embedding(struct buf *out, size_t index, const float *vector, 
             buf_append_u8(out, ',');
         write_number(out, value);
     }
-    if (base64)
-        write_base64(out, bytes, FLOAT_BYTES * count);
-    buf_append_text(out, base64 ? "\"}" : "]}");
+    if (is_binary)
+        buf_append(out, bytes, FLOAT_BYTES * count);
     mem_free(bytes);
+    return count;
+}
+
+void openai_write_embedding(struct buf *out, size_t index, const float *vector, size_t length, uint32_t dimensions,
+                            bool base64)
+{
+    struct buf bytes;
+    buf_init(&bytes, out->max);
+    buf_printf(out, "%s{\"object\":\"embedding\",\"index\":%zu,\"embedding\":%s", index > 0 ? "," : "", index,
+               base64 ? "\"" : "[");
+    openai_write_vector(base64 ? &bytes : out, vector, length, dimensions, base64);
+    if (base64)
+        write_base64(out, bytes.data, bytes.length);
+    buf_append_text(out, base64 ? "\"}" : "]}");
+    buf_free(&bytes);
 }
 
 void openai_write_embeddings_end(struct buf *out, const struct openai_answer *answer, uint64_t prompt_tokens)

@@ -9,6 +9,9 @@
 /* Takes the floats of a `finished` message, little endian; NULL: they are none. */
 float *openai_vector_read(struct bytes bytes, size_t *length);
 
+/* Its numbers alone, between commas or as little-endian floats; returns how many. `dimensions` is as below. */
+size_t openai_write_vector(struct buf *out, const float *vector, size_t length, uint32_t dimensions, bool is_binary);
+
 void openai_write_embeddings_begin(struct buf *out);
 /* dimensions 0, or `length` and more: all. */
 void openai_write_embedding(struct buf *out, size_t index, const float *vector, size_t length, uint32_t dimensions,

@@ -66,6 +66,7 @@ struct request {
     struct arena *record;         /* of one that goes on: what its views point into; NULL: it began here */
     struct money *money;          /* what it may cost: router_money.c; NULL: nobody limits that */
     const struct dialect_endpoint *endpoint;
+    struct dialect_head head;
     struct openai_request asked;
     struct openai_answer answer;
     char answer_id[48];

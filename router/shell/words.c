@@ -129,7 +129,7 @@ static void parse(struct job *job)
     job->event.kind = ROUTER_PARSED;
     job->event.parsed = out;
     out->ok = !text_job_is_gone(&job->order) &&
-              dialect_read(job->action.endpoint, request, buf_bytes(&job->body), &out->error);
+              dialect_read_call(job->action.endpoint, job->action.head, request, buf_bytes(&job->body), &out->error);
     buf_free(&job->body);
 }
 

@@ -61,6 +61,22 @@ static void check_feedback(struct bytes body)
     }
 }
 
+/* The JSON ends at the first newline, and binary tensors follow it. */
+static void check_kserve(const char *path, struct bytes body)
+{
+    const uint8_t *end = memchr(body.data, '\n', body.length);
+    const struct dialect_head head = {.model = "m", .json_bytes = end != NULL ? (uint64_t)(end + 1 - body.data) : 0};
+    struct openai_request request;
+    struct openai_error error = {0};
+    if (dialect_read_call(dialects_find_endpoint(bytes_of_text(path)), &head, &request, body, &error)) {
+        check_request(&request);
+        CHECK(request.n == 1 && bytes_equal(request.model, BYTES_LITERAL("m")));
+        openai_request_free(&request);
+    } else {
+        check_refusal(&error);
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t length)
 {
     if (length == 0) {
@@ -68,6 +84,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t length)
     }
     if (data[0] == 'f') {
         check_feedback(bytes_of(data + 1, length - 1));
+        return 0;
+    }
+    if (data[0] == 'g' || data[0] == 'i') {
+        check_kserve(data[0] == 'g' ? "/v2/models/m/generate" : "/v2/models/m/infer", bytes_of(data + 1, length - 1));
         return 0;
     }
     struct openai_request request;

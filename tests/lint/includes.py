@@ -58,7 +58,7 @@ ROOMS = {
             "optimise", "worker/kinds"} | TEXT | ENGINE,
 }
 # The router's API dialects besides OpenAI's. Only their table, router/dialects, may include them.
-DIALECTS = ["responses", "anthropic"]
+DIALECTS = ["responses", "anthropic", "kserve"]
 # Room -> its folders, lowest first. A folder may include what its room may, and the folders before it. The room's own files
 # come last, or where the list has a ".". A folder with a row in ROOMS is a room, not a layer.
 LAYERS = {
@@ -69,7 +69,7 @@ LAYERS = {
 # Folder -> its modules (x.h and x.c), lowest first. A module may include only those before it.
 MODULES = {
     "router": """router_events router_internal router_versions router_counts router_replies router_aliases router_signals
-        router_traffic router_facts router_models router_asks
+        router_traffic router_models router_facts router_asks
         router_overload router_copies router_turns router_shared router_limits router_money router_usage router_hedges
         router_ends router_followers router_queue router_moves router_answers router_prepare router_targets router_wake
         router_gates router_parking router_tokenizers router_own router_golden router_shadows router_requests router_resume api router""".split(),

@@ -44,9 +44,9 @@ static void encode(struct lab *lab, uint64_t number, const struct openai_request
 void lab_parse(struct lab *lab)
 {
     struct router_parsed parsed = {0};
-    struct openai_request *request = lab->held_parse.parsed;
+    const struct router_action *held = &lab->held_parse;
     lab->hold_parse = false;
-    parsed.ok = dialect_read(lab->held_parse.endpoint, request, buf_bytes(&lab->body), &parsed.error);
+    parsed.ok = dialect_read_call(held->endpoint, held->head, held->parsed, buf_bytes(&lab->body), &parsed.error);
     struct router_event event = {.kind = ROUTER_PARSED, .target = lab->held_parse.target, .parsed = &parsed};
     lab_step(lab, &event);
 }

@@ -93,6 +93,9 @@ static void who_reaches_a_limit_learns_when_to_come_again(void **state)
     assert_true(said(lab, third, "\"type\":\"rate_limit_error\",\"param\":null,\"code\":\"rate_limit_exceeded\""));
     assert_true(said(lab, third, "Rate limit reached for tenant `t1`: 2 requests per minute."));
     assert_in_range(lab_of(lab, third)->retry_after_s, 50, 51);
+    const uint64_t generate = lab_request(lab, "POST", "/v2/models/m/generate", "sk-1", "{\"text_input\":\"abcd\"}");
+    assert_over(lab, generate, 429);
+    assert_true(said(lab, generate, "{\"error\":\"Rate limit reached") && lab_of(lab, generate)->retry_after_s >= 50);
     lab->is_anthropic = true;
     const uint64_t message =
         lab_request(lab, "POST", "/v1/messages", "sk-1",

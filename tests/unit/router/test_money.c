@@ -141,6 +141,10 @@ static void a_budget_that_is_used_up_is_named(void **state)
     assert_true(
         said(lab, request,
              "The total token budget of tenant `t1` is used up, or has too little left for this request. It does not"));
+    const uint64_t generate = lab_request(lab, "POST", "/v2/models/m/generate", "sk-1", "{\"text_input\":\"abcd\"}");
+    pass(&leader, 200000);
+    assert_over(lab, generate, 429);
+    assert_true(said(lab, generate, "{\"error\":\"The total token budget"));
     lab->budgets[0] = 1 << PURSE_DAY;
     lab_view(lab, 1, PROTO_REPLICA_READY);
     const uint64_t other = lab_complete(lab, "abcd", "\"max_tokens\":9");

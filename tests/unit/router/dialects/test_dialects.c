@@ -18,12 +18,17 @@ static void check_dialect(const struct dialect *it)
     assert_true(it->begin && it->part && it->finish && it->end && it->failed && it->whole);
     assert_true(it->status && it->error && it->too_long && it->rate_limit && it->models && it->model);
     assert_true((it->open == NULL) == (it->close == NULL));
-    assert_int_equal(it->endpoints[0].kind, OPENAI_CHAT);
+    assert_true(it->endpoints[0].task == DIALECT_CALL && it->endpoints[0].kind <= OPENAI_COMPLETION);
     for (size_t i = 0; i < it->endpoints_count; i++) {
         const struct dialect_endpoint *endpoint = &it->endpoints[i];
         assert_ptr_equal(endpoint->dialect, it);
         assert_ptr_equal(dialects_find_endpoint(bytes_of_text(endpoint->path)), endpoint);
         assert_true(!endpoint->is_resumable || dialects_find_record(endpoint->record_kind) == endpoint);
+        if (endpoint->task != DIALECT_CALL) {
+            assert_non_null(it->fact);
+            continue;
+        }
+        assert_true((endpoint->read != NULL) == (it->read_head != NULL));
         assert_in_range(strlen(endpoint->id_prefix), 1, 15); /* 32 digits follow, and an id has at most 47 bytes */
     }
 }
