@@ -1,6 +1,7 @@
 /* cli/models/model_adapters.c: see model_adapters.h. */
 #include "cli/models/model_adapters.h"
 
+#include "base/check.h"
 #include "base/file.h"
 #include "base/mem.h"
 #include "model/adapter.h"
@@ -34,6 +35,7 @@ static enum status check_pair(const struct proto_view_model *adapter, const stru
     char *path = path_of(adapter);
     enum status status = settings_check_base(adapter, base, error);
     if (status == STATUS_OK && reads && file_exists(path)) {
+        CHECK(base != NULL);
         status = !settings_are_foreign(base) ? compare_files(path, base, error)
                  : file_is_dir(path)
                      ? STATUS_OK

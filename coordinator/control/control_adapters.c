@@ -67,6 +67,7 @@ struct control_reach control_adapter_reach(const struct control *control, const 
         (void)format_into(reach.reason, sizeof(reach.reason), "%s", error.text);
         return reach;
     }
+    CHECK(base != NULL);
     bool *is_counted = mem_new_array(bool, fsm->nodes.count + 1), any_on_devices = false;
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
