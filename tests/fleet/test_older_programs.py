@@ -10,6 +10,7 @@ import shutil
 import signal
 import subprocess
 
+import httpx2
 import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
@@ -18,6 +19,8 @@ from tests.e2e.test_swarm import nodes, source  # noqa: F401
 from tests.fleet.installed import Load, built_release
 from tests.releases import COMMITS
 from tests.support import many_keys
+from tests.support.tiny_adapter import TinyAdapter
+from tests.support.tiny_model import TinyModel
 
 KINDS = ["coordinator", "router", "worker", "engine"]
 COORDINATORS, ROUTERS, NODES = ["c1", "c2", "c3"], ["r1", "r2"], ["n1", "n2"]
@@ -201,6 +204,53 @@ def test_the_last_release_refuses_sparse_attention(tmp_path, slow_model, program
         Mixed.restart(cluster, "n1")
         cluster.shoal("model add", slow_model, "--name", "long", "--attention", "sparse", "--detach")
         wait_for("the refusal", lambda: cluster.rows("replica").get("long/1", {}).get("state") == "failed")
+    finally:
+        cluster.shoal("down", check=False)
+
+
+def test_no_old_program_serves_the_base_under_an_adapters_name(tmp_path):
+    model, older = TinyModel(3), built_release("0.2.0") / "bin"
+    model.write(tmp_path / "base.gguf")
+    add = ("model add", TinyAdapter(model).write(tmp_path / "red"), "--base", "base", "--timeout", 60)
+    cluster = Mixed(tmp_path, older, tmp_path / "base.gguf")
+
+    def replace(program, names, number=signal.SIGTERM):
+        cluster.lay(program)
+        for name in names:
+            cluster.restart(name, number)
+            wait_for("all coordinators to be heard", cluster.all_heard, 60)
+
+    def ask(name, url):
+        """The text, or the error's message."""
+        body = {"model": name, "prompt": "The small fish", "max_tokens": 16, "temperature": 0, "ignore_eos": True}
+        answer = httpx2.post(f"{url}/completions", json=body, headers={"Authorization": f"Bearer {cluster.api_key}"}, timeout=60).json()
+        return answer["choices"][0]["text"] if "choices" in answer else answer["error"]["message"]
+
+    try:
+        cluster.up()
+        first, second = cluster.urls()
+        cluster.lay("shoal")
+        assert "0.3.0" in cluster.shoal(*add, check=False).stderr
+        replace("shoal-coordinator", COORDINATORS)
+        replace("shoal-worker", NODES, signal.SIGKILL)
+        assert "0.3.0" in cluster.shoal(*add, check=False).stderr and "red" not in cluster.shoal("model ls").stdout
+        replace("shoal-router", ROUTERS)
+        wait_for("level 2", lambda: any("event=level_rises" in path.read_text() for path in cluster.folder.glob("logs/c*.log")), 60)
+        cluster.shoal(*add)
+        wait_for("the old engines to be named", lambda: "LoRA" in ask("red", first))
+        cluster.lay("shoal-engine")
+        cluster.kill(cluster.engine("n1"))
+        line = json.dumps({"id": 1, "prompt": "The small fish", "max_tokens": 16, "temperature": 0, "ignore_eos": True})
+        red = json.loads(subprocess.check_output([BIN / "shoal", "run", tmp_path / "base.gguf", "--adapter", add[1], "--jsonl"],
+                                                 input=line, text=True))["text"]
+        wait_for("the new engine", lambda: ask("red", first) == red)
+        assert {ask("red", first) for _ in range(20)} == {red} != {ask("base", first)}
+
+        (cluster.bin / "shoal-router").unlink()
+        shutil.copy(older / "shoal-router", cluster.bin)
+        cluster.restart("r2")
+        wait_for("the old router", lambda: cluster.serves(second) and ask("base", second) == ask("base", first))
+        assert ask("red", second) != ask("base", first)
     finally:
         cluster.shoal("down", check=False)
 

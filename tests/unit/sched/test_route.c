@@ -34,6 +34,25 @@ static void whoever_has_less_queued_wins(void **state)
     assert_int_equal(pick(&a, &b, &need_2000), 0);
 }
 
+static size_t pick_for_adapter(uint32_t holders_streams, uint32_t batch_streams)
+{
+    struct route_candidate both[] = {idle("m/0"), idle("m/1")};
+    both[0].lacks_adapter = true;
+    both[1].streams = holders_streams;
+    both[1].batch_streams = batch_streams;
+    route_prefer_holders(both, 2, 1000);
+    return pick(&both[0], &both[1], &need_2000);
+}
+
+static void an_adapter_stays_where_it_is_until_that_replica_is_crowded(void **state)
+{
+    (void)state;
+    assert_int_equal(pick_for_adapter(0, 0), 1);
+    assert_int_equal(pick_for_adapter(4, 0), 1);
+    assert_int_equal(pick_for_adapter(5, 0), 0);
+    assert_int_equal(pick_for_adapter(2, 2), 0);
+}
+
 static void whoever_is_faster_wins(void **state)
 {
     (void)state;
@@ -340,6 +359,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(whoever_has_less_queued_wins),
+        cmocka_unit_test(an_adapter_stays_where_it_is_until_that_replica_is_crowded),
         cmocka_unit_test(whoever_is_faster_wins),
         cmocka_unit_test(what_a_stream_costs_the_fleet_counts_twice),
         cmocka_unit_test(dear_time_is_avoided),
