@@ -2,6 +2,7 @@
 shoal_program(bench_engine SOURCES bench_engine.c LIBS shoal_engine)
 shoal_program(bench_drafts SOURCES bench_drafts.c LIBS shoal_engine)
 shoal_program(bench_sparse SOURCES bench_sparse.c LIBS shoal_engine shoal_text)
+shoal_program(bench_adapters SOURCES bench_adapters.c LIBS shoal_engine)
 shoal_program(bench_products SOURCES bench_products.c LIBS shoal_engine)
 shoal_program(bench_timeline SOURCES bench_timeline.c LIBS shoal_engine)
 shoal_program(bench_encoder SOURCES bench_encoder.c LIBS shoal_engine)
