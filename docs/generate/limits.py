@@ -35,7 +35,7 @@ LIMITS = {
         "FSM_HISTORY_BYTES_MAX": "Size of the history",
     },
     "Models": {
-        "FSM_MODELS_MAX": "Models",
+        "FSM_MODELS_MAX": "Models, including LoRA adapters",
         "FSM_FORMERS_MAX": "Former versions of all models, while changes roll",
         "ROLLOUT_CANARIES_MAX": "Canary steps of a rollout",
         "FSM_REPLICAS_MAX": "Replicas of all models",
@@ -92,6 +92,10 @@ LIMITS = {
         "DRAFT_HISTORY_TOKENS": "Tokens of a tenant's earlier answers",
         "DRAFTER_SLOTS": "Streams that a draft model serves at once",
         "DRAFTER_TOKENS": "Context of a draft model",
+    },
+    "LoRA adapters": {
+        "ADAPTER_RANK_MAX": "Rank",
+        "PLAN_ADAPTERS_MAX": "Adapters that a replica holds at once",
     },
     "Tools and structured output": {
         "OPENAI_TOOLS_MAX": "Tools in a chat completion",

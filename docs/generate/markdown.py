@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-ROOMS = ("base", "cli", "coordinator", "grammar", "hub", "net", "proto", "router", "sched", "text", "worker")
+ROOMS = ("base", "cli", "coordinator", "grammar", "hub", "model", "net", "proto", "router", "sched", "text", "worker")
 
 
 def output(*command: str | Path) -> str:
