@@ -169,12 +169,13 @@ static void ask(struct ids *ids, size_t fact)
 static void report(const struct kind *kind)
 {
     const struct kind *dense = &kinds[DECODER_DENSE];
+    const size_t facts = COUNT_OF(PLACES);
     printf("%-14s prefill %6.1f tok/s %.2fx  decode %5.1f tok/s %.2fx  KL %.4f +- %.4f  top-1 %5.1f%%  facts %u of "
            "%zu, log-probability %.2f\n",
            NAMES[kind - kinds], (double)options.depth / kind->prefill_s, dense->prefill_s / kind->prefill_s,
            DECODED / kind->decode_s, dense->decode_s / kind->decode_s, kind->kl,
            sqrt(fmax(kind->kl_squared - kind->kl * kind->kl, 0) / (DECODED - 1)), 100.0 * kind->agreed / DECODED,
-           kind->found, COUNT_OF(PLACES), kind->code_logprob / COUNT_OF(PLACES));
+           kind->found, facts, kind->code_logprob / (double)facts);
 }
 
 int main(int argc, char **argv)
