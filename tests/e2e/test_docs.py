@@ -43,6 +43,7 @@ ELSEWHERE = {
     "shoal deploy qwen3-8b": "test_rollouts does, with tiny models",
     "shoal model set qwen3-8b --draft": "test_speculation does, with tiny models",
     "shoal model set qwen3-8b --speculation": "likewise",
+    "shoal eval qwen3-8b.gguf --attention": "test_sparse_attention does, with a tiny model",
     "shoal model add ./support-lora": "test_adapters_served does, with tiny models",
     "shoal run qwen3-8b.gguf --adapter": "test_adapters does, likewise",
     "shoal deploy support": "test_adapters_served does",
