@@ -61,6 +61,7 @@ ELSEWHERE = {
     '{"event": "budget"': "unit.coordinator.alerts compares such bodies",
     "tools/gpu-check": "needs CUDA's compiler, and a GPU",
     "cp packaging/monitoring": "needs Prometheus; lint.alerts checks the files",
+    "cp /usr/share/shoal/proxies": "test_proxies runs NGINX and HAProxy with these files",
     "# comments begin with #": "a file of options, which test_service has for each program",
     "models:": "a fleet's file: test_apply plans it",
     "shoal-router --config": "test_service checks such files",
