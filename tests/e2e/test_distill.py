@@ -1,4 +1,5 @@
-"""shoal distill: a student that learns, the same bytes however they are made, exports, and what is refused."""
+"""shoal distill: a student that learns, the same bytes however they are made, exports, what is refused,
+recorded traffic, and the result in a cluster."""
 
 import fcntl
 import json
@@ -7,12 +8,13 @@ import shutil
 import signal
 import subprocess
 import sys
+import urllib.request
 from pathlib import Path
 
 import numpy as np
 import pytest
 
-from tests.e2e.cluster import BIN, ROOT, wait_for
+from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
 from tests.e2e.test_eval import shoal, write_lines
 
 sys.path.insert(0, str(ROOT / "tests/support"))
@@ -73,7 +75,7 @@ def test_the_adapter_is_the_same_with_any_threads_and_from_either_format(files, 
     assert (tmp_path / "out" / WEIGHTS).read_bytes() == (files / "adapter" / WEIGHTS).read_bytes()
 
 
-@pytest.mark.parametrize("student", ["student", "student.gguf"])
+@pytest.mark.parametrize("student", [pytest.param("student", marks=pytest.mark.long), "student.gguf"])
 def test_the_engine_gains_what_the_trainer_reported_and_so_does_a_merged_draft(files, learnt, tmp_path, student):
     def run(model: Path, *words: object) -> list:
         done = shoal("run", model, "--jsonl", *words, stdin=requests)
@@ -175,3 +177,90 @@ def test_what_cannot_work_is_refused_by_name_before_any_work(files, tmp_path):
         done = shoal(*words)
         assert done.returncode == code and said in done.stderr, done.stderr
     assert not list(tmp_path.glob("out*"))
+
+
+# ---- with a cluster
+
+
+@pytest.fixture(scope="module")
+def cluster(files):
+    cluster = Cluster(files / "state", files / "teacher.gguf", "--nodes", 1, "--coordinators", 1).up()
+    yield cluster
+    cluster.down()
+
+
+def ask(cluster: Cluster, key: str, path: str, body: dict, **headers: str) -> dict:
+    request = urllib.request.Request(f"{cluster.url}/{path}", json.dumps({"model": cluster.model_name, "max_tokens": 8, **body}).encode(),
+                                     {"authorization": f"Bearer {key}", "content-type": "application/json", **headers})
+    with urllib.request.urlopen(request, timeout=60) as response:
+        return json.load(response)
+
+
+def chat(text: str) -> dict:
+    return {"messages": [{"role": "user", "content": text}], "temperature": 0}
+
+
+def tenant_key(cluster: Cluster, name: str) -> str:
+    cluster.shoal("tenant add", name)
+    return cluster.shoal("key create", "--tenant", name).stdout.strip()
+
+
+def files_with(cluster: Cluster, text: str) -> set[str]:
+    """Of all that the cluster has on disk, logs and coordinators' state included."""
+    found = subprocess.run(["grep", "-rlF", text, "."], cwd=cluster.folder, capture_output=True, text=True, check=False)
+    return {str(Path(path).parent) for path in found.stdout.split()}
+
+
+def test_a_tenants_prompts_are_recorded_only_while_it_asks_for_that(files, cluster, tmp_path):
+    key = tenant_key(cluster, "desk")
+    words = ["distill", files / "student", "--teacher", files / "teacher.gguf", "--tenant", "desk", "--dir", cluster.folder,
+             "--max-tokens", 4, "--epochs", 1, "--json", "-o"]
+    ask(cluster, key, "chat/completions", chat("unrecorded: before"))
+    assert "no recordings of the tenant desk" in shoal(*words, tmp_path / "out").stderr
+    assert cluster.shoal("tenant set", "desk", "--record", "91d", check=False).returncode == 1
+    cluster.shoal("tenant set", "desk", "--record", "7d")
+    assert "7d" in cluster.shoal("tenant ls").stdout and "record_s: 604800" in cluster.shoal("export").stdout
+    ask(cluster, cluster.api_key, "chat/completions", chat("unrecorded: another tenant"))
+    ask(cluster, key, "chat/completions", chat("unrecorded: by request"), **{"cache-control": "no-store"})
+    ask(cluster, key, "chat/completions", {**chat("recorded chat"), "user": "unrecorded: a user's name"})
+    ask(cluster, key, "messages", chat("recorded message"))
+    ask(cluster, key, "completions", {"prompt": ["recorded text", "recorded chat"]})
+    wait_for("the recordings", lambda: cluster.metrics()['shoal_recorded_prompts_total{result="written"}'] == 4)
+    assert not files_with(cluster, "unrecorded") and files_with(cluster, "recorded message") == {"r1/recordings/desk"}
+    assert {path.stat().st_mode & 0o777 for path in (cluster.folder / "r1/recordings").rglob("*")} == {0o700, 0o600}
+    assert json.loads(shoal(*words, tmp_path / "out", "--keep").stdout.splitlines()[-1])["prompts"] == 4
+
+    ask(cluster, key, "chat/completions", chat("recorded later"))
+    wait_for("the recording", lambda: files_with(cluster, "recorded later"))
+    resumed = json.loads(shoal(*words, tmp_path / "out").stdout.splitlines()[-1])
+    assert (resumed["prompts"], resumed["resumed_step"]) == (4, 1)
+    cluster.shoal("tenant set", "desk", "--record", "off")
+    wait_for("their deletion", lambda: not list((cluster.folder / "r1/recordings").iterdir()))
+
+
+def test_recordings_expire_and_go_with_their_tenant(cluster):
+    key, folder = tenant_key(cluster, "brief"), cluster.folder / "r1/recordings/brief"
+    for end in (["tenant set", "brief", "--record", "2s"], ["tenant remove", "brief", "--yes"]):
+        cluster.shoal("tenant set", "brief", "--record", "1d")
+        wait_for("a recording", lambda: ask(cluster, key, "chat/completions", chat("brief")) and folder.exists())
+        cluster.shoal(*end)
+        wait_for("its deletion", lambda: not folder.exists())
+
+
+def test_the_result_is_deployed_and_answers_as_a_fallback(files, learnt, cluster, tmp_path):
+    def answer(model: str) -> tuple[str, list[str]]:
+        said = [ask(cluster, key, "chat/completions", {**chat(line["prompt"]), "model": model}) for line in PROMPTS[:5]]
+        return said[0]["model"], [each["choices"][0]["message"]["content"] for each in said]
+
+    key = tenant_key(cluster, "thrifty")
+    distill(files, tmp_path / "first", "--epochs", 1, "--learning-rate", 1e-6)
+    cluster.shoal("model add", files / "student", "--name", "small", "--replicas", 1)
+    cluster.shoal("model add", tmp_path / "first", "--name", "tickets", "--base", "small")
+    before = answer("tickets")
+    golden = write_lines(tmp_path / "golden.jsonl", [{**chat("1"), "max_tokens": 4, "not_contains": "never said"}])
+    cluster.shoal("deploy", "tickets", "--path", files / "adapter", "--golden", golden)
+    after = answer("tickets")
+    assert after != before
+    cluster.shoal("model add", files / "teacher.gguf", "--name", "large", "--fallback", "tickets", "--on", "gpu=none", "--detach")
+    cluster.shoal("tenant set", "thrifty", "--fallback", "on")
+    assert answer("large") == after
