@@ -93,6 +93,12 @@ LIMITS = {
         "DRAFTER_SLOTS": "Streams that a draft model serves at once",
         "DRAFTER_TOKENS": "Context of a draft model",
     },
+    "Distillation": {
+        "PROMPTS_MAX": "Prompts that `shoal distill` reads",
+        "PROMPTS_FILE_BYTES_MAX": "Size of a file of prompts",
+        "RECORDING_BODY_BYTES_MAX": "Size of a request that is recorded",
+        "RECORDER_TENANT_BYTES_MAX": "Size of a tenant's recordings at one router",
+    },
     "LoRA adapters": {
         "ADAPTER_RANK_MAX": "Rank",
         "PLAN_ADAPTERS_MAX": "Adapters that a replica holds at once",
