@@ -15,7 +15,8 @@
 void cost_scaling_add(struct cost_scaling *scaling, const struct proto_usage_row *row)
 {
     struct cost_size sought = {0};
-    (void)format_into(sought.model, sizeof(sought.model), "%.*s", (int)row->model.length, (const char *)row->model.data);
+    (void)format_into(sought.model, sizeof(sought.model), "%.*s", (int)row->model.length,
+                      (const char *)row->model.data);
     size_t at = 0;
     while (at < scaling->count && strcmp(scaling->models[at].model, sought.model) < 0) {
         at++;
@@ -70,7 +71,12 @@ void cost_scaling_print(const struct cost_scaling *scaling, size_t columns, FILE
         (void)format_into(texts[2], MONEY_BYTES, "%.3f", size->replica_s / 3600);
         (void)format_into(texts[3], MONEY_BYTES, "%.3f", at_peak_s(size) / 3600);
         (void)format_into(texts[4], MONEY_BYTES, "%.0f%%", 100 * saved_share(size));
-        const char *const cells[] = {size->model, texts[0], texts[1], texts[2], texts[3], texts[4],
+        const char *const cells[] = {size->model,
+                                     texts[0],
+                                     texts[1],
+                                     texts[2],
+                                     texts[3],
+                                     texts[4],
                                      size->amount > 0 ? write_saved(size, texts[5]) : "-"};
         table_add(table, cells);
     }

@@ -14,7 +14,7 @@ struct cost_scaling {
         char model[97];
         uint64_t peak;
         double seconds, replica_s, amount;
-    } *models; /* by name */
+    } * models; /* by name */
     size_t count;
 };
 

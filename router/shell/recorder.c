@@ -154,7 +154,8 @@ static void write_record(struct recorder *recorder, const char *tenant, const ch
     const uint64_t begin_s = now_s - now_s % file_s, expiry_s = begin_s + retention_s;
     const uint64_t bytes_max = RECORDER_TENANT_BYTES_MAX / ((retention_s + file_s - 1) / file_s);
     char name[80];
-    (void)snprintf(name, sizeof(name), "%" PRIu64 "-%" PRIu64 "-%" PRIx64 ".jsonl", begin_s, expiry_s, recorder->process);
+    (void)snprintf(name, sizeof(name), "%" PRIu64 "-%" PRIu64 "-%" PRIx64 ".jsonl", begin_s, expiry_s,
+                   recorder->process);
     char *folder = file_join(recorder->folder, tenant), *path = file_join(folder, name);
     struct buf line;
     buf_init(&line, RECORDER_QUEUE_BYTES_MAX);
@@ -163,9 +164,10 @@ static void write_record(struct recorder *recorder, const char *tenant, const ch
     (void)mkdir(folder, 0700);
     uint64_t size_bytes = 0, free_bytes = UINT64_MAX;
     (void)process_facts_disk(folder, &size_bytes, &free_bytes);
-    const enum status status = free_bytes < RECORDER_DISK_BYTES_MIN
-                                   ? STATUS_FULL
-                                   : append(path, buf_bytes(&line), MIN_OF(bytes_max, (uint64_t)RECORDER_FILE_BYTES_MAX));
+    const enum status status =
+        free_bytes < RECORDER_DISK_BYTES_MIN
+            ? STATUS_FULL
+            : append(path, buf_bytes(&line), MIN_OF(bytes_max, (uint64_t)RECORDER_FILE_BYTES_MAX));
     if (status == STATUS_IO) {
         complain(recorder, "recording_not_written", path, now_s);
     }

@@ -17,11 +17,19 @@ enum { LAYERS = 30 };
 static const struct model_desc *small_model(void)
 {
     static struct model_layer layers[LAYERS];
-    static struct model_desc desc = {.layers = LAYERS, .hidden = 576, .ffn = 1536, .q_heads = 9, .kv_heads = 3, .head_dim = 64,
-                                     .tied = true, .output = {NULL, MODEL_F16, 49152, 576}, .layer = layers};
+    static struct model_desc desc = {.layers = LAYERS,
+                                     .hidden = 576,
+                                     .ffn = 1536,
+                                     .q_heads = 9,
+                                     .kv_heads = 3,
+                                     .head_dim = 64,
+                                     .tied = true,
+                                     .output = {NULL, MODEL_F16, 49152, 576},
+                                     .layer = layers};
     for (size_t i = 0; i < LAYERS; i++) {
         for (enum model_role role = 0; role < ROLE_COUNT; role++) {
-            layers[i].tensor[role] = (struct model_tensor){NULL, MODEL_F16, model_dim(&desc, model_role(role)->rows), model_dim(&desc, model_role(role)->columns)};
+            layers[i].tensor[role] = (struct model_tensor){NULL, MODEL_F16, model_dim(&desc, model_role(role)->rows),
+                                                           model_dim(&desc, model_role(role)->columns)};
         }
     }
     return &desc;
@@ -36,7 +44,8 @@ static void a_preset_has_the_types_of_llama_quantize(void **state)
     for (size_t i = 0; i < mix.count; i++) {
         counts[mix_type(&mix.matrices[i])]++;
     }
-    const size_t expected[MODEL_TYPE_COUNT] = {[MODEL_Q5_0] = 166, [MODEL_Q8_0] = 15, [MODEL_Q4_K] = 16, [MODEL_Q6_K] = 14};
+    const size_t expected[MODEL_TYPE_COUNT] = {
+        [MODEL_Q5_0] = 166, [MODEL_Q8_0] = 15, [MODEL_Q4_K] = 16, [MODEL_Q6_K] = 14};
     assert_memory_equal(counts, expected, sizeof(counts));
     assert_int_equal(mix_file_type(&mix), 15);
     assert_null(mix_preset_named("Q3_K"));

@@ -60,7 +60,8 @@ static enum status round_to(enum model_type type, unsigned threads, bool compens
         assert_int_equal(hessian_factor(&hessian, &cores, 1e-4F, NULL), STATUS_OK);
     }
     memset(out, 0, sizeof(*out));
-    const enum status status = rounding_run(&cores, &TENSOR, type, compensates ? &hessian : NULL, out->bytes, &out->loss, NULL);
+    const enum status status =
+        rounding_run(&cores, &TENSOR, type, compensates ? &hessian : NULL, out->bytes, &out->loss, NULL);
     uint8_t *pack = mem_alloc(types_pack_bytes(type, COLUMNS));
     for (size_t row = 0; row < ROWS; row++) {
         types_pack(type, (const uint8_t *[16]){out->bytes + gguf_tensor_bytes(type, row, COLUMNS)}, COLUMNS, pack);
@@ -141,7 +142,8 @@ static void rows_of_zeros_and_of_one_value_survive(void **state)
     for (enum model_type type = 0; type < MODEL_TYPE_COUNT; type++) {
         assert_int_equal(round_to(type, 1, true, &compensated), STATUS_OK);
         for (size_t i = 0; i < 3 * (size_t)COLUMNS; i++) {
-            assert_true(fabsf(compensated.values[i / COLUMNS][i % COLUMNS] - weights[i / COLUMNS][i % COLUMNS]) < 0.02F);
+            assert_true(fabsf(compensated.values[i / COLUMNS][i % COLUMNS] - weights[i / COLUMNS][i % COLUMNS]) <
+                        0.02F);
         }
     }
 }

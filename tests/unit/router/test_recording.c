@@ -37,7 +37,8 @@ static void nothing_else_is_recorded(void **state)
         {"sk-2", "/v1/chat/completions", "{\"model\":\"m\"," HELLO "}"},
         {"sk-1", "/v1/chat/completions", "{\"model\":\"unknown\"," HELLO "}"},
         {"sk-1", "/v1/chat/completions",
-         "{\"model\":\"m\",\"messages\":[{\"role\":\"user\",\"content\":\"a\"},{\"role\":\"assistant\",\"content\":\"b\"}]}"},
+         "{\"model\":\"m\",\"messages\":[{\"role\":\"user\",\"content\":\"a\"},{\"role\":\"assistant\",\"content\":"
+         "\"b\"}]}"},
         {"sk-1", "/v1/completions", "{\"model\":\"m\",\"prompt\":[1,2]}"},
         {"sk-1", "/tokenize", "{\"model\":\"m\"," HELLO "}"},
     };
@@ -47,7 +48,8 @@ static void nothing_else_is_recorded(void **state)
         (void)lab_request(pair.lab, "POST", requests[i][1], requests[i][0], requests[i][2]);
     }
     char *long_body = mem_alloc(RECORDING_BODY_BYTES_MAX + 64);
-    (void)snprintf(long_body, RECORDING_BODY_BYTES_MAX + 64, "{\"model\":\"m\",\"prompt\":\"a\"%*s}", RECORDING_BODY_BYTES_MAX, "");
+    (void)snprintf(long_body, RECORDING_BODY_BYTES_MAX + 64, "{\"model\":\"m\",\"prompt\":\"a\"%*s}",
+                   RECORDING_BODY_BYTES_MAX, "");
     (void)lab_request(pair.lab, "POST", "/v1/completions", "sk-1", long_body);
     pair.lab->cache_control = "no-store";
     (void)lab_request(pair.lab, "POST", "/v1/chat/completions", "sk-1", "{\"model\":\"m\"," HELLO "}");

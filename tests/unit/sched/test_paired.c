@@ -48,7 +48,8 @@ static double share_failed(uint32_t cases, double loss)
         struct paired counts = {0};
         for (uint32_t i = 0; i < cases; i++) {
             const double draw = rng_unit(&rng);
-            paired_add(&counts, draw >= PAIRED_FLIPS / 2, draw < PAIRED_FLIPS / 2 || draw >= PAIRED_FLIPS + loss, false);
+            paired_add(&counts, draw >= PAIRED_FLIPS / 2, draw < PAIRED_FLIPS / 2 || draw >= PAIRED_FLIPS + loss,
+                       false);
         }
         failed += paired_verdict(&counts) != PAIRED_PASS;
     }

@@ -6,7 +6,7 @@
 #include "sched/gate.h"
 #include "tests/unit/router/support.h"
 
-#define BIT(name) (1U << SIGNAL_##name)
+#define BIT(name)             (1U << SIGNAL_##name)
 #define CALL(name, arguments) "<tool_call>\n{\"name\": \"" name "\", \"arguments\": " arguments "}\n</tool_call>"
 
 static unsigned flaws_in(const struct openai_request *asked, const char *text, const char *finish, size_t step)
