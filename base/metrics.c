@@ -28,6 +28,7 @@ static const double bounds[] = {0.0001, 0.00018, 0.00032, 0.00056, 0.001, 0.0018
                                 3.2,    5.6,     10,      18,      32,    56,     100};
 
 enum { BUCKETS_COUNT = COUNT_OF(bounds) + 1 }; /* the last one is +Inf */
+_Static_assert((int)BUCKETS_COUNT == METRICS_BUCKETS, "the header has the number");
 
 struct metric {
     struct metric *next;
@@ -321,6 +322,29 @@ double metric_value(const struct metric *metric)
     for (size_t i = 0; i < BUCKETS_COUNT; i++)
         count += atomic_load_explicit(&metric->buckets[i], memory_order_relaxed);
     return (double)count;
+}
+
+void metric_buckets(const struct metric *metric, uint32_t out[METRICS_BUCKETS])
+{
+    CHECK(metric->kind == METRIC_HISTOGRAM);
+    for (size_t i = 0; i < BUCKETS_COUNT; i++)
+        out[i] = (uint32_t)atomic_load_explicit(&metric->buckets[i], memory_order_relaxed);
+}
+
+double metrics_quantile(const uint32_t counts[METRICS_BUCKETS], double share)
+{
+    double rank = 0;
+    for (size_t i = 0; i < BUCKETS_COUNT; i++)
+        rank += share * counts[i];
+    if (rank == 0)
+        return 0;
+    for (size_t i = 0; i < COUNT_OF(bounds); i++) {
+        const double lower = i > 0 ? bounds[i - 1] : 0;
+        if (rank <= counts[i])
+            return lower + (bounds[i] - lower) * rank / counts[i];
+        rank -= counts[i];
+    }
+    return bounds[COUNT_OF(bounds) - 1];
 }
 
 static void print_number(struct buf *out, double value)

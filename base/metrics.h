@@ -11,7 +11,7 @@
 
 #include "base/buf.h"
 
-enum { METRICS_SERIES_MAX = 1024 /* of a family */ };
+enum { METRICS_SERIES_MAX = 1024 /* of a family */, METRICS_BUCKETS = 26 /* of a histogram */ };
 
 enum metric_kind { METRIC_COUNTER, METRIC_GAUGE, METRIC_HISTOGRAM };
 
@@ -44,6 +44,10 @@ void metric_set(struct metric *metric, double value);                           
 void metric_observe(struct metric *metric, double seconds);                      /* histogram */
 void metric_observe_many(struct metric *metric, double seconds, uint64_t count); /* so many times the same */
 double metric_value(const struct metric *metric); /* counter, gauge; a histogram's count */
+/* A histogram's observations by bucket, modulo 2³². */
+void metric_buckets(const struct metric *metric, uint32_t out[METRICS_BUCKETS]);
+/* The seconds below which that share of such counts lies, interpolated within a bucket as Prometheus does. 0: none. */
+double metrics_quantile(const uint32_t counts[METRICS_BUCKETS], double share);
 void metrics_print(const struct metrics *metrics, struct buf *out);
 
 #endif

@@ -439,7 +439,7 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     return status;
 }
 
-static struct proto_inventory inventory_of(const struct control_node *heard, struct arena *arena)
+static struct proto_inventory inventory_of(const struct control_node *heard, bool has_checks, struct arena *arena)
 {
     struct proto_inventory inventory = {.cores = heard->cores,
                                         .memory_bytes = heard->memory_bytes,
@@ -465,7 +465,7 @@ static struct proto_inventory inventory_of(const struct control_node *heard, str
         inventory.kinds[inventory.kinds_count++] = (struct proto_engine_kind){
             .name = bytes_of_text(heard->kinds[i].name), .version = bytes_of_text(heard->kinds[i].version)};
     }
-    inventory.checks = room_for(arena, heard->checks_count, sizeof(*inventory.checks));
+    inventory.checks = has_checks ? room_for(arena, heard->checks_count, sizeof(*inventory.checks)) : NULL;
     for (size_t i = 0; inventory.checks != NULL && i < heard->checks_count; i++) {
         const struct control_check *check = &heard->checks[i];
         inventory.checks[inventory.checks_count++] = (struct proto_check){.level = check->level,
@@ -513,8 +513,8 @@ static void count_replicas(const struct fsm *fsm, struct proto_nodes *answer)
     }
 }
 
-enum status answer_nodes(const struct fsm *fsm, const struct control *control, uint64_t request, uint64_t now_us,
-                         struct buf *out, struct error *error)
+static enum status tell_nodes(const struct fsm *fsm, const struct control *control, bool has_checks, uint64_t request,
+                              uint64_t now_us, struct buf *out, struct error *error)
 {
     struct proto_nodes answer = {.has_power_program = control->has_power_program, .request = request};
     struct arena arena;
@@ -532,7 +532,7 @@ enum status answer_nodes(const struct fsm *fsm, const struct control *control, u
                                                      .power = node->power};
         add_labels(&node->labels, &arena, &answer.nodes[i]);
         if (heard != NULL) {
-            answer.nodes[i].inventory = inventory_of(heard, &arena);
+            answer.nodes[i].inventory = inventory_of(heard, has_checks, &arena);
             answer.nodes[i].engines = heard->engines_count;
         }
     }
@@ -541,6 +541,18 @@ enum status answer_nodes(const struct fsm *fsm, const struct control *control, u
     arena_free(&arena);
     mem_free(answer.nodes);
     return status;
+}
+
+enum status answer_nodes(const struct fsm *fsm, const struct control *control, uint64_t request, uint64_t now_us,
+                         struct buf *out, struct error *error)
+{
+    return tell_nodes(fsm, control, true, request, now_us, out, error);
+}
+
+enum status answer_nodes_briefly(const struct fsm *fsm, const struct control *control, uint64_t request,
+                                 uint64_t now_us, struct buf *out, struct error *error)
+{
+    return tell_nodes(fsm, control, false, request, now_us, out, error);
 }
 
 /* As the log has them. */

@@ -148,6 +148,8 @@ static const struct entry entries[] = {
     {2, "view_node", 20},   /* power */
     {2, "view_node", 21},   /* sleep */
     {2, "view_node", 22},   /* boot_ms */
+    /* the web console */
+    {2, "view_key", 16}, /* scope */
     /* LoRA adapters */
     {2, "view_model", 125}, /* base */
     {2, "view_model", 126}, /* adapter_mib */

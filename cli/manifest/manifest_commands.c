@@ -165,7 +165,8 @@ static void put_key(struct writing *writing, const struct manifest_change *chang
                                                 .models = key->models,
                                                 .models_count = key->models_count,
                                                 .expires_s = key->expires_s,
-                                                .tier = key->tier},
+                                                .tier = key->tier,
+                                                .scope = key->scope},
                                         .is_new = change->present == NULL};
     command.key.created_s = change->present == NULL ? writing->now_s : 0;
     put(writing, PROTO_CMD_KEY_PUT, &command);

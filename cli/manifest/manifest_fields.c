@@ -62,6 +62,8 @@ static const struct setting key_fields[] = {
     {.name = "expires", .type = SETTING_TIME, .offset = AT(key.expires_s), .help = "2027-03-01 or 2027-03-01T09:30:00Z"},
     {.name = "tier", .type = SETTING_CHOICE, .offset = AT(key.tier), .words = "default|flex|priority",
      .help = "service tier under load: priority goes first; flex goes last and is shed first"},
+    {.name = "scope", .type = SETTING_CHOICE, .offset = AT(key.scope), .words = "models|view",
+     .help = "models: call models and read its own usage; view: also see the whole fleet in the web console"},
     BUDGETS, LIMITS};
 static const struct setting node_fields[] = {
     {.name = "price", .type = SETTING_HOURLY, .offset = AT(price_hour), .help = "hourly price, with at most four decimals"},

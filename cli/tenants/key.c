@@ -22,7 +22,8 @@ enum { LABEL_MAX = 64, KEY_MODELS_MAX = 256, NAME_BYTES = 97, KEY_TYPED_MIN = 32
 struct key_options {
     struct manage_options manage; /* the first, as its rows want it */
     const char *tenant, *label, *models, *expires, *overlap;
-    int tier; /* enum proto_tier */
+    int tier;  /* enum proto_tier */
+    int scope; /* enum proto_key_scope */
 };
 
 /* Alone on standard output, for KEY=$(…), and at once: it can't be shown again. */
@@ -114,7 +115,8 @@ static enum status create(struct manage *manage, struct error *error)
                                                 .label = bytes_of_text(options->label != NULL ? options->label : ""),
                                                 .models = models,
                                                 .created_s = now_s,
-                                                .tier = (uint64_t)options->tier},
+                                                .tier = (uint64_t)options->tier,
+                                                .scope = (uint64_t)options->scope},
                                         .is_new = true};
     enum status status =
         options->expires != NULL ? take_expiry(options->expires, now_s, &command.key.expires_s, error) : STATUS_OK;
@@ -153,6 +155,8 @@ static int key_create(int argc, char **argv)
         {"expires", 0, OPTS_TEXT, offsetof(struct key_options, expires), NULL, 0, 0, NULL, "TIME",
          "How long the key is valid, or until when: 90d, 12h, 2027-03-01 (default: until it is revoked)"},
         {"tier", 0, OPTS_CHOICE, offsetof(struct key_options, tier), "default", 0, 0, KEY_TIERS, "TIER", KEY_TIER_HELP},
+        {"scope", 0, OPTS_CHOICE, offsetof(struct key_options, scope), "models", 0, 0, "models|view", "SCOPE",
+         "view: the key also sees the whole fleet in the web console"},
         MANAGE_DIR,
         {"output", 'o', OPTS_CHOICE, offsetof(struct manage_options, output), "table", 0, 0, "table|json", "FORMAT",
          "Output format: the key alone, or an object with id and key"},
@@ -162,7 +166,8 @@ static int key_create(int argc, char **argv)
         .usage = "shoal key create --tenant TENANT [options]",
         .summary = "Creates an API key and prints it. It is shown only once; the cluster stores its hash.",
         .details = COMMAND_EXIT_CODES,
-        .examples = "  shoal key create --tenant search --label ci --expires 90d",
+        .examples = "  shoal key create --tenant search --label ci --expires 90d\n"
+                    "  shoal key create --tenant platform --label console --scope view",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .needed = 1};

@@ -141,6 +141,7 @@ static void show_json(const struct key_list *list)
         json_member_time(&out, "former_expires", item->former != NULL ? item->former->expires_s : 0);
         buf_append_text(&out, ", ");
         json_member_text(&out, "tier", bytes_of_text(tier_name(key->tier)));
+        buf_append_text(&out, key->scope == PROTO_SCOPE_VIEW ? ", \"scope\": \"view\"" : ", \"scope\": \"models\"");
         buf_append_u8(&out, '}');
     }
     printf("%s]\n", buf_text(&out));
@@ -175,16 +176,22 @@ static void add_row(struct table *table, const struct key_item *item)
                                  date(key->expires_s, expires),
                                  key->models_count > 0 ? models : "all"};
     table_add(table, cells);
-    char tier[32] = "", until[TIMES_BYTES], note[TEXT_BYTES];
+    char until[TIMES_BYTES];
+    struct buf note; /* each part begins with "; " */
+    buf_init(&note, OUTPUT_MAX);
+    if (key->scope == PROTO_SCOPE_VIEW) {
+        buf_append_text(&note, "; scope view");
+    }
     if (key->tier != PROTO_TIER_DEFAULT) {
-        snprintf(tier, sizeof(tier), "tier %s%s", tier_name(key->tier), item->former != NULL ? "; " : "");
-        table_note(table, tier);
+        buf_printf(&note, "; tier %s", tier_name(key->tier));
     }
     if (item->former != NULL) {
-        snprintf(note, sizeof(note), "%srotated; the previous key is valid until %s", tier,
-                 times_write(item->former->expires_s, until));
-        table_note(table, note);
+        buf_printf(&note, "; rotated; the previous key is valid until %s", times_write(item->former->expires_s, until));
     }
+    if (note.length > 0) {
+        table_note(table, buf_text(&note) + strlen("; "));
+    }
+    buf_free(&note);
 }
 
 void key_list_show(const struct key_list *list, bool as_json)

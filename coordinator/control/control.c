@@ -66,6 +66,7 @@ void control_free(struct control *control)
     control_rest_free(control);
     signals_free(&control->signals);
     scaling_free(&control->scaling);
+    latency_free(&control->latency);
 }
 
 void control_lead(struct control *control, bool leading, uint64_t now_us)
@@ -84,6 +85,7 @@ void control_lead(struct control *control, bool leading, uint64_t now_us)
     control_rest_free(control);
     signals_free(&control->signals);
     scaling_free(&control->scaling);
+    latency_free(&control->latency);
     control->idle_index = control->placed_index = control->needs_index = 0;
 }
 

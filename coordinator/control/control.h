@@ -30,6 +30,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "coordinator/control/latency.h"
 #include "coordinator/control/scaling.h"
 #include "coordinator/control/signals.h"
 #include "coordinator/state/fsm.h"
@@ -232,6 +233,7 @@ struct control {
     struct fsm_table powers;     /* struct control_power */
     struct signals signals;
     struct scaling scaling;
+    struct latency latency;
 };
 
 struct control_command {

@@ -249,6 +249,7 @@ static void on_view_ask(struct shell *shell, const struct member *from, uint64_t
     }
     if (shell->leading) {
         scaling_take(&shell->control.scaling, fsm, &ask->router, now_us);
+        latency_take(&shell->control.latency, fsm, &ask->router, now_us);
     }
     bool newer =
         fsm->incarnation > ask->incarnation || (fsm->incarnation == ask->incarnation && fsm->view_index > ask->index);
@@ -310,6 +311,36 @@ static void on_nodes_ask(struct shell *shell, uint64_t channel, const struct pro
         (void)send_frame(shell, channel, &frame);
     } else {
         LOG_E("shell", "nodes_unencodable", "detail=%s", log_quoted(error.text));
+    }
+    buf_free(&frame);
+}
+
+/* What a router asks for its web console, besides the status. */
+static void on_console_ask(struct shell *shell, uint64_t channel, const struct proto_message *ask)
+{
+    const struct fsm *fsm = &shell->fsm;
+    if (!shell->leading) {
+        shell_answer_not_leader(shell, channel);
+        return;
+    }
+    if (ask->opcode == PROTO_CHANGES_ASK && ask->any.changes_ask.incarnation == fsm->incarnation &&
+        ask->any.changes_ask.wanted_index == fsm->wanted_index) {
+        return;
+    }
+    struct buf frame;
+    struct error error;
+    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    const enum status status =
+        ask->opcode == PROTO_CHANGES_ASK ? answer_changes(fsm, &frame, &error)
+        : ask->opcode == PROTO_LATENCY_ASK
+            ? latency_answer(&shell->control.latency, ask->any.latency_ask.request, &frame, &error)
+            : answer_nodes_briefly(fsm, &shell->control, ask->any.nodes_ask.request, loop_now_us(&shell->loop), &frame,
+                                   &error);
+    if (status == STATUS_OK) {
+        (void)send_frame(shell, channel, &frame);
+    } else {
+        LOG_E("shell", "answer_unencodable", "opcode=%s detail=%s", proto_opcode_name(ask->opcode),
+              log_quoted(error.text));
     }
     buf_free(&frame);
 }
@@ -499,7 +530,11 @@ static void dispatch(struct shell *shell, const struct member *from, uint64_t ch
         on_limit_ask(shell, from, channel, &message->any.limit_ask);
     } else if (from->role == MEMBER_ROUTER && message->opcode == PROTO_SIGNALS_REPORT) {
         on_signals(shell, from, channel, &message->any.signals_report);
-    } else if (from->role == MEMBER_OPERATOR && message->opcode == PROTO_STATUS_ASK) {
+    } else if (from->role == MEMBER_ROUTER &&
+               (message->opcode == PROTO_NODES_ASK || message->opcode == PROTO_LATENCY_ASK ||
+                message->opcode == PROTO_CHANGES_ASK)) {
+        on_console_ask(shell, channel, message);
+    } else if ((from->role == MEMBER_OPERATOR || from->role == MEMBER_ROUTER) && message->opcode == PROTO_STATUS_ASK) {
         on_status_ask(shell, channel, &message->any.status_ask);
     } else if (from->role == MEMBER_OPERATOR && message->opcode == PROTO_NODES_ASK) {
         on_nodes_ask(shell, channel, &message->any.nodes_ask);

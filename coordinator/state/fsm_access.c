@@ -190,6 +190,7 @@ void fsm_apply_key_put(struct fsm *fsm, const struct proto_cmd_key_put *command,
     key.expires_s = from->expires_s;
     key.replaced = from->replaced;
     key.tier = from->tier;
+    key.scope = from->scope;
     key.models = from->models;
     key.models_count = from->models_count;
     put_key(fsm, &key);

@@ -227,7 +227,7 @@ static bool are_equal(const struct fsm_key *a, const struct fsm_key *b)
                  a->replaced == b->replaced && a->expires_s == b->expires_s && a->created_s == b->created_s &&
                  a->budgets == b->budgets && memcmp(a->limits, b->limits, sizeof(a->limits)) == 0 &&
                  a->grace.money == b->grace.money && a->grace.tokens == b->grace.tokens && a->tier == b->tier &&
-                 a->models_count == b->models_count;
+                 a->scope == b->scope && a->models_count == b->models_count;
     for (size_t i = 0; equal && i < a->models_count; i++) {
         equal = bytes_equal(a->models[i].name, b->models[i].name);
     }

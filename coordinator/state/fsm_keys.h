@@ -32,7 +32,8 @@ struct fsm_key {
     uint64_t budgets;   /* as in fsm_tenant */
     uint64_t limits[LIMIT_KINDS];
     struct purse_grace grace;
-    uint64_t tier; /* enum proto_tier */
+    uint64_t tier;  /* enum proto_tier */
+    uint64_t scope; /* enum proto_key_scope */
 };
 
 struct fsm_key_page {

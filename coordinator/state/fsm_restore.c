@@ -182,7 +182,8 @@ static bool take_keys(struct fsm *fsm, const struct proto_view_key *list, size_t
                                          [LIMIT_TOKENS] = from->limit_tokens,
                                          [LIMIT_STREAMS] = from->limit_streams},
                               .grace = {from->grace_money, from->grace_tokens},
-                              .tier = from->tier};
+                              .tier = from->tier,
+                              .scope = from->scope};
         memcpy(key.hash, from->hash.data, sizeof(key.hash));
         FSM_SET(key.tenant, from->tenant);
         FSM_SET(key.label, from->label);

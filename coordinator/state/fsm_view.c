@@ -153,6 +153,7 @@ struct proto_view_key fsm_view_key(const struct fsm_key *from)
         .limit_tokens = from->limits[LIMIT_TOKENS],
         .limit_streams = from->limits[LIMIT_STREAMS],
         .tier = from->tier,
+        .scope = from->scope,
     };
 }
 

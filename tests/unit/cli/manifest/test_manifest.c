@@ -136,7 +136,8 @@ static void random_tenant(struct fsm *fsm, struct rng *rng, bool rotates)
                                                 .label = a_text(rng),
                                                 .models = models,
                                                 .expires_s = some(rng, 4000000000),
-                                                .tier = below(rng, 3)}};
+                                                .tier = below(rng, 3),
+                                                .scope = below(rng, 2)}};
         for (size_t j = below(rng, 3); j > 0 && fsm->models.count > 0; j--) {
             models[key.key.models_count++].name =
                 bytes_of_text(FSM_AT(fsm->models, fsm_model, below(rng, fsm->models.count))->name);

@@ -338,9 +338,36 @@ static void test_operators_see_no_secrets(void **state)
     fsm_free(&fsm);
 }
 
+static void a_scope_needs_level_2_and_outlasts_rotation_and_snapshots(void **state)
+{
+    (void)state;
+    struct fsm fsm, copy;
+    struct buf snapshot;
+    uint8_t hash[32];
+    memset(hash, 0x11, sizeof(hash));
+    const struct proto_message put = {.opcode = PROTO_CMD_KEY_PUT,
+                                      .any.cmd_key_put.key = {.hash = bytes_of(hash, sizeof(hash)),
+                                                              .tenant = BYTES_LITERAL("t"),
+                                                              .scope = PROTO_SCOPE_VIEW}};
+    assert_int_equal(proto_level_of(&put), 2);
+    start(&fsm);
+    assert_int_equal(put_tenant(&fsm, "t", true), STATUS_OK);
+    assert_int_equal(apply(&fsm, put.opcode, &put.any), STATUS_OK);
+    assert_int_equal(rotate(&fsm, "111111111111", 0x33, 0), STATUS_OK);
+    buf_init(&snapshot, 1 << 20);
+    assert_int_equal(fsm_snapshot(&fsm, &snapshot, NULL), STATUS_OK);
+    fsm_init(&copy);
+    assert_int_equal(fsm_restore(&copy, buf_bytes(&snapshot), NULL), STATUS_OK);
+    assert_int_equal(key_of(&copy, 0x33)->scope, PROTO_SCOPE_VIEW);
+    buf_free(&snapshot);
+    fsm_free(&copy);
+    fsm_free(&fsm);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_scope_needs_level_2_and_outlasts_rotation_and_snapshots),
         cmocka_unit_test(test_new_means_new),
         cmocka_unit_test(test_a_change_knows_what_it_changes),
         cmocka_unit_test(test_whoever_asks_for_a_name_gets_one_model),
