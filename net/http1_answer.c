@@ -11,6 +11,7 @@ static const char *reason_of(unsigned status)
         {100, "Continue"},
         {200, "OK"},
         {204, "No Content"},
+        {308, "Permanent Redirect"},
         {400, "Bad Request"},
         {401, "Unauthorized"},
         {403, "Forbidden"},

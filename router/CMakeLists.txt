@@ -1,5 +1,18 @@
 # The router: a pure core (this folder and those below it) and its shell.
 file(GLOB_RECURSE router_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
 list(FILTER router_sources EXCLUDE REGEX "/router/shell/")
-shoal_room(router SOURCES ${router_sources} LIBS shoal_base shoal_model shoal_text shoal_grammar shoal_eval shoal_proto shoal_sched)
+
+# The web console's files become arrays of bytes.
+foreach(type html css js svg)
+    set(path ${CMAKE_CURRENT_SOURCE_DIR}/console/console.${type})
+    set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${path})
+    file(READ ${path} hex HEX)
+    string(REGEX REPLACE "(..)" "0x\\1," bytes "${hex}")
+    string(APPEND files "struct bytes console_file_${type}(void)\n{\n    static const uint8_t file[] = {${bytes}};\n"
+        "    return bytes_of(file, sizeof(file));\n}\n")
+endforeach()
+file(CONFIGURE OUTPUT console_files.c CONTENT "#include \"router/console/console_files.h\"\n${files}")
+
+shoal_room(router SOURCES ${router_sources} ${CMAKE_CURRENT_BINARY_DIR}/console_files.c
+    LIBS shoal_base shoal_model shoal_text shoal_grammar shoal_eval shoal_proto shoal_sched)
 add_subdirectory(shell)

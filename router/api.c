@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "router/dialects/dialects.h"
 #include "router/router_asks.h"
+#include "router/router_console.h"
 #include "router/router_facts.h"
 #include "router/router_models.h"
 #include "router/router_requests.h"
@@ -16,7 +17,8 @@
 static const struct endpoint {
     const char *path; /* ending in '/': a prefix with a name behind it */
     const char *method;
-    bool needs_key;
+    bool needs_key, needs_view;
+    bool is_console; /* then the name behind a prefix may be empty */
     api_handler *answer;
 } endpoints[] = {
     {.path = "/v1/models", .method = "GET", .answer = models_list, .needs_key = true},
@@ -29,6 +31,21 @@ static const struct endpoint {
     {.path = "/ready", .method = "GET", .answer = facts_ready},
     {.path = "/version", .method = "GET", .answer = facts_version},
     {.path = "/metrics", .method = "GET", .answer = facts_metrics},
+    {.path = "/ui", .method = "GET", .answer = console_page, .is_console = true},
+    {.path = "/ui/key", .method = "GET", .answer = console_key, .is_console = true, .needs_key = true},
+    {.path = "/ui/fleet",
+     .method = "GET",
+     .answer = console_fleet,
+     .is_console = true,
+     .needs_key = true,
+     .needs_view = true},
+    {.path = "/ui/costs",
+     .method = "GET",
+     .answer = asks_costs,
+     .is_console = true,
+     .needs_key = true,
+     .needs_view = true},
+    {.path = "/ui/", .method = "GET", .answer = console_file, .is_console = true},
 };
 
 /* How the dialects' endpoints are served. */
@@ -46,7 +63,8 @@ static const struct endpoint *find_endpoint(struct bytes path)
     for (size_t i = 0; i < COUNT_OF(endpoints); i++) {
         struct bytes known = bytes_of_text(endpoints[i].path);
         bool prefix = known.data[known.length - 1] == '/';
-        if (prefix ? bytes_starts_with(path, known) && path.length > known.length : bytes_equal(path, known)) {
+        if (prefix ? bytes_starts_with(path, known) && (path.length > known.length || endpoints[i].is_console)
+                   : bytes_equal(path, known)) {
             return &endpoints[i];
         }
     }
@@ -110,7 +128,7 @@ bool api_resolve(const struct api_http *http, struct api_call *call, struct open
                            (int)MIN_OF(http->method.length, 16U), http->method.data, (int)MIN_OF(path.length, 200U),
                            path.data);
     }
-    call->is_probe = !endpoint->needs_key;
+    call->is_probe = !endpoint->needs_key || endpoint->is_console;
     if (!is_method(http->method, endpoint->method)) {
         call->allow = strcmp(endpoint->method, "GET") == 0 ? "GET, HEAD" : endpoint->method;
         return openai_fail(error, 405, "method_not_supported", NULL, "Method %.*s is not allowed on %.*s; use %s.",
@@ -128,5 +146,6 @@ bool api_resolve(const struct api_http *http, struct api_call *call, struct open
     call->answer = endpoint->answer;
     call->makes_text = call->endpoint != NULL && call->endpoint->is_batchable;
     call->needs_key = endpoint->needs_key;
+    call->needs_view = endpoint->needs_view;
     return true;
 }

@@ -11,6 +11,7 @@
 #include "proto/capacity.h"
 #include "router/router_answers.h"
 #include "router/router_asks.h"
+#include "router/router_console.h"
 #include "router/router_copies.h"
 #include "router/router_counts.h"
 #include "router/router_ends.h"
@@ -141,6 +142,7 @@ struct router *router_new(const struct router_config *config)
     list_init(&router->golden_runs);
     list_init(&router->shadow_phases);
     asks_open(router);
+    console_open(router);
     next_turns_init(&router->next_turns);
     map_init(&router->models_by_name, MODELS_MAX);
     map_init(&router->requests_by_number, router->config.requests_max);
@@ -161,6 +163,7 @@ void router_free(struct router *router)
     shadows_close(router);
     shared_close(router);
     asks_close(router);
+    console_close(router);
     signals_close(router);
     meter_close(&router->meter);
     wallet_close(&router->wallet);
@@ -397,6 +400,14 @@ static bool authenticate(struct router *router, const struct router_event *event
     return true;
 }
 
+static bool authorize(const struct api_call *call, struct openai_error *error)
+{
+    return !call->needs_view || call->caller.key->scope == PROTO_SCOPE_VIEW ||
+           openai_fail(error, 403, "insufficient_scope", NULL,
+                       "This API key may not see the fleet. An operator can create one that may: "
+                       "shoal key create --scope view.");
+}
+
 /* Some clients look for a request's id in a header of their own. */
 static void name_request(struct router *router, const struct router_event *event, const char *header)
 {
@@ -411,7 +422,8 @@ static bool judge(struct router *router, const struct router_event *event, struc
 {
     struct openai_error error;
     const bool is_fine = api_resolve(event->http, call, &error) &&
-                         (!call->needs_key || authenticate(router, event, &call->caller, &error));
+                         (!call->needs_key || authenticate(router, event, &call->caller, &error)) &&
+                         authorize(call, &error);
     if (call->dialect->request_id_header != NULL && (!is_fine || event->kind == ROUTER_REQUEST)) {
         name_request(router, event, call->dialect->request_id_header);
     }
@@ -431,7 +443,9 @@ static void tell_answer(const struct router *router, const struct router_event *
     const struct router_action *last = &router->actions->items[router->actions->count - 1];
     struct access access = {0};
     if (last->kind == ROUTER_ANSWER && last->target == event->target) {
-        access_begin(&access, event->http, call->caller.tenant != NULL ? call->caller.tenant->name : (struct bytes){0});
+        const bool is_quiet = call->is_probe && last->http_status == 200; /* a console asks every two seconds */
+        access_begin(&access, event->http,
+                     call->caller.tenant != NULL && !is_quiet ? call->caller.tenant->name : (struct bytes){0});
         access_tell_answer(&access, last->http_status);
         if (!call->is_probe) {
             counts_call(router, "", last->http_status);
@@ -506,12 +520,18 @@ static void on_tick(struct router *router, const struct router_event *event)
     usage_tick(router);
     signals_tick(router);
     asks_tick(router);
+    console_tick(router);
     watch_contact(router);
     tokenizers_tick(router);
 }
 
-static void ask_leader(struct router *router)
+static void finish_step(struct router *router)
 {
+    ends_sweep(router);
+    if (router->queue.is_due) {
+        queue_run(router);
+        ends_sweep(router);
+    }
     money_ask(router);
     limits_ask(router);
     wake_ask(router);
@@ -553,6 +573,9 @@ void router_step(struct router *router, const struct router_event *event, struct
         break;
     case ROUTER_SAID:
         on_said(router, event->said);
+        break;
+    case ROUTER_REPORT:
+        console_take(router, event->frame);
         break;
     case ROUTER_CONTACT:
         router->fresh_us = event->fresh_us;
@@ -598,10 +621,5 @@ void router_step(struct router *router, const struct router_event *event, struct
         on_client(router, event);
         break;
     }
-    ends_sweep(router);
-    if (router->queue.is_due) {
-        queue_run(router);
-        ends_sweep(router);
-    }
-    ask_leader(router);
+    finish_step(router);
 }

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/json.h"
 #include "base/mem.h"
+#include "router/console/console_costs.h"
 #include "router/router_counts.h"
 #include "router/router_replies.h"
 
@@ -17,7 +18,7 @@ struct ask {
     uint64_t number; /* of the HTTP request, and on the wire */
     const struct dialect *dialect;
     struct access access;
-    char key[METER_KEY_ID_BYTES];
+    char key[METER_KEY_ID_BYTES];    /* "": the whole fleet's costs, for the web console */
     struct proto_usage_ask question; /* but its key */
     uint64_t since_us, asked_us;
 };
@@ -62,35 +63,16 @@ static void send_question(struct router *router, struct ask *ask)
     actions_close(router->actions);
 }
 
-/* A number in the query; `otherwise` where it is absent. */
-static bool read_number(struct bytes query, const char *name, uint64_t otherwise, uint64_t *out,
-                        struct openai_error *error)
-{
-    char text[24];
-    bool is_number = api_parameter(query, name, text, sizeof(text));
-    uint64_t number = 0;
-    for (const char *at = text; is_number && *at != 0; at++) {
-        is_number = *at >= '0' && *at <= '9' && !__builtin_mul_overflow(number, 10, &number) &&
-                    !__builtin_add_overflow(number, (uint64_t)(*at - '0'), &number);
-    }
-    if (!is_number) {
-        (void)openai_fail(error, 400, "invalid_value", name, "Invalid '%s': it must be an integer.", name);
-        return false;
-    }
-    *out = text[0] != 0 ? number : otherwise;
-    return true;
-}
-
 /* As OpenAI's own usage API has it: times in seconds since 1970. Rows are by the hour, so that is what is asked for. */
 static bool read_question(const struct router_event *event, const struct api_call *call, struct proto_usage_ask *out,
                           struct openai_error *error)
 {
     const uint64_t hour = event->wall_s / HOUR_S;
     uint64_t from_s, until_s, after;
-    if (!read_number(call->query, "start_time", (hour - MIN_OF(hour, (uint64_t)DEFAULT_HOURS)) * HOUR_S, &from_s,
-                     error) ||
-        !read_number(call->query, "end_time", 0, &until_s, error) ||
-        !read_number(call->query, "after", 0, &after, error)) {
+    if (!api_number(call->query, "start_time", (hour - MIN_OF(hour, (uint64_t)DEFAULT_HOURS)) * HOUR_S, &from_s,
+                    error) ||
+        !api_number(call->query, "end_time", 0, &until_s, error) ||
+        !api_number(call->query, "after", 0, &after, error)) {
         return false;
     }
     if (until_s != 0 && until_s <= from_s) {
@@ -103,11 +85,20 @@ static bool read_question(const struct router_event *event, const struct api_cal
     return true;
 }
 
-void asks_usage(struct router *router, const struct router_event *event, const struct api_call *call)
+/* Of tenants, unless the query has nodes=1. */
+static bool read_kind(struct bytes query, struct proto_usage_ask *question, struct openai_error *error)
+{
+    uint64_t nodes = 0;
+    const bool is_fine = api_number(query, "nodes", 0, &nodes, error);
+    question->nodes = nodes != 0;
+    return is_fine;
+}
+
+static void begin(struct router *router, const struct router_event *event, const struct api_call *call, bool is_own)
 {
     struct openai_error error;
     struct proto_usage_ask question;
-    if (!read_question(event, call, &question, &error)) {
+    if (!read_question(event, call, &question, &error) || (!is_own && !read_kind(call->query, &question, &error))) {
         replies_refuse(router, event, call, &error);
         return;
     }
@@ -122,11 +113,23 @@ void asks_usage(struct router *router, const struct router_event *event, const s
     ask->dialect = call->dialect;
     ask->question = question;
     ask->since_us = router->now_us;
-    meter_key_id(call->caller.key, ask->key);
+    if (is_own) {
+        meter_key_id(call->caller.key, ask->key);
+    }
     access_begin(&ask->access, event->http, call->caller.tenant->name);
     list_push_back(&router->asks->list, &ask->node);
     router->asks->count++;
     send_question(router, ask);
+}
+
+void asks_usage(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    begin(router, event, call, true);
+}
+
+void asks_costs(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    begin(router, event, call, false);
 }
 
 /* ---- answers */
@@ -158,16 +161,8 @@ static void write_row(struct buf *out, const struct proto_usage_row *row)
     buf_append_u8(out, '}');
 }
 
-void asks_answered(struct router *router, const struct proto_usage *usage)
+static void write_usage(const struct proto_usage *usage, struct buf *out)
 {
-    struct ask *ask = find(router, usage->request);
-    if (ask == NULL) {
-        return; /* answered already, or its client has gone */
-    }
-    struct buf *out = &router->actions->payload;
-    struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, ask->number);
-    action->http_status = 200;
-    action->content_type = "application/json";
     buf_append_text(out, "{\"object\":\"list\",\"data\":[");
     for (size_t i = 0; i < usage->rows_count; i++) {
         buf_append_text(out, i > 0 ? "," : "");
@@ -178,11 +173,31 @@ void asks_answered(struct router *router, const struct proto_usage *usage)
         buf_printf(out, ",\"next\":%" PRIu64, usage->next);
     }
     buf_append_u8(out, '}');
-    actions_close(router->actions);
-    router_count(router, 200);
-    counts_call(router, "", 200);
-    access_tell_answer(&ask->access, 200);
+}
+
+static void end(struct router *router, struct ask *ask, unsigned http_status)
+{
+    router_count(router, http_status);
+    if (ask->key[0] != '\0') {
+        counts_call(router, "", http_status);
+    }
+    access_tell_answer(&ask->access, http_status);
     forget(router, ask);
+}
+
+void asks_answered(struct router *router, const struct proto_usage *usage)
+{
+    struct ask *ask = find(router, usage->request);
+    if (ask == NULL) {
+        return; /* answered already, or its client has gone */
+    }
+    struct buf *out = &router->actions->payload;
+    struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, ask->number);
+    action->http_status = 200;
+    action->content_type = "application/json";
+    (ask->key[0] != '\0' ? write_usage : console_costs_write)(usage, out);
+    actions_close(router->actions);
+    end(router, ask, 200);
 }
 
 void asks_tick(struct router *router)
@@ -194,11 +209,8 @@ void asks_tick(struct router *router)
             openai_unavailable(&error, 2, "Usage is unavailable: the coordinators' leader does not respond.");
             error.code = "usage_unavailable";
             const unsigned status = ask->dialect->status(&error);
-            router_count(router, status);
             replies_write_error(router, ask->number, ask->dialect, ask->access.id, &error);
-            counts_call(router, "", status);
-            access_tell_answer(&ask->access, status);
-            forget(router, ask);
+            end(router, ask, status);
         } else if (router->now_us - ask->asked_us >= ASK_AGAIN_US) {
             send_question(router, ask);
         }

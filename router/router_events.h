@@ -42,6 +42,7 @@ enum router_event_kind {
     ROUTER_TICK,          /* about every 50 ms; wall_s */
     ROUTER_VIEW,          /* frame: from a coordinator, or the kept file */
     ROUTER_SAID,          /* said: by a coordinator, about an ASK_LEADER */
+    ROUTER_REPORT,        /* frame: the leader's answer to a question for the web console */
     ROUTER_CONTACT,       /* fresh_us: so new is what the coordinators told, by now_us' clock */
     ROUTER_ENDS,          /* the process was told to end: balancers shall send nothing more */
     ROUTER_SERVES,        /* a successor has clients from here on */

@@ -90,6 +90,7 @@ struct router {
     struct wakes wakes;
     struct router_signals signals;
     struct asks *asks;                      /* router_asks.c */
+    struct console *console;                /* router_console.c */
     struct list golden_runs, shadow_phases; /* of rollouts: router_golden.c, router_shadows.c */
     uint64_t model_last, own_last;
     struct router_metrics metrics;

@@ -183,8 +183,12 @@ size_t traffic_report(const struct router *router, struct proto_model_traffic *o
         }
     }
     LIST_FOR_EACH (node, &router->models) {
-        struct traffic *traffic = &LIST_ENTRY(node, struct model_words, node)->traffic;
+        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        struct traffic *traffic = &model->traffic;
         if (traffic->report != NULL) {
+            metric_buckets(model->first_token, traffic->ttft_counts);
+            traffic->report->ttft_counts = traffic->ttft_counts;
+            traffic->report->ttft_counts_count = METRICS_BUCKETS;
             traffic->report->came = traffic->came;
             traffic->report->late = traffic->late;
             traffic->report->refused = traffic->refused;

@@ -133,3 +133,20 @@ bool api_unescape(struct bytes text, char *out, size_t out_size)
     out[length] = 0;
     return true;
 }
+
+bool api_number(struct bytes query, const char *name, uint64_t otherwise, uint64_t *out, struct openai_error *error)
+{
+    char text[24];
+    bool is_number = api_parameter(query, name, text, sizeof(text));
+    uint64_t number = 0;
+    for (const char *at = text; is_number && *at != 0; at++) {
+        is_number = *at >= '0' && *at <= '9' && !__builtin_mul_overflow(number, 10, &number) &&
+                    !__builtin_add_overflow(number, (uint64_t)(*at - '0'), &number);
+    }
+    if (!is_number) {
+        (void)openai_fail(error, 400, "invalid_value", name, "Invalid '%s': it must be an integer.", name);
+        return false;
+    }
+    *out = text[0] != 0 ? number : otherwise;
+    return true;
+}

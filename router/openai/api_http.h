@@ -50,5 +50,7 @@ bool api_unescape(struct bytes text, char *out, size_t out_size);
 
 /* name=VALUE of a query, unescaped; "" where it is absent. False: as for api_unescape. */
 bool api_parameter(struct bytes query, const char *name, char *out, size_t out_size);
+/* A whole number in a query; `otherwise` where it is absent. */
+bool api_number(struct bytes query, const char *name, uint64_t otherwise, uint64_t *out, struct openai_error *error);
 
 #endif

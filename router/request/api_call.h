@@ -17,7 +17,8 @@ typedef void api_handler(struct router *router, const struct router_event *event
 struct api_call {
     api_handler *answer;
     bool needs_key;
-    bool is_probe; /* it asks about the router itself */
+    bool needs_view; /* its key must have that scope */
+    bool is_probe;   /* it asks about the router itself, or is the web console's: no traffic of the API */
     bool makes_text;
     const struct dialect *dialect;           /* of its answers, errors included; set even if the call is refused */
     const struct dialect_endpoint *endpoint; /* NULL: it is one of the router's own */

@@ -4,12 +4,15 @@
 
 #include <stdint.h>
 
+#include "base/metrics.h"
+
 /* A model's. */
 struct traffic {
     uint64_t came, late, refused;
     double prefill_s, decode_s;
     double recent_prompt_tokens, recent_cached_tokens; /* fading sums */
     double answer_tokens;                              /* a fading mean */
+    uint32_t ttft_counts[METRICS_BUCKETS];             /* as of the last report */
     struct proto_model_traffic *report;                /* only while one is written */
 };
 

@@ -119,6 +119,11 @@ static void coordinator_received(void *context, struct bytes frame)
         links_follow_coordinators(shell, false); /* the sender may be none any more */
         return;
     }
+    if (opcode == PROTO_STATUS || opcode == PROTO_NODES || opcode == PROTO_LATENCY || opcode == PROTO_CHANGES) {
+        struct router_event event = {.kind = ROUTER_REPORT, .frame = frame}; /* the core keeps it */
+        shell_step(shell, &event);
+        return;
+    }
     struct arena arena;
     arena_init(&arena, COORDINATOR_ARENA_BYTES_MAX);
     struct proto_message message;

@@ -1,0 +1,55 @@
+/* router/console/console_costs.c: see console_costs.h. */
+#include "router/console/console_costs.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/json.h"
+#include "base/mem.h"
+#include "proto/json.h"
+
+static int compare(const void *left, const void *right)
+{
+    const struct proto_usage_row *a = left, *b = right;
+    if (a->hour != b->hour) {
+        return a->hour < b->hour ? -1 : 1;
+    }
+    const int order = bytes_compare(a->tenant, b->tenant);
+    return order != 0 ? order : bytes_compare(a->model, b->model);
+}
+
+static void add(struct proto_usage_row *sum, const struct proto_usage_row *row)
+{
+    sum->requests += row->requests;
+    sum->input_tokens += row->input_tokens;
+    sum->cached_tokens += row->cached_tokens;
+    sum->output_tokens += row->output_tokens;
+    sum->amount += row->amount;
+    sum->node_us += row->node_us;
+}
+
+void console_costs_write(const struct proto_usage *usage, struct buf *out)
+{
+    struct proto_usage_row *rows = mem_new_array(struct proto_usage_row, usage->rows_count + 1);
+    size_t count = 0;
+    for (size_t i = 0; i < usage->rows_count; i++) {
+        const struct proto_usage_row *row = &usage->rows[i];
+        rows[i] = (struct proto_usage_row){.hour = row->hour, .tenant = row->tenant, .model = row->model};
+        add(&rows[i], row);
+    }
+    qsort(rows, usage->rows_count, sizeof(*rows), compare);
+    for (size_t i = 0; i < usage->rows_count; i++) {
+        if (count > 0 && compare(&rows[count - 1], &rows[i]) == 0) {
+            add(&rows[count - 1], &rows[i]);
+        } else {
+            rows[count++] = rows[i];
+        }
+    }
+    buf_append_text(out, "{\"rows\":");
+    proto_json_list(out, "usage_row", rows, count);
+    buf_printf(out, ",\"next\":%" PRIu64 ",\"missing\":", usage->next);
+    json_write_string(out, usage->missing);
+    buf_append_u8(out, '}');
+    mem_free(rows);
+}

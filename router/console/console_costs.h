@@ -1,0 +1,11 @@
+/* router/console/console_costs: a page of the leader's usage rows, as JSON for the web console.
+ *
+ * The console shows neither keys nor single nodes, so rows of the same hour, tenant and model are added up. Pure. */
+#ifndef SHOAL_ROUTER_CONSOLE_CONSOLE_COSTS_H
+#define SHOAL_ROUTER_CONSOLE_CONSOLE_COSTS_H
+
+#include "proto/proto.h"
+
+void console_costs_write(const struct proto_usage *usage, struct buf *out);
+
+#endif
