@@ -14,6 +14,7 @@ static const struct command commands[] = {
     {"down", "Stop that cluster, keeping its state", command_down},
     {"status", "Show models, replicas and their load", command_status},
     {"chat", "Chat with the cluster's model", command_chat},
+    {"ui", "Open the web console", command_ui},
     {"env", "Print the API URL and key as environment variables", command_env},
     {"run", "Run a model locally, without a cluster", command_run},
     {"pull", "Download a model", command_pull},

@@ -97,13 +97,17 @@ static enum status show_result(struct up *up, struct error *error)
     enum status status = operator_status(up->channel, up_ms_left(up), &answer, error);
     if (status == STATUS_OK) {
         char *down = home_command(up->dir, "down"), *chat = home_command(up->dir, "chat");
+        char *ui = home_command(up->dir, "ui");
+        const int host_length = (int)(strlen(up->client.url) - strlen("/v1"));
         show_status_table(answer, stdout);
         /* A line each: the key fits 80 columns so, and can be copied whole. */
-        printf("\nAPI   %s\nkey   %s\n%s  %s\nstop  %s\n", up->client.url, up->client.api_key,
-               up->ask != NULL ? "ask " : "chat", up->ask != NULL ? up->ask : chat, down);
+        printf("\nAPI   %s\nkey   %s\nweb   %.*s/ui, or: %s\n%s  %s\nstop  %s\n", up->client.url, up->client.api_key,
+               host_length, up->client.url, ui, up->ask != NULL ? "ask " : "chat", up->ask != NULL ? up->ask : chat,
+               down);
         fflush(stdout);
         mem_free(down);
         mem_free(chat);
+        mem_free(ui);
     }
     return status;
 }
