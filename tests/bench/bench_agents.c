@@ -1,9 +1,12 @@
-/* bench_agents [NODES [MODELS [SECONDS]]]: what so many agents cost the coordinator that leads them.
+/* bench_agents [NODES [MODELS [SECONDS [KEYS]]]]: what so many agents cost the coordinator that leads them.
  *
  * Three coordinators are started as processes, in a folder of their own. This process is all agents: a connection with a key of
  * its own for each, a heartbeat every 100 ms, and engines that are ready as soon as they are assigned; and the operator, who
  * adds the models, of five replicas each. When all are ready, the leader's processor time is taken over some seconds. A new
- * term within them would mean that it came late to its own heartbeats. */
+ * term within them would mean that it came late to its own heartbeats.
+ *
+ * The folder KEYS gets the keys of a router and of another operator, and members.json, as console.py needs them. Removing
+ * that file ends the run. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -60,6 +63,7 @@ struct fleet {
     uint64_t begun_us, measured_us, cpu_us, term, up, ready, answers;
     size_t leader;
     struct buf frame;
+    char *lent_members; /* in KEYS; NULL: none */
 };
 
 static void send_message(struct client *client, enum proto_opcode opcode, const void *message)
@@ -141,6 +145,8 @@ static void agent_received(void *context, struct bytes frame)
 static void beat(struct agent *agent)
 {
     struct proto_engine_report engines[ENGINES_MAX];
+    /* Nothing listens there, so a real router would dial all the time. */
+    const char *endpoint = agent->client.fleet->lent_members == NULL ? "tcp://127.0.0.1:7500" : "";
     const struct proto_heartbeat heartbeat = {.node = bytes_of_text(agent->name),
                                               .incarnation = 1,
                                               .sequence = ++agent->sequence,
@@ -164,7 +170,7 @@ static void beat(struct agent *agent)
                                                   .incarnation = 7,
                                                   .state = PROTO_ENGINE_READY,
                                                   .pid = 1000,
-                                                  .endpoint = BYTES_LITERAL("tcp://127.0.0.1:7500"),
+                                                  .endpoint = bytes_of_text(endpoint),
                                                   .context_tokens = 8192,
                                                   .pool_tokens = 100000,
                                                   .running = agent->sequence % 32,
@@ -267,6 +273,9 @@ static void look_due(struct loop_timer *timer)
                fleet->proposed, (unsigned long long)fleet->ready);
         loop_stop(&fleet->loop);
     }
+    if (fleet->lent_members != NULL && !file_exists(fleet->lent_members)) {
+        loop_stop(&fleet->loop);
+    }
     send_message(&fleet->operator, PROTO_STATUS_ASK, &ask);
 }
 
@@ -277,6 +286,16 @@ static void make_client(struct fleet *fleet, struct client *client, enum member_
     *client = (struct client){.fleet = fleet};
     crypto_curve_keypair(client->keys.public_key, client->keys.secret_key);
     members_add(&fleet->trio.members, role, bytes_of_text(name), bytes_of(client->keys.public_key, CURVE_KEY_BYTES));
+}
+
+static void lend_key(struct fleet *fleet, const char *folder, enum member_role role, const char *name)
+{
+    struct identity identity;
+    struct error error;
+    char path[TRIO_PATH_BYTES];
+    snprintf(path, sizeof(path), "%s/%s.key", folder, name);
+    CHECK(identity_create(path, name, &identity, &error) == STATUS_OK);
+    members_add(&fleet->trio.members, role, bytes_of_text(name), bytes_of(identity.keys.public_key, CURVE_KEY_BYTES));
 }
 
 static void coordinator_exited(struct proc *proc, int exit_status, int signal_number)
@@ -308,6 +327,12 @@ int main(int argc, char **argv)
         make_client(&fleet, &fleet.agents[i].client, MEMBER_NODE, fleet.agents[i].name);
     }
     make_client(&fleet, &fleet.operator, MEMBER_OPERATOR, "op");
+    if (argc > 4) {
+        lend_key(&fleet, argv[4], MEMBER_ROUTER, "r1");
+        lend_key(&fleet, argv[4], MEMBER_OPERATOR, "operator");
+        fleet.lent_members = file_join(argv[4], "members.json");
+        CHECK(members_write(fleet.lent_members, &fleet.trio.members, &error) == STATUS_OK);
+    }
     trio_start_all(&fleet.trio);
     fleet.begun_us = clock_mono_us();
     for (unsigned i = 0; i < fleet.nodes; i++) {

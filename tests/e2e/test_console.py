@@ -1,0 +1,276 @@
+"""The web console: who may see what, `shoal ui`, and the page itself in Chromium."""
+
+import json
+import signal
+import stat
+import urllib.error
+import urllib.request
+
+import pytest
+
+from tests.e2e.browser import CHROMIUM, Browser, Tab
+from tests.e2e.cluster import Cluster, wait_for
+from tests.e2e.conftest import make_model
+
+MARKUP = "<script>"
+PAGES = {"overview": "Replicas ready", "models": "shoal node drain", "nodes": "Coordinators and routers", "costs": "Idle cost",
+         "changes": "Created tenant", "playground": "Requests are real"}
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory, tiny_model):
+    cluster = Cluster(tmp_path_factory.mktemp("console"), tiny_model, "--nodes", 2, "--replicas", 1, "--routers", 2).up()
+    try:
+        cluster.base = cluster.url.removesuffix("/v1")
+        cluster.shoal("price set", cluster.model_name, "--input", 1000, "--output", 1000)
+        cluster.shoal("tenant add", MARKUP)
+        cluster.shoal("tenant add", "platform")
+        cluster.marked_key = cluster.shoal("key create", "--tenant", MARKUP).stdout.strip()
+        cluster.view_key = cluster.shoal("key create", "--tenant", "platform", "--scope", "view", "--label", "wall").stdout.strip()
+        yield cluster
+    finally:
+        cluster.down()
+
+
+def ask(url, key=None, body=None):
+    headers = {"Content-Type": "application/json", **({"Authorization": f"Bearer {key}"} if key else {})}
+    try:
+        with urllib.request.urlopen(urllib.request.Request(url, body and json.dumps(body).encode(), headers), timeout=30) as answer:
+            return answer.status, answer.headers, answer.read().decode()
+    except urllib.error.HTTPError as refused:
+        return refused.code, refused.headers, refused.read().decode()
+
+
+def complete(cluster, key, base=None):
+    status, _, text = ask(f"{base or cluster.base}/v1/completions", key,
+                          {"model": cluster.model_name, "prompt": "fish", "max_tokens": 4})
+    assert status == 200, text
+
+
+def fleet(cluster, query="", until=lambda answer: True):
+    def look():
+        answer = json.loads(ask(f"{cluster.base}/ui/fleet?{query}", cluster.view_key)[2])
+        return "age_ms" in answer and until(answer) and answer
+    return wait_for("the leader's answers", look)
+
+
+def test_the_files_need_no_key_and_have_a_strict_policy(cluster):
+    size = 0
+    for path in ("/ui", "/ui/console.js", "/ui/console.css", "/ui/console.svg"):
+        status, headers, text = ask(cluster.base + path)
+        policy = headers["Content-Security-Policy"]
+        assert status == 200 and "default-src 'none'" in policy and "unsafe" not in policy
+        size += len(text.encode())
+    assert size < 100_000
+    assert ask(f"{cluster.base}/ui/")[2] == ask(f"{cluster.base}/ui")[2]
+    assert ask(f"{cluster.base}/ui/other.js")[0] == 404
+
+
+def test_only_a_view_key_sees_the_fleet(cluster):
+    counted = cluster.metric("shoal_model_requests_total")
+    for path in ("/ui/fleet", "/ui/costs", "/ui/costs?nodes=1"):
+        assert [ask(cluster.base + path, key)[0] for key in (None, "wrong", cluster.api_key, cluster.view_key)] == [401, 401, 403, 200]
+    assert "--scope view" in ask(f"{cluster.base}/ui/fleet", cluster.api_key)[2]
+    for query in ("from=x", "find=%zz", "model=" + "m" * 200):
+        assert ask(f"{cluster.base}/ui/fleet?{query}", cluster.view_key)[0] == 400
+    assert cluster.metric("shoal_model_requests_total") == counted  # looking is no traffic
+
+
+def test_the_sums_are_of_all_routers_and_tenants(cluster):
+    routers = [row["address"] for row in cluster.rows("router").values()]
+    for router, key in zip(routers, (cluster.api_key, cluster.marked_key), strict=True):
+        complete(cluster, key, router)
+    seen = fleet(cluster, until=lambda answer: answer["latency"].get("minute", {}).get("requests") == 2)
+    assert sorted(seen["node_map"]) == ["i", "s"] and seen["models"][0]["minute"]["p50_us"] > 0
+
+    def costs():
+        rows = json.loads(ask(f"{cluster.base}/ui/costs", cluster.view_key)[2])["rows"]
+        return {row["tenant"] for row in rows} == {"default", MARKUP} and sum(row.get("output_tokens", 0) for row in rows) == 8 and rows
+    report = wait_for("both tenants' usage", costs)
+    assert sum(row["amount"] for row in report) == sum(row["input_tokens"] + row["output_tokens"] for row in report) * 10**7
+    assert json.loads(ask(f"{cluster.base}/v1/usage", cluster.view_key)[2])["data"] == []
+
+
+def test_lists_are_filtered_and_paged(cluster):
+    cluster.shoal("node set", "n2", "--label", "rack=East")
+    found = fleet(cluster, "list=nodes&find=east", lambda answer: answer["nodes"]["count"] == 1)["nodes"]
+    assert [row["name"] for row, _ in found["rows"]] == ["n2"]
+    page = fleet(cluster, "list=nodes&from=1")["nodes"]
+    assert page["count"] == 2 and [row["name"] for row, _ in page["rows"]] == ["n2"]
+    assert fleet(cluster, "list=replicas&model=other")["replicas"] == {"rows": [], "count": 0}
+
+
+def test_changes_have_numbers_but_no_paths_or_urls(cluster):
+    cluster.shoal("budget set", "--tenant", "platform", "--month", 500, "--alert-url", "http://127.0.0.1:1/hidden")
+    cluster.shoal("model set", cluster.model_name, "--ttft", "3s", "--from", cluster.model.parent)
+    seen = fleet(cluster, "list=replicas", lambda answer: "ttft_ms" in json.dumps(answer["changes"][0]))
+    assert "ttft_ms 0 → 3000" in seen["changes"][0]["things"][0]["detail"]
+    assert {"kind": "tenant", "name": MARKUP, "action": "created"} in [change["things"][0] for change in seen["changes"]]
+    assert "hidden" not in json.dumps(seen) and str(cluster.model.parent) not in json.dumps(seen)
+
+
+def test_the_scope_is_in_lists_and_fleet_files(cluster, tmp_path):
+    assert [key["label"] for key in json.loads(cluster.shoal("key ls", "-o", "json").stdout) if key["scope"] == "view"] == ["wall"]
+    assert "scope view" in cluster.shoal("key ls").stdout
+    exported = cluster.shoal("export").stdout
+    for text, status in ((exported.replace("scope: view", "scope: models"), 403), (exported, 200)):
+        (tmp_path / "fleet.yaml").write_text(text)
+        cluster.shoal("apply", tmp_path / "fleet.yaml", "--yes")
+        assert ask(f"{cluster.base}/ui/fleet", cluster.view_key)[0] == status
+
+
+def test_shoal_ui_opens_a_private_file_and_reuses_its_key(cluster, tmp_path, monkeypatch):
+    assert f"{cluster.base}/ui" in cluster.shoal("up").stdout
+    browser, opened = tmp_path / "browser", tmp_path / "opened"
+    browser.write_text(f'#!/bin/sh\necho "$@" > {opened}\n')
+    browser.chmod(0o755)
+    monkeypatch.setenv("BROWSER", str(browser))
+    link = cluster.shoal("ui").stdout.strip()
+    address, _, key = link.partition("#key=")
+    assert address == f"{cluster.base}/ui" and ask(f"{address}/fleet", key)[0] == 200
+    file = cluster.folder / "console.html"
+    assert wait_for("the browser", lambda: opened.exists() and opened.read_text().strip()) == str(file)
+    assert link in file.read_text() and stat.S_IMODE(file.stat().st_mode) == 0o600
+    assert cluster.shoal("ui", "--print").stdout.strip() == link
+    cluster.shoal("key revoke", key, "--yes")
+    assert cluster.shoal("ui", "--print").stdout.strip() != link
+    assert "--url must be" in cluster.shoal("ui", "--url", "llm", check=False).stderr
+
+
+# ---- in Chromium
+
+
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory):
+    if CHROMIUM is None:
+        pytest.skip("Chromium is not installed (tools/deps --browser)")
+    browser = Browser(tmp_path_factory.mktemp("chromium"))
+    yield browser
+    browser.close()
+
+
+@pytest.fixture
+def tab(browser, cluster):
+    tab = Tab(browser)
+    yield tab
+    assert not tab.faults()
+    assert not [url for url in tab.requests() if not url.startswith((f"{cluster.base}/", "file:"))]
+    tab.close()
+
+
+def sign_in(tab, cluster, key=None):
+    tab.open(f"{cluster.base}/ui#key={key or cluster.view_key}")
+    tab.shows("Spent" if key else "Live")
+
+
+@pytest.mark.long
+def test_the_file_of_shoal_ui_signs_in_and_every_page_fits_a_phone(tab, cluster):
+    cluster.shoal("ui", "--print")
+    tab.resize(360, 740)
+    tab.open((cluster.folder / "console.html").as_uri())
+    tab.shows("Live")
+    assert "key" not in tab.value("location.href")
+    for page, text in {**PAGES, f"models?model={cluster.model_name}": "Price per million"}.items():
+        tab.go(page, text)
+        assert not tab.value("[...document.querySelectorAll('html, .scroll')].filter(e => e.scrollWidth > e.clientWidth).length"), page
+
+
+@pytest.mark.long
+def test_names_are_text(tab, cluster):
+    complete(cluster, cluster.marked_key)
+    wait_for("its usage", lambda: MARKUP in cluster.shoal("cost", "--since", "1d").stdout)
+    sign_in(tab, cluster)
+    for page, text in (("costs", f"shoal budget set --tenant '{MARKUP}'"), ("changes", f"Created tenant {MARKUP}")):
+        tab.go(page, text)
+        assert tab.value("document.scripts.length") == 1
+
+
+@pytest.mark.long
+def test_an_ordinary_key_sees_its_own_usage_alone(tab, cluster):
+    complete(cluster, cluster.marked_key)
+    sign_in(tab, cluster, cluster.marked_key)
+    tab.go("nodes", "with this key", cluster.model_name)
+    assert tab.text("nav").split() == ["Costs", "Playground"] and "default" not in tab.text()
+    assert not [url for url in tab.requests() if "/ui/fleet" in url or "/ui/costs" in url]
+
+
+def tab_to(tab, condition):
+    for _ in range(40):
+        tab.press("Tab")
+        if tab.value(f"(e => {condition})(document.activeElement)"):
+            return
+    raise AssertionError(f"Tab never reaches {condition}")
+
+
+@pytest.mark.long
+def test_the_keyboard_signs_in_filters_and_chats(tab, cluster):
+    tab.open(f"{cluster.base}/ui")
+    for key, text in (("wrong", "Incorrect API key"), (cluster.view_key, "Live")):
+        wait_for("the focus", lambda: tab.value("document.activeElement?.id") == "key")
+        tab.type(key)
+        tab.press("Enter")
+        tab.shows(text)
+    tab_to(tab, "e.innerText == 'Nodes'")
+    tab.press("Enter")
+    tab.shows("n1", "n2", selector="table")
+    tab.press("/")
+    tab.type("n2")
+    polls = len(tab.requests())
+    wait_for("two refreshes", lambda: len(tab.requests()) > polls + 1)
+    assert "n1" not in tab.text("table") and tab.value("[document.activeElement.id, document.activeElement.value]") == ["find", "n2"]
+    tab_to(tab, "e.innerText.trim() == 'shoal node drain n2'")
+    tab.press("Enter")
+    tab.shows("Copied", selector="#toast")
+    tab_to(tab, "e.innerText == 'Playground'")
+    tab.press("Enter")
+    tab.shows("Requests are real")
+    tab_to(tab, "e.id == 'prompt'")
+    tab.type("<b>Name a fish.")
+    tab.press("Enter")
+    tab.shows("<b>Name a fish.", "tokens/s", selector=".chat")
+    assert tab.text(".assistant span")
+
+
+@pytest.mark.long
+def test_light_and_dark(tab, cluster):
+    def is_dark():
+        return int(tab.value("getComputedStyle(document.body).backgroundColor.match(/\\d+/)[0]")) < 128
+    sign_in(tab, cluster)
+    for scheme in ("light", "dark"):
+        tab.prefer(scheme)
+        assert is_dark() == (scheme == "dark")
+    tab_to(tab, "e.dataset.click == 'theme'")
+    tab.press("Enter")
+    assert not is_dark()
+
+
+@pytest.mark.long
+def test_scaling_and_a_rollout_show_their_reasons(tab, cluster, tmp_path_factory):
+    name = cluster.model_name
+    sign_in(tab, cluster)
+    cluster.shoal("model set", name, "--replicas", "1..2")
+    tab.shows("of 1–2", f"shoal model set {name} --replicas 1..2")
+    cluster.shoal("deploy", name, "--path", make_model(tmp_path_factory, "--seed", "4"), "--canary", "10%", "--detach")
+    tab.shows("canary 10%", "Rollout of change")
+    cluster.shoal("deploy abort", name, check=False)
+    tab.shows("rolled back", "aborted")
+
+
+@pytest.mark.long
+def test_a_lost_leader(tab, cluster):
+    sign_in(tab, cluster)
+    stopped = []
+    try:
+        first = cluster.leader()
+        stopped.append(cluster.child(first))
+        cluster.kill(stopped[-1], signal.SIGSTOP)
+        second = wait_for("another leader", lambda: (leader := cluster.leader()) != first and leader)
+        tab.shows(f"leader {second}", f"Coordinator {first}", "silent")
+        stopped.append(cluster.child(second))
+        cluster.kill(stopped[-1], signal.SIGSTOP)
+        tab.shows("No leader has answered", "last known state", cluster.model_name)
+    finally:
+        for pid in stopped:
+            cluster.kill(pid, signal.SIGCONT)
+    tab.shows("Live")
+    assert "No leader" not in tab.text()
