@@ -23,9 +23,6 @@ static const struct command commands[] = {
     {"tokenize", "Convert text to token ids", command_tokenize},
     {"detokenize", "Convert token ids to text", command_detokenize},
     {"render", "Render a chat template", command_render},
-    {"eval", "Measure a model's quality, or compare two models", command_eval},
-    {"quantize", "Quantize a model to a smaller GGUF file", command_quantize},
-    {"distill", "Teach a small model one task of a large one", command_distill},
     {"models", "List the models being served", command_models},
     {"model", "Manage the cluster's models", NULL},
     {"deploy", "Roll out a new version of a model through quality gates", command_deploy},
@@ -52,6 +49,9 @@ static const struct command commands[] = {
     {"capacity", "Find how many replicas a workload needs", command_capacity},
     {"simulate", "Compare routing and scaling policies on a simulated fleet", NULL},
     {"workload", "Write a synthetic request trace", command_workload},
+    {"eval", "Measure a model's quality, or compare two models", command_eval},
+    {"quantize", "Quantize a model to a smaller GGUF file", command_quantize},
+    {"distill", "Teach a small model one task of a large one", command_distill},
     {"logs", "Print the logs of programs and engines", command_logs},
     {"doctor", "Show the nodes' preflight results", command_doctor},
     {"preflight", "Check whether this machine is suitable as a node", command_preflight},
@@ -72,7 +72,7 @@ static const struct {
     {"models", "Deploy models"},
     {"tenant", "Manage tenants and costs"},
     {"node", "Operate the cluster"},
-    {"bench", "Measure and plan"},
+    {"bench", "Measure and optimize"},
     {"logs", "Troubleshoot and get help"},
 };
 

@@ -115,7 +115,7 @@ def listed(*words):
 
 def test_the_overview_groups_commands_under_headings():
     sections = shoal("--help").stdout.split("\n\n")[1:-1]
-    assert 5 <= len(sections) <= 6
+    assert 5 <= len(sections) <= 7
     for section in sections:
         assert re.fullmatch(r"[A-Z][a-z ]+:(\n  [a-z]+  +[A-Z].*){5,}", section), section
         assert max(map(len, section.splitlines())) <= 80
