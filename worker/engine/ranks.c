@@ -312,10 +312,12 @@ enum status ranks_open_stage(const struct decoder_config *config, unsigned rank_
         return status;
     const struct pipe_setup setup = setup_of(*out, config, rank_count);
     status = pipe->ops->setup(pipe, &setup, error);
-    if (status != STATUS_OK)
+    if (status != STATUS_OK) {
         ranks_close(*out);
-    else if (decoder_pool((*out)->members[0].decoder)->kept)
+        *out = NULL;
+    } else if (decoder_pool((*out)->members[0].decoder)->kept) {
         compare_kept(*out);
+    }
     return status;
 }
 
