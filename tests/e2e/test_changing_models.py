@@ -119,7 +119,9 @@ def test_changes_that_cannot_work_are_withdrawn(cluster, tmp_path):
     assert typo.returncode == 6 and "the change was withdrawn" in typo.stderr and "No such file" in typo.stderr, typo.stderr
     assert huge.returncode == 6 and "the change was withdrawn" in huge.stderr and "MiB" in huge.stderr, huge.stderr
     assert "would be withdrawn" in huge.stderr
-    assert settings(cluster) == before and [cluster.engine(node) for node in ("n1", "n2")] == engines
+    # The memory is what engines last reported, which differs by a page between them.
+    assert settings(cluster) == before | {"memory_bytes": pytest.approx(before["memory_bytes"], rel=0.01)}
+    assert [cluster.engine(node) for node in ("n1", "n2")] == engines
     assert "was withdrawn" in cluster.shoal("status").stdout
     assert "the cluster" in cluster.shoal("history", "-n", 1).stdout
 

@@ -18,7 +18,7 @@ from tests.support import curve
 
 PIECES = 200
 ZMQ_DEALER, ZMQ_LINGER, ZMQ_CURVE_PUBLICKEY, ZMQ_CURVE_SECRETKEY, ZMQ_CURVE_SERVERKEY = 5, 17, 48, 49, 50
-STATUS_ASK = b"\x93\x01\x54\x80"  # version, opcode, no fields
+WANTED_ASK = b"\x93\x01\x5a\x80"  # version, opcode, no fields
 
 
 @pytest.fixture(scope="module")
@@ -89,7 +89,7 @@ def test_a_coordinator_counts_each_kind(cluster: Cluster) -> None:
     with sent(endpoint, server, curve.keypair(), []):
         wait_for("a stranger to be counted", lambda: counted(cluster, "c1", "key") > 0)
     noise = [b"\xc1" + os.urandom(size) for size in range(PIECES)]
-    with sent(endpoint, server, key_of(cluster, "r1"), noise + [STATUS_ASK] * PIECES):
+    with sent(endpoint, server, key_of(cluster, "r1"), noise + [WANTED_ASK] * PIECES):
         wait_for("an operator's questions from a router", lambda: counted(cluster, "c1", "message") == PIECES)
     assert counted(cluster, "c1", "frame") == PIECES
     for event in ("frame_refused", "message_refused"):
