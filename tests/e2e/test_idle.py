@@ -209,7 +209,8 @@ def test_archived_files_go_when_the_disk_is_needed(tmp_path: Path, tmp_path_fact
             fleet.model = path
             fleet.add(name)
             fleet.shoal("model rest", name)
-        assert {path.read_bytes() for path in disk.glob("*/tiny.gguf")} == {models[name].read_bytes() for name in "bc"}
+        names = {path.read_bytes(): name for name, path in models.items()}
+        assert {names[path.read_bytes()] for path in disk.glob("*/tiny.gguf")} == {"b", "c"}
         assert fleet.ask("a")
 
 

@@ -464,7 +464,7 @@ static void let_go(struct shell *shell, const char *id)
 /* Of the archived lists whose files take room here. */
 struct oldest {
     char id[PROTO_FILES_ID_BYTES]; /* "": there is none */
-    time_t used;
+    int64_t used_ns;
 };
 
 /* One list that is there: it is in use, is archived, or goes when its time has come. */
@@ -476,9 +476,10 @@ static void look_at_list(struct shell *shell, const char *id, uint64_t keep_s, s
     if (is_first || is_used(shell, id) || stat(list, &info) != 0) {
         (void)utimensat(AT_FDCWD, list, NULL, 0); /* its age is that of its last use */
     } else if (proto_files_listed(buf_bytes(&shell->archived), id)) {
-        if (file_exists(folder) && (oldest->id[0] == '\0' || info.st_mtime < oldest->used)) {
+        const int64_t used_ns = (int64_t)info.st_mtim.tv_sec * 1000000000 + info.st_mtim.tv_nsec;
+        if (file_exists(folder) && (oldest->id[0] == '\0' || used_ns < oldest->used_ns)) {
             memcpy(oldest->id, id, sizeof(oldest->id));
-            oldest->used = info.st_mtime;
+            oldest->used_ns = used_ns;
         }
     } else if ((uint64_t)time(NULL) >= (uint64_t)info.st_mtime + keep_s) {
         let_go(shell, id);
