@@ -187,7 +187,8 @@ static struct proto_view_model *models_after(const struct proto_fleet *state, co
     for (*count = 0; *count < state->models_count; ++*count) {
         models[*count] = state->models[*count];
     }
-    for (const struct manifest_change *change = changes->list; change < changes->list + changes->count; change++) {
+    for (size_t i = 0; i < changes->count; i++) {
+        const struct manifest_change *change = &changes->list[i];
         if (item_of(change)->kind == MANIFEST_MODEL && change->action != MANIFEST_STAY) {
             change_model(change, models, count);
         }
