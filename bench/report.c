@@ -180,8 +180,7 @@ static void warn_of_search(const struct report *report, struct report_warnings *
     const struct search_range range = search_range(report->search);
     if (range.passed != NULL && !range.is_confirmed) {
         warn(out, NULL, "The search ended before its result was confirmed.");
-    }
-    if (range.is_confirmed && range.passed->summary.all.judged < interval_requests_for(report->share)) {
+    } else if (range.passed != NULL && range.passed->summary.all.judged < interval_requests_for(report->share)) {
         warn(out, NULL,
              "The last step had %s requests, but showing %s with 95%% confidence takes %s. Raise --for, or omit it.",
              UNITS(range.passed->summary.all.judged, UNIT_NUMBER), UNITS(report->share, UNIT_PERCENT),

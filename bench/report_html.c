@@ -223,7 +223,7 @@ static void write_search_charts(struct buf *out, const struct report *report)
     for (size_t i = 0; i < search->count; i++) {
         steps[i] = &search->steps[i];
     }
-    qsort((void *)steps, search->count, sizeof(steps[0]), by_rate);
+    qsort((void *)steps, search->count, sizeof(const struct search_step *), by_rate);
     for (size_t i = 0; i < search->count; i++) {
         const struct search_step *step = steps[i];
         const size_t at = i > 0 && steps[i - 1]->rate == step->rate ? course.count - 1 : course.count++;

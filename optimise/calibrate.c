@@ -76,9 +76,10 @@ static enum status round_rung(const struct job *job, struct mix_matrix *matrix, 
     struct mix_rung *own = &matrix->rungs[rung];
     uint8_t *entry = mem_try_alloc(bytes + sizeof(double));
     char name[64];
-    enum status status = entry != NULL
-                             ? rounding_run(&job->cores, matrix->source, own->type, hessian, entry, &own->loss, error)
-                             : error_set(error, STATUS_NO_MEMORY, "there is not enough memory for it");
+    if (entry == NULL) {
+        return error_set(error, STATUS_NO_MEMORY, "%s: there is not enough memory for it", matrix->name);
+    }
+    enum status status = rounding_run(&job->cores, matrix->source, own->type, hessian, entry, &own->loss, error);
     if (status == STATUS_OK) {
         memcpy(entry + bytes, &own->loss, sizeof(double));
         status = store_put(&job->store, entry_name(matrix, rung, name), bytes_of(entry, bytes + sizeof(double)), error);

@@ -150,6 +150,7 @@ static enum status run_step(struct forward *forward, const struct corpus_chunk *
 enum status forward_run(struct forward *forward, const struct corpus_chunk *chunk, uint32_t from, uint32_t to,
                         float *logits, struct error *error)
 {
+    CHECK(forward != NULL);
     enum status status = STATUS_OK;
     for (; status == STATUS_OK && from < to; from += STEP_TOKENS) {
         status = run_step(forward, chunk, from, MIN_OF(to - from, (uint32_t)STEP_TOKENS), logits, error);

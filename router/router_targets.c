@@ -160,7 +160,7 @@ enum gate_verdict targets_gate_fallback(struct router *router, struct request *r
     const struct proto_view_model *host = view_host(&router->view, own);
     const bool has_fallback = host != NULL && own->fallback_model.length > 0 && host->rest == PROTO_REST_AWAKE;
     const struct proto_view_model *entry = has_fallback ? view_model(&router->view, own->fallback_model) : NULL;
-    if (view_host(&router->view, entry) == NULL || entry == own || !is_portable(&request->asked) ||
+    if (entry == NULL || view_host(&router->view, entry) == NULL || entry == own || !is_portable(&request->asked) ||
         !view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, &caller) ||
         !caller.tenant->takes_fallback || !view_key_may_use(caller.key, entry->name)) {
         return GATE_PASS;

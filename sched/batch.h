@@ -173,7 +173,7 @@ void batch_plan(struct batch *batch, const struct cost *cost, struct batch_plan 
 uint32_t batch_draft_room(const struct batch *batch);
 /* Adds drafts to one of its rows, once, and updates *plan. The chain is cut before an id that would end the stream, and where
  * memory is short. */
-void batch_draft(struct batch *batch, size_t row, const struct batch_drafts *drafts, struct batch_plan *plan);
+void batch_draft(struct batch *batch, size_t index, const struct batch_drafts *drafts, struct batch_plan *plan);
 /* The oldest plan in flight was computed. `ids` has for each row its sampled token, if it wanted one, and then one for each of
  * its drafts. */
 void batch_complete(struct batch *batch, const uint32_t *ids);

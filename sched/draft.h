@@ -44,10 +44,10 @@ struct draft *draft_new(uint32_t streams_max, const struct draft_model *model);
 void draft_free(struct draft *draft); /* NULL is fine */
 
 /* A stream's life. The request has passed batch_submit; its cache key is its tenant. Both arrays are copied. */
-void draft_begin(struct draft *draft, uint32_t stream, const struct batch_request *request, bool is_greedy,
+void draft_begin(struct draft *draft, uint32_t index, const struct batch_request *request, bool is_greedy,
                  const uint32_t *prediction, uint32_t prediction_count);
-void draft_token(struct draft *draft, uint32_t stream, uint32_t id);
-void draft_end(struct draft *draft, uint32_t stream);
+void draft_token(struct draft *draft, uint32_t index, uint32_t id);
+void draft_end(struct draft *draft, uint32_t index);
 
 /* Chains for a step that decodes `count` streams, at most DRAFT_STREAMS_MAX; together they have at most `room` drafts. No chain
  * reaches its stream's max_tokens. */

@@ -220,9 +220,13 @@ static void step(const struct roll *roll)
     const struct place_model *model = roll->model;
     if (model->on_trial && roll->failed != NULL) {
         end_trial(roll, PLACE_WITHDRAW, roll->failed->replica->failure);
-    } else if (model->is_compared) {
+        return;
+    }
+    if (model->is_compared) {
         dismiss_retired(roll);
-    } else if (model->on_trial && (roll->new_serving > 0 || model->replicas == 0)) {
+        return;
+    }
+    if (model->on_trial && (roll->new_serving > 0 || model->replicas == 0)) {
         end_trial(roll, PLACE_PROMOTE, "");
     } else if (!model->on_trial && roll->old_active > 0 && roll->new_serving + roll->old_active > model->replicas) {
         retire(roll, least_missed(roll, NULL));

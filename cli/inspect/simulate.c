@@ -147,6 +147,7 @@ static void simulate(const struct simulate_options *options, const struct trace 
                                       .pool_tokens = (uint32_t)options->pool_tokens,
                                       .report_s = options->report_ms / 1e3};
     const bool as_table = options->output == 0;
+    CHECK(trace->count > 0);
     if (as_table)
         printf("%zu requests in %.0f s; time to first token:\n"
                "%-14s  %7s  %7s  %7s  %8s  %5s%s  %5s\n",

@@ -180,6 +180,7 @@ static inline size_t step(struct world *world)
         assert_true(actions[i].kind == PLACE_WAKE ||
                     actions[i].expected_epoch == (replica != NULL ? replica->epoch : 0));
         if (actions[i].kind == PLACE_LEAVE) {
+            CHECK(replica != NULL);
             assert_true(replica->serves && !replica->leaving);
             replica->leaving = true;
         } else if (actions[i].kind == PLACE_REMOVE) {

@@ -136,8 +136,8 @@ static void test_earlier_answers_serve_their_own_tenant_alone(void **state)
     open_world(&world);
     for (uint32_t i = 0; i < PROMPT + ANSWER; i++)
         world.ids[i] = i;
-    for (uint8_t tenant = 0; tenant <= DRAFT_TENANTS_MAX; tenant++) {
-        (void)answer(&world, tenant, NULL);
+    for (int tenant = 0; tenant <= DRAFT_TENANTS_MAX; tenant++) {
+        (void)answer(&world, (uint8_t)tenant, NULL);
         assert_int_equal(world.drafted, 0);
     }
     assert_true(answer(&world, 1, NULL) > 4);

@@ -74,8 +74,8 @@ static int open_cluster(void **state)
     little_cluster_open(&cluster, LITTLE_NODES);
     cluster.is_idle = true;
     memset(routers, 0, sizeof(routers));
-    for (uint8_t i = 0; i < ROUTERS; i++) {
-        const uint8_t key[FSM_CURVE_KEY_BYTES] = {i + 1};
+    for (int i = 0; i < ROUTERS; i++) {
+        const uint8_t key[FSM_CURVE_KEY_BYTES] = {(uint8_t)(i + 1)};
         const struct proto_cmd_member_put member = {.member = {.role = PROTO_MEMBER_ROUTER,
                                                                .name = bytes_of_text(i == 0 ? "r1" : "r2"),
                                                                .key = bytes_of(key, sizeof(key))}};
