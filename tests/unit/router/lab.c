@@ -84,7 +84,9 @@ static void take_submit(struct lab_engine *engine, const struct proto_submit *su
                                 .seed = submit->sampling.seed,
                                 .alone = submit->alone,
                                 .rules = submit->sampling.presence_penalty == 1 && submit->stop_ids_count == 1};
-    memcpy(kept->ids, submit->ids, submit->ids_count * sizeof(uint32_t));
+    if (submit->ids_count > 0) { /* encode() above gives none for a prompt of token IDs */
+        memcpy(kept->ids, submit->ids, submit->ids_count * sizeof(uint32_t));
+    }
     assert_int_equal(submit->cache_key.length, 32);
     memcpy(kept->cache_key, submit->cache_key.data, 32);
     assert_int_equal(submit->epoch, engine->epoch);
