@@ -144,7 +144,7 @@ static bool find_place(const struct format *format, struct bytes module, struct 
         return false;
     }
     product->layer = strtoul(number, &end, 10);
-    for (product->role = 0; *end == '.' && product->role < ROLE_COUNT; product->role++) {
+    for (product->role = 0; *end == '.' && product->role < ROLE_PLAIN_COUNT; product->role++) {
         const struct model_role_row *row = model_role(product->role);
         if (row->rows != DIM_ONE && strcmp(end + 1, format->dialect == TENSORS_GGUF ? row->gguf : row->hf) == 0) {
             return true;

@@ -393,7 +393,7 @@ void desc_hash(struct model_desc *desc)
     for (size_t l = 0; desc->layer != NULL && l < desc->layers; l++) {
         hash_number(&buf, desc->layer[l].window);
         hash_number(&buf, desc->layer[l].rope);
-        for (size_t role = 0; role < ROLE_COUNT; role++)
+        for (size_t role = 0; role < ROLE_PLAIN_COUNT; role++)
             hash_tensor(&buf, &desc->layer[l].tensor[role]);
     }
     if (desc->encoder) {

@@ -16,13 +16,33 @@ enum model_dim {
     DIM_KV, /* key-value heads · head size */
     DIM_HEAD,
     DIM_VOCAB,
-    DIM_ANY /* rows of a table, as many as it has */
+    DIM_ATTENDED, /* what a mixer of any kind gives */
+    DIM_Q_HEADS,
+    DIM_EXPERTS,
+    DIM_EXPERT_FFN,
+    DIM_DELTA_KEYS,       /* key heads · their size */
+    DIM_DELTA_VALUES,     /* value heads · their size */
+    DIM_DELTA_KEY_TAPS,   /* DIM_DELTA_KEYS · taps */
+    DIM_DELTA_VALUE_TAPS, /* DIM_DELTA_VALUES · taps */
+    DIM_DELTA_HEADS,      /* value heads */
+    DIM_DELTA_HEAD,       /* a value head's size */
+    DIM_RANK,
+    DIM_Q_RANK,  /* or the stream's width, where there is none */
+    DIM_Q_STILL, /* query heads · latent.key_dim */
+    DIM_Q_ROT,   /* query heads · rope_dim */
+    DIM_ROT,
+    DIM_KEY_HEAD,
+    DIM_VALUE_HEAD,
+    DIM_PLE,
+    DIM_JOINED, /* twice the stream's width */
+    DIM_ANY     /* rows of a table, as many as it has */
 };
 
 struct model_role_row {
     const char *gguf, *hf; /* names; a layer's stand behind its number */
     const char *hf_post;   /* not NULL: what Hugging Face calls it in families with FAMILY_POST_NORMS */
     enum model_dim rows, columns;
+    enum model_dim stack; /* how many tensors it has; DIM_ONE: it is not a stack */
     bool optional;
     unsigned trait; /* enum family_trait: the tensor is in models of families that have it; 0: in all */
     bool norm;
@@ -30,6 +50,8 @@ struct model_role_row {
 };
 
 const struct model_role_row *model_role(enum model_role role);
+size_t model_layer_dim(const struct model_desc *desc, const struct model_layer *layer, enum model_dim dim);
+/* The same for a layer of plain attention with the model's own sizes. */
 size_t model_dim(const struct model_desc *desc, enum model_dim dim);
 
 #endif

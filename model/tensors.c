@@ -155,7 +155,7 @@ static enum status bind_layers(struct tensors *tensors, enum tensors_dialect dia
                                struct error *error)
 {
     for (size_t l = 0; l < desc->layers; l++) {
-        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
             const struct model_role_row *row = model_role(role);
             char name[128];
             if (row->trait != 0 && !(desc->family->traits & row->trait))

@@ -10,7 +10,7 @@
 /* In the order of the decoder's tap. */
 enum { INPUT_ATTENTION, INPUT_HEADS, INPUT_FFN, INPUT_GATED, INPUTS };
 
-static const unsigned INPUT_OF[ROLE_COUNT] = {
+static const unsigned INPUT_OF[ROLE_PLAIN_COUNT] = {
     [ROLE_Q] = INPUT_ATTENTION, [ROLE_K] = INPUT_ATTENTION, [ROLE_V] = INPUT_ATTENTION, [ROLE_O] = INPUT_HEADS,
     [ROLE_GATE] = INPUT_FFN,    [ROLE_UP] = INPUT_FFN,      [ROLE_DOWN] = INPUT_GATED};
 
@@ -96,7 +96,7 @@ static enum status round_layer(struct job *job, size_t layer, const struct hessi
 {
     enum status status = STATUS_OK;
     for (struct mix_matrix *matrix = job->mix.matrices; matrix < job->mix.matrices + job->mix.count; matrix++) {
-        const struct hessian *hessian = &hessians[matrix->role < ROLE_COUNT ? INPUT_OF[matrix->role] : 0];
+        const struct hessian *hessian = &hessians[matrix->role < ROLE_PLAIN_COUNT ? INPUT_OF[matrix->role] : 0];
         for (size_t rung = 0; status == STATUS_OK && matrix->layer == layer && rung < matrix->rungs_count; rung++) {
             if (matrix->rungs[rung].type != matrix->source->type) {
                 status = round_rung(job, matrix, rung, hessian->matrix != NULL ? hessian : NULL, error);

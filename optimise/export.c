@@ -35,17 +35,19 @@ struct item {
 static struct item *list_items(const struct job *job, size_t *count)
 {
     const struct model_desc *desc = job->desc;
-    struct item *items = mem_new_array(struct item, desc->layers * ROLE_COUNT + 4), *item = items;
+    struct item *items = mem_new_array(struct item, desc->layers * ROLE_PLAIN_COUNT + 4), *item = items;
     const struct mix_matrix *matrix = job->mix.matrices;
     if (job->rope_factors != NULL) {
-        *item++ = (struct item){"rope_freqs.weight",
-                                .vector = {(const uint8_t *)job->rope_factors, MODEL_F32, 1, desc->rope_dim / 2}};
+        *item++ = (struct item){"rope_freqs.weight", .vector = {.data = (const uint8_t *)job->rope_factors,
+                                                                .type = MODEL_F32,
+                                                                .rows = 1,
+                                                                .columns = desc->rope_dim / 2}};
     }
     if (!desc->tied) {
         (item++)->matrix = matrix++;
     }
     for (size_t layer = 0; layer < desc->layers; layer++) {
-        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
             if (desc->layer[layer].tensor[role].data != NULL) {
                 *item = (struct item){.vector = desc->layer[layer].tensor[role], .role = model_role(role)};
                 item->matrix = item->role->rows != DIM_ONE ? matrix++ : NULL;

@@ -22,7 +22,7 @@ size_t lora_row_in_halves(const struct model_desc *desc, size_t row)
 void lora_init(struct lora *lora, const struct model_desc *desc, size_t rank)
 {
     *lora = (struct lora){.desc = desc, .rank = rank};
-    for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+    for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
         const struct model_role_row *row = model_role(role);
         lora->at[role] = lora->layer_count;
         lora->layer_count +=
@@ -46,7 +46,7 @@ void lora_start(const struct lora *lora, float *parameters, uint64_t seed)
     rng_init(&rng, seed);
     memset(parameters, 0, lora->count * sizeof(float));
     for (size_t layer = 0; layer < lora->desc->layers; layer++) {
-        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
             const struct matrix a = lora_adapts(role) ? lora_pair(lora, parameters, layer, role).a : (struct matrix){0};
             for (size_t i = 0; i < a.rows * a.columns; i++) {
                 a.data[i] = (float)((2 * rng_unit(&rng) - 1) / sqrt((double)a.columns));
@@ -70,7 +70,7 @@ void lora_write_config(const struct lora *lora, const char *base_name, struct bu
                "  \"lora_dropout\": 0.0,\n  \"bias\": \"none\",\n  \"inference_mode\": true,\n  \"target_modules\": ",
                lora->rank, LORA_SCALE * lora->rank);
     const char *before = "[";
-    for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+    for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
         if (lora_adapts(role)) {
             const char *name = strchr(model_role(role)->hf, '.') + 1;
             buf_printf(out, "%s\"%.*s\"", before, (int)strcspn(name, "."), name);
@@ -103,7 +103,7 @@ void lora_write_weights(const struct lora *lora, float *parameters, struct buf *
     buf_init(&data, lora->count * sizeof(float));
     buf_append_text(&header, "{\"__metadata__\":{\"format\":\"pt\"}");
     for (size_t layer = 0; layer < lora->desc->layers; layer++) {
-        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
             if (lora_adapts(role)) {
                 const struct lora_pair pair = lora_pair(lora, parameters, layer, role);
                 put_tensor(layer, role, 'A', pair.a, &header, &data);

@@ -13,8 +13,8 @@ enum { LORA_SCALE = 2 /* alpha / rank */, LORA_RANK_MAX = 128 };
 struct lora {
     const struct model_desc *desc;
     size_t rank;
-    size_t count, layer_count; /* of parameters */
-    size_t at[ROLE_COUNT];     /* within a layer's */
+    size_t count, layer_count;   /* of parameters */
+    size_t at[ROLE_PLAIN_COUNT]; /* within a layer's */
 };
 
 /* A product y = x · Wᵀ gains LORA_SCALE · x · aᵀ · b. */

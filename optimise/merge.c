@@ -70,7 +70,8 @@ enum status merge_init(struct merge *merge, const struct model_desc *base, const
         const struct matrix a = read_rows(&product->a, mem_new_array(float, product->a.rows * product->a.columns));
         const struct matrix b = read_b(base, adapter, product);
         matrix_multiply(&scratch, read_rows(tensor, next), MATRIX_ADD, b, a);
-        *tensor = (struct model_tensor){(const uint8_t *)next, MODEL_F32, tensor->rows, tensor->columns};
+        *tensor = (struct model_tensor){
+            .data = (const uint8_t *)next, .type = MODEL_F32, .rows = tensor->rows, .columns = tensor->columns};
         next += tensor->rows * tensor->columns;
         mem_free(a.data);
         mem_free(b.data);

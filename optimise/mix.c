@@ -103,14 +103,14 @@ static void add_matrix(struct mix *mix, const struct mix_preset *preset, const c
 
 void mix_init(struct mix *mix, const struct model_desc *desc, const struct mix_preset *preset)
 {
-    *mix = (struct mix){.matrices = mem_new_array(struct mix_matrix, desc->layers * ROLE_COUNT + 2),
+    *mix = (struct mix){.matrices = mem_new_array(struct mix_matrix, desc->layers * ROLE_PLAIN_COUNT + 2),
                         .layers = desc->layers,
                         .file_type = preset != NULL ? preset->file_type : UINT32_MAX};
     if (!desc->tied) {
         add_matrix(mix, preset, "token_embd.weight", desc->layers, MIX_EMBEDDING, &desc->embedding);
     }
     for (size_t layer = 0; layer < desc->layers; layer++) {
-        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
             char name[sizeof(mix->matrices->name)];
             (void)snprintf(name, sizeof(name), "blk.%zu.%s", layer, model_role(role)->gguf);
             if (model_role(role)->rows != DIM_ONE) {
@@ -177,7 +177,7 @@ void mix_fit(struct mix *mix, const double *by_layer, const double *by_role)
         mix->matrices[i].sensitivity = 1;
     }
     for (int round = 0; round < FIT_ROUNDS; round++) {
-        for (size_t role = 0; role < ROLE_COUNT; role++) {
+        for (size_t role = 0; role < ROLE_PLAIN_COUNT; role++) {
             scale_to(mix, true, role, by_role[role]);
         }
         for (size_t layer = 0; layer < mix->layers + 2; layer++) {

@@ -11,7 +11,7 @@
 enum { MIX_RUNGS_MAX = 8 };
 
 /* Roles beside those of a layer. A tied embedding is the output. */
-enum { MIX_EMBEDDING = ROLE_COUNT, MIX_OUTPUT, MIX_ROLES };
+enum { MIX_EMBEDDING = ROLE_PLAIN_COUNT, MIX_OUTPUT, MIX_ROLES };
 
 struct mix_rung {
     enum model_type type;
@@ -52,7 +52,7 @@ uint64_t mix_bytes(const struct mix *mix);
 uint32_t mix_file_type(const struct mix *mix);
 
 /* Sets the sensitivities from measurements: the KL divergence when only the matrices of one layer are on their lowest rung,
- * [layers + 2], and when only those of one role are, [ROLE_COUNT]. */
+ * [layers + 2], and when only those of one role are, [ROLE_PLAIN_COUNT]. */
 void mix_fit(struct mix *mix, const double *by_layer, const double *by_role);
 /* Chooses the rungs. If `bytes_max` is less than the lowest ones take, those stay. */
 void mix_choose(struct mix *mix, uint64_t bytes_max);

@@ -45,7 +45,7 @@ static enum status variant_replace(struct variant *variant, const struct job *jo
     const struct mix_matrix *matrix = &job->mix.matrices[index];
     struct model_desc *desc = &variant->desc;
     struct model_tensor *place = matrix->role == MIX_OUTPUT ? &desc->output : &desc->embedding;
-    if (matrix->role < ROLE_COUNT) {
+    if (matrix->role < ROLE_PLAIN_COUNT) {
         place = &desc->layer[matrix->layer].tensor[matrix->role];
     }
     const enum status status = calibrate_tensor(job, matrix, rung, place, &variant->maps[index], error);
@@ -189,7 +189,7 @@ static enum status probe(const struct job *job, struct probes *probes, bool is_r
 static enum status fit_sensitivities(struct job *job, struct error *error)
 {
     const size_t layers = job->desc->layers + 2;
-    double by_role[ROLE_COUNT] = {0}, *by_layer = mem_new_array(double, layers);
+    double by_role[ROLE_PLAIN_COUNT] = {0}, *by_layer = mem_new_array(double, layers);
     struct probes probes = {0};
     corpus_init(&probes.corpus);
     choose_probe_text(job->config->calibration, &probes.corpus);
@@ -197,8 +197,8 @@ static enum status fit_sensitivities(struct job *job, struct error *error)
     probes.original_input = mem_new_array(float, probes.corpus.ids.count * job->desc->hidden);
     probes.stream = mem_new_array(float, probes.corpus.ids.count * job->desc->hidden);
     enum status status = run_original(job, &probes.corpus, NULL, &probes.original_last, error);
-    size_t roles[ROLE_COUNT], roles_count = 0;
-    for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+    size_t roles[ROLE_PLAIN_COUNT], roles_count = 0;
+    for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
         if (model_role(role)->rows != DIM_ONE) {
             roles[roles_count++] = role;
         }

@@ -30,7 +30,7 @@ enum status student_check(const struct model_desc *desc, struct error *error)
 uint64_t student_bytes(const struct model_desc *desc)
 {
     uint64_t weights = 0;
-    for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+    for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
         weights += (uint64_t)model_dim(desc, model_role(role)->rows) * model_dim(desc, model_role(role)->columns);
     }
     return 2 * sizeof(float) * (desc->layers * weights + (uint64_t)desc->vocab_size * desc->hidden);
@@ -98,7 +98,7 @@ struct student *student_new(const struct lora *lora, const struct backend *backe
         const struct model_layer *from = &desc->layer[layer];
         struct student_layer *to = &student->layers[layer];
         progress_tell(progress, "loading the student's layer", layer, desc->layers);
-        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
             if (lora_adapts(role)) {
                 read_matrix(desc, &from->tensor[role], model_role(role)->rotated, &to->matrix[role]);
             } else if (from->tensor[role].data != NULL) {
@@ -124,7 +124,7 @@ void student_free(struct student *student)
         return;
     }
     for (size_t layer = 0; layer < student->desc->layers; layer++) {
-        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
             free_matrix(&student->layers[layer].matrix[role]);
             mem_free(student->layers[layer].vector[role]);
         }

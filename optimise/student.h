@@ -18,8 +18,8 @@ struct student_matrix {
 };
 
 struct student_layer {
-    struct student_matrix matrix[ROLE_COUNT];
-    float *vector[ROLE_COUNT]; /* NULL: the model has none */
+    struct student_matrix matrix[ROLE_PLAIN_COUNT];
+    float *vector[ROLE_PLAIN_COUNT]; /* NULL: the model has none */
 };
 
 struct student {

@@ -17,7 +17,7 @@ struct kept {
     struct matrix raw_q, raw_k;  /* before the norms of the heads; without those, they are q and k */
     struct matrix q, k, v;       /* as attention reads them */
     struct matrix attended, gate, up;
-    struct matrix low[ROLE_COUNT]; /* LORA_SCALE · x · aᵀ */
+    struct matrix low[ROLE_PLAIN_COUNT]; /* LORA_SCALE · x · aᵀ */
 };
 
 struct student_pass {
@@ -59,7 +59,7 @@ static void lay_out(struct student_pass *pass, const struct lora *lora, size_t t
         kept.attended = carve(pass, tokens, q_width);
         kept.gate = carve(pass, tokens, desc->ffn);
         kept.up = carve(pass, tokens, desc->ffn);
-        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
             kept.low[role] = carve(pass, tokens, lora_adapts(role) ? lora->rank : 0);
         }
         if (pass->layers != NULL) {

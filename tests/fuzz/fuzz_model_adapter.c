@@ -24,7 +24,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     CHECK(adapter_read(config, weights, &adapter, &error) == STATUS_OK || error.text[0] != '\0');
     for (size_t i = 0; adapter != NULL && i < adapter->products_count; i++) {
         const struct adapter_product *product = &adapter->products[i];
-        CHECK(product->role < ROLE_COUNT && product->a.rows == product->b.columns &&
+        CHECK(product->role < ROLE_PLAIN_COUNT && product->a.rows == product->b.columns &&
               product->a.rows <= ADAPTER_RANK_MAX);
         CHECK(is_inside(&product->a, weights) && is_inside(&product->b, weights));
     }

@@ -24,12 +24,13 @@ static const struct model_desc *small_model(void)
                                      .kv_heads = 3,
                                      .head_dim = 64,
                                      .tied = true,
-                                     .output = {NULL, MODEL_F16, 49152, 576},
+                                     .output = {.type = MODEL_F16, .rows = 49152, .columns = 576},
                                      .layer = layers};
     for (size_t i = 0; i < LAYERS; i++) {
-        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
-            layers[i].tensor[role] = (struct model_tensor){NULL, MODEL_F16, model_dim(&desc, model_role(role)->rows),
-                                                           model_dim(&desc, model_role(role)->columns)};
+        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
+            layers[i].tensor[role] = (struct model_tensor){.type = MODEL_F16,
+                                                           .rows = model_dim(&desc, model_role(role)->rows),
+                                                           .columns = model_dim(&desc, model_role(role)->columns)};
         }
     }
     return &desc;
@@ -56,7 +57,7 @@ static void bytes_go_where_harm_was_measured(void **state)
 {
     (void)state;
     struct mix mix;
-    double by_layer[LAYERS + 2], by_role[ROLE_COUNT];
+    double by_layer[LAYERS + 2], by_role[ROLE_PLAIN_COUNT];
     mix_init(&mix, small_model(), NULL);
     for (struct mix_matrix *matrix = mix.matrices; matrix < mix.matrices + mix.count; matrix++) {
         for (size_t rung = 0; rung + 1 < matrix->rungs_count; rung++) {
@@ -65,7 +66,7 @@ static void bytes_go_where_harm_was_measured(void **state)
     }
     for (size_t i = 0; i < LAYERS + 2; i++) {
         by_layer[i] = i == 11 ? 100 : 1;
-        by_role[i % ROLE_COUNT] = i % ROLE_COUNT == ROLE_V ? 100 : 1;
+        by_role[i % ROLE_PLAIN_COUNT] = i % ROLE_PLAIN_COUNT == ROLE_V ? 100 : 1;
     }
     mix_fit(&mix, by_layer, by_role);
     const uint64_t least = mix_bytes(&mix);

@@ -19,7 +19,8 @@
 enum { ROWS = 21, COLUMNS = 256, TOKENS = 500, FACTORS = 24 };
 
 static float weights[ROWS][COLUMNS], inputs[TOKENS][COLUMNS];
-static const struct model_tensor TENSOR = {(const uint8_t *)weights, MODEL_F32, ROWS, COLUMNS};
+static const struct model_tensor TENSOR = {
+    .data = (const uint8_t *)weights, .type = MODEL_F32, .rows = ROWS, .columns = COLUMNS};
 
 static float normal(struct rng *rng)
 {

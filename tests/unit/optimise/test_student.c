@@ -116,7 +116,7 @@ static void lesson_free(struct lesson *lesson)
 static void for_each_matrix(struct lesson *lesson, void (*check)(struct lesson *, size_t first, size_t count))
 {
     for (size_t layer = 0; layer < lesson->desc->layers; layer++) {
-        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
             if (lora_adapts(role)) {
                 const struct lora_pair pair = lora_pair(&lesson->student->lora, lesson->parameters, layer, role);
                 check(lesson, (size_t)(pair.a.data - lesson->parameters), RANK * pair.a.columns);

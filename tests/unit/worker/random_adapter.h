@@ -48,11 +48,11 @@ static inline struct random_adapter random_adapter(const char *folder, const str
     buf_init(&header, 1 << 24);
     buf_init(&data, 1 << 24);
     buf_append_text(&header, "LENGTH..{");
-    for (size_t i = 0; i < 2 * desc->layers * ROLE_COUNT; i++) {
-        const struct model_role_row *row = model_role((enum model_role)(i / 2 % ROLE_COUNT));
+    for (size_t i = 0; i < 2 * desc->layers * ROLE_PLAIN_COUNT; i++) {
+        const struct model_role_row *row = model_role((enum model_role)(i / 2 % ROLE_PLAIN_COUNT));
         if (row->rows == DIM_ONE)
             continue;
-        buf_printf(&header, "\"base_model.model.model.layers.%zu.%.*slora_%c.weight\":", i / 2 / ROLE_COUNT,
+        buf_printf(&header, "\"base_model.model.model.layers.%zu.%.*slora_%c.weight\":", i / 2 / ROLE_PLAIN_COUNT,
                    (int)(strlen(row->hf) - strlen("weight")), row->hf, "AB"[i % 2]);
         random_adapter_tensor(&header, &data, &rng, i % 2 ? model_dim(desc, row->rows) : rank,
                               i % 2 ? rank : model_dim(desc, row->columns));

@@ -85,7 +85,7 @@ static enum status set_times(struct decoder *decoder, struct error *error)
         return status;
     decoder->info.byte_s = 1 / facts.bytes_per_s;
     for (size_t layer = 0; layer < decoder->weights.slices.layers.count; layer++) {
-        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
             const struct backend_matrix *matrix = &decoder->weights.layer[layer].matrix[role];
             const bool is_fast = own->products.rung != DEVICE_RUNG_EXACT && device_type_is_half(matrix->type);
             decoder->info.token_s +=

@@ -66,7 +66,7 @@ struct probe {
 static bool are_alike(const struct model_layer *a, const struct model_layer *b)
 {
     bool alike = a->window == b->window && a->rope == b->rope;
-    for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+    for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
         alike = alike && a->tensor[role].type == b->tensor[role].type;
     }
     return alike;
@@ -117,15 +117,15 @@ static bool list_shapes(struct device_products *products, const struct model_des
         struct weights_slices own;
         CHECK(weights_slices(desc, &member, &own, NULL) == STATUS_OK);
         const size_t kv_rows = own.kv_heads.count * desc->head_dim;
-        const size_t rows[ROLE_COUNT] = {[ROLE_Q] = own.q_heads.count * desc->head_dim,
-                                         [ROLE_K] = kv_rows,
-                                         [ROLE_V] = kv_rows,
-                                         [ROLE_O] = own.hidden.count,
-                                         [ROLE_GATE] = own.ffn.count,
-                                         [ROLE_UP] = own.ffn.count,
-                                         [ROLE_DOWN] = own.hidden.count};
+        const size_t rows[ROLE_PLAIN_COUNT] = {[ROLE_Q] = own.q_heads.count * desc->head_dim,
+                                               [ROLE_K] = kv_rows,
+                                               [ROLE_V] = kv_rows,
+                                               [ROLE_O] = own.hidden.count,
+                                               [ROLE_GATE] = own.ffn.count,
+                                               [ROLE_UP] = own.ffn.count,
+                                               [ROLE_DOWN] = own.hidden.count};
         for (size_t layer = 0; layer < desc->layers; layer++) {
-            for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+            for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
                 fits = fits && list_shape(products, &desc->layer[layer].tensor[role], rows[role]);
             }
         }

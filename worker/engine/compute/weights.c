@@ -12,6 +12,7 @@
 #include "base/crypto.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "model/features.h"
 #include "model/roles.h"
 #include "worker/engine/compute/cpu/half.h"
 
@@ -68,6 +69,10 @@ static enum status check_tensor(const struct model_tensor *tensor, const char *n
 
 static enum status check_model(const struct model_desc *desc, struct error *error)
 {
+    const char *feature = model_feature_beyond(desc, 0);
+    if (feature != NULL)
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "The model has %s, which this engine can't compute; use --engine vllm.", feature);
     if (desc->head_dim > BACKEND_HEAD_DIM_MAX || desc->head_dim % 2 != 0 || desc->rope_dim > desc->head_dim ||
         desc->rope_dim % 2 != 0)
         return error_set(error, STATUS_UNSUPPORTED, "Heads of %zu with %zu rotated are not supported (even, up to %d).",
@@ -79,7 +84,7 @@ static enum status check_model(const struct model_desc *desc, struct error *erro
     if (status == STATUS_OK)
         status = check_tensor(&desc->output, "The output matrix", error);
     for (size_t i = 0; i < desc->layers && status == STATUS_OK; i++) {
-        for (enum model_role role = 0; role < ROLE_COUNT && status == STATUS_OK; role++) {
+        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT && status == STATUS_OK; role++) {
             if (is_matrix(role))
                 status = check_tensor(&desc->layer[i].tensor[role], "A layer's matrix", error);
         }
@@ -100,7 +105,7 @@ static double tensor_bytes(const struct model_tensor *tensor)
 static double output_as_layers(const struct model_desc *desc)
 {
     double bytes = 0, products = 0;
-    for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+    for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
         const struct model_tensor *tensor = &desc->layer[0].tensor[role];
         if (!is_matrix(role))
             continue;
@@ -310,7 +315,7 @@ static void add_layer(struct builder *builder, const struct weights_slices *slic
 {
     to->window = from->window;
     to->rope = from->rope;
-    for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+    for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
         const struct group_slice part = part_of(builder->desc, slices, role);
         const struct model_role_row *row = model_role(role);
         if (is_matrix(role))
@@ -549,7 +554,7 @@ void weights_move(struct weights *weights, uint8_t *to)
 {
     for (size_t i = 0; i < weights->slices.layers.count; i++) {
         struct weights_layer *layer = &weights->layer[i];
-        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
             layer->matrix[role].data = moved(weights, layer->matrix[role].data, to);
             layer->vector[role] = moved(weights, layer->vector[role], to);
         }

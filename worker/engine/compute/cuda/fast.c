@@ -83,7 +83,7 @@ void fast_open(struct fast *fast, struct cuda_ranks *ranks, const struct device_
         return;
     }
     for (size_t layer = 0; layer < config->layers; layer++) {
-        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
             unpack(fast, &weights->layer[layer].matrix[role], weights->slab, slab);
         }
     }

@@ -1,0 +1,107 @@
+/* view: see view.h. */
+#include "model/view.h"
+
+#include <string.h>
+
+#include "base/check.h"
+
+size_t model_row_bytes(const struct model_tensor *tensor)
+{
+    return tensor->columns / model_type_block(tensor->type) * model_type_block_bytes(tensor->type);
+}
+
+size_t model_tensor_bytes(const struct model_tensor *tensor)
+{
+    return tensor->data == NULL ? 0 : model_stack_count(tensor) * tensor->rows * model_row_bytes(tensor);
+}
+
+static size_t row_stride(const struct model_tensor *tensor)
+{
+    return tensor->row_stride != 0 ? tensor->row_stride : model_row_bytes(tensor);
+}
+
+static size_t block_stride(const struct model_tensor *tensor)
+{
+    return tensor->column_stride != 0 ? tensor->column_stride : model_type_block_bytes(tensor->type);
+}
+
+const uint8_t *model_row_place(const struct model_tensor *tensor, size_t row)
+{
+    if (tensor->run == 0)
+        return tensor->data + row * row_stride(tensor);
+    return tensor->data + row / tensor->run * tensor->run_stride + row % tensor->run * row_stride(tensor);
+}
+
+const uint8_t *model_tensor_row(const struct model_tensor *tensor, size_t row, uint8_t *scratch)
+{
+    const uint8_t *place = model_row_place(tensor, row);
+    if (tensor->column_stride == 0)
+        return place;
+    const size_t size = model_type_block_bytes(tensor->type);
+    for (size_t i = 0; i < tensor->columns; i++) {
+        if (size == 2) /* a constant size is a move, not a call */
+            memcpy(scratch + 2 * i, place + i * tensor->column_stride, 2);
+        else
+            memcpy(scratch + size * i, place + i * tensor->column_stride, size);
+    }
+    return scratch;
+}
+
+bool model_tensor_is_contiguous(const struct model_tensor *tensor)
+{
+    return tensor->stack == NULL && tensor->run == 0 && tensor->column_stride == 0 &&
+           row_stride(tensor) == model_row_bytes(tensor);
+}
+
+size_t model_stack_count(const struct model_tensor *tensor)
+{
+    return tensor->stack == NULL ? 1 : tensor->count;
+}
+
+const struct model_tensor *model_stack_at(const struct model_tensor *tensor, size_t i)
+{
+    CHECK(i < model_stack_count(tensor));
+    return tensor->stack == NULL ? tensor : &tensor->stack[i];
+}
+
+struct model_tensor view_rows(const struct model_tensor *tensor, size_t first, size_t rows)
+{
+    CHECK(tensor->run == 0 && tensor->stack == NULL && first + rows <= tensor->rows);
+    struct model_tensor view = *tensor;
+    view.data = model_row_place(tensor, first);
+    view.rows = rows;
+    return view;
+}
+
+struct model_tensor view_runs(const struct model_tensor *tensor, size_t first, size_t run, size_t period)
+{
+    CHECK(run > 0 && first + run <= period && tensor->rows % period == 0);
+    struct model_tensor view = view_rows(tensor, first, tensor->rows / period * run);
+    if (run < view.rows && run < period) {
+        view.run = run;
+        view.run_stride = period * row_stride(tensor);
+    }
+    return view;
+}
+
+struct model_tensor view_columns(const struct model_tensor *tensor, size_t first, size_t columns)
+{
+    const size_t block = model_type_block(tensor->type);
+    CHECK(first % block == 0 && columns % block == 0 && first + columns <= tensor->columns);
+    struct model_tensor view = *tensor;
+    view.data += first / block * block_stride(tensor);
+    view.row_stride = row_stride(tensor);
+    view.columns = columns;
+    return view;
+}
+
+struct model_tensor view_transposed(const struct model_tensor *tensor)
+{
+    CHECK(tensor->run == 0 && model_type_block(tensor->type) == 1);
+    struct model_tensor view = *tensor;
+    view.rows = tensor->columns;
+    view.columns = tensor->rows;
+    view.row_stride = block_stride(tensor);
+    view.column_stride = row_stride(tensor);
+    return view;
+}
