@@ -19,18 +19,6 @@
 
 /* ── opening ─────────────────────────────────────────────────────────────────────────────────────────────────── */
 
-static struct kvpool_shape kv_shape(const struct decoder_config *config, const struct weights_slices *slices)
-{
-    if (config->desc->encoder)
-        return decoder_texts_shape();
-    return (struct kvpool_shape){.first_layer = slices->layers.first,
-                                 .layers = slices->layers.count,
-                                 .kv_heads = slices->kv_heads.count,
-                                 .head_dim = config->desc->head_dim,
-                                 .type = config->kv_type,
-                                 .has_summaries = config->attention != DECODER_DENSE};
-}
-
 static size_t columns_max(const struct model_desc *desc)
 {
     const size_t columns = MAX_OF(MAX_OF(desc->hidden, desc->ffn), desc->q_heads * desc->head_dim);
@@ -249,55 +237,6 @@ static enum status check_config(const struct decoder_config *config, struct erro
     return decoder_check(config, error);
 }
 
-/* One pool for all ranks of the stage. A rank's first kv head may be the last one of the rank before: then it is a
- * copy.
- */
-static void share_pool(struct decoder *decoder, const struct decoder_config *config,
-                       const struct weights_slices *slices, struct kvpool_shape *shape)
-{
-    struct group other = *decoder->group;
-    struct weights_slices its;
-    size_t end = 0;
-    shape->kv_heads = config->desc->kv_heads;
-    shape->joined = decoder->group->rank > 0;
-    if (decoder->device != NULL) /* each rank's own memory has what it computes */
-        return;
-    decoder->first_place = decoder->other_places = slices->kv_heads.first;
-    for (other.rank = 0; other.rank < decoder->group->ranks; other.rank++) {
-        CHECK(weights_slices(config->desc, &other, &its, NULL) == STATUS_OK); /* as ours were */
-        CHECK(its.kv_heads.first + 1 >= end && shape->copies < KVPOOL_COPIES_MAX);
-        if (its.kv_heads.first < end) {
-            if (other.rank == decoder->group->rank)
-                decoder->first_place = shape->kv_heads + shape->copies;
-            shape->copy_of[shape->copies++] = (uint32_t)its.kv_heads.first;
-        }
-        end = its.kv_heads.first + its.kv_heads.count;
-    }
-}
-
-/* A kept pool is this rank's again only if model, KV type, layout, numerics class and slices are equal. */
-static enum status open_pool(struct decoder *decoder, const struct decoder_config *config,
-                             const struct weights_slices *slices, struct error *error)
-{
-    struct kvpool_shape shape = kv_shape(config, slices);
-    struct group_slice heads = slices->kv_heads;
-    if (config->pool_shared) {
-        share_pool(decoder, config, slices, &shape);
-        heads = (struct group_slice){.count = shape.kv_heads};
-    }
-    uint8_t name[KVPOOL_NAME_BYTES], place[5 * 8];
-    store_u64le(place, decoder->info.class_id);
-    store_u64le(place + 8, slices->layers.first);
-    store_u64le(place + 16, slices->layers.count);
-    store_u64le(place + 24, heads.first);
-    store_u64le(place + 32, heads.count);
-    const struct bytes parts[] = {BYTES_LITERAL("shoal kept pool 1"),
-                                  bytes_of(decoder->info.layout_hash, sizeof(decoder->info.layout_hash)),
-                                  bytes_of(place, sizeof(place))};
-    crypto_blake2b(name, (struct bytes){0}, parts, COUNT_OF(parts));
-    return kvpool_open(&decoder->kv, &shape, config->blocks, config->pool_file, name, error);
-}
-
 /* Whether it is there is known before anything large is taken. */
 static enum status find_device(struct decoder *decoder, struct error *error)
 {
@@ -356,7 +295,7 @@ enum status decoder_open(const struct decoder_config *config, struct decoder **o
         status = probe_device(config, &decoder->device->products, &decoder->info.class_id, error);
     layout_hash(decoder, config->desc, decoder->info.layout_hash);
     if (status == STATUS_OK)
-        status = open_pool(decoder, config, &slices, error);
+        status = decoder_pool_open(decoder, config, &slices, error);
     if (status == STATUS_OK && decoder->device != NULL)
         status = decoder_device_open(decoder, config->desc, error);
     if (status != STATUS_OK) {
@@ -391,7 +330,7 @@ void decoder_close(struct decoder *decoder)
     decoder_adapters_close(decoder->adapters);
     for (size_t i = 0; i < decoder->memory_count; i++)
         mem_free(decoder->memory[i]);
-    kvpool_close(&decoder->kv);
+    decoder_pool_close(decoder);
     encoder_close(decoder->encoder);
     mem_free(decoder->text_ids);
     weights_close(&decoder->weights);
@@ -413,8 +352,7 @@ void decoder_estimate(const struct decoder_config *config, uint64_t *fixed_bytes
     *fixed_bytes = *block_bytes = 0;
     if (weights_slices(desc, group, &slices, NULL) != STATUS_OK)
         return;
-    const struct kvpool_shape kv = kv_shape(config, &slices);
-    *block_bytes = kvpool_block_bytes(&kv);
+    *block_bytes = decoder_pool_block_bytes(config, &slices);
     if (desc->encoder) {
         *fixed_bytes = decoder_texts_bytes(config);
         return;
@@ -447,150 +385,10 @@ uint64_t decoder_present(const struct decoder_config *config, uint64_t *shareabl
 
 /* ── plans ───────────────────────────────────────────────────────────────────────────────────────────────────── */
 
-/* *blocks: in the slot's table before the row, then with it. */
-static enum status check_row(const struct decoder *decoder, const struct plan_row *row, uint64_t *blocks,
-                             struct error *error)
-{
-    const struct decoder_config *config = &decoder->config;
-    if (row->slot >= config->slots || row->count == 0)
-        return error_set(error, STATUS_INVALID, "A plan's row has slot %u and %u tokens.", row->slot, row->count);
-    *blocks = (row->reset ? 0 : *blocks) + row->new_blocks_count;
-    const uint64_t end = (uint64_t)row->position + row->count;
-    if (*blocks > config->blocks_per_slot_max || end > *blocks * DECODER_BLOCK_TOKENS)
-        return error_set(error, STATUS_INVALID, "A plan's row ends at %llu with %llu blocks in its table.",
-                         (unsigned long long)end, (unsigned long long)*blocks);
-    for (uint32_t i = 0; i < row->new_blocks_count; i++) {
-        if (row->new_blocks[i] >= config->blocks)
-            return error_set(error, STATUS_INVALID, "A plan names block %u of %u.", row->new_blocks[i], config->blocks);
-    }
-    for (uint32_t i = 0; i < row->count; i++) {
-        if (row->ids[i] >= decoder->shape.vocab_size)
-            return error_set(error, STATUS_INVALID, "A plan has token id %u of %zu.", row->ids[i],
-                             decoder->shape.vocab_size);
-    }
-    return STATUS_OK;
-}
-
-static enum status check_plan(const struct decoder *decoder, const struct plan *plan, struct error *error)
-{
-    if (decoder->started && plan->epoch == decoder->epoch && plan->step != decoder->step + 1)
-        return error_set(error, STATUS_CONFLICT, "Plan %llu follows plan %llu: there is a gap.",
-                         (unsigned long long)plan->step, (unsigned long long)decoder->step);
-    size_t tokens = 0;
-    uint64_t blocks = 0;
-    for (size_t i = 0; i < plan->rows_count; i++) {
-        const uint32_t slot = plan->rows[i].slot;
-        if (slot < decoder->config.slots && (i == 0 || slot != plan->rows[i - 1].slot)) /* else the row goes on */
-            blocks = decoder->table_count[slot];
-        enum status status = check_row(decoder, &plan->rows[i], &blocks, error);
-        if (status != STATUS_OK)
-            return status;
-        tokens += plan->rows[i].count;
-    }
-    if (tokens > decoder->config.tokens_max || plan->rows_count > decoder->config.slots)
-        return error_set(error, STATUS_INVALID, "A plan has %zu rows and %zu tokens; at most %u and %u are possible.",
-                         plan->rows_count, tokens, decoder->config.slots, decoder->config.tokens_max);
-    return STATUS_OK;
-}
-
-/* The row's token `i`, which is the step's next, joins the last tile or begins one. Drafts are rows of their own. */
-static void add_to_tile(struct decoder *decoder, const struct plan *plan, uint32_t row, uint32_t i)
-{
-    const size_t per_kv = decoder->shape.q_heads / decoder->shape.kv_heads;
-    const struct plan_row *own = &plan->rows[row];
-    const bool goes_on =
-        i > 0 || (row > 0 && own[-1].slot == own->slot && own[-1].position + own[-1].count == own->position);
-    if (!goes_on || (decoder->tiles[decoder->tiles_count - 1].count + 1) * per_kv > BACKEND_QUERIES_MAX)
-        decoder->tiles[decoder->tiles_count++] = (struct decoder_tile){.row = row, .token = (uint32_t)decoder->tokens};
-    struct decoder_tile *tile = &decoder->tiles[decoder->tiles_count - 1];
-    tile->count++;
-    tile->is_wanted = tile->is_wanted || (own->want_token && i + 1 == own->count);
-}
-
-/* Extends the slots' tables and lists tokens, tiles and wanted rows. */
-static void take_plan(struct decoder *decoder, const struct plan *plan)
-{
-    decoder->started = true;
-    decoder->epoch = plan->epoch;
-    decoder->step = plan->step;
-    decoder->expected_us = plan->expected_us;
-    decoder->tokens = decoder->tiles_count = decoder->wanted_count = 0;
-    for (uint32_t r = 0; r < plan->rows_count; r++) {
-        const struct plan_row *row = &plan->rows[r];
-        uint32_t *table = decoder->tables + (size_t)row->slot * decoder->config.blocks_per_slot_max;
-        uint32_t *count = &decoder->table_count[row->slot];
-        if (row->reset)
-            *count = 0;
-        for (uint32_t i = 0; i < row->new_blocks_count; i++)
-            table[(*count)++] = row->new_blocks[i];
-        for (uint32_t i = 0; i < row->count; i++, decoder->tokens++) {
-            decoder->token_id[decoder->tokens] = row->ids[i];
-            decoder->token_position[decoder->tokens] = row->position + i;
-            decoder->token_row[decoder->tokens] = r;
-            add_to_tile(decoder, plan, r, i);
-        }
-        if (row->want_token)
-            decoder->wanted[decoder->wanted_count++] = r;
-        for (uint32_t b = row->position / DECODER_BLOCK_TOKENS;
-             b <= (row->position + row->count - 1) / DECODER_BLOCK_TOKENS; b++) {
-            if (kvpool_sealed(&decoder->kv, table[b], NULL, NULL))
-                kvpool_unseal(&decoder->kv, table[b]);
-        }
-    }
-}
-
-void decoder_seal(struct decoder *decoder, uint32_t block, const uint8_t hash[16], const uint8_t parent[16])
-{
-    kvpool_seal(&decoder->kv, block, hash, parent);
-}
-
-void decoder_unseal(struct decoder *decoder, uint32_t block)
-{
-    kvpool_unseal(&decoder->kv, block);
-}
-
-bool decoder_sealed(const struct decoder *decoder, uint32_t block, uint8_t hash[16], uint8_t parent[16])
-{
-    return kvpool_sealed(&decoder->kv, block, hash, parent);
-}
-
-const struct kvpool *decoder_pool(const struct decoder *decoder)
-{
-    return &decoder->kv;
-}
-
-bool decoder_verify(const struct decoder *decoder, uint32_t block)
-{
-    const bool good = kvpool_verify(&decoder->kv, block);
-    if (good)
-        kvpool_spread(&decoder->kv, block);
-    return good;
-}
-
-static void sift(void *context, unsigned thread)
-{
-    struct decoder *decoder = context;
-    const struct pool_range share = pool_share(decoder->kv.blocks, thread, pool_threads(decoder->pool));
-    for (uint32_t block = (uint32_t)share.first; block < share.last; block++) {
-        if (kvpool_sealed(&decoder->kv, block, NULL, NULL) && !decoder_verify(decoder, block))
-            kvpool_unseal(&decoder->kv, block);
-    }
-}
-
-void decoder_sift(struct decoder *decoder)
-{
-    pool_run(decoder->pool, sift, decoder);
-}
-
-void decoder_spread(struct decoder *decoder, uint32_t block)
-{
-    kvpool_spread(&decoder->kv, block);
-}
-
 enum status decoder_run(struct decoder *decoder, const struct plan *plan, struct plan_result *result,
                         struct error *error)
 {
-    enum status status = check_plan(decoder, plan, error);
+    enum status status = decoder_plan_check(decoder, plan, error);
     if (status == STATUS_OK)
         status = decoder_adapters_plan(decoder, plan, error);
     if (status != STATUS_OK)
@@ -598,7 +396,7 @@ enum status decoder_run(struct decoder *decoder, const struct plan *plan, struct
     /* The last stage writes ids after it got activations from the first, so the head's clearing comes before. */
     for (size_t i = 0; i < plan->rows_count && group_is_head(decoder->group); i++)
         result->ids[i] = UINT32_MAX;
-    take_plan(decoder, plan);
+    decoder_plan_take(decoder, plan);
     decoder->plan = plan;
     decoder->result = result;
     atomic_store(&decoder->failed, STATUS_OK);

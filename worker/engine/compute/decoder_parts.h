@@ -78,6 +78,7 @@ struct decoder {
     struct weights weights;
     struct kvpool kv;
     size_t first_place, other_places;  /* in the pool: of kv head 0 of the slice; of head h > 0, less h */
+    bool kv_is_gathered;               /* some rank reads keys and values that another stores */
     struct decoder_device *device;     /* NULL: the pool's threads compute */
     struct encoder *encoder;           /* NULL: the model is a decoder */
     struct decoder_adapters *adapters; /* NULL: it never had one */
@@ -133,6 +134,22 @@ static inline size_t decoder_place(const struct decoder *decoder, size_t kv_head
 {
     return kv_head == 0 ? decoder->first_place : decoder->other_places + kv_head;
 }
+
+/* decoder_pool.c. Layers are the stage's, and kv heads those of this rank's slice of the layer. */
+uint64_t decoder_pool_block_bytes(const struct decoder_config *config, const struct weights_slices *slices);
+MUST_CHECK enum status decoder_pool_open(struct decoder *decoder, const struct decoder_config *config,
+                                         const struct weights_slices *slices, struct error *error);
+void decoder_pool_close(struct decoder *decoder);
+/* Where a kv head's keys and values lie in a block, and the blocks that a token's stream has for them, by position. A layer
+ * that reads another's gets that one's. */
+struct backend_kv decoder_view(const struct decoder *decoder, size_t layer, size_t kv_head);
+const uint32_t *decoder_table(const struct decoder *decoder, size_t layer, size_t token, size_t kv_head);
+/* False: another rank stores this kv head, and this one reads it after a gather (decoder->kv_is_gathered). */
+bool decoder_stores(const struct decoder *decoder, size_t layer, size_t kv_head);
+
+/* decoder_plan.c */
+MUST_CHECK enum status decoder_plan_check(const struct decoder *decoder, const struct plan *plan, struct error *error);
+void decoder_plan_take(struct decoder *decoder, const struct plan *plan);
 
 /* Runs the plan in decoder->plan on all threads of the pool. */
 void decoder_forward(void *decoder, unsigned thread);

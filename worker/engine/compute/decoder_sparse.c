@@ -56,12 +56,6 @@ static bool is_sparse_layer(const struct decoder *decoder, size_t layer)
            decoder->weights.slices.layers.first + layer >= DENSE_LAYERS;
 }
 
-static const uint32_t *stream_table(const struct decoder *decoder, size_t token)
-{
-    const struct plan_row *row = &decoder->plan->rows[decoder->token_row[token]];
-    return decoder->tables + (size_t)row->slot * decoder->config.blocks_per_slot_max;
-}
-
 static uint32_t *own_table(const struct decoder *decoder, size_t token, size_t kv_head)
 {
     const size_t length = budget(decoder->config.attention, decoder->config.blocks_per_slot_max);
@@ -72,7 +66,7 @@ struct decoder_context decoder_context_of(const struct decoder *decoder, size_t 
 {
     const uint32_t position = decoder->token_position[token];
     if (position < DECODER_DENSE_TOKENS || !is_sparse_layer(decoder, layer))
-        return (struct decoder_context){stream_table(decoder, token), position};
+        return (struct decoder_context){decoder_table(decoder, layer, token, kv_head), position};
     const uint32_t blocks = budget(decoder->config.attention, position / DECODER_BLOCK_TOKENS + 1);
     return (struct decoder_context){own_table(decoder, token, kv_head),
                                     (blocks - 1) * DECODER_BLOCK_TOKENS + position % DECODER_BLOCK_TOKENS};
@@ -92,8 +86,10 @@ bool decoder_sparse_prepare(struct walk *walk, size_t layer)
     for (size_t token = own.first; token < own.last; token++) {
         const uint32_t position = decoder->token_position[token];
         for (size_t h = 0; (position + 1) % DECODER_BLOCK_TOKENS == 0 && h < slices->kv_heads.count; h++) {
-            const struct backend_kv view = kvpool_view(&decoder->kv, layer, decoder_place(decoder, h));
-            decoder->backend->kv_summarize(&view, stream_table(decoder, token)[position / DECODER_BLOCK_TOKENS]);
+            const struct backend_kv view = decoder_view(decoder, layer, h);
+            if (decoder_stores(decoder, layer, h))
+                decoder->backend->kv_summarize(
+                    &view, decoder_table(decoder, layer, token, h)[position / DECODER_BLOCK_TOKENS]);
         }
         if (chooses) /* another rank may have other q heads of the same kv head */
             memcpy(decoder->sparse.queries + (token * decoder->shape.q_heads + slices->q_heads.first) * d,
@@ -109,8 +105,8 @@ static void choose_blocks(const struct walk *walk, size_t layer, size_t token, s
     const uint32_t first_recent = (position + 1 - RECENT_TOKENS) / DECODER_BLOCK_TOKENS, recent = blocks - first_recent;
     const size_t per_kv = decoder->shape.q_heads / decoder->shape.kv_heads;
     const size_t q_head = (decoder->weights.slices.kv_heads.first + kv_head) * per_kv;
-    const struct backend_kv view = kvpool_view(&decoder->kv, layer, decoder_place(decoder, kv_head));
-    const uint32_t *all = stream_table(decoder, token);
+    const struct backend_kv view = decoder_view(decoder, layer, kv_head);
+    const uint32_t *all = decoder_table(decoder, layer, token, kv_head);
     uint32_t *table = own_table(decoder, token, kv_head);
     const struct backend_choice choice = {
         .q = decoder->sparse.queries + (token * decoder->shape.q_heads + q_head) * decoder->shape.head_dim,
