@@ -8,7 +8,7 @@
 #include "base/hash.h"
 #include "base/rng.h"
 
-enum { WORDS = 256, WORD_BYTES = 5, OWN_WORDS_MIN = 4 };
+enum { WORDS = PROMPT_WORDS, WORD_BYTES = 5, OWN_WORDS_MIN = 4 };
 
 static const char words[] =
     " time year work life part hand case week fact home room area book word side kind head line city name team idea"
@@ -25,7 +25,7 @@ static const char words[] =
     " same that this with from into over upon down they them what when were";
 _Static_assert(sizeof(words) == WORDS * WORD_BYTES + 1, "a byte picks a word");
 
-void prompt_write_words(struct buf *out, uint64_t content, uint64_t salt, size_t count)
+static void write_words(struct buf *out, uint64_t content, uint64_t salt, size_t count)
 {
     uint8_t *to = count > 0 ? buf_reserve(out, count * WORD_BYTES) : NULL;
     if (to == NULL) {
@@ -42,6 +42,13 @@ void prompt_write_words(struct buf *out, uint64_t content, uint64_t salt, size_t
     out->data[out->length] = 0;
 }
 
+void prompt_write_probe(struct buf *out, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        buf_append(out, words + i % WORDS * WORD_BYTES, WORD_BYTES);
+    }
+}
+
 /* Each part ends at the word that its last token falls on. So rounding does not add up, and prompts that begin with the
  * same parts begin with the same words. */
 void prompt_write(struct buf *out, const struct workload_request *request, const struct prompt_scale *scale,
@@ -55,7 +62,7 @@ void prompt_write(struct buf *out, const struct workload_request *request, const
         if (i + 1 == request->parts_count) { /* fewer words would soon repeat by chance */
             until = MAX_OF(until, (request->ends_alone ? written : 0) + OWN_WORDS_MIN);
         }
-        prompt_write_words(out, request->parts[i].content, salt, until - written);
+        write_words(out, request->parts[i].content, salt, until - written);
         written = until;
     }
 }
@@ -69,4 +76,12 @@ struct prompt_scale prompt_scale_fit(const struct prompt_probe *small, const str
     }
     return (struct prompt_scale){.tokens_per_word = slope,
                                  .template_tokens = fmax(0, small->tokens - slope * small->words)};
+}
+
+struct prompt_scale prompt_scale_fit_all(const struct prompt_probe *small, const struct prompt_probe *all,
+                                         const struct prompt_probe *both)
+{
+    CHECK(all->words == WORDS && both->words == WORDS + small->words);
+    const double template_tokens = (double)small->tokens + all->tokens - both->tokens;
+    return prompt_scale_fit(&(struct prompt_probe){.tokens = (uint32_t)fmax(0, template_tokens)}, all);
 }

@@ -7,7 +7,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/crypto.h"
 #include "base/input.h"
 #include "base/json.h"
 #include "base/mem.h"
@@ -27,7 +26,6 @@ enum {
     PATH_BYTES = SERVER_URL_BYTES_MAX + 32,
     SMALL_WORDS = 4,
     LARGE_WORDS = 24, /* fits any context */
-    FINE_WORDS = 256,
     HTTP_OK = 200,
     HTTP_BAD_REQUEST = 400,
     HTTP_UNAUTHORIZED = 401,
@@ -299,10 +297,8 @@ static enum status count_tokens(struct endpoint *endpoint, size_t key, struct pr
     struct client client = {
         .loop = &probe.loop, .timeout_s = endpoint->facts.timeout_s, .context = &probe, .ended = on_probe_ended};
     struct loop_timer slow;
-    uint64_t salt;
-    crypto_random(&salt, sizeof(salt));
     begin_body(endpoint);
-    prompt_write_words(&endpoint->body, 0, salt, out->words);
+    prompt_write_probe(&endpoint->body, out->words);
     const struct http1_call_config call = end_body(endpoint, 1, key);
     client_init(&client);
     loop_timer_init(&probe.loop, &slow, endpoint, on_probe_slow);
@@ -319,7 +315,8 @@ static enum status calibrate(struct endpoint *endpoint, struct error *error)
 {
     struct prompt_probe small = {.words = SMALL_WORDS};
     struct prompt_probe large = {.words = LARGE_WORDS};
-    struct prompt_probe fine = {.words = FINE_WORDS};
+    struct prompt_probe all = {.words = PROMPT_WORDS};
+    struct prompt_probe both = {.words = PROMPT_WORDS + SMALL_WORDS};
     struct error later; /* if no wording is accepted, the first refusal says best why */
     enum status status = STATUS_INVALID;
     for (size_t i = 0; i < COUNT_OF(wordings) && status == STATUS_INVALID; i++) {
@@ -337,8 +334,9 @@ static enum status calibrate(struct endpoint *endpoint, struct error *error)
     }
     endpoint->scale = prompt_scale_fit(&small, &large);
     /* Where words differ in their tokens, a few don't give the mean. The context may be too small for more. */
-    if (endpoint->scale.tokens_per_word != 1 && count_tokens(endpoint, 0, &fine, &later) == STATUS_OK) {
-        endpoint->scale = prompt_scale_fit(&small, &fine);
+    if (endpoint->scale.tokens_per_word != 1 && count_tokens(endpoint, 0, &all, &later) == STATUS_OK &&
+        count_tokens(endpoint, 0, &both, &later) == STATUS_OK) {
+        endpoint->scale = prompt_scale_fit_all(&small, &all, &both);
     }
     endpoint->facts.template_tokens = (uint32_t)lround(endpoint->scale.template_tokens);
     return STATUS_OK;

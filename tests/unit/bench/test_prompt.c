@@ -48,6 +48,29 @@ static void two_probes_give_the_length_in_any_tokenizer(void **state)
     assert_true(prompt_scale_fit(&(struct prompt_probe){4, 10}, &(struct prompt_probe){24, 10}).tokens_per_word == 1);
 }
 
+/* 30 tokens of a template, and for each word from 1 to 4 by its first letter. */
+static struct prompt_probe probe_of(uint32_t words)
+{
+    struct buf text;
+    buf_init(&text, 1 << 20);
+    struct prompt_probe probe = {words, 30};
+    prompt_write_probe(&text, words);
+    for (size_t i = 0; i < words; i++) {
+        probe.tokens += 1 + text.data[i * WORD_BYTES + 1] % 4U;
+    }
+    buf_free(&text);
+    return probe;
+}
+
+static void the_scale_is_exact_where_words_differ_in_their_tokens(void **state)
+{
+    const struct prompt_probe small = probe_of(4), all = probe_of(PROMPT_WORDS), both = probe_of(PROMPT_WORDS + 4);
+    const struct prompt_scale scale = prompt_scale_fit_all(&small, &all, &both);
+    (void)state;
+    assert_true(scale.template_tokens == 30);
+    assert_true(scale.tokens_per_word == (all.tokens - 30.0) / PROMPT_WORDS);
+}
+
 static void only_the_same_content_with_the_same_salt_is_shared(void **state)
 {
     const struct prompt_scale scale = {1, 10};
@@ -73,6 +96,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(two_probes_give_the_length_in_any_tokenizer),
+        cmocka_unit_test(the_scale_is_exact_where_words_differ_in_their_tokens),
         cmocka_unit_test(only_the_same_content_with_the_same_salt_is_shared),
         cmocka_unit_test(a_prompt_shorter_than_the_template_still_has_words_of_its_own),
     };
