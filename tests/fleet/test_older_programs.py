@@ -6,6 +6,7 @@ Its supervisor is the former one all the time, and starts again whatever ends fr
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -61,6 +62,12 @@ class Mixed(Cluster):
         rows = self.rows("coordinator").values()
         return len(rows) == len(COORDINATORS) and all(row["state"] != "silent" for row in rows)
 
+    def await_present_level(self):
+        """The former release may have logged a rise of its own. A rise is logged when it is proposed, so a command follows it."""
+        wait_for("level 2", lambda: any(re.search(r"event=level_rises from=\d to=2", path.read_text())
+                                        for path in self.folder.glob("logs/c*.log")), 60)
+        self.shoal("tenant add", "after-the-rise")
+
     def new_routers(self, load):
         for name, url in zip(ROUTERS, self.urls(), strict=True):
             load.avoid(url)
@@ -105,7 +112,7 @@ def test_programs_of_both_releases_serve_side_by_side(tmp_path, release, slow_mo
             pids = [*map(cluster.child, [*COORDINATORS, *ROUTERS, *NODES]), *map(cluster.engine, NODES)]
             assert not [pid for pid in pids if os.readlink(f"/proc/{pid}/exe").endswith(" (deleted)")]  # all are today's
         cluster.lay("shoal")
-        wait_for("the present format level", lambda: any("event=level_rises" in path.read_text() for path in cluster.folder.glob("logs/c*.log")), 60)
+        cluster.await_present_level()
         cluster.shoal("tenant add", "team")
         cluster.api_key = cluster.shoal("key create", "--tenant", "team").stdout.strip()
         assert cluster.get("/v1/models")[0] == 200
@@ -178,7 +185,7 @@ def test_changes_roll_once_the_last_old_member_has_gone(tmp_path, slow_model):  
         replace("shoal-router", ROUTERS)
         assert "Warning" in change(900) and set(cluster.rows("replica")) == {"tiny/1", "tiny/2"}
         replace("shoal-worker", NODES, signal.SIGKILL)
-        wait_for("level 2", lambda: any("event=level_rises" in path.read_text() for path in cluster.folder.glob("logs/c*.log")), 60)
+        cluster.await_present_level()
         cluster.lay("shoal-engine")  # the old replicas' engines are still the former release's
         with Load(cluster, cluster.urls(), "/health"):
             assert "Warning" not in change(800)
@@ -235,7 +242,7 @@ def test_no_old_program_serves_the_base_under_an_adapters_name(tmp_path):
         replace("shoal-worker", NODES, signal.SIGKILL)
         assert "0.3.0" in cluster.shoal(*add, check=False).stderr and "red" not in cluster.shoal("model ls").stdout
         replace("shoal-router", ROUTERS)
-        wait_for("level 2", lambda: any("event=level_rises" in path.read_text() for path in cluster.folder.glob("logs/c*.log")), 60)
+        cluster.await_present_level()
         cluster.shoal(*add)
         wait_for("the old engines to be named", lambda: "LoRA" in ask("red", first))
         cluster.lay("shoal-engine")
