@@ -20,7 +20,8 @@ static size_t stages_on(const struct proto_view_replica *replica, struct bytes n
 static double price_of(const struct proto_fleet *fleet, const struct proto_view_replica *replica)
 {
     double price = 0;
-    for (const struct proto_view_node *node = fleet->nodes; node < fleet->nodes + fleet->nodes_count; node++) {
+    for (size_t n = 0; n < fleet->nodes_count; n++) {
+        const struct proto_view_node *node = &fleet->nodes[n];
         const size_t own = stages_on(replica, node->name);
         size_t all = 0;
         for (size_t i = 0; i < fleet->replicas_count && own > 0; i++)
@@ -44,7 +45,8 @@ static enum status take_model(const struct proto_fleet *fleet, const char *name,
             "%s has prefill or decode replicas, which are not simulated; measure it with `shoal bench --find`", name);
     *out = (struct deployed){.start_s = (double)model->start_ms / 1e3};
     uint32_t priced = 0;
-    for (const struct proto_view_replica *at = fleet->replicas; at < fleet->replicas + fleet->replicas_count; at++) {
+    for (size_t n = 0; n < fleet->replicas_count; n++) {
+        const struct proto_view_replica *at = &fleet->replicas[n];
         if (!bytes_equal(at->model, model->name) || at->state != PROTO_REPLICA_READY || at->leaving ||
             at->retired_index != 0)
             continue;

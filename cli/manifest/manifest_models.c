@@ -103,7 +103,8 @@ enum status manifest_find_paths(const char *command, const struct manifest *pres
 enum status manifest_check_goldens(const char *dir, struct manifest_changes *changes, struct arena *arena,
                                    struct error *error)
 {
-    for (struct manifest_change *change = changes->list; change < changes->list + changes->count; change++) {
+    for (size_t n = 0; n < changes->count; n++) {
+        struct manifest_change *change = &changes->list[n];
         const struct proto_view_model *model = &change->record.model;
         if (!puts_model(change) || change->present == NULL || model->golden.length == 0 ||
             (settings_effects(&change->present->record.model, model) & SETTING_RESTARTS_ENGINES) == 0) {

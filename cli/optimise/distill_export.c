@@ -29,8 +29,8 @@ static void write_answer(const struct distill_data *data, const struct example *
     const struct tokenizer *tokenizer = data->words->tokenizer;
     struct buf text;
     buf_init(&text, JSON_LENGTH_MAX);
-    for (const struct example_token *token = example->answer; token < example->answer + example->answer_count;
-         token++) {
+    for (size_t n = 0; n < example->answer_count; n++) {
+        const struct example_token *token = &example->answer[n];
         if (!teacher_is_end(data->words->desc, token->id)) {
             buf_append_bytes(&text, tokenizer_is_control(tokenizer, token->id) ? tokenizer_piece(tokenizer, token->id)
                                                                                : tokenizer_bytes(tokenizer, token->id));

@@ -64,7 +64,8 @@ void cost_scaling_print(const struct cost_scaling *scaling, size_t columns, FILE
     for (size_t i = 1; i < COUNT_OF(head); i++) {
         table->is_number[i] = true;
     }
-    for (const struct cost_size *size = scaling->models; size < scaling->models + scaling->count; size++) {
+    for (size_t n = 0; n < scaling->count; n++) {
+        const struct cost_size *size = &scaling->models[n];
         char texts[6][MONEY_BYTES];
         (void)format_into(texts[0], MONEY_BYTES, "%" PRIu64, size->peak);
         (void)format_into(texts[1], MONEY_BYTES, "%.1f", size->replica_s / size->seconds);

@@ -82,8 +82,8 @@ void shell_take_adapters(struct shell *shell, const struct proto_assign *assign)
     struct shell_adapters before = shell->adapters, *adapters = &shell->adapters;
     adapters->list = mem_new_array(struct shell_adapter, assign->adapters_count + 1);
     adapters->count = 0;
-    for (const struct proto_assigned_adapter *from = assign->adapters; from < assign->adapters + assign->adapters_count;
-         from++) {
+    for (size_t n = 0; n < assign->adapters_count; n++) {
+        const struct proto_assigned_adapter *from = &assign->adapters[n];
         struct shell_adapter next = {0};
         proto_files_id(from->files, next.files);
         if (crypto_unhex(next.id, ID_BYTES, next.files) != STATUS_OK || find(adapters, next.files) != NULL) {
