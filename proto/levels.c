@@ -150,6 +150,7 @@ static const struct entry entries[] = {
     {2, "view_node", 22},   /* boot_ms */
     /* the web console */
     {2, "view_key", 16}, /* scope */
+    {2, "cmd_key_scope", 0},
     /* LoRA adapters */
     {2, "view_model", 125}, /* base */
     {2, "view_model", 126}, /* adapter_mib */
@@ -204,6 +205,18 @@ static const struct entry entries[] = {
     {2, "usage_row", 13},  /* sized_s */
     {2, "usage_row", 14},  /* replica_s */
     {2, "usage_row", 15},  /* replicas_peak */
+    /* operators' access, and the audit log */
+    {2, "cmd_member_access", 0},
+    {2, "cmd_leader", 0},
+    {2, "member", 6},        /* access */
+    {2, "cmd_token_put", 5}, /* access */
+    {2, "cmd_once", 7},      /* note */
+    /* limits and budgets for one model */
+    {2, "cmd_budget_put", 4},    /* model */
+    {2, "cmd_budget_remove", 3}, /* model */
+    {2, "cmd_limit_put", 6},     /* model */
+    /* residency */
+    {2, "view_tenant", 30}, /* within */
 };
 
 const char *proto_level_version(unsigned level)

@@ -223,10 +223,12 @@ static void put_bounds(struct writing *writing, const struct manifest_change *ch
     }
     const struct purse_grace *grace = &change->record.grace;
     if (grace->money != before->grace.money) {
-        put(writing, PROTO_CMD_GRACE_PUT, &(struct proto_cmd_grace_put){bytes_of_text(owner), false, grace->money});
+        put(writing, PROTO_CMD_GRACE_PUT,
+            &(struct proto_cmd_grace_put){.owner = bytes_of_text(owner), .amount = grace->money});
     }
     if (grace->tokens != before->grace.tokens) {
-        put(writing, PROTO_CMD_GRACE_PUT, &(struct proto_cmd_grace_put){bytes_of_text(owner), true, grace->tokens});
+        put(writing, PROTO_CMD_GRACE_PUT,
+            &(struct proto_cmd_grace_put){.owner = bytes_of_text(owner), .of_tokens = true, .amount = grace->tokens});
     }
     put_alert(writing, owner, before->alert_url, change->record.alert_url);
 }

@@ -57,7 +57,7 @@ enum { FSM_TOKENS_MAX = 256, FSM_TOKEN_ID_BYTES = 6 }; /* those that are over go
 
 /* The last changes of what is wanted, with what was before: the oldest go when there are too many, or too many bytes. */
 enum { FSM_HISTORY_MAX = 256, FSM_HISTORY_BYTES_MAX = 2 << 20, FSM_PAST_BYTES_MAX = 256 << 10 };
-enum { FSM_THING_KINDS = PROTO_THING_DEFAULTS + 1 };
+enum { FSM_THING_KINDS = PROTO_THING_ALLOWANCE + 1 };
 
 enum { FSM_SNAPSHOT_BYTES_MAX = 256 << 20 };
 

@@ -109,7 +109,8 @@ static void random_bounds(struct fsm *fsm, struct rng *rng, const char *owner)
             .owner = bytes_of_text(owner), .kind = below(rng, BUDGET_KINDS), .limit = some(rng, 1000000000000)};
         (void)apply(fsm, PROTO_CMD_BUDGET_PUT, &budget);
     }
-    const struct proto_cmd_grace_put grace = {bytes_of_text(owner), below(rng, 2) == 0, some(rng, 1000000000000)};
+    const struct proto_cmd_grace_put grace = {
+        .owner = bytes_of_text(owner), .of_tokens = below(rng, 2) == 0, .amount = some(rng, 1000000000000)};
     assert_int_not_equal(apply(fsm, PROTO_CMD_GRACE_PUT, &grace), STATUS_UNSUPPORTED);
     random_alert(fsm, rng, owner);
 }
@@ -123,8 +124,13 @@ static void random_tenant(struct fsm *fsm, struct rng *rng, bool rotates)
     assert_int_equal(apply(fsm, PROTO_CMD_TENANT_PUT, &put), STATUS_OK);
     snprintf(owner, sizeof(owner), "tenant/%.*s", (int)name.length, (const char *)name.data);
     random_bounds(fsm, rng, owner);
-    const struct proto_cmd_tenant_target target = {name, true,           some(rng, 5000), true, below(rng, 2) == 0,
-                                                   true, some(rng, 5000)};
+    const struct proto_cmd_tenant_target target = {.name = name,
+                                                   .sets_ttft = true,
+                                                   .ttft_ms = some(rng, 5000),
+                                                   .sets_fallback = true,
+                                                   .takes_fallback = below(rng, 2) == 0,
+                                                   .sets_record = true,
+                                                   .record_s = some(rng, 5000)};
     assert_int_equal(apply(fsm, PROTO_CMD_TENANT_TARGET, &target), STATUS_OK);
     for (size_t i = below(rng, 4); i > 0; i--) {
         uint8_t hash[32];

@@ -82,7 +82,8 @@ static void change_something(struct fsm *fsm, struct rng *rng)
     struct proto_name label = {BYTES_LITERAL("gpu=h100")};
     const struct proto_cmd_node_labels labels = {
         .name = BYTES_LITERAL("n1"), .labels = &label, .labels_count = rng_below(rng, 2)};
-    const struct proto_cmd_grace_put grace = {alert.alert.owner, rng_below(rng, 2) == 0, some(rng, 5)};
+    const struct proto_cmd_grace_put grace = {
+        .owner = alert.alert.owner, .of_tokens = rng_below(rng, 2) == 0, .amount = some(rng, 5)};
     switch (rng_below(rng, 9)) {
     case 8:
         (void)apply(fsm, PROTO_CMD_GRACE_PUT, &grace);
