@@ -30,6 +30,8 @@ enum {
     BACKEND_SPAN = 256, /* absolute positions whose attention is one partial result */
     BACKEND_SPAN_BLOCKS = BACKEND_SPAN / DECODER_BLOCK_TOKENS,
     BACKEND_QUERIES_MAX = 6, /* queries that share one pass over keys and values */
+    BACKEND_RECURRENT_DIM_MAX = 256,
+    BACKEND_TAPS_MAX = 8, /* tokens that a recurrent layer's convolution sees */
     BACKEND_HEAD_DIM_MAX = 256
 };
 
@@ -61,13 +63,17 @@ struct backend_act {
 
 /* Where one layer's keys and values of one kv head lie inside every block of the pool:
  *   keys   [head_dim][16 tokens], values [16 tokens][head_dim_padded], int8: scales [16 tokens] of each as f32.
- * For sparse attention also a summary of the keys: centres [head_dim_padded], then reaches likewise, as bf16. */
+ * For sparse attention also a summary of the keys: centres [head_dim_padded], then reaches likewise, as bf16.
+ *
+ * With latent attention a token's value is the larger part of its key, too, and is stored once: `keys` has only the rest.
+ * A query then is [head_dim + latent_dim], and a result [latent_dim]. */
 struct backend_kv {
     uint8_t *blocks;
     size_t block_bytes;
     enum decoder_kv_type type;
     size_t head_dim;
-    size_t head_dim_padded;                                 /* a multiple of 16 */
+    size_t head_dim_padded;                                 /* of the values: a multiple of 16 */
+    size_t latent_dim;                                      /* 0: no latent attention; else equal to head_dim_padded */
     size_t keys, values, key_scales, value_scales, summary; /* offsets in the block */
 };
 
@@ -93,6 +99,20 @@ struct backend_choice {
     size_t count, wanted;   /* wanted <= count */
     uint32_t *chosen;       /* [wanted], by position */
     float *scratch;         /* [BACKEND_QUERIES_MAX + 1][count, rounded up to 16] */
+};
+
+/* Tokens of one stream pass one key head of a recurrent layer, and the value heads that use it (recurrence.h). */
+struct backend_recurrence {
+    struct model_recurrent shape;   /* heads' sizes are multiples of 16, up to BACKEND_RECURRENT_DIM_MAX */
+    const float *taps[3];           /* of q, k and v: [channels / 16][taps][16] */
+    const float *rates, *step_bias; /* [value_heads]: −A, and what is added to α */
+    const float *norm;              /* [value_dim] */
+    float epsilon;
+    size_t key_head;
+    float *state;      /* [backend_state_floats]; zeros before the first token */
+    const float *rows; /* [tokens][rows_stride]: q, k, v, β, α and z of all heads, as the products give them */
+    size_t rows_stride, tokens;
+    float *out; /* [tokens][value_heads · value_dim]; NULL: only the state is wanted, and rows may end before z */
 };
 
 struct backend_matmul {
@@ -145,6 +165,8 @@ struct backend {
     void (*attend_merge)(struct backend_partial *into, const struct backend_partial *next, size_t head_dim);
     /* out = acc / sum, [head_dim]. */
     void (*attend_finish)(const struct backend_partial *partial, size_t head_dim, float *out);
+    /* Convolution, gated delta rule and gated norm, token by token. */
+    void (*recur)(const struct backend_recurrence *call);
     /* The lowest index of the largest value; 0 when there is none (all NaN). */
     size_t (*argmax)(const float *values, size_t n);
     /* out = exp((values − max) · factor), [n]; returns the sum, in a fixed order. */
@@ -172,6 +194,13 @@ static inline size_t backend_tiles_blocks(size_t columns)
 static inline size_t backend_tiles_bytes(const struct backend *backend, size_t tokens, size_t columns)
 {
     return (tokens + 15) / 16 * backend_tiles_blocks(columns) * backend->tile_bytes;
+}
+
+/* Of one key head: a matrix for each of its value heads, then the convolution's last inputs. */
+static inline size_t backend_state_floats(const struct model_recurrent *shape)
+{
+    const size_t values = shape->value_heads / shape->key_heads * shape->value_dim;
+    return shape->key_dim * values + (shape->taps - 1) * (2 * shape->key_dim + values);
 }
 
 /* Packs [first, last) as a matrix of their own. */

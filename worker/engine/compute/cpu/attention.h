@@ -60,8 +60,9 @@ static void kernel_kv_store(const struct backend_kv *kv, uint32_t block, size_t 
     const size_t bytes = kv_element_bytes(kv->type);
     const float key_scale =
         store_rounded(kv->type, key, kv->head_dim, base + kv->keys + offset * bytes, DECODER_BLOCK_TOKENS);
+    const size_t value_dim = kv->latent_dim > 0 ? kv->latent_dim : kv->head_dim;
     const float value_scale =
-        store_rounded(kv->type, value, kv->head_dim, base + kv->values + offset * kv->head_dim_padded * bytes, 1);
+        store_rounded(kv->type, value, value_dim, base + kv->values + offset * kv->head_dim_padded * bytes, 1);
     if (kv->type == DECODER_KV_INT8) {
         ((float *)(void *)(base + kv->key_scales))[offset] = key_scale;
         ((float *)(void *)(base + kv->value_scales))[offset] = value_scale;
@@ -156,6 +157,45 @@ KERNEL_INLINE void scores(const int n, const enum panel_type type, const struct 
                         acc[c * n + i], vf_load((const float *)(const void *)(keys[c] - kv->keys + kv->key_scales)));
                 vf_store(attend->weights[i] + (b + (size_t)c) * DECODER_BLOCK_TOKENS, acc[c * n + i]);
             }
+        }
+    }
+}
+
+/* Adds what the latents give to the scores. They lie as values do, so each product is a horizontal sum. */
+KERNEL_INLINE void latent_scores(const int n, const enum panel_type type, const struct attend *attend,
+                                 const struct backend_query *queries)
+{
+    const struct backend_kv *kv = attend->kv;
+    const int tokens = VEC_REGISTERS >= 32 ? 4 : n <= 3 ? 2 : 1;
+    const size_t row_bytes = kv->latent_dim * kv_element_bytes(kv->type), last = attend->end[n - 1] - 1;
+    for (size_t at = attend->first[0] / (size_t)tokens * (size_t)tokens; at <= last; at += (size_t)tokens) {
+        const size_t block = at / DECODER_BLOCK_TOKENS, offset = at % DECODER_BLOCK_TOKENS;
+        const uint8_t *base = attend_block(attend, block), *rows = base + kv->values + offset * row_bytes;
+        const uint8_t *ahead = attend_block(attend, MIN_OF(block + 1, attend->blocks - 1)) + (rows - base);
+        vf16 acc[ATTEND_COLUMNS_MAX * BACKEND_QUERIES_MAX];
+        KERNEL_UNROLL
+        for (int t = 0; t < tokens; t++) {
+            KERNEL_UNROLL
+            for (int i = 0; i < n; i++)
+                acc[t * n + i] = vf_set1(0.0f);
+        }
+        for (size_t d = 0; d < kv->latent_dim; d += 16) {
+            KERNEL_UNROLL
+            for (int t = 0; t < tokens; t++) {
+                const vf16 latent = panel_load(type, rows + (size_t)t * row_bytes, d);
+                __builtin_prefetch(ahead + (size_t)t * row_bytes + d * kv_element_bytes(kv->type), 0, 2);
+                KERNEL_UNROLL
+                for (int i = 0; i < n; i++)
+                    acc[t * n + i] = vf_fma(latent, vf_load(queries[i].q + kv->head_dim + d), acc[t * n + i]);
+            }
+        }
+        KERNEL_UNROLL
+        for (int t = 0; t < tokens; t++) {
+            const float scale =
+                type == PANEL_I8 ? ((const float *)(const void *)(base + kv->value_scales))[offset + (size_t)t] : 1.0f;
+            KERNEL_UNROLL
+            for (int i = 0; i < n; i++)
+                attend->weights[i][at + (size_t)t] += vf_sum(acc[t * n + i]) * scale;
         }
     }
 }
@@ -267,6 +307,9 @@ KERNEL_INLINE void values(const int n, const enum panel_type type, const struct 
     static void scores_##name(const struct attend *attend, const struct backend_query *queries)                        \
     {                                                                                                                  \
         ATTEND_SWITCH(attend->queries, scores, type, attend, queries);                                                 \
+        if (attend->kv->latent_dim > 0) {                                                                              \
+            ATTEND_SWITCH(attend->queries, latent_scores, type, attend, queries);                                      \
+        }                                                                                                              \
     }                                                                                                                  \
     static void values_##name(const struct attend *attend, size_t first, size_t n, size_t from, size_t to,             \
                               struct backend_partial *out)                                                             \

@@ -438,6 +438,7 @@ static void kernel_gather(const struct backend_matrix *matrix, size_t row, float
 
 #include "worker/engine/compute/cpu/attention.h"
 #include "worker/engine/compute/cpu/choosing.h"
+#include "worker/engine/compute/cpu/recurrence.h"
 
 /* ── sampling ────────────────────────────────────────────────────────────────────────────────────────────────── */
 
@@ -478,7 +479,7 @@ static double kernel_softmax_weights(const float *values, size_t n, float max, f
         .swiglu = kernel_swiglu, .geglu = kernel_geglu, .gelu = kernel_gelu, .softcap = kernel_softcap,                \
         .kv_store = kernel_kv_store, .kv_summarize = kernel_kv_summarize, .kv_choose = kernel_kv_choose,               \
         .attend = kernel_attend, .attend_merge = kernel_attend_merge, .attend_finish = kernel_attend_finish,           \
-        .argmax = kernel_argmax, .softmax_weights = kernel_softmax_weights                                             \
+        .recur = kernel_recur, .argmax = kernel_argmax, .softmax_weights = kernel_softmax_weights                      \
     }
 
 #endif
