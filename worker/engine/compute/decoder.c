@@ -196,8 +196,10 @@ static void take_memory(struct decoder *decoder)
 }
 
 /* What besides ids and class decides a block's content. */
-static void layout_hash(const struct decoder *decoder, const struct model_desc *desc, uint8_t out[32])
+static void layout_hash(const struct decoder *decoder, const struct decoder_config *config, uint8_t out[32])
 {
+    const struct model_desc *desc = config->desc;
+    const struct kvlayout_kinds kinds = decoder_kinds(config);
     uint8_t numbers[64];
     const uint64_t values[] = {(uint64_t)decoder->config.kv_type,
                                DECODER_BLOCK_TOKENS,
@@ -206,7 +208,7 @@ static void layout_hash(const struct decoder *decoder, const struct model_desc *
                                desc->kv_heads,
                                desc->head_dim,
                                desc->rope_dim,
-                               1 /* version of the layout */};
+                               kinds.is_plain ? 1 : 2 + (kinds.window_blocks > 0) /* version of the layout */};
     for (size_t i = 0; i < COUNT_OF(values); i++)
         store_u64le(numbers + 8 * i, values[i]);
     const struct bytes parts[] = {BYTES_LITERAL("shoal kv layout"), bytes_of(desc->hash, sizeof desc->hash),
@@ -293,7 +295,7 @@ enum status decoder_open(const struct decoder_config *config, struct decoder **o
         decoder->device->products = *config->device_probed;
     else if (decoder->device != NULL)
         status = probe_device(config, &decoder->device->products, &decoder->info.class_id, error);
-    layout_hash(decoder, config->desc, decoder->info.layout_hash);
+    layout_hash(decoder, config, decoder->info.layout_hash);
     if (status == STATUS_OK)
         status = decoder_pool_open(decoder, config, &slices, error);
     if (status == STATUS_OK && decoder->device != NULL)
@@ -361,7 +363,8 @@ void decoder_estimate(const struct decoder_config *config, uint64_t *fixed_bytes
                                                 2 * desc->kv_heads * desc->head_dim + desc->rope_dim) +
                                2 * columns_max(desc);
     const uint64_t per_slot =
-        sizeof(uint32_t) * config->blocks_per_slot_max + sizeof(float) * (desc->vocab_size + desc->hidden);
+        sizeof(uint32_t) * config->blocks_per_slot_max * (1 + decoder_kinds(config).window_blocks) +
+        sizeof(float) * (desc->vocab_size + desc->hidden);
     const uint64_t threads = config->threads != 0 ? config->threads : pool_cores();
     const uint64_t partials = decoder_attend_partials(config, &slices, threads) *
                               (sizeof(struct backend_partial) + sizeof(float) * (desc->head_dim + 15));

@@ -14,6 +14,7 @@
 #include "base/status.h"
 #include "model/desc.h"
 #include "worker/engine/compute/kv_format.h"
+#include "worker/engine/compute/kvlayout.h"
 #include "worker/engine/group/plan.h"
 
 struct adapter;
@@ -44,8 +45,10 @@ struct decoder_config {
     const struct device_products *device_probed; /* what probe_device found; NULL: decoder_open asks it */
     enum decoder_kv_type kv_type;
     enum decoder_attention attention;
-    uint32_t blocks;     /* KV blocks in the pool */
-    uint32_t slots;      /* streams at once */
+    bool
+        windows_apart; /* layers with a window keep it in blocks of their own, which plans name (kvlayout.h); CPU only */
+    uint32_t blocks;   /* KV blocks in the pool */
+    uint32_t slots;    /* streams at once */
     uint32_t tokens_max; /* tokens in one plan */
     uint32_t blocks_per_slot_max;
     struct group_progress *progress; /* where it tells what it does when its group has no place for that; may be NULL */
@@ -74,6 +77,10 @@ void decoder_info(const struct decoder *decoder, struct decoder_info *out);
 /* Bytes that decoder_open would take besides the blocks, and per block: for sizing the pool before anything is taken.
  */
 void decoder_estimate(const struct decoder_config *config, uint64_t *fixed_bytes, uint64_t *block_bytes);
+/* How many blocks the model's entries take, and the bytes of each slot's live state on this stage. They are not among the
+ * fixed ones, since a slot that is never used takes no memory. */
+struct kvlayout_kinds decoder_kinds(const struct decoder_config *config);
+uint64_t decoder_state_bytes(const struct decoder_config *config);
 /* Of the fixed ones, those of weights that other processes have packed already: decoder_open would share them. */
 uint64_t decoder_present(const struct decoder_config *config, uint64_t *shareable); /* as weights_present */
 /* At most what its group is asked for in all (group.h, shared). */

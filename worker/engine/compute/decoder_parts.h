@@ -77,6 +77,8 @@ struct decoder {
     uint64_t expected_us;            /* the plan's */
     struct weights weights;
     struct kvpool kv;
+    struct kvlayout layout;            /* of a plain model, only its kinds */
+    uint8_t *states;                   /* [slots][layout.bytes[KVLAYOUT_STATE]]: the live ones */
     size_t first_place, other_places;  /* in the pool: of kv head 0 of the slice; of head h > 0, less h */
     bool kv_is_gathered;               /* some rank reads keys and values that another stores */
     struct decoder_device *device;     /* NULL: the pool's threads compute */
@@ -90,8 +92,9 @@ struct decoder {
     size_t columns_max;                                       /* of any matrix */
 
     /* Slots: the block tables. */
-    uint32_t *tables;      /* [slots][blocks_per_slot_max] */
-    uint32_t *table_count; /* [slots] */
+    uint32_t *tables;        /* [slots][blocks_per_slot_max] */
+    uint32_t *table_count;   /* [slots] */
+    uint32_t *window_tables; /* [slots][window_blocks][blocks_per_slot_max]; stale behind the window */
     bool started;
     uint64_t epoch, step;
 
@@ -146,6 +149,17 @@ struct backend_kv decoder_view(const struct decoder *decoder, size_t layer, size
 const uint32_t *decoder_table(const struct decoder *decoder, size_t layer, size_t token, size_t kv_head);
 /* False: another rank stores this kv head, and this one reads it after a gather (decoder->kv_is_gathered). */
 bool decoder_stores(const struct decoder *decoder, size_t layer, size_t kv_head);
+/* A unit of the live state of the row's stream (kvlayout_state_floats), to be called before the row's first token: it is
+ * emptied at position 0, and loaded if the row says so. Units are the model's key heads. */
+float *decoder_state_open(const struct decoder *decoder, const struct plan_row *row, size_t layer, size_t unit);
+/* `state` is that unit after the token before row->save_at. */
+void decoder_state_save(const struct decoder *decoder, const struct plan_row *row, size_t layer, size_t unit,
+                        const float *state);
+static inline uint32_t *decoder_window_table(const struct decoder *decoder, uint32_t slot, size_t block)
+{
+    return decoder->window_tables +
+           ((size_t)slot * decoder->layout.kinds.window_blocks + block) * decoder->config.blocks_per_slot_max;
+}
 
 /* decoder_plan.c */
 MUST_CHECK enum status decoder_plan_check(const struct decoder *decoder, const struct plan *plan, struct error *error);

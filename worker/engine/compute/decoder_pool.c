@@ -1,26 +1,68 @@
-/* decoder_pool: a decoder's KV pool: its shape, where each layer's keys and values are in it, and its seals. */
+/* decoder_pool: a decoder's KV pool: its shape, where each layer's keys and values are in it, and its seals. Also
+ * the slots' live states, which are this rank's own memory: the pool has only saved ones. */
 #include "worker/engine/compute/decoder_parts.h"
+
+#include <string.h>
 
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/crypto.h"
+#include "base/mem.h"
 
-static struct kvpool_shape kv_shape(const struct decoder_config *config, const struct weights_slices *slices)
+static struct kvlayout_config layout_config(const struct decoder_config *config)
 {
+    return (struct kvlayout_config){.desc = config->desc,
+                                    .type = config->kv_type,
+                                    .has_summaries = config->attention != DECODER_DENSE,
+                                    .windows_apart = config->windows_apart};
+}
+
+struct kvlayout_kinds decoder_kinds(const struct decoder_config *config)
+{
+    const struct kvlayout_config its = layout_config(config);
+    return kvlayout_kinds(&its);
+}
+
+/* Opens the layout, too. Unless the model is plain, a block has the heads of all ranks. */
+static struct kvpool_shape kv_shape(const struct decoder_config *config, const struct weights_slices *slices,
+                                    struct kvlayout *layout)
+{
+    const struct kvlayout_config its = layout_config(config);
+    *layout = (struct kvlayout){.kinds = kvlayout_kinds(&its)};
     if (config->desc->encoder)
         return decoder_texts_shape();
-    return (struct kvpool_shape){.first_layer = slices->layers.first,
+    struct kvpool_shape shape = {.first_layer = slices->layers.first,
                                  .layers = slices->layers.count,
                                  .kv_heads = slices->kv_heads.count,
                                  .head_dim = config->desc->head_dim,
                                  .type = config->kv_type,
-                                 .has_summaries = config->attention != DECODER_DENSE};
+                                 .has_summaries = its.has_summaries};
+    if (!layout->kinds.is_plain) {
+        kvlayout_open(layout, &its, slices->layers);
+        shape.kv_heads = 1;
+        shape.unit_bytes = layout->block_bytes / shape.layers;
+    }
+    return shape;
 }
 
 uint64_t decoder_pool_block_bytes(const struct decoder_config *config, const struct weights_slices *slices)
 {
-    const struct kvpool_shape shape = kv_shape(config, slices);
-    return kvpool_block_bytes(&shape);
+    struct kvlayout layout;
+    const struct kvpool_shape shape = kv_shape(config, slices, &layout);
+    kvlayout_close(&layout);
+    return layout.kinds.is_plain || slices->q_heads.first == 0 ? kvpool_block_bytes(&shape) : 0; /* counted once */
+}
+
+uint64_t decoder_state_bytes(const struct decoder_config *config)
+{
+    const struct group self = group_self();
+    struct weights_slices slices;
+    struct kvlayout layout;
+    if (weights_slices(config->desc, config->group != NULL ? config->group : &self, &slices, NULL) != STATUS_OK)
+        return 0;
+    (void)kv_shape(config, &slices, &layout);
+    kvlayout_close(&layout);
+    return layout.bytes[KVLAYOUT_STATE];
 }
 
 /* One pool for all ranks of the stage. A rank's first kv head may be the last one of the rank before: then it is a
@@ -33,7 +75,6 @@ static void share_pool(struct decoder *decoder, const struct decoder_config *con
     struct weights_slices its;
     size_t end = 0;
     shape->kv_heads = config->desc->kv_heads;
-    shape->joined = decoder->group->rank > 0;
     if (decoder->device != NULL) /* each rank's own memory has what it computes */
         return;
     decoder->first_place = decoder->other_places = slices->kv_heads.first;
@@ -49,16 +90,38 @@ static void share_pool(struct decoder *decoder, const struct decoder_config *con
     }
 }
 
+/* Whether the q heads of some kv head are dealt to more than one rank. */
+static bool has_split_heads(const struct decoder *decoder, const struct decoder_config *config)
+{
+    struct group other = *decoder->group;
+    struct weights_slices its;
+    for (other.rank = 1; other.rank < decoder->group->ranks; other.rank++) {
+        CHECK(weights_slices(config->desc, &other, &its, NULL) == STATUS_OK); /* as ours were */
+        for (size_t i = 0; i < its.layers.count; i++) {
+            const struct kvlayout_layer *layer = &decoder->layout.layer[i];
+            if (layer->kind != KVLAYOUT_STATE && its.q_heads.first % (config->desc->q_heads / layer->units) != 0)
+                return true;
+        }
+    }
+    return false;
+}
+
 /* A kept pool is this rank's again only if model, KV type, layout, numerics class and slices are equal. */
 enum status decoder_pool_open(struct decoder *decoder, const struct decoder_config *config,
                               const struct weights_slices *slices, struct error *error)
 {
-    struct kvpool_shape shape = kv_shape(config, slices);
-    struct group_slice heads = slices->kv_heads;
-    if (config->pool_shared) {
+    struct kvpool_shape shape = kv_shape(config, slices, &decoder->layout);
+    const struct kvlayout *layout = &decoder->layout;
+    decoder->states = mem_alloc_array(config->slots * layout->bytes[KVLAYOUT_STATE] + 64, 1);
+    decoder->window_tables =
+        mem_new_array(uint32_t, (size_t)config->slots * layout->kinds.window_blocks * config->blocks_per_slot_max);
+    shape.joined = config->pool_shared && decoder->group->rank > 0;
+    if (config->pool_shared && layout->kinds.is_plain)
         share_pool(decoder, config, slices, &shape);
-        heads = (struct group_slice){.count = shape.kv_heads};
-    }
+    else if (config->pool_shared)
+        decoder->kv_is_gathered = has_split_heads(decoder, config);
+    const struct group_slice heads =
+        config->pool_shared ? (struct group_slice){.count = shape.kv_heads} : slices->kv_heads;
     uint8_t name[KVPOOL_NAME_BYTES], place[5 * 8];
     store_u64le(place, decoder->info.class_id);
     store_u64le(place + 8, slices->layers.first);
@@ -75,28 +138,93 @@ enum status decoder_pool_open(struct decoder *decoder, const struct decoder_conf
 void decoder_pool_close(struct decoder *decoder)
 {
     kvpool_close(&decoder->kv);
+    kvlayout_close(&decoder->layout);
+    mem_free(decoder->states);
+    mem_free(decoder->window_tables);
+}
+
+/* ── keys and values ─────────────────────────────────────────────────────────────────────────────────────────── */
+
+static size_t q_heads_per_kv(const struct decoder *decoder, size_t layer)
+{
+    return decoder->shape.q_heads / decoder->layout.layer[layer].units;
+}
+
+static struct kvlayout_place place_of(const struct decoder *decoder, size_t layer, size_t kv_head)
+{
+    const size_t first = decoder->weights.slices.q_heads.first / q_heads_per_kv(decoder, layer);
+    return kvlayout_place(&decoder->layout, layer, first + kv_head);
 }
 
 struct backend_kv decoder_view(const struct decoder *decoder, size_t layer, size_t kv_head)
 {
-    return kvpool_view(&decoder->kv, layer, decoder_place(decoder, kv_head));
+    if (decoder->layout.kinds.is_plain)
+        return kvpool_view(&decoder->kv, layer, decoder_place(decoder, kv_head));
+    struct backend_kv view = decoder->layout.layer[layer].view;
+    view.blocks = decoder->kv.memory + place_of(decoder, layer, kv_head).offset;
+    view.block_bytes = decoder->kv.stride_bytes;
+    return view;
 }
 
 const uint32_t *decoder_table(const struct decoder *decoder, size_t layer, size_t token, size_t kv_head)
 {
-    (void)layer;
-    (void)kv_head;
-    const struct plan_row *row = &decoder->plan->rows[decoder->token_row[token]];
-    return decoder->tables + (size_t)row->slot * decoder->config.blocks_per_slot_max;
+    const uint32_t slot = decoder->plan->rows[decoder->token_row[token]].slot;
+    if (decoder->layout.kinds.is_plain || decoder->layout.layer[layer].kind == KVLAYOUT_GLOBAL)
+        return decoder->tables + (size_t)slot * decoder->config.blocks_per_slot_max;
+    return decoder_window_table(decoder, slot, place_of(decoder, layer, kv_head).block);
 }
 
+/* A kv head is stored by the rank that has its first q head. */
 bool decoder_stores(const struct decoder *decoder, size_t layer, size_t kv_head)
 {
-    (void)decoder;
-    (void)layer;
-    (void)kv_head;
-    return true;
+    return !decoder->kv_is_gathered || kv_head > 0 ||
+           decoder->weights.slices.q_heads.first % q_heads_per_kv(decoder, layer) == 0;
 }
+
+/* ── states ──────────────────────────────────────────────────────────────────────────────────────────────────── */
+
+static size_t state_at(const struct decoder *decoder, size_t layer, size_t unit)
+{
+    const struct kvlayout_layer *own = &decoder->layout.layer[layer];
+    CHECK(own->kind == KVLAYOUT_STATE && unit < own->units);
+    return own->at + unit * own->unit_bytes;
+}
+
+/* A saved state's bytes from `at` on: as many of `*bytes` as lie in one block. */
+static uint8_t *saved_run(const struct decoder *decoder, const struct plan_blocks *saved, size_t at, size_t *bytes)
+{
+    const size_t block_bytes = decoder->kv.block_bytes;
+    *bytes = MIN_OF(*bytes, block_bytes - at % block_bytes);
+    return kvpool_block(&decoder->kv, saved->ids[at / block_bytes]) + at % block_bytes;
+}
+
+float *decoder_state_open(const struct decoder *decoder, const struct plan_row *row, size_t layer, size_t unit)
+{
+    const size_t at = state_at(decoder, layer, unit), bytes = kvlayout_state_floats(&decoder->shape) * sizeof(float);
+    uint8_t *live = backend_line(decoder->states) + row->slot * decoder->layout.bytes[KVLAYOUT_STATE] + at;
+    if (row->position == 0)
+        memset(live, 0, bytes);
+    for (size_t done = 0, run; row->load.count > 0 && done < bytes; done += run) {
+        run = bytes - done;
+        const uint8_t *from = saved_run(decoder, &row->load, at + done, &run);
+        memcpy(live + done, from, run);
+    }
+    return (float *)(void *)live;
+}
+
+void decoder_state_save(const struct decoder *decoder, const struct plan_row *row, size_t layer, size_t unit,
+                        const float *state)
+{
+    const size_t at = state_at(decoder, layer, unit), bytes = kvlayout_state_floats(&decoder->shape) * sizeof(float);
+    CHECK(row->save.count > 0);
+    for (size_t done = 0, run; done < bytes; done += run) {
+        run = bytes - done;
+        uint8_t *to = saved_run(decoder, &row->save, at + done, &run);
+        memcpy(to, (const uint8_t *)state + done, run);
+    }
+}
+
+/* ── seals ───────────────────────────────────────────────────────────────────────────────────────────────────── */
 
 void decoder_seal(struct decoder *decoder, uint32_t block, const uint8_t hash[16], const uint8_t parent[16])
 {

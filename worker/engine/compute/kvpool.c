@@ -47,26 +47,27 @@ static size_t round_up(size_t value, size_t to)
     return (value + to - 1) / to * to;
 }
 
-/* Fills the offsets of a unit and returns its size. */
-static size_t unit_layout(const struct kvpool_shape *shape, struct backend_kv *view)
+size_t kvpool_unit_layout(const struct kvpool_shape *shape, struct backend_kv *view)
 {
     const size_t element = element_bytes(shape->type);
     const size_t scales = shape->type == DECODER_KV_INT8 ? DECODER_BLOCK_TOKENS * sizeof(float) : 0;
     view->type = shape->type;
     view->head_dim = shape->head_dim;
-    view->head_dim_padded = round_up(shape->head_dim, 16);
+    view->head_dim_padded = round_up(shape->value_dim > 0 ? shape->value_dim : shape->head_dim, 16);
     view->keys = 0;
     view->values = round_up(shape->head_dim * DECODER_BLOCK_TOKENS * element, 64);
     view->key_scales = view->values + round_up(view->head_dim_padded * DECODER_BLOCK_TOKENS * element, 64);
     view->value_scales = view->key_scales + scales;
     view->summary = view->value_scales + scales;
+    if (shape->unit_bytes > 0)
+        return shape->unit_bytes;
     return view->summary + (shape->has_summaries ? 2 * view->head_dim_padded * sizeof(uint16_t) : 0);
 }
 
 size_t kvpool_block_bytes(const struct kvpool_shape *shape)
 {
     struct backend_kv view;
-    return unit_layout(shape, &view) * shape->layers * (shape->kv_heads + shape->copies);
+    return kvpool_unit_layout(shape, &view) * shape->layers * (shape->kv_heads + shape->copies);
 }
 
 static struct pool_header header_of(const struct kvpool *pool, const struct kvpool_shape *shape,
@@ -110,12 +111,13 @@ enum status kvpool_open(struct kvpool *pool, const struct kvpool_shape *shape, u
 {
     CHECK(shape->copies <= KVPOOL_COPIES_MAX && (file > 0 || !shape->joined));
     *pool = (struct kvpool){.blocks = blocks,
+                            .is_opaque = shape->unit_bytes > 0,
                             .first_layer = shape->first_layer,
                             .layers = shape->layers,
                             .kv_heads = shape->kv_heads,
                             .copies = shape->copies};
     memcpy(pool->copy_of, shape->copy_of, sizeof(pool->copy_of));
-    pool->unit_bytes = unit_layout(shape, &pool->view);
+    pool->unit_bytes = kvpool_unit_layout(shape, &pool->view);
     pool->block_bytes = pool->unit_bytes * shape->layers * shape->kv_heads;
     pool->stride_bytes = kvpool_block_bytes(shape);
     pool->seal_bytes = round_up(sizeof(struct seal) + sizeof(uint64_t) * shape->layers * shape->kv_heads, 64);

@@ -50,6 +50,7 @@ struct kvpool {
     size_t block_bytes;  /* what is sealed and travels: all but the copies */
     size_t stride_bytes; /* from a block to the next */
     size_t unit_bytes;
+    bool is_opaque;     /* the shape gave unit_bytes: no part of a block means anything to a stage of other layers */
     size_t first_layer; /* of the model; the stage's own are counted from 0 everywhere else */
     size_t layers, kv_heads, copies;
     uint32_t copy_of[KVPOOL_COPIES_MAX]; /* [copies]: kv heads */
@@ -58,6 +59,8 @@ struct kvpool {
 
 struct kvpool_shape {
     size_t first_layer, layers, kv_heads, head_dim;
+    size_t value_dim;  /* 0: head_dim */
+    size_t unit_bytes; /* not 0: units are only equal parts of a block, whose content kvlayout.h knows */
     enum decoder_kv_type type;
     bool has_summaries;                  /* of each unit's keys, for sparse attention (backend.h) */
     size_t copies;                       /* per layer; of a pool that ranks share */
@@ -66,6 +69,8 @@ struct kvpool_shape {
         joined; /* another rank opens the file as its pool: it is mapped as it will be. No access before that is done */
 };
 
+/* Fills the offsets of one kv head's 16 tokens, and returns their size. */
+size_t kvpool_unit_layout(const struct kvpool_shape *shape, struct backend_kv *view);
 /* Of one block with its copies. */
 size_t kvpool_block_bytes(const struct kvpool_shape *shape);
 /* `file`: descriptor of a memory file, which stays the caller's; 0: memory that ends with the process. `name`: what

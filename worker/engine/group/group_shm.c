@@ -307,7 +307,7 @@ enum status group_shm_open(void *mapping, size_t bytes, unsigned rank, unsigned 
     shm->ring = (uint8_t *)mapping + ring_offset();
     shm->memory = shm->ring + RING_BYTES;
     shm->spin = spin;
-    buf_init(&shm->frame, frame_bytes_max(limits));
+    buf_init(&shm->frame, FRAME_BYTES_MAX); /* windows and states come on top of the limits */
     pipe_plan_open(&shm->plan, limits);
     shm->ids = mem_new_array(uint32_t, limits->rows);
     shm->result.ids = shm->ids;

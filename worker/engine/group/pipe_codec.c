@@ -6,8 +6,8 @@
 #include "base/check.h"
 #include "base/mem.h"
 
-enum { FLAG_RESET = 1, FLAG_WANT_TOKEN = 2, FLAG_MASK = 4, FLAG_ADJUSTS = 8, FLAG_ADAPTER = 16 };
-enum { FLAGS = 31, SCORES_SHIFT = 8 };
+enum { FLAG_RESET = 1, FLAG_WANT_TOKEN = 2, FLAG_MASK = 4, FLAG_ADJUSTS = 8, FLAG_ADAPTER = 16, FLAG_ENTRIES = 32 };
+enum { FLAGS = 63, SCORES_SHIFT = 8 };
 
 void pipe_plan_open(struct pipe_plan *plan, const struct pipe_limits *limits)
 {
@@ -26,6 +26,7 @@ void pipe_plan_close(struct pipe_plan *plan)
     mem_free(plan->blocks);
     mem_free(plan->masks);
     mem_free(plan->adjusts);
+    mem_free(plan->entries);
     buf_free(&plan->paths);
     *plan = (struct pipe_plan){0};
 }
@@ -70,13 +71,27 @@ static void write_adjusts(struct buf *out, const struct plan_row *row)
     }
 }
 
+static void write_entries(struct buf *out, const struct plan_row *row)
+{
+    const struct plan_blocks lists[] = {row->window, row->load, row->save};
+    append_u32(out, row->window_first);
+    append_u32(out, row->save_at);
+    append_u32(out, row->journal);
+    for (size_t list = 0; list < COUNT_OF(lists); list++) {
+        append_u32(out, lists[list].count);
+        for (uint32_t i = 0; i < lists[list].count; i++)
+            append_u32(out, lists[list].ids[i]);
+    }
+}
+
 static void write_row(struct buf *out, const struct plan_row *row, uint32_t mask_words)
 {
     const bool masked = row->mask != NULL && mask_words > 0, adjusted = row->adjusts_count > 0 && mask_words > 0;
+    const bool has_entries = row->window.count > 0 || row->load.count > 0 || row->save_at > 0 || row->journal > 0;
     append_u32(out, row->slot);
     append_u32(out, (row->reset ? FLAG_RESET : 0) | (row->want_token ? FLAG_WANT_TOKEN : 0) | (masked ? FLAG_MASK : 0) |
                         (adjusted ? FLAG_ADJUSTS : 0) | (row->adapter != 0 ? FLAG_ADAPTER : 0) |
-                        row->scores << SCORES_SHIFT);
+                        (has_entries ? FLAG_ENTRIES : 0) | row->scores << SCORES_SHIFT);
     append_u32(out, row->position);
     append_u32(out, row->count);
     append_u32(out, row->new_blocks_count);
@@ -98,6 +113,8 @@ static void write_row(struct buf *out, const struct plan_row *row, uint32_t mask
         append_u32(out, row->scored);
     if (row->adapter != 0)
         append_u32(out, row->adapter);
+    if (has_entries)
+        write_entries(out, row);
 }
 
 void pipe_plan_write(struct buf *out, const struct plan *plan, uint32_t mask_words)
@@ -160,6 +177,35 @@ static void place_adjusts(struct pipe_plan *plan, uint32_t rows)
     }
 }
 
+/* As with adjustments, the row's pointers follow later. */
+static void read_entries(struct cursor *cursor, struct pipe_plan *out, struct plan_row *row)
+{
+    struct plan_blocks *lists[] = {&row->window, &row->load, &row->save};
+    row->window_first = cursor_u32le(cursor);
+    row->save_at = cursor_u32le(cursor);
+    row->journal = cursor_u32le(cursor);
+    for (size_t list = 0; list < COUNT_OF(lists); list++) {
+        const struct bytes ids = cursor_take(cursor, 4 * (size_t)cursor_u32le(cursor));
+        lists[list]->count = (uint32_t)(ids.length / 4);
+        if (out->entries_count + lists[list]->count > out->entries_capacity) {
+            out->entries_capacity = 2 * (out->entries_count + lists[list]->count);
+            out->entries = mem_realloc_array(out->entries, out->entries_capacity, sizeof(*out->entries));
+        }
+        for (size_t at = 0; at < ids.length; at += 4)
+            out->entries[out->entries_count++] = load_u32le(ids.data + at);
+    }
+}
+
+static void place_entries(struct pipe_plan *plan, uint32_t rows)
+{
+    size_t at = 0;
+    for (struct plan_row *row = plan->rows; row < plan->rows + rows; row++) {
+        struct plan_blocks *lists[] = {&row->window, &row->load, &row->save};
+        for (size_t list = 0; list < COUNT_OF(lists); at += lists[list++]->count)
+            lists[list]->ids = lists[list]->count > 0 ? plan->entries + at : NULL;
+    }
+}
+
 static enum status read_row(struct cursor *cursor, struct pipe_plan *out, size_t index, size_t *tokens,
                             struct error *error)
 {
@@ -204,6 +250,8 @@ static enum status read_row(struct cursor *cursor, struct pipe_plan *out, size_t
     row->adapter = (flags & FLAG_ADAPTER) != 0 ? cursor_u32le(cursor) : 0;
     if ((flags & FLAG_ADAPTER) != 0 && (row->adapter == 0 || row->adapter > PLAN_ADAPTERS_MAX))
         return error_set(error, STATUS_INVALID, "row %zu of a plan has adapter %u", index, row->adapter);
+    if ((flags & FLAG_ENTRIES) != 0)
+        read_entries(cursor, out, row);
     *tokens += row->count;
     return cursor->bad ? error_set(error, STATUS_INVALID, "row %zu of a plan is cut short", index) : STATUS_OK;
 }
@@ -306,7 +354,7 @@ enum status pipe_plan_read(struct bytes bytes, struct pipe_plan *out, struct err
     if (rows > out->limits.rows || tokens > out->limits.tokens)
         return error_set(error, STATUS_LIMIT, "a plan has %u rows and %u tokens", rows, tokens);
     size_t seen = 0;
-    out->adjusts_count = 0;
+    out->adjusts_count = out->entries_count = 0;
     for (uint32_t i = 0; i < rows; i++) {
         enum status status = read_row(&cursor, out, i, &seen, error);
         if (status != STATUS_OK)
@@ -316,6 +364,7 @@ enum status pipe_plan_read(struct bytes bytes, struct pipe_plan *out, struct err
     if (seen != tokens || !read_adapters(&cursor, out, &adapters))
         return error_set(error, STATUS_INVALID, "a plan's rows don't add up to what it says");
     place_adjusts(out, rows);
+    place_entries(out, rows);
     out->plan.rows = out->rows;
     out->plan.rows_count = rows;
     out->plan.tokens = tokens;

@@ -6,9 +6,10 @@
  *
  * and, with flag 4, mask [mask_words]; with flag 8 a count and so many adjustments (id, bias, repetition, less); where scores are wanted, whose. Both go to
  * other stages, the last of which samples; a stage's own ranks are not sent any: rank 0, which samples, has the plan
- * itself. With flag 16 a row ends with its adapter's number. Changes of adapters follow the last row: number u32, digest [32],
+ * itself. With flag 16 its adapter's number follows. With flag 32, which only models with windows or states use, a row ends
+ * with window_first, save_at, journal, and for window, load and save a count and so many blocks. Changes of adapters follow the last row: number u32, digest [32],
  * length u32, and the path with its zero. Copies are not carried: nothing makes any. The reader owns its memory, sized by the limits at open, but for
- * adjustments, which are rare. Pure. */
+ * adjustments and the blocks of flag 32. Pure. */
 #ifndef SHOAL_WORKER_ENGINE_GROUP_PIPE_CODEC_H
 #define SHOAL_WORKER_ENGINE_GROUP_PIPE_CODEC_H
 
@@ -31,6 +32,8 @@ struct pipe_plan {
     uint32_t *masks;             /* [limits.rows][limits.mask_words] */
     struct plan_adjust *adjusts; /* of all rows, one behind the other */
     size_t adjusts_count, adjusts_capacity;
+    uint32_t *entries; /* the blocks of windows and states, likewise */
+    size_t entries_count, entries_capacity;
     struct plan_adapter adapters[PLAN_ADAPTERS_MAX];
     struct buf paths; /* theirs */
 };

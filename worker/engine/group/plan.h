@@ -1,7 +1,8 @@
 /* plan: what one step computes, as data: made by the head, executed alike by every rank of every stage.
  *
  * A plan is (epoch, step, rows), strictly in order; a gap aborts the group. Block ids are equal on all
- * ranks and stages. Ranks keep one block table per slot, which plans extend; nothing else about a stream is known to
+ * ranks and stages. Ranks keep one block table per slot, which plans extend; where the model has them, also the
+ * blocks of its window and a live state (compute/kvlayout.h). Nothing else about a stream is known to
  * them. Rank 0 of the last stage samples. Plans are owned by the head's batch and live until the step's result came. */
 #ifndef SHOAL_WORKER_ENGINE_GROUP_PLAN_H
 #define SHOAL_WORKER_ENGINE_GROUP_PLAN_H
@@ -37,6 +38,11 @@ struct plan_scores {
     float logprobs[1 + PLAN_TOP_MAX];
 };
 
+struct plan_blocks {
+    const uint32_t *ids;
+    uint32_t count;
+};
+
 /* One stream's part in the step, or one of several that follow each other: `count` tokens at absolute positions position .. position + count − 1. */
 struct plan_row {
     uint32_t slot;
@@ -46,7 +52,15 @@ struct plan_row {
     const uint32_t *ids;        /* [count] */
     const uint32_t *new_blocks; /* appended to the slot's table before the row is computed */
     uint32_t new_blocks_count;
-    bool want_token; /* the last token's logits are sampled: the row reaches the end of what is known */
+    /* Window entries for the 16 tokens from 16 · window_first on, and for those that follow, one entry after the other. */
+    struct plan_blocks window;
+    uint32_t window_first;
+    /* The slot's state is empty at position 0. Elsewhere it is the one in `load`, or without blocks what the slot's last row
+     * left. The state after the token before position `save_at` is written to `save`; 0: none is. */
+    struct plan_blocks load, save;
+    uint32_t save_at;
+    uint32_t journal; /* not 0: a draft of a model with states, which leaves the live one as it is */
+    bool want_token;  /* the last token's logits are sampled: the row reaches the end of what is known */
     struct plan_sampling sampling;
     const uint32_t *mask; /* ids that may be drawn, ⌈vocab / 32⌉ words (sampler.h), until the step's result came; NULL:
                              all */
