@@ -14,6 +14,7 @@ from tests.e2e.cluster import BIN, ROOT
 from tests.e2e.test_eval import report, shoal
 
 sys.path.insert(0, str(ROOT / "tests/support"))
+import families  # noqa: E402
 from tiny_model import CORPUS, Shape, TinyModel  # noqa: E402
 
 FAMILIES = ROOT / "tests/unit/worker/families"
@@ -36,7 +37,7 @@ def quantize(files: Path, model: Path, output: Path, *words: object) -> dict:
     return said
 
 
-@pytest.mark.parametrize("family", sorted(path.name for path in FAMILIES.iterdir() if path.is_dir()))
+@pytest.mark.parametrize("family", families.PLAIN)
 def test_every_family_becomes_a_gguf_that_computes_the_same(files, tmp_path, family):
     TinyModel(1, Shape(alphabet=27, merges=10)).write(tmp_path / "model")
     for name in ("config.json", "model.safetensors"):

@@ -11,7 +11,7 @@ from pathlib import Path
 import numpy as np
 
 GGUF_TYPES = {"F32": 0, "F16": 1, "Q4_0": 2, "Q4_1": 3, "Q5_0": 6, "Q5_1": 7, "Q8_0": 8, "Q4_K": 12, "Q5_K": 13,
-              "Q6_K": 14, "BF16": 30}
+              "Q6_K": 14, "BF16": 30, "MXFP4": 39}
 BLOCK = 32
 
 
@@ -152,6 +152,10 @@ class Floats(list):
     pass
 
 
+class Bools(list):
+    pass
+
+
 class Octets(list):
     pass
 
@@ -176,13 +180,16 @@ def _value(value):
         return struct.pack("<IIQ", 9, 5, len(value)) + struct.pack(f"<{len(value)}i", *value)
     if isinstance(value, Floats):
         return struct.pack("<IIQ", 9, 6, len(value)) + struct.pack(f"<{len(value)}f", *value)
+    if isinstance(value, Bools):
+        return struct.pack("<IIQ", 9, 7, len(value)) + bytes(value)
     if isinstance(value, Octets):
         return struct.pack("<IIQ", 9, 0, len(value)) + bytes(value)
     raise TypeError(f"no GGUF type for {type(value)}")
 
 
 def write_gguf(path, metadata, tensors, version=3, alignment=32):
-    """tensors: name -> (array, type name), in the order they get in the file."""
+    """tensors: name -> (array, type name), in the order they get in the file. An array of uint8 is encoded already:
+    its last two axes are a row's blocks and their bytes."""
     if alignment != 32:
         metadata = {**metadata, "general.alignment": U32(alignment)}
     head = b"GGUF" + struct.pack("<IQQ", version, len(tensors), len(metadata))
@@ -190,10 +197,11 @@ def write_gguf(path, metadata, tensors, version=3, alignment=32):
     body = b""
     for name, (array, kind) in tensors.items():
         body += b"\0" * (-len(body) % alignment)
-        dims = array.shape[::-1]
+        is_encoded = array.dtype == np.uint8
+        dims = (array.shape[-2] * BLOCK, *array.shape[-3::-1]) if is_encoded else array.shape[::-1]
         head += _string(name) + struct.pack("<I", len(dims)) + struct.pack(f"<{len(dims)}Q", *dims)
         head += struct.pack("<IQ", GGUF_TYPES[kind], len(body))
-        body += ENCODERS[kind](array)
+        body += array.tobytes() if is_encoded else ENCODERS[kind](array)
     Path(path).write_bytes(head + b"\0" * (-len(head) % alignment) + body + b"\0" * (-len(body) % alignment))
 
 

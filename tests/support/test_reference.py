@@ -73,7 +73,7 @@ class Formats(Files):
 class Families(unittest.TestCase):
     """Each as transformers has it (families.py), from its folder and from a GGUF."""
 
-    FOLDERS = sorted((Path(__file__).parents[1] / "unit/worker/families").iterdir())
+    FOLDERS = [Path(__file__).parents[1] / "unit/worker/families" / name for name in families.PLAIN]
 
     def test_logits_are_those_of_transformers(self):
         for folder in self.FOLDERS:

@@ -3,7 +3,7 @@
  * how each is cut, TP 1 to 4 × PP 1 to 3, are drawn from a seed. So is what happens to them: streams move to another
  * replica in the middle; prefixes are fetched from wherever they are, for streams that wait and for none yet, some of
  * them not to their end; replicas are gone between two steps and come back with their pool, cut in another way. Each
- * stream's tokens must be those of that stream alone on one rank, and in the end nobody holds a block.
+ * stream's tokens must be those of that stream alone on one rank, without drafts, and in the end nobody holds a block.
  *
  * The fetched bytes are copied here, where shoal-engine has its link thread (test_pulls_chain). $SHOAL_SCHEDULES says
  * how many schedules (200), $SHOAL_SCHEDULE_FIRST which seed is the first (1): a failure names its seed.
@@ -25,6 +25,7 @@
 #include "base/mem.h"
 #include "base/rng.h"
 #include "tests/support/seeds.h"
+#include "tests/unit/worker/families.h"
 #include "tests/unit/worker/random_model.h"
 #include "worker/engine/compute/kvpool.h"
 #include "worker/engine/engine.h"
@@ -36,6 +37,7 @@ enum {
     CONTEXT = 128,
     CHAIN_MAX = CONTEXT / DECODER_BLOCK_TOKENS,
     SCHEDULES = 200,
+    FAMILY_SCHEDULES = 12,
     REPLICAS_MAX = 3,
     FETCHES_MAX = 16,
     NOWHERE = REPLICAS_MAX
@@ -88,13 +90,14 @@ static unsigned below(unsigned bound)
 
 static void make_streams(void)
 {
+    const unsigned vocab = (unsigned)MIN_OF(model->vocab_size, (size_t)RANDOM_VOCAB);
     rng_init(&rng, 5);
     for (uint32_t s = 0; s < STREAMS; s++) {
         struct stream *stream = &streams[s];
         stream->prompt_count = 1 + below(PROMPT_MAX);
         stream->new_tokens = 1 + below(NEW_MAX);
         for (uint32_t i = 0; i < stream->prompt_count; i++) /* shared beginnings, for the prefix cache */
-            stream->ids[i] = i < 8 * (s % 5) ? (i * 13 + 5) % RANDOM_VOCAB : below(RANDOM_VOCAB);
+            stream->ids[i] = i < 8 * (s % 5) ? (i * 13 + 5) % vocab : below(vocab);
         stream->sampling = (struct plan_sampling){.top_p = 1, .seed = s, .temperature = s % 2 == 0 ? 0.0f : 1.2f};
     }
 }
@@ -222,6 +225,8 @@ static void open_replica(struct replica *replica)
 {
     struct error error = {0};
     replica->config.desc = model;
+    replica->config.ranks = (unsigned)MIN_OF((size_t)replica->config.ranks, model->q_heads);
+    replica->config.stages = (unsigned)MIN_OF((size_t)replica->config.stages, model->layers);
     replica->config.context_tokens = CONTEXT;
     replica->config.pool_file = replica->config.stages > 1 ? 0 : replica->pool_file;
     if (engine_open(&replica->config, &replica->engine, &error) != STATUS_OK)
@@ -329,7 +334,8 @@ static void run(void)
 static void make_expected(void)
 {
     replicas_count = 1;
-    replicas[0].config = (struct engine_config){.threads = 1, .pool_tokens = 2 * CONTEXT, .streams_max = 1};
+    replicas[0].config =
+        (struct engine_config){.threads = 1, .pool_tokens = 2 * CONTEXT, .streams_max = 1, .never_drafts = true};
     for (uint32_t alone = 0; alone < STREAMS; alone++) {
         for (uint32_t s = 0; s < STREAMS; s++)
             streams[s].arrives = s == alone ? 0 : UINT32_MAX;
@@ -428,8 +434,18 @@ static void test_schedules_over_all_layouts(void **state)
            counts.fetched, counts.kept);
 }
 
+static void test_schedules_of_a_family(void **state)
+{
+    struct model_desc *desc = family_open(*state);
+    run_schedules(desc, number_of("SHOAL_SCHEDULE_FIRST", 1), number_of("SHOAL_SCHEDULES", FAMILY_SCHEDULES));
+    model_close(desc);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_schedules_over_all_layouts)};
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    struct CMUnitTest tests[COUNT_OF(FAMILIES) + 1];
+    size_t count = family_tests(test_schedules_of_a_family, tests);
+    if (getenv("SHOAL_FAMILY") == NULL)
+        tests[count++] = (struct CMUnitTest)cmocka_unit_test(test_schedules_over_all_layouts);
+    return _cmocka_run_group_tests("schedules", tests, count, NULL, NULL);
 }
