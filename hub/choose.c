@@ -45,8 +45,10 @@ static const char *const endings_of_others[] = {".json", ".py", ".model", ".tikt
 static const char *const known_of_adapters[] = {"adapter_config.json", "adapter_model.safetensors"};
 
 /* By which a GGUF is chosen when nobody says which. */
-static const char *const preferred[] = {"Q4_K_M", "Q4_K_XL", "Q4_K_S", "Q4_1", "Q4_0", "Q5_K_M", "Q5_K_S", "Q5_1",
-                                        "Q5_0",   "Q6_K",    "Q8_0",   "BF16", "F16",  "FP16",   "F32"};
+static const char *const preferred[] = {"Q4_K_M", "Q4_K_XL", "Q4_K_S", "Q4_1",   "Q4_0",      "Q5_K_M",
+                                        "Q5_K_S", "Q5_1",    "Q5_0",   "Q6_K",   "Q8_0",      "BF16",
+                                        "F16",    "FP16",    "F32",    "MXFP4",  "MXFP4_MOE", "IQ4_XS",
+                                        "IQ4_NL", "Q3_K_L",  "Q3_K_M", "Q3_K_S", "Q2_K"};
 
 /* The last two are the weights. */
 static size_t known_count(enum hub_use use)

@@ -30,7 +30,15 @@
     X(Q5_0, 6, 32, 22)                                                                                                 \
     X(Q5_1, 7, 32, 24)                                                                                                 \
     X(Q4_K, 12, 256, 144)                                                                                              \
-    X(Q5_K, 13, 256, 176)
+    X(Q5_K, 13, 256, 176)                                                                                              \
+    X(MXFP4, 39, 32, 17)                                                                                               \
+    X(IQ4_NL, 20, 32, 18)                                                                                              \
+    X(IQ4_XS, 23, 256, 136)                                                                                            \
+    X(Q3_K, 11, 256, 110)                                                                                              \
+    X(Q2_K, 10, 256, 84)                                                                                               \
+    X(MXFP4_HF, MODEL_NOT_IN_GGUF, 32, 16)                                                                             \
+    X(FP8, MODEL_NOT_IN_GGUF, 32, 32)
+#define MODEL_NOT_IN_GGUF UINT32_MAX /* a folder's type, whose scales are kept apart */
 
 #define MODEL_TYPE_ENUM(name, number, block, block_bytes) MODEL_##name,
 enum model_type { MODEL_TYPES(MODEL_TYPE_ENUM) MODEL_TYPE_COUNT };

@@ -10,28 +10,18 @@ enum { NUMBERS = 64 };
 
 /* Known by name only, to say so. */
 static const char *const not_read[NUMBERS] = {
-    [9] = "Q8_1",     [10] = "Q2_K",
-    [11] = "Q3_K",    [15] = "Q8_K",
-    [16] = "IQ2_XXS", [17] = "IQ2_XS",
-    [19] = "IQ1_S",   [18] = "IQ3_XXS",
-    [21] = "IQ3_S",   [20] = "IQ4_NL",
-    [22] = "IQ2_S",   [23] = "IQ4_XS",
-    [24] = "I8",      [25] = "I16",
-    [26] = "I32",     [27] = "I64",
-    [28] = "F64",     [29] = "IQ1_M",
-    [34] = "TQ1_0",   [35] = "TQ2_0",
-    [39] = "MXFP4",   [NUMBERS - 1] = "63 or higher",
+    [9] = "Q8_1",   [15] = "Q8_K",  [16] = "IQ2_XXS", [17] = "IQ2_XS", [19] = "IQ1_S", [18] = "IQ3_XXS",
+    [21] = "IQ3_S", [22] = "IQ2_S", [24] = "I8",      [25] = "I16",    [26] = "I32",   [27] = "I64",
+    [28] = "F64",   [29] = "IQ1_M", [34] = "TQ1_0",   [35] = "TQ2_0",  [40] = "NVFP4", [NUMBERS - 1] = "63 or higher",
 };
 
 #define TYPE_NUMBER(name, number, block, block_bytes) number,
-#define TYPE_NAME(name, number, block, block_bytes)   #name ", "
 static const uint32_t numbers[MODEL_TYPE_COUNT] = {MODEL_TYPES(TYPE_NUMBER)};
-static const char names[] = MODEL_TYPES(TYPE_NAME);
 
 bool gguf_type_of(uint32_t number, enum model_type *out)
 {
     for (size_t i = 0; i < MODEL_TYPE_COUNT; i++) {
-        if (numbers[i] != number)
+        if (numbers[i] != number || number == MODEL_NOT_IN_GGUF)
             continue;
         *out = (enum model_type)i;
         return true;
@@ -57,7 +47,10 @@ const char *gguf_types_refusal(uint64_t bits, char out[GGUF_TYPES_TEXT_MAX])
         length += (size_t)snprintf(out + length, GGUF_TYPES_TEXT_MAX - length, "%s %s", between,
                                    not_read[number] != NULL ? not_read[number] : unnamed);
     }
-    snprintf(out + length, GGUF_TYPES_TEXT_MAX - length, " aren't supported; shoal reads %.*s", (int)sizeof names - 3,
-             names);
+    for (enum model_type type = 0; type < MODEL_TYPE_COUNT && length < GGUF_TYPES_TEXT_MAX; type++) {
+        if (numbers[type] != MODEL_NOT_IN_GGUF)
+            length += (size_t)snprintf(out + length, GGUF_TYPES_TEXT_MAX - length, "%s %s",
+                                       type == 0 ? " aren't supported; shoal reads" : ",", model_type_name(type));
+    }
     return out;
 }

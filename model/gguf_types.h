@@ -13,7 +13,7 @@ enum { GGUF_TYPES_TEXT_MAX = 512 };
 bool gguf_type_of(uint32_t number, enum model_type *out); /* false: shoal doesn't read it */
 /* A set of types that shoal doesn't read: a bit for each number, one for all that are too high to be known. */
 uint64_t gguf_type_bit(uint32_t number);
-/* "weights of type Q2_K and IQ4_XS aren't supported; shoal reads F32, …" */
+/* "weights of type IQ2_XS and IQ3_S aren't supported; shoal reads F32, …" */
 const char *gguf_types_refusal(uint64_t bits, char out[GGUF_TYPES_TEXT_MAX]);
 
 #endif

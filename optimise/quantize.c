@@ -31,7 +31,7 @@ enum status quantize_check(const struct quantize_config *config, struct error *e
                          desc->path);
     }
     for (enum model_type type = 0; type < MODEL_TYPE_COUNT; type++) {
-        if ((model_types(desc) >> type & 1) != 0 && backend_type_is_integer(type)) {
+        if ((model_types(desc) >> type & 1) != 0 && model_type_block(type) > 1) {
             return error_set(error, STATUS_UNSUPPORTED,
                              "%s is already quantized (%s), and rounding again would add to its errors: start from "
                              "the publisher's folder, or a GGUF in F16, BF16 or F32",

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "model/gguf_write.h"
+#include "model/view.h"
 #include "optimise/grid.h"
 #include "worker/engine/compute/cpu/half.h"
 
@@ -40,23 +41,9 @@ struct tile {
 
 void rounding_read_row(const struct model_tensor *tensor, size_t row, float *out)
 {
-    const uint8_t *from = tensor->data + gguf_tensor_bytes(tensor->type, row, tensor->columns);
-    if (backend_type_is_integer(tensor->type)) {
-        const uint8_t *const rows[BACKEND_PACK] = {from};
-        uint8_t *pack = mem_alloc(types_pack_bytes(tensor->type, tensor->columns));
-        types_pack(tensor->type, rows, tensor->columns, pack);
-        types_unpack(tensor->type, pack, 0, tensor->columns, out);
-        mem_free(pack);
-        return;
-    }
-    if (tensor->type == MODEL_F32) {
-        memcpy(out, from, tensor->columns * sizeof(float));
-        return;
-    }
-    for (size_t i = 0; i < tensor->columns; i++) {
-        const uint16_t half = load_u16le(from + 2 * i);
-        out[i] = tensor->type == MODEL_F16 ? half_to_float(half) : bf16_to_float(half);
-    }
+    uint8_t *scratch = tensor->column_stride != 0 ? mem_alloc(model_row_bytes(tensor)) : NULL;
+    types_row(tensor, model_tensor_row(tensor, row, scratch), out);
+    mem_free(scratch);
 }
 
 static void write_floats(enum model_type type, const float *row, size_t columns, uint8_t *out)

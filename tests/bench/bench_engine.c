@@ -5,14 +5,15 @@
  * for a line, so that llama.cpp's runs can come between without computing the long prompt again. */
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <time.h>
 
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/opts.h"
+#include "model/view.h"
 #include "tests/bench/stepper.h"
-#include "worker/engine/compute/weights.h"
 #include "worker/engine/threads/pool.h"
 
 struct bench_options {
@@ -53,44 +54,62 @@ static double seconds_since(uint64_t begin_ns)
     return (double)(now_ns() - begin_ns) * 1e-9;
 }
 
+enum { LINE = 64, AHEAD = 4096, STREAMS_MAX = 8, HUGE_PAGE = 2 << 20 };
+
 struct reading {
-    const uint64_t *words;
-    size_t count;
+    const uint8_t *bytes;
+    size_t lines;
+    size_t streams; /* that a thread reads side by side */
+    bool prefetches;
     struct pool *pool;
     _Atomic uint64_t sink;
 };
 
+/* One byte of each line brings all of it. */
 static void read_all(void *context, unsigned thread)
 {
     struct reading *reading = context;
-    const struct pool_range range = pool_share(reading->count, thread, pool_threads(reading->pool));
-    uint64_t sum[8] = {0};
-    for (size_t i = range.first; i + 8 <= range.last; i += 8) {
-        for (size_t j = 0; j < 8; j++)
-            sum[j] += reading->words[i + j];
+    const struct pool_range range = pool_share(reading->lines, thread, pool_threads(reading->pool));
+    const size_t length = (range.last - range.first) / reading->streams * LINE, all = length * reading->streams;
+    const uint8_t *first = reading->bytes + range.first * LINE;
+    const bool prefetches = reading->prefetches;
+    uint64_t sum = 0;
+    for (const uint8_t *at = first; at < first + length; at += LINE) {
+        for (size_t apart = 0; apart < all; apart += length) {
+            if (prefetches)
+                __builtin_prefetch(at + apart + AHEAD);
+            sum += at[apart];
+        }
     }
-    reading->sink += sum[0] + sum[1] + sum[2] + sum[3] + sum[4] + sum[5] + sum[6] + sum[7];
+    reading->sink += sum;
 }
 
-/* Bytes per second that `threads` threads read from `bytes` of memory, best of 7. */
+/* Bytes per second that `threads` threads can read from `bytes` of memory. To be a limit it has what the kernels have,
+ * huge pages and prefetches, and is the best of all ways to read: which that is depends on the CPU. */
 static double read_bandwidth(unsigned threads, size_t bytes)
 {
     struct error error;
-    struct reading reading = {.count = bytes / 8};
+    struct reading reading = {.lines = bytes / LINE};
     if (pool_open(threads, threads, &reading.pool, &error) != STATUS_OK)
         stepper_die(&error);
-    uint64_t *words = mem_alloc(bytes);
-    memset(words, 1, bytes);
-    reading.words = words;
+    const size_t mapped = (bytes + AHEAD) / HUGE_PAGE * HUGE_PAGE + HUGE_PAGE;
+    uint8_t *memory = mmap(NULL, mapped, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    CHECK(memory != MAP_FAILED);
+    (void)madvise(memory, mapped, MADV_HUGEPAGE);
+    memset(memory, 1, mapped);
+    reading.bytes = memory;
     double best = 0.0;
-    for (int i = 0; i < 7; i++) {
-        const uint64_t begin = now_ns();
-        pool_run(reading.pool, read_all, &reading);
-        const double rate = (double)bytes / seconds_since(begin);
-        best = rate > best ? rate : best;
+    for (int round = 0; round < 4; round++) {
+        reading.prefetches = round % 2 == 0;
+        for (reading.streams = 1; reading.streams <= STREAMS_MAX; reading.streams *= 2) {
+            const uint64_t begin = now_ns();
+            pool_run(reading.pool, read_all, &reading);
+            const double rate = (double)bytes / seconds_since(begin);
+            best = rate > best ? rate : best;
+        }
     }
     pool_close(reading.pool);
-    mem_free(words);
+    munmap(memory, mapped);
     return best;
 }
 
@@ -133,13 +152,18 @@ static void decode_deep(struct stepper *stepper, const struct bench_options *opt
     mem_free(ids);
 }
 
-/* Of the weights, what each token reads: of an embedding that is not the output matrix, too, it is one row. */
-static double read_bytes(const struct model_desc *desc, const struct decoder_info *info)
+/* Of the weights, what each token reads: its experts, and one row of an embedding that is not the output matrix. */
+static double read_bytes(const struct model_desc *desc)
 {
-    const struct model_tensor *embedding = &desc->embedding;
-    const bool is_output = embedding->data == desc->output.data;
-    return (double)info->weights_bytes -
-           (is_output ? 0 : (double)weights_matrix_bytes(embedding->type, embedding->rows, embedding->columns));
+    double bytes = (double)model_tensor_bytes(&desc->output);
+    for (size_t l = 0; l < desc->layers; l++) {
+        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+            const bool is_chosen = role >= ROLE_EXPERT_GATE && role <= ROLE_EXPERT_DOWN_BIAS && desc->experts.count > 0;
+            const double share = is_chosen ? (double)desc->experts.used / (double)desc->experts.count : 1;
+            bytes += share * (double)model_tensor_bytes(&desc->layer[l].tensor[role]);
+        }
+    }
+    return bytes;
 }
 
 int main(int argc, char **argv)
@@ -182,7 +206,7 @@ int main(int argc, char **argv)
         model_close(desc);
         return 0;
     }
-    const double bandwidth = read_bandwidth((unsigned)options.threads, info.weights_bytes);
+    const double bandwidth = read_bandwidth((unsigned)options.threads, (size_t)read_bytes(desc));
     double prefill[100], decode[100];
     uint32_t *ids = mem_new_array(uint32_t, (size_t)(options.prompt * options.streams));
     for (int64_t run = 0; run < options.runs; run++) {
@@ -204,7 +228,7 @@ int main(int argc, char **argv)
     const double rate = stepper_median(decode, (size_t)options.runs);
     printf("decode_tokens=%lld streams=%lld decode_tok_s=%.1f read_gb_s=%.1f decode_share_of_bandwidth=%.2f\n",
            (long long)options.decode, (long long)options.streams, rate, bandwidth * 1e-9,
-           rate / (double)options.streams * read_bytes(desc, &info) / bandwidth);
+           rate / (double)options.streams * read_bytes(desc) / bandwidth);
     decoder_close(stepper.decoder);
     model_close(desc);
     mem_free(ids);

@@ -167,7 +167,7 @@ static void run(const struct bench_options *options, const struct backend *backe
     }
     struct product *products = mem_new_array(struct product, MODEL_TYPE_COUNT);
     for (int type = 0; type < MODEL_TYPE_COUNT; type++) {
-        if (backend_type_is_integer((enum model_type)type) || type == MODEL_BF16)
+        if (backend_type_is_integer((enum model_type)type) || type == MODEL_BF16 || type == MODEL_FP8)
             product_open(&products[type], &rng, (enum model_type)type, rows, columns);
     }
     const struct backend_matmul call = {
@@ -194,8 +194,8 @@ static void run(const struct bench_options *options, const struct backend *backe
             continue;
         const double rate = stepper_median(products[type].rates, rounds);
         printf("type=%s gops=%.1f share_of_peak=%.2f share_of_16_bit_peak=%.2f\n",
-               model_type_name((enum model_type)type), rate * 1e-9, rate / peaks[type == MODEL_BF16 ? 2 : 0],
-               rate / peaks[1]);
+               model_type_name((enum model_type)type), rate * 1e-9,
+               rate / peaks[backend_type_is_integer((enum model_type)type) ? 0 : 2], rate / peaks[1]);
         mem_free(products[type].memory);
     }
     mem_free(products);

@@ -3,11 +3,12 @@
 
 Usage: engine.py --model PATH [--shoal build/release/bin/shoal] [--bench build/release/bin/bench_engine]
                  [--llama-python VENV/bin/python] [--threads 2] [--prefill 512] [--decode 128] [--runs 5]
-                 [--streams N | --depth N | --first]
+                 [--streams N | --depth N | --first] [--llama-bench PATH [--setting='-rtr 1']...]
 
 Measures `shoal run` as a user has it (--shoal, the default), or the bare decoder (--bench), which also prints its share
-of the machine's read bandwidth. Of one thread its CPU time counts then, for machines that others use. Without
---llama-python nothing is compared. Instead of a prompt and an answer:
+of the machine's read bandwidth. Of one thread its CPU time counts then, for machines that others use. The peer is
+--llama-python, or the llama-bench of llama.cpp or of a fork. That runs once a round with each --setting, and the best
+setting counts for each phase. Instead of a prompt and an answer (not with --llama-bench):
 
   --streams N   N streams at once, each of --prefill tokens in and --decode out: all tokens per second
   --depth N     decode behind N tokens, and attention's share of the read bandwidth; by the bare decoder
@@ -20,6 +21,7 @@ import argparse
 import json
 import os
 import re
+import shlex
 import statistics
 import subprocess
 import sys
@@ -70,6 +72,33 @@ def run_llama(options):
     return json.loads(text.splitlines()[-1])
 
 
+def run_llama_bench(options, setting):
+    """It decodes behind the prompt, as we do: by -gp where it has that, and otherwise by -d."""
+    usage = subprocess.run([options.llama_bench, "--help"], check=False, capture_output=True, text=True).stdout
+    command = [options.llama_bench, "-m", options.model, "-t", str(options.threads), "-r", "1", "-o", "json",
+               *shlex.split(setting)]
+    prompt = ["-p", str(options.prefill), "-n", "0"]
+    if "-gp " in usage:
+        calls = [[*prompt, "-gp", f"{options.prefill},{options.decode}"]]
+    else:
+        calls = [prompt, ["-p", "0", "-n", str(options.decode), "-d", str(options.prefill)]]
+    rows = []
+    for call in calls:
+        done = subprocess.run(command + call, check=False, capture_output=True, text=True)
+        if done.returncode != 0:
+            raise SystemExit(f"engine.py: {shlex.join(command + call)} failed: {done.stderr[-500:]}")
+        rows += json.loads(done.stdout[done.stdout.index("["):])
+    return {"setting": setting, **{"decode_tok_s" if row["n_gen"] else "prefill_tok_s": row["avg_ts"] for row in rows}}
+
+
+def best_setting(what, runs):
+    """The runs of the setting with the highest median."""
+    by_setting = {}
+    for run in runs:
+        by_setting.setdefault(run.get("setting"), []).append(run)
+    return max(by_setting.values(), key=lambda some: statistics.median(run[what] for run in some))
+
+
 class Waiting:
     """A program that has computed a long prompt and decodes a little for each line."""
 
@@ -109,6 +138,8 @@ def run_both(options):
         ours.append(run_engine(options) if options.bench else run_shoal(options))
         if options.llama_python:
             theirs.append(run_llama(options))
+        elif options.llama_bench:
+            theirs += [run_llama_bench(options, setting) for setting in options.setting or [""]]
     return ours, theirs
 
 
@@ -123,10 +154,12 @@ def compare(what, ours, theirs):
     ours = [run[what] for run in ours]
     line = f"{what}: shoal median {statistics.median(ours):.2f}, best {best(ours):.2f}"
     if theirs:
+        theirs = best_setting(what, theirs)
+        peer = f"llama-bench {theirs[0]['setting']}".strip() if "setting" in theirs[0] else "llama.cpp"
         theirs = [run[what] for run in theirs]
         ratios = [statistics.median(ours) / statistics.median(theirs), best(ours) / best(theirs)]
         medians, bests = ratios if best is max else [1 / ratio for ratio in ratios]
-        line += (f"; llama.cpp median {statistics.median(theirs):.2f}, best {best(theirs):.2f}; ratio of medians "
+        line += (f"; {peer} median {statistics.median(theirs):.2f}, best {best(theirs):.2f}; ratio of medians "
                  f"{medians:.2f}, of bests {bests:.2f}")
     print(line)
 
@@ -136,7 +169,10 @@ def main():
     parser.add_argument("--model", required=True)
     parser.add_argument("--shoal", default="build/release/bin/shoal")
     parser.add_argument("--bench")
-    parser.add_argument("--llama-python")
+    peer = parser.add_mutually_exclusive_group()
+    peer.add_argument("--llama-python")
+    peer.add_argument("--llama-bench")
+    parser.add_argument("--setting", action="append")
     parser.add_argument("--threads", type=int, default=2)
     parser.add_argument("--prefill", type=int, default=512)
     parser.add_argument("--decode", type=int, default=128)
@@ -148,9 +184,11 @@ def main():
     options = parser.parse_args()
     if options.bench and options.first:
         parser.error("--first measures shoal run, not --bench")
+    if options.llama_bench and (options.first or options.depth or options.streams > 1):
+        parser.error("--llama-bench measures one prompt and its answer")
     ours, theirs = run_deep(options) if options.depth else run_both(options)
     print(f"cpu {cpu_name()}, {options.threads} threads, load {os.getloadavg()[0]:.1f}")
-    if theirs:
+    if options.llama_python:
         print(f"llama-cpp-python {theirs[0]['version']}: {theirs[0]['system']}")
     wanted = (["first_token_s"] if options.first else ["all_tok_s"] if options.streams > 1 else ["decode_tok_s"]
               if options.depth else ["prefill_tok_s", "decode_tok_s"])

@@ -123,14 +123,14 @@ def test_run_fetches_a_name_as_people_paste_it(hub, user, folder, name):
 
 
 def test_one_gguf_of_many(hub, user, gguf):
-    names = ["tiny-Q2_K.gguf", "tiny-Q4_K_M.gguf", "tiny-Q8_0.gguf", "mmproj-Q8_0.gguf", "big/tiny-F16.gguf"]
+    names = ["tiny-IQ2_M.gguf", "tiny-Q4_K_M.gguf", "tiny-Q8_0.gguf", "mmproj-Q8_0.gguf", "big/tiny-F16.gguf"]
     hub.repos["some/tiny"] = {name: gguf + name.encode() for name in names}
     for asked, got in [("", "tiny-Q4_K_M.gguf"), (":q8_0", "tiny-Q8_0.gguf"), (":F16", "big/tiny-F16.gguf")]:
         assert user.pull("some/tiny" + asked).endswith(f"/snapshots/{COMMIT}/{got}")
     runs(user, "some/tiny:Q8_0")
     assert len(hub.fetched()) == 3
-    assert "Q2_K, Q4_K_M" in user.shoal("pull", "some/tiny:Q5_0").stderr
-    assert "doesn't support" in user.shoal("pull", "some/tiny:Q2_K").stderr
+    assert "IQ2_M, Q4_K_M" in user.shoal("pull", "some/tiny:Q5_0").stderr
+    assert "doesn't support" in user.shoal("pull", "some/tiny:IQ2_M").stderr
     assert len(hub.fetched()) == 3
 
 
@@ -380,10 +380,10 @@ def test_the_list_of_what_is_here(hub, user, folder, gguf):
 
 
 def test_what_only_another_server_runs(hub, user, folder, gguf):
-    hub.repos["some/ggufs"] = {"a-IQ4_XS.gguf": gguf}
+    hub.repos["some/ggufs"] = {"a-IQ2_XS.gguf": gguf}
     assert user.shoal("pull", "some/ggufs").returncode != 0
-    assert user.shoal("pull", "--engine", "llama.cpp", "some/ggufs").stdout.strip().endswith("a-IQ4_XS.gguf")
-    assert list(listed(user)) == ["some/ggufs:IQ4_XS"]
+    assert user.shoal("pull", "--engine", "llama.cpp", "some/ggufs").stdout.strip().endswith("a-IQ2_XS.gguf")
+    assert list(listed(user)) == ["some/ggufs:IQ2_XS"]
     hub.add("some/tiny", folder)
     names = os.listdir(user.shoal("pull", "--tokenizer", "some/tiny").stdout.strip())
     assert "tokenizer.json" in names and not [name for name in names if "safetensors" in name]

@@ -74,20 +74,20 @@ def test_a_context_longer_than_the_memory_is_told(tmp_path):
 
 def test_all_reasons_come_at_once_and_the_rest_is_shown(files, tmp_path):
     data = (files / "tiny.gguf").read_bytes()
-    other = with_type(with_type(data, "blk.0.attn_q.weight", 10), "blk.1.attn_k.weight", 23)
+    other = with_type(with_type(data, "blk.0.attn_q.weight", 17), "blk.1.attn_k.weight", 21)
     (tmp_path / "types.gguf").write_bytes(other)
     answer = facts(tmp_path / "types.gguf")
-    assert ": weights of type Q2_K and IQ4_XS aren't supported; shoal reads F32, F16" in answer["refused"]
+    assert ": weights of type IQ2_XS and IQ3_S aren't supported; shoal reads F32, F16" in answer["refused"]
     assert answer["vocabulary"] == facts(files / "tiny.gguf")["vocabulary"]
     (tmp_path / "both.gguf").write_bytes(other.replace(b"\5\0\0\0\0\0\0\0llama", b"\5\0\0\0\0\0\0\0whale", 1))
     text = show(tmp_path / "both.gguf")
     assert ": architecture whale isn't supported; shoal runs llama" in text
-    assert "; weights of type Q2_K and IQ4_XS aren't supported" in text
+    assert "; weights of type IQ2_XS and IQ3_S aren't supported" in text
 
 
 def test_tokens_need_no_weights_that_are_read(files, tmp_path):
     data = (files / "tiny.gguf").read_bytes()
-    (tmp_path / "types.gguf").write_bytes(with_type(data, "token_embd.weight", 10))
+    (tmp_path / "types.gguf").write_bytes(with_type(data, "token_embd.weight", 17))
     ids = [subprocess.run([BIN / "shoal", "tokenize", path, "small fish"], capture_output=True, timeout=60, check=True)
            for path in (files / "tiny.gguf", tmp_path / "types.gguf")]
     assert ids[0].stdout == ids[1].stdout != b""

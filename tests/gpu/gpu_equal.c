@@ -114,7 +114,7 @@ int main(int argc, char **argv)
     int exit_code;
     if (!opts_take(&OPTS, "gpu_equal", argc, argv, &options, &positional, &positional_count, &exit_code))
         return exit_code;
-    for (int type = 0; type < MODEL_TYPE_COUNT; type++) {
+    for (int type = 0; types_run_on_devices((enum model_type)type); type++) {
         for (int kv_type = 0; kv_type < (int)COUNT_OF(kv_names); kv_type++) {
             if (options.quick && (type != MODEL_Q8_0 || kv_type != DECODER_KV_F16))
                 continue;

@@ -18,6 +18,11 @@ HALVES = {
     "Q5_1": (0, 2),
     "Q4_K": (0, 2),
     "Q5_K": (0, 2),
+    "MXFP4": (0, 0),
+    "IQ4_NL": (0, 1),
+    "IQ4_XS": (0, 1),
+    "Q3_K": (108, 1),
+    "Q2_K": (80, 2),
 }
 
 HEAD = """/* gguf_rows: written by tests/support/gguf_rows.py. */
@@ -45,6 +50,8 @@ def random_row(name: str, rng: np.random.Generator) -> np.ndarray:
     first, count = HALVES[name]
     halves = rng.uniform(-0.1, 0.1, (len(rows), count)).astype("<f2")
     rows[:, first : first + 2 * count] = halves.view(np.uint8)
+    if name == "MXFP4":
+        rows[:, 0] = [2, 3, 100, 120, 127, 128, 140, 250]  # exponents; lower ones are denormals, which engines flush
     return rows.reshape(-1)
 
 

@@ -70,6 +70,7 @@ STANDIN_HALVES(or_si512, __m512i, i, i256, _mm256_or_si256)
 STANDIN_HALVES(xor_si512, __m512i, i, i256, _mm256_xor_si256)
 STANDIN_HALVES(madd_epi16, __m512i, i, i256, _mm256_madd_epi16)
 STANDIN_HALVES(maddubs_epi16, __m512i, i, i256, _mm256_maddubs_epi16)
+STANDIN_HALVES(shuffle_epi8, __m512i, i, i256, _mm256_shuffle_epi8)
 STANDIN_HALVES(mullo_epi16, __m512i, i, i256, _mm256_mullo_epi16)
 
 STANDIN __m512 standin_fmadd_ps(__m512 first, __m512 second, __m512 third)
@@ -174,6 +175,16 @@ STANDIN __m512 standin_cvtepi32_ps(__m512i first)
 STANDIN __m512i standin_cvtepi8_epi32(__m128i a)
 {
     return (union standin){.i256 = {_mm256_cvtepi8_epi32(a), _mm256_cvtepi8_epi32(_mm_srli_si128(a, 8))}}.i;
+}
+
+STANDIN __m512i standin_cvtepu8_epi32(__m128i a)
+{
+    return (union standin){.i256 = {_mm256_cvtepu8_epi32(a), _mm256_cvtepu8_epi32(_mm_srli_si128(a, 8))}}.i;
+}
+
+STANDIN __m512i standin_broadcast_i32x4(__m128i a)
+{
+    return (union standin){.i256 = {_mm256_set_m128i(a, a), _mm256_set_m128i(a, a)}}.i;
 }
 
 STANDIN __m512i standin_cvtepu16_epi32(__m256i a)
@@ -381,6 +392,7 @@ STANDIN void standin_tile_dpbf16ps(int sums, int first, int second)
 #define _mm512_add_epi32          standin_add_epi32
 #define _mm512_add_ps             standin_add_ps
 #define _mm512_and_si512          standin_and_si512
+#define _mm512_broadcast_i32x4    standin_broadcast_i32x4
 #define _mm512_castps512_ps256(a) standin_extractf32x8_ps(a, 0)
 #define _mm512_castps_si512(a)    ((__m512i)(a))
 #define _mm512_castsi512_ps(a)    ((__m512)(a))
@@ -391,6 +403,7 @@ STANDIN void standin_tile_dpbf16ps(int sums, int first, int second)
 #define _mm512_cvtepi32_ps    standin_cvtepi32_ps
 #define _mm512_cvtepi8_epi32  standin_cvtepi8_epi32
 #define _mm512_cvtepu16_epi32 standin_cvtepu16_epi32
+#define _mm512_cvtepu8_epi32  standin_cvtepu8_epi32
 #define _mm512_cvtph_ps       standin_cvtph_ps
 #undef _mm512_cvtps_ph
 #define _mm512_cvtps_ph(a, how) standin_cvtps_ph(a)
@@ -426,6 +439,7 @@ STANDIN void standin_tile_dpbf16ps(int sums, int first, int second)
 #undef _mm512_srai_epi32
 #undef _mm512_srli_epi16
 #undef _mm512_srli_epi32
+#define _mm512_shuffle_epi8 standin_shuffle_epi8
 #define _mm512_slli_epi32   standin_slli_epi32
 #define _mm512_srai_epi32   standin_srai_epi32
 #define _mm512_srli_epi16   standin_srli_epi16

@@ -79,13 +79,14 @@ static void ggufs(void **state)
 {
     (void)state;
     static const char *const many[] = {
-        "m-Q2_K.gguf",          "m-UD-Q4_K_M.gguf", "m-Q4_K_M.gguf", "m-Q4_K_S.gguf",  "m.Q8_0.GGUF",
+        "m-IQ2_M.gguf",         "m-UD-Q4_K_M.gguf", "m-Q4_K_M.gguf", "m-Q4_K_S.gguf",  "m.Q8_0.GGUF",
         "mmproj-m-Q4_K_M.gguf", "m-IQ4_XS.gguf",    "config.json",   "m.imatrix.gguf", NULL};
     expect(many, "", "", "m-Q4_K_M.gguf", "m-Q4_K_M.gguf");
     expect(many, "", "q8_0", "m.Q8_0.GGUF", "m.Q8_0.GGUF");
     expect(many, "", "UD-Q4_K_M", "m-UD-Q4_K_M.gguf", "m-UD-Q4_K_M.gguf");
-    expect(many, "", "Q4_K", "it has Q2_K, Q4_K_M, Q4_K_S, Q8_0", "not_found");
-    expect(many, "", "Q2_K", "doesn't support weights of type Q2_K", "unsupported");
+    expect(many, "", "Q4_K", "it has IQ2_M, Q4_K_M, Q4_K_S, Q8_0", "not_found");
+    expect(many, "", "IQ2_M", "doesn't support weights of type IQ2_M", "unsupported");
+    expect(many, "", "IQ4_XS", "m-IQ4_XS.gguf", "m-IQ4_XS.gguf");
     static const char *const split[] = {"Q8_0/m-Q8_0-00001-of-00002.gguf", "Q8_0/m-Q8_0-00002-of-00002.gguf",
                                         "F16/m-F16-00001-of-00002.gguf", NULL};
     expect(split, "", "", "Q8_0/m-Q8_0-00001-of-00002.gguf",
@@ -93,9 +94,9 @@ static void ggufs(void **state)
     expect(split, "", "F16", "F16/m-F16-00002-of-00002.gguf is missing", "not_found");
     expect(split, "Q8_0", "", "Q8_0/m-Q8_0-00001-of-00002.gguf",
            "Q8_0/m-Q8_0-00001-of-00002.gguf Q8_0/m-Q8_0-00002-of-00002.gguf");
-    static const char *const one[] = {"model.gguf", NULL}, *const none[] = {"m-IQ1_S.gguf", "m-Q3_K_L.gguf", NULL};
+    static const char *const one[] = {"model.gguf", NULL}, *const none[] = {"m-IQ1_S.gguf", "m-TQ2_0.gguf", NULL};
     expect(one, "", "", "model.gguf", "model.gguf");
-    expect(none, "", "", "doesn't support: IQ1_S, Q3_K_L", "unsupported");
+    expect(none, "", "", "doesn't support: IQ1_S, TQ2_0", "unsupported");
 }
 
 static void types_in_names(void **state)
@@ -114,7 +115,8 @@ static void types_in_names(void **state)
         {"x-UD-Q5_K_XL.gguf", "Q5_K_XL", true},
         {"x-IQ2_XXS.gguf", "IQ2_XXS", false},
         {"x-TQ1_0.gguf", "TQ1_0", false},
-        {"x-MXFP4_MOE.gguf", "MXFP4_MOE", false},
+        {"x-MXFP4_MOE.gguf", "MXFP4_MOE", true},
+        {"x-Q3_K_L.gguf", "Q3_K_L", true},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
         char type[HUB_TAG_MAX];
@@ -184,7 +186,7 @@ static void another_server_gets_any_type_and_all_configuration(void **state)
                                          "modeling_x.py",     "preprocessor_config.json",
                                          "pytorch_model.bin", "pytorch_model.bin.index.json",
                                          "onnx/config.json",  NULL};
-    static const char *const ggufs[] = {"m-IQ4_XS.gguf", NULL};
+    static const char *const ggufs[] = {"m-IQ2_XS.gguf", NULL};
     const struct hub_name name = {.repo = "a/b", .use = HUB_FOR_OTHERS};
     struct hub_files files = files_of(folder);
     struct hub_choice choice;
@@ -201,10 +203,10 @@ static void another_server_gets_any_type_and_all_configuration(void **state)
     expect(folder, "", "", "", "config.json tokenizer.json model.safetensors");
     files = files_of(ggufs);
     assert_int_equal(hub_choose(&files, &name, &choice, NULL), STATUS_OK);
-    assert_string_equal(choice.opens, "m-IQ4_XS.gguf");
+    assert_string_equal(choice.opens, "m-IQ2_XS.gguf");
     hub_choice_free(&choice);
     hub_files_free(&files);
-    expect(ggufs, "", "", "IQ4_XS", status_name(STATUS_UNSUPPORTED));
+    expect(ggufs, "", "", "IQ2_XS", status_name(STATUS_UNSUPPORTED));
 }
 
 int main(void)

@@ -146,8 +146,8 @@ static void value_words(struct maker *maker, const char *key, uint32_t element, 
 static void tensor(struct maker *maker, const char *name, uint32_t type, size_t rows, size_t columns)
 {
     static const size_t sizes[] = {
-        [MADE_F32] = 128, [MADE_F16] = 64,  [MADE_Q4_0] = 18, [MADE_Q4_1] = 20,   [MADE_Q5_0] = 22,
-        [MADE_Q5_1] = 24, [MADE_Q8_0] = 34, [MADE_Q4_K] = 18, [MADE_IQ4_NL] = 18, [MADE_BF16] = 64};
+        [MADE_F32] = 128, [MADE_F16] = 64,  [MADE_Q4_0] = 18, [MADE_Q4_1] = 20, [MADE_Q5_0] = 22,
+        [MADE_Q5_1] = 24, [MADE_Q8_0] = 34, [MADE_Q4_K] = 18, [MADE_Q8_1] = 36, [MADE_BF16] = 64};
     if (left_out(maker->recipe, name))
         return;
     uint32_t alignment = maker->recipe->alignment == 0 ? 32 : maker->recipe->alignment;

@@ -26,7 +26,7 @@ enum { MADE_DIM = 32, MADE_FFN = 64, MADE_HEADS = 4, MADE_KV_HEADS = 2, MADE_HEA
 enum { MADE_VOCAB = 12, MADE_CONTEXT = 64 };
 /* ggml's numbers */
 enum { MADE_F32 = 0, MADE_F16 = 1, MADE_Q4_0 = 2, MADE_Q4_1 = 3, MADE_Q5_0 = 6, MADE_Q5_1 = 7, MADE_Q8_0 = 8 };
-enum { MADE_Q4_K = 12, MADE_IQ4_NL = 20, MADE_BF16 = 30 };
+enum { MADE_Q4_K = 12, MADE_Q8_1 = 9, MADE_BF16 = 30 };
 
 struct gguf_recipe {
     uint32_t version;       /* 0: 3 */

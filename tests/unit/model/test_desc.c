@@ -10,9 +10,11 @@ static void types(void **state)
     static const struct {
         const char *name;
         size_t block, bytes;
-    } rows[MODEL_TYPE_COUNT] = {{"F32", 1, 4},    {"F16", 1, 2},      {"BF16", 1, 2},     {"Q8_0", 32, 34},
-                                {"Q4_0", 32, 18}, {"Q4_1", 32, 20},   {"Q6_K", 256, 210}, {"Q5_0", 32, 22},
-                                {"Q5_1", 32, 24}, {"Q4_K", 256, 144}, {"Q5_K", 256, 176}};
+    } rows[MODEL_TYPE_COUNT] = {{"F32", 1, 4},        {"F16", 1, 2},        {"BF16", 1, 2},     {"Q8_0", 32, 34},
+                                {"Q4_0", 32, 18},     {"Q4_1", 32, 20},     {"Q6_K", 256, 210}, {"Q5_0", 32, 22},
+                                {"Q5_1", 32, 24},     {"Q4_K", 256, 144},   {"Q5_K", 256, 176}, {"MXFP4", 32, 17},
+                                {"IQ4_NL", 32, 18},   {"IQ4_XS", 256, 136}, {"Q3_K", 256, 110}, {"Q2_K", 256, 84},
+                                {"MXFP4_HF", 32, 16}, {"FP8", 32, 32}};
     for (int i = 0; i < MODEL_TYPE_COUNT; i++) {
         assert_string_equal(model_type_name((enum model_type)i), rows[i].name);
         assert_int_equal(model_type_block((enum model_type)i), rows[i].block);

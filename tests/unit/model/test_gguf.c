@@ -189,10 +189,10 @@ static const struct refusal refusals[] = {
     {"version 1", STATUS_UNSUPPORTED, {.version = 1}},
     {"version 4", STATUS_UNSUPPORTED, {.version = 4}},
     {"big-endian", STATUS_UNSUPPORTED, {.version = 0x03000000}},
-    {"weights of type IQ4_NL aren't supported; shoal reads F32, F16, BF16, Q8_0, Q4_0, Q4_1, Q6_K, Q5_0, Q5_1, Q4_K, "
-     "Q5_K:",
+    {"weights of type Q8_1 aren't supported; shoal reads F32, F16, BF16, Q8_0, Q4_0, Q4_1, Q6_K, Q5_0, Q5_1, Q4_K, "
+     "Q5_K, MXFP4, IQ4_NL, IQ4_XS, Q3_K, Q2_K:",
      STATUS_UNSUPPORTED,
-     {.without = {"token_embd.weight"}, .type = MADE_IQ4_NL}},
+     {.without = {"token_embd.weight"}, .type = MADE_Q8_1}},
     {"Q4_K needs columns in multiples of 256, the file has 32", STATUS_INVALID, {.type = MADE_Q4_K}},
     {"llama.block_count appears twice", STATUS_INVALID, {.twice = "llama.block_count"}},
     {"blk.1.attn_v.weight appears twice", STATUS_INVALID, {.twice = "blk.1.attn_v.weight"}},
@@ -201,12 +201,12 @@ static const struct refusal refusals[] = {
     {"general.alignment", STATUS_INVALID, {.u32_key = "general.alignment", .u32_value = 24}},
     {"general.alignment", STATUS_INVALID, {.u32_key = "general.alignment", .u32_value = 0}},
     {"no weights", STATUS_INVALID, {.no_tensors = true}},
-    {"xlm-roberta; weights of type IQ4_NL aren't supported",
+    {"xlm-roberta; weights of type Q8_1 aren't supported",
      STATUS_UNSUPPORTED,
-     {.text_key = "general.architecture", .text_value = "falcon", .type = MADE_IQ4_NL}},
+     {.text_key = "general.architecture", .text_value = "falcon", .type = MADE_Q8_1}},
     {"only the model's vision or audio part",
      STATUS_UNSUPPORTED,
-     {.text_key = "general.architecture", .text_value = "clip", .type = MADE_IQ4_NL}},
+     {.text_key = "general.architecture", .text_value = "clip", .type = MADE_Q8_1}},
     {"architecture falcon",
      STATUS_UNSUPPORTED,
      {.text_key = "general.architecture", .text_value = "falcon", .without = {"llama.block_count"}}},
@@ -308,7 +308,7 @@ static void a_vocabulary_needs_no_weights_that_are_read(void **state)
     void *copy;
     struct error error = {0};
     buf_init(&file, 1 << 22);
-    make_gguf(&(struct gguf_recipe){.type = MADE_IQ4_NL}, &file);
+    make_gguf(&(struct gguf_recipe){.type = MADE_Q8_1}, &file);
     assert_int_equal(open_gguf_bytes(buf_bytes(&file), true, &desc, &copy, &error), STATUS_OK);
     assert_int_equal(desc->vocab_size, MADE_VOCAB);
     drop(desc, copy);
@@ -455,7 +455,7 @@ static void the_vocabulary_opens_with_sizes_and_types_of_other_engines(void **st
     struct error error = {0};
     buf_init(&file, 1 << 22);
     make_gguf(
-        &(struct gguf_recipe){.type = MADE_IQ4_NL, .text_key = "llama.attention.head_count_kv", .text_value = "varies"},
+        &(struct gguf_recipe){.type = MADE_Q8_1, .text_key = "llama.attention.head_count_kv", .text_value = "varies"},
         &file);
     assert_int_equal(open_gguf_bytes(buf_bytes(&file), true, &desc, &copy, &error), STATUS_OK);
     assert_int_equal(desc->context_tokens, MADE_CONTEXT);

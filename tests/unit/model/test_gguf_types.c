@@ -8,7 +8,7 @@ static void types_are_found_by_their_number(void **state)
     enum model_type type = MODEL_F32;
     assert_true(gguf_type_of(14, &type));
     assert_int_equal(type, MODEL_Q6_K);
-    assert_false(gguf_type_of(23, &type));
+    assert_false(gguf_type_of(21, &type));
     assert_false(gguf_type_of(UINT32_MAX, &type));
 }
 
@@ -19,9 +19,9 @@ static void a_refusal_names_each_type_once(void **state)
         uint32_t numbers[4];
         const char *says;
     } cases[] = {
-        {{10, 10, 10, 10}, "weights of type Q2_K aren't supported; shoal reads F32, F16, "},
-        {{23, 10, 23, 10}, "weights of type Q2_K and IQ4_XS aren't"},
-        {{23, 10, 5, 5}, "weights of type 5, Q2_K and IQ4_XS aren't"},
+        {{17, 17, 17, 17}, "weights of type IQ2_XS aren't supported; shoal reads F32, F16, "},
+        {{21, 17, 21, 17}, "weights of type IQ2_XS and IQ3_S aren't"},
+        {{21, 17, 5, 5}, "weights of type 5, IQ2_XS and IQ3_S aren't"},
         {{63, 64, UINT32_MAX, 1000}, "weights of type 63 or higher aren't"},
     };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {

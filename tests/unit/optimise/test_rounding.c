@@ -103,13 +103,14 @@ static double outputs_error(const struct rounded *rounded)
     return error / size;
 }
 
+static const enum model_type LAST_WRITTEN = MODEL_Q5_K; /* later types are only read */
 static struct rounded plain, compensated, other;
 
 static void every_type_is_read_back_within_its_precision(void **state)
 {
     (void)state;
     make_data();
-    for (enum model_type type = 0; type < MODEL_TYPE_COUNT; type++) {
+    for (enum model_type type = 0; type <= LAST_WRITTEN; type++) {
         const unsigned bits = types_form(type).bits;
         assert_int_equal(round_to(type, 1, false, &plain), STATUS_OK);
         assert_true(weights_error(&plain) < (bits == 0 ? 1e-5 : 2 * pow(4, -(double)bits)));
@@ -121,7 +122,7 @@ static void compensation_lowers_the_error_that_it_reports(void **state)
 {
     (void)state;
     make_data();
-    for (enum model_type type = MODEL_Q4_0; type < MODEL_TYPE_COUNT; type++) {
+    for (enum model_type type = MODEL_Q4_0; type <= LAST_WRITTEN; type++) {
         assert_int_equal(round_to(type, 1, false, &plain), STATUS_OK);
         assert_int_equal(round_to(type, 1, true, &compensated), STATUS_OK);
         assert_true(outputs_error(&compensated) < outputs_error(&plain) / 4);
@@ -140,7 +141,7 @@ static void rows_of_zeros_and_of_one_value_survive(void **state)
         weights[1][i] = 0.25F;
         weights[2][i] = -0.25F;
     }
-    for (enum model_type type = 0; type < MODEL_TYPE_COUNT; type++) {
+    for (enum model_type type = 0; type <= LAST_WRITTEN; type++) {
         assert_int_equal(round_to(type, 1, true, &compensated), STATUS_OK);
         for (size_t i = 0; i < 3 * (size_t)COLUMNS; i++) {
             assert_true(fabsf(compensated.values[i / COLUMNS][i % COLUMNS] - weights[i / COLUMNS][i % COLUMNS]) <

@@ -6,6 +6,7 @@
 #include <math.h>
 #include <string.h>
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/rng.h"
@@ -51,9 +52,15 @@ static inline struct model_tensor random_tensor(struct rng *rng, enum model_type
         const uint16_t half_minimum = half_from_float(minimum);
         for (size_t i = 0; i < block_bytes; i++)
             data[at + i] = (uint8_t)(rng_u64(rng) >> 56);
+        for (size_t i = 0; i < block_bytes && type == MODEL_FP8; i++)
+            data[at + i] ^= (data[at + i] & 0x7f) == 0x7f; /* no NaN */
+        if (type == MODEL_MXFP4)
+            data[at] = (uint8_t)(116 + data[at] % 8);
+        if (type == MODEL_FP8 || form.scales == TYPE_SCALES_EXPONENTS)
+            continue;
         memcpy(data + at + form.d_at, type == MODEL_F32 ? (const void *)&value : (const void *)&half,
                type == MODEL_F32 ? 4 : 2);
-        if (form.minimum)
+        if (type_has_m(form))
             memcpy(data + at + form.d_at + 2, &half_minimum, 2);
     }
     return (struct model_tensor){.data = data, .type = type, .rows = rows, .columns = columns};
@@ -88,6 +95,42 @@ static inline double q45_k_weight(const uint8_t *at, size_t i, bool has_fifth)
     return (double)half_to_float(halves[0]) * scale * q - (double)half_to_float(halves[1]) * minimum;
 }
 
+/* A float of `mantissa` bits of mantissa, `exponent` of exponent and a sign, without infinities. */
+static inline double small_float(int bits, int exponent, int mantissa)
+{
+    const int e = bits >> mantissa & ((1 << exponent) - 1), m = bits & ((1 << mantissa) - 1);
+    const double size = ldexp(e == 0 ? 2 * m : m + (1 << mantissa), e - ((1 << (exponent - 1)) - 1) - mantissa);
+    return (bits >> (exponent + mantissa) & 1) != 0 ? -size : size;
+}
+
+static inline int nibble_of(const uint8_t *bytes, size_t i)
+{
+    return i < 16 ? bytes[i] & 15 : bytes[i - 16] >> 4;
+}
+
+static inline double iq4_weight(const uint8_t *at, size_t i, bool has_scales)
+{
+    static const int values[] = {-127, -104, -83, -65, -49, -35, -22, -10, 1, 13, 25, 38, 53, 69, 89, 113};
+    const double d = (double)half_to_float(load_u16le(at));
+    const size_t j = i / 32;
+    if (!has_scales)
+        return d * values[nibble_of(at + 2, i)];
+    const int scale = (int)((load_u32le(at + 4) >> 4 * j & 15) + 16 * (load_u16le(at + 2) >> 2 * j & 3));
+    return d * (scale - 32) * values[nibble_of(at + 8 + 16 * j, i % 32)];
+}
+
+static inline double q23_k_weight(const uint8_t *at, size_t i, bool has_third)
+{
+    const size_t j = i / 16;
+    const int low = at[(has_third ? 32 : 16) + i / 128 * 32 + i % 32] >> i % 128 / 32 * 2 & 3;
+    if (!has_third)
+        return (double)half_to_float(load_u16le(at + 80)) * (at[j] & 15) * low -
+               (double)half_to_float(load_u16le(at + 82)) * (at[j] >> 4);
+    const int scale = (j < 8 ? at[96 + j] & 15 : at[88 + j] >> 4) + 16 * (at[104 + j % 4] >> j / 4 * 2 & 3);
+    return (double)half_to_float(load_u16le(at + 108)) * (scale - 32) *
+           (low - ((at[i % 32] >> i / 32 & 1) != 0 ? 0 : 4));
+}
+
 /* Weight (row, column) in double, straight from the file form. */
 static inline double tensor_weight(const struct model_tensor *tensor, size_t row, size_t column)
 {
@@ -119,6 +162,18 @@ static inline double tensor_weight(const struct model_tensor *tensor, size_t row
     case MODEL_Q4_K:
     case MODEL_Q5_K:
         return q45_k_weight(at, i, tensor->type == MODEL_Q5_K);
+    case MODEL_MXFP4:
+        return ldexp(small_float(nibble_of(at + 1, i), 2, 1), at[0] - 127);
+    case MODEL_MXFP4_HF:
+        return small_float(at[i / 2] >> i % 2 * 4 & 15, 2, 1);
+    case MODEL_FP8:
+        return small_float(at[i], 4, 3);
+    case MODEL_IQ4_NL:
+    case MODEL_IQ4_XS:
+        return iq4_weight(at, i, tensor->type == MODEL_IQ4_XS);
+    case MODEL_Q3_K:
+    case MODEL_Q2_K:
+        return q23_k_weight(at, i, tensor->type == MODEL_Q3_K);
     case MODEL_Q4_0:
         return (double)half_to_float(d) * ((i < 16 ? at[2 + i] & 15 : at[2 + i - 16] >> 4) - 8);
     default:

@@ -104,7 +104,7 @@ static void products_have_the_cpus_bits_at_every_m(void **state)
     (void)state;
     struct rng rng;
     rng_init(&rng, 1);
-    for (int type = 0; type < MODEL_TYPE_COUNT; type++) {
+    for (int type = 0; types_run_on_devices((enum model_type)type); type++) {
         for (size_t m = 0; m < COUNT_OF(TOKENS); m++) {
             check_product(&rng, (enum model_type)type, 37, 96, TOKENS[m], false);
             check_product(&rng, (enum model_type)type, 16, 352, TOKENS[m], true);
@@ -129,7 +129,7 @@ static void prompts_have_the_same_bits(void **state)
     (void)state;
     struct rng rng;
     rng_init(&rng, 2);
-    for (int type = 0; type < MODEL_TYPE_COUNT; type++) {
+    for (int type = 0; types_run_on_devices((enum model_type)type); type++) {
         check_product(&rng, (enum model_type)type, 64 * 100 - 21, 96, 40, false);
         check_product(&rng, (enum model_type)type, 128 * 50 - 21, 160, 129, false);
     }
@@ -189,7 +189,7 @@ static void embeddings_are_the_matrixs_rows(void **state)
     static const uint32_t ids[] = {0, 34, 16, 5, 34};
     struct rng rng;
     rng_init(&rng, 5);
-    for (int type = 0; type < MODEL_TYPE_COUNT; type++) {
+    for (int type = 0; types_run_on_devices((enum model_type)type); type++) {
         const size_t columns = whole_blocks((enum model_type)type, 275);
         const struct model_tensor tensor = random_tensor(&rng, (enum model_type)type, 35, columns);
         struct packed packed = packed_of(&tensor);

@@ -171,13 +171,20 @@ static void fill_block(enum model_type type, uint8_t *block, uint8_t number, uin
 {
     const struct type_form form = types_form(type);
     uint8_t halves[4];
-    memcpy(halves, block + form.d_at, 4 - (form.minimum ? 0 : 2));
+    const size_t kept = type == MODEL_MXFP4_HF ? 0 : type_head_bytes(form) / 16;
+    memcpy(halves, block + form.d_at, kept);
     memset(block, number, model_type_block_bytes(type));
-    if (form.scales == TYPE_SCALES_HALVES)
+    if (type == MODEL_Q3_K)
+        memset(block + 96, scale, 12);
+    else if (type == MODEL_Q2_K)
+        memset(block, scale, 16);
+    else if (type == MODEL_IQ4_XS)
+        memset(block + 2, scale, 6);
+    else if (type == MODEL_Q6_K)
         memset(block + 192, scale, 16);
     else if (form.scales == TYPE_SCALES_MINIMA)
         memset(block + 4, scale, 12);
-    memcpy(block + form.d_at, halves, 4 - (form.minimum ? 0 : 2));
+    memcpy(block + form.d_at, halves, kept);
 }
 
 static void check_extremes(enum model_type type, float x, uint8_t number, uint8_t scale)
@@ -262,8 +269,8 @@ static void test_weights_are_those_of_ggufs_own_reader(void **state)
         mem_free(packed.memory);
         seen |= 1u << type;
     }
-    for (int type = 0; type < MODEL_TYPE_COUNT; type++)
-        assert_true(!backend_type_is_integer((enum model_type)type) || (seen >> type & 1) != 0);
+    for (enum model_type type = 0; type < MODEL_TYPE_COUNT; type++)
+        assert_true(!backend_type_is_integer(type) || (seen >> types_packed_as(type) & 1) != 0);
 }
 
 static void test_packed_weights_take_the_files_room(void **state)
@@ -271,7 +278,7 @@ static void test_packed_weights_take_the_files_room(void **state)
     (void)state;
     for (int i = 0; i < MODEL_TYPE_COUNT; i++) {
         const enum model_type type = (enum model_type)i;
-        const size_t file = 64 * (768 / model_type_block(type)) * model_type_block_bytes(type);
+        const size_t file = 64 * (768 / model_type_block(type)) * model_type_block_bytes(types_packed_as(type));
         const size_t packed = weights_matrix_bytes(type, 64, 768);
         assert_true(packed >= file && packed * 100 <= file * 104);
     }

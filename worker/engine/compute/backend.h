@@ -11,6 +11,7 @@
  *   quantised weights:  acc = fma(scale · d_a, isum, acc), per block of 32, isum = Σ (q − offset) · q_a
  *                       then acc = fma(minimum + offset · scale, d_a · Σ q_a, acc), if the type has minima
  *   with two scales:    isum = s0 · isum0 + s1 · isum1, of 16 inputs each; at most 2^24, so exact as a float
+ *   minima of halves:   after all blocks, per 256 inputs: acc = fma(−m, Σ n · (d_a · Σ q_a) as one chain, acc)
  * A horizontal sum is 16 virtual lanes (element i goes to lane i mod 16) and the tree 8 + 8, 4 + 4, 2 + 2, 1 + 1. */
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_BACKEND_H
 #define SHOAL_WORKER_ENGINE_COMPUTE_BACKEND_H

@@ -41,6 +41,19 @@ static bool read_index(const char *text, unsigned member, unsigned *index)
     }
 }
 
+enum status device_check_types(const char *name, const struct model_desc *desc, struct error *error)
+{
+    const uint32_t types = model_types(desc);
+    for (enum model_type type = 0; type < MODEL_TYPE_COUNT; type++) {
+        if ((types >> type & 1) != 0 && !types_run_on_devices(type))
+            return error_set(
+                error, STATUS_UNSUPPORTED,
+                "Weights of type %s run on the CPU, not on %s; use another quantization, or --engine vllm.",
+                model_type_name(types_packed_as(type)), name);
+    }
+    return STATUS_OK;
+}
+
 bool device_is_fast(const char *name)
 {
     return strncmp(name, cuda_fast, strlen(cuda_fast)) == 0;

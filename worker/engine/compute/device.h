@@ -120,6 +120,8 @@ struct device_ops {
  * one for each. "cuda-fast" takes the same numbers. INVALID, UNSUPPORTED: what is missing, by name. */
 MUST_CHECK enum status device_find(const char *name, unsigned member, const struct device_ops **out, unsigned *index,
                                    struct error *error);
+/* UNSUPPORTED, by name, if the model has weights of a type that only CPUs run. */
+MUST_CHECK enum status device_check_types(const char *name, const struct model_desc *desc, struct error *error);
 /* Whether the name asks for tensor cores rather than the CPU's bits. */
 bool device_is_fast(const char *name);
 /* A function or table of a module that lies beside this program, or where the loader looks. The module stays. */

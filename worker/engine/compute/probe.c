@@ -37,13 +37,20 @@ void probe_weights(struct rng *rng, enum model_type type, uint8_t *data, size_t 
     const struct type_form form = types_form(type);
     for (size_t i = 0; i < bytes; i++)
         data[i] = (uint8_t)rng_u64(rng);
-    const size_t step = type == MODEL_F32 ? 4 : model_type_block_bytes(type);
-    for (size_t i = form.d_at; i < bytes; i += step) {
+    for (size_t i = 0; i < bytes && type == MODEL_FP8; i++)
+        data[i] &= 0x9f; /* below 1/8 */
+    if (type == MODEL_FP8 || type == MODEL_MXFP4_HF)
+        return;
+    for (size_t i = form.d_at; i < bytes; i += model_type_block_bytes(type)) {
+        if (form.scales == TYPE_SCALES_EXPONENTS) {
+            data[i] = (uint8_t)(118 + data[i] % 8);
+            continue;
+        }
         const float value =
             (float)(rng_unit(rng) * 0.25 - 0.125) * (form.scales == TYPE_SCALES_NONE ? 1.0f : 1.0f / 64);
         const uint16_t half = type == MODEL_BF16 ? bf16_from_float(value) : half_from_float(value);
         memcpy(data + i, type == MODEL_F32 ? (const void *)&value : (const void *)&half, type == MODEL_F32 ? 4 : 2);
-        if (form.minimum)
+        if (type_has_m(form))
             memcpy(data + i + 2, &half, 2);
     }
 }

@@ -25,7 +25,7 @@
  * ends at each page. Where the `bytes` at `from` are read, asks for as many further on; beyond the weights it does nothing. */
 KERNEL_INLINE void kernel_read_ahead(const uint8_t *from, size_t bytes)
 {
-    enum { AHEAD = 2048, LINE = 64 };
+    enum { AHEAD = 4096, LINE = 64 };
     KERNEL_UNROLL
     for (size_t at = 0; at < bytes; at += LINE)
         __builtin_prefetch(from + AHEAD + at);

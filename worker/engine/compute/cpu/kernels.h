@@ -215,6 +215,67 @@ KERNEL_INLINE void matmul_floats(const enum panel_type type, panel_function *fun
         matmul_float(call, function, pack);
 }
 
+/* ── FP8: the same bits as its weights would give in F32 ── */
+
+enum { FP8_TOKENS = 12 * VEC_TILE_FLOAT }; /* that a group is widened for at a time */
+
+KERNEL_INLINE vf16 fp8_weights(const uint8_t *group, size_t k)
+{
+    const uint8_t *numbers = group + FP8_HEAD_BYTES + k * BACKEND_PACK;
+    kernel_read_ahead(numbers, 1);
+    return vf_mul(vf_load_f8(numbers), vf_load((const float *)(const void *)group));
+}
+
+static void fp8_one(const struct backend_matmul *call, size_t pack, size_t token)
+{
+    const size_t columns = call->matrix->columns;
+    const uint8_t *w = call->matrix->data + pack * call->matrix->pack_bytes;
+    const float *x = call->x + token * call->x_stride;
+    vf16 acc = vf_set1(0.0f);
+    for (size_t first = 0; first < columns; first += FP8_GROUP) {
+        for (size_t k = 0; k < MIN_OF(columns - first, (size_t)FP8_GROUP); k++)
+            acc = vf_fma(fp8_weights(w + fp8_group_at(first), k), vf_set1(x[first + k]), acc);
+    }
+    tile_store(call, pack, token, 1, &acc);
+}
+
+static void fp8_many(const struct backend_matmul *call, size_t pack, size_t token, size_t tokens)
+{
+    const size_t columns = call->matrix->columns;
+    const uint8_t *w = call->matrix->data + pack * call->matrix->pack_bytes;
+    vf16 acc[FP8_TOKENS], floats[FP8_GROUP];
+    for (size_t t = 0; t < tokens; t++)
+        acc[t] = vf_set1(0.0f);
+    for (size_t first = 0; first < columns; first += FP8_GROUP) {
+        const size_t count = MIN_OF(columns - first, (size_t)FP8_GROUP);
+        for (size_t k = 0; k < count; k++)
+            floats[k] = fp8_weights(w + fp8_group_at(first), k);
+        for (size_t t = 0; t < tokens; t += VEC_TILE_FLOAT) {
+            const size_t some = MIN_OF(tokens - t, (size_t)VEC_TILE_FLOAT);
+            const float *x[VEC_TILE_FLOAT];
+            for (size_t i = 0; i < some; i++)
+                x[i] = call->x + (token + t + i) * call->x_stride + first;
+            panel_f32(some, (const uint8_t *)floats, BACKEND_PACK, count, x, acc + t);
+        }
+    }
+    tile_store(call, pack, token, tokens, acc);
+}
+
+static void matmul_fp8(const struct backend_matmul *call, size_t first, size_t last)
+{
+    for (size_t token = call->token_first; token < call->token_last; token += FP8_TOKENS) {
+        const size_t tokens = MIN_OF(call->token_last - token, (size_t)FP8_TOKENS);
+        for (size_t pack = first; pack < last; pack++) {
+            if (tokens == 1)
+                fp8_one(call, pack, token);
+            else
+                fp8_many(call, pack, token, tokens);
+        }
+    }
+}
+
+/* ── Q4_0, Q4_1 and Q8_0 ── */
+
 KERNEL_INLINE int tile_tokens_max(const struct type_form form)
 {
     return form.bits == 8 ? VEC_TILE_Q8 : VEC_TILE_Q4;
@@ -243,7 +304,6 @@ KERNEL_INLINE void narrow_tile(const int tokens, const struct type_form form, co
         narrow_tile(n, form, call, pack, token);                                                                       \
         break;
 
-/* Q4_0, Q4_1 and Q8_0. */
 KERNEL_INLINE void matmul_narrow(const struct type_form form, const struct backend_matmul *call, size_t pack)
 {
     const size_t most = (size_t)tile_tokens_max(form);
@@ -279,7 +339,8 @@ enum { WIDE_BLOCKS = 8, WIDE_TOKENS = 20 * VEC_TILE_WIDE };
 /* What blocks of a pack share: d and, of types with minima, m. */
 KERNEL_INLINE void load_head(const struct type_form form, const uint8_t *head, vf16 *d, vf16 *m)
 {
-    *d = vf_load_f16((const uint16_t *)(const void *)head);
+    *d = form.scales == TYPE_SCALES_EXPONENTS ? vf_load_exponents(head)
+                                              : vf_load_f16((const uint16_t *)(const void *)head);
     *m = form.minimum ? vf_load_f16((const uint16_t *)(const void *)(head + 32)) : vf_set1(0.0f);
 }
 
@@ -289,11 +350,19 @@ KERNEL_INLINE void widen_block(const struct type_form form, vf16 d, vf16 m, cons
         d = vf_mul(d, vf_load_i8((const int8_t *)at));
         m = vf_mul(vf_sub(vf_set1(0.0f), m), vf_load_i8((const int8_t *)at + 16));
     }
+    if (form.scales == TYPE_SCALES_WHOLE)
+        d = vf_mul(d, vf_load_i8((const int8_t *)at));
     vf_store(to->d, d);
     if (form.minimum)
         vf_store(to->m, form.offset == 0 ? m : vf_fma(vf_set1((float)form.offset), d, m));
     if (form.scales == TYPE_SCALES_HALVES)
         wide_scales((const int8_t *)at, to);
+    if (form.scales == TYPE_SCALES_NIBBLES) {
+        int8_t scales[32];
+        for (int i = 0; i < 32; i++)
+            scales[i] = (int8_t)(at[i] & 15);
+        wide_scales(scales, to);
+    }
     to->packed = at + type_scales_bytes(form);
 }
 
@@ -302,6 +371,48 @@ KERNEL_INLINE void widen(const struct type_form form, const uint8_t *pack, size_
     vf16 d, m;
     load_head(form, pack + type_head_at(form, block), &d, &m);
     widen_block(form, d, m, pack + type_block_at(form, block), to);
+}
+
+/* acc += what the minima of halves add (TYPE_SCALES_NIBBLES): for each head, a chain over its blocks' n · d_a · Σ q_a. */
+static void add_half_minima(const struct backend_matmul *call, size_t pack, size_t token, size_t tokens, vf16 *acc)
+{
+    const struct type_form form = q2_k_form();
+    const size_t blocks = call->matrix->columns / BACKEND_BLOCK;
+    const uint8_t *w = call->matrix->data + pack * call->matrix->pack_bytes;
+    for (size_t block = 0; block < blocks; block += form.blocks) {
+        const vf16 m = vf_load_f16((const uint16_t *)(const void *)(w + type_head_at(form, block) + 32));
+        vf16 minima[16];
+        KERNEL_UNROLL
+        for (size_t half = 0; half < 16; half++) {
+            const uint8_t *scales = w + type_block_at(form, block + half / 2) + half % 2 * 16;
+            int8_t n[16];
+            for (int i = 0; i < 16; i++)
+                n[i] = (int8_t)(scales[i] >> 4);
+            minima[half] = vf_load_i8(n);
+        }
+        for (size_t t = 0; t < tokens; t++) {
+            const size_t at = (token + t) * blocks + block;
+            float sums[16];
+            vf16 total = vf_set1(0.0f);
+            for (size_t b = 0; b < 8; b++)
+                sums[2 * b] = sums[2 * b + 1] = call->act->d[at + b];
+            vf_store(sums, vf_mul(vf_load(sums), vf_load_pairs((const int16_t *)(call->act->pairs + at))));
+            __asm__ volatile("" : "+m"(sums)); /* broadcasts from memory cost no shuffle */
+            KERNEL_UNROLL
+            for (size_t half = 0; half < 16; half++)
+                total = vf_fma(minima[half], vf_set1(sums[half]), total);
+            acc[t] = vf_fma(vf_sub(vf_set1(0.0f), m), total, acc[t]);
+        }
+    }
+}
+
+/* tile_store, after all blocks of a quantised type. */
+KERNEL_INLINE void tile_finish(const struct type_form form, const struct backend_matmul *call, size_t pack,
+                               size_t token, size_t tokens, vf16 *acc)
+{
+    if (form.scales == TYPE_SCALES_NIBBLES)
+        add_half_minima(call, pack, token, tokens, acc);
+    tile_store(call, pack, token, tokens, acc);
 }
 
 #define WIDE_CASE(n, ready)                                                                                            \
@@ -357,7 +468,7 @@ KERNEL_INLINE void matmul_wide(const struct type_form form, const struct backend
     if (call->token_last - call->token_first == 1) {
         vf16 sums = vf_set1(0.0f);
         wide_one(form, w, call->act, call->token_first, &sums);
-        tile_store(call, pack, call->token_first, 1, &sums);
+        tile_finish(form, call, pack, call->token_first, 1, &sums);
         return;
     }
     const size_t blocks = call->matrix->columns / BACKEND_BLOCK;
@@ -382,7 +493,7 @@ KERNEL_INLINE void matmul_wide(const struct type_form form, const struct backend
                 wide_many(form, wide, count, call, token, tokens, block, acc);
             }
         }
-        tile_store(call, pack, token, tokens, acc);
+        tile_finish(form, call, pack, token, tokens, acc);
     }
 }
 
@@ -401,7 +512,7 @@ TYPES_WIDE(MATMUL_WIDE)
 static void matmul_integers(const struct backend_matmul *call, size_t first, size_t last)
 {
     for (size_t pack = first; pack < last; pack++) {
-        switch (call->matrix->type) {
+        switch (types_packed_as(call->matrix->type)) {
         case MODEL_Q8_0:
             matmul_q8_0(call, pack);
             break;
@@ -426,6 +537,8 @@ static void kernel_matmul(const struct backend_matmul *call, size_t first, size_
         matmul_floats(PANEL_F16, panel_f16, call, first, last);
     else if (call->matrix->type == MODEL_BF16)
         matmul_floats(PANEL_BF16, panel_bf16, call, first, last);
+    else if (call->matrix->type == MODEL_FP8)
+        matmul_fp8(call, first, last);
     else
         matmul_integers(call, first, last);
 }

@@ -18,7 +18,7 @@ enum {
 KERNEL_INLINE void tile_pair(const int tokens, const struct type_form form, const struct wide *const w[2], size_t count,
                              const struct backend_act *act, const size_t *at, vf16 *const acc[2])
 {
-    const int parts = dots_parts(form), groups = 8 / parts;
+    const int parts = type_parts(form), groups = 8 / parts;
     vf16 total[2][PAIR_TILE];
     KERNEL_UNROLL
     for (int t = 0; t < tokens; t++) {
@@ -73,7 +73,7 @@ KERNEL_INLINE void tile_pair(const int tokens, const struct type_form form, cons
 /* Packs `pack` and the next one. */
 KERNEL_INLINE void matmul_pair(const struct type_form form, const struct backend_matmul *call, size_t pack)
 {
-    const int tile = dots_parts(form) == 2 ? PAIR_TILE_HALVES : PAIR_TILE;
+    const int tile = type_parts(form) == 2 ? PAIR_TILE_HALVES : PAIR_TILE;
     const size_t blocks = call->matrix->columns / BACKEND_BLOCK;
     struct wide wide[2][PAIR_BLOCKS];
     vf16 acc[2][PAIR_TOKENS];
@@ -99,8 +99,8 @@ KERNEL_INLINE void matmul_pair(const struct type_form form, const struct backend
                           (vf16 *const[]){acc[0] + t, acc[1] + t});
             }
         }
-        tile_store(call, pack, token, tokens, acc[0]);
-        tile_store(call, pack + 1, token, tokens, acc[1]);
+        tile_finish(form, call, pack, token, tokens, acc[0]);
+        tile_finish(form, call, pack + 1, token, tokens, acc[1]);
     }
 }
 
@@ -122,7 +122,7 @@ static void pairs_matmul(const struct backend_matmul *call, size_t first, size_t
         backend_type_is_integer(call->matrix->type) && call->token_last - call->token_first >= (size_t)PAIR_TOKENS_MIN;
     size_t pack = first;
     for (; pays && pack + 2 <= last; pack += 2) {
-        switch (call->matrix->type) {
+        switch (types_packed_as(call->matrix->type)) {
             TYPES_QUANTISED(PAIR_CASE)
         default:
             UNREACHABLE();

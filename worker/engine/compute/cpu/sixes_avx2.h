@@ -47,22 +47,17 @@ static void sixes_quantize(const struct backend_act *act, size_t token, const fl
     }
 }
 
-KERNEL_INLINE int sixes_parts(const struct type_form form)
-{
-    return form.scales == TYPE_SCALES_HALVES ? 2 : 1; /* that are summed apart */
-}
-
 /* −offset · Σ q_a: see wide_start. */
 KERNEL_INLINE __m256i sixes_start(const struct type_form form, const struct six *six, int part, int t)
 {
-    const __m256i less = broadcast_4((const int8_t *)six->less[sixes_parts(form) == 2 ? part : 2][t]);
-    return _mm256_slli_epi16(less, form.offset == 8 ? 3 : form.offset == 16 ? 4 : 5);
+    const __m256i less = broadcast_4((const int8_t *)six->less[type_parts(form) == 2 ? part : 2][t]);
+    return _mm256_slli_epi16(less, __builtin_ctz(form.offset));
 }
 
 /* acc += one block of six tokens. */
 KERNEL_INLINE void sixes_block(const struct type_form form, const struct wide *w, const struct six *six, vf16 acc[SIX])
 {
-    const int parts = sixes_parts(form), groups = 8 / parts;
+    const int parts = type_parts(form), groups = 8 / parts;
     __m256i halves[SIX][2]; /* the first part's sums, in memory meanwhile */
     KERNEL_UNROLL
     for (int part = 0; part < parts; part++) {
@@ -112,52 +107,65 @@ KERNEL_INLINE void sixes_block(const struct type_form form, const struct wide *w
     }
 }
 
-/* The same for weights of 8 bits: |w| times the activation with w's sign, whose pairs fill 16 bits, so that each is
- * widened. Three tokens at a time leave registers to both. */
-KERNEL_INLINE void sixes_block_8(const struct wide *w, const struct six *six, vf16 acc[SIX])
+/* A block whose q fill their bytes, less the offset: pairs of their products would fill 16 bits, too. So weights and
+ * activations become words, which takes as many instructions as to move signs about, and fewer of the multipliers'. */
+struct sixes_words {
+    _Alignas(32) int16_t q[16][16][2]; /* [inputs / 2][16 outputs][2] */
+};
+
+KERNEL_INLINE void sixes_block_words(const struct wide *w, const struct sixes_words *words, const struct six *six,
+                                     vf16 acc[SIX])
 {
-    enum { THREE = SIX / 2 };
-    const __m256i ones = _mm256_set1_epi16(1);
+    _Alignas(32) int16_t q[8][SIX][4];
+    __m256i low[SIX], high[SIX];
     KERNEL_UNROLL
-    for (int first = 0; first < SIX; first += THREE) {
-        __m256i low[THREE], high[THREE];
+    for (size_t i = 0; i < sizeof six->q / 16; i++)
+        ((__m256i *)(void *)q)[i] = _mm256_cvtepi8_epi16(_mm_loadu_si128((const __m128i *)(const void *)six->q + i));
+    __asm__ volatile("" : "+m"(q)); /* broadcasts from memory cost no shuffle */
+    KERNEL_UNROLL
+    for (int i = 0; i < 16; i++) {
+        const vi64 weights = vi_load((const uint8_t *)words->q[i]);
         KERNEL_UNROLL
-        for (int i = 0; i < 8; i++) {
-            const __m256i w_low = load_256(w->packed + 64 * i), w_high = load_256(w->packed + 64 * i + 32);
-            const __m256i abs_low = load_256(w->q[i]), abs_high = load_256(w->q[i] + 32);
-            KERNEL_UNROLL
-            for (int t = 0; t < THREE; t++) {
-                const __m256i a = broadcast_4(six->q[i][first + t]);
-                const __m256i more_low =
-                    _mm256_madd_epi16(_mm256_maddubs_epi16(abs_low, _mm256_sign_epi8(a, w_low)), ones);
-                const __m256i more_high =
-                    _mm256_madd_epi16(_mm256_maddubs_epi16(abs_high, _mm256_sign_epi8(a, w_high)), ones);
-                low[t] = i == 0 ? more_low : _mm256_add_epi32(low[t], more_low);
-                high[t] = i == 0 ? more_high : _mm256_add_epi32(high[t], more_high);
-                __asm__ volatile("" : "+x"(low[t]), "+x"(high[t]));
-                if (i < 7)
-                    continue;
-                vf16 *to = acc + first + t;
-                to->low = scaled_sums(to->low, _mm256_loadu_ps(w->d), six->d[first + t], low[t]);
-                to->high = scaled_sums(to->high, _mm256_loadu_ps(w->d + 8), six->d[first + t], high[t]);
-                __asm__ volatile("" ::: "memory");
-            }
+        for (int t = 0; t < SIX; t++) {
+            const __m256i a = broadcast_4((const int8_t *)&q[i / 2][t][i % 2 * 2]);
+            const __m256i more_low = _mm256_madd_epi16(weights.low, a), more_high = _mm256_madd_epi16(weights.high, a);
+            low[t] = i == 0 ? more_low : _mm256_add_epi32(low[t], more_low);
+            high[t] = i == 0 ? more_high : _mm256_add_epi32(high[t], more_high);
+            __asm__ volatile("" : "+x"(low[t]), "+x"(high[t]));
+            if (i < 15)
+                continue;
+            acc[t].low = scaled_sums(acc[t].low, _mm256_loadu_ps(w->d), six->d[t], low[t]);
+            acc[t].high = scaled_sums(acc[t].high, _mm256_loadu_ps(w->d + 8), six->d[t], high[t]);
+            __asm__ volatile("" ::: "memory");
         }
     }
 }
 
-/* A block's numbers as bytes, without their signs. */
-KERNEL_INLINE void sixes_unpack(const struct type_form form, const uint8_t *data, size_t block, struct wide *to)
+/* Of each four signed bytes, two as words: the first two, or the others. */
+KERNEL_INLINE __m256i sixes_two_of_four(__m256i bytes, const int second)
 {
+    const __m256i first = _mm256_setr_epi32(0x01800080, 0x05800480, 0x09800880, 0x0d800c80, 0x01800080, 0x05800480,
+                                            0x09800880, 0x0d800c80);
+    return _mm256_srai_epi16(
+        _mm256_shuffle_epi8(bytes, _mm256_add_epi32(first, _mm256_set1_epi32(second * 0x02000200))), 8);
+}
+
+/* A block's numbers as bytes without a sign, or as words. */
+KERNEL_INLINE void sixes_unpack(const struct type_form form, const uint8_t *data, size_t block, struct wide *to,
+                                struct sixes_words *words)
+{
+    const __m256i sign = _mm256_set1_epi8(form.bits == 8 ? 0 : -128);
     widen(form, data, block, to);
     KERNEL_UNROLL
     for (int i = 0; i < 8; i++) {
-        if (form.bits < 8) {
-            vi_store(to->q[i], wide_numbers(form, to->packed, i));
+        const vi64 q = form.bits == 8 ? vi_load(to->packed + 64 * i) : wide_numbers(form, to->packed, i);
+        if (!type_fills_bytes(form)) {
+            vi_store(to->q[i], q);
             continue;
         }
-        const vi64 q = vi_load(to->packed + 64 * i);
-        vi_store(to->q[i], (vi64){_mm256_abs_epi8(q.low), _mm256_abs_epi8(q.high)});
+        const __m256i low = _mm256_xor_si256(q.low, sign), high = _mm256_xor_si256(q.high, sign);
+        vi_store((uint8_t *)words->q[2 * i], (vi64){sixes_two_of_four(low, 0), sixes_two_of_four(high, 0)});
+        vi_store((uint8_t *)words->q[2 * i + 1], (vi64){sixes_two_of_four(low, 1), sixes_two_of_four(high, 1)});
     }
 }
 
@@ -176,20 +184,21 @@ KERNEL_INLINE void sixes_pack(const struct type_form form, const struct backend_
     const uint8_t *data = call->matrix->data + pack * call->matrix->pack_bytes;
     const struct six *tiles = (const struct six *)(const void *)call->act->tiles + group * blocks;
     struct wide wide[SIXES_BLOCKS];
+    struct sixes_words words[SIXES_BLOCKS];
     vf16 acc[SIXES_GROUPS * SIX];
     for (size_t t = 0; t < groups * SIX; t++)
         acc[t] = vf_set1(0.0f);
     for (size_t block = 0; block < blocks; block += SIXES_BLOCKS) {
         const size_t count = MIN_OF(blocks - block, (size_t)SIXES_BLOCKS);
         for (size_t b = 0; b < count; b++)
-            sixes_unpack(form, data, block + b, &wide[b]);
+            sixes_unpack(form, data, block + b, &wide[b], &words[b]);
         for (size_t g = 0; g < groups; g++) {
             const struct six *six = tiles + g * blocks + block;
             const struct six *next = g + 1 < groups ? six + blocks : tiles + block + SIXES_BLOCKS;
             for (size_t b = 0; b < count; b++) {
                 sixes_read_ahead(next + b);
-                if (form.bits == 8)
-                    sixes_block_8(&wide[b], &six[b], acc + g * SIX);
+                if (type_fills_bytes(form))
+                    sixes_block_words(&wide[b], &words[b], &six[b], acc + g * SIX);
                 else
                     sixes_block(form, &wide[b], &six[b], acc + g * SIX);
             }
@@ -197,7 +206,7 @@ KERNEL_INLINE void sixes_pack(const struct type_form form, const struct backend_
     }
     const size_t first = MAX_OF(group * SIX, call->token_first);
     const size_t last = MIN_OF((group + groups) * SIX, call->token_last);
-    tile_store(call, pack, first, last - first, acc + (first - group * SIX));
+    tile_finish(form, call, pack, first, last - first, acc + (first - group * SIX));
 }
 
 /* Activations stay in the core's cache for all packs. */
@@ -235,7 +244,7 @@ static void sixes_matmul(const struct backend_matmul *call, size_t first, size_t
         kernel_matmul(call, first, last);
         return;
     }
-    switch (type) {
+    switch (types_packed_as(type)) {
         TYPES_QUANTISED(SIXES_CASE)
     default:
         UNREACHABLE();

@@ -11,7 +11,7 @@
 
 enum {
     SIX = 6,
-    SIXES_TOKENS_MIN = 12, /* fewer don't pay for the unpacking */
+    SIXES_TOKENS_MIN = 10, /* fewer don't pay for the unpacking */
     SIXES_GROUPS = 43,     /* of tokens at most, whose sums are kept at a time */
     SIXES_BLOCKS = 8,      /* of weights that are bytes at a time */
     SIXES_LINE = 64
@@ -59,14 +59,14 @@ static void sixes_quantize(const struct backend_act *act, size_t token, const fl
 KERNEL_INLINE __m512i sixes_add(const struct type_form form, __m512i sums, __m512i a, __m512i q)
 {
     const __m512i sign = _mm512_set1_epi8(-128);
-    if (!VEC_VNNI && form.bits == 8)
+    if (!VEC_VNNI && type_fills_bytes(form))
         return dots_add(form, sums, _mm512_xor_si512(q, sign), _mm512_xor_si512(a, sign));
     return dots_add(form, sums, a, q);
 }
 
 KERNEL_INLINE void sixes_unpack(const struct type_form form, const uint8_t *data, size_t block, struct sixes_block *to)
 {
-    const int parts = dots_parts(form), groups = 8 / parts;
+    const int parts = type_parts(form), groups = 8 / parts;
     widen(form, data, block, &to->wide);
     KERNEL_UNROLL
     for (int part = 0; part < parts; part++) {
@@ -88,7 +88,7 @@ KERNEL_INLINE void sixes_unpack(const struct type_form form, const uint8_t *data
 KERNEL_INLINE void sixes_dots(const struct type_form form, const struct sixes_block w[2], const struct six *six,
                               const int part, vf16 found[2][SIX][2])
 {
-    const int groups = 8 / dots_parts(form);
+    const int groups = 8 / type_parts(form);
     __m512i sums[2][SIX];
     KERNEL_UNROLL
     for (int t = 0; t < SIX; t++) {
@@ -142,7 +142,7 @@ KERNEL_INLINE void sixes_tile(const struct type_form form, const struct sixes_ro
         const struct sixes_block *w = round->weights[b];
         sixes_read_ahead(round, b);
         KERNEL_UNROLL
-        for (int part = 0; part < dots_parts(form); part++)
+        for (int part = 0; part < type_parts(form); part++)
             sixes_dots(form, w, six, part, found);
         KERNEL_UNROLL
         for (int t = 0; t < SIX; t++) {
@@ -185,8 +185,8 @@ KERNEL_INLINE void sixes_pair(const struct type_form form, const struct backend_
     }
     const size_t first = MAX_OF(group * SIX, call->token_first);
     const size_t last = MIN_OF((group + groups) * SIX, call->token_last);
-    tile_store(call, pack, first, last - first, acc[0] + (first - group * SIX));
-    tile_store(call, pack + 1, first, last - first, acc[1] + (first - group * SIX));
+    tile_finish(form, call, pack, first, last - first, acc[0] + (first - group * SIX));
+    tile_finish(form, call, pack + 1, first, last - first, acc[1] + (first - group * SIX));
 }
 
 /* An even number of packs. Activations stay in the core's cache for all of them. */
@@ -218,7 +218,7 @@ static void sixes_matmul(const struct backend_matmul *call, size_t first, size_t
                       call->token_last - call->token_first >= (size_t)SIXES_TOKENS_MIN;
     const size_t paired = pays ? last - (last - first) % 2 : first;
     if (first < paired) {
-        switch (call->matrix->type) {
+        switch (types_packed_as(call->matrix->type)) {
             TYPES_QUANTISED(SIXES_CASE)
         default:
             UNREACHABLE();

@@ -83,11 +83,11 @@ static void amx_quantize(const struct backend_act *act, size_t token, const floa
 
 /* ── weights ─────────────────────────────────────────────────────────────────────────────────────────────────── */
 
-/* bfloat16 of the numbers 0 … 63 less the offset. */
+/* bfloat16 of q less the offset, by what is stored. */
 static void amx_table(const struct type_form form, uint16_t table[64])
 {
-    for (int i = 0; i < 64; i++)
-        table[i] = bf16_from_float((float)(i - (int)form.offset));
+    for (unsigned i = 0; i < 64; i++)
+        table[i] = bf16_from_float((float)((int)type_look_up(form, i % (1u << form.bits)) - (int)form.offset));
 }
 
 /* Pairs of 32-bit integers as pairs of bfloat16. */
@@ -109,7 +109,7 @@ KERNEL_INLINE void amx_weights(const struct type_form form, const uint16_t table
                             _mm512_srai_epi32(_mm512_slli_epi32(q, 8), 24));
         odd = amx_integers(_mm512_srai_epi32(_mm512_slli_epi32(q, 16), 24), _mm512_srai_epi32(q, 24));
     } else { /* looks at the lower six bits of 16 */
-        const __m512i q = wide_numbers(form, packed, i), low = _mm512_loadu_si512(table);
+        const __m512i q = wide_stored(form, packed, i), low = _mm512_loadu_si512(table);
         const __m512i high = _mm512_loadu_si512(table + 32);
         even = _mm512_permutex2var_epi16(low, q, high);
         odd = _mm512_permutex2var_epi16(low, _mm512_srli_epi16(q, 8), high);
@@ -122,7 +122,7 @@ KERNEL_INLINE void amx_weights(const struct type_form form, const uint16_t table
 KERNEL_INLINE void amx_widen(const struct type_form form, const uint16_t table[64], const uint8_t *pack, size_t blocks,
                              size_t block, size_t count, struct amx_panel *to)
 {
-    const int parts = dots_parts(form);
+    const int parts = type_parts(form);
     for (size_t b = 0; b < count; b++) {
         struct wide *scale = &to->scale[b];
         if (block + b >= blocks) {
@@ -150,7 +150,7 @@ KERNEL_INLINE void amx_scale(const struct type_form form, const struct wide *w, 
     AMX_MEMORY();
     KERNEL_UNROLL
     for (int t = 0; t < AMX_TOKENS; t++) {
-        const vf16 found[2] = {vf_load(sums + 16 * t), vf_load(sums + (dots_parts(form) - 1) * 256 + 16 * t)};
+        const vf16 found[2] = {vf_load(sums + 16 * t), vf_load(sums + (type_parts(form) - 1) * 256 + 16 * t)};
         acc[t] = scaled_sums(acc[t], scale, d[t], wide_sum(form, w, found));
         if (form.minimum)
             acc[t] = vf_fma(vf_load(w->m), vf_set1(dsum[t]), acc[t]);
@@ -194,7 +194,7 @@ struct amx_round {
 
 KERNEL_INLINE void amx_multiply(const struct type_form form, const struct amx_round *round)
 {
-    const int parts = dots_parts(form);
+    const int parts = type_parts(form);
     const size_t lines = round->next_bytes / 64 / round->groups + 1;
     _Alignas(64) float ring[4][256];
     const uint8_t *a = round->tiles, *w = (const uint8_t *)round->panel[0].q;
@@ -236,14 +236,14 @@ KERNEL_INLINE void amx_multiply(const struct type_form form, const struct amx_ro
 }
 
 /* The call's tokens of some groups. */
-static void amx_store(const struct backend_matmul *call, size_t pack, size_t packs, size_t group, size_t groups,
-                      float (*sums)[2][256])
+static void amx_store(const struct type_form form, const struct backend_matmul *call, size_t pack, size_t packs,
+                      size_t group, size_t groups, float (*sums)[2][256])
 {
     for (size_t g = 0; g < groups; g++) {
         const size_t begin = (group + g) * AMX_TOKENS;
         const size_t first = MAX_OF(begin, call->token_first), last = MIN_OF(begin + AMX_TOKENS, call->token_last);
         for (size_t p = 0; p < packs; p++)
-            tile_store(call, pack + p, first, last - first, (const vf16 *)(const void *)sums[g][p] + (first - begin));
+            tile_finish(form, call, pack + p, first, last - first, (vf16 *)(void *)sums[g][p] + (first - begin));
     }
 }
 
@@ -252,7 +252,7 @@ KERNEL_INLINE void amx_product(const struct type_form form, const struct backend
 {
     const struct backend_matrix *matrix = call->matrix;
     const size_t blocks = matrix->columns / BACKEND_BLOCK, padded = backend_tiles_blocks(matrix->columns);
-    const size_t parts = (size_t)dots_parts(form), step = AMX_DOTS / parts, group_bytes = padded * AMX_BLOCK_BYTES;
+    const size_t parts = (size_t)type_parts(form), step = AMX_DOTS / parts, group_bytes = padded * AMX_BLOCK_BYTES;
     const size_t most = MIN_OF(MAX_OF(AMX_ACTIVATIONS_BYTES / group_bytes, (size_t)1), (size_t)AMX_GROUPS);
     const size_t end = (call->token_last + AMX_TOKENS - 1) / AMX_TOKENS;
     _Alignas(64) uint16_t table[64];
@@ -284,7 +284,7 @@ KERNEL_INLINE void amx_product(const struct type_form form, const struct backend
                     block + step < blocks ? data + type_head_at(form, block + step) : data + 2 * matrix->pack_bytes;
                 amx_multiply(form, &round);
             }
-            amx_store(call, pack, round.packs, group, round.groups, sums);
+            amx_store(form, call, pack, round.packs, group, round.groups, sums);
         }
     }
 }
@@ -310,7 +310,7 @@ static void amx_matmul(const struct backend_matmul *call, size_t first, size_t l
         return;
     }
     amx_begin();
-    switch (call->matrix->type) {
+    switch (types_packed_as(call->matrix->type)) {
         TYPES_QUANTISED(AMX_CASE)
     default:
         UNREACHABLE();

@@ -15,25 +15,19 @@ KERNEL_INLINE __m512i broadcast_4(const void *from)
     return _mm512_set1_epi32(four);
 }
 
-/* How many sums a block has: each half's own, if that has a scale of its own. */
-KERNEL_INLINE int dots_parts(const struct type_form form)
-{
-    return form.scales == TYPE_SCALES_HALVES ? 2 : 1;
-}
-
 /* Sums of 16 outputs over block `at` of the activations, or one half of it, before their first inputs. */
 KERNEL_INLINE __m512i dots_begin(const struct type_form form, const struct backend_act *act, size_t at, const int part)
 {
 #if VEC_VNNI
     /* By scalars: the vectors' multipliers are what products wait for. */
     const int16_t *half = act->pairs[at] + 2 * part;
-    return _mm512_set1_epi32(-(int32_t)form.offset * (dots_parts(form) == 2 ? half[0] + half[1] : act->sum[at]));
+    return _mm512_set1_epi32(-(int32_t)form.offset * (type_parts(form) == 2 ? half[0] + half[1] : act->sum[at]));
 #else
     const __m512i offset = _mm512_set1_epi16((short)-(int)form.offset);
-    if (form.offset == 0 || form.bits == 8)
+    if (form.offset == 0 || type_fills_bytes(form))
         return _mm512_setzero_si512();
     __m512i pairs = broadcast_4(act->pairs[at] + 2 * part);
-    if (dots_parts(form) == 1)
+    if (type_parts(form) == 1)
         pairs = _mm512_add_epi16(pairs, broadcast_4(act->pairs[at] + 2));
     return _mm512_mullo_epi16(pairs, offset);
 #endif
@@ -55,7 +49,7 @@ KERNEL_INLINE __m512i dots_add(const struct type_form form, __m512i sums, __m512
     (void)form;
     return _mm512_dpbusd_epi32(sums, q, a);
 #else
-    if (form.bits < 8)
+    if (!type_fills_bytes(form))
         return in_order(_mm512_add_epi16(sums, _mm512_maddubs_epi16(q, a)));
     const __m512i w = _mm512_xor_si512(q, _mm512_set1_epi8(-128));
     const __m512i signed_a = _mm512_mask_sub_epi8(a, _mm512_movepi8_mask(w), _mm512_setzero_si512(), a);
@@ -67,7 +61,7 @@ KERNEL_INLINE __m512i dots_add(const struct type_form form, __m512i sums, __m512
 KERNEL_INLINE vf16 dots_end(const struct type_form form, __m512i sums)
 {
 #if !VEC_VNNI
-    if (form.bits < 8)
+    if (!type_fills_bytes(form))
         sums = _mm512_madd_epi16(sums, _mm512_set1_epi16(1));
 #endif
     (void)form;
@@ -161,7 +155,7 @@ KERNEL_INLINE void wide_scales(const int8_t *scales, struct wide *to)
 /* A block's whole sum, of its one part or its two. */
 KERNEL_INLINE vf16 wide_sum(const struct type_form form, const struct wide *w, const vf16 parts[2])
 {
-    if (dots_parts(form) == 1)
+    if (type_parts(form) == 1)
         return parts[0];
     return vf_fma(vf_load((const float *)(const void *)w->scales[1]), parts[1],
                   vf_mul(vf_load((const float *)(const void *)w->scales[0]), parts[0]));
@@ -171,7 +165,7 @@ KERNEL_INLINE void tile_wide(const int tokens, const struct type_form form, cons
                              size_t count, const struct backend_act *act, size_t token, size_t block, vf16 *acc)
 {
     const size_t blocks = act->columns / 32;
-    const int parts = dots_parts(form);
+    const int parts = type_parts(form);
     for (size_t b = 0; b < count; b++, w++) {
         __m512i sums[2][VEC_TILE_WIDE];
         KERNEL_UNROLL

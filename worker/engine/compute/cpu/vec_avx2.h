@@ -57,6 +57,28 @@ KERNEL_INLINE vf16 vf_load_i8(const int8_t *from)
                   _mm256_cvtepi32_ps(_mm256_cvtepi8_epi32(_mm_srli_si128(bytes, 8)))};
 }
 
+KERNEL_INLINE vf16 vf_load_f8(const uint8_t *from)
+{
+    const __m256i words = _mm256_cvtepi8_epi16(_mm_loadu_si128((const __m128i *)(const void *)from));
+    const __m256i halves = _mm256_and_si256(_mm256_slli_epi16(words, 7), _mm256_set1_epi16(~0x4000));
+    return (vf16){_mm256_cvtph_ps(_mm256_castsi256_si128(halves)),
+                  _mm256_cvtph_ps(_mm256_extracti128_si256(halves, 1))};
+}
+
+KERNEL_INLINE vf16 vf_load_exponents(const uint8_t *from)
+{
+    const __m128i less = _mm_subs_epu8(_mm_loadu_si128((const __m128i *)(const void *)from), _mm_set1_epi8(1));
+    return (vf16){_mm256_castsi256_ps(_mm256_slli_epi32(_mm256_cvtepu8_epi32(less), 23)),
+                  _mm256_castsi256_ps(_mm256_slli_epi32(_mm256_cvtepu8_epi32(_mm_srli_si128(less, 8)), 23))};
+}
+
+KERNEL_INLINE vf16 vf_load_pairs(const int16_t *from)
+{
+    const __m256i ones = _mm256_set1_epi16(1), *pairs = (const __m256i *)(const void *)from;
+    return (vf16){_mm256_cvtepi32_ps(_mm256_madd_epi16(_mm256_loadu_si256(pairs), ones)),
+                  _mm256_cvtepi32_ps(_mm256_madd_epi16(_mm256_loadu_si256(pairs + 1), ones))};
+}
+
 KERNEL_INLINE void vf_store(float *to, vf16 a)
 {
     _mm256_storeu_ps(to, a.low);
@@ -208,6 +230,12 @@ KERNEL_INLINE vi64 vi_shift(vi64 a, const int left)
     return (vi64){_mm256_srli_epi32(a.low, -left), _mm256_srli_epi32(a.high, -left)};
 }
 
+KERNEL_INLINE vi64 vi_look_up(uint64_t low, uint64_t high, vi64 a)
+{
+    const __m256i table = _mm256_set_epi64x((long long)high, (long long)low, (long long)high, (long long)low);
+    return (vi64){_mm256_shuffle_epi8(table, a.low), _mm256_shuffle_epi8(table, a.high)};
+}
+
 #include "worker/engine/compute/cpu/numbers.h"
 
 /* ── integer tiles ───────────────────────────────────────────────────────────────────────────────────────────── */
@@ -298,11 +326,26 @@ KERNEL_INLINE void tile_q4(const int tokens, const int with_min, const uint8_t *
     }
 }
 
+/* The same for signed weights of 8 bits: sums have 32 bits. */
+KERNEL_INLINE void add_group_8(const int tokens, __m256i w_low, __m256i w_high, const int8_t *a, size_t a_stride,
+                               __m256i *low, __m256i *high)
+{
+    const __m256i ones = _mm256_set1_epi16(1), abs_low = _mm256_abs_epi8(w_low), abs_high = _mm256_abs_epi8(w_high);
+    KERNEL_UNROLL
+    for (int t = 0; t < tokens; t++) {
+        const __m256i four = broadcast_4(a + (size_t)t * a_stride);
+        const __m256i pairs_low = _mm256_maddubs_epi16(abs_low, _mm256_sign_epi8(four, w_low));
+        const __m256i pairs_high = _mm256_maddubs_epi16(abs_high, _mm256_sign_epi8(four, w_high));
+        low[t] = _mm256_add_epi32(low[t], _mm256_madd_epi16(pairs_low, ones));
+        high[t] = _mm256_add_epi32(high[t], _mm256_madd_epi16(pairs_high, ones));
+        __asm__ volatile("" : "+x"(low[t]), "+x"(high[t]));
+    }
+}
+
 KERNEL_INLINE void tile_q8(const int tokens, const uint8_t *pack, const struct backend_act *act, size_t token,
                            vf16 *acc)
 {
     const size_t blocks = act->columns / 32;
-    const __m256i ones = _mm256_set1_epi16(1);
     for (size_t b = 0; b < blocks; b++, pack += 544) {
         __m256i low[VEC_TILE_Q8], high[VEC_TILE_Q8];
         kernel_read_ahead(pack, 544);
@@ -310,18 +353,9 @@ KERNEL_INLINE void tile_q8(const int tokens, const uint8_t *pack, const struct b
         for (int t = 0; t < tokens; t++)
             low[t] = high[t] = _mm256_setzero_si256();
         KERNEL_UNROLL
-        for (int j = 0; j < 8; j++) {
-            const __m256i w_low = load_256(pack + 32 + 64 * j), w_high = load_256(pack + 64 + 64 * j);
-            const __m256i abs_low = _mm256_abs_epi8(w_low), abs_high = _mm256_abs_epi8(w_high);
-            KERNEL_UNROLL
-            for (int t = 0; t < tokens; t++) {
-                const __m256i a = broadcast_4(act->q + ((token + (size_t)t) * blocks + b) * 32 + 4 * j);
-                const __m256i pairs_low = _mm256_maddubs_epi16(abs_low, _mm256_sign_epi8(a, w_low));
-                const __m256i pairs_high = _mm256_maddubs_epi16(abs_high, _mm256_sign_epi8(a, w_high));
-                low[t] = _mm256_add_epi32(low[t], _mm256_madd_epi16(pairs_low, ones));
-                high[t] = _mm256_add_epi32(high[t], _mm256_madd_epi16(pairs_high, ones));
-            }
-        }
+        for (int j = 0; j < 8; j++)
+            add_group_8(tokens, load_256(pack + 32 + 64 * j), load_256(pack + 64 + 64 * j),
+                        act->q + (token * blocks + b) * 32 + 4 * j, act->columns, low, high);
         const vf16 d = vf_load_f16((const uint16_t *)(const void *)pack);
         KERNEL_UNROLL
         for (int t = 0; t < tokens; t++) {
@@ -353,18 +387,49 @@ KERNEL_INLINE __m256i wide_start(const struct type_form form, const int16_t pair
     int32_t two;
     memcpy(&two, pairs + 2 * half, sizeof two);
     __m256i sums = _mm256_set1_epi32(two);
-    if (form.scales != TYPE_SCALES_HALVES) {
+    if (type_parts(form) == 1) {
         memcpy(&two, pairs + 2, sizeof two);
         sums = _mm256_add_epi16(sums, _mm256_set1_epi32(two));
     }
     return _mm256_mullo_epi16(sums, _mm256_set1_epi16((short)-(int)form.offset));
 }
 
+/* Of types whose q fills a byte. */
+KERNEL_INLINE void tile_wide_8(const int tokens, const struct type_form form, const bool ready, const struct wide *w,
+                               size_t count, const struct backend_act *act, size_t token, size_t block, vf16 *acc)
+{
+    const size_t blocks = act->columns / 32;
+    const __m256i sign = _mm256_set1_epi8(-128);
+    for (size_t b = 0; b < count; b++, w++) {
+        const size_t at = token * blocks + block + b;
+        __m256i low[VEC_TILE_WIDE], high[VEC_TILE_WIDE];
+        KERNEL_UNROLL
+        for (int t = 0; t < tokens; t++)
+            low[t] = high[t] = _mm256_setzero_si256();
+        KERNEL_UNROLL
+        for (int i = 0; i < 8; i++) {
+            const vi64 q = ready ? vi_load(w->q[i]) : wide_numbers(form, w->packed, i);
+            add_group_8(tokens, _mm256_xor_si256(q.low, sign), _mm256_xor_si256(q.high, sign), act->q + at * 32 + 4 * i,
+                        act->columns, low, high);
+        }
+        const vf16 d = vf_load(w->d);
+        KERNEL_UNROLL
+        for (int t = 0; t < tokens; t++) {
+            acc[t].low = scaled_sums(acc[t].low, d.low, act->d[at + (size_t)t * blocks], low[t]);
+            acc[t].high = scaled_sums(acc[t].high, d.high, act->d[at + (size_t)t * blocks], high[t]);
+        }
+    }
+}
+
 KERNEL_INLINE void tile_wide(const int tokens, const struct type_form form, const bool ready, const struct wide *w,
                              size_t count, const struct backend_act *act, size_t token, size_t block, vf16 *acc)
 {
     const size_t blocks = act->columns / 32;
-    const int parts = form.scales == TYPE_SCALES_HALVES ? 2 : 1; /* that are summed apart */
+    const int parts = type_parts(form);
+    if (type_fills_bytes(form)) {
+        tile_wide_8(tokens, form, ready, w, count, act, token, block, acc);
+        return;
+    }
     for (size_t b = 0; b < count; b++, w++) {
         __m256i low[2][VEC_TILE_WIDE], high[2][VEC_TILE_WIDE];
         KERNEL_UNROLL

@@ -42,6 +42,23 @@ KERNEL_INLINE vf16 vf_load_i8(const int8_t *from)
     return _mm512_cvtepi32_ps(_mm512_cvtepi8_epi32(_mm_loadu_si128((const __m128i *)(const void *)from)));
 }
 
+KERNEL_INLINE vf16 vf_load_f8(const uint8_t *from)
+{
+    const __m256i words = _mm256_cvtepi8_epi16(_mm_loadu_si128((const __m128i *)(const void *)from));
+    return _mm512_cvtph_ps(_mm256_and_si256(_mm256_slli_epi16(words, 7), _mm256_set1_epi16(~0x4000)));
+}
+
+KERNEL_INLINE vf16 vf_load_exponents(const uint8_t *from)
+{
+    const __m128i less = _mm_subs_epu8(_mm_loadu_si128((const __m128i *)(const void *)from), _mm_set1_epi8(1));
+    return _mm512_castsi512_ps(_mm512_slli_epi32(_mm512_cvtepu8_epi32(less), 23));
+}
+
+KERNEL_INLINE vf16 vf_load_pairs(const int16_t *from)
+{
+    return _mm512_cvtepi32_ps(_mm512_madd_epi16(_mm512_loadu_si512(from), _mm512_set1_epi16(1)));
+}
+
 KERNEL_INLINE void vf_store(float *to, vf16 a)
 {
     _mm512_storeu_ps(to, a);
@@ -177,6 +194,11 @@ KERNEL_INLINE vi64 vi_or(vi64 a, vi64 b)
 KERNEL_INLINE vi64 vi_shift(vi64 a, const int left)
 {
     return left >= 0 ? _mm512_slli_epi32(a, (unsigned)left) : _mm512_srli_epi32(a, (unsigned)-left);
+}
+
+KERNEL_INLINE vi64 vi_look_up(uint64_t low, uint64_t high, vi64 a)
+{
+    return _mm512_shuffle_epi8(_mm512_broadcast_i32x4(_mm_set_epi64x((long long)high, (long long)low)), a);
 }
 
 #include "worker/engine/compute/cpu/numbers.h"

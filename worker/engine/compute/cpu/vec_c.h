@@ -59,6 +59,30 @@ KERNEL_INLINE vf16 vf_load_i8(const int8_t *from)
     return r;
 }
 
+/* Floats of 8 bits, each divided by FP8_SHRUNK. */
+KERNEL_INLINE vf16 vf_load_f8(const uint8_t *from)
+{
+    vf16 r;
+    VEC_EACH(i) r.v[i] = half_to_float(fp8_half(from[i]));
+    return r;
+}
+
+/* 2^(e − 128); 0 where that is a denormal. */
+KERNEL_INLINE vf16 vf_load_exponents(const uint8_t *from)
+{
+    vf16 r;
+    VEC_EACH(i) r.v[i] = half_bits_float(from[i] == 0 ? 0 : (from[i] - 1u) << 23);
+    return r;
+}
+
+/* The sums of 16 pairs. */
+KERNEL_INLINE vf16 vf_load_pairs(const int16_t *from)
+{
+    vf16 r;
+    VEC_EACH(i) r.v[i] = (float)(from[2 * i] + from[2 * i + 1]);
+    return r;
+}
+
 KERNEL_INLINE void vf_store(float *to, vf16 a)
 {
     memcpy(to, a.v, sizeof a.v);
@@ -224,6 +248,16 @@ KERNEL_INLINE vi64 vi_shift(vi64 a, const int left)
     return a;
 }
 
+/* Each byte, below 16, becomes that byte of the table whose halves are `low` and `high`. */
+KERNEL_INLINE vi64 vi_look_up(uint64_t low, uint64_t high, vi64 a)
+{
+    const uint64_t halves[2] = {low, high};
+    uint8_t *bytes = (uint8_t *)a.word;
+    for (int i = 0; i < 64; i++)
+        bytes[i] = ((const uint8_t *)halves)[bytes[i]];
+    return a;
+}
+
 #include "worker/engine/compute/cpu/numbers.h"
 
 /* Σ over one block of 32: 16 outputs, exact in int32. */
@@ -302,9 +336,11 @@ KERNEL_INLINE void wide_scales(const int8_t *scales, struct wide *to)
         VEC_EACH(o) to->scales[half][o] = scales[16 * half + o];
 }
 
-/* The next `count` blocks of `tokens` × 16 outputs, from block `block` on. */
-KERNEL_INLINE void tile_wide(const int tokens, const struct type_form form, const bool ready, const struct wide *w,
-                             size_t count, const struct backend_act *act, size_t token, size_t block, vf16 *acc)
+/* The next `count` blocks of `tokens` × 16 outputs, from block `block` on. One copy serves all types and sizes. */
+static __attribute__((noinline, unused)) void tile_wide(const int tokens, const struct type_form form, const bool ready,
+                                                        const struct wide *w, size_t count,
+                                                        const struct backend_act *act, size_t token, size_t block,
+                                                        vf16 *acc)
 {
     const size_t blocks = act->columns / 32;
     for (size_t b = 0; b < count; b++, w++) {
@@ -320,7 +356,7 @@ KERNEL_INLINE void tile_wide(const int tokens, const struct type_form form, cons
                 int32_t half[2] = {0, 0};
                 for (int k = 0; k < 32; k++)
                     half[k / 16] += ((int32_t)q[k / 4][4 * o + k % 4] - (int32_t)form.offset) * a[k];
-                if (form.scales == TYPE_SCALES_HALVES)
+                if (type_parts(form) == 2)
                     sums[o] = w->scales[0][o] * half[0] + w->scales[1][o] * half[1];
                 else
                     sums[o] = half[0] + half[1];

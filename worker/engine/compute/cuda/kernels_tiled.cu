@@ -262,7 +262,7 @@ BOTH struct tile_shape shape_of(const enum tile_size size)
     TILE_KERNEL(small_##name, name##_form(), SMALL, 4)                                                                 \
     TILE_KERNEL(medium_##name, name##_form(), MEDIUM, 4)                                                               \
     TILE_KERNEL(large_##name, name##_form(), LARGE, 3)
-TYPES_QUANTISED(TILE_KERNELS)
+TYPES_DEVICE(TILE_KERNELS)
 
 #define TILE_CASE(type, name)                                                                                          \
     case MODEL_##type:                                                                                                 \
@@ -273,7 +273,7 @@ TYPES_QUANTISED(TILE_KERNELS)
 static const void *kernel_of(enum model_type type, enum tile_size size)
 {
     switch (type) {
-        TYPES_QUANTISED(TILE_CASE)
+        TYPES_DEVICE(TILE_CASE)
     default:
         return NULL; /* products.c sends no other */
     }

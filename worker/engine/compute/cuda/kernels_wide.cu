@@ -88,7 +88,7 @@ DEVICE void wide(const struct type_form form, const struct products *p)
     {                                                                                                                  \
         wide(name##_form(), p);                                                                                        \
     }
-TYPES_WIDE(WIDE_KERNEL)
+TYPES_DEVICE_WIDE(WIDE_KERNEL)
 
 #define WIDE_CASE(type, name)                                                                                          \
     case MODEL_##type:                                                                                                 \
@@ -99,7 +99,7 @@ void products_wide(cudaStream_t stream, struct products *products, enum model_ty
 {
     const void *kernel = NULL;
     switch (type) {
-        TYPES_WIDE(WIDE_CASE)
+        TYPES_DEVICE_WIDE(WIDE_CASE)
     default:
         return; /* products.c sends no other */
     }

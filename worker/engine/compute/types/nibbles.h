@@ -1,4 +1,4 @@
-/* types/nibbles: what the files' blocks of 4 to 6 bits have in common: words of four nibbles, and single bits beside
+/* types/nibbles: what the files' blocks of 2 to 6 bits have in common: words of four nibbles, and single bits beside
  * them. */
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_TYPES_NIBBLES_H
 #define SHOAL_WORKER_ENGINE_COMPUTE_TYPES_NIBBLES_H
@@ -25,6 +25,16 @@ TYPE_INLINE void nibbles_read_wide(const uint8_t *from, unsigned high, uint32_t 
         uint32_t word;
         memcpy(&word, from + 4 * i, 4);
         q[i] = word >> 4 * high & 0x0f0f0f0fu;
+    }
+}
+
+/* 64 bytes for eight blocks: each 32 have two bits of four blocks, the first one lowest. */
+TYPE_INLINE void nibbles_read_twos(const uint8_t *from, unsigned block, uint32_t q[8])
+{
+    for (unsigned i = 0; i < 8; i++) {
+        uint32_t word;
+        memcpy(&word, from + 32 * (block / 4) + 4 * i, 4);
+        q[i] = word >> block % 4 * 2 & 0x03030303u;
     }
 }
 

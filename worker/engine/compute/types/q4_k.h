@@ -10,7 +10,7 @@
 
 TYPE_INLINE struct type_form q4_k_form(void)
 {
-    const struct type_form form = {8, 4, 0, true, TYPE_SCALES_MINIMA, 0};
+    const struct type_form form = {8, 4, 0, true, TYPE_SCALES_MINIMA, 0, TYPE_TABLE_NONE};
     return form;
 }
 

@@ -6,7 +6,7 @@
 
 TYPE_INLINE struct type_form q5_0_form(void)
 {
-    const struct type_form form = {1, 5, 16, false, TYPE_SCALES_NONE, 0};
+    const struct type_form form = {1, 5, 16, false, TYPE_SCALES_NONE, 0, TYPE_TABLE_NONE};
     return form;
 }
 

@@ -8,7 +8,7 @@
 
 TYPE_INLINE struct type_form q5_k_form(void)
 {
-    const struct type_form form = {8, 5, 16, true, TYPE_SCALES_MINIMA, 0};
+    const struct type_form form = {8, 5, 16, true, TYPE_SCALES_MINIMA, 0, TYPE_TABLE_NONE};
     return form;
 }
 

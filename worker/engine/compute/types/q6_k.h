@@ -10,7 +10,7 @@
 
 TYPE_INLINE struct type_form q6_k_form(void)
 {
-    const struct type_form form = {8, 6, 32, false, TYPE_SCALES_HALVES, 208};
+    const struct type_form form = {8, 6, 32, false, TYPE_SCALES_HALVES, 208, TYPE_TABLE_NONE};
     return form;
 }
 

@@ -8,7 +8,7 @@
 
 TYPE_INLINE struct type_form q8_0_form(void)
 {
-    const struct type_form form = {1, 8, 128, false, TYPE_SCALES_NONE, 0};
+    const struct type_form form = {1, 8, 128, false, TYPE_SCALES_NONE, 0, TYPE_TABLE_NONE};
     return form;
 }
 
