@@ -43,6 +43,7 @@ static const struct command commands[] = {
     {"token", "Manage join tokens", NULL},
     {"join", "Join this host to a cluster", command_join},
     {"identity", "Generate a key pair and print its public key", command_identity},
+    {"audit", "Show or verify the audit log", command_audit},
     {"backup", "Save the cluster's state to an encrypted backup", command_backup},
     {"restore", "Restore from a backup", command_restore},
     {"bench", "Load test an OpenAI-compatible server", command_bench},

@@ -100,6 +100,8 @@ static bool is_ours(const struct operator_channel *channel, const struct proto_m
         return message->any.usage_file.request == channel->sequence;
     case PROTO_BUDGETS:
         return message->any.budgets.request == channel->sequence;
+    case PROTO_AUDIT:
+        return message->any.audit.request == channel->sequence;
     case PROTO_OUTCOME:
         return message->any.outcome.client == channel->client_id && message->any.outcome.sequence == channel->sequence;
     default:

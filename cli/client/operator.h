@@ -42,6 +42,9 @@ MUST_CHECK enum status operator_usage(struct operator_channel *channel, const st
 /* Budgets, and which routers hold how much of them: those of an owner such as "tenant/search"; "": all. */
 MUST_CHECK enum status operator_budgets(struct operator_channel *channel, const char *owner, uint64_t timeout_ms,
                                         const struct proto_budgets **out, struct error *error);
+/* A page of the audit log; asked->request is the channel's to say. */
+MUST_CHECK enum status operator_audit(struct operator_channel *channel, const struct proto_audit_ask *asked,
+                                      uint64_t timeout_ms, const struct proto_audit **out, struct error *error);
 /* Who belongs to the cluster. */
 MUST_CHECK enum status operator_roster(struct operator_channel *channel, uint64_t timeout_ms,
                                        const struct proto_members **out, struct error *error);

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "cli/client/operator_ask.h"
 #include "proto/key_pages.h"
+#include "proto/levels.h"
 
 /* A WANTED or FLEET, and the keys that it left out. */
 struct gathering {
@@ -176,5 +177,21 @@ enum status operator_gather_budgets(struct operator_channel *channel, const char
         status = status == STATUS_OK ? keep(arena, answer.frame, page, error) : status;
     }
     mem_free(all);
+    return status;
+}
+
+enum status operator_audit(struct operator_channel *channel, const struct proto_audit_ask *asked, uint64_t timeout_ms,
+                           const struct proto_audit **out, struct error *error)
+{
+    struct proto_audit_ask question = *asked;
+    struct operator_answer answer;
+    const enum status status = operator_ask_state(channel, PROTO_AUDIT_ASK, &question, &question.request, PROTO_AUDIT,
+                                                  timeout_ms, &answer, error);
+    if (status == STATUS_UNSUPPORTED || (status == STATUS_OK && answer.message->any.audit.level < 2)) {
+        (void)error_set(error, STATUS_UNSUPPORTED,
+                        "the audit log begins once all members run shoal " PROTO_LEVEL_VERSION);
+        return STATUS_UNSUPPORTED;
+    }
+    *out = &answer.message->any.audit;
     return status;
 }

@@ -66,6 +66,9 @@ static enum status add_state(struct making *making, struct error *error)
         if (status != STATUS_OK) {
             return status;
         }
+        if (part->refusal.length > 0) {
+            return error_set(error, STATUS_DENIED, "%.*s", (int)part->refusal.length, (const char *)part->refusal.data);
+        }
         if (part->index == 0) {
             return error_set(error, STATUS_CONFLICT,
                              "another backup has started, or the leader has changed: try again");
@@ -223,7 +226,8 @@ int command_backup(int argc, char **argv)
     static const struct opts opts = {
         .usage = "shoal backup FILE --for KEY [options]\n       shoal backup FILE --verify --key FILE",
         .summary = "Saves the cluster's state to an encrypted backup file.",
-        .details = "The backup holds models, tenants, keys, budgets, members and usage. Serving is not interrupted.\n"
+        .details = "The backup holds models, tenants, keys, budgets, members, usage and the audit log. Serving is not "
+                   "interrupted.\n"
                    "`shoal restore` restores it.\n"
                    "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal backup fleet.backup --for \"$PUBLIC_KEY\"\n"

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/terminal.h"
 #include "cli/client/manage.h"
+#include "cli/cluster/access.h"
 #include "cli/cluster/member_rotate.h"
 #include "cli/cluster/node_view.h"
 #include "cli/common/command.h"
@@ -19,6 +20,7 @@ enum { OUTPUT_MAX = 4 << 20, NAME_BYTES = 80 };
 struct member_options {
     struct manage_options manage; /* the first, as its rows want it */
     int role;                     /* of role_choices */
+    int access;                   /* -1: not given */
     const char *name, *key;
     uint8_t public_key[CURVE_KEY_BYTES];
 };
@@ -41,7 +43,7 @@ struct list {
 
 /* is_rotated: a former key still holds. */
 static void add_row(struct list *list, const char *role, struct bytes name, struct bytes key, struct bytes endpoint,
-                    bool is_rotated)
+                    struct bytes access, bool is_rotated)
 {
     if (list->is_json) {
         buf_append_text(&list->out, list->count++ > 0 ? ",\n {" : "{");
@@ -52,13 +54,17 @@ static void add_row(struct list *list, const char *role, struct bytes name, stru
         json_member_text(&list->out, "key", key);
         buf_append_text(&list->out, ", ");
         json_member_text(&list->out, "endpoint", endpoint);
+        buf_append_text(&list->out, ", ");
+        json_member_text(&list->out, "access", access);
         buf_printf(&list->out, ", \"rotating\": %s}", is_rotated ? "true" : "false");
         return;
     }
-    char name_text[NAME_BYTES], key_text[CURVE_TEXT_BYTES];
+    char name_text[NAME_BYTES], key_text[CURVE_TEXT_BYTES], more[NAME_BYTES];
+    snprintf(more, sizeof(more), "%s%s%.*s", is_rotated ? "and its previous key" : "",
+             is_rotated && access.length > 0 ? "; " : "", (int)access.length, (const char *)access.data);
     snprintf(name_text, sizeof(name_text), "%s/%.*s", role, (int)name.length, (const char *)name.data);
     snprintf(key_text, sizeof(key_text), "%.*s", (int)key.length, (const char *)key.data);
-    const char *const cells[] = {name_text, key_text, is_rotated ? "and its previous key" : ""};
+    const char *const cells[] = {name_text, key_text, more};
     table_add(list->table, cells);
 }
 
@@ -67,7 +73,7 @@ static void add_members(struct list *list, const struct proto_members *members)
     const struct bytes nowhere = {0};
     for (size_t i = 0; i < members->coordinators_count; i++) {
         const struct proto_view_coordinator *one = &members->coordinators[i];
-        add_row(list, "coordinator", one->name, one->key, one->endpoint, false);
+        add_row(list, "coordinator", one->name, one->key, one->endpoint, BYTES_LITERAL(""), false);
     }
     for (uint64_t role = PROTO_MEMBER_ROUTER; role <= PROTO_MEMBER_OPERATOR; role++) {
         for (size_t i = 0; i < members->members_count; i++) {
@@ -75,7 +81,8 @@ static void add_members(struct list *list, const struct proto_members *members)
             char key[CURVE_TEXT_BYTES] = "";
             if (one->role == role && one->key.length == CURVE_KEY_BYTES) {
                 crypto_z85_encode(key, one->key.data);
-                add_row(list, role_name(role), one->name, bytes_of_text(key), nowhere, one->former_key.length > 0);
+                add_row(list, role_name(role), one->name, bytes_of_text(key), nowhere, access_name(role, one->access),
+                        one->former_key.length > 0);
             }
         }
     }
@@ -89,7 +96,7 @@ static enum status list_members(struct manage *manage, struct error *error)
         return status;
     }
     struct list list = {.is_json = manage->options->output == MANAGE_JSON, .table = table_new(3)};
-    const char *const head[] = {"MEMBER", "PUBLIC KEY", ""};
+    const char *const head[] = {"MEMBER", "PUBLIC KEY", "ACCESS"};
     buf_init(&list.out, OUTPUT_MAX);
     table_add(list.table, head);
     add_members(&list, members);
@@ -118,15 +125,45 @@ static int member_ls(int argc, char **argv)
 
 /* ---- add --------------------------------------------------------------------------------------------------------- */
 
+/* NULL: there is none of that name, "node/n3". */
+static const struct proto_member *find(const struct proto_members *members, const char *name)
+{
+    for (size_t i = 0; i < members->members_count; i++) {
+        const struct proto_member *one = &members->members[i];
+        char text[NAME_BYTES];
+        snprintf(text, sizeof(text), "%s/%.*s", role_name(one->role), (int)one->name.length,
+                 (const char *)one->name.data);
+        if (strcmp(text, name) == 0) {
+            return one;
+        }
+    }
+    return NULL;
+}
+
+/* An operator that exists keeps its access, so that a script without --access promotes nobody. */
+static enum status check_access(struct manage *manage, const struct member_options *options, struct error *error)
+{
+    const struct proto_members *members;
+    char name[NAME_BYTES];
+    snprintf(name, sizeof(name), "operator/%s", options->name);
+    const enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    const struct proto_member *known = status == STATUS_OK ? find(members, name) : NULL;
+    return known == NULL || known->access == (uint64_t)options->access
+               ? status
+               : error_set(error, STATUS_EXISTS, "%s exists with another access: change it with `shoal member set`",
+                           name);
+}
+
 static enum status add(struct manage *manage, struct error *error)
 {
     const struct member_options *options = (const void *)manage->options;
     const struct proto_cmd_member_put command = {
         .member = {.role = (uint64_t)options->role + PROTO_MEMBER_ROUTER,
                    .name = bytes_of_text(options->name),
-                   .key = bytes_of(options->public_key, sizeof(options->public_key))}};
-    const enum status status = manage_propose(manage, PROTO_CMD_MEMBER_PUT, &command, error);
-    if (status == STATUS_OK) {
+                   .key = bytes_of(options->public_key, sizeof(options->public_key)),
+                   .access = (uint64_t)MAX_OF(options->access, 0)}};
+    enum status status = options->access >= 0 ? check_access(manage, options, error) : STATUS_OK;
+    if (status == STATUS_OK && (status = manage_propose(manage, PROTO_CMD_MEMBER_PUT, &command, error)) == STATUS_OK) {
         fprintf(stderr, "%s/%s is a member\n", role_name(command.member.role), options->name);
     }
     return status;
@@ -141,6 +178,8 @@ static int member_add(int argc, char **argv)
          "Name in its key file, such as n3 (required)"},
         {"key", 0, OPTS_TEXT, offsetof(struct member_options, key), NULL, 0, 0, NULL, "KEY",
          "Its public key, as printed by `shoal identity` (required)"},
+        {"access", 0, OPTS_CHOICE, offsetof(struct member_options, access), NULL, 0, 0, ACCESS_CHOICES, "LEVEL",
+         "What a new operator may do (default: admin)"},
         MANAGE_DIR,
         MANAGE_DO_TIMEOUT,
     };
@@ -148,11 +187,11 @@ static int member_add(int argc, char **argv)
         .usage = "shoal member add --role ROLE --name NAME --key KEY [options]",
         .summary = "Adds a router, node or operator to a running cluster. Nothing restarts.",
         .details = "Repeating the command changes nothing. To add a member with a different key, remove it first.\n"
-                   "\n" COMMAND_EXIT_CODES,
+                   "\n" ACCESS_HELP "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal member add --role node --name n3 --key \"$KEY\"",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
-    struct member_options options = {.role = -1};
+    struct member_options options = {.role = -1, .access = -1};
     struct manage manage;
     struct error error = {0};
     int exit_code;
@@ -162,6 +201,8 @@ static int member_add(int argc, char **argv)
     enum status status = STATUS_OK;
     if (options.role < 0 || options.name == NULL || options.key == NULL) {
         status = error_set(&error, STATUS_INVALID, "--role, --name and --key are all required");
+    } else if (options.access >= 0 && options.role + PROTO_MEMBER_ROUTER != PROTO_MEMBER_OPERATOR) {
+        status = error_set(&error, STATUS_INVALID, "--access applies only to --role operator");
     } else if (crypto_z85_decode(options.public_key, options.key) != STATUS_OK) {
         status = error_set(
             &error, STATUS_INVALID,
@@ -177,21 +218,6 @@ static int member_add(int argc, char **argv)
 }
 
 /* ---- remove ------------------------------------------------------------------------------------------------------ */
-
-/* NULL: there is none of that name, "node/n3". */
-static const struct proto_member *find(const struct proto_members *members, const char *name)
-{
-    for (size_t i = 0; i < members->members_count; i++) {
-        const struct proto_member *one = &members->members[i];
-        char text[NAME_BYTES];
-        snprintf(text, sizeof(text), "%s/%.*s", role_name(one->role), (int)one->name.length,
-                 (const char *)one->name.data);
-        if (strcmp(text, name) == 0) {
-            return one;
-        }
-    }
-    return NULL;
-}
 
 static enum status say_unknown(const struct proto_members *members, const char *name, struct error *error)
 {
@@ -285,9 +311,66 @@ static int member_remove(int argc, char **argv)
     return manage_run(&opts, argc, argv, &options, remove_member);
 }
 
+/* ---- set --------------------------------------------------------------------------------------------------------- */
+
+static enum status set(struct manage *manage, struct error *error)
+{
+    const struct member_options *options = (const void *)manage->options;
+    const char *name = manage->words[0];
+    const struct proto_members *members;
+    enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    const struct proto_member *member = find(members, name);
+    if (member == NULL) {
+        return say_unknown(members, name, error);
+    }
+    const struct proto_cmd_member_access command = {.name = member->name, .access = (uint64_t)options->access};
+    const struct bytes access = access_name(PROTO_MEMBER_OPERATOR, command.access);
+    if ((status = manage_propose(manage, PROTO_CMD_MEMBER_ACCESS, &command, error)) == STATUS_OK) {
+        fprintf(stderr, "%s has %.*s access\n", name, (int)access.length, (const char *)access.data);
+    }
+    return status;
+}
+
+static int member_set(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"access", 0, OPTS_CHOICE, offsetof(struct member_options, access), NULL, 0, 0, ACCESS_CHOICES, "LEVEL",
+         "What the operator may do (required)"},
+        MANAGE_DIR,
+        MANAGE_DO_TIMEOUT,
+    };
+    static const struct opts opts = {.usage = "shoal member set operator/NAME --access LEVEL [options]",
+                                     .summary = "Changes what an operator may do, with immediate effect.",
+                                     .details = ACCESS_HELP
+                                     "\nYou can't lower your own access, so a cluster always has an admin.\n"
+                                     "\n" COMMAND_EXIT_CODES,
+                                     .examples = "  shoal member set operator/bob --access read",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries),
+                                     .positional_min = 1,
+                                     .positional_max = 1};
+    struct member_options options = {.access = -1};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    if (options.access < 0 || strncmp(manage.words[0], "operator/", 9) != 0) {
+        (void)error_set(&error, STATUS_INVALID, "pass operator/NAME and --access read, operate or admin");
+        (void)command_fail(manage.command, STATUS_INVALID, &error);
+        return EXIT_USAGE;
+    }
+    return manage_perform(&manage, set);
+}
+
 const struct command member_commands[] = {
     {"ls", "List members and their public keys", member_ls},
     {"add", "Add a member", member_add},
+    {"set", "Change an operator's access", member_set},
     {"rotate", "Rotate a member's key", member_rotate},
     {"remove", "Remove a member and revoke its key", member_remove},
     {NULL, NULL, NULL},

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/crypto.h"
 #include "cli/client/manage.h"
+#include "cli/cluster/access.h"
 #include "cli/cluster/ticket.h"
 #include "cli/common/command.h"
 #include "cli/common/json_member.h"
@@ -14,11 +15,12 @@
 #include "net/identity.h"
 #include "proto/directory.h"
 
-enum { OUTPUT_MAX = 1 << 20, ID_BYTES = 13, ID_KEY_BYTES = 6, TEXT_BYTES = 80, TTL_MAX_S = 31536000 };
+enum { OUTPUT_MAX = 1 << 20, ID_BYTES = 13, ID_KEY_BYTES = 6, TEXT_BYTES = 96, TTL_MAX_S = 31536000 };
 
 struct token_options {
     struct manage_options manage; /* the first, as its rows want it */
     int role;                     /* of the choices */
+    int access;                   /* -1: not given */
     const char *name, *ttl;
     uint64_t ttl_s;
 };
@@ -119,6 +121,7 @@ static enum status create(struct manage *manage, struct error *error)
     const struct proto_cmd_token_put command = {.key = bytes_of(public_key, sizeof(public_key)),
                                                 .role = role,
                                                 .name = bytes_of_text(name),
+                                                .access = (uint64_t)MAX_OF(options->access, 0),
                                                 .length_s = options->ttl_s};
     status = manage_propose(manage, PROTO_CMD_TOKEN_PUT, &command, error);
     if (status == STATUS_OK) {
@@ -132,6 +135,9 @@ static enum status check(struct token_options *options, struct error *error)
 {
     if (options->role < 0) {
         return error_set(error, STATUS_INVALID, "--role is required: router, node, operator or coordinator");
+    }
+    if (options->access >= 0 && role_of(options) != PROTO_MEMBER_OPERATOR) {
+        return error_set(error, STATUS_INVALID, "--access applies only to --role operator");
     }
     if (!times_parse_length(options->ttl, &options->ttl_s) || options->ttl_s == 0 || options->ttl_s > TTL_MAX_S) {
         return error_set(error, STATUS_INVALID, "--ttl must be a duration up to 365d, such as 30m, 1h or 7d, not '%s'",
@@ -147,6 +153,8 @@ static int token_create(int argc, char **argv)
          "ROLE", "Role of the new host (required)"},
         {"name", 0, OPTS_TEXT, offsetof(struct token_options, name), NULL, 0, 0, NULL, "NAME",
          "Only allow this member name (default: the new host chooses)"},
+        {"access", 0, OPTS_CHOICE, offsetof(struct token_options, access), NULL, 0, 0, ACCESS_CHOICES, "LEVEL",
+         "What the new operator may do (default: admin)"},
         {"ttl", 0, OPTS_TEXT, offsetof(struct token_options, ttl), "1h", 0, 0, NULL, "TIME",
          "How long the token is valid: 30m, 1h, 7d"},
         MANAGE_DIR,
@@ -158,11 +166,12 @@ static int token_create(int argc, char **argv)
         .usage = "shoal token create --role ROLE [options]",
         .summary = "Creates a single-use join token for a new host, and prints it.",
         .details = "On that host, run shoal join TOKEN. Anyone with the token can join once: treat it as a password.\n"
-                   "\n" COMMAND_EXIT_CODES,
-        .examples = "  shoal token create --role node --ttl 30m",
+                   "\n" ACCESS_HELP "\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal token create --role node --ttl 30m\n"
+                    "  shoal token create --role operator --name bob --access read",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
-    struct token_options options = {.role = -1};
+    struct token_options options = {.role = -1, .access = -1};
     struct manage manage;
     struct error error = {0};
     int exit_code;
@@ -189,6 +198,8 @@ static void show_json(const struct proto_members *members)
         buf_printf(&out, "%s{\"id\": \"%s\", \"role\": \"%s\", ", i > 0 ? ",\n " : "", id, role_name(token->role));
         json_member_text(&out, "name", token->name);
         buf_append_text(&out, ", ");
+        json_member_text(&out, "access", access_name(token->role, token->access));
+        buf_append_text(&out, ", ");
         json_member_time(&out, "created", token->created_s);
         buf_append_text(&out, ", ");
         json_member_time(&out, "expires", token->expires_s);
@@ -211,8 +222,10 @@ static void show_table(const struct proto_members *members)
         const struct proto_token *token = &members->tokens[i];
         char id[ID_BYTES], role[TEXT_BYTES], expires[TIMES_BYTES], used_by[TEXT_BYTES];
         crypto_hex(id, token->key.data, ID_KEY_BYTES);
-        snprintf(role, sizeof(role), "%s%s%.*s", role_name(token->role), token->name.length > 0 ? "/" : "",
-                 (int)token->name.length, (const char *)token->name.data);
+        const struct bytes access = access_name(token->role, token->access);
+        snprintf(role, sizeof(role), "%s%s%.*s%s%.*s", role_name(token->role), token->name.length > 0 ? "/" : "",
+                 (int)token->name.length, (const char *)token->name.data, access.length > 0 ? ", " : "",
+                 (int)access.length, (const char *)access.data);
         snprintf(used_by, sizeof(used_by), "%.*s", (int)token->used_by.length, (const char *)token->used_by.data);
         const char *const cells[] = {id, role, times_write(token->expires_s, expires),
                                      used_by[0] != '\0' ? used_by : "-"};

@@ -64,6 +64,7 @@ int command_export(int argc, char **argv);
 int command_plan(int argc, char **argv);
 int command_apply(int argc, char **argv);
 int command_history(int argc, char **argv);
+int command_audit(int argc, char **argv);
 int command_revert(int argc, char **argv);
 int command_chat(int argc, char **argv);
 int command_models(int argc, char **argv);

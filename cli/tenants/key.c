@@ -295,14 +295,18 @@ static int key_rotate(int argc, char **argv)
     return manage_run(&opts, argc, argv, &options, rotate);
 }
 
-static enum status set_tier(struct manage *manage, struct error *error)
+static enum status set_key(struct manage *manage, struct error *error)
 {
     const struct key_options *options = (const void *)manage->options;
     char id[KEY_ID_BYTES] = "", what[256];
     enum status status = find_key(manage, manage->words[0], id, what, sizeof(what), error);
-    const struct proto_cmd_key_tier command = {.id = bytes_of_text(id), .tier = (uint64_t)options->tier};
-    if (status == STATUS_OK) {
-        status = manage_propose(manage, PROTO_CMD_KEY_TIER, &command, error);
+    const struct proto_cmd_key_scope scope = {.id = bytes_of_text(id), .scope = (uint64_t)options->scope};
+    const struct proto_cmd_key_tier tier = {.id = bytes_of_text(id), .tier = (uint64_t)options->tier};
+    if (status == STATUS_OK && options->scope >= 0) {
+        status = manage_propose(manage, PROTO_CMD_KEY_SCOPE, &scope, error);
+    }
+    if (status == STATUS_OK && options->tier >= 0) {
+        status = manage_propose(manage, PROTO_CMD_KEY_TIER, &tier, error);
     }
     if (status == STATUS_OK && (status = manage_tell_routers(manage, error)) == STATUS_OK) {
         fprintf(stderr, "%s is changed\n", what);
@@ -314,20 +318,34 @@ static int key_set(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
         {"tier", 0, OPTS_CHOICE, offsetof(struct key_options, tier), NULL, 0, 0, KEY_TIERS, "TIER", KEY_TIER_HELP},
+        {"scope", 0, OPTS_CHOICE, offsetof(struct key_options, scope), NULL, 0, 0, "models|view", "SCOPE",
+         "With view, the key also sees the whole fleet in the web console"},
         MANAGE_DIR,
         MANAGE_TOLD_TIMEOUT,
     };
-    static const struct opts opts = {.usage = "shoal key set --tier TIER [options] ID",
-                                     .summary = "Sets a key's service tier, which decides its priority under load.",
-                                     .details = COMMAND_EXIT_CODES,
-                                     .examples = "  shoal key set --tier priority 9f2c41d07ab3",
-                                     .entries = entries,
-                                     .entries_count = COUNT_OF(entries),
-                                     .needed = 1,
-                                     .positional_min = 1,
-                                     .positional_max = 1};
-    struct key_options options = {0};
-    return manage_run(&opts, argc, argv, &options, set_tier);
+    static const struct opts opts = {
+        .usage = "shoal key set [--tier TIER] [--scope SCOPE] [options] ID",
+        .summary = "Sets a key's service tier, which decides its priority under load, or its scope.",
+        .details = COMMAND_EXIT_CODES,
+        .examples = "  shoal key set --tier priority 9f2c41d07ab3\n"
+                    "  shoal key set --scope view 9f2c41d07ab3",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct key_options options = {.tier = -1, .scope = -1};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    if (options.tier < 0 && options.scope < 0) {
+        (void)error_set(&error, STATUS_INVALID, "--tier or --scope is required");
+        (void)command_fail(manage.command, STATUS_INVALID, &error);
+        return EXIT_USAGE;
+    }
+    return manage_perform(&manage, set_key);
 }
 
 static enum status revoke_key(struct manage *manage, struct error *error)

@@ -36,6 +36,7 @@ void roster_add_seed(struct roster *roster, enum proto_member_role role, const c
 struct proto_member roster_told(const struct roster_member *member)
 {
     return (struct proto_member){.role = member->role,
+                                 .access = member->access,
                                  .name = bytes_of_text(member->name),
                                  .key = bytes_of(member->key, sizeof(member->key)),
                                  .former_key = member->is_rotated && !member->is_former
@@ -54,6 +55,7 @@ static void add_logged(struct roster *roster, const struct fsm_member *from, boo
     struct roster_member *to = &roster->list[roster->count++];
     fill(to, from->role, fsm_member_name(from), is_former ? from->former_key : from->key);
     to->is_logged = true;
+    to->access = from->access;
     to->is_unlisted =
         from->from_file && !is_former && roster->seeds_count > 0; /* `shoal join` writes a file without any */
     to->is_rotated = from->is_rotated;

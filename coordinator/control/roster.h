@@ -14,6 +14,7 @@ enum { ROSTER_SILENT_US = 5000000 };
 
 struct roster_member {
     enum proto_member_role role;
+    enum proto_access access;
     char name[65];
     uint8_t key[FSM_CURVE_KEY_BYTES];
     bool is_logged;             /* else only the file has it so far */

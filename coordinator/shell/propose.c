@@ -2,14 +2,17 @@
  *
  * Every command is decoded before it is proposed, and none is proposed that the log's format level does not have. An
  * operator's command with a seen_index goes into a cmd_once, so that the log takes it once, whoever leads when it is asked
- * for again. */
+ * for again. From format level 2 each command that the audit log records carries its note (coordinator/notes.h), and
+ * so a command that the leader refuses goes through the log, too. */
 #include <string.h>
 
 #include "base/check.h"
 #include "base/log.h"
 #include "coordinator/control/upkeep.h"
+#include "coordinator/notes.h"
 #include "coordinator/shell/shell.h"
 #include "coordinator/state/fsm_table.h"
+#include "proto/audit.h"
 #include "proto/levels.h"
 
 enum { OUTCOME_BYTES_MAX = 64 << 10, ONCE_BYTES_MAX = 1 << 20, COMMAND_ARENA_BYTES = 1 << 20 };
@@ -67,7 +70,7 @@ static void proposed(struct replog_propose *propose, enum status status, uint64_
         shell_tell_joined(shell, pending->channel, pending->client, status, detail);
     } else if (pending->is_seat) {
         shell_tell_seat(shell, pending->channel, pending->client, status, detail);
-    } else {
+    } else if (!pending->is_silent) {
         send_outcome(shell, pending, status, detail, index);
     }
     pending->used = false;
@@ -113,6 +116,48 @@ static enum status look_at(const struct shell *shell, struct bytes command, enum
     return status;
 }
 
+/* The note has no action if the log can't have one yet. */
+static void open_note(const struct shell *shell, struct bytes command, struct note *note)
+{
+    struct arena arena;
+    struct proto_message message;
+    arena_init(&arena, COMMAND_ARENA_BYTES);
+    if (shell->fsm.level < 2 || proto_decode(command, &arena, &message, NULL) != STATUS_OK) {
+        message.opcode = PROTO_PROPOSE;
+    }
+    note_open(note, &shell->fsm, &message);
+    arena_free(&arena);
+}
+
+static enum status propose_wrapped(struct shell *shell, enum proto_opcode opcode, const void *wrapper,
+                                   const struct shell_pending *pending)
+{
+    struct buf frame;
+    struct error error;
+    buf_init(&frame, ONCE_BYTES_MAX);
+    enum status status = proto_encode(&frame, opcode, wrapper, &error);
+    if (status == STATUS_OK) {
+        status = propose(shell, buf_bytes(&frame), pending);
+    }
+    buf_free(&frame);
+    return status;
+}
+
+/* Under the leader's name, if the audit log records such commands. */
+static enum status propose_as_leader(struct shell *shell, struct bytes command, const struct shell_pending *pending)
+{
+    struct note note;
+    open_note(shell, command, &note);
+    const struct proto_cmd_leader wrapper = {.who = bytes_of_text(shell->self->name),
+                                             .wall_s = peers_time_s(&shell->reports),
+                                             .command = command,
+                                             .note = note_told(&note)};
+    const enum status status = note.action[0] != '\0' ? propose_wrapped(shell, PROTO_CMD_LEADER, &wrapper, pending)
+                                                      : propose(shell, command, pending);
+    note_close(&note);
+    return status;
+}
+
 enum status shell_propose_own(struct shell *shell, struct bytes command)
 {
     enum proto_opcode opcode;
@@ -122,20 +167,10 @@ enum status shell_propose_own(struct shell *shell, struct bytes command)
     if (status == STATUS_OK && level > shell->fsm.level && opcode != PROTO_CMD_LEVEL) {
         status = STATUS_UNSUPPORTED;
     }
-    return status == STATUS_OK ? propose(shell, command, &(struct shell_pending){.own = true}) : status;
+    return status == STATUS_OK ? propose_as_leader(shell, command, &(struct shell_pending){.own = true}) : status;
 }
 
 /* ---- operators --------------------------------------------------------------------------------------------------- */
-
-/* Operators say what shall be; what is, and where it runs, is the leader's own to say. */
-static bool operator_may_propose(enum proto_opcode opcode)
-{
-    return fsm_is_wish(opcode) || opcode == PROTO_CMD_APPLY || opcode == PROTO_CMD_ROLLOUT_STEER ||
-           opcode == PROTO_CMD_MODEL_REST || opcode == PROTO_CMD_NODE_WISH || opcode == PROTO_CMD_NODE_REMOVE ||
-           opcode == PROTO_CMD_LEDGER_RELEASE || opcode == PROTO_CMD_MEMBER_PUT ||
-           opcode == PROTO_CMD_COORDINATOR_PUT || opcode == PROTO_CMD_COORDINATOR_REMOVE ||
-           opcode == PROTO_CMD_MEMBER_REMOVE || opcode == PROTO_CMD_TOKEN_PUT || opcode == PROTO_CMD_TOKEN_REMOVE;
-}
 
 /* Whether the log's level has what the command needs; `once`: also what takes it once. In the first moments of a leader, or
  * of a voter, whose clock is not known yet, the operator is told to ask again; a cluster with programs that are too old takes
@@ -164,24 +199,23 @@ static enum status check_level(struct shell *shell, unsigned level, bool *once, 
     return STATUS_OK;
 }
 
+/* settled: NULL, or the outcome that the leader has found itself, which the log only records. */
 static enum status propose_once(struct shell *shell, const char *who, const struct proto_propose *asked,
+                                const struct note *note, const struct fsm_outcome *settled,
                                 const struct shell_pending *pending)
 {
-    const struct proto_cmd_once command = {.client = asked->client,
-                                           .sequence = asked->sequence,
-                                           .seen_index = asked->seen_index,
-                                           .who = bytes_of_text(who),
-                                           .wall_s = peers_time_s(&shell->reports),
-                                           .command = asked->command};
-    struct buf frame;
-    struct error error;
-    buf_init(&frame, ONCE_BYTES_MAX);
-    enum status status = proto_encode(&frame, PROTO_CMD_ONCE, &command, &error);
-    if (status == STATUS_OK) {
-        status = propose(shell, buf_bytes(&frame), pending);
+    struct proto_cmd_once command = {.client = asked->client,
+                                     .sequence = asked->sequence,
+                                     .seen_index = asked->seen_index != 0 ? asked->seen_index : shell->fsm.index,
+                                     .who = bytes_of_text(who),
+                                     .wall_s = peers_time_s(&shell->reports),
+                                     .command = settled == NULL ? asked->command : (struct bytes){0},
+                                     .note = note_told(note)};
+    if (settled != NULL) {
+        command.note.status = bytes_of_text(status_name(settled->status));
+        command.note.reason = audit_cut(bytes_of_text(settled->detail), AUDIT_REASON_MAX);
     }
-    buf_free(&frame);
-    return status;
+    return propose_wrapped(shell, PROTO_CMD_ONCE, &command, pending);
 }
 
 /* The same command that is under way already: its outcome goes to whoever asked last. */
@@ -189,8 +223,9 @@ static bool is_under_way(struct shell *shell, const struct shell_pending *asked)
 {
     for (size_t i = 0; i < SHELL_PENDING_MAX; i++) {
         struct shell_pending *pending = &shell->pending[i];
-        if (pending->used && !pending->own && !pending->is_purses && pending->is_usage == asked->is_usage &&
-            pending->client == asked->client && pending->sequence == asked->sequence &&
+        if (pending->used && !pending->own && !pending->is_silent && !pending->is_purses &&
+            pending->is_usage == asked->is_usage && pending->client == asked->client &&
+            pending->sequence == asked->sequence &&
             memcmp(pending->ledger, asked->ledger, sizeof(asked->ledger)) == 0) {
             pending->channel = asked->channel;
             return true;
@@ -248,6 +283,43 @@ static enum status check_coordinator(struct shell *shell, struct bytes command, 
     return status;
 }
 
+/* All that the leader can say against a command. */
+static enum status check_proposal(struct shell *shell, const char *who, const struct proto_propose *asked, bool *once,
+                                  struct error *error)
+{
+    enum proto_opcode opcode;
+    unsigned level;
+    struct fsm_outcome denial;
+    enum status status = look_at(shell, asked->command, &opcode, &level, error);
+    if (status == STATUS_OK && !fsm_is_operators_command(opcode)) {
+        status = error_set(error, STATUS_INVALID, "%s is not an operator command", proto_opcode_name(opcode));
+    }
+    if (status == STATUS_OK) {
+        status = check_level(shell, level, once, error);
+    }
+    if (status == STATUS_OK && !fsm_operator_may(&shell->fsm, who, opcode, &denial)) {
+        status = error_set(error, denial.status, "%s", denial.detail);
+    }
+    if (status == STATUS_OK) {
+        status = upkeep_check_operator(&shell->fsm, asked->command, asked->level, error);
+    }
+    if (status == STATUS_OK && opcode == PROTO_CMD_LEDGER_RELEASE) {
+        status = shell_check_release(shell, asked->command, error);
+    }
+    if (status == STATUS_OK && (opcode == PROTO_CMD_NODE_WISH || opcode == PROTO_CMD_NODE_REMOVE)) {
+        status = check_node(shell, who, asked->command, error);
+    }
+    if (status == STATUS_OK && opcode == PROTO_CMD_COORDINATOR_REMOVE) {
+        status = check_coordinator(shell, asked->command, error);
+    }
+    if (status == STATUS_OK && (opcode == PROTO_CMD_MEMBER_PUT || opcode == PROTO_CMD_MEMBER_REMOVE ||
+                                opcode == PROTO_CMD_TOKEN_PUT || opcode == PROTO_CMD_TOKEN_REMOVE ||
+                                opcode == PROTO_CMD_COORDINATOR_PUT || opcode == PROTO_CMD_COORDINATOR_REMOVE)) {
+        LOG_I("control", "members_change", "command=%s who=%s", proto_opcode_name(opcode), log_quoted(who));
+    }
+    return status;
+}
+
 enum status shell_take_proposal(struct shell *shell, const char *who, uint64_t channel,
                                 const struct proto_propose *asked)
 {
@@ -255,43 +327,45 @@ enum status shell_take_proposal(struct shell *shell, const char *who, uint64_t c
     if (is_under_way(shell, &pending)) {
         return STATUS_OK;
     }
-    enum proto_opcode opcode;
-    unsigned level;
-    bool once = asked->seen_index != 0;
+    const bool audits = shell->fsm.level >= 2;
+    bool once = asked->seen_index != 0 || audits;
     struct error error = {0};
-    enum status status = look_at(shell, asked->command, &opcode, &level, &error);
-    if (status == STATUS_OK && !operator_may_propose(opcode)) {
-        status = error_set(&error, STATUS_INVALID, "%s is not an operator command", proto_opcode_name(opcode));
-    }
+    struct note note;
+    enum status status = check_proposal(shell, who, asked, &once, &error);
+    open_note(shell, asked->command, &note);
+    note.action = audits && note.action[0] == '\0' ? "unknown" : note.action;
     if (status == STATUS_OK) {
-        status = check_level(shell, level, &once, &error);
+        status =
+            once ? propose_once(shell, who, asked, &note, NULL, &pending) : propose(shell, asked->command, &pending);
+    } else if (audits && status != STATUS_UNREACHABLE) { /* that only means "ask again" */
+        struct fsm_outcome refusal = {.status = status};
+        memcpy(refusal.detail, error.text, sizeof(refusal.detail));
+        error.text[0] = '\0';
+        status = propose_once(shell, who, asked, &note, &refusal, &pending);
     }
-    if (status == STATUS_OK) {
-        status = upkeep_check_operator(&shell->fsm, asked->command, asked->level, &error);
-    }
-    if (status == STATUS_OK && opcode == PROTO_CMD_LEDGER_RELEASE) {
-        status = shell_check_release(shell, asked->command, &error);
-    }
-    if (status == STATUS_OK && (opcode == PROTO_CMD_NODE_WISH || opcode == PROTO_CMD_NODE_REMOVE)) {
-        status = check_node(shell, who, asked->command, &error);
-    }
-    if (status == STATUS_OK && opcode == PROTO_CMD_COORDINATOR_REMOVE) {
-        status = check_coordinator(shell, asked->command, &error);
-    }
-    if (status == STATUS_OK && (opcode == PROTO_CMD_MEMBER_PUT || opcode == PROTO_CMD_MEMBER_REMOVE ||
-                                opcode == PROTO_CMD_TOKEN_PUT || opcode == PROTO_CMD_TOKEN_REMOVE ||
-                                opcode == PROTO_CMD_COORDINATOR_PUT || opcode == PROTO_CMD_COORDINATOR_REMOVE)) {
-        LOG_I("control", "members_change", "command=%s who=%s", proto_opcode_name(opcode), log_quoted(who));
-    }
-    if (status == STATUS_OK) {
-        status = once ? propose_once(shell, who, asked, &pending) : propose(shell, asked->command, &pending);
-    }
+    note_close(&note);
     if (status != STATUS_OK && status != STATUS_NOT_LEADER) {
         send_outcome(shell, &pending, status,
                      error.text[0] != '\0' ? error.text : "not proposed: try again in a moment", 0);
         status = STATUS_OK;
     }
     return status;
+}
+
+bool shell_audit(struct shell *shell, const char *who, const struct proto_message *deed, uint64_t client,
+                 uint64_t sequence, const struct fsm_outcome *outcome)
+{
+    const struct proto_propose asked = {.client = client, .sequence = sequence};
+    struct note note;
+    if (shell->fsm.level < 2) {
+        return true;
+    }
+    note_open(&note, &shell->fsm, deed);
+    const bool is_taken =
+        !shell_lacks_time(shell) &&
+        propose_once(shell, who, &asked, &note, outcome, &(struct shell_pending){.is_silent = true}) == STATUS_OK;
+    note_close(&note);
+    return is_taken;
 }
 
 /* ---- routers ----------------------------------------------------------------------------------------------------- */
@@ -314,7 +388,8 @@ enum status shell_propose_purses(struct shell *shell, struct bytes command)
 
 enum status shell_propose_join(struct shell *shell, uint64_t channel, uint64_t request, struct bytes command)
 {
-    return propose(shell, command, &(struct shell_pending){.is_join = true, .channel = channel, .client = request});
+    return propose_as_leader(shell, command,
+                             &(struct shell_pending){.is_join = true, .channel = channel, .client = request});
 }
 
 enum status shell_propose_seat(struct shell *shell, uint64_t channel, uint64_t request, struct bytes command)

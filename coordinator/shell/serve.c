@@ -358,7 +358,7 @@ static void on_members_ask(struct shell *shell, uint64_t channel, const struct p
     buf_free(&frame);
 }
 
-/* WANTED, FLEET, or the KEYS that they leave out. */
+/* WANTED, FLEET, the KEYS that they leave out, or AUDIT. */
 static void on_wanted_ask(struct shell *shell, uint64_t channel, const struct proto_message *ask)
 {
     if (!shell->leading) {
@@ -370,7 +370,8 @@ static void on_wanted_ask(struct shell *shell, uint64_t channel, const struct pr
     buf_init(&frame, PROTO_FRAME_BYTES_MAX);
     const union proto_any *any = &ask->any;
     const enum status status =
-        ask->opcode == PROTO_FLEET_ASK ? fsm_fleet(&shell->fsm, &any->fleet_ask, &frame, &error)
+        ask->opcode == PROTO_FLEET_ASK   ? fsm_fleet(&shell->fsm, &any->fleet_ask, &frame, &error)
+        : ask->opcode == PROTO_AUDIT_ASK ? fsm_audit_page(&shell->fsm, &any->audit_ask, &frame, &error)
         : ask->opcode == PROTO_WANTED_ASK
             ? fsm_wanted(&shell->fsm, &any->wanted_ask, &frame, &error)
             : fsm_key_pages(&shell->fsm, any->keys_ask.request, any->keys_ask.page, KEY_PAGES, &frame, &error);
@@ -450,10 +451,11 @@ static void on_propose(struct shell *shell, const struct member *from, uint64_t 
 }
 
 /* Whoever asks is sent on to the one that shall lead, which answers once it does. */
-static void on_hand_on(struct shell *shell, uint64_t channel, const struct proto_hand_on *asked)
+static void on_hand_on(struct shell *shell, const struct member *from, uint64_t channel,
+                       const struct proto_message *message)
 {
-    struct proto_outcome outcome = {
-        .client = asked->client, .sequence = asked->sequence, .status = bytes_of_text(status_name(STATUS_OK))};
+    const struct proto_hand_on *asked = &message->any.hand_on;
+    struct fsm_outcome outcome = {.status = STATUS_OK};
     const struct member *to = NULL;
     for (size_t i = 0; i < shell->peers_count; i++) {
         if (bytes_equal(asked->to, bytes_of_text(shell->peers[i]->member->name))) {
@@ -464,7 +466,7 @@ static void on_hand_on(struct shell *shell, uint64_t channel, const struct proto
         shell_answer_not_leader(shell, channel);
         return;
     }
-    if (to != shell->self) {
+    if (fsm_operator_may(&shell->fsm, from->name, PROTO_HAND_ON, &outcome) && to != shell->self) {
         const enum status status = to != NULL ? replog_transfer(shell->replog, to->raft_id) : STATUS_INVALID;
         if (status != STATUS_INVALID) { /* BUSY: it is asked for again */
             const struct proto_not_leader hint = {.leader = asked->to, .term = replog_term(shell->replog)};
@@ -472,16 +474,37 @@ static void on_hand_on(struct shell *shell, uint64_t channel, const struct proto
             shell_send(shell, channel, PROTO_NOT_LEADER, &hint);
             return;
         }
-        outcome.status = bytes_of_text(status_name(STATUS_NOT_FOUND));
-        outcome.detail = BYTES_LITERAL("no voting coordinator has that name: `shoal coordinator ls` lists them");
+        outcome =
+            (struct fsm_outcome){.status = STATUS_NOT_FOUND,
+                                 .detail = "no voting coordinator has that name: `shoal coordinator ls` lists them"};
     }
-    shell_send(shell, channel, PROTO_OUTCOME, &outcome);
+    if (!shell_audit(shell, from->name, message, asked->client, asked->sequence, &outcome)) {
+        shell_answer_not_leader(shell, channel);
+        return;
+    }
+    const struct proto_outcome answer = {.client = asked->client,
+                                         .sequence = asked->sequence,
+                                         .status = bytes_of_text(status_name(outcome.status)),
+                                         .detail = bytes_of_text(outcome.detail)};
+    shell_send(shell, channel, PROTO_OUTCOME, &answer);
 }
 
-static void on_backup(struct shell *shell, uint64_t channel, const struct proto_message *ask)
+static void on_backup(struct shell *shell, const struct member *from, uint64_t channel, const struct proto_message *ask)
 {
-    if (!shell->leading) {
+    struct fsm_outcome outcome = {.status = STATUS_OK};
+    const bool may = fsm_operator_may(&shell->fsm, from->name, ask->opcode, &outcome);
+    const bool begins = ask->opcode == PROTO_BACKUP_ASK && ask->any.backup_ask.index == 0;
+    const uint64_t client =
+        hash_xx64(&channel, sizeof(channel), replog_term(shell->replog) ^ shell->fsm.incarnation << 32);
+    if (!shell->leading ||
+        (begins && !shell_audit(shell, from->name, ask, client, ask->any.backup_ask.request, &outcome))) {
         shell_answer_not_leader(shell, channel);
+        return;
+    }
+    if (!may) {
+        const struct proto_backup refusal = {.request = ask->any.backup_ask.request,
+                                             .refusal = bytes_of_text(outcome.detail)};
+        shell_send(shell, channel, PROTO_BACKUP, &refusal);
         return;
     }
     struct buf frame;
@@ -500,21 +523,24 @@ static void on_backup(struct shell *shell, uint64_t channel, const struct proto_
 /* Which role may send what; everything else is refused and logged. */
 static void dispatch(struct shell *shell, const struct member *from, uint64_t channel, struct proto_message *message)
 {
+    const bool seeds = from->role == MEMBER_OPERATOR &&
+                       (message->opcode == PROTO_OFFER || message->opcode == PROTO_FILE_PART) &&
+                       fsm_operator_may(&shell->fsm, from->name, message->opcode, &(struct fsm_outcome){0});
     if (shell_is_nameless(shell)) {
         shell_answer_not_leader(shell, channel);
     } else if (message->opcode == PROTO_JOIN) {
         shell_take_rotation(shell, from, channel, &message->any.join);
     } else if (from->role == MEMBER_OPERATOR &&
                (message->opcode == PROTO_BACKUP_ASK || message->opcode == PROTO_USAGE_FILE_ASK)) {
-        on_backup(shell, channel, message);
+        on_backup(shell, from, channel, message);
     } else if (from->role == MEMBER_NODE && message->opcode == PROTO_HEARTBEAT) {
         on_heartbeat(shell, from, channel, &message->any.heartbeat);
     } else if ((from->role == MEMBER_NODE || from->role == MEMBER_ROUTER) && message->opcode == PROTO_GIVER_ASK) {
         on_giver_ask(shell, from, channel, &message->any.giver_ask);
     } else if (((from->role == MEMBER_NODE || from->role == MEMBER_ROUTER) && message->opcode == PROTO_FILE_ASK) ||
-               (from->role == MEMBER_OPERATOR && message->opcode == PROTO_FILE_PART)) {
+               (seeds && message->opcode == PROTO_FILE_PART)) {
         pass_on(shell, channel, message);
-    } else if (from->role == MEMBER_OPERATOR && message->opcode == PROTO_OFFER) {
+    } else if (seeds && message->opcode == PROTO_OFFER) {
         on_offer(shell, from, channel, &message->any.offer);
     } else if (from->role == MEMBER_ROUTER && message->opcode == PROTO_VIEW_ASK) {
         on_view_ask(shell, from, channel, &message->any.view_ask);
@@ -540,12 +566,12 @@ static void dispatch(struct shell *shell, const struct member *from, uint64_t ch
         on_nodes_ask(shell, channel, &message->any.nodes_ask);
     } else if (from->role == MEMBER_OPERATOR &&
                (message->opcode == PROTO_WANTED_ASK || message->opcode == PROTO_FLEET_ASK ||
-                message->opcode == PROTO_KEYS_ASK)) {
+                message->opcode == PROTO_KEYS_ASK || message->opcode == PROTO_AUDIT_ASK)) {
         on_wanted_ask(shell, channel, message);
     } else if (from->role == MEMBER_OPERATOR && message->opcode == PROTO_MEMBERS_ASK) {
         on_members_ask(shell, channel, &message->any.members_ask);
     } else if (from->role == MEMBER_OPERATOR && message->opcode == PROTO_HAND_ON) {
-        on_hand_on(shell, channel, &message->any.hand_on);
+        on_hand_on(shell, from, channel, message);
     } else if (from->role == MEMBER_OPERATOR && message->opcode == PROTO_PROPOSE) {
         on_propose(shell, from, channel, &message->any.propose);
     } else {

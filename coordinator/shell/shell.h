@@ -96,6 +96,7 @@ struct shell_pending {
     bool is_purses; /* what routers said of their purses */
     bool is_join;   /* client: the question's number */
     bool is_seat;   /* likewise */
+    bool is_silent; /* only an entry of the audit log: nobody is answered */
 };
 
 struct shell_outcome {
@@ -254,6 +255,10 @@ MUST_CHECK enum status shell_propose_own(struct shell *shell, struct bytes comma
 /* An operator's: its outcome goes to the channel, now or later. NOT_LEADER: nothing happened, say who leads. */
 MUST_CHECK enum status shell_take_proposal(struct shell *shell, const char *who, uint64_t channel,
                                            const struct proto_propose *propose);
+
+/* Records what an operator does beside the log, once for each client and sequence. False: not now, so it must not be done. */
+MUST_CHECK bool shell_audit(struct shell *shell, const char *who, const struct proto_message *deed, uint64_t client,
+                            uint64_t sequence, const struct fsm_outcome *outcome);
 
 /* A router's batch, as the command that `frame` holds; the router is told what the log has when it is through. */
 MUST_CHECK enum status shell_propose_usage(struct shell *shell, uint64_t channel, const struct proto_cmd_usage *command,

@@ -1,7 +1,8 @@
 /* coordinator/state/fsm.c: takes the log's commands and gives each to its function: nodes and replicas are in fsm_place.c
  * and fsm_rest.c, models in fsm_models.c, tenants and keys in fsm_access.c, what they used in fsm_usage.c and fsm_hours.c,
  * what they may use in fsm_budgets.c, who hears of that in fsm_alerts.c, many changes as one in fsm_changes.c, who may speak
- * in fsm_members.c and fsm_tokens.c, who the coordinators are in fsm_coordinators.c. The codec
+ * in fsm_members.c and fsm_tokens.c, who the coordinators are in fsm_coordinators.c, what operators may do in
+ * fsm_rights.c, what they did in fsm_audit.c. The codec
  * has already refused malformed frames, unknown fields and values out of range; what is left to check are the rules. */
 #include <stdarg.h>
 #include <stdio.h>
@@ -31,6 +32,7 @@ void fsm_free(struct fsm *fsm)
     fsm_budgets_free(fsm);
     fsm_history_free(fsm);
     fsm_members_free(fsm);
+    fsm_audit_free(fsm);
 }
 
 const struct fsm_node *fsm_node(const struct fsm *fsm, const char *name)
@@ -251,6 +253,9 @@ static bool apply_member(struct fsm *fsm, const struct proto_message *message, c
     case PROTO_CMD_MEMBER_REMOVE:
         fsm_apply_member_remove(fsm, &any->cmd_member_remove, entry->who, outcome);
         return true;
+    case PROTO_CMD_MEMBER_ACCESS:
+        fsm_apply_member_access(fsm, &any->cmd_member_access, entry->who, outcome);
+        return true;
     case PROTO_CMD_MEMBER_ROTATE:
         fsm_apply_member_rotate(fsm, &any->cmd_member_rotate, outcome);
         return true;
@@ -325,6 +330,12 @@ static void apply_message(struct fsm *fsm, const struct proto_message *message, 
     case PROTO_CMD_KEY_TIER:
         fsm_apply_key_tier(fsm, &any->cmd_key_tier, outcome);
         break;
+    case PROTO_CMD_KEY_SCOPE:
+        fsm_apply_key_scope(fsm, &any->cmd_key_scope, outcome);
+        break;
+    case PROTO_CMD_LEADER:
+        fsm_apply_leader(fsm, &any->cmd_leader, entry->arena, outcome);
+        break;
     case PROTO_CMD_ONCE:
         fsm_apply_once(fsm, &any->cmd_once, entry->arena, outcome);
         break;
@@ -353,7 +364,8 @@ void fsm_apply_frame(struct fsm *fsm, struct bytes frame, const struct fsm_entry
     }
     const char *name = proto_opcode_name(message.opcode);
     const unsigned level = fsm->level < PROTO_LEVEL ? proto_level_of(&message) : 0; /* half the time of a large apply */
-    if (entry->is_inner && (message.opcode == PROTO_CMD_ONCE || message.opcode == PROTO_CMD_LEVEL)) {
+    if (entry->is_inner &&
+        (message.opcode == PROTO_CMD_ONCE || message.opcode == PROTO_CMD_LEADER || message.opcode == PROTO_CMD_LEVEL)) {
         fsm_refuse(outcome, STATUS_INVALID, "%s is not a command of an operator's", name);
     } else if (level > fsm->level && message.opcode != PROTO_CMD_LEVEL) { /* older programs could not read it */
         fsm_refuse(outcome, STATUS_UNSUPPORTED, "%s needs format level %u, the log has %u", name, level, fsm->level);

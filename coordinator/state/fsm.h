@@ -59,6 +59,9 @@ enum { FSM_TOKENS_MAX = 256, FSM_TOKEN_ID_BYTES = 6 }; /* those that are over go
 enum { FSM_HISTORY_MAX = 256, FSM_HISTORY_BYTES_MAX = 2 << 20, FSM_PAST_BYTES_MAX = 256 << 10 };
 enum { FSM_THING_KINDS = PROTO_THING_ALLOWANCE + 1 };
 
+/* The audit log: the oldest entries go when there are too many, or their texts and hashes take too many bytes. */
+enum { FSM_AUDIT_MAX = 65536, FSM_AUDIT_BYTES_MAX = 16 << 20 };
+
 enum { FSM_SNAPSHOT_BYTES_MAX = 256 << 20 };
 
 /* Every item begins with its name, by which its table is sorted. */
@@ -281,6 +284,7 @@ struct fsm_member {
     bool from_file;  /* of a coordinator's members.json, which may give it another key */
     bool is_rotated; /* its program may still speak with the former key */
     uint8_t former_key[FSM_CURVE_KEY_BYTES];
+    enum proto_access access; /* of an operator */
 };
 
 /* Lets one program become a member. */
@@ -293,10 +297,17 @@ struct fsm_token {
     char used_by[65]; /* "": nobody */
     uint8_t used_key[FSM_CURVE_KEY_BYTES];
     uint64_t used_s;
+    enum proto_access access; /* that an operator gets by it */
 };
 
 struct fsm_removed_key {
     uint8_t key[FSM_CURVE_KEY_BYTES];
+};
+
+struct fsm_audit {
+    struct proto_audit_entry *
+        *entries; /* a ring of FSM_AUDIT_MAX, each one allocation with its texts; NULL: none so far */
+    size_t first, count, bytes;
 };
 
 struct fsm {
@@ -338,6 +349,7 @@ struct fsm {
     struct fsm_removed_key *removed_keys; /* [FSM_REMOVED_KEYS_MAX], oldest first; NULL: none so far */
     size_t removed_keys_count;
     uint64_t members_index; /* of the last command that changed who may speak; not in snapshots */
+    struct fsm_audit audit;
 };
 
 struct fsm_outcome {
@@ -469,6 +481,17 @@ bool fsm_wants_rotation(const struct fsm *fsm, const struct proto_cmd_member_rot
 void fsm_tokens_told(const struct fsm *fsm, struct proto_token *out);
 /* Whether cmd_member_put would change who may speak. */
 bool fsm_wants_member(const struct fsm *fsm, const struct proto_member *member);
+
+/* "admin", "operate" or "read". */
+const char *fsm_access_name(enum proto_access access);
+/* Whether any operator may propose it. */
+bool fsm_is_operators_command(enum proto_opcode opcode);
+/* Whether that operator may give the command, or send the message. False: refused, with what it lacks. One that the log
+ * does not know is from a members.json, and an admin. */
+bool fsm_operator_may(const struct fsm *fsm, const char *who, enum proto_opcode opcode, struct fsm_outcome *outcome);
+/* AUDIT: the next page of the entries that are asked for. */
+MUST_CHECK enum status fsm_audit_page(const struct fsm *fsm, const struct proto_audit_ask *ask, struct buf *out,
+                                      struct error *error);
 
 /* Whether an operator says by it what is wanted: then it is one that cmd_apply takes. */
 bool fsm_is_wish(enum proto_opcode opcode);

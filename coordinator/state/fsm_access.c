@@ -283,3 +283,18 @@ void fsm_apply_key_tier(struct fsm *fsm, const struct proto_cmd_key_tier *comman
         put_key(fsm, &changed);
     }
 }
+
+void fsm_apply_key_scope(struct fsm *fsm, const struct proto_cmd_key_scope *command, struct fsm_outcome *outcome)
+{
+    char id[FSM_NAME_MAX + 1];
+    FSM_SET(id, command->id);
+    const struct fsm_key *key = fsm_keys_of_id(&fsm->keys, id, 0);
+    if (key == NULL) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "no such key");
+    }
+    for (size_t i = 1; key != NULL; key = fsm_keys_of_id(&fsm->keys, id, i++)) {
+        struct fsm_key changed = *key;
+        changed.scope = command->scope;
+        put_key(fsm, &changed);
+    }
+}

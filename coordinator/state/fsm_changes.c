@@ -26,6 +26,7 @@ bool fsm_is_wish(enum proto_opcode opcode)
     case PROTO_CMD_KEY_ROTATE:
     case PROTO_CMD_KEY_REVOKE:
     case PROTO_CMD_KEY_TIER:
+    case PROTO_CMD_KEY_SCOPE:
     case PROTO_CMD_NODE_PRICE:
     case PROTO_CMD_NODE_LABELS:
     case PROTO_CMD_NODE_COPIES:

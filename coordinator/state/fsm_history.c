@@ -228,6 +228,9 @@ static void look_at(struct looking *looking, const struct proto_message *command
     case PROTO_CMD_KEY_TIER:
         touch(looking, PROTO_THING_KEY, any->cmd_key_tier.id);
         break;
+    case PROTO_CMD_KEY_SCOPE:
+        touch(looking, PROTO_THING_KEY, any->cmd_key_scope.id);
+        break;
     case PROTO_CMD_NODE_PRICE:
         touch(looking, PROTO_THING_NODE, any->cmd_node_price.name);
         break;

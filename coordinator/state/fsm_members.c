@@ -167,6 +167,9 @@ void fsm_put_member(struct fsm *fsm, const struct proto_member *from, struct fsm
     struct fsm_member *member = fsm_table_put(&fsm->members, name, sizeof(*member));
     member->role = (enum proto_member_role)from->role;
     member->from_file = from->from_file && (!was_there || member->from_file);
+    if (!was_there && member->role == PROTO_MEMBER_OPERATOR) { /* a repeated put must not make an admin */
+        member->access = (enum proto_access)from->access;
+    }
     if (was_there && fsm_member_of_key(fsm, from->key.data) == member) {
         return;
     }
@@ -177,6 +180,36 @@ void fsm_put_member(struct fsm *fsm, const struct proto_member *from, struct fsm
     forget_removed(fsm, find_removed(fsm, from->key.data));
     memcpy(member->key, from->key.data, sizeof(member->key));
     touch_members(fsm, member->role);
+}
+
+static bool is_last_admin(const struct fsm *fsm, const struct fsm_member *member)
+{
+    bool is = member->role == PROTO_MEMBER_OPERATOR && member->access == PROTO_ACCESS_ADMIN;
+    for (size_t i = 0; i < fsm->members.count && is; i++) {
+        const struct fsm_member *other = FSM_AT(fsm->members, fsm_member, i);
+        is = other == member || other->role != PROTO_MEMBER_OPERATOR || other->access != PROTO_ACCESS_ADMIN;
+    }
+    return is;
+}
+
+/* An admin who asks stays one, which proves that somebody still has an admin's key. */
+void fsm_apply_member_access(struct fsm *fsm, const struct proto_cmd_member_access *command, const char *who,
+                             struct fsm_outcome *outcome)
+{
+    char name[FSM_NAME_MAX + 1];
+    struct fsm_member *member =
+        name_of(PROTO_MEMBER_OPERATOR, command->name, name) ? fsm_table_find(&fsm->members, name) : NULL;
+    const bool demotes = command->access != PROTO_ACCESS_ADMIN;
+    if (member == NULL) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "no such operator");
+    } else if (demotes && is_last_admin(fsm, member)) {
+        fsm_refuse(outcome, STATUS_DENIED, "%s is the last admin: nobody could manage members any more", name);
+    } else if (demotes && who != NULL && strcmp(who, fsm_member_name(member)) == 0) {
+        fsm_refuse(outcome, STATUS_DENIED, "%s can't lower its own access: let another admin do it", name);
+    } else {
+        member->access = (enum proto_access)command->access;
+        fsm->members_index = fsm->index;
+    }
 }
 
 static bool may_remove(const struct fsm *fsm, const struct fsm_member *member, const char *who,
@@ -194,6 +227,10 @@ static bool may_remove(const struct fsm *fsm, const struct fsm_member *member, c
     }
     if (member->role == PROTO_MEMBER_OPERATOR && count_role(fsm, PROTO_MEMBER_OPERATOR) == 1) {
         fsm_refuse(outcome, STATUS_DENIED, "%s is the last operator: nobody could change anything any more", name);
+        return false;
+    }
+    if (is_last_admin(fsm, member)) {
+        fsm_refuse(outcome, STATUS_DENIED, "%s is the last admin: nobody could manage members any more", member->name);
         return false;
     }
     if (member->role == PROTO_MEMBER_OPERATOR && who != NULL && strcmp(who, name) == 0) {
@@ -303,6 +340,7 @@ bool fsm_member_take(struct fsm *fsm, const struct proto_member *from)
     struct fsm_member *member = fsm_table_put(&fsm->members, name, sizeof(*member));
     member->role = (enum proto_member_role)from->role;
     member->from_file = from->from_file;
+    member->access = (enum proto_access)from->access;
     memcpy(member->key, from->key.data, sizeof(member->key));
     member->is_rotated = from->former_key.length == FSM_CURVE_KEY_BYTES;
     if (member->is_rotated) {
@@ -330,6 +368,7 @@ struct proto_member *fsm_members_told(const struct fsm *fsm, struct arena *arena
             .name = bytes_of_text(fsm_member_name(from)),
             .key = bytes_of(from->key, sizeof(from->key)),
             .from_file = from->from_file,
+            .access = from->access,
             .former_key = from->is_rotated ? bytes_of(from->former_key, sizeof(from->former_key)) : (struct bytes){0}};
     }
     return list;

@@ -9,6 +9,7 @@
 
 #include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
+#include "proto/audit.h"
 
 const struct fsm_recorded *fsm_recorded(const struct fsm *fsm, size_t position)
 {
@@ -52,6 +53,32 @@ static const struct fsm_recorded *find(const struct fsm *fsm, uint64_t client, u
     return NULL;
 }
 
+enum status fsm_status_of_name(struct bytes name)
+{
+    int status = STATUS_OK;
+    while (status < STATUS_COUNT && !bytes_equal(name, bytes_of_text(status_name((enum status)status)))) {
+        status++;
+    }
+    return (enum status)status;
+}
+
+/* The access is checked here, too: it may have been lowered since the leader looked. */
+static void perform(struct fsm *fsm, const struct proto_cmd_once *command, struct arena *arena,
+                    struct fsm_outcome *outcome)
+{
+    char who[FSM_NAME_MAX + 1];
+    FSM_SET(who, command->who);
+    const struct fsm_entry entry = {.wall_s = command->wall_s, .arena = arena, .is_inner = true, .who = who};
+    if (command->note.status.length > 0) {
+        const enum status status = fsm_status_of_name(command->note.status);
+        const struct bytes reason = audit_cut(command->note.reason, sizeof(outcome->detail) - 1);
+        outcome->status = status != STATUS_COUNT ? status : STATUS_INVALID;
+        FSM_SET(outcome->detail, reason);
+    } else if (fsm_operator_may(fsm, who, (enum proto_opcode)proto_peek_opcode(command->command), outcome)) {
+        fsm_apply_frame(fsm, command->command, &entry, outcome);
+    }
+}
+
 void fsm_apply_once(struct fsm *fsm, const struct proto_cmd_once *command, struct arena *arena,
                     struct fsm_outcome *outcome)
 {
@@ -67,20 +94,16 @@ void fsm_apply_once(struct fsm *fsm, const struct proto_cmd_once *command, struc
     if (command->seen_index >= fsm->index) {
         fsm_refuse(outcome, STATUS_INVALID, "a command that has seen index %llu can't stand at %llu",
                    (unsigned long long)command->seen_index, (unsigned long long)fsm->index);
-        return;
-    }
-    if (command->seen_index < fsm->forgotten_index) {
+    } else if (command->seen_index < fsm->forgotten_index) {
         fsm_refuse(outcome, STATUS_CONFLICT,
                    "it is not known whether this was applied before: only the last %d commands are remembered; look at "
                    "what there is, then give the command once more",
                    FSM_OUTCOMES_MAX);
-        return;
+    } else {
+        perform(fsm, command, arena, outcome);
+        const struct fsm_recorded recorded = {
+            .client = command->client, .sequence = command->sequence, .index = fsm->index, .status = outcome->status};
+        fsm_record(fsm, &recorded, outcome->detail);
     }
-    char who[FSM_NAME_MAX + 1];
-    FSM_SET(who, command->who);
-    const struct fsm_entry entry = {.wall_s = command->wall_s, .arena = arena, .is_inner = true, .who = who};
-    fsm_apply_frame(fsm, command->command, &entry, outcome);
-    const struct fsm_recorded recorded = {
-        .client = command->client, .sequence = command->sequence, .index = fsm->index, .status = outcome->status};
-    fsm_record(fsm, &recorded, outcome->detail);
+    fsm_audit_add(fsm, PROTO_MEMBER_OPERATOR, command->who, command->wall_s, &command->note, outcome);
 }

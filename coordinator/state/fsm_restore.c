@@ -196,15 +196,6 @@ static bool take_keys(struct fsm *fsm, const struct proto_view_key *list, size_t
     return true;
 }
 
-static enum status status_of_name(struct bytes name)
-{
-    int status = STATUS_OK;
-    while (status < STATUS_COUNT && !bytes_equal(name, bytes_of_text(status_name((enum status)status)))) {
-        status++;
-    }
-    return (enum status)status;
-}
-
 static bool take_outcomes(struct fsm *fsm, const struct proto_recorded_outcome *list, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
@@ -212,7 +203,7 @@ static bool take_outcomes(struct fsm *fsm, const struct proto_recorded_outcome *
         const struct fsm_recorded recorded = {.client = from->client,
                                               .sequence = from->sequence,
                                               .index = from->index,
-                                              .status = status_of_name(from->status)};
+                                              .status = fsm_status_of_name(from->status)};
         char detail[sizeof(((struct fsm_outcome *)0)->detail) + 1];
         if (recorded.status == STATUS_COUNT || fsm->outcomes_count == FSM_OUTCOMES_MAX) {
             return false;
@@ -329,6 +320,9 @@ static bool take_members(struct fsm *fsm, const struct proto_snapshot_part *part
  * than any state can. */
 static bool take_part(struct fsm *fsm, const struct proto_snapshot_part *part)
 {
+    for (size_t i = 0; i < part->audit_count; i++) {
+        fsm_audit_take(fsm, &part->audit[i]);
+    }
     return take_nodes(fsm, part->nodes, part->nodes_count) && take_models(fsm, part->models, part->models_count) &&
            take_formers(fsm, part->formers, part->formers_count) &&
            take_rollouts(fsm, part->rollouts, part->rollouts_count) &&

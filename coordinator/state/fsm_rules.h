@@ -54,7 +54,7 @@ void fsm_reassign_all(struct fsm *fsm);
 struct fsm_entry {
     uint64_t wall_s;     /* what a majority of clocks says; 0: not known */
     struct arena *arena; /* for what is decoded */
-    bool is_inner;       /* it stood in a cmd_once */
+    bool is_inner;       /* it stood in another command */
     const char *who;     /* gave it, for the history; "": the cluster itself; NULL: it is a part of another */
 };
 void fsm_apply_frame(struct fsm *fsm, struct bytes frame, const struct fsm_entry *entry, struct fsm_outcome *outcome);
@@ -66,6 +66,16 @@ const struct fsm_recorded *fsm_recorded(const struct fsm *fsm, size_t position);
 /* Remembers it with a copy of `detail`, and forgets the oldest one where there are too many. */
 void fsm_record(struct fsm *fsm, const struct fsm_recorded *outcome, const char *detail);
 void fsm_outcomes_free(struct fsm *fsm);
+enum status fsm_status_of_name(struct bytes name); /* STATUS_COUNT: there is none */
+
+/* fsm_audit.c. A note without an action adds nothing. */
+void fsm_audit_add(struct fsm *fsm, enum proto_member_role role, struct bytes name, uint64_t wall_s,
+                   const struct proto_audit_note *note, const struct fsm_outcome *outcome);
+void fsm_apply_leader(struct fsm *fsm, const struct proto_cmd_leader *command, struct arena *arena,
+                      struct fsm_outcome *outcome);
+void fsm_audit_take(struct fsm *fsm, const struct proto_audit_entry *from); /* as it is: operators check the chain */
+struct proto_audit_entry *fsm_audit_told(const struct fsm *fsm, struct arena *arena);
+void fsm_audit_free(struct fsm *fsm);
 
 /* fsm_place.c */
 void fsm_apply_node(struct fsm *fsm, const struct proto_cmd_node *command, struct fsm_outcome *outcome);
@@ -182,6 +192,8 @@ void fsm_history_free(struct fsm *fsm);
 /* fsm_members.c. who: gives the command, as in fsm_entry. */
 void fsm_apply_member_remove(struct fsm *fsm, const struct proto_cmd_member_remove *command, const char *who,
                              struct fsm_outcome *outcome);
+void fsm_apply_member_access(struct fsm *fsm, const struct proto_cmd_member_access *command, const char *who,
+                             struct fsm_outcome *outcome);
 /* The rules of a put, refused with the reason; and what it does. */
 void fsm_apply_member_rotate(struct fsm *fsm, const struct proto_cmd_member_rotate *command,
                              struct fsm_outcome *outcome);
@@ -287,5 +299,6 @@ void fsm_apply_key_rotate(struct fsm *fsm, const struct proto_cmd_key_rotate *co
                           struct fsm_outcome *outcome);
 void fsm_apply_key_revoke(struct fsm *fsm, const struct proto_cmd_key_revoke *command, struct fsm_outcome *outcome);
 void fsm_apply_key_tier(struct fsm *fsm, const struct proto_cmd_key_tier *command, struct fsm_outcome *outcome);
+void fsm_apply_key_scope(struct fsm *fsm, const struct proto_cmd_key_scope *command, struct fsm_outcome *outcome);
 
 #endif

@@ -26,14 +26,16 @@ enum kind {
     TOKENS,
     FORMERS,
     ROLLOUTS,
+    AUDIT,
     KINDS
 };
 
 /* Items of one part: the longest possible ones fit into 1 MiB. */
 static const size_t part_items_max[KINDS] = {
-    [NODES] = 512,    [MODELS] = 15,    [REPLICAS] = 128,      [TENANTS] = 4096, [KEYS] = 2048,   [OUTCOMES] = 1024,
-    [LEDGERS] = 4096, [USAGE] = 2048,   [SEGMENTS] = 4096,     [BUDGETS] = 4096, [PURSES] = 4096, [ALERTS] = 512,
-    [HISTORY] = 3,    [MEMBERS] = 4096, [REMOVED_KEYS] = 4096, [TOKENS] = 256,   [FORMERS] = 15,  [ROLLOUTS] = 64};
+    [NODES] = 512,     [MODELS] = 15,    [REPLICAS] = 128, [TENANTS] = 4096,  [KEYS] = 2048,
+    [OUTCOMES] = 1024, [LEDGERS] = 4096, [USAGE] = 2048,   [SEGMENTS] = 4096, [BUDGETS] = 4096,
+    [PURSES] = 4096,   [ALERTS] = 512,   [HISTORY] = 3,    [MEMBERS] = 4096,  [REMOVED_KEYS] = 4096,
+    [TOKENS] = 256,    [FORMERS] = 15,   [ROLLOUTS] = 64,  [AUDIT] = 320};
 
 static void fill_usage(const struct fsm *fsm, struct proto_usage_ledger *ledgers, struct proto_kept_usage *usage,
                        struct proto_usage_segment *segments)
@@ -136,6 +138,8 @@ static void fill_all(const struct fsm *fsm, const struct proto_view *view, struc
                                         .members_count = fsm->members.count,
                                         .removed_keys = fsm_removed_keys_told(fsm, arena),
                                         .removed_keys_count = fsm->removed_keys_count,
+                                        .audit = fsm_audit_told(fsm, arena),
+                                        .audit_count = fsm->audit.count,
                                         .tokens = tokens,
                                         .tokens_count = fsm->tokens.count};
 }
@@ -146,7 +150,7 @@ static size_t count_of(const struct proto_snapshot_part *all, enum kind kind)
                                   all->keys_count,     all->outcomes_count, all->ledgers_count,      all->usage_count,
                                   all->segments_count, all->budgets_count,  all->purses_count,       all->alerts_count,
                                   all->history_count,  all->members_count,  all->removed_keys_count, all->tokens_count,
-                                  all->formers_count,  all->rollouts_count};
+                                  all->formers_count,  all->rollouts_count, all->audit_count};
     return counts[kind];
 }
 
@@ -202,6 +206,8 @@ static struct proto_snapshot_part cut(const struct proto_snapshot_part *all, enu
         return (struct proto_snapshot_part){.formers = all->formers + at, .formers_count = count};
     case ROLLOUTS:
         return (struct proto_snapshot_part){.rollouts = all->rollouts + at, .rollouts_count = count};
+    case AUDIT:
+        return (struct proto_snapshot_part){.audit = all->audit + at, .audit_count = count};
     case KINDS:
         break;
     }

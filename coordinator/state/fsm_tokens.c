@@ -57,6 +57,7 @@ void fsm_apply_token_put(struct fsm *fsm, const struct proto_cmd_token_put *comm
     if (token != NULL) {
         memcpy(token->key, command->key.data, sizeof(token->key));
         token->role = (enum proto_member_role)command->role;
+        token->access = (enum proto_access)command->access;
         FSM_SET(token->member, command->name);
         token->created_s = wall_s;
         token->expires_s = wall_s + command->length_s;
@@ -78,7 +79,8 @@ void fsm_apply_token_remove(struct fsm *fsm, const struct proto_cmd_token_remove
 static bool may_put(const struct fsm *fsm, const struct fsm_token *token, const struct proto_cmd_join *command,
                     struct fsm_outcome *outcome)
 {
-    const struct proto_member member = {.role = token->role, .name = command->name, .key = command->key};
+    const struct proto_member member = {
+        .role = token->role, .name = command->name, .key = command->key, .access = token->access};
     const struct proto_cmd_coordinator_put coordinator = {command->name, command->key, command->endpoint};
     return token->role == PROTO_MEMBER_COORDINATOR ? fsm_may_put_coordinator(fsm, &coordinator, outcome)
                                                    : fsm_may_put_member(fsm, &member, outcome);
@@ -87,7 +89,8 @@ static bool may_put(const struct fsm *fsm, const struct fsm_token *token, const 
 static void put(struct fsm *fsm, const struct fsm_token *token, const struct proto_cmd_join *command,
                 struct fsm_outcome *outcome)
 {
-    const struct proto_member member = {.role = token->role, .name = command->name, .key = command->key};
+    const struct proto_member member = {
+        .role = token->role, .name = command->name, .key = command->key, .access = token->access};
     const struct proto_cmd_coordinator_put coordinator = {command->name, command->key, command->endpoint};
     if (token->role == PROTO_MEMBER_COORDINATOR) {
         fsm_apply_coordinator_put(fsm, &coordinator, outcome);
@@ -158,6 +161,7 @@ bool fsm_token_take(struct fsm *fsm, const struct proto_token *from)
     struct fsm_token *token = fsm_table_put(&fsm->tokens, id, sizeof(*token));
     memcpy(token->key, from->key.data, sizeof(token->key));
     token->role = (enum proto_member_role)from->role;
+    token->access = (enum proto_access)from->access;
     FSM_SET(token->member, from->name);
     token->created_s = from->created_s;
     token->expires_s = from->expires_s;
@@ -176,6 +180,7 @@ void fsm_tokens_told(const struct fsm *fsm, struct proto_token *out)
         const bool is_used = from->used_by[0] != '\0';
         out[i] = (struct proto_token){.key = bytes_of(from->key, sizeof(from->key)),
                                       .role = from->role,
+                                      .access = from->access,
                                       .name = bytes_of_text(from->member),
                                       .created_s = from->created_s,
                                       .expires_s = from->expires_s,

@@ -29,6 +29,8 @@ LIMITS = {
         "LOG_FILES_MAX": "Logs that `shoal logs` reads at once",
         "FSM_SNAPSHOT_BYTES_MAX": "Size of the replicated state",
         "FSM_HISTORY_MAX": "Revisions in `shoal history`",
+        "FSM_AUDIT_MAX": "Entries in `shoal audit`",
+        "FSM_AUDIT_BYTES_MAX": "Bytes of those entries",
         "YAML_BYTES_MAX": "Size of a fleet file",
         "RPC_ENTRY_BYTES_MAX": "Size of one transaction; a larger `shoal apply` uses several",
         "FSM_PAST_BYTES_MAX": "Size of what a transaction replaces, if it is to be reverted",

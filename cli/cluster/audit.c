@@ -1,0 +1,309 @@
+/* cli/cluster/audit: `shoal audit`: who gave which command, and whether the record of that is intact. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/crypto.h"
+#include "base/input.h"
+#include "base/value.h"
+#include "cli/client/manage.h"
+#include "cli/cluster/audit_json.h"
+#include "cli/common/command.h"
+#include "cli/common/table.h"
+#include "cli/common/times.h"
+
+enum { OUTPUT_MAX = 256 << 20, WHO_MAX = 80, CELL_BYTES = 256, NOTE_BYTES = AUDIT_DETAIL_MAX + AUDIT_REASON_MAX + 16 };
+
+struct audit_options {
+    struct manage_options manage; /* the first, as its rows want it */
+    const char *since, *who, *head;
+    int64_t after;
+    bool verify;
+    uint64_t since_s;
+    uint64_t head_sequence; /* 0: no --head */
+    uint8_t head_hash[AUDIT_HASH_BYTES];
+};
+
+typedef enum status take_entry(void *context, const struct proto_audit_entry *entry, struct error *error);
+
+/* *last: the newest entry that the cluster has. Each page has the full timeout. */
+static enum status fetch(struct manage *manage, take_entry *take, void *context, uint64_t *last, struct error *error)
+{
+    const struct audit_options *options = (const void *)manage->options;
+    struct proto_audit_ask ask = {.after = (uint64_t)options->after,
+                                  .since_s = options->since_s,
+                                  .who = bytes_of_text(options->who != NULL ? options->who : "")};
+    do {
+        const struct proto_audit *page;
+        enum status status =
+            operator_audit(manage->channel, &ask, (uint64_t)(options->manage.timeout_s * 1000), &page, error);
+        for (size_t i = 0; status == STATUS_OK && i < page->entries_count; i++) {
+            status = take(context, &page->entries[i], error);
+        }
+        if (status != STATUS_OK) {
+            return status;
+        }
+        if (page->dropped > ask.after) {
+            fprintf(stderr, "Entries up to %" PRIu64 " are no longer kept\n", page->dropped);
+        }
+        *last = page->last;
+        ask.after = page->next;
+    } while (ask.after != 0);
+    return STATUS_OK;
+}
+
+/* ---- showing ----------------------------------------------------------------------------------------------------- */
+
+static enum status add_json(void *context, const struct proto_audit_entry *entry, struct error *error)
+{
+    struct buf *out = context;
+    buf_append_text(out, out->length > 0 ? ",\n " : "");
+    audit_json_write(entry, out);
+    return out->overflow ? error_set(error, STATUS_LIMIT, "too many entries: pass --after or --since") : STATUS_OK;
+}
+
+static const char *text_of(struct bytes text, char *out, size_t out_size)
+{
+    snprintf(out, out_size, "%.*s", (int)text.length, text.length > 0 ? (const char *)text.data : "");
+    return out;
+}
+
+static enum status add_row(void *context, const struct proto_audit_entry *entry, struct error *error)
+{
+    (void)error;
+    const struct proto_audit_note *note = &entry->note;
+    char texts[6][CELL_BYTES], below[NOTE_BYTES];
+    snprintf(texts[0], CELL_BYTES, "%" PRIu64, entry->sequence);
+    const char *const cells[] = {texts[0],
+                                 entry->wall_s != 0 ? times_write(entry->wall_s, texts[1]) : "-",
+                                 text_of(entry->who, texts[2], CELL_BYTES),
+                                 text_of(note->action, texts[3], CELL_BYTES),
+                                 text_of(note->target, texts[4], CELL_BYTES),
+                                 text_of(note->status, texts[5], CELL_BYTES)};
+    table_add(context, cells);
+    size_t length = strlen(text_of(note->detail, below, sizeof(below)));
+    length += (size_t)snprintf(below + length, sizeof(below) - length, "%s",
+                               length > 0 && note->reason.length > 0 ? ": " : "");
+    (void)text_of(note->reason, below + length, sizeof(below) - length);
+    if (below[0] != '\0') {
+        table_note(context, below);
+    }
+    return STATUS_OK;
+}
+
+static enum status show_json(struct manage *manage, struct error *error)
+{
+    struct buf out;
+    uint64_t last;
+    buf_init(&out, OUTPUT_MAX);
+    const enum status status = fetch(manage, add_json, &out, &last, error);
+    if (status == STATUS_OK) {
+        printf("[%s]\n", buf_text(&out));
+    }
+    buf_free(&out);
+    return status;
+}
+
+static enum status show_table(struct manage *manage, struct error *error)
+{
+    const char *const head[] = {"ENTRY", "TIME", "WHO", "ACTION", "TARGET", "STATUS"};
+    struct table *table = table_new(COUNT_OF(head));
+    uint64_t last;
+    table_add(table, head);
+    const enum status status = fetch(manage, add_row, table, &last, error);
+    if (status == STATUS_OK) {
+        table_print(table, stdout);
+    }
+    table_free(table);
+    return status;
+}
+
+/* ---- verifying --------------------------------------------------------------------------------------------------- */
+
+struct verifying {
+    const struct audit_options *options;
+    struct audit_chain chain;
+};
+
+static enum status verify_entry(void *context, const struct proto_audit_entry *entry, struct error *error)
+{
+    struct verifying *verifying = context;
+    const uint64_t head = verifying->options->head_sequence;
+    const enum status status = audit_follow(&verifying->chain, entry, error);
+    if (status != STATUS_OK || head == 0 || (entry->sequence != head && entry->sequence - 1 != head) ||
+        bytes_equal(entry->sequence == head ? entry->hash : entry->previous,
+                    bytes_of(verifying->options->head_hash, AUDIT_HASH_BYTES))) {
+        return status;
+    }
+    return error_set(error, STATUS_CORRUPT,
+                     "entry %" PRIu64
+                     " has another hash than --head: the log was rewritten, or restored from an older backup",
+                     head);
+}
+
+/* last: the entry that the chain must reach; 0: not known. */
+static enum status conclude(const struct verifying *verifying, uint64_t last, struct error *error)
+{
+    const struct audit_chain *chain = &verifying->chain;
+    const uint64_t head = verifying->options->head_sequence;
+    char hash[2 * AUDIT_HASH_BYTES + 1];
+    if (MAX_OF(head, last) > chain->last) {
+        return error_set(error, STATUS_CORRUPT,
+                         "the log ends with entry %" PRIu64 ": those up to %" PRIu64 " are missing", chain->last,
+                         MAX_OF(head, last));
+    }
+    if (head != 0 && head + 1 < chain->first) {
+        return error_set(error, STATUS_NOT_FOUND,
+                         "the log begins with entry %" PRIu64
+                         ", after --head: pass a newer one, or the files with the entries between",
+                         chain->first);
+    }
+    if (chain->last == 0) {
+        return error_set(error, STATUS_NOT_FOUND, "there are no entries to verify");
+    }
+    crypto_hex(hash, chain->hash, sizeof(chain->hash));
+    if (verifying->options->manage.output == MANAGE_JSON) {
+        printf("{\"first\": %" PRIu64 ", \"last\": %" PRIu64 ", \"head\": \"%" PRIu64 ":%s\"}\n", chain->first,
+               chain->last, chain->last, hash);
+    } else {
+        fprintf(stderr, "Entries %" PRIu64 " to %" PRIu64 " are intact. Keep this head elsewhere, for --head:\n",
+                chain->first, chain->last);
+        printf("%" PRIu64 ":%s\n", chain->last, hash);
+    }
+    return STATUS_OK;
+}
+
+static enum status verify_cluster(struct manage *manage, struct error *error)
+{
+    struct verifying verifying = {.options = (const void *)manage->options};
+    uint64_t last = 0;
+    const enum status status = fetch(manage, verify_entry, &verifying, &last, error);
+    return status == STATUS_OK ? conclude(&verifying, last, error) : status;
+}
+
+static enum status verify_file(struct verifying *verifying, const char *path, struct error *error)
+{
+    struct buf text;
+    struct json *list = NULL;
+    buf_init(&text, JSON_LENGTH_MAX);
+    enum status status = input_read(path, JSON_LENGTH_MAX, &text, error);
+    const bool is_read = status == STATUS_OK;
+    if (is_read && (status = json_parse(buf_bytes(&text), &list, error)) == STATUS_OK &&
+        json_kind(list) != JSON_ARRAY) {
+        status = error_set(error, STATUS_INVALID, "this is not the output of `shoal audit -o json`");
+    }
+    for (size_t i = 0; status == STATUS_OK && i < json_count(list); i++) {
+        struct audit_parsed parsed;
+        status = audit_json_read(json_at(list, i), &parsed)
+                     ? verify_entry(verifying, &parsed.entry, error)
+                     : error_set(error, STATUS_CORRUPT, "item %zu is not an entry of the audit log", i + 1);
+    }
+    if (is_read && status != STATUS_OK) {
+        error_prefix(error, "%s", path);
+    }
+    json_free(list);
+    buf_free(&text);
+    return status;
+}
+
+static int verify_files(const struct manage *manage, const struct audit_options *options)
+{
+    struct verifying verifying = {.options = options};
+    struct error error = {0};
+    enum status status = crypto_init();
+    for (size_t i = 0; i < manage->words_count && status == STATUS_OK; i++) {
+        status = verify_file(&verifying, manage->words[i], &error);
+    }
+    status = status == STATUS_OK ? conclude(&verifying, 0, &error) : status;
+    return status == STATUS_OK ? EXIT_OK : command_fail(manage->command, status, &error);
+}
+
+/* ---- the command ------------------------------------------------------------------------------------------------- */
+
+static bool read_head(struct audit_options *options)
+{
+    char number[24];
+    const size_t digits = strspn(options->head, "0123456789");
+    return digits < sizeof(number) && options->head[digits] == ':' &&
+           value_count(text_of(bytes_of(options->head, digits), number, sizeof(number)), &options->head_sequence) &&
+           options->head_sequence > 0 &&
+           crypto_unhex(options->head_hash, AUDIT_HASH_BYTES, options->head + digits + 1) == STATUS_OK;
+}
+
+static enum status check(const struct manage *manage, struct audit_options *options, struct error *error)
+{
+    const uint64_t now_s = clock_wall_us() / 1000000;
+    if (!options->verify && (options->head != NULL || manage->words_count > 0)) {
+        return error_set(error, STATUS_INVALID, "--head and files need --verify");
+    }
+    if (options->verify && (options->since != NULL || options->who != NULL || options->after != 0)) {
+        return error_set(error, STATUS_INVALID, "--verify checks all entries: leave out --since, --who and --after");
+    }
+    if (options->head != NULL && !read_head(options)) {
+        return error_set(error, STATUS_INVALID, "--head must be NUMBER:HASH, as printed by `shoal audit --verify`");
+    }
+    if (options->who != NULL && strlen(options->who) > WHO_MAX) {
+        return error_set(error, STATUS_INVALID, "--who must be a name from `shoal member ls`");
+    }
+    if (options->since != NULL && times_parse_length(options->since, &options->since_s)) {
+        options->since_s = now_s - MIN_OF(options->since_s, now_s);
+    } else if (options->since != NULL && !times_parse_point(options->since, &options->since_s)) {
+        return error_set(error, STATUS_INVALID,
+                         "--since must be a duration such as 7d, or a time such as 2027-03-01, not '%s'",
+                         options->since);
+    }
+    return STATUS_OK;
+}
+
+int command_audit(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        {"since", 0, OPTS_TEXT, offsetof(struct audit_options, since), NULL, 0, 0, NULL, "TIME",
+         "Only entries from this time on: 7d, 2027-03-01 or 2027-03-01T09:30:00Z"},
+        {"who", 0, OPTS_TEXT, offsetof(struct audit_options, who), NULL, 0, 0, NULL, "NAME",
+         "Only this operator's entries; coordinator: only the leader's own"},
+        {"after", 0, OPTS_INT, offsetof(struct audit_options, after), "0", 0, 1e15, NULL, "ENTRY",
+         "Only entries after this one, to continue an export"},
+        {"verify", 0, OPTS_FLAG, offsetof(struct audit_options, verify), NULL, 0, 0, NULL, NULL,
+         "Check the hash chain of the cluster's log, or of exported files, and print its head"},
+        {"head", 0, OPTS_TEXT, offsetof(struct audit_options, head), NULL, 0, 0, NULL, "HEAD",
+         "With --verify: a head printed earlier, which the chain must contain"},
+        MANAGE_DIR,
+        MANAGE_OUTPUT,
+        MANAGE_ASK_TIMEOUT,
+    };
+    static const struct opts opts = {.usage =
+                                         "shoal audit [options]\n       shoal audit --verify [--head HEAD] [FILE...]",
+                                     .summary = "Shows the audit log, oldest first: every operator's command, refused "
+                                                "ones too, and the leader's own decisions.",
+                                     .details = "Each entry has the hash of the one before it, so --verify finds a "
+                                                "changed or missing entry. Only --head also "
+                                                "finds a log that was cut short or rewritten as a whole. The cluster "
+                                                "keeps the last 65,536 entries, or 16 MiB: "
+                                                "export older ones with -o json.",
+                                     .examples = "  shoal audit --since 7d --who bob\n"
+                                                 "  shoal audit -o json > audit.json\n"
+                                                 "  shoal audit --verify audit.json",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries),
+                                     .positional_max = 65536};
+    struct audit_options options = {0};
+    struct manage manage;
+    struct error error = {0};
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
+        return exit_code;
+    }
+    if (check(&manage, &options, &error) != STATUS_OK) {
+        (void)command_fail(manage.command, STATUS_INVALID, &error);
+        return EXIT_USAGE;
+    }
+    if (manage.words_count > 0) {
+        return verify_files(&manage, &options);
+    }
+    return manage_perform(&manage, options.verify                         ? verify_cluster
+                                   : options.manage.output == MANAGE_JSON ? show_json
+                                                                          : show_table);
+}

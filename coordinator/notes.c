@@ -1,0 +1,513 @@
+/* coordinator/notes.c: see notes.h. */
+#include "coordinator/notes.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/money.h"
+#include "coordinator/state/fsm_table.h"
+#include "proto/audit.h"
+#include "proto/settings.h"
+
+enum { TEXT_BYTES_MAX = 1 << 20, CHANGE_ARENA_BYTES = 1 << 20, VALUE_BYTES_MAX = 256, ACTIONS_MAX = 32 };
+enum { PRICED_TOKENS = 1000000 }; /* operators write the price of so many */
+
+/* ---- words ------------------------------------------------------------------------------------------------------- */
+
+/* kind: "model/"; "" where the name has it already. */
+static void begin(struct note *note, const char *action, const char *kind, struct bytes name)
+{
+    note->action = action;
+    buf_append_text(&note->target, kind);
+    buf_append_bytes(&note->target, name);
+}
+
+static void add_name(struct note *note, const char *name)
+{
+    buf_printf(&note->detail, "%s%s=", note->detail.length > 0 ? " " : "", name);
+}
+
+static void add_text(struct note *note, const char *name, struct bytes text)
+{
+    const char *quote = text.length == 0 || memchr(text.data, ' ', text.length) != NULL ? "\"" : "";
+    add_name(note, name);
+    buf_append_text(&note->detail, quote);
+    buf_append_bytes(&note->detail, audit_cut(text, VALUE_BYTES_MAX));
+    buf_append_text(&note->detail, quote);
+}
+
+static void add_if_any(struct note *note, const char *name, struct bytes text)
+{
+    if (text.length > 0) {
+        add_text(note, name, text);
+    }
+}
+
+static void add_word(struct note *note, const char *name, const char *words, uint64_t position)
+{
+    add_text(note, name, setting_word_at(words, position));
+}
+
+static void add_number(struct note *note, const char *name, uint64_t number)
+{
+    add_name(note, name);
+    buf_printf(&note->detail, "%" PRIu64, number);
+}
+
+static void add_money(struct note *note, const char *name, uint64_t amount)
+{
+    char text[MONEY_BYTES];
+    add_text(note, name, bytes_of_text(money_write(amount, 0, text)));
+}
+
+static void add_names(struct note *note, const char *name, const struct proto_name *names, size_t count)
+{
+    add_name(note, name);
+    for (size_t i = 0; i < count; i++) {
+        buf_append_text(&note->detail, i > 0 ? "," : "");
+        buf_append_bytes(&note->detail, names[i].name);
+    }
+}
+
+/* The first digits of a public key or a hash, by which operators know a token or an API key. */
+static struct bytes id_of(struct bytes key, char out[FSM_KEY_ID_MAX + 1])
+{
+    crypto_hex(out, key.data, MIN_OF(key.length, (size_t)FSM_KEY_ID_MAX / 2));
+    return bytes_of_text(out);
+}
+
+/* ---- models ------------------------------------------------------------------------------------------------------ */
+
+static void add_setting(struct note *note, const struct setting *setting, const struct proto_view_model *model)
+{
+    const bool is_harmless = (setting->syntax != SETTING_ANY && setting->syntax != SETTING_SOURCE) ||
+                             setting->offset == offsetof(struct proto_view_model, path);
+    size_t count;
+    if (setting->type == SETTING_NUMBER) {
+        add_number(note, setting->name, setting_number(setting, model));
+    } else if (setting->type == SETTING_PRICE) {
+        add_money(note, setting->name, setting_number(setting, model) * PRICED_TOKENS);
+    } else if (setting->type == SETTING_LIST && is_harmless) {
+        const struct proto_name *names = setting_list(setting, model, &count);
+        add_names(note, setting->name, names, count);
+    } else if (setting->type == SETTING_WORD || setting->type == SETTING_SWITCH || is_harmless) {
+        add_text(note, setting->name, setting_text(setting, model));
+    } else {
+        add_text(note, setting->name, BYTES_LITERAL("(changed)"));
+    }
+}
+
+static void describe_model_put(struct note *note, const struct fsm *fsm, const struct proto_cmd_model_put *command)
+{
+    char name[FSM_NAME_MAX + 1];
+    FSM_SET(name, command->model.name);
+    const struct fsm_model *known = command->is_new ? NULL : fsm_model(fsm, name);
+    struct proto_view_model before = known != NULL ? *known->spec : (struct proto_view_model){0},
+                            after = command->model;
+    for (size_t i = 0; known == NULL && i < settings_count; i++) {
+        setting_reset(&settings[i], &before);
+    }
+    after.ranks = MAX_OF(after.ranks, (uint64_t)1);
+    after.stages = MAX_OF(after.stages, (uint64_t)1);
+    before.replicas = settings_scale(&after) ? after.replicas : before.replicas; /* scaling's, not the operator's */
+    begin(note, known != NULL ? "model.set" : "model.add", "model/", after.name);
+    for (size_t i = 0; i < settings_count; i++) {
+        if (!setting_equal(&settings[i], &before, &after)) {
+            add_setting(note, &settings[i], &after);
+        }
+    }
+    if (known != NULL && (command->has_new_files || !bytes_equal(before.files, after.files))) {
+        add_text(note, "files", BYTES_LITERAL("(changed)"));
+    }
+}
+
+static void describe_model(struct note *note, const struct fsm *fsm, const struct proto_message *command)
+{
+    static const char events[] =
+        "stay|pass|fail|advance|assign|pause|resume|skip|promote|abort"; /* enum rollout_event */
+    const union proto_any *any = &command->any;
+    switch ((int)command->opcode) {
+    case PROTO_CMD_MODEL_PUT:
+        describe_model_put(note, fsm, &any->cmd_model_put);
+        break;
+    case PROTO_CMD_MODEL_REMOVE:
+        begin(note, "model.remove", "model/", any->cmd_model_remove.name);
+        break;
+    case PROTO_CMD_MODEL_PROMOTE:
+        begin(note, "model.promote", "model/", any->cmd_model_promote.name);
+        add_number(note, "version", any->cmd_model_promote.version);
+        break;
+    case PROTO_CMD_MODEL_WITHDRAW:
+        begin(note, "model.withdraw", "model/", any->cmd_model_withdraw.name);
+        add_number(note, "version", any->cmd_model_withdraw.version); /* the reason may quote an engine */
+        break;
+    case PROTO_CMD_MODEL_DEMOTE:
+        begin(note, any->cmd_model_demote.alias.length > 0 ? "model.demote" : "model.reinstate", "model/",
+              any->cmd_model_demote.name);
+        add_if_any(note, "alias", any->cmd_model_demote.alias);
+        add_if_any(note, "reason", any->cmd_model_demote.reason);
+        break;
+    case PROTO_CMD_MODEL_SCALE: /* without a reason, its size stays */
+        begin(note, any->cmd_model_scale.reason.length > 0 ? "model.scale" : "", "model/", any->cmd_model_scale.name);
+        add_number(note, "replicas", any->cmd_model_scale.replicas);
+        add_text(note, "reason", any->cmd_model_scale.reason);
+        break;
+    case PROTO_CMD_MODEL_REST:
+        begin(note, "model.rest", "model/", any->cmd_model_rest.name);
+        add_word(note, "state", "awake|resting|waking", any->cmd_model_rest.rest);
+        add_if_any(note, "gave_way_to", any->cmd_model_rest.gave_way_to);
+        break;
+    case PROTO_CMD_ROLLOUT_STEP:
+        begin(note, "rollout.step", "model/", any->cmd_rollout_step.model);
+        add_word(note, "event", events, any->cmd_rollout_step.event);
+        add_if_any(note, "signal", any->cmd_rollout_step.result.signal);
+        break;
+    case PROTO_CMD_ROLLOUT_STEER:
+        begin(note, "rollout.steer", "model/", any->cmd_rollout_steer.model);
+        add_word(note, "event", events, any->cmd_rollout_steer.event);
+        break;
+    default:
+        break;
+    }
+}
+
+/* ---- tenants and keys -------------------------------------------------------------------------------------------- */
+
+static void describe_key_put(struct note *note, const struct proto_cmd_key_put *command)
+{
+    const struct proto_view_key *key = &command->key;
+    char id[FSM_KEY_ID_MAX + 1];
+    begin(note, command->is_new ? "key.create" : "key.set", "key/",
+          key->id.length > 0 ? key->id : id_of(key->hash, id));
+    add_text(note, "tenant", key->tenant);
+    add_if_any(note, "label", key->label);
+    add_word(note, "scope", "models|view", key->scope);
+    add_word(note, "tier", "default|flex|priority", key->tier);
+    if (key->expires_s != 0) {
+        add_number(note, "expires_s", key->expires_s);
+    }
+    if (key->models_count > 0) {
+        add_names(note, "models", key->models, key->models_count);
+    }
+}
+
+static void describe_tenant_target(struct note *note, const struct proto_cmd_tenant_target *command)
+{
+    begin(note, "tenant.set", "tenant/", command->name);
+    if (command->sets_ttft) {
+        add_number(note, "ttft_ms", command->ttft_ms);
+    }
+    if (command->sets_fallback) {
+        add_word(note, "fallback", SETTING_OFF_ON, command->takes_fallback);
+    }
+    if (command->sets_record) {
+        add_number(note, "record_s", command->record_s);
+    }
+}
+
+static void describe_tenant(struct note *note, const struct fsm *fsm, const struct proto_message *command)
+{
+    const union proto_any *any = &command->any;
+    const struct fsm_key *key;
+    switch ((int)command->opcode) {
+    case PROTO_CMD_TENANT_PUT:
+        begin(note, "tenant.add", "tenant/", any->cmd_tenant_put.tenant.name);
+        break;
+    case PROTO_CMD_TENANT_TARGET:
+        describe_tenant_target(note, &any->cmd_tenant_target);
+        break;
+    case PROTO_CMD_TENANT_REMOVE:
+        begin(note, "tenant.remove", "tenant/", any->cmd_tenant_remove.name);
+        break;
+    case PROTO_CMD_KEY_PUT:
+        describe_key_put(note, &any->cmd_key_put);
+        break;
+    case PROTO_CMD_KEY_REMOVE:
+        key = fsm_keys_find(&fsm->keys, any->cmd_key_remove.hash);
+        begin(note, any->cmd_key_remove.expires_s != 0 ? "key.expire" : "key.remove", "key/",
+              bytes_of_text(key != NULL ? key->id : ""));
+        add_if_any(note, "hash", bytes_of_text(key != NULL && key->replaced ? "previous" : ""));
+        break;
+    case PROTO_CMD_KEY_ROTATE:
+        begin(note, "key.rotate", "key/", any->cmd_key_rotate.id);
+        break;
+    case PROTO_CMD_KEY_REVOKE:
+        begin(note, "key.revoke", "key/", any->cmd_key_revoke.id);
+        break;
+    case PROTO_CMD_KEY_TIER:
+        begin(note, "key.set", "key/", any->cmd_key_tier.id);
+        add_word(note, "tier", "default|flex|priority", any->cmd_key_tier.tier);
+        break;
+    case PROTO_CMD_KEY_SCOPE:
+        begin(note, "key.set", "key/", any->cmd_key_scope.id);
+        add_word(note, "scope", "models|view", any->cmd_key_scope.scope);
+        break;
+    default:
+        break;
+    }
+}
+
+static void describe_limit_put(struct note *note, const struct proto_cmd_limit_put *command)
+{
+    static const char *const names[LIMIT_KINDS] = {"requests", "tokens", "streams"};
+    const uint64_t limits[LIMIT_KINDS] = {command->requests, command->tokens, command->streams};
+    begin(note, (limits[0] | limits[1] | limits[2]) != 0 ? "limit.set" : "limit.remove", "", command->owner);
+    add_if_any(note, "model", command->model);
+    for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
+        if ((command->kinds >> kind & 1) != 0) {
+            add_number(note, names[kind], limits[kind]);
+        }
+    }
+}
+
+static void describe_budget(struct note *note, const struct proto_message *command)
+{
+    const union proto_any *any = &command->any;
+    char ledger[33];
+    switch ((int)command->opcode) {
+    case PROTO_CMD_LIMIT_PUT:
+        describe_limit_put(note, &any->cmd_limit_put);
+        break;
+    case PROTO_CMD_BUDGET_PUT: {
+        const enum purse_kind kind = (enum purse_kind)any->cmd_budget_put.kind;
+        begin(note, "budget.set", "", any->cmd_budget_put.owner);
+        add_if_any(note, "model", any->cmd_budget_put.model);
+        (purse_is_of_tokens(kind) ? add_number : add_money)(note, purse_kind_name(kind), any->cmd_budget_put.limit);
+        break;
+    }
+    case PROTO_CMD_BUDGET_REMOVE:
+        begin(note, "budget.remove", "", any->cmd_budget_remove.owner);
+        add_if_any(note, "model", any->cmd_budget_remove.model);
+        add_text(note, "budget", bytes_of_text(purse_kind_name((enum purse_kind)any->cmd_budget_remove.kind)));
+        break;
+    case PROTO_CMD_GRACE_PUT:
+        begin(note, "budget.set", "", any->cmd_grace_put.owner);
+        add_if_any(note, "model", any->cmd_grace_put.model);
+        (any->cmd_grace_put.of_tokens ? add_number : add_money)(
+            note, any->cmd_grace_put.of_tokens ? "tokens-grace" : "grace", any->cmd_grace_put.amount);
+        break;
+    case PROTO_CMD_ALERT_PUT:
+        begin(note, "budget.set", any->cmd_alert_put.alert.owner.length > 0 ? "" : "defaults",
+              any->cmd_alert_put.alert.owner);
+        add_word(note, "alert-url", "none|(changed)", any->cmd_alert_put.alert.url.length > 0);
+        break;
+    case PROTO_CMD_LEDGER_RELEASE:
+        crypto_hex(ledger, any->cmd_ledger_release.ledger.data, any->cmd_ledger_release.ledger.length);
+        begin(note, "budget.release", "ledger/", bytes_of_text(ledger));
+        add_money(note, "accept", any->cmd_ledger_release.accepted);
+        break;
+    default:
+        break;
+    }
+}
+
+/* ---- nodes and members ------------------------------------------------------------------------------------------- */
+
+static void describe_node(struct note *note, const struct proto_message *command)
+{
+    static const char *const wishes[] = {"node.uncordon", "node.cordon", "node.drain", "node.maintain"};
+    const union proto_any *any = &command->any;
+    switch ((int)command->opcode) {
+    case PROTO_CMD_NODE_WISH:
+        begin(note, wishes[any->cmd_node_wish.wish], "node/", any->cmd_node_wish.name);
+        add_if_any(note, "accepts_loss", bytes_of_text(any->cmd_node_wish.accepts_loss ? "yes" : ""));
+        break;
+    case PROTO_CMD_NODE_REMOVE:
+        begin(note, "node.remove", "node/", any->cmd_node_remove.name);
+        add_word(note, "dead", "no|yes", any->cmd_node_remove.is_dead);
+        break;
+    case PROTO_CMD_NODE_PRICE:
+        begin(note, "node.set", "node/", any->cmd_node_price.name);
+        add_money(note, "price", any->cmd_node_price.price_hour);
+        break;
+    case PROTO_CMD_NODE_LABELS:
+        begin(note, "node.set", "node/", any->cmd_node_labels.name);
+        add_names(note, "labels", any->cmd_node_labels.labels, any->cmd_node_labels.labels_count);
+        break;
+    case PROTO_CMD_NODE_COPIES:
+        begin(note, "node.set", "node/", any->cmd_node_copies.name);
+        add_number(note, "copies", any->cmd_node_copies.copies);
+        break;
+    case PROTO_CMD_NODE_POWER:
+        begin(note, "node.set", "node/", any->cmd_node_power.name);
+        add_word(note, "power", "manual|auto", any->cmd_node_power.power);
+        break;
+    case PROTO_CMD_NODE_SLEEP:
+        begin(note, "node.power", "node/", any->cmd_node_sleep.name);
+        add_word(note, "state", "awake|asleep|waking|stuck", any->cmd_node_sleep.sleep);
+        break;
+    default:
+        break;
+    }
+}
+
+static void begin_member(struct note *note, const char *action, uint64_t role, struct bytes name)
+{
+    buf_append_text(&note->target, fsm_role_name((enum proto_member_role)role));
+    begin(note, action, "/", name);
+}
+
+static void add_access(struct note *note, uint64_t role, uint64_t access)
+{
+    if (role == PROTO_MEMBER_OPERATOR) {
+        add_text(note, "access", bytes_of_text(fsm_access_name((enum proto_access)access)));
+    }
+}
+
+static void describe_member(struct note *note, const struct fsm *fsm, const struct proto_message *command)
+{
+    const union proto_any *any = &command->any;
+    char id[FSM_KEY_ID_MAX + 1];
+    switch ((int)command->opcode) {
+    case PROTO_CMD_MEMBER_PUT: {
+        const struct proto_member *member = &any->cmd_member_put.member;
+        const struct fsm_member *known =
+            member->key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(fsm, member->key.data) : NULL;
+        begin_member(note, "member.add", member->role, member->name);
+        add_access(note, member->role, known != NULL ? known->access : member->access);
+        add_if_any(note, "from", bytes_of_text(member->from_file ? "members.json" : ""));
+        break;
+    }
+    case PROTO_CMD_MEMBER_ACCESS:
+        begin(note, "member.set", "operator/", any->cmd_member_access.name);
+        add_access(note, PROTO_MEMBER_OPERATOR, any->cmd_member_access.access);
+        break;
+    case PROTO_CMD_MEMBER_REMOVE:
+        begin_member(note, "member.remove", any->cmd_member_remove.role, any->cmd_member_remove.name);
+        break;
+    case PROTO_CMD_MEMBER_ROTATE: {
+        const struct bytes key = any->cmd_member_rotate.from;
+        const struct fsm_member *member = key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(fsm, key.data) : NULL;
+        begin(note, "member.rotate", "", bytes_of_text(member != NULL ? member->name : ""));
+        break;
+    }
+    case PROTO_CMD_JOIN: {
+        const struct bytes key = any->cmd_join.token;
+        const struct fsm_token *token = key.length == FSM_CURVE_KEY_BYTES ? fsm_token_of_key(fsm, key.data) : NULL;
+        const struct fsm_token *known = token != NULL ? token : &(struct fsm_token){0};
+        begin_member(note, "member.join", known->role, any->cmd_join.name);
+        add_text(note, "token", id_of(key, id));
+        add_access(note, known->role, known->access);
+        break;
+    }
+    case PROTO_CMD_TOKEN_PUT:
+        begin(note, "token.create", "token/", id_of(any->cmd_token_put.key, id));
+        add_text(note, "role", bytes_of_text(fsm_role_name((enum proto_member_role)any->cmd_token_put.role)));
+        add_if_any(note, "name", any->cmd_token_put.name);
+        add_access(note, any->cmd_token_put.role, any->cmd_token_put.access);
+        add_number(note, "ttl_s", any->cmd_token_put.length_s);
+        break;
+    case PROTO_CMD_TOKEN_REMOVE:
+        begin(note, "token.remove", "token/", any->cmd_token_remove.id);
+        break;
+    default:
+        break;
+    }
+}
+
+static void describe_cluster(struct note *note, const struct proto_message *command)
+{
+    const union proto_any *any = &command->any;
+    switch ((int)command->opcode) {
+    case PROTO_CMD_COORDINATOR_PUT:
+        begin(note, "coordinator.add", "coordinator/", any->cmd_coordinator_put.name);
+        add_text(note, "endpoint", any->cmd_coordinator_put.endpoint);
+        break;
+    case PROTO_CMD_COORDINATOR_REMOVE:
+        begin(note, "coordinator.remove", "coordinator/", any->cmd_coordinator_remove.name);
+        break;
+    case PROTO_HAND_ON:
+        begin(note, "coordinator.transfer", "coordinator/", any->hand_on.to);
+        break;
+    case PROTO_BACKUP_ASK:
+        note->action = "backup";
+        break;
+    case PROTO_CMD_CLUSTER: /* a new cluster has no audit log yet */
+        note->action = "restore";
+        break;
+    default:
+        break;
+    }
+}
+
+/* ---- any command ------------------------------------------------------------------------------------------------- */
+
+static void open_one(struct note *note, const struct fsm *fsm, const struct proto_message *command)
+{
+    note->action = "";
+    buf_init(&note->target, TEXT_BYTES_MAX);
+    buf_init(&note->detail, TEXT_BYTES_MAX);
+    describe_model(note, fsm, command);
+    describe_tenant(note, fsm, command);
+    describe_budget(note, command);
+    describe_node(note, command);
+    describe_member(note, fsm, command);
+    describe_cluster(note, command);
+}
+
+/* The changes of a cmd_apply that its note has no room for. */
+struct unlisted {
+    const char *actions[ACTIONS_MAX];
+    size_t counts[ACTIONS_MAX];
+};
+
+static void count_unlisted(struct unlisted *unlisted, const char *action)
+{
+    size_t i = 0;
+    while (i + 1 < ACTIONS_MAX && unlisted->counts[i] > 0 && strcmp(unlisted->actions[i], action) != 0) {
+        i++;
+    }
+    unlisted->actions[i] = action;
+    unlisted->counts[i]++;
+}
+
+/* "key.revoke key/9f2c41d07ab3; tenant.add tenant/search; 8000 more key.create" */
+static void describe_apply(struct note *note, const struct fsm *fsm, const struct proto_cmd_apply *apply)
+{
+    struct unlisted unlisted = {0};
+    note->action = "apply";
+    for (size_t i = 0; i < apply->changes_count; i++) {
+        struct arena arena;
+        struct proto_message change;
+        struct note one;
+        arena_init(&arena, CHANGE_ARENA_BYTES);
+        if (proto_decode(apply->changes[i].command, &arena, &change, NULL) == STATUS_OK) {
+            open_one(&one, fsm, &change);
+            if (note->detail.length + one.target.length + one.detail.length < (size_t)AUDIT_DETAIL_MAX * 3 / 4) {
+                buf_printf(&note->detail, "%s%s %s%s%s", note->detail.length > 0 ? "; " : "", one.action,
+                           buf_text(&one.target), one.detail.length > 0 ? " " : "", buf_text(&one.detail));
+            } else {
+                count_unlisted(&unlisted, one.action);
+            }
+            note_close(&one);
+        }
+        arena_free(&arena);
+    }
+    for (size_t i = 0; i < ACTIONS_MAX && unlisted.counts[i] > 0; i++) {
+        buf_printf(&note->detail, "%s%zu more %s", note->detail.length > 0 ? "; " : "", unlisted.counts[i],
+                   unlisted.actions[i]);
+    }
+}
+
+void note_open(struct note *note, const struct fsm *fsm, const struct proto_message *command)
+{
+    open_one(note, fsm, command);
+    if (command->opcode == PROTO_CMD_APPLY) {
+        describe_apply(note, fsm, &command->any.cmd_apply);
+    }
+}
+
+void note_close(struct note *note)
+{
+    buf_free(&note->target);
+    buf_free(&note->detail);
+}
+
+struct proto_audit_note note_told(const struct note *note)
+{
+    return (struct proto_audit_note){.action = bytes_of_text(note->action),
+                                     .target = audit_cut(buf_bytes(&note->target), AUDIT_TARGET_MAX),
+                                     .detail = audit_cut(buf_bytes(&note->detail), AUDIT_DETAIL_MAX)};
+}
