@@ -3,12 +3,14 @@
 
 #include <math.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "model/encoder.h"
 #include "model/family.h"
 #include "model/owner.h"
+#include "model/shape.h"
 #include "model/text_part.h"
 
 struct size_key {
@@ -58,7 +60,9 @@ static enum status read_sizes(const struct json *config, bool required, struct m
             continue; /* other families have a list here, with a size for each layer */
         if (status != STATUS_OK)
             return status;
-        if (size == 0 && size_keys[i].required && required && json_kind(json_get(config, name)) == JSON_NULL)
+        const bool may_lack = i == SIZE_FFN && required && family_has(desc->family, FAMILY_EXPERTS);
+        if (size == 0 && size_keys[i].required && required && !may_lack &&
+            json_kind(json_get(config, name)) == JSON_NULL)
             return error_set(error, STATUS_INVALID, "%s is missing", name);
         memcpy((char *)desc + size_keys[i].offset, &size, sizeof size);
     }
@@ -89,15 +93,13 @@ static enum status read_architecture(const struct json *whole, const struct json
     if (options->vocab_only)
         return STATUS_OK;
     const struct json *name = config == whole ? json_at(json_get(config, "architectures"), 0) : NULL;
-    char names[FAMILY_NAMES_MAX];
     if (desc->family != NULL && !is_class(name, desc->family))
         return error_set(error, STATUS_UNSUPPORTED, "a %.64s isn't supported; of %s models, shoal runs %s",
                          json_text(name) != NULL ? json_text(name) : "model without a class", type,
                          desc->family->hf_class);
     if (desc->family == NULL)
-        return error_set(error, STATUS_UNSUPPORTED, "model_type %.64s (%.64s) isn't supported; shoal runs %s", type,
-                         name == NULL || json_kind(name) != JSON_STRING ? "no architecture" : json_text(name),
-                         family_names(names));
+        return error_set(error, STATUS_UNSUPPORTED, "model_type %.64s (%.64s) isn't supported; " FAMILY_LISTED, type,
+                         name == NULL || json_kind(name) != JSON_STRING ? "no architecture" : json_text(name));
     if (json_kind(json_get(whole, "quantization_config")) != JSON_NULL)
         return error_set(error, STATUS_UNSUPPORTED,
                          "quantization_config isn't supported: use the model in F32, F16 or BF16, or as a GGUF");
@@ -116,7 +118,8 @@ static enum status read_arithmetic(const struct json *config, struct model_desc 
         return error_set(error, STATUS_UNSUPPORTED, "hidden_act is neither silu nor gelu_pytorch_tanh");
     if (json_kind(json_get(config, "attn_logit_softcapping")) != JSON_NULL)
         return error_set(error, STATUS_UNSUPPORTED, "attn_logit_softcapping isn't supported");
-    if (json_bool(json_get(config, "use_bidirectional_attention"), false))
+    const struct json *both_ways = json_get(config, "use_bidirectional_attention");
+    if (json_bool(both_ways, false) || json_is_string(both_ways, "all"))
         return error_set(error, STATUS_UNSUPPORTED, "use_bidirectional_attention: the model does not generate text");
     const double scalar = json_number(json_get(config, "query_pre_attn_scalar"), family->query_scalar);
     if (!(scalar >= 0))
@@ -142,24 +145,58 @@ static void read_yarn(const struct json *scaling, const struct model_desc *desc,
     rope->unrounded = !json_bool(json_get(scaling, "truncate"), true);
 }
 
-/* rope_scaling as written until 2025, or rope_parameters since; `type` was `rope_type`'s older name. */
-static enum status read_scaling(const struct json *scaling, const struct model_desc *desc, struct model_rope *rope,
-                                struct error *error)
+/* rope_parameters, which may have an object for each type of layers. */
+static const struct json *global_parameters(const struct json *config)
+{
+    const struct json *parameters = json_get(config, "rope_parameters");
+    return first_of(json_get(parameters, "full_attention"), parameters);
+}
+
+/* rope_scaling as written until 2025, or rope_parameters since. */
+static const struct json *global_scaling(const struct json *config)
+{
+    return first_of(json_get(config, "rope_scaling"), global_parameters(config));
+}
+
+/* `type` was `rope_type`'s older name. */
+static const struct json *scaling_type(const struct json *scaling)
+{
+    return first_of(json_get(scaling, "rope_type"), json_get(scaling, "type"));
+}
+
+static double rotated_part(const struct json *config, const struct family *family)
+{
+    const struct json *part = first_of(json_get(global_parameters(config), "partial_rotary_factor"),
+                                       json_get(config, "partial_rotary_factor"));
+    return json_number(part, family != NULL && family->rotated != 0 ? family->rotated : 1);
+}
+
+static enum status read_scaling(const struct json *scaling, const struct model_options *options,
+                                const struct model_desc *desc, struct model_rope *rope, struct error *error)
 {
     static const struct {
         const char *name;
         enum model_rope_scaling scaling;
-    } types[] = {
-        {"default", MODEL_ROPE_NONE},  {"dynamic", MODEL_ROPE_NONE}, /* changes nothing within the model's context */
-        {"linear", MODEL_ROPE_LINEAR}, {"llama3", MODEL_ROPE_LLAMA3}, {"yarn", MODEL_ROPE_YARN},
-    };
-    const struct json *type = first_of(json_get(scaling, "rope_type"), json_get(scaling, "type"));
+        bool needs_weights; /* unknown with vocab_only, whose hash covers what is read here and must stay */
+    } types[] =
+        {
+            {"default", MODEL_ROPE_NONE, false},
+            {"dynamic", MODEL_ROPE_NONE, false}, /* changes nothing within the model's context */
+            {"linear", MODEL_ROPE_LINEAR, false},
+            {"llama3", MODEL_ROPE_LLAMA3, false},
+            {"yarn", MODEL_ROPE_YARN, false},
+            {"mrope", MODEL_ROPE_NONE, true},        /* its three axes are equal in text */
+            {"proportional", MODEL_ROPE_NONE, true}, /* read_proportional */
+            {"longrope", MODEL_ROPE_LONG, true},
+            {"su", MODEL_ROPE_LONG, true},
+        };
+    const struct json *type = scaling_type(scaling);
     if (json_kind(type) == JSON_NULL)
         return STATUS_OK;
     size_t i = 0;
     while (i < COUNT_OF(types) && !json_is_string(type, types[i].name))
         i++;
-    if (i == COUNT_OF(types))
+    if (i == COUNT_OF(types) || (types[i].needs_weights && options->vocab_only))
         return error_set(error, STATUS_UNSUPPORTED, "rope scaling %.64s isn't supported",
                          json_kind(type) == JSON_STRING ? json_text(type) : "without a type");
     int64_t original = json_integer(json_get(scaling, "original_max_position_embeddings"), 0);
@@ -174,33 +211,102 @@ static enum status read_scaling(const struct json *scaling, const struct model_d
 }
 
 /* Of layers with a window, in families where they have one of their own. */
-static enum status read_local_rope(const struct json *config, struct model_desc *desc, struct error *error)
+static enum status read_local_rope(const struct json *config, const struct model_options *options,
+                                   struct model_desc *desc, struct error *error)
 {
     const struct json *local = json_get(json_get(config, "rope_parameters"), "sliding_attention");
     const struct json *base = first_of(json_get(local, "rope_theta"), json_get(config, "rope_local_base_freq"));
     const double otherwise = desc->family == NULL ? 0 : desc->family->local_rope_base;
     desc->rope[MODEL_ROPE_LOCAL].base = json_number(base, json_kind(base) == JSON_NULL ? otherwise : NAN);
-    return read_scaling(local, desc, &desc->rope[MODEL_ROPE_LOCAL], error);
+    return read_scaling(local, options, desc, &desc->rope[MODEL_ROPE_LOCAL], error);
 }
 
-/* rope_parameters may have an object for each type of layers. */
-static enum status read_rope(const struct json *config, struct model_desc *desc, struct error *error)
+static enum status read_rope(const struct json *config, const struct model_options *options, struct model_desc *desc,
+                             struct error *error)
 {
-    const struct json *parameters = json_get(config, "rope_parameters");
-    const struct json *global = first_of(json_get(parameters, "full_attention"), parameters);
-    const struct json *base = first_of(json_get(global, "rope_theta"), json_get(config, "rope_theta"));
+    const struct json *base =
+        first_of(json_get(global_parameters(config), "rope_theta"), json_get(config, "rope_theta"));
     base = first_of(base, json_get(config, "rotary_emb_base"));
-    const struct json *part =
-        first_of(json_get(global, "partial_rotary_factor"), json_get(config, "partial_rotary_factor"));
     struct model_rope *rope = &desc->rope[MODEL_ROPE_GLOBAL];
     desc->rope_layout = MODEL_ROPE_HALVES;
     rope->base = json_number(base, json_kind(base) == JSON_NULL ? family_rope_base(desc->family) : NAN);
-    double rotated = json_number(part, 1);
+    const double rotated = rotated_part(config, desc->family);
     if (!(rotated > 0 && rotated <= 1))
         return error_set(error, STATUS_INVALID, "partial_rotary_factor %g is not between 0 and 1", rotated);
-    desc->rope_dim = (size_t)((double)desc->head_dim * rotated);
-    enum status status = read_scaling(first_of(json_get(config, "rope_scaling"), global), desc, rope, error);
-    return status == STATUS_OK ? read_local_rope(config, desc, error) : status;
+    desc->rope_dim = (size_t)((double)MIN_OF(desc->head_dim, (size_t)1 << 52) * rotated);
+    enum status status = read_scaling(global_scaling(config), options, desc, rope, error);
+    return status == STATUS_OK ? read_local_rope(config, options, desc, error) : status;
+}
+
+static enum status read_factors(const struct json *scaling, const char *name, struct model_desc *desc,
+                                const float **out, struct error *error)
+{
+    const struct json *list = json_get(scaling, name);
+    const size_t count = model_rope_dim(desc, MODEL_ROPE_GLOBAL) / 2;
+    float *factors = arena_alloc_array(desc_arena(desc), count, sizeof *factors);
+    if (factors == NULL)
+        return desc_no_memory(error);
+    for (size_t i = 0; i < count; i++) {
+        const double factor = json_number(json_at(list, i), NAN);
+        if (json_count(list) != count || !(factor >= 1e-3 && factor <= 1e9))
+            return error_set(error, STATUS_INVALID, "%s is not a list of %zu positive numbers", name, count);
+        factors[i] = (float)factor;
+    }
+    *out = factors;
+    return STATUS_OK;
+}
+
+/* What the rotation's keys say besides its frequencies. Phi has its original context outside them. */
+static enum status read_rope_scales(const struct json *config, struct model_desc *desc, struct error *error)
+{
+    const struct json *scaling = global_scaling(config);
+    struct model_rope *rope = &desc->rope[MODEL_ROPE_GLOBAL];
+    if (family_has(desc->family, FAMILY_NAMES_ROPE) && json_kind(scaling) != JSON_OBJECT)
+        return error_set(error, STATUS_INVALID, "rope_parameters is missing");
+    if (family_has(desc->family, FAMILY_QUERY_GROWTH))
+        desc->query_growth = (float)fmin(json_number(json_get(scaling, "llama_4_scaling_beta"), 0), 1e9);
+    if (rope->scaling != MODEL_ROPE_LONG)
+        return STATUS_OK;
+    const enum status status =
+        read_size(config, "original_max_position_embeddings", rope->original_context, &rope->original_context, error);
+    const double original = (double)MAX_OF(rope->original_context, (size_t)2);
+    const double factor = rope->factor != 0 ? rope->factor : (double)desc->context_tokens / original;
+    /* As a float, which is what a GGUF has. */
+    rope->attention_factor = json_number(json_get(scaling, "attention_factor"),
+                                         factor <= 1 ? 1 : (float)sqrt(1 + log(factor) / log(original)));
+    return status;
+}
+
+/* Pairs and frequencies are those of the whole head, and only the first ones turn. */
+static enum status read_proportional(const struct json *config, struct model_desc *desc, struct error *error)
+{
+    const size_t pairs = model_rope_dim(desc, MODEL_ROPE_GLOBAL) / 2;
+    const size_t turning = (size_t)(rotated_part(config, desc->family) * (double)pairs);
+    const double factor = json_number(json_get(global_scaling(config), "factor"), 1);
+    float *factors = arena_alloc_array(desc_arena(desc), pairs, sizeof *factors);
+    if (!(factor >= 1 && factor <= 1e6))
+        return error_set(error, STATUS_INVALID, "rope scaling factor %g is not between 1 and 1e6", factor);
+    for (size_t i = 0; factors != NULL && i < pairs; i++)
+        factors[i] = i < turning ? (float)factor : INFINITY;
+    desc->rope_freq_factors = factors;
+    return factors == NULL ? desc_no_memory(error) : STATUS_OK;
+}
+
+static bool is_proportional(const struct json *config)
+{
+    return json_is_string(scaling_type(global_scaling(config)), "proportional");
+}
+
+/* A divisor for each frequency, once their number is known. */
+static enum status read_rope_factors(const struct json *config, struct model_desc *desc, struct error *error)
+{
+    const struct json *scaling = global_scaling(config);
+    if (is_proportional(config))
+        return read_proportional(config, desc, error);
+    if (desc->rope[MODEL_ROPE_GLOBAL].scaling != MODEL_ROPE_LONG)
+        return STATUS_OK;
+    const enum status status = read_factors(scaling, "short_factor", desc, &desc->rope_freq_factors, error);
+    return status == STATUS_OK ? read_factors(scaling, "long_factor", desc, &desc->rope_long_factors, error) : status;
 }
 
 static enum status read_layer_types(const struct json *types, size_t window, struct model_desc *desc,
@@ -211,7 +317,9 @@ static enum status read_layer_types(const struct json *types, size_t window, str
     for (size_t l = 0; l < desc->layers; l++) {
         const struct json *type = json_at(types, l);
         const bool local = json_is_string(type, "sliding_attention");
-        if (!local && !json_is_string(type, "full_attention"))
+        if (json_is_string(type, "linear_attention") && family_has(desc->family, FAMILY_RECURRENT))
+            desc->layer[l].mixer = MODEL_RECURRENT;
+        else if (!local && !json_is_string(type, "full_attention"))
             return error_set(error, STATUS_UNSUPPORTED, "layer_types has %.64s, which shoal doesn't support",
                              json_kind(type) == JSON_STRING ? json_text(type) : "an entry that is not a string");
         if (local && window == 0)
@@ -222,7 +330,7 @@ static enum status read_layer_types(const struct json *types, size_t window, str
     return STATUS_OK;
 }
 
-/* layer_types says which layers have a window, or else the family's rule. */
+/* layer_types says which layers have a window or are recurrent, or else the family's rule. */
 static enum status read_windows(const struct json *config, struct model_desc *desc, struct error *error)
 {
     const struct family *family = desc->family;
@@ -232,7 +340,7 @@ static enum status read_windows(const struct json *config, struct model_desc *de
     if (status == STATUS_OK)
         status = read_size(config, "sliding_window_pattern", family->window_period, &period, error);
     if (status == STATUS_OK && family->traits & FAMILY_SWITCHED) {
-        status = read_size(config, "max_window_layers", 28, &first, error);
+        status = read_size(config, "max_window_layers", family_has(family, FAMILY_EXPERTS) ? 0 : 28, &first, error);
         if (!json_bool(json_get(config, "use_sliding_window"), false))
             window = 0;
     }
@@ -242,7 +350,62 @@ static enum status read_windows(const struct json *config, struct model_desc *de
         return read_layer_types(types, window, desc, error);
     if (family->traits & FAMILY_WINDOWED)
         desc_set_windows(desc, window, first, period);
-    return STATUS_OK;
+    if (family_has(family, FAMILY_RECURRENT)) {
+        status = read_size(config, "full_attention_interval", 4, &period, error);
+        desc_set_recurrent(desc, period);
+    }
+    return status;
+}
+
+/* The entry of per_layer_config for a layer. Its keys are numbers, perhaps with zeros in front. */
+static const struct json *layer_config(const struct json *overrides, size_t layer)
+{
+    void *iterator = NULL;
+    struct bytes key;
+    const struct json *value;
+    while (json_kind(overrides) == JSON_OBJECT && json_next(overrides, &iterator, &key, &value)) {
+        if (strtoull((const char *)key.data, NULL, 10) == layer)
+            return value;
+    }
+    return NULL;
+}
+
+/* per_layer_config has what differs in a layer. Older configurations have keys for all layers without a window. */
+static enum status read_own_sizes(const struct json *config, size_t l, struct model_desc *desc, struct error *error)
+{
+    const struct json *overrides = json_get(config, "per_layer_config"), *entry = layer_config(overrides, l);
+    struct model_sizes *own = &desc->layer[l].own;
+    const bool is_older = overrides == NULL && desc->layer[l].window == 0;
+    enum status status = is_older ? read_size(config, "global_head_dim", 512, &own->head_dim, error)
+                                  : read_size(entry, "head_dim", 0, &own->head_dim, error);
+    if (status == STATUS_OK)
+        status = is_older && desc_draft(desc)->keys_are_values
+                     ? read_size(config, "num_global_key_value_heads", 0, &own->kv_heads, error)
+                     : read_size(entry, "num_key_value_heads", 0, &own->kv_heads, error);
+    const size_t known =
+        (size_t)(json_get(entry, "head_dim") != NULL) + (json_get(entry, "num_key_value_heads") != NULL);
+    if (status == STATUS_OK && json_count(entry) > known)
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "per_layer_config may only change head_dim and num_key_value_heads");
+    return status;
+}
+
+/* Layers with a window rotate their whole heads, and so do the others unless their rotation is a partial one. */
+static enum status read_varied_layers(const struct json *config, struct model_desc *desc, struct error *error)
+{
+    const double rotated = is_proportional(config) ? 1 : rotated_part(config, desc->family);
+    size_t shared;
+    enum status status = read_size(config, "num_kv_shared_layers", 0, &shared, error);
+    desc_set_window(desc, desc->layers - 1, 0); /* as transformers does, whatever layer_types says */
+    for (size_t l = 0; l < desc->layers && status == STATUS_OK; l++) {
+        struct model_layer *layer = &desc->layer[l];
+        status = read_own_sizes(config, l, desc, error);
+        if (desc->layers - l <= shared && json_bool(json_get(config, "use_double_wide_mlp"), false))
+            layer->own.ffn = 2 * desc->ffn;
+        const size_t head_dim = MIN_OF(model_layer_sizes(desc, layer).head_dim, (size_t)MODEL_HEAD_DIM_MAX);
+        desc->rope[layer->rope].dim = layer->window != 0 ? head_dim : (size_t)((double)head_dim * rotated);
+    }
+    return status == STATUS_OK ? shape_check_layers(desc, shared, error) : status;
 }
 
 static enum status read_eos(const struct json *value, struct model_desc *desc, struct error *error)
@@ -285,6 +448,29 @@ static enum status read_still_layers(const struct json *config, struct model_des
     return status;
 }
 
+static enum status read_decoder(const struct json *config, struct model_desc *desc, struct error *error)
+{
+    if (is_proportional(config))
+        desc->rope_dim = desc->head_dim;
+    enum status status = read_arithmetic(config, desc, error);
+    if (status == STATUS_OK)
+        status = read_rope_scales(config, desc, error);
+    if (status == STATUS_OK)
+        status = shape_of_folder(config, desc, error);
+    if (status == STATUS_OK)
+        status = shape_check(desc, error);
+    if (status == STATUS_OK)
+        status = desc_check(desc, error);
+    if (status == STATUS_OK)
+        status = read_windows(config, desc, error);
+    if (status == STATUS_OK)
+        status = read_still_layers(config, desc, error);
+    if (status == STATUS_OK)
+        status = family_has(desc->family, FAMILY_VARIED_LAYERS) ? read_varied_layers(config, desc, error)
+                                                                : shape_check_layers(desc, 0, error);
+    return status == STATUS_OK ? read_rope_factors(config, desc, error) : status;
+}
+
 enum status config_read(const struct json *whole, const struct model_options *options, struct model_desc *desc,
                         struct error *error)
 {
@@ -295,7 +481,7 @@ enum status config_read(const struct json *whole, const struct model_options *op
     if (status == STATUS_OK && desc->encoder)
         status = encoder_config(config, desc, error);
     if (status == STATUS_OK)
-        status = read_rope(config, desc, error);
+        status = read_rope(config, options, desc, error);
     if (options->vocab_only)
         status = STATUS_OK; /* another engine may know arithmetic that ours doesn't */
     if (status == STATUS_OK)
@@ -305,15 +491,11 @@ enum status config_read(const struct json *whole, const struct model_options *op
         return status;
     if (desc->encoder)
         return desc_check(desc, error);
-    desc->rms_epsilon = (float)json_number(json_get(config, "rms_norm_eps"), 1e-6);
+    desc->rms_epsilon =
+        (float)json_number(json_get(config, "rms_norm_eps"), desc->family->epsilon != 0 ? desc->family->epsilon : 1e-6);
     const struct json *tied = first_of(json_get(whole, "tie_word_embeddings"), json_get(config, "tie_word_embeddings"));
     desc->tied = json_bool(tied, desc->family->traits & FAMILY_TIED);
-    status = read_arithmetic(config, desc, error);
-    if (status == STATUS_OK)
-        status = desc_check(desc, error);
-    if (status == STATUS_OK)
-        status = read_windows(config, desc, error);
-    return status == STATUS_OK ? read_still_layers(config, desc, error) : status;
+    return read_decoder(config, desc, error);
 }
 
 enum status config_read_generation(const struct json *generation, struct model_desc *desc, struct error *error)

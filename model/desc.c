@@ -13,7 +13,9 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "model/ends.h"
+#include "model/features.h"
 #include "model/owner.h"
+#include "model/view.h"
 
 enum { CONTEXT_MAX = 1 << 28 };
 
@@ -70,7 +72,7 @@ size_t model_vector_length(const struct model_desc *desc)
 
 struct model_desc *desc_new(void)
 {
-    struct model_desc *desc = mem_new(struct model_desc);
+    struct model_desc *desc = &(mem_new(struct desc_draft))->desc;
     struct model_owner *owner = mem_new(struct model_owner);
     arena_init(&owner->arena, MODEL_ARENA_MAX);
     desc->owner = owner;
@@ -136,30 +138,32 @@ enum status desc_no_memory(struct error *error)
     return error_set(error, STATUS_NO_MEMORY, "no memory for the model's description");
 }
 
+enum status desc_check_ranges(const struct desc_range *ranges, size_t count, struct error *error)
+{
+    for (const struct desc_range *range = ranges; range < ranges + count; range++) {
+        if (range->value < range->min || range->value > range->max)
+            return error_set(error, STATUS_LIMIT, "%s: %zu is outside the supported range (%zu to %zu)", range->name,
+                             range->value, range->min, range->max);
+    }
+    return STATUS_OK;
+}
+
 /* The sizes that shoal runs. Bounds are generous against real models and keep every product of two of them, times a
  * type's size, far from overflow. */
 static enum status check_ranges(const struct model_desc *desc, struct error *error)
 {
-    const struct {
-        const char *name;
-        size_t value, min, max;
-    } rows[] = {
+    const struct desc_range ranges[] = {
         {"layers", desc->layers, 1, MODEL_LAYERS_MAX},
         {"hidden size", desc->hidden, 1, 65536},
-        {"feed-forward size", desc->ffn, 1, 1 << 20},
-        {"attention heads", desc->q_heads, 1, 1024},
-        {"key-value heads", desc->kv_heads, 1, 1024},
-        {"head size", desc->head_dim, 2, 1024},
-        {"rotated part of the head", desc->rope_dim, 2, 1024},
+        {"feed-forward size", desc->ffn, 1, MODEL_FFN_MAX},
+        {"attention heads", desc->q_heads, 1, MODEL_HEADS_MAX},
+        {"key-value heads", desc->kv_heads, 1, MODEL_HEADS_MAX},
+        {"head size", desc->head_dim, 2, MODEL_HEAD_DIM_MAX},
+        {"rotated part of the head", desc->rope_dim, 2, MODEL_HEAD_DIM_MAX},
         {"vocabulary", desc->vocab_size, 1, MODEL_VOCAB_MAX},
         {"context length", desc->context_tokens, 1, CONTEXT_MAX},
     };
-    for (size_t i = 0; i < COUNT_OF(rows); i++) {
-        if (rows[i].value < rows[i].min || rows[i].value > rows[i].max)
-            return error_set(error, STATUS_LIMIT, "%s: %zu is outside the supported range (%zu to %zu)", rows[i].name,
-                             rows[i].value, rows[i].min, rows[i].max);
-    }
-    return STATUS_OK;
+    return desc_check_ranges(ranges, COUNT_OF(ranges), error);
 }
 
 static enum status check_yarn(const struct model_rope *rope, struct error *error)
@@ -181,6 +185,13 @@ static enum status check_rope(const struct model_rope *rope, struct error *error
         return error_set(error, STATUS_INVALID, "rope base %g is not between 1 and 1e12", rope->base);
     if (rope->scaling == MODEL_ROPE_NONE || rope->scaling == MODEL_ROPE_STILL)
         return STATUS_OK;
+    if (rope->scaling == MODEL_ROPE_LONG) {
+        if (!(rope->attention_factor > 0 && rope->attention_factor <= 1e3) || rope->original_context < 2)
+            return error_set(error, STATUS_INVALID,
+                             "longrope scaling: an attention factor of %g for an original context of %zu",
+                             rope->attention_factor, rope->original_context);
+        return STATUS_OK;
+    }
     if (!(rope->factor >= 1 && rope->factor <= 1e6))
         return error_set(error, STATUS_INVALID, "rope scaling factor %g is not between 1 and 1e6", rope->factor);
     if (rope->scaling == MODEL_ROPE_LINEAR)
@@ -227,7 +238,7 @@ enum status desc_check(struct model_desc *desc, struct error *error)
     if (!(desc->query_scale >= 0 && desc->query_scale <= 1e3F && desc->logit_cap >= 0 && desc->logit_cap <= 1e6F))
         return error_set(error, STATUS_INVALID, "queries scaled by %g and logits capped at %g",
                          (double)desc->query_scale, (double)desc->logit_cap);
-    desc->layer = arena_alloc_array(desc_arena(desc), desc->layers, sizeof *desc->layer);
+    desc->layer = arena_alloc_array(desc_arena(desc), desc->layers + 1, sizeof *desc->layer);
     return desc->layer == NULL ? desc_no_memory(error) : STATUS_OK;
 }
 
@@ -244,6 +255,12 @@ void desc_set_window(struct model_desc *desc, size_t layer, size_t window)
     const bool local = window > 0 && desc->rope[MODEL_ROPE_LOCAL].base != 0;
     desc->layer[layer].window = window;
     desc->layer[layer].rope = local ? MODEL_ROPE_LOCAL : MODEL_ROPE_GLOBAL;
+}
+
+void desc_set_recurrent(struct model_desc *desc, size_t period)
+{
+    for (size_t l = 0; l < desc->layers; l++)
+        desc->layer[l].mixer = period == 0 || (l + 1) % period != 0 ? MODEL_RECURRENT : MODEL_ATTENTION;
 }
 
 void desc_set_still(struct model_desc *desc, size_t layer)
@@ -361,11 +378,57 @@ static void hash_tensor(struct buf *out, const struct model_tensor *tensor)
     hash_number(out, tensor->type);
     hash_number(out, tensor->rows);
     hash_number(out, tensor->columns);
-    size_t bytes =
-        tensor->rows * (tensor->columns / model_type_block(tensor->type)) * model_type_block_bytes(tensor->type);
+    if (!model_tensor_is_contiguous(tensor) || tensor->scales != NULL) {
+        uint8_t *scratch = mem_alloc(model_row_bytes(tensor));
+        for (size_t i = 0; i < SLICES; i++) {
+            const struct model_tensor *part = model_stack_at(tensor, model_stack_count(tensor) * i / SLICES);
+            buf_append(out, model_tensor_row(part, part->rows * i / SLICES, scratch),
+                       MIN_OF(model_row_bytes(part), (size_t)SLICE_BYTES));
+        }
+        mem_free(scratch);
+        return;
+    }
+    const size_t bytes = model_tensor_bytes(tensor);
     for (size_t i = 0; i < SLICES; i++) {
         size_t at = bytes / SLICES * i;
         buf_append(out, tensor->data + at, MIN_OF(bytes - at, (size_t)SLICE_BYTES));
+    }
+}
+
+static void hash_features(struct buf *out, const struct model_desc *desc)
+{
+    const struct model_experts *experts = &desc->experts;
+    const struct model_recurrent *recurrent = &desc->recurrent;
+    const size_t sizes[] = {desc->predictors,
+                            desc->values_normed,
+                            desc->query_growth_tokens,
+                            experts->count,
+                            experts->used,
+                            experts->sigmoid,
+                            experts->normalised,
+                            experts->groups,
+                            experts->groups_used,
+                            recurrent->key_heads,
+                            recurrent->tiled,
+                            desc->rope[MODEL_ROPE_GLOBAL].dim,
+                            desc->rope[MODEL_ROPE_LOCAL].dim};
+    const float reals[] = {desc->act_limit,      desc->act_alpha,   desc->query_growth,
+                           desc->residual_scale, desc->logit_scale, experts->scale};
+    for (size_t i = 0; i < COUNT_OF(sizes); i++)
+        hash_number(out, sizes[i]);
+    for (size_t i = 0; i < COUNT_OF(reals); i++)
+        hash_real(out, (double)reals[i]);
+    if (desc->rope_long_factors != NULL)
+        buf_append(out, desc->rope_long_factors, model_rope_dim(desc, MODEL_ROPE_GLOBAL) / 2 * sizeof(float));
+    for (size_t l = 0; l < desc->layers + desc->predictors; l++) { /* the other sizes are the tensors' shapes */
+        hash_number(out, desc->layer[l].kv_back);
+        hash_real(out, (double)desc->layer[l].output_scale);
+        for (size_t role = l < desc->layers ? ROLE_PLAIN_COUNT : 0; role < ROLE_COUNT; role++) {
+            if (desc->layer[l].tensor[role].data != NULL) {
+                hash_number(out, role);
+                hash_tensor(out, &desc->layer[l].tensor[role]);
+            }
+        }
     }
 }
 
@@ -386,7 +449,7 @@ void desc_hash(struct model_desc *desc)
     for (size_t i = 0; i < MODEL_ROPES; i++)
         hash_rope(&buf, &desc->rope[i]);
     if (desc->rope_freq_factors != NULL)
-        buf_append(&buf, desc->rope_freq_factors, desc->rope_dim / 2 * sizeof(float));
+        buf_append(&buf, desc->rope_freq_factors, model_rope_dim(desc, MODEL_ROPE_GLOBAL) / 2 * sizeof(float));
     hash_tensor(&buf, &desc->embedding);
     hash_tensor(&buf, &desc->output_norm);
     hash_tensor(&buf, &desc->output);
@@ -402,6 +465,8 @@ void desc_hash(struct model_desc *desc)
     }
     for (size_t i = 0; i < desc->encoder_tensors_count; i++)
         hash_tensor(&buf, &desc->encoder_tensors[i]);
+    if (desc->layer != NULL && model_features(desc) != 0) /* so that models without any keep the hashes they had */
+        hash_features(&buf, desc);
     CHECK(!buf.overflow);
     struct bytes part = buf_bytes(&buf);
     crypto_blake2b(desc->hash, bytes_of(NULL, 0), &part, 1);

@@ -2,7 +2,6 @@
 #include "model/family.h"
 
 #include <math.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -20,6 +19,14 @@ static void finish_gemma3(struct model_desc *desc, bool sees)
         desc->query_scale = 1.0F / sqrtf((float)desc->hidden / (float)desc->q_heads);
 }
 
+enum {
+    QWEN35_TRAITS =
+        FAMILY_QK_NORM | FAMILY_NORMS_LESS_ONE | FAMILY_GATED_ATTENTION | FAMILY_RECURRENT | FAMILY_PREDICTS,
+    GEMMA4_TRAITS = FAMILY_WINDOWED | FAMILY_QK_NORM | FAMILY_POST_NORMS | FAMILY_EMBEDDING_SCALED | FAMILY_TIED |
+                    FAMILY_UNSCALED | FAMILY_NAMES_ROPE | FAMILY_VARIED_LAYERS | FAMILY_EXPERTS | FAMILY_BESIDE
+};
+
+/* Of rows with the same GGUF name, the first reads those files. */
 static const struct family families[] = {
     {.gguf = "llama",
      .hf_type = "llama",
@@ -77,6 +84,129 @@ static const struct family families[] = {
                [SIZE_CONTEXT] = 131072,
                [SIZE_WINDOW] = 4096},
      .finish_gguf = finish_gemma3},
+    {.gguf = "qwen3vl",
+     .hf_type = "qwen3_vl_text",
+     .hf_class = "Qwen3VLTextModel",
+     .gguf_rows = MODEL_ROPE_HALVES,
+     .traits = FAMILY_QK_NORM,
+     .rope_base = 5e5,
+     .sizes = {[SIZE_KV_HEADS] = 32, [SIZE_HEAD_DIM] = 128}},
+    {.gguf = "mistral3",
+     .hf_type = "ministral3",
+     .hf_class = "Ministral3ForCausalLM",
+     .hf_other = "Ministral3Model",
+     .gguf_rows = MODEL_ROPE_PAIRS,
+     .traits = FAMILY_WINDOWED | FAMILY_QUERY_GROWTH | FAMILY_NAMES_ROPE,
+     .epsilon = 1e-5,
+     .sizes = {[SIZE_KV_HEADS] = 8, [SIZE_HEAD_DIM] = 128}},
+    {.gguf = "granite",
+     .hf_type = "granite",
+     .hf_class = "GraniteForCausalLM",
+     .gguf_rows = MODEL_ROPE_PAIRS,
+     .traits = FAMILY_SCALES | FAMILY_UNSCALED},
+    {.gguf = "phi3",
+     .hf_type = "phi3",
+     .hf_class = "Phi3ForCausalLM",
+     .gguf_rows = MODEL_ROPE_HALVES,
+     .traits = FAMILY_WINDOWED | FAMILY_FUSED_UP,
+     .epsilon = 1e-5},
+    {.gguf = "llama",
+     .hf_type = "mixtral",
+     .hf_class = "MixtralForCausalLM",
+     .gguf_rows = MODEL_ROPE_PAIRS,
+     .traits = FAMILY_WINDOWED | FAMILY_EXPERTS,
+     .rope_base = 1e6,
+     .epsilon = 1e-5,
+     .experts = {.normalised = true},
+     .sizes = {[SIZE_KV_HEADS] = 8}},
+    {.gguf = "granitemoe",
+     .hf_type = "granitemoe",
+     .hf_class = "GraniteMoeForCausalLM",
+     .gguf_rows = MODEL_ROPE_PAIRS,
+     .traits = FAMILY_SCALES | FAMILY_UNSCALED | FAMILY_EXPERTS,
+     .experts = {.normalised = true}},
+    {.gguf = "qwen3moe",
+     .hf_type = "qwen3_moe",
+     .hf_class = "Qwen3MoeForCausalLM",
+     .gguf_rows = MODEL_ROPE_HALVES,
+     .traits = FAMILY_WINDOWED | FAMILY_SWITCHED | FAMILY_QK_NORM | FAMILY_EXPERTS,
+     .sizes = {[SIZE_KV_HEADS] = 4, [SIZE_WINDOW] = 4096}},
+    {.gguf = "qwen3vlmoe",
+     .hf_type = "qwen3_vl_moe_text",
+     .hf_class = "Qwen3VLMoeTextModel",
+     .gguf_rows = MODEL_ROPE_HALVES,
+     .traits = FAMILY_QK_NORM | FAMILY_EXPERTS,
+     .rope_base = 5e5,
+     .experts = {.normalised = true},
+     .sizes = {[SIZE_KV_HEADS] = 16}},
+    {.gguf = "qwen35",
+     .hf_type = "qwen3_5_text",
+     .hf_class = "Qwen3_5ForCausalLM",
+     .hf_other = "Qwen3_5TextModel",
+     .gguf_rows = MODEL_ROPE_HALVES,
+     .traits = QWEN35_TRAITS,
+     .rotated = 0.25,
+     .sizes = {[SIZE_KV_HEADS] = 4, [SIZE_HEAD_DIM] = 256}},
+    {.gguf = "qwen35moe",
+     .hf_type = "qwen3_5_moe_text",
+     .hf_class = "Qwen3_5MoeForCausalLM",
+     .gguf_rows = MODEL_ROPE_HALVES,
+     .traits = QWEN35_TRAITS | FAMILY_EXPERTS | FAMILY_WEIGHTED_SHARED,
+     .rotated = 0.25,
+     .experts = {.normalised = true},
+     .sizes = {[SIZE_KV_HEADS] = 2, [SIZE_HEAD_DIM] = 256}},
+    {.gguf = "gemma4",
+     .hf_type = "gemma4_text",
+     .hf_class = "Gemma4ForCausalLM",
+     .gguf_rows = MODEL_ROPE_HALVES,
+     .traits = GEMMA4_TRAITS,
+     .act = MODEL_ACT_GELU,
+     .window_period = 6,
+     .rope_base = 1e6,
+     .local_rope_base = 1e4,
+     .experts = {.normalised = true},
+     .sizes = {[SIZE_KV_HEADS] = 4, [SIZE_HEAD_DIM] = 256, [SIZE_WINDOW] = 512}},
+    {.gguf = "gemma4",
+     .hf_type = "gemma4_unified_text",
+     .hf_class = "Gemma4UnifiedForCausalLM",
+     .gguf_rows = MODEL_ROPE_HALVES,
+     .traits = GEMMA4_TRAITS,
+     .act = MODEL_ACT_GELU,
+     .window_period = 6,
+     .rope_base = 1e6,
+     .local_rope_base = 1e4,
+     .experts = {.normalised = true},
+     .sizes = {[SIZE_KV_HEADS] = 4, [SIZE_HEAD_DIM] = 256, [SIZE_WINDOW] = 512}},
+    {.gguf = "gpt-oss",
+     .hf_type = "gpt_oss",
+     .hf_class = "GptOssForCausalLM",
+     .gguf_rows = MODEL_ROPE_HALVES,
+     .traits = FAMILY_WINDOWED | FAMILY_NAMES_ROPE | FAMILY_SINKS | FAMILY_EXPERTS | FAMILY_CLAMPED_EXPERTS,
+     .act = MODEL_ACT_CLAMPED,
+     .window_period = 2,
+     .rope_base = 1.5e5,
+     .epsilon = 1e-5,
+     .experts = {.normalised = true},
+     .sizes = {[SIZE_KV_HEADS] = 8, [SIZE_HEAD_DIM] = 64, [SIZE_WINDOW] = 128}},
+    {.gguf = "deepseek2",
+     .hf_type = "deepseek_v3",
+     .hf_class = "DeepseekV3ForCausalLM",
+     .gguf_rows = MODEL_ROPE_PAIRS,
+     .traits = FAMILY_LATENT | FAMILY_EXPERTS,
+     .experts = {.sigmoid = true, .normalised = true, .scale = 2.5F, .groups = 8, .groups_used = 4}},
+    {.gguf = "deepseek2",
+     .hf_type = "kimi_k2",
+     .hf_class = "DeepseekV3ForCausalLM",
+     .gguf_rows = MODEL_ROPE_PAIRS,
+     .traits = FAMILY_LATENT | FAMILY_EXPERTS,
+     .experts = {.sigmoid = true, .normalised = true, .scale = 2.5F, .groups = 8, .groups_used = 4}},
+    {.gguf = "deepseek2",
+     .hf_type = "glm4_moe_lite",
+     .hf_class = "Glm4MoeLiteForCausalLM",
+     .gguf_rows = MODEL_ROPE_PAIRS,
+     .traits = FAMILY_LATENT | FAMILY_EXPERTS,
+     .epsilon = 1e-5,
+     .experts = {.sigmoid = true, .normalised = true, .scale = 1.8F}},
     {.gguf = "bert",
      .hf_type = "bert",
      .hf_class = "BertModel",
@@ -128,11 +258,11 @@ const struct family *family_of_folder(const char *model_type)
     return NULL;
 }
 
-const char *family_names(char out[FAMILY_NAMES_MAX])
+const struct family *family_with_experts(const struct family *family)
 {
-    size_t length = 0;
-    for (size_t i = 0; i < COUNT_OF(families) && length < FAMILY_NAMES_MAX; i++)
-        length +=
-            (size_t)snprintf(out + length, FAMILY_NAMES_MAX - length, "%s%s", i == 0 ? "" : ", ", families[i].hf_type);
-    return out;
+    for (size_t i = 0; i < COUNT_OF(families); i++) {
+        if (same(families[i].gguf, family->gguf) && family_has(&families[i], FAMILY_EXPERTS))
+            return &families[i];
+    }
+    return family;
 }

@@ -280,3 +280,13 @@ bool gguf_is_array(const struct gguf_value *value, enum gguf_type element)
 {
     return value != NULL && value->type == GGUF_ARRAY && value->element == element;
 }
+
+bool gguf_element(const struct gguf_value *array, uint64_t i, struct gguf_value *out)
+{
+    if (array == NULL || array->type != GGUF_ARRAY || array->element == GGUF_STRING || array->element == GGUF_ARRAY ||
+        i >= array->count)
+        return false;
+    const size_t size = array->raw.length / array->count;
+    *out = (struct gguf_value){.type = array->element, .raw = bytes_of(array->raw.data + i * size, size)};
+    return true;
+}

@@ -60,6 +60,8 @@ bool gguf_unsigned(const struct gguf_value *value, uint64_t *out); /* any intege
 bool gguf_real(const struct gguf_value *value, double *out);
 bool gguf_bool(const struct gguf_value *value, bool otherwise);
 struct bytes gguf_string(const struct gguf_value *value); /* empty when it is none */
+/* An element of an array of numbers or flags, as a value of its own; false: there is none. */
+bool gguf_element(const struct gguf_value *array, uint64_t i, struct gguf_value *out);
 bool gguf_is_array(const struct gguf_value *value, enum gguf_type element);
 
 /* Fills desc from the bytes of a GGUF file; they must outlive it. */

@@ -8,6 +8,6 @@
 #include "model/gguf.h"
 
 /* UNSUPPORTED, with the key's name. */
-MUST_CHECK enum status gguf_keys_check(const struct gguf *gguf, const char *architecture, struct error *error);
+MUST_CHECK enum status gguf_keys_check(const struct gguf *gguf, const struct model_desc *desc, struct error *error);
 
 #endif

@@ -14,6 +14,7 @@
 #include "model/gguf_keys.h"
 #include "model/gguf_types.h"
 #include "model/owner.h"
+#include "model/shape.h"
 
 /* The value under <architecture>.<name>. */
 static const struct gguf_value *get(const struct gguf *gguf, const struct model_desc *desc, const char *name)
@@ -57,16 +58,23 @@ static enum status load_sizes(const struct gguf *gguf, bool required, struct mod
 {
     for (size_t i = 0; i < COUNT_OF(size_keys); i++) {
         const struct gguf_value *value = get(gguf, desc, size_keys[i].name);
+        const size_t offset = size_keys[i].offset;
+        const bool is_ffn = required && offset == offsetof(struct model_desc, ffn);
+        const bool may_vary = is_ffn || (required && offset == offsetof(struct model_desc, kv_heads));
+        struct gguf_value first;
         uint64_t number;
-        if (value == NULL && !(size_keys[i].required && required))
+        if (value == NULL &&
+            (!(size_keys[i].required && required) || (is_ffn && family_has(desc->family, FAMILY_EXPERTS))))
             continue;
+        if (may_vary && family_has(desc->family, FAMILY_VARIED_LAYERS) && gguf_element(value, 0, &first))
+            value = &first; /* load_varied_layers reads the others */
         if (!required && !gguf_unsigned(value, &number))
             continue; /* other families have an array here, with a size for each layer */
         if (!gguf_unsigned(value, &number))
             return error_set(error, value == NULL ? STATUS_INVALID : STATUS_UNSUPPORTED, "metadata %s.%s %s",
                              desc->architecture, size_keys[i].name,
                              value == NULL ? "is missing" : "is not a single non-negative number");
-        memcpy((char *)desc + size_keys[i].offset, &(size_t){number}, sizeof(size_t));
+        memcpy((char *)desc + offset, &(size_t){number}, sizeof(size_t));
     }
     if (desc->kv_heads == 0)
         desc->kv_heads = desc->q_heads;
@@ -80,12 +88,13 @@ static enum status load_sizes(const struct gguf *gguf, bool required, struct mod
 /* Settings that shoal doesn't run. */
 static enum status refuse_extras(const struct gguf *gguf, const struct model_desc *desc, struct error *error)
 {
-    enum status status = gguf_keys_check(gguf, desc->architecture, error);
+    enum status status = gguf_keys_check(gguf, desc, error);
     if (status != STATUS_OK)
         return status;
     uint64_t value_length = desc->head_dim;
     const struct gguf_value *value = get(gguf, desc, "attention.value_length");
-    if (value != NULL && (!gguf_unsigned(value, &value_length) || value_length != desc->head_dim))
+    if (value != NULL && !family_has(desc->family, FAMILY_LATENT) &&
+        (!gguf_unsigned(value, &value_length) || value_length != desc->head_dim))
         return error_set(error, STATUS_UNSUPPORTED,
                          "keys of %zu and values of %llu per head: shoal only supports equal sizes", desc->head_dim,
                          (unsigned long long)value_length);
@@ -120,7 +129,8 @@ static enum status load_scaling(const struct gguf *gguf, struct model_desc *desc
         rope->scaling = MODEL_ROPE_YARN;
     else if (bytes_equal(type, BYTES_LITERAL("linear")) || (type.length == 0 && has_factor))
         rope->scaling = MODEL_ROPE_LINEAR;
-    else if (type.length > 0 && !bytes_equal(type, BYTES_LITERAL("none")))
+    else if (type.length > 0 && !bytes_equal(type, BYTES_LITERAL("none")) &&
+             !bytes_equal(type, BYTES_LITERAL("longrope")))
         return error_set(error, STATUS_UNSUPPORTED, "rope scaling %.*s isn't supported", (int)MIN_OF(type.length, 64ul),
                          (const char *)type.data);
     if (rope->scaling != MODEL_ROPE_NONE && !has_factor)
@@ -134,6 +144,34 @@ static enum status load_scaling(const struct gguf *gguf, struct model_desc *desc
     return STATUS_OK;
 }
 
+/* How much longer heads get, and LongRoPE, which a file shows by its tensors. */
+static enum status load_magnitude(const struct gguf *gguf, struct model_desc *desc, struct error *error)
+{
+    struct model_rope *rope = &desc->rope[MODEL_ROPE_GLOBAL];
+    double factor = 1, multiplier;
+    (void)get_number(gguf, desc, "rope.scaling.attn_factor", &factor);
+    if (tensors_find(&gguf->tensors, "rope_factors_long.weight") != NULL ||
+        bytes_equal(gguf_string(get(gguf, desc, "rope.scaling.type")), BYTES_LITERAL("longrope"))) {
+        rope->scaling = MODEL_ROPE_LONG;
+        rope->attention_factor = factor;
+    } else if (factor != 1 && factor != 0) {
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "metadata %s.rope.scaling.attn_factor is only supported with longrope", desc->architecture);
+    }
+    if (rope->scaling != MODEL_ROPE_YARN)
+        return STATUS_OK;
+    /* Early files of gpt-oss don't say it. */
+    rope->unrounded =
+        !gguf_bool(get(gguf, desc, "rope.scaling.yarn_truncate"), !family_has(desc->family, FAMILY_CLAMPED_EXPERTS));
+    if (get_number(gguf, desc, "rope.scaling.yarn_log_multiplier", &multiplier) && multiplier != 0) {
+        const bool is_tenth =
+            family_has(desc->family, FAMILY_LATENT); /* of mscale_all_dim, which mscale equals there */
+        rope->magnitude_scale_all = is_tenth ? 10 * multiplier : multiplier;
+        rope->magnitude_scale = is_tenth ? rope->magnitude_scale_all : 1;
+    }
+    return STATUS_OK;
+}
+
 static enum status load_rope(const struct gguf *gguf, struct model_desc *desc, struct error *error)
 {
     struct model_rope *rope = &desc->rope[MODEL_ROPE_GLOBAL];
@@ -141,7 +179,8 @@ static enum status load_rope(const struct gguf *gguf, struct model_desc *desc, s
     rope->base = family_rope_base(desc->family);
     if (get(gguf, desc, "rope.freq_base") != NULL && !get_number(gguf, desc, "rope.freq_base", &rope->base))
         return error_set(error, STATUS_INVALID, "metadata %s.rope.freq_base is not a number", desc->architecture);
-    return load_scaling(gguf, desc, error);
+    const enum status status = load_scaling(gguf, desc, error);
+    return status == STATUS_OK ? load_magnitude(gguf, desc, error) : status;
 }
 
 /* A list says it for each layer; a number is the period whose last layer has none. The Qwen families' configurations
@@ -176,8 +215,81 @@ static enum status load_windows(const struct gguf *gguf, struct model_desc *desc
     return desc_check_ropes(desc, error);
 }
 
+/* The list also has the prediction heads. */
+static enum status load_recurrent_layers(const struct gguf *gguf, struct model_desc *desc, struct error *error)
+{
+    const struct gguf_value *list = get(gguf, desc, "attention.recurrent_layers");
+    uint64_t period = 4;
+    (void)gguf_unsigned(get(gguf, desc, "full_attention_interval"), &period);
+    desc_set_recurrent(desc, period);
+    if (list != NULL && (!gguf_is_array(list, GGUF_BOOL) || list->count != desc->layers + desc->predictors))
+        return error_set(error, STATUS_INVALID, "metadata %s.attention.recurrent_layers is not a list of %zu flags",
+                         desc->architecture, desc->layers + desc->predictors);
+    for (size_t l = 0; list != NULL && l < desc->layers; l++)
+        desc->layer[l].mixer = list->raw.data[l] != 0 ? MODEL_RECURRENT : MODEL_ATTENTION;
+    return STATUS_OK;
+}
+
+/* One size for all layers, or a list with one for each. *out stays where there is neither. */
+static enum status load_layer_size(const struct gguf *gguf, const struct model_desc *desc, const char *name,
+                                   size_t layer, size_t *out, struct error *error)
+{
+    const struct gguf_value *value = get(gguf, desc, name);
+    struct gguf_value element;
+    uint64_t number = *out;
+    if (gguf_element(value, layer, &element) && value->count == desc->layers)
+        value = &element;
+    if (value != NULL && !gguf_unsigned(value, &number))
+        return error_set(error, STATUS_INVALID, "metadata %s.%s is neither a size nor a list of %zu sizes",
+                         desc->architecture, name, desc->layers);
+    *out = number;
+    return STATUS_OK;
+}
+
+/* Keys that end in _swa are for layers with a window. Values are keys where a layer without one has no matrix for them. */
+static enum status load_varied_layers(const struct gguf *gguf, struct model_desc *desc, struct error *error)
+{
+    size_t shared = 0;
+    enum status status = load_layer_size(gguf, desc, "attention.shared_kv_layers", 0, &shared, error);
+    if (status == STATUS_OK)
+        status = load_layer_size(gguf, desc, "rope.dimension_count_swa", 0, &desc->rope[MODEL_ROPE_LOCAL].dim, error);
+    for (size_t l = 0; l < desc->layers && status == STATUS_OK; l++) {
+        struct model_layer *layer = &desc->layer[l];
+        char key[64], value[64];
+        status = load_layer_size(gguf, desc, "feed_forward_length", l, &layer->own.ffn, error);
+        if (status == STATUS_OK)
+            status = load_layer_size(gguf, desc, "attention.head_count_kv", l, &layer->own.kv_heads, error);
+        if (status == STATUS_OK && layer->window != 0)
+            status = load_layer_size(gguf, desc, "attention.key_length_swa", l, &layer->own.head_dim, error);
+        snprintf(key, sizeof key, "blk.%zu.attn_k.weight", l);
+        snprintf(value, sizeof value, "blk.%zu.attn_v.weight", l);
+        desc_draft(desc)->keys_are_values |= layer->window == 0 && tensors_find(&gguf->tensors, key) != NULL &&
+                                             tensors_find(&gguf->tensors, value) == NULL;
+    }
+    if (status == STATUS_OK && desc->rope[MODEL_ROPE_LOCAL].dim > MODEL_HEAD_DIM_MAX)
+        return error_set(error, STATUS_LIMIT, "metadata %s.rope.dimension_count_swa exceeds %d", desc->architecture,
+                         MODEL_HEAD_DIM_MAX);
+    return status == STATUS_OK ? shape_check_layers(desc, shared, error) : status;
+}
+
+static enum status load_layers(const struct gguf *gguf, struct model_desc *desc, struct error *error)
+{
+    const struct family *family = desc->family;
+    enum status status = load_windows(gguf, desc, error);
+    for (size_t l = 0; l < desc->layers && family->still_period > 0; l++) {
+        if ((l + 1) % family->still_period == 0)
+            desc_set_still(desc, l);
+    }
+    if (status == STATUS_OK && family_has(family, FAMILY_RECURRENT))
+        status = load_recurrent_layers(gguf, desc, error);
+    if (status != STATUS_OK)
+        return status;
+    return family_has(family, FAMILY_VARIED_LAYERS) ? load_varied_layers(gguf, desc, error)
+                                                    : shape_check_layers(desc, 0, error);
+}
+
 /* What a layer does besides its tensors. */
-static void load_arithmetic(const struct gguf *gguf, struct model_desc *desc)
+static enum status load_arithmetic(const struct gguf *gguf, struct model_desc *desc, struct error *error)
 {
     const struct family *family = desc->family;
     double real;
@@ -187,29 +299,47 @@ static void load_arithmetic(const struct gguf *gguf, struct model_desc *desc)
         desc->logit_cap = (float)real;
     if (family->finish_gguf != NULL)
         family->finish_gguf(desc, gguf->tensors_passed > 0);
+    const enum status status = shape_of_gguf(gguf, desc, error);
     if (get_number(gguf, desc, "attention.scale", &real))
         desc->query_scale = (float)real;
+    return status == STATUS_OK ? shape_check(desc, error) : status;
 }
 
-/* rope_freqs.weight: one divisor a frequency, which is how a converter writes llama3's scaling. */
-static enum status load_rope_freqs(struct gguf *gguf, struct model_desc *desc, struct error *error)
+/* A divisor for each frequency. Converters write 1e30 for one that doesn't turn. */
+static enum status load_factors(struct gguf *gguf, const char *name, bool required, struct model_desc *desc,
+                                const float **out, struct error *error)
 {
-    struct tensors_entry *entry = tensors_find(&gguf->tensors, "rope_freqs.weight");
+    struct tensors_entry *entry = tensors_find(&gguf->tensors, name);
+    const size_t count = model_rope_dim(desc, MODEL_ROPE_GLOBAL) / 2;
     if (entry == NULL)
-        return STATUS_OK;
-    if (entry->tensor.type != MODEL_F32 || entry->dims != 1 || entry->tensor.columns != desc->rope_dim / 2)
-        return error_set(error, STATUS_INVALID, "tensor rope_freqs.weight isn't %zu numbers in F32",
-                         desc->rope_dim / 2);
+        return required ? tensors_missing(name, error) : STATUS_OK;
+    if (entry->tensor.type != MODEL_F32 || entry->dims != 1 || entry->tensor.columns != count)
+        return error_set(error, STATUS_INVALID, "tensor %s isn't %zu numbers in F32", name, count);
     float *factors = arena_dup(desc_arena(desc), entry->tensor.data, entry->bytes);
     if (factors == NULL)
         return desc_no_memory(error);
-    for (size_t i = 0; i < desc->rope_dim / 2; i++) {
-        if (!(factors[i] >= 1e-3F && factors[i] <= 1e9F))
-            return error_set(error, STATUS_INVALID, "tensor rope_freqs.weight has %g at %zu", (double)factors[i], i);
+    for (size_t i = 0; i < count; i++) {
+        if (factors[i] == 1e30F)
+            factors[i] = INFINITY;
+        else if (!(factors[i] >= 1e-3F && factors[i] <= 1e9F))
+            return error_set(error, STATUS_INVALID, "tensor %s has %g at %zu", name, (double)factors[i], i);
     }
-    desc->rope_freq_factors = factors;
+    *out = factors;
     entry->used = true;
     return STATUS_OK;
+}
+
+/* rope_freqs.weight is how a converter writes llama3's scaling, and a proportional rotation. */
+static enum status load_rope_freqs(struct gguf *gguf, struct model_desc *desc, struct error *error)
+{
+    if (desc->rope[MODEL_ROPE_GLOBAL].scaling != MODEL_ROPE_LONG)
+        return load_factors(gguf, "rope_freqs.weight", family_has(desc->family, FAMILY_VARIED_LAYERS), desc,
+                            &desc->rope_freq_factors, error);
+    const enum status status =
+        load_factors(gguf, "rope_factors_short.weight", true, desc, &desc->rope_freq_factors, error);
+    return status == STATUS_OK
+               ? load_factors(gguf, "rope_factors_long.weight", true, desc, &desc->rope_long_factors, error)
+               : status;
 }
 
 static enum status load_epsilon(const struct gguf *gguf, struct model_desc *desc, struct error *error)
@@ -239,16 +369,11 @@ static enum status load_weights(struct gguf *gguf, struct model_desc *desc, stru
     if (status == STATUS_OK && desc->encoder)
         return load_encoder(gguf, desc, error);
     if (status == STATUS_OK)
-        load_arithmetic(gguf, desc);
+        status = load_arithmetic(gguf, desc, error);
     if (status == STATUS_OK)
         status = desc_check(desc, error);
     if (status == STATUS_OK)
-        status = load_windows(gguf, desc, error);
-    const size_t period = desc->family->still_period;
-    for (size_t l = 0; l < desc->layers && status == STATUS_OK && period > 0; l++) {
-        if ((l + 1) % period == 0)
-            desc_set_still(desc, l);
-    }
+        status = load_layers(gguf, desc, error);
     if (status == STATUS_OK)
         status = load_rope_freqs(gguf, desc, error);
     return status == STATUS_OK ? tensors_bind(&gguf->tensors, TENSORS_GGUF, desc, error) : status;
@@ -290,7 +415,7 @@ static enum status load_parts(struct gguf *gguf, uint64_t parts, struct model_de
  * told the next reason. */
 static enum status check_runs(const struct gguf *gguf, const struct model_desc *desc, struct error *error)
 {
-    char families[FAMILY_NAMES_MAX], types[GGUF_TYPES_TEXT_MAX];
+    char types[GGUF_TYPES_TEXT_MAX];
     const bool unread = gguf->types_not_read != 0;
     if (strcmp(desc->architecture, "clip") == 0)
         return error_set(error, STATUS_UNSUPPORTED,
@@ -300,8 +425,8 @@ static enum status check_runs(const struct gguf *gguf, const struct model_desc *
     if (unread)
         gguf_types_refusal(gguf->types_not_read, types);
     if (desc->family == NULL)
-        return error_set(error, STATUS_UNSUPPORTED, "architecture %s isn't supported; shoal runs %s%s%s",
-                         desc->architecture, family_names(families), unread ? "; " : "", unread ? types : "");
+        return error_set(error, STATUS_UNSUPPORTED, "architecture %s isn't supported; " FAMILY_LISTED "%s%s",
+                         desc->architecture, unread ? "; " : "", unread ? types : "");
     if (unread)
         return error_set(error, STATUS_UNSUPPORTED, "%s: use a file of one of these types", types);
     return STATUS_OK;
@@ -310,7 +435,7 @@ static enum status check_runs(const struct gguf *gguf, const struct model_desc *
 static enum status load(struct gguf *gguf, const struct model_options *options, struct model_desc *desc,
                         struct error *error)
 {
-    uint64_t parts;
+    uint64_t parts, experts;
     if (!options->vocab_only && gguf_unsigned(gguf_get(gguf, "split.count"), &parts) && parts > 1) {
         enum status status = load_parts(gguf, parts, desc, error);
         if (status != STATUS_OK)
@@ -321,6 +446,8 @@ static enum status load(struct gguf *gguf, const struct model_options *options, 
         return error_set(error, STATUS_INVALID, "metadata general.architecture is missing");
     memcpy(desc->architecture, architecture.data, architecture.length);
     desc->family = family_of_gguf(desc->architecture);
+    if (desc->family != NULL && gguf_unsigned(get(gguf, desc, "expert_count"), &experts) && experts > 0)
+        desc->family = family_with_experts(desc->family);
     desc->encoder = desc->family != NULL && desc->family->traits & FAMILY_ENCODER;
     enum status status = options->vocab_only ? STATUS_OK : check_runs(gguf, desc, error);
     if (status == STATUS_OK)

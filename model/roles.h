@@ -38,9 +38,27 @@ enum model_dim {
     DIM_ANY     /* rows of a table, as many as it has */
 };
 
+/* The part of a layer that a tensor belongs to. Layers without the part don't have it. */
+enum model_part {
+    PART_ALL,
+    PART_ATTENTION,
+    PART_KV, /* of attention with keys and values of its own */
+    PART_DENSE,
+    PART_EXPERTS,
+    PART_CHOICE, /* of experts that are scored by a sigmoid */
+    PART_RECURRENT,
+    PART_LATENT,
+    PART_Q_RANK, /* of latent attention whose queries have a latent, too */
+    PART_PLE,
+    PART_PREDICTOR,
+    PART_COUNT
+};
+
 struct model_role_row {
-    const char *gguf, *hf; /* names; a layer's stand behind its number */
-    const char *hf_post;   /* not NULL: what Hugging Face calls it in families with FAMILY_POST_NORMS */
+    /* Names, which follow a layer's number; # is an expert's. Files may also use those of model/layouts.c, and must
+     * where this is NULL. */
+    const char *gguf, *hf;
+    enum model_part part;
     enum model_dim rows, columns;
     enum model_dim stack; /* how many tensors it has; DIM_ONE: it is not a stack */
     bool optional;

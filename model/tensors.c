@@ -9,18 +9,8 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "model/encoder.h"
-#include "model/family.h"
+#include "model/layouts.h"
 #include "model/owner.h"
-
-/* Of the whole model. */
-static const struct model_role_row embedding_row = {"token_embd.weight", "model.embed_tokens.weight", .rows = DIM_VOCAB,
-                                                    .columns = DIM_HIDDEN};
-static const struct model_role_row norm_row = {"output_norm.weight", "model.norm.weight", .rows = DIM_ONE,
-                                               .columns = DIM_HIDDEN};
-static const struct model_role_row output_row = {"output.weight", "lm_head.weight", .rows = DIM_VOCAB,
-                                                 .columns = DIM_HIDDEN};
-
-static const char *const layer_prefixes[] = {"blk", "model.layers"};
 
 void tensors_init(struct tensors *tensors, struct arena *arena)
 {
@@ -48,11 +38,12 @@ static enum status claim_shape(const struct tensors_claim *claim, struct model_t
 {
     int name_length = (int)MIN_OF(claim->name.length, (size_t)128);
     const char *name = (const char *)claim->name.data;
-    if (claim->dims < 1 || claim->dims > 2)
-        return error_set(error, STATUS_UNSUPPORTED,
-                         "tensor %.*s has %zu dimensions; only vectors and matrices are supported", name_length, name,
-                         claim->dims);
-    uint64_t rows = claim->dims == 2 ? claim->shape[0] : 1;
+    if (claim->dims < 1 || claim->dims > 3)
+        return error_set(error, STATUS_UNSUPPORTED, "tensor %.*s has %zu dimensions; at most 3 are supported",
+                         name_length, name, claim->dims);
+    uint64_t rows = claim->dims >= 2 ? claim->shape[claim->dims - 2] : 1;
+    if (claim->dims == 3 && __builtin_mul_overflow(rows, claim->shape[0], &rows))
+        rows = UINT64_MAX; /* no file holds that */
     uint64_t columns = claim->shape[claim->dims - 1];
     if (rows == 0 || columns == 0)
         return error_set(error, STATUS_INVALID, "tensor %.*s is empty", name_length, name);
@@ -98,8 +89,12 @@ enum status tensors_add(struct tensors *tensors, const struct tensors_claim *cla
     char *name_copy = arena_strndup(tensors->arena, name, claim->name.length);
     if (entry == NULL || name_copy == NULL)
         return desc_no_memory(error);
-    *entry = (struct tensors_entry){
-        .name = name_copy, .file = claim->file, .tensor = tensor, .dims = claim->dims, .bytes = *bytes};
+    *entry = (struct tensors_entry){.name = name_copy,
+                                    .file = claim->file,
+                                    .tensor = tensor,
+                                    .dims = claim->dims,
+                                    .depth = claim->dims == 3 ? claim->shape[0] : 1,
+                                    .bytes = *bytes};
     return add_entry(tensors, entry, error);
 }
 
@@ -119,75 +114,58 @@ struct tensors_entry *tensors_find(const struct tensors *tensors, const char *na
     return map_get(&tensors->by_name, bytes_of_text(name));
 }
 
-static const char *name_of(const struct model_role_row *row, enum tensors_dialect dialect, const struct family *family)
+enum status tensors_missing(const char *name, struct error *error)
 {
-    if (dialect == TENSORS_GGUF)
-        return row->gguf;
-    return row->hf_post != NULL && family->traits & FAMILY_POST_NORMS ? row->hf_post : row->hf;
+    return error_set(error, STATUS_INVALID, "tensor %s is missing: the model is incomplete, fetch it again", name);
+}
+
+static const char *shape_text(size_t dims, size_t depth, size_t rows, size_t columns, char out[72])
+{
+    if (dims == 3)
+        snprintf(out, 72, "[%zu, %zu, %zu]", depth, rows, columns);
+    else
+        snprintf(out, 72, "[%zu, %zu]", rows, columns);
+    return out;
+}
+
+enum status tensors_use(struct tensors_entry *entry, size_t dims, size_t depth, size_t rows, size_t columns,
+                        struct model_desc *desc, struct error *error)
+{
+    const struct model_tensor *tensor = &entry->tensor;
+    char has[72], wants[72];
+    if (entry->dims != dims || entry->depth != depth || tensor->rows != depth * rows || tensor->columns != columns)
+        return error_set(error, STATUS_INVALID,
+                         "tensor %s is %s, but the hyper-parameters require %s: file and configuration don't match",
+                         entry->name,
+                         shape_text(entry->dims, entry->depth, tensor->rows / entry->depth, tensor->columns, has),
+                         shape_text(dims, depth, rows, columns, wants));
+    desc->weights_bytes += entry->used ? 0 : entry->bytes;
+    entry->used = true;
+    return STATUS_OK;
 }
 
 enum status tensors_take(struct tensors *tensors, const struct model_role_row *row, const char *name,
                          struct model_desc *desc, struct model_tensor *into, struct error *error)
 {
     struct tensors_entry *entry = tensors_find(tensors, name);
-    if (entry == NULL && row->optional)
-        return STATUS_OK;
     if (entry == NULL)
-        return error_set(error, STATUS_INVALID, "tensor %s is missing: the model is incomplete, fetch it again", name);
-    const struct model_tensor *tensor = &entry->tensor;
-    const size_t rows = row->rows == DIM_ANY ? tensor->rows : model_dim(desc, row->rows);
-    const size_t columns = model_dim(desc, row->columns);
-    if (tensor->rows != rows || tensor->columns != columns || (row->rows == DIM_ONE) != (entry->dims == 1))
-        return error_set(
-            error, STATUS_INVALID,
-            "tensor %s is [%zu, %zu], but the hyper-parameters require [%zu, %zu]: file and configuration don't match",
-            name, tensor->rows, tensor->columns, rows, columns);
-    if (row->rows == DIM_ONE && model_type_block(tensor->type) != 1)
+        return row->optional ? STATUS_OK : tensors_missing(name, error);
+    const size_t rows = row->rows == DIM_ANY ? entry->tensor.rows : model_dim(desc, row->rows);
+    enum status status =
+        tensors_use(entry, row->rows == DIM_ONE ? 1 : 2, 1, rows, model_dim(desc, row->columns), desc, error);
+    if (status == STATUS_OK && row->rows == DIM_ONE)
+        status = tensors_check_floats(entry, error);
+    if (status == STATUS_OK)
+        *into = entry->tensor;
+    return status;
+}
+
+enum status tensors_check_floats(const struct tensors_entry *entry, struct error *error)
+{
+    if (model_type_block(entry->tensor.type) != 1)
         return error_set(error, STATUS_UNSUPPORTED, "tensor %s is a vector in %s; F32, F16 and BF16 are supported",
-                         name, model_type_name(tensor->type));
-    entry->used = true;
-    *into = *tensor;
-    desc->weights_bytes += entry->bytes;
+                         entry->name, model_type_name(entry->tensor.type));
     return STATUS_OK;
-}
-
-static enum status bind_layers(struct tensors *tensors, enum tensors_dialect dialect, struct model_desc *desc,
-                               struct error *error)
-{
-    for (size_t l = 0; l < desc->layers; l++) {
-        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
-            const struct model_role_row *row = model_role(role);
-            char name[128];
-            if (row->trait != 0 && !(desc->family->traits & row->trait))
-                continue;
-            snprintf(name, sizeof name, "%s.%zu.%s", layer_prefixes[dialect], l, name_of(row, dialect, desc->family));
-            enum status status = tensors_take(tensors, row, name, desc, &desc->layer[l].tensor[role], error);
-            if (status != STATUS_OK)
-                return status;
-        }
-    }
-    return STATUS_OK;
-}
-
-/* A tied output is the embedding's matrix. A GGUF says so by leaving the output away; a Hugging Face configuration says
- * so, and then a copy in the file counts for nothing. Who only makes embeddings needs no output. */
-static enum status bind_output(struct tensors *tensors, enum tensors_dialect dialect, struct model_desc *desc,
-                               struct error *error)
-{
-    const char *name = name_of(&output_row, dialect, desc->family);
-    struct tensors_entry *entry = tensors_find(tensors, name);
-    if (dialect == TENSORS_GGUF || (entry == NULL && desc->pooling != MODEL_POOLING_NONE))
-        desc->tied = entry == NULL;
-    if (desc->tied) {
-        if (entry != NULL)
-            entry->used = true;
-        desc->output = desc->embedding;
-        return STATUS_OK;
-    }
-    if (entry == NULL)
-        return error_set(error, STATUS_INVALID, "tensor %s is missing, and config.json doesn't set tie_word_embeddings",
-                         name);
-    return tensors_take(tensors, &output_row, name, desc, &desc->output, error);
 }
 
 static bool harmless(const char *name)
@@ -223,25 +201,12 @@ static enum status check_overlap(const struct tensors *tensors, struct error *er
     return status;
 }
 
-static enum status bind_decoder(struct tensors *tensors, enum tensors_dialect dialect, struct model_desc *desc,
-                                struct error *error)
-{
-    enum status status = bind_layers(tensors, dialect, desc, error);
-    if (status == STATUS_OK)
-        status = tensors_take(tensors, &embedding_row, name_of(&embedding_row, dialect, desc->family), desc,
-                              &desc->embedding, error);
-    if (status == STATUS_OK)
-        status = tensors_take(tensors, &norm_row, name_of(&norm_row, dialect, desc->family), desc, &desc->output_norm,
-                              error);
-    return status == STATUS_OK ? bind_output(tensors, dialect, desc, error) : status;
-}
-
 enum status tensors_bind(struct tensors *tensors, enum tensors_dialect dialect, struct model_desc *desc,
                          struct error *error)
 {
     enum status status = check_overlap(tensors, error);
     if (status == STATUS_OK)
-        status = (desc->encoder ? encoder_bind : bind_decoder)(tensors, dialect, desc, error);
+        status = (desc->encoder ? encoder_bind : layouts_bind)(tensors, dialect, desc, error);
     for (struct tensors_entry *entry = tensors->first; entry != NULL && status == STATUS_OK; entry = entry->next) {
         if (!entry->used && !harmless(entry->name))
             status = error_set(error, STATUS_UNSUPPORTED,

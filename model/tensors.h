@@ -18,14 +18,15 @@
 #include "model/desc.h"
 #include "model/roles.h"
 
-enum { TENSORS_MAX = 65536, TENSORS_DIMS_MAX = 4 };
+enum { TENSORS_MAX = 1 << 18 /* Kimi K2 has 140,000 */, TENSORS_DIMS_MAX = 4 };
 
 struct tensors_entry {
     struct tensors_entry *next; /* in the file's order */
     const char *name;
-    const char *file; /* for messages: the shard's name, or "" */
-    struct model_tensor tensor;
-    size_t dims; /* as the file says; 1 for vectors */
+    const char *file;           /* for messages: the shard's name, or "" */
+    struct model_tensor tensor; /* with three dimensions: the rows of all its matrices */
+    size_t dims;                /* as the file says; 1 for vectors */
+    size_t depth;               /* the outermost of three dimensions; otherwise 1 */
     size_t bytes;
     bool used;
 };
@@ -37,7 +38,7 @@ struct tensors {
     size_t count;
 };
 
-/* What a file says about one tensor. The shape is outermost first: [rows, columns]. */
+/* What a file says about one tensor. The shape is outermost first: [depth, rows, columns]. */
 struct tensors_claim {
     struct bytes name;
     const char *file;
@@ -56,6 +57,12 @@ MUST_CHECK enum status tensors_add(struct tensors *tensors, const struct tensors
                                    uint64_t *bytes, struct error *error);
 /* Moves another file's tensors behind the first's. Refuses a name that is there already. */
 MUST_CHECK enum status tensors_join(struct tensors *into, struct tensors *from, struct error *error);
+/* Marks the entry as used if it has this shape: [columns], [rows, columns] or [depth, rows, columns], by `dims`. */
+MUST_CHECK enum status tensors_use(struct tensors_entry *entry, size_t dims, size_t depth, size_t rows, size_t columns,
+                                   struct model_desc *desc, struct error *error);
+/* A vector may not be quantised. */
+MUST_CHECK enum status tensors_check_floats(const struct tensors_entry *entry, struct error *error);
+MUST_CHECK enum status tensors_missing(const char *name, struct error *error); /* always an error */
 /* Looks a tensor up under `name`, checks it against the row's shape, and writes it into *into. */
 MUST_CHECK enum status tensors_take(struct tensors *tensors, const struct model_role_row *row, const char *name,
                                     struct model_desc *desc, struct model_tensor *into, struct error *error);

@@ -6,8 +6,9 @@
 
 #include "base/check.h"
 
-static const char *const others[] = {"vision_tower.",       "multi_modal_projector.",       "audio_tower.",
-                                     "model.vision_tower.", "model.multi_modal_projector.", "model.audio_tower."};
+/* With or without `model.` in front. */
+static const char *const others[] = {"vision_tower.", "multi_modal_projector.", "audio_tower.",     "visual.",
+                                     "embed_vision.", "embed_audio.",           "vision_embedder.", "mm_projector."};
 
 /* Takes `prefix` off; false: it isn't there. */
 static bool strip(struct bytes *name, const char *prefix)
@@ -32,10 +33,14 @@ static bool begins(struct bytes name, const char *prefix)
 
 struct bytes text_part_name(struct bytes name, char buffer[TEXT_PART_NAME_MAX])
 {
+    struct bytes inner = name;
+    (void)strip(&inner, "model.");
     for (size_t i = 0; i < COUNT_OF(others); i++) {
-        if (begins(name, others[i]))
+        if (begins(inner, others[i]))
             return (struct bytes){0};
     }
+    if (begins(inner, "mtp."))
+        return inner;
     const bool bare = strip(&name, "model.language_model.") ||
                       (!strip(&name, "language_model.") &&
                        (begins(name, "layers.") || begins(name, "embed_tokens.") || begins(name, "norm.")));

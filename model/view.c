@@ -1,6 +1,7 @@
 /* view: see view.h. */
 #include "model/view.h"
 
+#include <math.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -45,6 +46,20 @@ const uint8_t *model_tensor_row(const struct model_tensor *tensor, size_t row, u
             memcpy(scratch + size * i, place + i * tensor->column_stride, size);
     }
     return scratch;
+}
+
+float model_vector_at(const struct model_tensor *vector, size_t i)
+{
+    const uint8_t *place = vector->data + i * block_stride(vector);
+    const uint32_t bits = vector->type == MODEL_F32 ? load_u32le(place) : (uint32_t)load_u16le(place) << 16;
+    float value;
+    memcpy(&value, &bits, sizeof value);
+    if (vector->type != MODEL_F16)
+        return value;
+    const int exponent = (int)(bits >> 26 & 31), fraction = (int)(bits >> 16 & 1023);
+    if (exponent == 31)
+        return fraction != 0 ? NAN : copysignf(INFINITY, value);
+    return copysignf(ldexpf((float)(exponent == 0 ? fraction : fraction + 1024), MAX_OF(exponent, 1) - 25), value);
 }
 
 bool model_tensor_is_contiguous(const struct model_tensor *tensor)

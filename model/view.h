@@ -16,6 +16,8 @@ const uint8_t *model_row_place(const struct model_tensor *tensor, size_t row);
 /* A row in its type's blocks: in the file where it lies there in one piece, otherwise gathered into `scratch`, which
  * holds model_row_bytes. */
 const uint8_t *model_tensor_row(const struct model_tensor *tensor, size_t row, uint8_t *scratch);
+/* An element of a vector. */
+float model_vector_at(const struct model_tensor *vector, size_t i);
 /* Whether `data` is simply all rows, one after another. */
 bool model_tensor_is_contiguous(const struct model_tensor *tensor);
 /* The tensors of a stack; a single tensor counts as a stack of one. */

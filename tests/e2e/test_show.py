@@ -81,7 +81,7 @@ def test_all_reasons_come_at_once_and_the_rest_is_shown(files, tmp_path):
     assert answer["vocabulary"] == facts(files / "tiny.gguf")["vocabulary"]
     (tmp_path / "both.gguf").write_bytes(other.replace(b"\5\0\0\0\0\0\0\0llama", b"\5\0\0\0\0\0\0\0whale", 1))
     text = show(tmp_path / "both.gguf")
-    assert ": architecture whale isn't supported; shoal runs llama" in text
+    assert ": architecture whale isn't supported; docs/reference/models.md lists" in text
     assert "; weights of type IQ2_XS and IQ3_S aren't supported" in text
 
 

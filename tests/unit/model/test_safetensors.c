@@ -234,8 +234,8 @@ static void bad_configurations(void **state)
     expect_config("\"eos_token_id\": 0", "\"eos_token_id\": [0, 12]", STATUS_INVALID, "id 12");
     expect_config("\"eos_token_id\": 0", "\"quantization_config\": {}", STATUS_UNSUPPORTED, "quantization_config");
     expect_config("\"eos_token_id\": 0", "\"rope_theta\": \"x\"", STATUS_INVALID, "rope base");
-    expect_config("\"eos_token_id\": 0", "\"rope_scaling\": {\"type\": \"longrope\", \"factor\": 2}",
-                  STATUS_UNSUPPORTED, "rope scaling longrope");
+    expect_config("\"eos_token_id\": 0", "\"rope_scaling\": {\"type\": \"spiral\", \"factor\": 2}", STATUS_UNSUPPORTED,
+                  "rope scaling spiral");
     expect_config("\"eos_token_id\": 0", "\"rope_scaling\": {\"type\": \"linear\", \"factor\": 0}", STATUS_INVALID,
                   "factor 0");
     expect_config("\"eos_token_id\": 0", "\"rope_scaling\": {\"rope_type\": \"llama3\", \"factor\": 8}", STATUS_INVALID,
@@ -372,7 +372,7 @@ static void bad_headers(void **state)
         {"{\"a\": {\"dtype\": \"I64\", \"shape\": [1], \"data_offsets\": [0, 8]}}", "tensor a has dtype I64"},
         {"{\"a\": {\"dtype\": \"F32\", \"data_offsets\": [0, 8]}}", "its shape"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [1, 1, 1, 1, 1], \"data_offsets\": [0, 4]}}", "its shape"},
-        {"{\"a\": {\"dtype\": \"F32\", \"shape\": [1, 1, 2], \"data_offsets\": [0, 8]}}", "3 dimensions"},
+        {"{\"a\": {\"dtype\": \"F32\", \"shape\": [1, 1, 1, 2], \"data_offsets\": [0, 8]}}", "4 dimensions"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [], \"data_offsets\": [0, 4]}}", "0 dimensions"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [0], \"data_offsets\": [0, 0]}}", "a is empty"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [-1], \"data_offsets\": [0, 4]}}", "not a valid size"},
