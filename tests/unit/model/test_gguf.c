@@ -229,7 +229,7 @@ static const struct refusal refusals[] = {
     {"head size 7", STATUS_INVALID, {.u32_key = "llama.attention.key_length", .u32_value = 7}},
     {"8 with 10 rotated", STATUS_INVALID, {.u32_key = "llama.rope.dimension_count", .u32_value = 10}},
     {"context length: 0", STATUS_LIMIT, {.u32_key = "llama.context_length", .u32_value = 0}},
-    {"llama.expert_count", STATUS_UNSUPPORTED, {.u32_key = "llama.expert_count", .u32_value = 8}},
+    {"experts used for a token: 0", STATUS_LIMIT, {.u32_key = "llama.expert_count", .u32_value = 8}},
     {"llama.attn_logit_softcapping needs a feature that",
      STATUS_UNSUPPORTED,
      {.u32_key = "llama.attn_logit_softcapping", .u32_value = 50}},
