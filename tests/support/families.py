@@ -263,6 +263,8 @@ def publish(config: Config, name: str, array: np.ndarray) -> Tensors:
         return {name.replace("lm_head", "language_model.lm_head"): array}
     if family == "gemma4" and "q_norm" in name:  # scores are not scaled
         return {name: array * 2 / np.sqrt(len(array))}
+    if family in ("gemma4", "granite", "granitemoe") and name.endswith("embed_tokens.weight"):
+        return {name: array / 4}  # else the model only repeats the last token, whatever went before
     if family == "gpt_oss" and name.endswith("_proj"):  # stored by columns; gate and up shall reach their limit
         size = (4 if "gate_up" in name else 0.15) / np.sqrt(array.shape[1])
         is_packed = "quantization_config" in config
