@@ -92,6 +92,23 @@ static enum status numeric_escape(struct translator *translator, struct buf *out
     return STATUS_OK;
 }
 
+/* Copies an escape that both read alike. But PCRE2 takes a script's bare name for Script_Extensions, which count the
+ * punctuation and marks that scripts share. */
+static void copy_escape(struct translator *translator, struct buf *out)
+{
+    static const char *const scripts[] = {"Han}",     "Hiragana}", "Katakana}", "Hangul}", "Bopomofo}",
+                                          "Latin}",   "Greek}",    "Cyrillic}", "Arabic}", "Devanagari}",
+                                          "Bengali}", "Tamil}",    "Myanmar}",  "Thai}"};
+    const bool is_property = ahead(translator, "\\p{") || ahead(translator, "\\P{");
+    const size_t length = is_property ? 3 : 2;
+    buf_append(out, translator->pattern.data + translator->at, length);
+    translator->at += length;
+    for (size_t i = 0; i < COUNT_OF(scripts) && is_property; i++) {
+        if (ahead(translator, scripts[i]))
+            buf_append_text(out, "sc:");
+    }
+}
+
 static enum status escape(struct translator *translator)
 {
     static const struct {
@@ -121,8 +138,7 @@ static enum status escape(struct translator *translator)
         return numeric_escape(translator, translator->out);
     if (letter != 0 && strchr("XGKyYNOcCM", letter) != NULL)
         return refuse(translator, "an escape of its dialect");
-    buf_append(translator->out, translator->pattern.data + translator->at, 2);
-    translator->at += 2;
+    copy_escape(translator, translator->out);
     return STATUS_OK;
 }
 
@@ -211,10 +227,11 @@ static enum status class_item(struct translator *translator, struct set *set, in
         return numeric_escape(translator, &set->items);
     if (items == NULL && letter != 0 && strchr("RXGKyYNOcCMBAZz", letter) != NULL)
         return refuse(translator, "an escape of its dialect in a class");
-    if (items != NULL)
-        add_items(set, items, negated);
-    else
-        buf_append(&set->items, pattern.data + translator->at, 2);
+    if (items == NULL) {
+        copy_escape(translator, &set->items);
+        return STATUS_OK;
+    }
+    add_items(set, items, negated);
     translator->at += 2;
     return STATUS_OK;
 }

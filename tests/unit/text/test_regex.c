@@ -43,6 +43,7 @@ static void means_the_same(void **state)
          "b",
          ""}, /* U+180E is no white space */
         {"[\\s]+", "a\xe3\x80\x80 b", "|\xe3\x80\x80 "},
+        {"\\p{Han}+|[\\p{Hiragana}]+", "\u4f60\u3002\u306e\u30fc", "|\u4f60|\u306e"}, /* not what scripts share */
         {"[^\\s]+",
          "a\xe1\xa0\x8e"
          "b c",
