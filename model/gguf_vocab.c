@@ -1,8 +1,8 @@
 /* gguf_vocab: the tokenizer in a GGUF's metadata (tokenizer.ggml.*), as a vocabulary and its rules.
  *
- * Four kinds are read: `gpt2` (byte-level byte-pair encoding, rules named by tokenizer.ggml.pre), `llama`
- * (SentencePiece-style, merges ranked by scores, byte fallback), and, in model/gguf_words.c, `bert` (WordPiece) and
- * `t5` (Unigram). Others are refused by name. */
+ * Five kinds are read: `gpt2` (byte-level byte-pair encoding, rules named by tokenizer.ggml.pre), `llama`
+ * (SentencePiece-style, merges ranked by scores, byte fallback), `gemma4` (the same with a list of merges), and, in
+ * model/gguf_words.c, `bert` (WordPiece) and `t5` (Unigram). Others are refused by name. */
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
@@ -54,8 +54,8 @@ static enum status load_tokens(const struct gguf *gguf, struct vocab_make *make,
     if (status != STATUS_OK)
         return status;
     enum vocab_model model = desc->tokenizer.model;
-    bool scored = model == VOCAB_MODEL_BPE_SPM || model == VOCAB_MODEL_UNIGRAM;
-    if ((scored && scores == NULL) || ((scored || model == VOCAB_MODEL_WORDPIECE) && types == NULL))
+    bool scored = desc->tokenizer.merge_by_score || model == VOCAB_MODEL_UNIGRAM;
+    if ((scored && scores == NULL) || (model != VOCAB_MODEL_BPE_BYTES && types == NULL))
         return error_set(error, STATUS_INVALID, "metadata tokenizer.ggml.%s is missing",
                          types == NULL ? "token_type" : "scores");
     struct cursor cursor = cursor_of(tokens->raw);
@@ -125,13 +125,19 @@ static enum status load_rules(const struct gguf *gguf, struct bytes model, struc
         desc->add_bos = true;
         return STATUS_OK;
     }
+    if (bytes_equal(model, BYTES_LITERAL("gemma4"))) {
+        tokenizer->model = VOCAB_MODEL_BPE_SPM;
+        tokenizer->escape_spaces = true;
+        desc->add_bos = true;
+        return STATUS_OK;
+    }
     if (bytes_equal(model, BYTES_LITERAL("bert")))
         return gguf_wordpiece_rules(gguf, desc, error);
     if (bytes_equal(model, BYTES_LITERAL("t5")))
         return gguf_unigram_rules(gguf, desc, error);
     if (!bytes_equal(model, BYTES_LITERAL("gpt2")))
         return error_set(error, STATUS_UNSUPPORTED,
-                         "tokenizer.ggml.model %.*s isn't supported; gpt2, llama, bert and t5 are",
+                         "tokenizer.ggml.model %.*s isn't supported; gpt2, llama, gemma4, bert and t5 are",
                          (int)MIN_OF(model.length, 64ul), (const char *)model.data);
     const struct pretokenizer *rules = pretokenizer_find(pre.length == 0 ? BYTES_LITERAL("default") : pre);
     if (rules == NULL)
@@ -175,13 +181,19 @@ static enum status load_special_ids(const struct gguf *gguf, const struct vocab_
     return gguf_words_special(gguf, make, desc, error);
 }
 
+static bool lists_merges(const struct vocab_tokenizer *tokenizer)
+{
+    return tokenizer->model == VOCAB_MODEL_BPE_BYTES ||
+           (tokenizer->model == VOCAB_MODEL_BPE_SPM && !tokenizer->merge_by_score);
+}
+
 static enum status load(const struct gguf *gguf, struct bytes model, struct vocab_make *make, struct model_desc *desc,
                         struct error *error)
 {
     enum status status = load_rules(gguf, model, desc, error);
     if (status == STATUS_OK)
         status = load_tokens(gguf, make, desc, error);
-    if (status == STATUS_OK && desc->tokenizer.model == VOCAB_MODEL_BPE_BYTES)
+    if (status == STATUS_OK && lists_merges(&desc->tokenizer))
         status = load_merges(gguf, make, desc, error);
     if (status == STATUS_OK)
         status = load_special_ids(gguf, make, desc, error);

@@ -29,6 +29,13 @@
     "|" digits "| ?[^\\s\\p{L}\\p{N}]+[\\r\\n/]*|\\s*[\\r\\n]+|\\s+(?!\\S)|\\s+"
 #define TEKKEN CASED_WORDS("", "\\p{N}")
 #define GPT4O  CASED_WORDS("(?:" CONTRACTIONS_ANY_CASE ")?", "\\p{N}{1,3}")
+/* Kimi: runs of ideographs, then words as in o200k, but without ideographs. */
+#define KIMI_CAPITAL       "[\\p{Lu}\\p{Lt}\\p{Lm}\\p{Lo}\\p{M}&&[^\\p{Han}]]"
+#define KIMI_SMALL         "[\\p{Ll}\\p{Lm}\\p{Lo}\\p{M}&&[^\\p{Han}]]"
+#define KIMI_WORD(letters) "[^\\r\\n\\p{L}\\p{N}]?" letters "(?:" CONTRACTIONS_ANY_CASE ")?|"
+#define KIMI                                                                                                           \
+    "[\\p{Han}]+|" KIMI_WORD(KIMI_CAPITAL "*" KIMI_SMALL "+")                                                          \
+        KIMI_WORD(KIMI_CAPITAL "+" KIMI_SMALL "*") "\\p{N}{1,3}|" MARKS_AND_END "|\\s*[\\r\\n]+|\\s+(?!\\S)|\\s+"
 /* DeepSeek: ideographs and kana, or ideographs, Hangul and what the class of its first models has between them. */
 #define EAST_ASIAN_RUN "[\\x{4e00}-\\x{9fa5}\\x{800}-\\x{4e00}\\x{ac00}-\\x{d7ff}]+"
 #define HAN_KANA_RUN   "[\\x{4e00}-\\x{9fa5}\\x{3040}-\\x{309f}\\x{30a0}-\\x{30ff}]+"
@@ -100,6 +107,7 @@ static const struct pretokenizer table[] = {
     {"gpt-4o", {GPT4O}, false, false},
     {"llama4", {GPT4O}, false, false},
     {"minimax-m2", {GPT4O}, false, false},
+    {"kimi-k2", {KIMI}, true, false},
     {"superbpe", {"\\p{N}+", from_threes, THREE_OF_MORE}, false, false},
     {"deepseek-llm", {"[\\r\\n]", cased_run, MARKS_RUN, "\\s+$", EAST_ASIAN_RUN, "\\p{N}+"}, false, false},
     {"deepseek-coder", {"[\\r\\n]", "\\s?\\p{L}+", "\\s?\\p{P}+", EAST_ASIAN_RUN, DIGIT}, false, false},

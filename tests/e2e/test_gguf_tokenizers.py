@@ -1,5 +1,6 @@
-"""Promise: a GGUF's own tokenizer of the kinds `bert` and `t5` gives the ids and texts that `tokenizers` and
-`sentencepiece` give for the same vocabulary; a kind that isn't known is refused by its name."""
+"""Promise: a GGUF's own tokenizer of the kinds `bert`, `t5` and `gemma4`, and with the rules of Qwen3.5 and Kimi,
+gives the ids and texts that `tokenizers` and `sentencepiece` give for the same vocabulary;
+a kind that isn't known is refused by its name."""
 
 import subprocess
 

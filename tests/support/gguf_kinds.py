@@ -5,18 +5,24 @@ program it compares shoal with both references: gguf_kinds.py SHOAL [--count N] 
 """
 import argparse
 import json
+import re
 import sys
 import tempfile
 from pathlib import Path
 
 import sentencepiece
-from tokenizers import Tokenizer, decoders, models, normalizers, pre_tokenizers, processors
+from tokenizers import Regex, Tokenizer, decoders, models, normalizers, pre_tokenizers, processors, trainers
 
 from tests.support import sentencepiece_kinds, tokenizer_kinds
 from tests.support.model_files import U32, Floats, Ints, Octets, Strings, write_gguf
 
 NORMAL, UNKNOWN, CONTROL, USER_DEFINED, UNUSED, BYTE = range(1, 7)
 SPACE = "\u2581"
+CONTRACTION, LEAD, SPACES = r"(?i:'s|'t|'re|'ve|'m|'ll|'d)", r"[^\r\n\p{L}\p{N}]?", r"\s*[\r\n]+|\s+(?!\S)|\s+"
+QWEN35 = "|".join([CONTRACTION, LEAD + r"[\p{L}\p{M}]+", r"\p{N}", r" ?[^\s\p{L}\p{M}\p{N}]+[\r\n]*", SPACES])
+CAPITAL, SMALL = (f"[{case}" + r"\p{Lm}\p{Lo}\p{M}&&[^\p{Han}]]" for case in (r"\p{Lu}\p{Lt}", r"\p{Ll}"))
+KIMI = "|".join([r"\p{Han}+", f"{LEAD}{CAPITAL}*{SMALL}+{CONTRACTION}?", f"{LEAD}{CAPITAL}+{SMALL}*{CONTRACTION}?",
+                 r"\p{N}{1,3}", r" ?[^\s\p{L}\p{N}]+[\r\n]*", SPACES])
 
 
 def wordpiece(tokenizer, **more):
@@ -108,6 +114,45 @@ def bert(lower=True, accents=None, added=()):
     return tokenizer
 
 
+def merging(tokenizer, **more):
+    """metadata of a byte-pair encoding with a list of merges."""
+    document = json.loads(tokenizer.to_str())
+    added = {token["content"]: CONTROL if token["special"] else USER_DEFINED for token in document["added_tokens"]}
+    ids = tokenizer.get_vocab()
+    pieces = sorted(ids, key=ids.get)
+    types = [added.get(piece, BYTE if re.fullmatch(r"<0x..>", piece) else NORMAL) for piece in pieces]
+    entries = {"tokens": Strings(pieces), "token_type": Ints(types),
+               "merges": Strings(map(" ".join, document["model"]["merges"])), **more}
+    return {"general.architecture": "llama", **{f"tokenizer.ggml.{key}": value for key, value in entries.items()}}
+
+
+def gemma4():
+    """A small tokenizer with the rules of Gemma 4's, trained here: pieces span words, and bytes stand in for the rest."""
+    tokenizer = Tokenizer(models.BPE(byte_fallback=True))
+    tokenizer.normalizer = normalizers.Replace(" ", SPACE)
+    tokenizer.train_from_iterator(tokenizer_kinds.texts(300), trainers.BpeTrainer(
+        vocab_size=900, limit_alphabet=120, show_progress=False, special_tokens=[f"<0x{i:02X}>" for i in range(256)]))
+    document = {**json.loads(tokenizer.to_str()), "added_tokens": []}
+    tokenizer = Tokenizer.from_str(json.dumps(document))
+    tokenizer.add_special_tokens(["<bos>"])
+    tokenizer.add_tokens(["<tool>", "</tool>"])
+    tokenizer.decoder = decoders.Sequence([decoders.Replace(SPACE, " "), decoders.ByteFallback(), decoders.Fuse()])
+    tokenizer.post_processor = processors.TemplateProcessing(
+        "<bos> $A", special_tokens=[("<bos>", tokenizer.token_to_id("<bos>"))])
+    return tokenizer
+
+
+def split_by(pattern, whole_words=False):
+    steps = [pre_tokenizers.Split(Regex(pattern), "isolated"),
+             pre_tokenizers.ByteLevel(add_prefix_space=False, use_regex=False)]
+    tokenizer = Tokenizer(models.BPE(ignore_merges=whole_words))
+    tokenizer.pre_tokenizer = pre_tokenizers.ByteLevel(add_prefix_space=False, use_regex=False)  # merges cross every cut
+    tokenizer.train_from_iterator(tokenizer_kinds.texts(300), trainers.BpeTrainer(
+        vocab_size=1500, initial_alphabet=pre_tokenizers.ByteLevel.alphabet(), show_progress=False))
+    tokenizer.pre_tokenizer, tokenizer.decoder = pre_tokenizers.Sequence(steps), decoders.ByteLevel()
+    return tokenizer
+
+
 def differences(shoal, metadata, samples, wanted, decoded, report=print):
     """How many ids of samples and texts of wanted ids differ."""
     with tempfile.TemporaryDirectory() as folder:
@@ -128,10 +173,10 @@ def differences(shoal, metadata, samples, wanted, decoded, report=print):
     return differ
 
 
-def compare_wordpiece(shoal, tokenizer, samples, report=print, **more):
+def compare(shoal, tokenizer, metadata, samples, report=print):
     wanted = [tokenizer.encode(text).ids for text in samples]
     decoded = [tokenizer.decode(ids, skip_special_tokens=False) for ids in wanted]
-    return differences(shoal, wordpiece(tokenizer, **more), samples, wanted, decoded, report)
+    return differences(shoal, metadata, samples, wanted, decoded, report)
 
 
 def compare_unigram(shoal, model, samples, report=print, **more):
@@ -147,9 +192,13 @@ def cases():
             ("bert-cased", bert(lower=False), {}),
             ("bert-cased-said", bert(lower=False), {"normalizer.lowercase": False}),
             ("bert-accents-kept", bert(accents=False), {"normalizer.strip_accents": False})]
-    for name, tokenizer, more in rows:
-        yield (name, lambda shoal, samples, report, t=tokenizer, m=more: compare_wordpiece(
-            shoal, t, samples, report, **m), wordpiece(tokenizer, **more))
+    made = [(name, tokenizer, wordpiece(tokenizer, **more)) for name, tokenizer, more in rows]
+    gemma = gemma4()
+    made.append(("gemma4", gemma, merging(gemma, model="gemma4", bos_token_id=U32(gemma.token_to_id("<bos>")))))
+    for name, tokenizer in (("qwen35", split_by(QWEN35)), ("kimi-k2", split_by(KIMI, whole_words=True))):
+        made.append((name, tokenizer, merging(tokenizer, model="gpt2", pre=name)))
+    for name, tokenizer, metadata in made:
+        yield name, lambda shoal, samples, report, t=tokenizer, m=metadata: compare(shoal, t, m, samples, report), metadata
     for name, model in sentencepiece_kinds.kinds("unigram"):
         yield (name.replace("unigram", "t5"), lambda shoal, samples, report, m=model: compare_unigram(
             shoal, m, samples, report), unigram(model))
@@ -163,10 +212,10 @@ def main():
     options = parser.parse_args()
     samples = tokenizer_kinds.texts(options.count)
     failed = 0
-    for name, compare, metadata in cases():
+    for name, comparison, metadata in cases():
         if options.keep is not None:
             write_gguf(options.keep / f"{name}.gguf", metadata, {})
-        differ = compare(options.shoal, samples, print)
+        differ = comparison(options.shoal, samples, print)
         print(f"{name}: {len(samples)} texts, {differ[0]} ids differ, {differ[1]} decoded differ", flush=True)
         failed += differ != [0, 0]
     return failed > 0
