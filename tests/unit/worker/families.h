@@ -41,7 +41,7 @@ static struct family FAMILIES[] = {
     {.name = "llama-dynamic", .is_plain = true},
     {.name = "llama-llama3", .gguf = FAMILY_NO_GGUF, .is_plain = true},      /* rounded divisors of the frequencies */
     {.name = "llama-yarn-scaled", .gguf = FAMILY_NO_GGUF, .is_plain = true}, /* no keys for mscale */
-    {.name = "qwen3-vl", .is_refused = true},
+    {.name = "qwen3-vl"},
     {.name = "ministral3", .is_refused = true},
     {.name = "granite", .is_refused = true},
     {.name = "phi3", .gguf = FAMILY_ROUNDED, .is_refused = true},
