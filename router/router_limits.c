@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "proto/allowance.h"
 
 struct limited {
     struct shares_hold hold;
@@ -43,6 +44,13 @@ static void limits_of_key(const struct proto_view_key *key, uint64_t out[LIMIT_K
     out[LIMIT_STREAMS] = key->limit_streams;
 }
 
+static void limits_of_allowance(const struct proto_view_allowance *allowance, uint64_t out[LIMIT_KINDS])
+{
+    out[LIMIT_REQUESTS] = allowance->limit_requests;
+    out[LIMIT_TOKENS] = allowance->limit_tokens;
+    out[LIMIT_STREAMS] = allowance->limit_streams;
+}
+
 static bool has_any(const uint64_t limits[LIMIT_KINDS])
 {
     return (limits[LIMIT_REQUESTS] | limits[LIMIT_TOKENS] | limits[LIMIT_STREAMS]) != 0;
@@ -56,7 +64,7 @@ static void take_limits(struct router *router, const char *prefix, struct bytes 
         return;
     }
     router->shares.has_limits = true;
-    (void)snprintf(text, sizeof(text), "%s/%.*s", prefix, (int)name.length, (const char *)name.data);
+    (void)snprintf(text, sizeof(text), "%s%.*s", prefix, (int)name.length, (const char *)name.data);
     struct shares_owner *owner = shares_owner(&router->shares, text);
     for (size_t kind = 0; owner != NULL && kind < LIMIT_KINDS; kind++) {
         owner->parts[kind].limit = limits[kind];
@@ -75,20 +83,25 @@ void limits_view_changed(struct router *router)
     }
     for (size_t i = 0; i < view->tenants_count; i++) {
         limits_of_tenant(&view->tenants[i], limits);
-        take_limits(router, "tenant", view->tenants[i].name, limits);
+        take_limits(router, "tenant/", view->tenants[i].name, limits);
+    }
+    for (size_t i = 0; i < view->allowances_count; i++) {
+        char name[ALLOWANCE_NAME_BYTES];
+        limits_of_allowance(&view->allowances[i], limits);
+        take_limits(router, "", allowance_name(view->allowances[i].owner, view->allowances[i].model, name), limits);
     }
     for (size_t array = 0, count; array <= KEY_PAGES; array++) {
         const struct proto_view_key *keys = view_keys(&router->view, array, &count);
         for (size_t i = 0; i < count; i++) {
             limits_of_key(&keys[i], limits);
-            take_limits(router, "key", keys[i].id, limits);
+            take_limits(router, "key/", keys[i].id, limits);
         }
     }
 }
 
 /* ---- what clients are told */
 
-/* Of the tenant and the key, the one that has less left. */
+/* Of its owners, the one that has the least left. */
 static const struct shares_owner *tighter(const struct shares_hold *hold, enum limit_kind kind)
 {
     const struct shares_owner *found = NULL;
@@ -130,18 +143,17 @@ static bool tell_reached(const struct shares_fault *fault, struct openai_error *
     static const char *const units[] = {[LIMIT_REQUESTS] = "requests per minute",
                                         [LIMIT_TOKENS] = "tokens per minute",
                                         [LIMIT_STREAMS] = "concurrent responses"};
-    const char *name = strchr(fault->owner->name, '/');
-    const int kind_length = (int)(name - fault->owner->name);
+    char name[2 * OWNER_NAME_BYTES];
+    (void)owners_describe(fault->owner->name, name, sizeof(name));
     const uint64_t limit = fault->owner->parts[fault->kind].limit;
     if (fault->until_us == UINT64_MAX) {
         return openai_fail(error, 429, "rate_limit_exceeded", NULL,
-                           "The request is too large for %.*s `%s`: it needs %" PRIu64 ", and the limit is %" PRIu64
-                           " %s.",
-                           kind_length, fault->owner->name, name + 1, fault->needs, limit, units[fault->kind]);
+                           "The request is too large for %s: it needs %" PRIu64 ", and the limit is %" PRIu64 " %s.",
+                           name, fault->needs, limit, units[fault->kind]);
     }
     openai_fail(error, 429, "rate_limit_exceeded", NULL,
-                "Rate limit reached for %.*s `%s`: %" PRIu64 " %s. Try again after the time in Retry-After.",
-                kind_length, fault->owner->name, name + 1, limit, units[fault->kind]);
+                "Rate limit reached for %s: %" PRIu64 " %s. Try again after the time in Retry-After.", name, limit,
+                units[fault->kind]);
     error->retry_after_s =
         fault->until_us > 0 ? (unsigned)((fault->until_us + 999999) / 1000000) : (unsigned)ROUTER_RETRY_AFTER_S;
     return false;
@@ -155,7 +167,12 @@ void limits_admit(struct router *router, struct request *request, const struct v
     char name[OWNER_NAME_BYTES];
     limits_of_tenant(caller->tenant, of_tenant);
     limits_of_key(caller->key, of_key);
-    if ((!has_any(of_tenant) && !has_any(of_key)) || request->asked.wish != OPENAI_WISH_ANSWER) {
+    const struct owners_allowances allowances = owners_allowances(&router->view, caller, request->model);
+    uint64_t of_model[2][LIMIT_KINDS];
+    limits_of_allowance(&allowances.of[0], of_model[0]);
+    limits_of_allowance(&allowances.of[1], of_model[1]);
+    if (!(has_any(of_tenant) || has_any(of_key) || has_any(of_model[0]) || has_any(of_model[1])) ||
+        request->asked.wish != OPENAI_WISH_ANSWER) {
         return;
     }
     struct limited *limited = request->limited = mem_new(struct limited);
@@ -167,6 +184,12 @@ void limits_admit(struct router *router, struct request *request, const struct v
     if (has_any(of_key)) {
         (void)snprintf(name, sizeof(name), "key/%s", request->account.whose.key);
         (void)shares_enter(&router->shares, &limited->hold, name, of_key);
+    }
+    for (size_t i = 0; i < COUNT_OF(of_model); i++) {
+        if (has_any(of_model[i])) {
+            (void)allowance_name(allowances.of[i].owner, allowances.of[i].model, name);
+            (void)shares_enter(&router->shares, &limited->hold, name, of_model[i]);
+        }
     }
 }
 

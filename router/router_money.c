@@ -6,8 +6,10 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/format.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "proto/allowance.h"
 #include "router/router_shared.h"
 
 enum {
@@ -53,13 +55,34 @@ static void add_sum(struct wallet_sum *to, struct wallet_sum sum)
     to->tokens = add(to->tokens, sum.tokens);
 }
 
+/* Of the tenant, the key, and their allowances for the model. */
 struct budgets {
     uint32_t of[REQUEST_OWNERS];
+    struct wallet_sum grace[REQUEST_OWNERS];
 };
 
-static struct budgets budgets_of(const struct view_caller *caller)
+static struct budgets budgets_of(const struct router *router, const struct request *request,
+                                 const struct view_caller *caller)
 {
-    return (struct budgets){{(uint32_t)caller->tenant->budgets, (uint32_t)caller->key->budgets}};
+    const struct owners_allowances allowances = owners_allowances(&router->view, caller, request->model);
+    struct budgets budgets = {.of = {(uint32_t)caller->tenant->budgets, (uint32_t)caller->key->budgets},
+                              .grace = {{caller->tenant->grace_money, caller->tenant->grace_tokens},
+                                        {caller->key->grace_money, caller->key->grace_tokens}}};
+    for (size_t i = 0; i < COUNT_OF(allowances.of); i++) {
+        budgets.of[2 + i] = (uint32_t)allowances.of[i].budgets;
+        budgets.grace[2 + i] = (struct wallet_sum){allowances.of[i].grace_money, allowances.of[i].grace_tokens};
+    }
+    return budgets;
+}
+
+/* Whether there are any that the request does not have yet. */
+static bool are_new(const struct budgets *budgets, const struct request *request)
+{
+    uint32_t fresh = 0;
+    for (size_t i = 0; i < REQUEST_OWNERS; i++) {
+        fresh |= budgets->of[i] & ~(request->money != NULL ? request->money->hold.budgets[i] : 0);
+    }
+    return fresh != 0;
 }
 
 static struct money *open_money(struct request *request)
@@ -68,21 +91,19 @@ static struct money *open_money(struct request *request)
     money->request = request;
     (void)snprintf(money->hold.owners[0], OWNER_NAME_BYTES, "tenant/%s", request->account.whose.tenant);
     (void)snprintf(money->hold.owners[1], OWNER_NAME_BYTES, "key/%s", request->account.whose.key);
+    for (size_t i = 0; i < 2; i++) {
+        (void)allowance_name(bytes_of_text(money->hold.owners[i]), bytes_of_text(request->model),
+                             money->hold.owners[2 + i]);
+    }
     return money;
 }
 
-static void take_grace(struct money *money, const struct view_caller *caller)
+void money_admit(const struct router *router, struct request *request, const struct view_caller *caller)
 {
-    money->hold.grace[0] = (struct wallet_sum){caller->tenant->grace_money, caller->tenant->grace_tokens};
-    money->hold.grace[1] = (struct wallet_sum){caller->key->grace_money, caller->key->grace_tokens};
-}
-
-void money_admit(struct request *request, const struct view_caller *caller)
-{
-    const struct budgets budgets = budgets_of(caller);
-    if ((budgets.of[0] | budgets.of[1]) != 0) {
+    const struct budgets budgets = budgets_of(router, request, caller);
+    if (are_new(&budgets, request)) {
         memcpy(open_money(request)->hold.budgets, budgets.of, sizeof(budgets.of));
-        take_grace(request->money, caller);
+        memcpy(request->money->hold.grace, budgets.grace, sizeof(budgets.grace));
     }
 }
 
@@ -267,6 +288,11 @@ static void list_standing(struct router *router)
             has_room = wallet_stand(&router->wallet, owner, (uint32_t)tenant->budgets);
         }
     }
+    for (size_t i = 0; i < view->allowances_count && has_room; i++) {
+        const struct proto_view_allowance *allowance = &view->allowances[i];
+        (void)allowance_name(allowance->owner, allowance->model, owner);
+        has_room = allowance->budgets == 0 || wallet_stand(&router->wallet, owner, (uint32_t)allowance->budgets);
+    }
     for (size_t array = 0; array <= KEY_PAGES && has_room; array++) {
         size_t count;
         const struct proto_view_key *keys = view_keys(&router->view, array, &count);
@@ -290,17 +316,15 @@ void money_view_changed(struct router *router)
             !view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, &caller)) {
             continue;
         }
-        const struct budgets budgets = budgets_of(&caller);
-        struct budgets before = {0};
+        const struct budgets budgets = budgets_of(router, request, &caller);
         if (request->money != NULL) {
             wallet_limit(&router->wallet, &request->money->hold, budgets.of);
-            memcpy(before.of, request->money->hold.budgets, sizeof(before.of));
         }
-        if ((budgets.of[0] & ~before.of[0]) != 0 || (budgets.of[1] & ~before.of[1]) != 0) {
+        if (are_new(&budgets, request)) {
             widen(router, request, &budgets);
         }
         if (request->money != NULL) {
-            take_grace(request->money, &caller);
+            memcpy(request->money->hold.grace, budgets.grace, sizeof(budgets.grace));
         }
     }
 }
@@ -369,9 +393,9 @@ static void name_budget(char *out, size_t out_size, const struct wallet_fault *f
         (void)snprintf(out, out_size, "budget");
         return;
     }
-    const size_t length = strcspn(fault->owner, "/");
-    (void)snprintf(out, out_size, "%s of %.*s `%s`", kinds[fault->kind], (int)length, fault->owner,
-                   fault->owner + length + 1);
+    char owner[2 * OWNER_NAME_BYTES];
+    (void)format_into(out, out_size, "%s of %s", kinds[fault->kind],
+                      owners_describe(fault->owner, owner, sizeof(owner)));
 }
 
 static void say_used_up(const struct router *router, const struct request *request, const struct wallet_fault *fault,

@@ -12,10 +12,11 @@
 
 #include "router/router_internal.h"
 
-void money_admit(struct request *request, const struct view_caller *caller); /* its account is there */
-void money_view_changed(struct router *router);                              /* budgets may have come or gone */
-gate_check money_gate;                                                       /* before its streams go anywhere */
-struct request *money_waiter(struct list *node); /* of wallet.waiting: it waits at that gate, or has started */
+void money_admit(const struct router *router, struct request *request,
+                 const struct view_caller *caller); /* its account is there */
+void money_view_changed(struct router *router);     /* budgets may have come or gone */
+gate_check money_gate;                              /* before its streams go anywhere */
+struct request *money_waiter(struct list *node);    /* of wallet.waiting: it waits at that gate, or has started */
 /* For one that has started: its parked streams may go on, must wait, or must end. */
 enum gate_verdict money_retry(struct router *router, struct request *request);
 /* So many more ids may be taken. */

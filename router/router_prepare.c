@@ -140,7 +140,7 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     openai_request_settle(asked, version->client_specials, version->tool_format, version->reasoning_format);
     signals_begin(router, request, caller.key);
     meter_admit(&request->account, &caller, entry);
-    money_admit(request, &caller);
+    money_admit(router, request, &caller);
     limits_admit(router, request, &caller);
     request->class = openai_class(asked, caller.key->tier);
     request->answer.tier = asked->tells_tier ? openai_tier_name(request->class) : NULL;

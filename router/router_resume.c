@@ -118,7 +118,7 @@ static bool settle(struct router *router, struct request *request, const struct 
     }
     request_set_model(request, entry);
     meter_admit(&request->account, caller, entry);
-    money_admit(request, caller);
+    money_admit(router, request, caller);
     limits_admit(router, request, caller);
     request_set_keys(request);
     return true;

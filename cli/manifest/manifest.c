@@ -1,6 +1,7 @@
 /* cli/manifest/manifest.c: see manifest.h. */
 #include "cli/manifest/manifest.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -10,6 +11,7 @@
 #include "base/nearest.h"
 #include "base/value.h"
 #include "cli/client/key_secret.h"
+#include "proto/allowance.h"
 
 enum { ARENA_BYTES = 1 << 30, MODEL_NAME_MAX = 96, OTHER_NAME_MAX = 64 };
 
@@ -91,9 +93,32 @@ static struct manifest_item *find_owner(const struct manifest *manifest, struct 
                 bytes_of(owner.data + prefix, owner.length - prefix));
 }
 
+const struct manifest_item *manifest_find_owner(const struct manifest *manifest, struct bytes owner)
+{
+    return find_owner(manifest, owner);
+}
+
+/* Of a tenant or a key, as commands have it. */
+static struct bytes name_owner(const struct manifest_item *item, char out[ALLOWANCE_NAME_BYTES])
+{
+    snprintf(out, ALLOWANCE_NAME_BYTES, "%s/%.64s", item->kind == MANIFEST_KEY ? "key" : "tenant",
+             (const char *)item->name.data);
+    return bytes_of_text(out);
+}
+
+static struct manifest_item *add_allowance(struct manifest *manifest, struct bytes owner, struct bytes model)
+{
+    char name[ALLOWANCE_NAME_BYTES];
+    struct manifest_item *item = add(manifest, MANIFEST_ALLOWANCE, copy(manifest, allowance_name(owner, model, name)));
+    item->owner = copy(manifest, owner);
+    item->model = copy(manifest, model);
+    return item;
+}
+
 static void take_budget(const struct manifest *manifest, const struct proto_kept_budget *budget)
 {
-    struct manifest_item *item = find_owner(manifest, budget->owner);
+    struct manifest_item *item = find(manifest, MANIFEST_ALLOWANCE, budget->owner);
+    item = item != NULL ? item : find_owner(manifest, budget->owner);
     if (item != NULL && budget->kind < BUDGET_KINDS) {
         item->record.budgets[budget->kind] = budget->limit + 1;
     }
@@ -104,6 +129,16 @@ static void take_limits(struct manifest_record *record, uint64_t requests, uint6
     record->limits[LIMIT_REQUESTS] = requests;
     record->limits[LIMIT_TOKENS] = tokens;
     record->limits[LIMIT_STREAMS] = streams;
+}
+
+static void take_allowances(struct manifest *manifest, const struct proto_fleet *state)
+{
+    for (size_t i = 0; i < state->allowances_count; i++) {
+        const struct proto_view_allowance *from = &state->allowances[i];
+        struct manifest_record *record = &add_allowance(manifest, from->owner, from->model)->record;
+        take_limits(record, from->limit_requests, from->limit_tokens, from->limit_streams);
+        record->grace = (struct purse_grace){from->grace_money, from->grace_tokens};
+    }
 }
 
 void manifest_take(struct manifest *manifest, const struct proto_fleet *state)
@@ -150,6 +185,7 @@ void manifest_take(struct manifest *manifest, const struct proto_fleet *state)
             add(manifest, MANIFEST_DEFAULTS, BYTES_LITERAL(MANIFEST_DEFAULTS_NAME));
         }
     }
+    take_allowances(manifest, state);
     manifest_sort(manifest);
     size_t kept = 0; /* `shoal up` may have put a rotated key's first hash back beside its newest */
     for (size_t i = 0; i < manifest->count; i++) {
@@ -174,6 +210,12 @@ void manifest_take(struct manifest *manifest, const struct proto_fleet *state)
 /* What a map of that kind takes besides its fields. */
 static const char *const extra[MANIFEST_KINDS] = {[MANIFEST_TENANT] = "keys", [MANIFEST_KEY] = "id"};
 
+/* And what tenants and keys take: a map of models. NULL: that kind does not. */
+static const char *per_model(enum manifest_kind kind)
+{
+    return kind == MANIFEST_TENANT || kind == MANIFEST_KEY ? manifest_fields(MANIFEST_ALLOWANCE)->plural : NULL;
+}
+
 static bool is_called(const struct yaml *key, const char *name)
 {
     /* Tools that follow YAML 1.1 write the key `on` back as `true`. */
@@ -197,8 +239,9 @@ static enum status unknown_field(const struct yaml *key, enum manifest_kind kind
     }
     if (group == NULL && extra[kind] != NULL) {
         nearest_offer(&nearest, extra[kind]);
+        nearest_offer(&nearest, per_model(kind));
     }
-    const char *a = kind == MANIFEST_DEFAULTS ? "" : "a ";
+    const char *a = kind == MANIFEST_DEFAULTS ? "" : kind == MANIFEST_ALLOWANCE ? "a model's " : "a ";
     return yaml_fault(key, error, "unknown key %.100s in %s%s%s%s%s%s%s", typed, group != NULL ? group : "",
                       group != NULL ? " of " : "", a, fields->name, nearest.word != NULL ? "; did you mean " : "",
                       nearest.word != NULL ? nearest.word : "", nearest.word != NULL ? "?" : "");
@@ -280,11 +323,15 @@ static enum status read_item(struct manifest *manifest, size_t position, const s
     enum status status = STATUS_OK;
     const enum manifest_kind kind = manifest->items[position].kind;
     if (map->kind != YAML_MAP && map->kind != YAML_NULL) {
-        return kind == MANIFEST_DEFAULTS
-                   ? yaml_fault(map, error, "defaults must be a map, such as {budget: …}")
+        return kind == MANIFEST_DEFAULTS ? yaml_fault(map, error, "defaults must be a map, such as {budget: …}")
+               : kind == MANIFEST_ALLOWANCE
+                   ? yaml_fault(map, error, "a model in per_model must have a map, such as {limits: …}")
                    : yaml_fault(map, error, "a %s must be a map of its settings", manifest_fields(kind)->name);
     }
     for (const struct yaml *value = map->children; value != NULL && status == STATUS_OK; value = value->next) {
+        if (is_called(value->key, per_model(kind))) {
+            continue; /* read_allowances, once a key's id is known */
+        }
         if (!is_called(value->key, extra[kind])) {
             status = read_field(manifest, &manifest->items[position], value, NULL, error);
         } else if (kind == MANIFEST_TENANT) {
@@ -295,6 +342,30 @@ static enum status read_item(struct manifest *manifest, size_t position, const s
         } else {
             manifest->items[position].name = value->text;
         }
+    }
+    return status;
+}
+
+/* map: of the item at that position, which has been read. */
+static enum status read_allowances(struct manifest *manifest, size_t position, const struct yaml *map,
+                                   struct error *error)
+{
+    char owner[ALLOWANCE_NAME_BYTES];
+    const struct yaml *models = map->children;
+    while (models != NULL && !is_called(models->key, per_model(manifest->items[position].kind))) {
+        models = models->next;
+    }
+    if (models == NULL || models->kind == YAML_NULL) {
+        return STATUS_OK;
+    }
+    enum status status =
+        models->kind == YAML_MAP ? STATUS_OK : yaml_fault(models, error, "per_model must be a map of model names");
+    for (const struct yaml *model = models->children; model != NULL && status == STATUS_OK; model = model->next) {
+        if (model->key->text.length == 0 || model->key->text.length > MODEL_NAME_MAX) {
+            return yaml_fault(model->key, error, "a model name must have 1 to %d bytes", MODEL_NAME_MAX);
+        }
+        add_allowance(manifest, name_owner(&manifest->items[position], owner), model->key->text)->at = *model->key;
+        status = read_item(manifest, manifest->count - 1, model, error);
     }
     return status;
 }
@@ -310,7 +381,7 @@ static enum status read_keys(struct manifest *manifest, struct bytes tenant, con
         struct manifest_item *item = add(manifest, MANIFEST_KEY, (struct bytes){0});
         item->at = *key;
         item->owner = tenant;
-        const enum status status = read_item(manifest, position, key, error);
+        enum status status = read_item(manifest, position, key, error);
         if (status != STATUS_OK) {
             return status;
         }
@@ -324,6 +395,9 @@ static enum status read_keys(struct manifest *manifest, struct bytes tenant, con
             key_secret_id(hash.data, id);
             item->name = copy(manifest, bytes_of_text(id));
         }
+        if ((status = read_allowances(manifest, position, key, error)) != STATUS_OK) {
+            return status;
+        }
     }
     return STATUS_OK;
 }
@@ -334,7 +408,7 @@ static enum status read_section(struct manifest *manifest, const struct yaml *se
     enum manifest_kind kind = MANIFEST_KINDS;
     for (enum manifest_kind i = 0; i < MANIFEST_KINDS; i++) {
         const char *name = manifest_fields(i)->plural;
-        if (i != MANIFEST_KEY) { /* they stand with their tenants */
+        if (i != MANIFEST_KEY && i != MANIFEST_ALLOWANCE) { /* they stand with their tenants */
             nearest_offer(&nearest, name);
             kind = is_called(section->key, name) ? i : kind;
         }
@@ -359,8 +433,8 @@ static enum status read_section(struct manifest *manifest, const struct yaml *se
                               length_max);
         }
         add(manifest, kind, value->key->text)->at = *value->key;
-        const enum status status = read_item(manifest, position, value, error);
-        if (status != STATUS_OK) {
+        enum status status = read_item(manifest, position, value, error);
+        if (status != STATUS_OK || (status = read_allowances(manifest, position, value, error)) != STATUS_OK) {
             return status;
         }
     }
@@ -439,6 +513,31 @@ static void write_fields(const struct manifest_item *item, const char *indent, b
     buf_append_text(out, open != NULL ? "}\n" : "");
 }
 
+/* indent: of the owner's fields, and four blanks more. */
+static void write_allowances(const struct manifest *manifest, const struct manifest_item *owner, const char *indent,
+                             struct buf *out)
+{
+    char text[ALLOWANCE_NAME_BYTES];
+    const struct bytes name = name_owner(owner, text);
+    size_t first = manifest->count;
+    bool is_any = false;
+    while (first > 0 && manifest->items[first - 1].kind == MANIFEST_ALLOWANCE) {
+        first--;
+    }
+    for (size_t i = first; i < manifest->count; i++) {
+        if (bytes_equal(manifest->items[i].owner, name)) {
+            if (!is_any) {
+                buf_printf(out, "%s%s:\n", indent + 4, per_model(owner->kind));
+            }
+            is_any = true;
+            buf_append_text(out, indent + 2);
+            yaml_write_text(out, manifest->items[i].model);
+            buf_append_text(out, ":\n");
+            write_fields(&manifest->items[i], indent, false, out);
+        }
+    }
+}
+
 static int compare_owners(const void *left, const void *right)
 {
     const struct manifest_item *a = *(const struct manifest_item *const *)left,
@@ -462,7 +561,8 @@ static const struct manifest_item **sort_keys(const struct manifest *manifest)
 }
 
 /* Returns the first of the sorted keys that belongs to a later tenant. */
-static const struct manifest_item **write_keys(const struct manifest_item **keys, struct bytes tenant, struct buf *out)
+static const struct manifest_item **write_keys(const struct manifest *manifest, const struct manifest_item **keys,
+                                               struct bytes tenant, struct buf *out)
 {
     bool is_any = false;
     for (; *keys != NULL && bytes_compare((*keys)->owner, tenant) <= 0; keys++) {
@@ -479,6 +579,7 @@ static const struct manifest_item **write_keys(const struct manifest_item **keys
             buf_printf(out, "id: \"%s\"\n", (const char *)item->name.data);
         }
         write_fields(item, "        ", !has_other_id, out);
+        write_allowances(manifest, item, "            ", out);
     }
     return keys;
 }
@@ -489,7 +590,7 @@ void manifest_write(const struct manifest *manifest, struct buf *out)
     enum manifest_kind section = MANIFEST_KINDS;
     for (size_t i = 0; i < manifest->count; i++) {
         const struct manifest_item *item = &manifest->items[i];
-        if (item->kind == MANIFEST_KEY ||
+        if (item->kind == MANIFEST_KEY || item->kind == MANIFEST_ALLOWANCE ||
             (item->kind == MANIFEST_NODE && item->record.price_hour == 0 && item->record.labels_count == 0 &&
              item->record.copies == 0 && item->record.power == PROTO_POWER_MANUAL)) {
             continue;
@@ -507,7 +608,8 @@ void manifest_write(const struct manifest *manifest, struct buf *out)
         buf_append_text(out, ":\n");
         write_fields(item, "    ", false, out);
         if (item->kind == MANIFEST_TENANT) {
-            next_key = write_keys(next_key, item->name, out);
+            write_allowances(manifest, item, "        ", out);
+            next_key = write_keys(manifest, next_key, item->name, out);
         }
     }
     mem_free(keys);

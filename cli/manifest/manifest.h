@@ -8,6 +8,8 @@
  *   tenants:
  *     search:
  *       budget: {month: 500}
+ *       per_model:
+ *         qwen3-8b: {limits: {requests: 60}}
  *       keys:
  *         - {label: ci, hash: "9f2c…", models: [qwen3-8b]}
  *   nodes:
@@ -29,7 +31,8 @@
 struct manifest_item {
     enum manifest_kind kind;
     struct bytes name;  /* zero-terminated besides; of a key: its id; of the defaults: MANIFEST_DEFAULTS_NAME */
-    struct bytes owner; /* a key's tenant */
+    struct bytes owner; /* a key's tenant; an allowance's "tenant/NAME" or "key/ID" */
+    struct bytes model; /* of an allowance, whose name is from proto/allowance.h */
     struct yaml at;     /* where the file has it */
     uint64_t said;      /* 1 << the position of each field that the file names */
     struct manifest_record record;
@@ -57,6 +60,8 @@ void manifest_write(const struct manifest *manifest, struct buf *out);
 /* A copy of the item, whose texts stay where they are; manifest_sort when all are there. */
 void manifest_add(struct manifest *manifest, const struct manifest_item *item);
 void manifest_sort(struct manifest *manifest);
+/* The tenant or key that commands call so; NULL: there is none. */
+const struct manifest_item *manifest_find_owner(const struct manifest *manifest, struct bytes owner);
 /* NULL: there is none. */
 const struct manifest_item *manifest_find(const struct manifest *manifest, enum manifest_kind kind, struct bytes name);
 

@@ -6,7 +6,7 @@
 #include "proto/capacity.h"
 #include "proto/levels.h"
 
-enum amount { MODELS, REPLICAS, STAGES, MODEL_TEXTS, TENANTS, KEYS, KEY_MODELS, BUDGETS, ALERTS, AMOUNTS };
+enum amount { MODELS, REPLICAS, STAGES, MODEL_TEXTS, TENANTS, KEYS, KEY_MODELS, BUDGETS, ALLOWANCES, ALERTS, AMOUNTS };
 
 static const char *const names[AMOUNTS] = {
     [MODELS] = "models",
@@ -17,6 +17,7 @@ static const char *const names[AMOUNTS] = {
     [KEYS] = "API keys",
     [KEY_MODELS] = "model names in all keys",
     [BUDGETS] = "budgets",
+    [ALLOWANCES] = "entries under per_model",
     [ALERTS] = "budget alert URLs",
 };
 
@@ -31,6 +32,7 @@ static uint64_t maximum(enum amount amount, uint64_t level)
         [KEYS] = capacity_keys(level),
         [KEY_MODELS] = capacity_key_models(level),
         [BUDGETS] = capacity_budgets(level),
+        [ALLOWANCES] = CAPACITY_ALLOWANCES,
         [ALERTS] = CAPACITY_ALERTS,
     };
     return maximums[amount];
@@ -47,6 +49,7 @@ static void add(uint64_t sums[AMOUNTS], enum manifest_kind kind, const struct ma
                              settings_arguments_bytes(model->engine_args, model->engine_args_count);
     }
     sums[TENANTS] += kind == MANIFEST_TENANT;
+    sums[ALLOWANCES] += kind == MANIFEST_ALLOWANCE;
     sums[KEYS] += kind == MANIFEST_KEY;
     sums[KEY_MODELS] += record->key.models_count;
     sums[ALERTS] += record->alert_url.length > 0;

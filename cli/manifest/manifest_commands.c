@@ -194,15 +194,18 @@ static void put_alert(struct writing *writing, const char *owner, struct bytes b
     }
 }
 
-/* Budgets and limits of a tenant or a key. */
+/* Budgets and limits of a tenant, a key or an allowance. */
 static void put_bounds(struct writing *writing, const struct manifest_change *change)
 {
     static const struct manifest_record none;
     const struct manifest_record *before = change->present != NULL ? &change->present->record : &none;
     char owner[96];
-    snprintf(owner, sizeof(owner), "%s/%.*s", manifest_fields(kind_of(change))->name, (int)name_of(change).length,
-             (const char *)name_of(change).data);
-    struct proto_cmd_limit_put limits = {.owner = bytes_of_text(owner),
+    const struct manifest_item *item = change->present != NULL ? change->present : change->wanted;
+    snprintf(owner, sizeof(owner), "%s/%.*s", manifest_fields(item->kind)->name, (int)item->name.length,
+             (const char *)item->name.data);
+    const struct bytes holder = item->kind == MANIFEST_ALLOWANCE ? item->owner : bytes_of_text(owner);
+    struct proto_cmd_limit_put limits = {.owner = holder,
+                                         .model = item->model,
                                          .requests = change->record.limits[LIMIT_REQUESTS],
                                          .tokens = change->record.limits[LIMIT_TOKENS],
                                          .streams = change->record.limits[LIMIT_STREAMS]};
@@ -214,8 +217,9 @@ static void put_bounds(struct writing *writing, const struct manifest_change *ch
     }
     for (size_t kind = 0; kind < BUDGET_KINDS; kind++) {
         const uint64_t budget = change->record.budgets[kind];
-        const struct proto_cmd_budget_put set = {.owner = bytes_of_text(owner), .kind = kind, .limit = budget - 1};
-        const struct proto_cmd_budget_remove removed = {.owner = bytes_of_text(owner), .kind = kind};
+        const struct proto_cmd_budget_put set = {
+            .owner = holder, .model = item->model, .kind = kind, .limit = budget - 1};
+        const struct proto_cmd_budget_remove removed = {.owner = holder, .model = item->model, .kind = kind};
         if (budget != before->budgets[kind]) {
             put(writing, budget != 0 ? PROTO_CMD_BUDGET_PUT : PROTO_CMD_BUDGET_REMOVE,
                 budget != 0 ? (const void *)&set : &removed);
@@ -224,11 +228,12 @@ static void put_bounds(struct writing *writing, const struct manifest_change *ch
     const struct purse_grace *grace = &change->record.grace;
     if (grace->money != before->grace.money) {
         put(writing, PROTO_CMD_GRACE_PUT,
-            &(struct proto_cmd_grace_put){.owner = bytes_of_text(owner), .amount = grace->money});
+            &(struct proto_cmd_grace_put){.owner = holder, .model = item->model, .amount = grace->money});
     }
     if (grace->tokens != before->grace.tokens) {
         put(writing, PROTO_CMD_GRACE_PUT,
-            &(struct proto_cmd_grace_put){.owner = bytes_of_text(owner), .of_tokens = true, .amount = grace->tokens});
+            &(struct proto_cmd_grace_put){
+                .owner = holder, .model = item->model, .of_tokens = true, .amount = grace->tokens});
     }
     put_alert(writing, owner, before->alert_url, change->record.alert_url);
 }
@@ -294,12 +299,28 @@ static void put_node(struct writing *writing, const struct manifest_change *chan
 
 /* ---- all of them ------------------------------------------------------------------------------------------------- */
 
-enum step { REMOVE, GIVE_UP, MODELS, TENANTS, KEYS, DEFAULTS, NODES, REMOVE_TENANTS, STEPS };
+enum step {
+    REMOVE_ALLOWANCES,
+    REMOVE,
+    GIVE_UP,
+    MODELS,
+    TENANTS,
+    KEYS,
+    ALLOWANCES,
+    DEFAULTS,
+    NODES,
+    REMOVE_TENANTS,
+    STEPS
+};
 
 static void write_step(struct writing *writing, enum step step, const struct manifest_change *change)
 {
     const enum manifest_kind kind = kind_of(change);
-    if (change->action == MANIFEST_REMOVE) {
+    if (kind == MANIFEST_ALLOWANCE) { /* one that is removed has nothing in its record */
+        if (step == (change->action == MANIFEST_REMOVE ? REMOVE_ALLOWANCES : ALLOWANCES)) {
+            put_bounds(writing, change);
+        }
+    } else if (change->action == MANIFEST_REMOVE) {
         if (step == (kind == MANIFEST_TENANT ? REMOVE_TENANTS : REMOVE)) {
             remove_item(writing, change);
         }
@@ -333,7 +354,7 @@ enum status manifest_changes_command(const struct manifest_changes *changes, con
     *out = (struct manifest_command){0};
     buf_init(&out->frames, FRAMES_BYTES_MAX);
     find_former(&writing, state);
-    for (enum step step = REMOVE; step < STEPS; step++) {
+    for (enum step step = REMOVE_ALLOWANCES; step < STEPS; step++) {
         for (size_t i = 0; i < changes->count; i++) {
             if (changes->list[i].action != MANIFEST_STAY) {
                 writing.begins_item = true;

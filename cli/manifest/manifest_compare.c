@@ -116,7 +116,7 @@ static void settle(const struct manifest_item *present, const struct manifest_it
 static enum manifest_action decide(const struct manifest_change *change, bool prune)
 {
     if (change->present == NULL) {
-        const bool is_nothing = change->wanted->kind == MANIFEST_DEFAULTS && change->fields == 0;
+        const bool is_nothing = change->wanted->kind >= MANIFEST_DEFAULTS && change->fields == 0;
         return is_nothing ? MANIFEST_STAY : MANIFEST_CREATE;
     }
     if (change->wanted == NULL && prune && change->present->kind != MANIFEST_NODE) {
@@ -196,6 +196,13 @@ static enum status check(const struct manifest *present, const struct manifest *
     if (item->kind == MANIFEST_NODE && change->present == NULL) {
         return yaml_fault(&item->at, error, "there is no node %s; `shoal node ls` lists them",
                           (const char *)item->name.data);
+    }
+    if (item->kind == MANIFEST_ALLOWANCE) {
+        const bool is_known = change->present != NULL || manifest_find(present, MANIFEST_MODEL, item->model) != NULL ||
+                              manifest_find(wanted, MANIFEST_MODEL, item->model) != NULL;
+        return is_known ? STATUS_OK
+                        : yaml_fault(&item->at, error, "there is no model %s; per_model takes names, not aliases",
+                                     (const char *)item->model.data);
     }
     struct error why;
     if (change->action == MANIFEST_CREATE && item->kind != MANIFEST_KEY && item->kind != MANIFEST_DEFAULTS &&

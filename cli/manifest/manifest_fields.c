@@ -37,8 +37,7 @@ enum { NAME_MAX_BYTES = 96, LABEL_MAX_BYTES = 64, KEY_MODELS_MAX = 256, URL_MAX_
     {.group = "budget", .name = "grace", .type = SETTING_MONEY, .offset = AT(grace.money), \
      .help = "amount by which each spending limit may be exceeded while no leader responds"}, \
     {.group = "budget", .name = "tokens_grace", .type = SETTING_NUMBER, .offset = AT(grace.tokens), .most = VALUE_COUNT_MAX, \
-     .help = "tokens by which each token limit may be exceeded while no leader responds"}, \
-    ALERT_URL
+     .help = "tokens by which each token limit may be exceeded while no leader responds"}
 #define LIMIT(kind_, name_, unit_, help_) \
     {.group = "limits", .name = name_, .type = SETTING_NUMBER, .offset = AT(limits[kind_]), .most = VALUE_COUNT_MAX, .unit = unit_, .help = help_}
 #define LIMITS \
@@ -53,7 +52,7 @@ static const struct setting tenant_fields[] = {
      .help = "whether a model's fallback may answer the requests that would miss their TTFT target"},
     {.name = "record_s", .type = SETTING_NUMBER, .offset = AT(record_s), .most = 7776000,
      .help = "seconds for which routers keep its prompts on their disks, for `shoal distill`; 0: they are not recorded"},
-    BUDGETS, LIMITS};
+    BUDGETS, ALERT_URL, LIMITS};
 static const struct setting key_fields[] = {
     {.name = "label", .type = SETTING_TEXT, .offset = AT(key.label), .most = LABEL_MAX_BYTES, .help = "description of the key"},
     {.name = "hash", .type = SETTING_HASH, .offset = AT(key.hash), .help = "hash of the key, from `shoal key hash`"},
@@ -64,7 +63,7 @@ static const struct setting key_fields[] = {
      .help = "service tier under load: priority goes first; flex goes last and is shed first"},
     {.name = "scope", .type = SETTING_CHOICE, .offset = AT(key.scope), .words = "models|view",
      .help = "models: call models and read its own usage; view: also see the whole fleet in the web console"},
-    BUDGETS, LIMITS};
+    BUDGETS, ALERT_URL, LIMITS};
 static const struct setting node_fields[] = {
     {.name = "price", .type = SETTING_HOURLY, .offset = AT(price_hour), .help = "hourly price, with at most four decimals"},
     {.name = "labels", .type = SETTING_LIST, .offset = NAMES_AT(labels), .most = LABELS_MAX, .syntax = SETTING_LABEL, .help = "node labels, such as gpu=h100"},
@@ -74,6 +73,7 @@ static const struct setting node_fields[] = {
      .help = "auto: the leader powers the node off while it is empty, and on when a replica needs it"},
 };
 static const struct setting defaults_fields[] = {ALERT_URL};
+static const struct setting allowance_fields[] = {BUDGETS, LIMITS};
 /* clang-format on */
 
 const struct manifest_fields *manifest_fields(enum manifest_kind kind)
@@ -84,6 +84,7 @@ const struct manifest_fields *manifest_fields(enum manifest_kind kind)
         [MANIFEST_KEY] = {"key", "keys", key_fields, COUNT_OF(key_fields)},
         [MANIFEST_NODE] = {"node", "nodes", node_fields, COUNT_OF(node_fields)},
         [MANIFEST_DEFAULTS] = {"defaults", "defaults", defaults_fields, COUNT_OF(defaults_fields)},
+        [MANIFEST_ALLOWANCE] = {"allowance", "per_model", allowance_fields, COUNT_OF(allowance_fields)},
     };
     all[MANIFEST_MODEL].count = settings_count;
     return &all[kind];

@@ -19,8 +19,17 @@
 #include "sched/purse.h"
 #include "sched/share.h"
 
-/* MANIFEST_DEFAULTS: one thing, for all tenants and keys that say nothing else. It is there when it has something to say. */
-enum manifest_kind { MANIFEST_MODEL, MANIFEST_TENANT, MANIFEST_KEY, MANIFEST_NODE, MANIFEST_DEFAULTS, MANIFEST_KINDS };
+/* MANIFEST_DEFAULTS: one thing, for all tenants and keys that say nothing else. It is there when it has something to say. So is a
+ * MANIFEST_ALLOWANCE: what a tenant or a key may use of one model. */
+enum manifest_kind {
+    MANIFEST_MODEL,
+    MANIFEST_TENANT,
+    MANIFEST_KEY,
+    MANIFEST_NODE,
+    MANIFEST_DEFAULTS,
+    MANIFEST_ALLOWANCE,
+    MANIFEST_KINDS
+};
 
 /* All that can be said of something; each kind uses its part. */
 struct manifest_record {

@@ -107,6 +107,9 @@ static void add_lower(const struct manifest_guard *guard, const struct manifest_
     const char *owner = sought.owner;
     snprintf(sought.owner, sizeof(sought.owner), "%s/%.64s", manifest_fields(item->kind)->name,
              (const char *)item->name.data);
+    if (item->kind == MANIFEST_ALLOWANCE) {
+        snprintf(sought.owner, sizeof(sought.owner), "%s", (const char *)item->name.data);
+    }
     for (sought.kind = 0; change->action == MANIFEST_CHANGE && sought.kind < BUDGET_KINDS; sought.kind++) {
         const uint64_t limit = change->record.budgets[sought.kind];
         const struct guard_budget *budget =

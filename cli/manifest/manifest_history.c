@@ -71,8 +71,9 @@ static void take_past(struct arena *arena, const struct proto_past *past, struct
     was.nodes = arena_alloc_array(arena, count + 1, sizeof(*was.nodes));
     was.budgets = arena_alloc_array(arena, count * BUDGET_KINDS + 1, sizeof(*was.budgets));
     was.alerts = arena_alloc_array(arena, count + 1, sizeof(*was.alerts));
-    CHECK(was.alerts != NULL && was.models != NULL && was.tenants != NULL && was.keys != NULL && was.nodes != NULL &&
-          was.budgets != NULL);
+    was.allowances = arena_alloc_array(arena, count + 1, sizeof(*was.allowances));
+    CHECK(was.alerts != NULL && was.allowances != NULL && was.models != NULL && was.tenants != NULL &&
+          was.keys != NULL && was.nodes != NULL && was.budgets != NULL);
     for (size_t i = 0; i < past->things_count; i++) {
         const struct proto_past_thing *thing = &past->things[i];
         if (!thing->existed) {
@@ -84,6 +85,8 @@ static void take_past(struct arena *arena, const struct proto_past *past, struct
             was.tenants[was.tenants_count++] = thing->tenant;
         } else if (thing->thing == PROTO_THING_KEY) {
             was.keys[was.keys_count++] = thing->key;
+        } else if (thing->thing == PROTO_THING_ALLOWANCE) {
+            was.allowances[was.allowances_count++] = thing->allowance;
         } else if (thing->thing == PROTO_THING_NODE) {
             was.nodes[was.nodes_count++] = (struct proto_view_node){.name = thing->name,
                                                                     .price_hour = thing->price_hour,
@@ -204,8 +207,8 @@ static void collect(const struct manifest_history *history, uint64_t index, stru
     }
 }
 
-/* A key without its hash can't be made again. */
-static void drop_lost_keys(struct manifest_revert *revert)
+/* A key without its hash can't be made again, nor can its allowances. */
+static void drop_lost_keys(const struct manifest *present, struct manifest_revert *revert)
 {
     struct manifest_changes *changes = &revert->changes;
     size_t kept = 0;
@@ -213,8 +216,11 @@ static void drop_lost_keys(struct manifest_revert *revert)
         const struct manifest_change *change = &changes->list[i];
         const bool is_lost = change->action == MANIFEST_CREATE && change->wanted->kind == MANIFEST_KEY;
         revert->lost += is_lost;
-        changes->changing -= is_lost;
-        if (!is_lost) {
+        const bool is_orphan = change->action == MANIFEST_CREATE && change->wanted->kind == MANIFEST_ALLOWANCE &&
+                               bytes_starts_with(change->wanted->owner, BYTES_LITERAL("key/")) &&
+                               manifest_find_owner(present, change->wanted->owner) == NULL;
+        changes->changing -= is_lost || is_orphan;
+        if (!is_lost && !is_orphan) {
             changes->list[kept++] = *change;
         }
     }
@@ -251,7 +257,7 @@ enum status manifest_history_revert(const struct manifest_history *history, cons
     manifest_sort(&out->present);
     manifest_sort(&out->wanted);
     manifest_differ(&out->present, &out->wanted, true, &out->changes);
-    drop_lost_keys(out);
+    drop_lost_keys(&history->present, out);
     return STATUS_OK;
 }
 

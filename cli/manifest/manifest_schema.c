@@ -73,6 +73,12 @@ static void write_kind(enum manifest_kind kind, struct buf *out)
         buf_append_u8(out, '}');
     }
     buf_append_text(out, open != NULL ? "}}" : "");
+    if (kind == MANIFEST_TENANT || kind == MANIFEST_KEY) {
+        buf_append_text(out, ",\n  \"per_model\": {\"description\": \"budgets and limits for single models, by name\", "
+                             "\"type\": [\"object\", \"null\"], \"additionalProperties\": ");
+        write_kind(MANIFEST_ALLOWANCE, out);
+        buf_append_u8(out, '}');
+    }
     if (kind == MANIFEST_TENANT) {
         buf_append_text(out, ",\n  \"keys\": {\"type\": [\"array\", \"null\"], \"items\": ");
         write_kind(MANIFEST_KEY, out);

@@ -20,7 +20,8 @@ enum { LEDGER_BYTES = 16, WHAT_BYTES = 400 };
 
 struct budget_options {
     struct manage_options manage; /* the first, as its rows want it */
-    const char *tenant, *key, *accept, *alert_url;
+    struct owner_options whose;
+    const char *accept, *alert_url;
     const char *limits[BUDGET_KINDS]; /* as they were typed; NULL: not this one */
     bool removed[BUDGET_KINDS];
     uint64_t amounts[BUDGET_KINDS]; /* what `limits` say */
@@ -31,8 +32,9 @@ struct budget_options {
 };
 
 /* clang-format off */
-#define TENANT {"tenant", 't', OPTS_TEXT, offsetof(struct budget_options, tenant), NULL, 0, 0, NULL, "TENANT", "Tenant that the budget applies to"}
-#define KEY {"key", 'k', OPTS_TEXT, offsetof(struct budget_options, key), NULL, 0, 0, NULL, "ID", "Or a single key, by its id or label in `shoal key ls`"}
+#define TENANT {"tenant", 't', OPTS_TEXT, offsetof(struct budget_options, whose.tenant), NULL, 0, 0, NULL, "TENANT", "Tenant that the budget applies to"}
+#define KEY {"key", 'k', OPTS_TEXT, offsetof(struct budget_options, whose.key), NULL, 0, 0, NULL, "ID", "Or a single key, by its id or label in `shoal key ls`"}
+#define MODEL {"model", 'm', OPTS_TEXT, offsetof(struct budget_options, whose.model), NULL, 0, 0, NULL, "MODEL", "Only for its use of this model (default: of all models together)"}
 #define LIMIT(name, kind, value, help) \
     {name, 0, OPTS_TEXT, offsetof(struct budget_options, limits[kind]), NULL, 0, 0, NULL, value, help}
 #define REMOVED(name, kind, help) \
@@ -59,17 +61,17 @@ static int run(const struct opts *opts, int argc, char **argv, check_options *ch
 
 static enum status check_owner(const struct budget_options *options, bool may_be_all, struct error *error)
 {
-    if (options->tenant != NULL && options->key != NULL)
+    if (options->whose.tenant != NULL && options->whose.key != NULL)
         return error_set(error, STATUS_INVALID, "pass --tenant or --key, not both");
-    if (options->tenant == NULL && options->key == NULL && !may_be_all)
+    if (options->whose.tenant == NULL && options->whose.key == NULL && (!may_be_all || options->whose.model != NULL))
         return error_set(error, STATUS_INVALID, "pass --tenant NAME or --key ID to choose the budget");
     return STATUS_OK;
 }
 
-static enum status find_owner(struct manage *manage, char owner[OWNER_BYTES], struct error *error)
+static enum status find_owner(struct manage *manage, struct owner *owner, struct error *error)
 {
     const struct budget_options *options = (const void *)manage->options;
-    return owner_find(manage, options->tenant, options->key, owner, error);
+    return owner_find(manage, &options->whose, owner, error);
 }
 
 /* The owner's budgets as they are, one for each kind; those that there aren't have no owner. */
@@ -131,6 +133,9 @@ static enum status check_set(const struct manage *manage, struct budget_options 
     (void)manage;
     bool is_any = options->grace != NULL || options->tokens_grace != NULL;
     enum status status = check_alert_url(options->alert_url, error);
+    if (status == STATUS_OK && options->alert_url != NULL && options->whose.model != NULL)
+        status = error_set(error, STATUS_INVALID,
+                           "--alert-url applies to all budgets of a tenant or a key: leave out --model");
     if (status == STATUS_OK)
         status = check_grace(options, error);
     for (size_t kind = 0; kind < BUDGET_KINDS && status == STATUS_OK; kind++) {
@@ -167,15 +172,15 @@ static enum status confirm_lower(struct manage *manage, const struct budget_opti
     return what[0] != '\0' ? manage_confirm(manage, what, error) : STATUS_OK;
 }
 
-static enum status put(struct manage *manage, const char *owner, size_t kind, struct error *error)
+static enum status put(struct manage *manage, const struct owner *owner, size_t kind, struct error *error)
 {
     const struct budget_options *options = (const void *)manage->options;
     char phrase[2 * MONEY_BYTES];
     const struct proto_cmd_budget_put command = {
-        .owner = bytes_of_text(owner), .kind = kind, .limit = options->amounts[kind]};
+        .owner = bytes_of_text(owner->holder), .model = owner->model, .kind = kind, .limit = options->amounts[kind]};
     const enum status status = manage_propose(manage, PROTO_CMD_BUDGET_PUT, &command, error);
     if (status == STATUS_OK)
-        fprintf(stderr, "%s may use %s\n", owner, budget_phrase(kind, options->amounts[kind], phrase));
+        fprintf(stderr, "%s may use %s\n", owner->name, budget_phrase(kind, options->amounts[kind], phrase));
     else
         error_prefix(error, "--%s", budget_name(kind));
     return status;
@@ -214,7 +219,7 @@ static bool sets_money(const struct budget_options *options)
 
 /* The commands for --grace and --tokens-grace; those without an owner are not wanted. An owner that has only token budgets
  * takes --grace as tokens. */
-static enum status plan_grace(const struct budget_options *options, const char *owner,
+static enum status plan_grace(const struct budget_options *options, const struct owner *owner,
                               const struct proto_budget_report now[BUDGET_KINDS], struct proto_cmd_grace_put out[2],
                               struct error *error)
 {
@@ -226,24 +231,26 @@ static enum status plan_grace(const struct budget_options *options, const char *
     enum status status = STATUS_OK;
     for (size_t i = 0; i < 2 && status == STATUS_OK; i++) {
         const bool of_tokens = i == 1 || (!has[0] && has[1] && options->tokens_grace == NULL);
-        out[i] =
-            (struct proto_cmd_grace_put){.owner = bytes_of_text(texts[i] != NULL ? owner : ""), .of_tokens = of_tokens};
+        out[i] = (struct proto_cmd_grace_put){.owner = bytes_of_text(texts[i] != NULL ? owner->holder : ""),
+                                              .model = owner->model,
+                                              .of_tokens = of_tokens};
         status = texts[i] != NULL ? read_amount(names[i], texts[i], of_tokens, &out[i].amount, error) : STATUS_OK;
         if (status == STATUS_OK && out[i].amount > 0 && !has[of_tokens])
             status = error_set(error, STATUS_NOT_FOUND, "%s has no %s budget for %s to apply to: pass one, such as %s",
-                               owner, of_tokens ? "token" : "money", names[i],
+                               owner->name, of_tokens ? "token" : "money", names[i],
                                of_tokens ? "--tokens-day 20M" : "--month 500");
     }
     return status;
 }
 
-static enum status put_grace(struct manage *manage, const struct proto_cmd_grace_put *command, struct error *error)
+static enum status put_grace(struct manage *manage, const char *owner, const struct proto_cmd_grace_put *command,
+                             struct error *error)
 {
     char amount[MONEY_BYTES];
     const enum status status = manage_propose(manage, PROTO_CMD_GRACE_PUT, command, error);
     if (status == STATUS_OK)
-        fprintf(stderr, "%.*s may exceed each %s budget by %s%s while no leader responds\n", (int)command->owner.length,
-                (const char *)command->owner.data, command->of_tokens ? "token" : "money",
+        fprintf(stderr, "%s may exceed each %s budget by %s%s while no leader responds\n", owner,
+                command->of_tokens ? "token" : "money",
                 budget_amount(command->of_tokens ? PROTO_BUDGET_DAY_TOKENS : PROTO_BUDGET_DAY, command->amount, amount),
                 command->of_tokens ? " tokens" : "");
     return status;
@@ -271,15 +278,16 @@ static enum status await_shares(struct manage *manage, const char *owner, struct
 static enum status set(struct manage *manage, struct error *error)
 {
     const struct budget_options *options = (const void *)manage->options;
-    char owner[OWNER_BYTES];
+    struct owner whose;
+    const char *const owner = whose.name;
     struct proto_budget_report now[BUDGET_KINDS];
     struct proto_cmd_grace_put grace[2];
     bool is_known[BUDGET_KINDS], is_new = false, is_lower = false;
-    enum status status = find_owner(manage, owner, error);
+    enum status status = find_owner(manage, &whose, error);
     if (status == STATUS_OK)
         status = find_budgets(manage, owner, now, error);
     if (status == STATUS_OK)
-        status = plan_grace(options, owner, now, grace, error);
+        status = plan_grace(options, &whose, now, grace, error);
     if (status == STATUS_OK)
         status = confirm_lower(manage, options, owner, now, error);
     if (status == STATUS_OK && options->alert_url != NULL)
@@ -288,18 +296,18 @@ static enum status set(struct manage *manage, struct error *error)
         is_known[kind] = is_there(&now[kind]);
         if (options->limits[kind] != NULL && is_known[kind]) {
             is_lower = is_lower || options->amounts[kind] < now[kind].limit;
-            status = put(manage, owner, kind, error);
+            status = put(manage, &whose, kind, error);
         }
     }
     for (size_t i = 0; i < COUNT_OF(grace) && status == STATUS_OK; i++) {
         if (grace[i].owner.length > 0) {
-            status = put_grace(manage, &grace[i], error);
+            status = put_grace(manage, owner, &grace[i], error);
             is_new = true;
         }
     }
     for (size_t kind = 0; kind < BUDGET_KINDS && status == STATUS_OK; kind++) {
         if (options->limits[kind] != NULL && !is_known[kind]) {
-            status = put(manage, owner, kind, error);
+            status = put(manage, &whose, kind, error);
             is_new = true;
         }
     }
@@ -315,6 +323,7 @@ static int budget_set(int argc, char **argv)
     static const struct opts_entry entries[] = {
         TENANT,
         KEY,
+        MODEL,
         LIMIT("month", PROTO_BUDGET_MONTH, "AMOUNT", "Spending limit per month"),
         LIMIT("day", PROTO_BUDGET_DAY, "AMOUNT", "Spending limit per day"),
         LIMIT("total", PROTO_BUDGET_TOTAL, "AMOUNT", "Total spending limit"),
@@ -346,6 +355,7 @@ static int budget_set(int argc, char **argv)
             "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal budget set --tenant search --month 500\n"
                     "  shoal budget set --tenant search --grace 20\n"
+                    "  shoal budget set --tenant search --model qwen3-235b --month 100\n"
                     "  shoal budget set --key 9f2c41d07ab3 --tokens-day 20M",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
@@ -363,16 +373,17 @@ static enum status check_show(const struct manage *manage, struct budget_options
 static enum status show(struct manage *manage, struct error *error)
 {
     const struct budget_options *options = (const void *)manage->options;
-    char owner[OWNER_BYTES];
+    struct owner whose;
+    const char *const owner = whose.name;
     const struct proto_budgets *budgets;
-    enum status status = find_owner(manage, owner, error);
+    enum status status = find_owner(manage, &whose, error);
     if (status == STATUS_OK)
         status = operator_budgets(manage->channel, owner, manage_ms_left(manage), &budgets, error);
     if (status == STATUS_OK) {
         budget_view_list(budgets, manage->options->output == MANAGE_JSON, terminal_columns(stdout, 0), stdout);
         if (budgets->budgets_count == 0 && manage->options->output != MANAGE_JSON)
             fprintf(stderr, "There is no budget%s%s; to set one: shoal budget set --%s --month 500\n",
-                    owner[0] != '\0' ? " for " : "", owner, options->key != NULL ? "key ID" : "tenant NAME");
+                    owner[0] != '\0' ? " for " : "", owner, options->whose.key != NULL ? "key ID" : "tenant NAME");
         bool is_money = false;
         for (size_t i = 0; i < budgets->budgets_count; i++)
             is_money = is_money || budgets->budgets[i].kind < PROTO_BUDGET_DAY_TOKENS;
@@ -384,7 +395,7 @@ static enum status show(struct manage *manage, struct error *error)
 
 static int budget_show(int argc, char **argv)
 {
-    static const struct opts_entry entries[] = {TENANT, KEY, MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
+    static const struct opts_entry entries[] = {TENANT, KEY, MODEL, MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
     static const struct opts opts = {
         .usage = "shoal budget show [options]",
         .summary = "Shows all budgets, or those of a tenant or a key.",
@@ -414,10 +425,12 @@ static enum status check_remove(const struct manage *manage, struct budget_optio
 static enum status remove_budgets(struct manage *manage, struct error *error)
 {
     const struct budget_options *options = (const void *)manage->options;
-    char owner[OWNER_BYTES], what[WHAT_BYTES];
+    struct owner whose;
+    const char *const owner = whose.name;
+    char what[WHAT_BYTES];
     struct proto_budget_report now[BUDGET_KINDS];
     size_t used = 0;
-    enum status status = find_owner(manage, owner, error);
+    enum status status = find_owner(manage, &whose, error);
     if (status == STATUS_OK)
         status = find_budgets(manage, owner, now, error);
     snprintf(what, sizeof(what), "%s will no longer be limited to ", owner);
@@ -437,7 +450,8 @@ static enum status remove_budgets(struct manage *manage, struct error *error)
     if (status == STATUS_OK)
         status = manage_confirm(manage, what, error);
     for (size_t kind = 0; kind < BUDGET_KINDS && status == STATUS_OK; kind++) {
-        const struct proto_cmd_budget_remove command = {.owner = bytes_of_text(owner), .kind = kind};
+        const struct proto_cmd_budget_remove command = {
+            .owner = bytes_of_text(whose.holder), .model = whose.model, .kind = kind};
         if (options->removed[kind])
             status = manage_propose(manage, PROTO_CMD_BUDGET_REMOVE, &command, error);
     }
@@ -451,6 +465,7 @@ static int budget_remove(int argc, char **argv)
     static const struct opts_entry entries[] = {
         TENANT,
         KEY,
+        MODEL,
         REMOVED("month", PROTO_BUDGET_MONTH, "Spending limit per month"),
         REMOVED("day", PROTO_BUDGET_DAY, "Spending limit per day"),
         REMOVED("total", PROTO_BUDGET_TOTAL, "Total spending limit"),

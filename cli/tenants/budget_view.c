@@ -98,6 +98,10 @@ static void write_json(struct buf *out, const struct proto_budgets *budgets, con
 {
     buf_append_u8(out, '{');
     json_member_text(out, "owner", budget->owner);
+    if (budget->model.length > 0) {
+        buf_append_text(out, ", ");
+        json_member_text(out, "model", budget->model);
+    }
     buf_printf(out, ", \"budget\": \"%s\"", budget_name(budget->kind));
     write_member(out, "limit", budget->kind, budget->limit);
     write_member(out, "spent", budget->kind, budget->spent);
@@ -107,7 +111,7 @@ static void write_json(struct buf *out, const struct proto_budgets *budgets, con
     buf_append_text(out, ", ");
     json_member_time(out, "renews", renews_s(budget));
     buf_append_text(out, ", ");
-    json_member_text(out, "alert_url", alert_url(budgets, budget->owner));
+    json_member_text(out, "alert_url", alert_url(budgets, budget->model.length > 0 ? budget->holder : budget->owner));
     buf_append_text(out, ", \"routers\": [");
     for (size_t i = 0; i < budget->purses_count; i++) {
         const struct proto_purse_report *purse = &budget->purses[i];

@@ -12,13 +12,14 @@
 #include "cli/common/table.h"
 #include "cli/tenants/key_list.h"
 #include "cli/tenants/owner.h"
+#include "proto/allowance.h"
 #include "sched/share.h"
 
 enum { WHAT_BYTES = 400, NUMBER_BYTES = 24, OUTPUT_MAX = 64 << 20 };
 
 struct limit_options {
     struct manage_options manage; /* the first, as its rows want it */
-    const char *tenant, *key;
+    struct owner_options whose;
     const char *limits[LIMIT_KINDS]; /* as they were typed; NULL: not this one */
     bool removed[LIMIT_KINDS];
     uint64_t amounts[LIMIT_KINDS]; /* what `limits` say */
@@ -31,8 +32,9 @@ static const char *const units[LIMIT_KINDS] = {[LIMIT_REQUESTS] = "requests per 
                                                [LIMIT_STREAMS] = "concurrent responses"};
 
 /* clang-format off */
-#define TENANT {"tenant", 't', OPTS_TEXT, offsetof(struct limit_options, tenant), NULL, 0, 0, NULL, "TENANT", "Tenant that the limit applies to"}
-#define KEY {"key", 'k', OPTS_TEXT, offsetof(struct limit_options, key), NULL, 0, 0, NULL, "ID", "Or a single key, by its id or label in `shoal key ls`"}
+#define TENANT {"tenant", 't', OPTS_TEXT, offsetof(struct limit_options, whose.tenant), NULL, 0, 0, NULL, "TENANT", "Tenant that the limit applies to"}
+#define KEY {"key", 'k', OPTS_TEXT, offsetof(struct limit_options, whose.key), NULL, 0, 0, NULL, "ID", "Or a single key, by its id or label in `shoal key ls`"}
+#define MODEL {"model", 'm', OPTS_TEXT, offsetof(struct limit_options, whose.model), NULL, 0, 0, NULL, "MODEL", "Only for its use of this model (default: of all models together)"}
 #define LIMIT(name, kind, value, help) \
     {name, 0, OPTS_TEXT, offsetof(struct limit_options, limits[kind]), NULL, 0, 0, NULL, value, help}
 #define REMOVED(name, kind, help) \
@@ -59,23 +61,24 @@ static int run(const struct opts *opts, int argc, char **argv, check_options *ch
 
 static enum status check_owner(const struct limit_options *options, bool may_be_all, struct error *error)
 {
-    if (options->tenant != NULL && options->key != NULL)
+    if (options->whose.tenant != NULL && options->whose.key != NULL)
         return error_set(error, STATUS_INVALID, "pass --tenant or --key, not both");
-    if (options->tenant == NULL && options->key == NULL && !may_be_all)
+    if (options->whose.tenant == NULL && options->whose.key == NULL && (!may_be_all || options->whose.model != NULL))
         return error_set(error, STATUS_INVALID, "pass --tenant NAME or --key ID to choose the limit");
     return STATUS_OK;
 }
 
-static enum status find_owner(struct manage *manage, char owner[OWNER_BYTES], struct error *error)
+static enum status find_owner(struct manage *manage, struct owner *owner, struct error *error)
 {
     const struct limit_options *options = (const void *)manage->options;
-    return owner_find(manage, options->tenant, options->key, owner, error);
+    return owner_find(manage, &options->whose, owner, error);
 }
 
-static enum status propose(struct manage *manage, const char *owner, uint64_t kinds,
+static enum status propose(struct manage *manage, const struct owner *owner, uint64_t kinds,
                            const uint64_t amounts[LIMIT_KINDS], struct error *error)
 {
-    const struct proto_cmd_limit_put command = {.owner = bytes_of_text(owner),
+    const struct proto_cmd_limit_put command = {.owner = bytes_of_text(owner->holder),
+                                                .model = owner->model,
                                                 .kinds = kinds,
                                                 .requests = amounts[LIMIT_REQUESTS],
                                                 .tokens = amounts[LIMIT_TOKENS],
@@ -119,16 +122,18 @@ static enum status check_set(struct limit_options *options, struct error *error)
 static enum status set(struct manage *manage, struct error *error)
 {
     const struct limit_options *options = (const void *)manage->options;
-    char owner[OWNER_BYTES], what[WHAT_BYTES] = "";
+    struct owner whose;
+    const char *const owner = whose.name;
+    char what[WHAT_BYTES] = "";
     uint64_t kinds = 0;
-    enum status status = find_owner(manage, owner, error);
+    enum status status = find_owner(manage, &whose, error);
     for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
         if (options->limits[kind] != NULL) {
             add_phrase(what, kind, options->amounts[kind], kinds == 0);
             kinds |= UINT64_C(1) << kind;
         }
     }
-    if (status == STATUS_OK && (status = propose(manage, owner, kinds, options->amounts, error)) == STATUS_OK)
+    if (status == STATUS_OK && (status = propose(manage, &whose, kinds, options->amounts, error)) == STATUS_OK)
         fprintf(stderr, "%s is limited to %s\n", owner, what);
     return status;
 }
@@ -138,6 +143,7 @@ static int limit_set(int argc, char **argv)
     static const struct opts_entry entries[] = {
         TENANT,
         KEY,
+        MODEL,
         LIMIT("requests", LIMIT_REQUESTS, "N/min", "Requests per minute: 600/min"),
         LIMIT("tokens", LIMIT_TOKENS, "N/min", "Tokens per minute, input plus output: 200k/min"),
         LIMIT("streams", LIMIT_STREAMS, "N", "Concurrent responses: 32"),
@@ -147,10 +153,11 @@ static int limit_set(int argc, char **argv)
     static const struct opts opts = {
         .usage = "shoal limit set --tenant TENANT|--key ID [options]",
         .summary = "Sets rate and concurrency limits for a tenant or a key. Limits that you omit are unchanged.",
-        .details = "If a tenant and its key both have limits, both are enforced. Requests over a limit get 429 with\n"
+        .details = "If several limits apply, all are enforced. Requests over a limit get 429 with\n"
                    "Retry-After.\n"
                    "\n" COMMAND_EXIT_CODES,
-        .examples = "  shoal limit set --tenant search --requests 600/min --streams 32",
+        .examples = "  shoal limit set --tenant search --requests 600/min --streams 32\n"
+                    "  shoal limit set --tenant search --model qwen3-235b --requests 60/min",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     return run(&opts, argc, argv, check_set, set);
@@ -161,16 +168,18 @@ static int limit_set(int argc, char **argv)
 struct limit_row {
     char owner[OWNER_BYTES];
     uint64_t limits[LIMIT_KINDS];
+    struct bytes holder, model; /* of an allowance */
 };
 
 static void add_row(struct limit_row *rows, size_t *count, const struct limit_row *row, const char *wanted)
 {
     const bool has_any = (row->limits[LIMIT_REQUESTS] | row->limits[LIMIT_TOKENS] | row->limits[LIMIT_STREAMS]) != 0;
-    if (has_any && (wanted[0] == '\0' || strcmp(wanted, row->owner) == 0))
+    if (has_any &&
+        (wanted[0] == '\0' || strcmp(wanted, row->owner) == 0 || bytes_equal(bytes_of_text(wanted), row->holder)))
         rows[(*count)++] = *row;
 }
 
-/* Tenants first. `rows` has room for all of them and all keys. */
+/* Tenants, keys, then their limits for single models. `rows` has room for all. */
 static size_t read_rows(const struct proto_wanted *wanted, const char *owner, struct limit_row *rows)
 {
     size_t count = 0;
@@ -190,6 +199,14 @@ static size_t read_rows(const struct proto_wanted *wanted, const char *owner, st
         add_row(rows, &count, &row, owner);
     }
     key_list_free(&keys);
+    for (size_t i = 0; i < wanted->allowances_count; i++) {
+        const struct proto_view_allowance *one = &wanted->allowances[i];
+        struct limit_row row = {.limits = {one->limit_requests, one->limit_tokens, one->limit_streams},
+                                .holder = one->owner,
+                                .model = one->model};
+        (void)allowance_name(one->owner, one->model, row.owner);
+        add_row(rows, &count, &row, owner);
+    }
     return count;
 }
 
@@ -200,6 +217,10 @@ static void show_json(const struct limit_row *rows, size_t count)
     for (size_t i = 0; i < count; i++) {
         buf_append_text(&out, i > 0 ? ",\n {" : "{");
         json_member_text(&out, "owner", bytes_of_text(rows[i].owner));
+        if (rows[i].model.length > 0) {
+            buf_append_text(&out, ", ");
+            json_member_text(&out, "model", rows[i].model);
+        }
         for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
             buf_printf(&out, ", \"%s\": ", names[kind]);
             if (rows[i].limits[kind] != 0)
@@ -238,11 +259,13 @@ static enum status check_show(struct limit_options *options, struct error *error
 static enum status show(struct manage *manage, struct error *error)
 {
     const struct proto_wanted *wanted;
-    char owner[OWNER_BYTES];
-    enum status status = find_owner(manage, owner, error);
+    struct owner whose;
+    const char *const owner = whose.name;
+    enum status status = find_owner(manage, &whose, error);
     if (status != STATUS_OK || (status = manage_wanted(manage, &wanted, error)) != STATUS_OK)
         return status;
-    struct limit_row *rows = mem_new_array(struct limit_row, wanted->tenants_count + wanted->keys_count + 1);
+    struct limit_row *rows =
+        mem_new_array(struct limit_row, wanted->tenants_count + wanted->keys_count + wanted->allowances_count + 1);
     const size_t count = read_rows(wanted, owner, rows);
     (manage->options->output == MANAGE_JSON ? show_json : show_table)(rows, count);
     if (count == 0 && manage->options->output != MANAGE_JSON)
@@ -254,7 +277,7 @@ static enum status show(struct manage *manage, struct error *error)
 
 static int limit_show(int argc, char **argv)
 {
-    static const struct opts_entry entries[] = {TENANT, KEY, MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
+    static const struct opts_entry entries[] = {TENANT, KEY, MODEL, MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
     static const struct opts opts = {.usage = "shoal limit show [options]",
                                      .summary = "Shows all rate and concurrency limits, or those of a tenant or a key.",
                                      .examples = "  shoal limit show --tenant search",
@@ -277,16 +300,19 @@ static enum status remove_limits(struct manage *manage, struct error *error)
         !options->removed[LIMIT_REQUESTS] && !options->removed[LIMIT_TOKENS] && !options->removed[LIMIT_STREAMS];
     static const uint64_t none[LIMIT_KINDS];
     const struct proto_wanted *wanted;
-    char owner[OWNER_BYTES], what[WHAT_BYTES];
+    struct owner whose;
+    const char *const owner = whose.name;
+    char what[WHAT_BYTES];
     uint64_t kinds = 0;
-    enum status status = find_owner(manage, owner, error);
+    enum status status = find_owner(manage, &whose, error);
     if (status != STATUS_OK || (status = manage_wanted(manage, &wanted, error)) != STATUS_OK)
         return status;
-    struct limit_row *rows = mem_new_array(struct limit_row, wanted->tenants_count + wanted->keys_count + 1);
+    struct limit_row *rows =
+        mem_new_array(struct limit_row, wanted->tenants_count + wanted->keys_count + wanted->allowances_count + 1);
     const size_t count = read_rows(wanted, owner, rows);
     snprintf(what, sizeof(what), "%s will no longer be limited to ", owner);
     for (size_t kind = 0; kind < LIMIT_KINDS && status == STATUS_OK; kind++) {
-        const uint64_t limit = count > 0 ? rows[0].limits[kind] : 0;
+        const uint64_t limit = count > 0 && strcmp(rows[0].owner, owner) == 0 ? rows[0].limits[kind] : 0;
         if (limit != 0 && (all || options->removed[kind])) {
             add_phrase(what, kind, limit, kinds == 0);
             kinds |= UINT64_C(1) << kind;
@@ -302,7 +328,7 @@ static enum status remove_limits(struct manage *manage, struct error *error)
     snprintf(what + length, sizeof(what) - length, ".");
     if (status == STATUS_OK)
         status = manage_confirm(manage, what, error);
-    if (status == STATUS_OK && (status = propose(manage, owner, kinds, none, error)) == STATUS_OK)
+    if (status == STATUS_OK && (status = propose(manage, &whose, kinds, none, error)) == STATUS_OK)
         fprintf(stderr, "%s\n", what);
     return status;
 }
@@ -312,6 +338,7 @@ static int limit_remove(int argc, char **argv)
     static const struct opts_entry entries[] = {
         TENANT,
         KEY,
+        MODEL,
         REMOVED("requests", LIMIT_REQUESTS, "Requests per minute"),
         REMOVED("tokens", LIMIT_TOKENS, "Tokens per minute"),
         REMOVED("streams", LIMIT_STREAMS, "Concurrent responses"),

@@ -1,4 +1,4 @@
-/* cli/tenants/owner: whose budgets and limits a command is about: a tenant's, or a key's alone. */
+/* cli/tenants/owner: whose budgets and limits a command is about: a tenant's, or a key's alone; of all models, or of one. */
 #ifndef SHOAL_CLI_TENANTS_OWNER_H
 #define SHOAL_CLI_TENANTS_OWNER_H
 
@@ -6,8 +6,19 @@
 
 enum { OWNER_BYTES = 81 };
 
-/* "tenant/search", as the coordinators know it; "" where neither was said. */
-MUST_CHECK enum status owner_find(struct manage *manage, const char *tenant, const char *key, char owner[OWNER_BYTES],
+/* The options that say it. */
+struct owner_options {
+    const char *tenant, *key, *model;
+};
+
+struct owner {
+    char holder[OWNER_BYTES]; /* "tenant/search", for commands; "": neither a tenant nor a key was said */
+    struct bytes model;       /* empty: all */
+    char name[OWNER_BYTES];   /* as reports have it: the holder, or its allowance for the model */
+};
+
+/* The model must exist, unless the holder still has an allowance for it. */
+MUST_CHECK enum status owner_find(struct manage *manage, const struct owner_options *options, struct owner *out,
                                   struct error *error);
 
 #endif

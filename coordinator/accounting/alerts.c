@@ -92,6 +92,9 @@ bool alerts_next(struct alerts *alerts, const struct fsm *fsm, uint64_t now_us, 
                                  .mark = mark,
                                  .is_first = tried == NULL};
     FSM_SET(out->owner, bytes_of_text(window->owner));
+    const struct fsm_allowance *allowance = fsm_allowance(fsm, window->owner);
+    FSM_SET(out->holder, bytes_of_text(allowance != NULL ? allowance->owner : ""));
+    FSM_SET(out->model, bytes_of_text(allowance != NULL ? allowance->model : ""));
     FSM_SET(out->url, bytes_of_text(url != NULL && budget != NULL && !is_settled ? url : ""));
     if (tried == NULL) {
         char name[FSM_NAME_MAX + 1];
@@ -174,7 +177,11 @@ void alerts_write(const struct alerts_event *event, struct buf *out)
                    is_tenants ? "Tenant" : "Key", name + 1, purse_mark_percent(event->mark),
                    purse_kind_name(event->kind), spent, limit, unit);
     buf_printf(out, "{\"event\":\"budget\",\"%s\":", is_tenants ? "tenant" : "key");
-    json_write_text(out, name + 1);
+    json_write_text(out, event->model[0] != '\0' ? event->holder + (name + 1 - event->owner) : name + 1);
+    if (event->model[0] != '\0') {
+        buf_append_text(out, ",\"model\":");
+        json_write_text(out, event->model);
+    }
     buf_printf(out, ",\"budget\":\"%s\",\"mark\":%u,", purse_kind_name(event->kind), purse_mark_percent(event->mark));
     write_member(out, "spent", event->kind, spent);
     write_member(out, "limit", event->kind, limit);

@@ -24,6 +24,7 @@ struct alerts {
 /* The budget and its mark, as they are when this is filled. */
 struct alerts_event {
     char owner[FSM_OWNER_MAX + 1];
+    char holder[FSM_OWNER_MAX + 1], model[97]; /* if the owner is an allowance; else "" */
     enum purse_kind kind;
     uint64_t window, spent, limit;
     unsigned mark;

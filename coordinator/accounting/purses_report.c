@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "coordinator/accounting/purses.h"
 #include "coordinator/state/fsm_table.h"
+#include "proto/allowance.h"
 
 enum {
     LEDGER_BYTES = 16,
@@ -27,7 +28,10 @@ static struct proto_budget_report report_of(const struct purses *purses, const s
     const struct bytes owner = bytes_of_text(budget->owner);
     const uint64_t number = purse_window(budget->kind, fsm->hour);
     const struct fsm_window *window = fsm_window(fsm, owner, budget->kind, number);
+    const struct fsm_allowance *allowance = fsm_allowance(fsm, budget->owner);
     struct proto_budget_report report = {.owner = owner,
+                                         .holder = bytes_of_text(allowance != NULL ? allowance->owner : ""),
+                                         .model = bytes_of_text(allowance != NULL ? allowance->model : ""),
                                          .kind = budget->kind,
                                          .window = number,
                                          .limit = budget->limit,
@@ -49,7 +53,7 @@ static struct proto_budget_report report_of(const struct purses *purses, const s
     return report;
 }
 
-/* The budgets of the owner, or of all, from the cursor on. Returns the rows of their purses, to be freed. */
+/* The budgets of the owner and its allowances, or of all, from the cursor on. Returns the rows of their purses, to be freed. */
 static struct proto_purse_report *fill_page(const struct purses *purses, const struct fsm *fsm,
                                             const struct proto_budgets_ask *ask, uint64_t now_us,
                                             struct proto_budgets *answer)
@@ -57,12 +61,18 @@ static struct proto_purse_report *fill_page(const struct purses *purses, const s
     char first[FSM_NAME_MAX + 1];
     const size_t rows_max = MIN_OF(fsm->purses_count, (size_t)REPORT_PURSES_MAX + FSM_LEDGERS_MAX);
     struct proto_purse_report *rows = mem_new_array(struct proto_purse_report, rows_max), *next = rows;
-    FSM_SET(first, ask->after.length > 0 ? ask->after : ask->owner);
+    const struct bytes prefix = bytes_of(ask->owner.data, MIN_OF(ask->owner.length, (size_t)ALLOWANCE_PREFIX_BYTES));
+    FSM_SET(first, ask->after.length > 0 ? ask->after : prefix);
     answer->budgets = mem_new_array(struct proto_budget_report, MIN_OF(fsm->budgets.count, (size_t)REPORT_BUDGETS_MAX));
     for (size_t i = fsm_table_bound(&fsm->budgets, first); i < fsm->budgets.count; i++) {
         const struct fsm_budget *budget = FSM_AT(fsm->budgets, fsm_budget, i);
-        if (ask->owner.length > 0 && !bytes_equal(ask->owner, bytes_of_text(budget->owner))) {
+        const struct fsm_allowance *allowance = fsm_allowance(fsm, budget->owner);
+        if (prefix.length > 0 && !bytes_starts_with(bytes_of_text(budget->owner), prefix)) {
             break;
+        }
+        if (prefix.length > 0 && !bytes_equal(ask->owner, bytes_of_text(budget->owner)) &&
+            (allowance == NULL || !bytes_equal(ask->owner, bytes_of_text(allowance->owner)))) {
+            continue;
         }
         if (answer->budgets_count == REPORT_BUDGETS_MAX || next - rows >= REPORT_PURSES_MAX) {
             answer->next = bytes_of_text(budget->name);

@@ -128,23 +128,11 @@ static void apply_money(struct fsm *fsm, const struct proto_message *message, st
     case PROTO_CMD_HOUR:
         fsm_apply_hour(fsm, &any->cmd_hour, outcome);
         break;
-    case PROTO_CMD_BUDGET_PUT:
-        fsm_apply_budget_put(fsm, &any->cmd_budget_put, outcome);
-        break;
-    case PROTO_CMD_BUDGET_REMOVE:
-        fsm_apply_budget_remove(fsm, &any->cmd_budget_remove, outcome);
-        break;
     case PROTO_CMD_ALERT_PUT:
         fsm_apply_alert_put(fsm, &any->cmd_alert_put, outcome);
         break;
     case PROTO_CMD_BUDGET_TOLD:
         fsm_apply_budget_told(fsm, &any->cmd_budget_told, outcome);
-        break;
-    case PROTO_CMD_LIMIT_PUT:
-        fsm_apply_limit_put(fsm, &any->cmd_limit_put, outcome);
-        break;
-    case PROTO_CMD_GRACE_PUT:
-        fsm_apply_grace_put(fsm, &any->cmd_grace_put, outcome);
         break;
     case PROTO_CMD_TENANT_TARGET:
         fsm_apply_tenant_target(fsm, &any->cmd_tenant_target, outcome);
@@ -156,7 +144,9 @@ static void apply_money(struct fsm *fsm, const struct proto_message *message, st
         fsm_apply_ledger_release(fsm, &any->cmd_ledger_release, outcome);
         break;
     default:
-        fsm_refuse(outcome, STATUS_UNSUPPORTED, "%s is not a command", proto_opcode_name(message->opcode));
+        if (!fsm_apply_bounds(fsm, message, outcome)) {
+            fsm_refuse(outcome, STATUS_UNSUPPORTED, "%s is not a command", proto_opcode_name(message->opcode));
+        }
         break;
     }
 }

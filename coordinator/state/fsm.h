@@ -206,6 +206,15 @@ struct fsm_ledger {
     size_t purses;   /* that it has */
 };
 
+/* What a tenant or a key may use of one model. It exists while it has a limit, a budget or a grace amount. */
+struct fsm_allowance {
+    char name[FSM_NAME_MAX + 1]; /* proto/allowance.h: the owner of its budgets */
+    char owner[FSM_OWNER_MAX + 1], model[97];
+    uint64_t budgets; /* as in fsm_tenant, like the next two */
+    uint64_t limits[LIMIT_KINDS];
+    struct purse_grace grace;
+};
+
 struct fsm_budget {
     char name[FSM_NAME_MAX + 1]; /* owner and kind */
     char owner[FSM_OWNER_MAX + 1];
@@ -337,7 +346,7 @@ struct fsm {
     struct fsm_segment *segments;
     size_t segments_count;
     struct fsm_closed closed; /* for segments.c to write; no part of the state */
-    struct fsm_table budgets, windows, alerts;
+    struct fsm_table budgets, windows, alerts, allowances;
     size_t purses_count;        /* of all windows */
     uint64_t restored_hour;     /* the state came from a backup then; 0: it never did */
     size_t awaited_count;       /* ledgers */
@@ -442,9 +451,10 @@ void fsm_revive(struct fsm *fsm, uint64_t index);
 /* After a restore: nobody gets more of that window before all routers have said what they hold of it. */
 bool fsm_awaits_purses(const struct fsm *fsm, enum purse_kind kind, uint64_t window);
 const struct fsm_budget *fsm_budget(const struct fsm *fsm, struct bytes owner, enum purse_kind kind);
+const struct fsm_allowance *fsm_allowance(const struct fsm *fsm, const char *name); /* NULL: that owner is not one */
 uint64_t fsm_grace(const struct fsm *fsm, const char *owner, enum purse_kind kind);
 size_t fsm_purses_max(const struct fsm *fsm);
-/* Of "tenant/NAME" or "key/ID"; 0: there is none. */
+/* Of "tenant/NAME", "key/ID" or an allowance; 0: there is none. */
 uint64_t fsm_limit(const struct fsm *fsm, struct bytes owner, enum limit_kind kind);
 /* NULL: nobody has spent or held anything of it. */
 const struct fsm_window *fsm_window(const struct fsm *fsm, struct bytes owner, enum purse_kind kind, uint64_t window);

@@ -28,6 +28,9 @@ static void remove_key(struct fsm *fsm, const struct fsm_key *key)
     if (has_budgets && fsm_keys_of_id(&fsm->keys, id, 0) == NULL) {
         fsm_budgets_remove(fsm, fsm_owner_of_key(id));
     }
+    if (fsm->allowances.count > 0 && fsm_keys_of_id(&fsm->keys, id, 0) == NULL) {
+        fsm_allowances_remove(fsm, fsm_owner_of_key(id));
+    }
     fsm_touch(fsm);
 }
 
@@ -96,6 +99,7 @@ void fsm_apply_tenant_remove(struct fsm *fsm, const struct proto_cmd_tenant_remo
     mem_free(keys);
     fsm_table_remove(&fsm->tenants, name);
     fsm_budgets_remove(fsm, fsm_owner_of_tenant(name));
+    fsm_allowances_remove(fsm, fsm_owner_of_tenant(name));
     fsm_touch(fsm);
 }
 

@@ -50,7 +50,8 @@ const char *fsm_alert_url(const struct fsm *fsm, struct bytes owner)
 {
     char name[FSM_OWNER_MAX + 1];
     FSM_SET(name, owner);
-    const struct fsm_alert *own = fsm_table_find(&fsm->alerts, name);
+    const struct fsm_allowance *allowance = fsm_allowance(fsm, name);
+    const struct fsm_alert *own = fsm_table_find(&fsm->alerts, allowance != NULL ? allowance->owner : name);
     const struct fsm_alert *alert = own != NULL ? own : fsm_table_find(&fsm->alerts, FSM_EVERYBODY);
     return alert != NULL ? alert->url : NULL;
 }
@@ -82,7 +83,7 @@ static bool put_alert(struct fsm *fsm, const struct proto_budget_alert *from, st
     if (from->owner.length > 0) {
         FSM_SET(owner.text, from->owner);
     }
-    if (from->owner.length > 0 && !fsm_has_owner(fsm, owner)) {
+    if (from->owner.length > 0 && (fsm_allowance(fsm, owner.text) != NULL || !fsm_has_owner(fsm, owner))) {
         fsm_refuse(outcome, STATUS_NOT_FOUND, "there is no %s", owner.text);
         return false;
     }

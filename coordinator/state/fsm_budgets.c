@@ -33,6 +33,11 @@ struct fsm_owner fsm_owner_of_key(const char *id)
 static bool tell_owner(struct fsm *fsm, const char *owner, uint64_t budgets)
 {
     bool found = false;
+    struct fsm_allowance *allowance = fsm_table_find(&fsm->allowances, owner);
+    if (allowance != NULL) {
+        allowance->budgets = budgets;
+        return true;
+    }
     struct fsm_tenant *tenant = strncmp(owner, "tenant/", 7) == 0 ? fsm_table_find(&fsm->tenants, owner + 7) : NULL;
     if (tenant != NULL) {
         tenant->budgets = budgets;
@@ -312,6 +317,7 @@ void fsm_budgets_free(struct fsm *fsm)
     fsm_table_free(&fsm->windows);
     fsm_table_free(&fsm->budgets);
     fsm_table_free(&fsm->alerts);
+    fsm_table_free(&fsm->allowances);
     fsm->purses_count = fsm->untold = 0;
 }
 

@@ -104,6 +104,7 @@ static void copy_tables(struct fsm *copy, const struct fsm *fsm)
     copy->budgets = copy_table(&fsm->budgets, sizeof(struct fsm_budget));
     copy->windows = copy_table(&fsm->windows, sizeof(struct fsm_window)); /* their purses stay where they are */
     copy->alerts = copy_table(&fsm->alerts, sizeof(struct fsm_alert));
+    copy->allowances = copy_table(&fsm->allowances, sizeof(struct fsm_allowance));
 }
 
 static void free_tables(struct fsm *fsm)
@@ -115,6 +116,7 @@ static void free_tables(struct fsm *fsm)
     fsm_table_free(&fsm->budgets);
     fsm_table_free(&fsm->windows);
     fsm_table_free(&fsm->alerts);
+    fsm_table_free(&fsm->allowances);
 }
 
 static void apply_one(struct fsm *fsm, struct bytes frame, uint64_t wall_s, struct fsm_outcome *outcome)

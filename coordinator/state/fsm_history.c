@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
 #include "coordinator/state/fsm_view.h"
+#include "proto/allowance.h"
 
 /* An encoded thing takes its name and THING_BYTES_MIN at least. */
 enum { THING_BYTES_MIN = 5, LOOK_ARENA_BYTES = 64 << 20, CHANGE_ARENA_BYTES = 1 << 20 };
@@ -77,6 +78,12 @@ static void fill(struct looking *looking, const char *name, struct proto_past_th
         thing->labels_count = node->labels.count;
         thing->copies = node->copies;
         thing->power = node->power;
+    } else if (thing->thing == PROTO_THING_ALLOWANCE && fsm_allowance(looking->fsm, name) != NULL) {
+        struct fsm_owner owner;
+        FSM_SET(owner.text, thing->name);
+        thing->existed = true;
+        thing->allowance = fsm_allowance_told(fsm_allowance(looking->fsm, name));
+        add_budgets(looking, owner, thing);
     } else if (thing->thing == PROTO_THING_DEFAULTS) {
         add_alert(looking, FSM_EVERYBODY, thing);
         thing->existed = thing->alert_url.length > 0;
@@ -85,10 +92,11 @@ static void fill(struct looking *looking, const char *name, struct proto_past_th
 
 static bool exists(const struct fsm *fsm, enum proto_thing kind, const char *name)
 {
-    return kind == PROTO_THING_MODEL    ? fsm_model(fsm, name) != NULL
-           : kind == PROTO_THING_TENANT ? fsm_tenant(fsm, name) != NULL
-           : kind == PROTO_THING_KEY    ? fsm_keys_of_id(&fsm->keys, name, 0) != NULL
-                                        : true;
+    return kind == PROTO_THING_ALLOWANCE ? fsm_allowance(fsm, name) != NULL
+           : kind == PROTO_THING_MODEL   ? fsm_model(fsm, name) != NULL
+           : kind == PROTO_THING_TENANT  ? fsm_tenant(fsm, name) != NULL
+           : kind == PROTO_THING_KEY     ? fsm_keys_of_id(&fsm->keys, name, 0) != NULL
+                                         : true;
 }
 
 static void touch(struct looking *looking, enum proto_thing kind, struct bytes name)
@@ -121,14 +129,29 @@ static void touch(struct looking *looking, enum proto_thing kind, struct bytes n
     fill(looking, kept, thing);
 }
 
+/* What goes with a tenant or a key. */
+static void touch_allowances(struct looking *looking, enum proto_thing kind, struct bytes name)
+{
+    char text[FSM_NAME_MAX + 1];
+    FSM_SET(text, name);
+    const struct fsm *fsm = looking->fsm;
+    const struct fsm_owner owner = kind == PROTO_THING_KEY ? fsm_owner_of_key(text) : fsm_owner_of_tenant(text);
+    for (size_t at = 0; (at = fsm_allowances_next(fsm, owner, at)) != SIZE_MAX; at++) {
+        touch(looking, PROTO_THING_ALLOWANCE, bytes_of_text(FSM_AT(fsm->allowances, fsm_allowance, at)->name));
+    }
+}
+
 /* ---- what commands touch ----------------------------------------------------------------------------------------- */
 
-/* "tenant/NAME" or "key/ID". */
-static void touch_owner(struct looking *looking, struct bytes owner)
+/* "tenant/NAME" or "key/ID"; with a model, its allowance for that. */
+static void touch_owner(struct looking *looking, struct bytes owner, struct bytes model)
 {
+    char name[ALLOWANCE_NAME_BYTES];
     const bool is_key = owner.length > 4 && memcmp(owner.data, "key/", 4) == 0;
     const size_t prefix = is_key ? 4 : 7;
-    if (owner.length > prefix) {
+    if (model.length > 0) {
+        touch(looking, PROTO_THING_ALLOWANCE, allowance_name(owner, model, name));
+    } else if (owner.length > prefix) {
         touch(looking, is_key ? PROTO_THING_KEY : PROTO_THING_TENANT,
               bytes_of(owner.data + prefix, owner.length - prefix));
     }
@@ -147,15 +170,20 @@ static void touch_hash(struct looking *looking, struct bytes hash, struct bytes 
           key != NULL      ? bytes_of_text(key->id)
           : id.length != 0 ? id
                            : bytes_of(name, FSM_KEY_ID_MAX));
+    if (looking->removes && key != NULL && !key->replaced) {
+        touch_allowances(looking, PROTO_THING_KEY, bytes_of_text(key->id));
+    }
 }
 
 static void touch_tenant_with_keys(struct looking *looking, struct bytes name)
 {
     touch(looking, PROTO_THING_TENANT, name);
+    touch_allowances(looking, PROTO_THING_TENANT, name);
     size_t count;
     const struct fsm_key **keys = fsm_keys_of_tenant(&looking->fsm->keys, name, &count);
     for (size_t i = 0; i < count; i++) {
         touch(looking, PROTO_THING_KEY, bytes_of_text(keys[i]->id));
+        touch_allowances(looking, PROTO_THING_KEY, bytes_of_text(keys[i]->id));
     }
     mem_free(keys);
 }
@@ -166,20 +194,20 @@ static void look_at_bounds(struct looking *looking, const struct proto_message *
     const union proto_any *any = &command->any;
     switch ((int)command->opcode) {
     case PROTO_CMD_BUDGET_PUT:
-        touch_owner(looking, any->cmd_budget_put.owner);
+        touch_owner(looking, any->cmd_budget_put.owner, any->cmd_budget_put.model);
         break;
     case PROTO_CMD_BUDGET_REMOVE:
-        touch_owner(looking, any->cmd_budget_remove.owner);
+        touch_owner(looking, any->cmd_budget_remove.owner, any->cmd_budget_remove.model);
         break;
     case PROTO_CMD_GRACE_PUT:
-        touch_owner(looking, any->cmd_grace_put.owner);
+        touch_owner(looking, any->cmd_grace_put.owner, any->cmd_grace_put.model);
         break;
     case PROTO_CMD_LIMIT_PUT:
-        touch_owner(looking, any->cmd_limit_put.owner);
+        touch_owner(looking, any->cmd_limit_put.owner, any->cmd_limit_put.model);
         break;
     case PROTO_CMD_ALERT_PUT:
         if (any->cmd_alert_put.alert.owner.length > 0) {
-            touch_owner(looking, any->cmd_alert_put.alert.owner);
+            touch_owner(looking, any->cmd_alert_put.alert.owner, (struct bytes){0});
         } else {
             touch(looking, PROTO_THING_DEFAULTS, bytes_of_text(FSM_EVERYBODY));
         }
@@ -221,6 +249,7 @@ static void look_at(struct looking *looking, const struct proto_message *command
         break;
     case PROTO_CMD_KEY_REVOKE:
         touch(looking, PROTO_THING_KEY, any->cmd_key_revoke.id);
+        touch_allowances(looking, PROTO_THING_KEY, any->cmd_key_revoke.id);
         break;
     case PROTO_CMD_TENANT_TARGET:
         touch(looking, PROTO_THING_TENANT, any->cmd_tenant_target.name);

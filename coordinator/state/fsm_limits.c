@@ -21,7 +21,11 @@ uint64_t fsm_limit(const struct fsm *fsm, struct bytes owner, enum limit_kind ki
     FSM_SET(name, owner);
     const struct fsm_tenant *tenant = tenant_of(fsm, name);
     const struct fsm_key *key = key_of(fsm, name, 0);
-    return tenant != NULL ? tenant->limits[kind] : key != NULL ? key->limits[kind] : 0;
+    const struct fsm_allowance *allowance = fsm_allowance(fsm, name);
+    return allowance != NULL ? allowance->limits[kind]
+           : tenant != NULL  ? tenant->limits[kind]
+           : key != NULL     ? key->limits[kind]
+                             : 0;
 }
 
 static void take_limits(struct fsm *fsm, uint64_t limits[LIMIT_KINDS], const struct proto_cmd_limit_put *command)
@@ -41,7 +45,10 @@ void fsm_apply_limit_put(struct fsm *fsm, const struct proto_cmd_limit_put *comm
     FSM_SET(owner, command->owner);
     struct fsm_tenant *tenant = tenant_of(fsm, owner);
     const struct fsm_key *key = key_of(fsm, owner, 0);
-    if (tenant != NULL) {
+    struct fsm_allowance *allowance = fsm_table_find(&fsm->allowances, owner);
+    if (allowance != NULL) {
+        take_limits(fsm, allowance->limits, command);
+    } else if (tenant != NULL) {
         take_limits(fsm, tenant->limits, command);
     } else if (key == NULL) {
         fsm_refuse(outcome, STATUS_NOT_FOUND, "there is no %s", owner[0] != '\0' ? owner : "owner");
@@ -57,9 +64,11 @@ uint64_t fsm_grace(const struct fsm *fsm, const char *owner, enum purse_kind kin
 {
     const struct fsm_tenant *tenant = tenant_of(fsm, owner);
     const struct fsm_key *key = key_of(fsm, owner, 0);
-    const struct purse_grace grace = tenant != NULL ? tenant->grace
-                                     : key != NULL  ? key->grace
-                                                    : (struct purse_grace){0};
+    const struct fsm_allowance *allowance = fsm_allowance(fsm, owner);
+    const struct purse_grace grace = allowance != NULL ? allowance->grace
+                                     : tenant != NULL  ? tenant->grace
+                                     : key != NULL     ? key->grace
+                                                       : (struct purse_grace){0};
     return purse_is_of_tokens(kind) ? grace.tokens : grace.money;
 }
 
@@ -76,7 +85,10 @@ void fsm_apply_grace_put(struct fsm *fsm, const struct proto_cmd_grace_put *comm
     FSM_SET(owner, command->owner);
     struct fsm_tenant *tenant = tenant_of(fsm, owner);
     const struct fsm_key *key = key_of(fsm, owner, 0);
-    if (tenant != NULL) {
+    struct fsm_allowance *allowance = fsm_table_find(&fsm->allowances, owner);
+    if (allowance != NULL) {
+        take_grace(fsm, &allowance->grace, command);
+    } else if (tenant != NULL) {
         take_grace(fsm, &tenant->grace, command);
     } else if (key == NULL) {
         fsm_refuse(outcome, STATUS_NOT_FOUND, "there is no %s", owner[0] != '\0' ? owner : "owner");

@@ -267,7 +267,10 @@ static bool take_segments(struct fsm *fsm, const struct proto_usage_segment *lis
 
 static bool take_budgets(struct fsm *fsm, const struct proto_snapshot_part *part)
 {
-    size_t budgets = 0, purses = 0, alerts = 0;
+    size_t allowances = 0, budgets = 0, purses = 0, alerts = 0;
+    while (allowances < part->allowances_count && fsm_allowance_take(fsm, &part->allowances[allowances])) {
+        allowances++;
+    }
     while (budgets < part->budgets_count && fsm_budget_take(fsm, &part->budgets[budgets])) {
         budgets++;
     }
@@ -277,7 +280,8 @@ static bool take_budgets(struct fsm *fsm, const struct proto_snapshot_part *part
     while (alerts < part->alerts_count && fsm_alert_take(fsm, &part->alerts[alerts])) {
         alerts++;
     }
-    return budgets == part->budgets_count && purses == part->purses_count && alerts == part->alerts_count;
+    return allowances == part->allowances_count && budgets == part->budgets_count && purses == part->purses_count &&
+           alerts == part->alerts_count;
 }
 
 static bool is_within_limits(const struct fsm *fsm)

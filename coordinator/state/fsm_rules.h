@@ -159,6 +159,16 @@ bool fsm_budget_take(struct fsm *fsm, const struct proto_kept_budget *from);
 bool fsm_purse_take(struct fsm *fsm, const struct proto_kept_purse *from);
 void fsm_budgets_free(struct fsm *fsm);
 
+/* fsm_allowances.c. The commands about limits and budgets, with or without a model. False: it is another one. */
+bool fsm_apply_bounds(struct fsm *fsm, const struct proto_message *message, struct fsm_outcome *outcome);
+/* The position of the owner's next allowance, from `position` on; SIZE_MAX: it has no more. */
+size_t fsm_allowances_next(const struct fsm *fsm, struct fsm_owner owner, size_t position);
+void fsm_allowances_remove(struct fsm *fsm, struct fsm_owner owner); /* which has gone */
+struct proto_view_allowance
+fsm_allowance_told(const struct fsm_allowance *allowance); /* its texts are the state's own */
+bool fsm_allowance_take(struct fsm *fsm,
+                        const struct proto_view_allowance *from); /* from a snapshot; false: no state has it */
+
 /* fsm_restated.c. hour: of the restore, by the clocks. */
 void fsm_begin_restored(struct fsm *fsm, uint64_t hour);
 void fsm_ledger_stated(struct fsm *fsm, struct bytes ledger); /* all its purses */

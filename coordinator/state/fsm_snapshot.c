@@ -13,6 +13,7 @@ enum kind {
     REPLICAS,
     TENANTS,
     KEYS,
+    ALLOWANCES,
     OUTCOMES,
     LEDGERS,
     USAGE,
@@ -35,7 +36,7 @@ static const size_t part_items_max[KINDS] = {
     [NODES] = 512,     [MODELS] = 15,    [REPLICAS] = 128, [TENANTS] = 4096,  [KEYS] = 2048,
     [OUTCOMES] = 1024, [LEDGERS] = 4096, [USAGE] = 2048,   [SEGMENTS] = 4096, [BUDGETS] = 4096,
     [PURSES] = 4096,   [ALERTS] = 512,   [HISTORY] = 3,    [MEMBERS] = 4096,  [REMOVED_KEYS] = 4096,
-    [TOKENS] = 256,    [FORMERS] = 15,   [ROLLOUTS] = 64,  [AUDIT] = 320};
+    [TOKENS] = 256,    [FORMERS] = 15,   [ROLLOUTS] = 64,  [AUDIT] = 320,     [ALLOWANCES] = CAPACITY_ALLOWANCES};
 
 static void fill_usage(const struct fsm *fsm, struct proto_usage_ledger *ledgers, struct proto_kept_usage *usage,
                        struct proto_usage_segment *segments)
@@ -118,6 +119,8 @@ static void fill_all(const struct fsm *fsm, const struct proto_view *view, struc
                                         .tenants_count = view->tenants_count,
                                         .keys = view->keys,
                                         .keys_count = view->keys_count,
+                                        .allowances = view->allowances,
+                                        .allowances_count = view->allowances_count,
                                         .outcomes = outcomes,
                                         .outcomes_count = fsm->outcomes_count,
                                         .ledgers = ledgers,
@@ -146,11 +149,11 @@ static void fill_all(const struct fsm *fsm, const struct proto_view *view, struc
 
 static size_t count_of(const struct proto_snapshot_part *all, enum kind kind)
 {
-    const size_t counts[KINDS] = {all->nodes_count,    all->models_count,   all->replicas_count,     all->tenants_count,
-                                  all->keys_count,     all->outcomes_count, all->ledgers_count,      all->usage_count,
-                                  all->segments_count, all->budgets_count,  all->purses_count,       all->alerts_count,
-                                  all->history_count,  all->members_count,  all->removed_keys_count, all->tokens_count,
-                                  all->formers_count,  all->rollouts_count, all->audit_count};
+    const size_t counts[KINDS] = {
+        all->nodes_count,        all->models_count,   all->replicas_count, all->tenants_count,  all->keys_count,
+        all->allowances_count,   all->outcomes_count, all->ledgers_count,  all->usage_count,    all->segments_count,
+        all->budgets_count,      all->purses_count,   all->alerts_count,   all->history_count,  all->members_count,
+        all->removed_keys_count, all->tokens_count,   all->formers_count,  all->rollouts_count, all->audit_count};
     return counts[kind];
 }
 
@@ -180,6 +183,8 @@ static struct proto_snapshot_part cut(const struct proto_snapshot_part *all, enu
         return (struct proto_snapshot_part){.tenants = all->tenants + at, .tenants_count = count};
     case KEYS:
         return (struct proto_snapshot_part){.keys = all->keys + at, .keys_count = count};
+    case ALLOWANCES:
+        return (struct proto_snapshot_part){.allowances = all->allowances + at, .allowances_count = count};
     case OUTCOMES:
         return (struct proto_snapshot_part){.outcomes = all->outcomes + at, .outcomes_count = count};
     case LEDGERS:

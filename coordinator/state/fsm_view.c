@@ -1,6 +1,8 @@
 /* coordinator/state/fsm_view.c: the state as messages: the VIEW for routers, WANTED and FLEET for operators. */
 #include "coordinator/state/fsm_view.h"
 
+#include <string.h>
+
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
@@ -131,6 +133,11 @@ static void fill_tenants(const struct fsm *fsm, struct arena *arena, struct prot
     view->tenants_count = fsm->tenants.count;
     for (size_t i = 0; i < fsm->tenants.count; i++) {
         view->tenants[i] = fsm_view_tenant(FSM_AT(fsm->tenants, fsm_tenant, i));
+    }
+    view->allowances = fsm_view_room(arena, fsm->allowances.count, sizeof(*view->allowances));
+    view->allowances_count = fsm->allowances.count;
+    for (size_t i = 0; i < fsm->allowances.count; i++) {
+        view->allowances[i] = fsm_allowance_told(FSM_AT(fsm->allowances, fsm_allowance, i));
     }
 }
 
@@ -312,6 +319,8 @@ enum status fsm_wanted(const struct fsm *fsm, const struct proto_wanted_ask *ask
                                         .models_count = view.models_count,
                                         .tenants = view.tenants,
                                         .tenants_count = view.tenants_count,
+                                        .allowances = view.allowances,
+                                        .allowances_count = view.allowances_count,
                                         .keys = view.keys,
                                         .keys_count = view.keys_count};
     enum status status = proto_encode(out, PROTO_WANTED, &wanted, error);
@@ -327,8 +336,14 @@ enum status fsm_fleet(const struct fsm *fsm, const struct proto_fleet_ask *ask, 
     fsm_fill_view(fsm, !has_pages, &arena, &view);
     take_secrets(&view);
     struct proto_kept_budget *budgets = fsm_view_room(&arena, fsm->budgets.count, sizeof(*budgets));
-    fsm_fill_budgets(fsm, budgets);
-    const size_t skipped = has_pages ? fsm_table_bound(&fsm->budgets, "tenant/") : 0; /* "key/" comes first */
+    size_t budgets_count = 0;
+    for (size_t i = 0; i < fsm->budgets.count; i++) {
+        const struct fsm_budget *budget = FSM_AT(fsm->budgets, fsm_budget, i);
+        if (!has_pages || strncmp(budget->owner, "key/", 4) != 0 ||
+            strchr(budget->owner, ' ') != NULL) { /* not a key's own */
+            budgets[budgets_count++] = view_budget(budget);
+        }
+    }
     struct proto_budget_alert *alerts = fsm_view_room(&arena, fsm->alerts.count, sizeof(*alerts));
     fsm_alerts_told(fsm, alerts);
     struct proto_fleet fleet = {.request = ask->request,
@@ -347,10 +362,12 @@ enum status fsm_fleet(const struct fsm *fsm, const struct proto_fleet_ask *ask, 
                                 .replicas_count = view.replicas_count,
                                 .tenants = view.tenants,
                                 .tenants_count = view.tenants_count,
+                                .allowances = view.allowances,
+                                .allowances_count = view.allowances_count,
                                 .keys = view.keys,
                                 .keys_count = view.keys_count,
-                                .budgets = budgets + skipped,
-                                .budgets_count = fsm->budgets.count - skipped,
+                                .budgets = budgets,
+                                .budgets_count = budgets_count,
                                 .alerts = alerts,
                                 .alerts_count = fsm->alerts.count,
                                 .history_from = fsm->history_from,

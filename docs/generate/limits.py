@@ -30,7 +30,7 @@ LIMITS = {
         "FSM_SNAPSHOT_BYTES_MAX": "Size of the replicated state",
         "FSM_HISTORY_MAX": "Revisions in `shoal history`",
         "FSM_AUDIT_MAX": "Entries in `shoal audit`",
-        "FSM_AUDIT_BYTES_MAX": "Bytes of those entries",
+        "FSM_AUDIT_BYTES_MAX": "Size of the audit log",
         "YAML_BYTES_MAX": "Size of a fleet file",
         "RPC_ENTRY_BYTES_MAX": "Size of one transaction; a larger `shoal apply` uses several",
         "FSM_PAST_BYTES_MAX": "Size of what a transaction replaces, if it is to be reverted",
@@ -65,6 +65,7 @@ LIMITS = {
         "KEY_MODELS_MAX": "Model names in the `--models` of one key",
         "SHARES_OWNERS_MAX": "Tenants and keys with rate limits in use at one router at once; further ones are not limited",
         "FSM_ALERTS_MAX": "Budget alert URLs",
+        "CAPACITY_ALLOWANCES": "Pairs of a tenant or key and a model with limits or budgets of its own",
         "FSM_USAGE_MAX": "Usage rows (key and model) per hour, before rows are merged",
     },
     "Requests": {

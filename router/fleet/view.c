@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/format.h"
+#include "proto/allowance.h"
 
 /* Half a hash tells keys apart, and fits into the map's own slots; the whole is compared when it is found. */
 enum { VIEW_ARENA_BYTES_MAX = 256 << 20, VIEW_ENTRIES_MAX = 65536, HASH_PART_BYTES = 16 };
@@ -22,12 +23,14 @@ void view_init(struct view *view)
     map_init(&view->keys, VIEW_ENTRIES_MAX);
     map_init(&view->tenants, VIEW_ENTRIES_MAX);
     map_init(&view->models, VIEW_ENTRIES_MAX);
+    map_init(&view->allowances, VIEW_ENTRIES_MAX);
 }
 
 void view_free(struct view *view)
 {
     view_pages_free(&view->pages);
     map_free(&view->models);
+    map_free(&view->allowances);
     map_free(&view->tenants);
     map_free(&view->keys);
     arena_free(&view->arena);
@@ -51,6 +54,11 @@ static bool index_entries(struct view *view)
     }
     for (size_t i = 0; i < now->tenants_count && status == STATUS_OK; i++) {
         status = map_put(&view->tenants, now->tenants[i].name, &now->tenants[i]);
+    }
+    for (size_t i = 0; i < now->allowances_count && status == STATUS_OK; i++) {
+        char name[ALLOWANCE_NAME_BYTES];
+        status = map_put(&view->allowances, allowance_name(now->allowances[i].owner, now->allowances[i].model, name),
+                         &now->allowances[i]);
     }
     for (size_t i = 0; i < now->models_count && status == STATUS_OK; i++) {
         status = map_put(&view->models, now->models[i].name, &now->models[i]);

@@ -25,6 +25,7 @@ struct view {
     struct map keys;         /* half a hash → struct proto_view_key */
     struct map tenants;      /* name → struct proto_view_tenant */
     struct map models;       /* name → struct proto_view_model; of an alias that several have, the first */
+    struct map allowances;   /* allowance_name → struct proto_view_allowance */
     bool has_shared;         /* there is such an alias */
     struct view_pages pages; /* the keys, if `now` has none */
     bool is_behind;          /* a newer view was refused because pages were missing */

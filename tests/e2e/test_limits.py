@@ -43,3 +43,38 @@ def test_a_limit_holds_at_all_routers(cluster):
         assert int(error.response.headers["retry-after"]) > 0
     cluster.shoal("limit remove", "--tenant", "search", "--yes", "--timeout", 60)
     wait_for("no refusals", lambda: not any([ask(client) for client in clients]))
+
+
+def test_limits_and_budgets_for_one_model(cluster, tmp_path):
+    model = cluster.model_name
+    cluster.shoal("model add", cluster.model, "--name", "other", "--timeout", 60)
+    cluster.shoal("tenant add", "search")
+    key = cluster.shoal("key create", "--tenant", "search", "--label", "ci").stdout.strip()
+    client = openai.OpenAI(base_url=cluster.url, api_key=key, max_retries=0)
+
+    def refusal(name):
+        try:
+            client.completions.create(model=name, prompt=[5] * 20, max_tokens=1)
+        except openai.RateLimitError as error:
+            return error.body["message"]
+        return None
+
+    assert "there is no model" in cluster.shoal("limit set", "-t", "search", "-m", "nope", "--streams", 1, check=False).stderr
+    cluster.shoal("limit set", "--tenant", "search", "--model", model, "--requests", "1/min", "--timeout", 60)
+    assert f"tenant `search` on model `{model}`" in wait_for("a refusal", lambda: refusal(model))
+    assert [refusal("other") for _ in range(3)] == [None] * 3
+    cluster.shoal("budget set", "--key", "ci", "--model", "other", "--tokens-total", 50, "--timeout", 60)
+    assert "on model `other`" in wait_for("a refusal", lambda: refusal("other"))
+    (budget,) = json.loads(cluster.shoal("budget show", "--key", "ci", "-o", "json").stdout)
+    assert budget["model"] == "other" and 0 < budget["spent"] <= 50
+    assert f"tenant/search on {model}" in cluster.shoal("limit show", "--tenant", "search").stdout
+
+    exported = cluster.shoal("export").stdout
+    cluster.shoal("limit remove", "--tenant", "search", "--model", model, "--yes", "--timeout", 60)
+    wait_for("an answer despite the other model's budget", lambda: not refusal(model))
+    cluster.shoal("budget remove", "--key", "ci", "--model", "other", "--tokens-total", "--yes", "--timeout", 60)
+    assert "per_model" in exported and "per_model" not in cluster.shoal("export").stdout
+    (tmp_path / "fleet.yaml").write_text(exported)
+    print(exported, cluster.shoal("plan", tmp_path / "fleet.yaml", check=False).stdout)
+    cluster.shoal("apply", tmp_path / "fleet.yaml", "--timeout", 60)
+    assert cluster.shoal("export").stdout == exported and refusal("other")

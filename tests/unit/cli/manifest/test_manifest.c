@@ -113,6 +113,17 @@ static void random_bounds(struct fsm *fsm, struct rng *rng, const char *owner)
         .owner = bytes_of_text(owner), .of_tokens = below(rng, 2) == 0, .amount = some(rng, 1000000000000)};
     assert_int_not_equal(apply(fsm, PROTO_CMD_GRACE_PUT, &grace), STATUS_UNSUPPORTED);
     random_alert(fsm, rng, owner);
+    for (size_t i = 0; i < fsm->models.count; i++) {
+        const struct bytes model = bytes_of_text(FSM_AT(fsm->models, fsm_model, i)->name);
+        const struct proto_cmd_limit_put limit = {
+            .owner = limits.owner, .model = model, .kinds = 1, .requests = some(rng, 9)};
+        const struct proto_cmd_budget_put budget = {
+            .owner = limits.owner, .model = model, .kind = below(rng, BUDGET_KINDS), .limit = some(rng, 1000)};
+        (void)apply(fsm, PROTO_CMD_LIMIT_PUT, &limit);
+        if (below(rng, 3) == 0) {
+            (void)apply(fsm, PROTO_CMD_BUDGET_PUT, &budget);
+        }
+    }
 }
 
 static void random_tenant(struct fsm *fsm, struct rng *rng, bool rotates)

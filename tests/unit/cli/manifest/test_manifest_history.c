@@ -27,8 +27,10 @@ static void change_key(struct fsm *fsm, struct rng *rng, const char *tenant)
                                                   .tenant = bytes_of_text(tenant),
                                                   .label = bytes_of_text(rng_below(rng, 2) == 0 ? "a" : "b"),
                                                   .expires_s = some(rng, 5000000000)}};
-    const struct proto_cmd_budget_put budget = {
-        .owner = bytes_of_text(owner), .kind = rng_below(rng, 3), .limit = rng_below(rng, 5)};
+    const struct proto_cmd_budget_put budget = {.owner = bytes_of_text(owner),
+                                                .model = bytes_of_text(rng_below(rng, 2) == 0 ? "m" : ""),
+                                                .kind = rng_below(rng, 3),
+                                                .limit = rng_below(rng, 5)};
     if (rng_below(rng, 2) == 0) {
         (void)apply(fsm, PROTO_CMD_KEY_PUT, &put);
     } else {
@@ -41,10 +43,14 @@ static void change_tenant(struct fsm *fsm, struct rng *rng, const char *tenant)
     static const uint8_t secret[32] = {1};
     char owner[32];
     snprintf(owner, sizeof(owner), "tenant/%s", tenant);
+    const struct bytes model = bytes_of_text(rng_below(rng, 2) == 0 ? "m" : "");
     const struct proto_cmd_tenant_put put = {.tenant = {.name = bytes_of_text(tenant), .secret = bytes_of(secret, 32)}};
-    const struct proto_cmd_limit_put limits = {.owner = bytes_of_text(owner), .kinds = 7, .streams = some(rng, 9)};
-    const struct proto_cmd_budget_remove budget = {.owner = bytes_of_text(owner), .kind = rng_below(rng, 2)};
-    const struct proto_cmd_budget_put more = {.owner = bytes_of_text(owner), .kind = rng_below(rng, 2), .limit = 7};
+    const struct proto_cmd_limit_put limits = {
+        .owner = bytes_of_text(owner), .model = model, .kinds = 7, .streams = some(rng, 9)};
+    const struct proto_cmd_budget_remove budget = {
+        .owner = bytes_of_text(owner), .model = model, .kind = rng_below(rng, 2)};
+    const struct proto_cmd_budget_put more = {
+        .owner = bytes_of_text(owner), .model = model, .kind = rng_below(rng, 2), .limit = 7};
     switch (rng_below(rng, 4)) {
     case 0:
         (void)apply(fsm, PROTO_CMD_TENANT_PUT, &put);

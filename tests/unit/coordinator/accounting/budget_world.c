@@ -23,7 +23,7 @@ const struct world_budget world_budgets[WORLD_BUDGETS] = {
     {"tenant/a", PURSE_DAY},           {"tenant/a", PURSE_TOTAL_TOKENS}, {"key/111111111111", PURSE_DAY_TOKENS},
     {"key/222222222222", PURSE_TOTAL}, {"tenant/b", PURSE_MONTH},        {"tenant/b", PURSE_DAY}};
 
-const char *const world_customers[WORLD_CUSTOMERS][REQUEST_OWNERS] = {
+const char *const world_customers[WORLD_CUSTOMERS][WORLD_OWNERS] = {
     {"tenant/a", "key/111111111111"}, {"tenant/a", "key/222222222222"}, {"tenant/b", ""}};
 
 /* ---- the log ----------------------------------------------------------------------------------------------------- */
@@ -315,7 +315,7 @@ void world_show(struct world *world, size_t number)
     for (size_t i = 0; i < WORLD_REQUESTS; i++) {
         struct world_request *request = &router->requests[i];
         uint32_t masks[REQUEST_OWNERS] = {0};
-        for (size_t j = 0; j < REQUEST_OWNERS * WORLD_BUDGETS; j++) {
+        for (size_t j = 0; j < WORLD_OWNERS * WORLD_BUDGETS; j++) {
             if (strcmp(world_budgets[j / 2].owner, request->hold.owners[j % 2]) == 0)
                 masks[j % 2] = router->budgets[j / 2];
         }
@@ -333,7 +333,7 @@ static uint64_t due_of(const struct world_request *request, size_t budget, struc
 {
     const uint64_t amount = purse_is_of_tokens(world_budgets[budget].kind) ? sum.tokens : sum.money;
     uint64_t due = 0;
-    for (size_t i = 0; i < REQUEST_OWNERS; i++) {
+    for (size_t i = 0; i < WORLD_OWNERS; i++) {
         if (strcmp(request->hold.owners[i], world_budgets[budget].owner) == 0 &&
             (request->hold.budgets[i] >> world_budgets[budget].kind & 1) != 0)
             due = amount - MIN_OF(amount, request->hold.parts[i][world_budgets[budget].kind].paid);
@@ -425,7 +425,7 @@ bool world_begin(struct world *world, size_t number, size_t customer, uint64_t t
         return false;
     struct world_request *request = &router->requests[at];
     *request = (struct world_request){.is_open = true, .customer = customer, .price = price, .left = tokens};
-    for (size_t i = 0; i < REQUEST_OWNERS; i++) {
+    for (size_t i = 0; i < WORLD_OWNERS; i++) {
         snprintf(request->hold.owners[i], sizeof(request->hold.owners[i]), "%s", world_customers[customer][i]);
         request->hold.grace[i] = (struct wallet_sum){world->grace, world->grace};
         for (size_t j = 0; j < WORLD_BUDGETS; j++) {

@@ -29,7 +29,8 @@ extern const struct world_budget {
     const char *owner;
     enum purse_kind kind;
 } world_budgets[WORLD_BUDGETS];
-extern const char *const world_customers[WORLD_CUSTOMERS][REQUEST_OWNERS]; /* "": no key */
+enum { WORLD_OWNERS = 2 };
+extern const char *const world_customers[WORLD_CUSTOMERS][WORLD_OWNERS]; /* "": no key */
 
 /* One budget in one window. */
 struct world_sum {

@@ -1,0 +1,137 @@
+/* coordinator/state/fsm_allowances.c: limits and budgets that name a model.
+ *
+ * Such a command is applied to an allowance (proto/allowance.h) in place of its tenant or key, by the same rules. The first one
+ * makes the allowance; it goes when nothing is left of it, or with its owner. It outlives its model, as a key's list of
+ * models does. */
+#include <string.h>
+
+#include "coordinator/state/fsm_rules.h"
+#include "proto/allowance.h"
+
+const struct fsm_allowance *fsm_allowance(const struct fsm *fsm, const char *name)
+{
+    return fsm_table_find(&fsm->allowances, name);
+}
+
+/* Made if need be; NULL: refused. */
+static struct fsm_allowance *open_allowance(struct fsm *fsm, struct bytes owner, struct bytes model,
+                                            struct fsm_outcome *outcome)
+{
+    char name[ALLOWANCE_NAME_BYTES];
+    struct fsm_owner holder;
+    FSM_SET(holder.text, owner);
+    if (fsm_allowance(fsm, holder.text) != NULL || !fsm_has_owner(fsm, holder)) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "there is no %s", holder.text[0] != '\0' ? holder.text : "owner");
+        return NULL;
+    }
+    (void)allowance_name(owner, model, name);
+    struct fsm_allowance *allowance = fsm_put(&fsm->allowances, name, sizeof(*allowance), CAPACITY_ALLOWANCES, outcome);
+    if (allowance != NULL) {
+        FSM_SET(allowance->owner, owner);
+        FSM_SET(allowance->model, model);
+    }
+    return allowance;
+}
+
+static void apply_to_owner(struct fsm *fsm, const struct proto_message *command, struct fsm_outcome *outcome)
+{
+    if (command->opcode == PROTO_CMD_BUDGET_PUT) {
+        fsm_apply_budget_put(fsm, &command->any.cmd_budget_put, outcome);
+    } else if (command->opcode == PROTO_CMD_BUDGET_REMOVE) {
+        fsm_apply_budget_remove(fsm, &command->any.cmd_budget_remove, outcome);
+    } else if (command->opcode == PROTO_CMD_LIMIT_PUT) {
+        fsm_apply_limit_put(fsm, &command->any.cmd_limit_put, outcome);
+    } else {
+        fsm_apply_grace_put(fsm, &command->any.cmd_grace_put, outcome);
+    }
+}
+
+/* *owner: the command's field. */
+static void apply_to_model(struct fsm *fsm, struct proto_message *command, struct bytes *owner, struct bytes model,
+                           struct fsm_outcome *outcome)
+{
+    const struct fsm_allowance *allowance = model.length > 0 ? open_allowance(fsm, *owner, model, outcome) : NULL;
+    if (model.length == 0) {
+        apply_to_owner(fsm, command, outcome);
+    } else if (allowance != NULL) {
+        *owner = bytes_of_text(allowance->name);
+        apply_to_owner(fsm, command, outcome);
+        if ((allowance->budgets | allowance->limits[LIMIT_REQUESTS] | allowance->limits[LIMIT_TOKENS] |
+             allowance->limits[LIMIT_STREAMS] | allowance->grace.money | allowance->grace.tokens) == 0) {
+            fsm_table_remove(&fsm->allowances, allowance->name);
+        }
+    }
+}
+
+bool fsm_apply_bounds(struct fsm *fsm, const struct proto_message *message, struct fsm_outcome *outcome)
+{
+    struct proto_message command = *message;
+    union proto_any *any = &command.any;
+    switch ((int)command.opcode) {
+    case PROTO_CMD_BUDGET_PUT:
+        apply_to_model(fsm, &command, &any->cmd_budget_put.owner, any->cmd_budget_put.model, outcome);
+        return true;
+    case PROTO_CMD_BUDGET_REMOVE:
+        apply_to_model(fsm, &command, &any->cmd_budget_remove.owner, any->cmd_budget_remove.model, outcome);
+        return true;
+    case PROTO_CMD_LIMIT_PUT:
+        apply_to_model(fsm, &command, &any->cmd_limit_put.owner, any->cmd_limit_put.model, outcome);
+        return true;
+    case PROTO_CMD_GRACE_PUT:
+        apply_to_model(fsm, &command, &any->cmd_grace_put.owner, any->cmd_grace_put.model, outcome);
+        return true;
+    default:
+        return false;
+    }
+}
+
+size_t fsm_allowances_next(const struct fsm *fsm, struct fsm_owner owner, size_t position)
+{
+    struct fsm_owner prefix = owner;
+    prefix.text[ALLOWANCE_PREFIX_BYTES] = '\0';
+    for (size_t i = position > 0 ? position : fsm_table_bound(&fsm->allowances, prefix.text); i < fsm->allowances.count;
+         i++) {
+        const struct fsm_allowance *allowance = FSM_AT(fsm->allowances, fsm_allowance, i);
+        if (strcmp(allowance->owner, owner.text) == 0) {
+            return i;
+        }
+        if (strncmp(allowance->name, prefix.text, strlen(prefix.text)) != 0) {
+            break;
+        }
+    }
+    return SIZE_MAX;
+}
+
+void fsm_allowances_remove(struct fsm *fsm, struct fsm_owner owner)
+{
+    for (size_t at; (at = fsm_allowances_next(fsm, owner, 0)) != SIZE_MAX;) {
+        struct fsm_owner gone;
+        FSM_SET(gone.text, bytes_of_text(FSM_AT(fsm->allowances, fsm_allowance, at)->name));
+        fsm_budgets_remove(fsm, gone);
+        fsm_table_remove(&fsm->allowances, gone.text);
+    }
+}
+
+struct proto_view_allowance fsm_allowance_told(const struct fsm_allowance *allowance)
+{
+    return (struct proto_view_allowance){.owner = bytes_of_text(allowance->owner),
+                                         .model = bytes_of_text(allowance->model),
+                                         .budgets = allowance->budgets,
+                                         .limit_requests = allowance->limits[LIMIT_REQUESTS],
+                                         .limit_tokens = allowance->limits[LIMIT_TOKENS],
+                                         .limit_streams = allowance->limits[LIMIT_STREAMS],
+                                         .grace_money = allowance->grace.money,
+                                         .grace_tokens = allowance->grace.tokens};
+}
+
+bool fsm_allowance_take(struct fsm *fsm, const struct proto_view_allowance *from)
+{
+    struct fsm_allowance *allowance = open_allowance(fsm, from->owner, from->model, &(struct fsm_outcome){0});
+    if (allowance != NULL) {
+        allowance->limits[LIMIT_REQUESTS] = from->limit_requests;
+        allowance->limits[LIMIT_TOKENS] = from->limit_tokens;
+        allowance->limits[LIMIT_STREAMS] = from->limit_streams;
+        allowance->grace = (struct purse_grace){from->grace_money, from->grace_tokens};
+    }
+    return allowance != NULL;
+}
