@@ -13,6 +13,7 @@
 #include "base/input.h"
 #include "base/mem.h"
 #include "model/family.h"
+#include "model/features.h"
 #include "model/gguf.h"
 #include "model/owner.h"
 #include "model/safetensors.h"
@@ -415,6 +416,17 @@ enum status adapter_open(const char *path, const uint8_t *digest, struct adapter
     return status;
 }
 
+/* Experts, other mixers and fused gates have matrices that no adapter here can name. */
+static bool is_adaptable(const struct model_desc *base, const struct adapter_product *product)
+{
+    if (model_features(base) == 0 || base->layer == NULL) {
+        return true;
+    }
+    const struct model_layer *layer = &base->layer[product->layer];
+    return layer->tensor[product->role].columns > 0 &&
+           (product->role != ROLE_Q || layer->tensor[ROLE_ATTN_GATE].columns == 0);
+}
+
 enum status adapter_check(const struct adapter *adapter, const struct model_desc *base, struct error *error)
 {
     if (base->pooling != MODEL_POOLING_NONE) {
@@ -428,12 +440,21 @@ enum status adapter_check(const struct adapter *adapter, const struct model_desc
     for (size_t i = 0; i < adapter->products_count; i++) {
         const struct adapter_product *product = &adapter->products[i];
         const struct model_role_row *row = model_role(product->role);
-        const size_t rows = model_dim(base, row->rows), columns = model_dim(base, row->columns);
         if (product->layer >= base->layers) {
             return error_set(error, STATUS_INVALID,
                              "the adapter is for another model: it has a layer %zu, and %s has %zu", product->layer,
                              base->id, base->layers);
         }
+        if (!is_adaptable(base, product)) {
+            return error_set(error, STATUS_UNSUPPORTED,
+                             "the adapter changes %s in layer %zu, which in %s is fused or absent; use "
+                             "--engine vllm",
+                             row->hf, product->layer, base->id);
+        }
+        static const struct model_layer plain;
+        const struct model_layer *layer = base->layer != NULL ? &base->layer[product->layer] : &plain;
+        const size_t rows = model_layer_dim(base, layer, row->rows),
+                     columns = model_layer_dim(base, layer, row->columns);
         if (product->b.rows != rows || product->a.columns != columns) {
             return error_set(error, STATUS_INVALID,
                              "the adapter is for another model: its %s is %zu × %zu, and that of %s is %zu × %zu",

@@ -5,6 +5,7 @@
 #include "base/crypto.h"
 #include "base/mem.h"
 #include "model/family.h"
+#include "model/features.h"
 #include "model/roles.h"
 #include "optimise/lora.h"
 #include "optimise/rounding.h"
@@ -47,6 +48,12 @@ enum status merge_init(struct merge *merge, const struct model_desc *base, const
     struct matrix_scratch scratch = {0};
     size_t count = 0;
     *merge = (struct merge){0};
+    const char *feature = model_feature_beyond(base, 0);
+    if (feature != NULL) {
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "%s has %s, so no adapter can be merged into it; serve the adapter beside it", base->path,
+                         feature);
+    }
     enum status status = adapter_check(adapter, base, error);
     if (status != STATUS_OK || (status = cpu_backend(NULL, &scratch.backend, error)) != STATUS_OK) {
         return status;

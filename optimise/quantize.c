@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
+#include "model/features.h"
 #include "optimise/job.h"
 #include "worker/engine/compute/cpu/cpu.h"
 #include "worker/engine/compute/weights.h"
@@ -29,6 +30,12 @@ enum status quantize_check(const struct quantize_config *config, struct error *e
         return error_set(error, STATUS_UNSUPPORTED,
                          "%s is an embedding model or a reranker; only models that generate text can be quantized",
                          desc->path);
+    }
+    const char *feature = model_feature_beyond(desc, 0);
+    if (feature != NULL) {
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "%s has %s, which shoal cannot quantize; use a published GGUF, or llama.cpp's quantizer",
+                         desc->path, feature);
     }
     for (enum model_type type = 0; type < MODEL_TYPE_COUNT; type++) {
         if ((model_types(desc) >> type & 1) != 0 && model_type_block(type) > 1) {

@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "model/family.h"
+#include "model/features.h"
 #include "model/roles.h"
 #include "optimise/rounding.h"
 #include "worker/engine/compute/rope.h"
@@ -15,10 +16,11 @@ enum status student_check(const struct model_desc *desc, struct error *error)
                          "%s is an embedding model or a reranker; a student must generate text", desc->path);
     }
     const unsigned known = FAMILY_WINDOWED | FAMILY_SWITCHED | FAMILY_QK_NORM | FAMILY_TIED;
-    const char *lack = (desc->family->traits & ~known) != 0 ? "its layers"
-                       : desc->act != MODEL_ACT_SILU        ? "its activation function"
-                       : desc->logit_cap != 0               ? "its cap on logits"
-                                                            : NULL;
+    const char *lack = model_features(desc) != 0              ? model_feature_beyond(desc, 0)
+                       : (desc->family->traits & ~known) != 0 ? "its layers"
+                       : desc->act != MODEL_ACT_SILU          ? "its activation function"
+                       : desc->logit_cap != 0                 ? "its cap on logits"
+                                                              : NULL;
     return lack == NULL
                ? STATUS_OK
                : error_set(error, STATUS_UNSUPPORTED,

@@ -33,7 +33,8 @@ enum {
     BACKEND_QUERIES_MAX = 6, /* queries that share one pass over keys and values */
     BACKEND_RECURRENT_DIM_MAX = 256,
     BACKEND_TAPS_MAX = 8, /* tokens that a recurrent layer's convolution sees */
-    BACKEND_HEAD_DIM_MAX = 256
+    BACKEND_HEAD_DIM_MAX = 512,
+    BACKEND_DEVICE_HEAD_DIM_MAX = 256
 };
 
 /* A matrix of `rows` outputs and `columns` inputs, kept in the type it came in, 16 rows interleaved (types/form.h). Rows
@@ -148,6 +149,12 @@ struct backend {
     /* The same with GELU in its tanh form (Hendrycks and Gimpel, 2016): x / (1 + exp(−2u)), u = √(2/π)·(x +
      * 0.044715·x³). */
     void (*geglu)(float *gate, const float *up, size_t n);
+    /* gate = (u + 1) · g / (1 + exp(−alpha · g)), [n], with g = min(gate, limit) and u = up within ±limit. */
+    void (*swiglu_clamped)(float *gate, const float *up, size_t n, float limit, float alpha);
+    /* x = x / (1 + exp(−gate)), [n]. */
+    void (*sigmoid_gate)(float *x, const float *gate, size_t n);
+    /* sum = fma(x, weight, sum), [n]. */
+    void (*add_scaled)(float *sum, const float *x, float weight, size_t n);
     /* x = x · Φ(x), [n], Φ that of the normal distribution: GELU as it is. */
     void (*gelu)(float *x, size_t n);
     /* values = cap · tanh(values / cap), [n]. */

@@ -61,14 +61,15 @@ static size_t pack(const struct decoder *decoder, const struct adapter *adapter,
          from++) {
         if (from->layer < slices->layers.first || from->layer >= slices->layers.first + slices->layers.count)
             continue;
-        const size_t rows = decoder->weights.layer[0].matrix[from->role].rows;
+        const struct model_layer *layer = &decoder->shape.layer[from->layer];
+        const size_t rows = weights_part(&decoder->shape, slices, layer, from->role).rows.count;
         const size_t a_bytes = (weights_matrix_bytes(from->a.type, from->a.rows, from->a.columns) + 63) / 64 * 64;
         const size_t b_bytes = (weights_matrix_bytes(from->b.type, rows, from->b.columns) + 63) / 64 * 64;
         if (to != NULL) {
             struct pair *pair = &to->pairs[from->layer - slices->layers.first][from->role];
             uint8_t *data = backend_line(to->slab) + used;
             weights_pack(&from->a, data, &pair->a);
-            weights_pack_slice(&decoder->shape, slices, from->role, &from->b, layout, data + a_bytes, &pair->b);
+            weights_pack_slice(&decoder->shape, slices, layer, from->role, &from->b, layout, data + a_bytes, &pair->b);
             pair->scale = from->scale;
         }
         used += a_bytes + b_bytes;

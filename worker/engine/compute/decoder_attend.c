@@ -11,10 +11,33 @@
  * Positions are those of a token's context, which sparse attention (decoder_sparse.c) makes shorter than its stream. */
 #include "worker/engine/compute/decoder_walk.h"
 
-/* Queries of one kv head that share a pass: positions ascending. */
-static void attend_queries(struct decoder *decoder, const struct backend_kv *view, const uint32_t *table,
-                           const struct backend_query *queries, float *const *outs, size_t count)
+/* Query `i` is q head i % heads of the rank's, of token i / heads. */
+static const float *query_of(const struct attending *attending, size_t query)
 {
+    return attending->q + query * attending->q_dim;
+}
+
+/* All spans are in `total`. A sink is one more score, with no value. */
+static void finish_query(const struct walk *walk, const struct attending *attending, size_t query,
+                         struct backend_partial *total)
+{
+    static float no_value[BACKEND_HEAD_DIM_MAX];
+    const struct backend *backend = walk->decoder->backend;
+    const size_t heads = walk->decoder->weights.slices.q_heads.count, d = attending->out_dim;
+    float *out = attending->out + query / heads * attending->out_stride + query % heads * d;
+    if (attending->sinks != NULL)
+        backend->attend_merge(total, &(struct backend_partial){attending->sinks[query % heads], 1.0F, no_value}, d);
+    backend->attend_finish(total, d, out);
+    if (attending->gates != NULL)
+        backend->sigmoid_gate(out, attending->gates + query * d, d);
+}
+
+/* Queries of one kv head that share a pass: positions ascending. */
+static void attend_queries(const struct walk *walk, const struct attending *attending, const struct backend_kv *view,
+                           const uint32_t *table, const struct backend_query *queries, const size_t *numbers,
+                           size_t count)
+{
+    const struct decoder *decoder = walk->decoder;
     _Alignas(64) float acc[BACKEND_QUERIES_MAX][BACKEND_HEAD_DIM_MAX],
         next_acc[BACKEND_QUERIES_MAX][BACKEND_HEAD_DIM_MAX];
     struct backend_partial total[BACKEND_QUERIES_MAX], next[BACKEND_QUERIES_MAX];
@@ -33,12 +56,12 @@ static void attend_queries(struct decoder *decoder, const struct backend_kv *vie
         if (begun > done)
             decoder->backend->attend(view, table, span, queries + done, begun - done, next + done);
         for (size_t i = done; i < begun; i++)
-            decoder->backend->attend_merge(&total[i], &next[i], decoder->shape.head_dim);
+            decoder->backend->attend_merge(&total[i], &next[i], attending->out_dim);
         if (end > begun)
             decoder->backend->attend(view, table, span, queries + begun, end - begun, total + begun);
     }
     for (size_t i = 0; i < count; i++)
-        decoder->backend->attend_finish(&total[i], decoder->shape.head_dim, outs[i]);
+        finish_query(walk, attending, numbers[i], &total[i]);
 }
 
 /* A window has the token itself and those before it. */
@@ -47,44 +70,40 @@ static uint32_t first_seen(uint32_t position, size_t window)
     return window == 0 || position < window ? 0 : position + 1 - (uint32_t)window;
 }
 
-/* q heads [first, last) of the slice, all of one kv head, for the tokens of a tile. */
-static void attend_tile(struct decoder *decoder, size_t layer, const struct decoder_tile *tile, size_t kv_head,
-                        size_t first, size_t last)
+/* Some q heads of the slice, all of one kv head, for the tokens of a tile. */
+static void attend_tile(const struct walk *walk, const struct attending *attending, const struct decoder_tile *tile,
+                        size_t kv_head, struct pool_range heads)
 {
+    const struct decoder *decoder = walk->decoder;
     const uint32_t *table = NULL;
-    const struct backend_kv view = kvpool_view(&decoder->kv, layer, decoder_place(decoder, kv_head));
-    const struct weights_slices *slices = &decoder->weights.slices;
-    const size_t d = decoder->shape.head_dim, width = decoder->shape.q_heads * d;
+    const struct backend_kv view = decoder_view(decoder, walk->layer, kv_head);
     struct backend_query queries[BACKEND_QUERIES_MAX];
-    float *outs[BACKEND_QUERIES_MAX];
-    size_t count = 0;
+    size_t numbers[BACKEND_QUERIES_MAX], count = 0;
     for (size_t token = tile->token; token < tile->token + tile->count; token++) {
-        const struct decoder_context context = decoder_context_of(decoder, layer, token, kv_head);
-        for (size_t h = first; h < last; h++) {
+        const struct decoder_context context = decoder_context_of(decoder, walk->layer, token, kv_head);
+        for (size_t h = heads.first; h < heads.last; h++) {
             if (count == BACKEND_QUERIES_MAX || (count > 0 && context.table != table)) {
-                attend_queries(decoder, &view, table, queries, outs, count);
+                attend_queries(walk, attending, &view, table, queries, numbers, count);
                 count = 0;
             }
             table = context.table;
-            queries[count].q = decoder->q + (token * slices->q_heads.count + h) * d;
+            numbers[count] = token * decoder->weights.slices.q_heads.count + h;
+            queries[count].q = query_of(attending, numbers[count]);
             queries[count].position = context.position;
-            queries[count].first = first_seen(context.position, decoder->weights.layer[layer].window);
-            outs[count++] = decoder->attended + token * width + (slices->q_heads.first + h) * d;
+            queries[count++].first = first_seen(context.position, walk_weights(walk)->window);
         }
     }
     if (count > 0)
-        attend_queries(decoder, &view, table, queries, outs, count);
+        attend_queries(walk, attending, &view, table, queries, numbers, count);
 }
 
 /* This slice's q heads [first, last) of a kv head. */
-static struct pool_range heads_of(const struct decoder *decoder, size_t kv_head)
+static struct pool_range heads_of(const struct walk *walk, size_t kv_head)
 {
-    const struct weights_slices *slices = &decoder->weights.slices;
-    const size_t per_kv = decoder->shape.q_heads / decoder->shape.kv_heads;
-    const size_t begin = (slices->kv_heads.first + kv_head) * per_kv;
-    return (struct pool_range){MAX_OF(begin, slices->q_heads.first) - slices->q_heads.first,
-                               MIN_OF(begin + per_kv, slices->q_heads.first + slices->q_heads.count) -
-                                   slices->q_heads.first};
+    const struct group_slice q_heads = walk->decoder->weights.slices.q_heads;
+    const size_t per_kv = walk_weights(walk)->per_kv, begin = (walk_weights(walk)->kv_heads.first + kv_head) * per_kv;
+    return (struct pool_range){MAX_OF(begin, q_heads.first) - q_heads.first,
+                               MIN_OF(begin + per_kv, q_heads.first + q_heads.count) - q_heads.first};
 }
 
 /* ── apart ───────────────────────────────────────────────────────────────────────────────────────────────────── */
@@ -95,12 +114,21 @@ static bool is_together(size_t tiles, size_t kv_heads, size_t threads)
     return tiles * kv_heads >= 4 * threads;
 }
 
-size_t decoder_attend_partials(const struct decoder_config *config, const struct weights_slices *slices, size_t threads)
+void decoder_attend_take(struct decoder *decoder, size_t out_dim)
 {
-    size_t streams = 1;
-    while (streams < config->slots && !is_together(streams + 1, slices->kv_heads.count, threads))
+    const struct weights_slices *slices = &decoder->weights.slices;
+    const size_t width = (out_dim + 15) / 16 * 16,
+                 spans = decoder->config.blocks_per_slot_max / BACKEND_SPAN_BLOCKS + 1;
+    size_t streams = 1, kv_heads = slices->kv_heads.count;
+    for (size_t i = slices->layers.first; i < slices->layers.first + slices->layers.count; i++)
+        kv_heads = MIN_OF(kv_heads, weights_kv_heads(&decoder->shape, slices, &decoder->shape.layer[i]).count);
+    while (streams < decoder->config.slots && !is_together(streams + 1, kv_heads, decoder->threads))
         streams++;
-    return streams * slices->q_heads.count * (config->blocks_per_slot_max / BACKEND_SPAN_BLOCKS + 1);
+    decoder->partials_count = streams * slices->q_heads.count * spans;
+    decoder->partials = decoder_take(decoder, decoder->partials_count, sizeof(struct backend_partial), false);
+    float *found = decoder_take(decoder, decoder->partials_count * width, sizeof(float), false);
+    for (size_t i = 0; found != NULL && i < decoder->partials_count; i++)
+        decoder->partials[i].acc = found + i * width;
 }
 
 static struct pool_range spans_of(const struct decoder *decoder, size_t layer, size_t token)
@@ -111,31 +139,33 @@ static struct pool_range spans_of(const struct decoder *decoder, size_t layer, s
 }
 
 /* Of all tokens together. */
-static size_t count_spans(const struct decoder *decoder, size_t layer)
+static size_t count_spans(const struct walk *walk)
 {
     size_t count = 0;
-    for (size_t token = 0; token < decoder->tokens; token++) {
-        const struct pool_range spans = spans_of(decoder, layer, token);
+    for (size_t token = 0; token < walk->tokens; token++) {
+        const struct pool_range spans = spans_of(walk->decoder, walk->layer, token);
         count += spans.last - spans.first;
     }
     return count;
 }
 
 /* The q heads of a kv head in one span; `partials` has the token's, for each q head one a span. */
-static void attend_span(struct decoder *decoder, size_t layer, size_t token, size_t kv_head, size_t span,
-                        struct backend_partial *partials)
+static void attend_span(const struct walk *walk, const struct attending *attending, size_t token, size_t kv_head,
+                        size_t span, struct backend_partial *partials)
 {
+    const struct decoder *decoder = walk->decoder;
+    const size_t layer = walk->layer;
     const struct decoder_context context = decoder_context_of(decoder, layer, token, kv_head);
-    const struct backend_kv view = kvpool_view(&decoder->kv, layer, decoder_place(decoder, kv_head));
-    const struct pool_range spans = spans_of(decoder, layer, token), heads = heads_of(decoder, kv_head);
-    const size_t d = decoder->shape.head_dim, q_heads = decoder->weights.slices.q_heads.count;
+    const struct backend_kv view = decoder_view(decoder, layer, kv_head);
+    const struct pool_range spans = spans_of(decoder, layer, token), heads = heads_of(walk, kv_head);
+    const size_t q_heads = decoder->weights.slices.q_heads.count;
     struct backend_query queries[BACKEND_QUERIES_MAX];
     struct backend_partial found[BACKEND_QUERIES_MAX];
     for (size_t first = heads.first; first < heads.last; first += BACKEND_QUERIES_MAX) {
         const size_t count = MIN_OF(heads.last - first, (size_t)BACKEND_QUERIES_MAX);
         struct backend_partial *own = partials + first * (spans.last - spans.first) + span - spans.first;
         for (size_t i = 0; i < count; i++) {
-            queries[i].q = decoder->q + (token * q_heads + first + i) * d;
+            queries[i].q = query_of(attending, token * q_heads + first + i);
             queries[i].position = context.position;
             queries[i].first = first_seen(context.position, decoder->weights.layer[layer].window);
             found[i] = own[i * (spans.last - spans.first)];
@@ -149,10 +179,11 @@ static void attend_span(struct decoder *decoder, size_t layer, size_t token, siz
 enum { TURNS_A_THREAD = 12 };
 
 /* Each item is a span of a kv head. A thread takes several in a row: the kernel asks for the next while it computes one. */
-static void attend_spans(struct walk *walk, size_t layer, size_t spans_count)
+static void attend_spans(struct walk *walk, const struct attending *attending, size_t spans_count)
 {
     struct decoder *decoder = walk->decoder;
-    const size_t kv_heads = decoder->weights.slices.kv_heads.count, q_heads = decoder->weights.slices.q_heads.count;
+    const size_t layer = walk->layer;
+    const size_t kv_heads = walk_weights(walk)->kv_heads.count, q_heads = decoder->weights.slices.q_heads.count;
     const size_t items = spans_count * kv_heads;
     struct dealer dealer = walk_deal(walk, items, items / (TURNS_A_THREAD * walk->threads) + 1, true);
     struct pool_range range;
@@ -165,7 +196,7 @@ static void attend_spans(struct walk *walk, size_t layer, size_t spans_count)
                 spans = spans_of(decoder, layer, ++token);
             }
             const size_t own = item - before * kv_heads, count = spans.last - spans.first;
-            attend_span(decoder, layer, token, own / count, spans.first + own % count,
+            attend_span(walk, attending, token, own / count, spans.first + own % count,
                         decoder->partials + before * q_heads);
             walk_beat(walk);
         }
@@ -173,22 +204,20 @@ static void attend_spans(struct walk *walk, size_t layer, size_t spans_count)
 }
 
 /* Puts the partial results together. */
-static void join_spans(struct walk *walk, size_t layer)
+static void join_spans(struct walk *walk, const struct attending *attending)
 {
     struct decoder *decoder = walk->decoder;
     const struct group_slice q_heads = decoder->weights.slices.q_heads;
-    const size_t d = decoder->shape.head_dim;
     const struct pool_range heads = pool_share(q_heads.count, walk->thread, walk->threads);
     struct backend_partial *partials = decoder->partials;
-    for (size_t token = 0; token < decoder->tokens; token++) {
-        const struct pool_range spans = spans_of(decoder, layer, token);
+    for (size_t token = 0; token < walk->tokens; token++) {
+        const struct pool_range spans = spans_of(decoder, walk->layer, token);
         const size_t count = spans.last - spans.first;
-        float *out = decoder->attended + (token * decoder->shape.q_heads + q_heads.first) * d;
         for (size_t h = heads.first; h < heads.last; h++) {
             struct backend_partial *own = partials + h * count;
             for (size_t i = 1; i < count; i++)
-                decoder->backend->attend_merge(own, own + i, d);
-            decoder->backend->attend_finish(own, d, out + h * d);
+                decoder->backend->attend_merge(own, own + i, attending->out_dim);
+            finish_query(walk, attending, token * q_heads.count + h, own);
         }
         partials += count * q_heads.count;
     }
@@ -196,39 +225,40 @@ static void join_spans(struct walk *walk, size_t layer)
 
 /* ── together, or by head ────────────────────────────────────────────────────────────────────────────────────── */
 
-static void attend_tiles(struct walk *walk, size_t layer, bool together)
+static void attend_tiles(struct walk *walk, const struct attending *attending, bool together)
 {
     struct decoder *decoder = walk->decoder;
     const struct weights_slices *slices = &decoder->weights.slices;
-    const size_t per_kv = decoder->shape.q_heads / decoder->shape.kv_heads;
-    const size_t units = together ? slices->kv_heads.count : slices->q_heads.count;
+    const struct weights_layer *weights = walk_weights(walk);
+    const size_t units = together ? weights->kv_heads.count : slices->q_heads.count;
     struct dealer dealer =
         walk_deal(walk, decoder->tiles_count * units, 1, decoder->tiles_count * units > walk->threads);
     struct pool_range range;
     while (walk_next(&dealer, &range)) {
         for (size_t item = range.first; item < range.last; item++) {
-            if (walk->is_last_layer && !decoder->tiles[item / units].is_wanted)
+            if (walk->narrows && !decoder->tiles[item / units].is_wanted)
                 continue;
             const size_t unit = item % units;
-            const size_t kv_head = together ? unit : (slices->q_heads.first + unit) / per_kv - slices->kv_heads.first;
-            const struct pool_range heads = together ? heads_of(decoder, kv_head) : (struct pool_range){unit, unit + 1};
-            attend_tile(decoder, layer, &decoder->tiles[item / units], kv_head, heads.first, heads.last);
+            const size_t kv_head =
+                together ? unit : (slices->q_heads.first + unit) / weights->per_kv - weights->kv_heads.first;
+            const struct pool_range heads = together ? heads_of(walk, kv_head) : (struct pool_range){unit, unit + 1};
+            attend_tile(walk, attending, &decoder->tiles[item / units], kv_head, heads);
             walk_beat(walk);
         }
     }
 }
 
-void decoder_attend(struct walk *walk, size_t layer)
+void decoder_attend(struct walk *walk, const struct attending *attending)
 {
     const struct decoder *decoder = walk->decoder;
     const struct weights_slices *slices = &decoder->weights.slices;
-    const bool together = is_together(decoder->tiles_count, slices->kv_heads.count, walk->threads);
-    const size_t spans = together ? 0 : count_spans(decoder, layer);
-    if (spans > decoder->tokens && spans * slices->q_heads.count <= decoder->partials_count) {
-        attend_spans(walk, layer, spans);
+    const bool together = is_together(decoder->tiles_count, walk_weights(walk)->kv_heads.count, walk->threads);
+    const size_t spans = together ? 0 : count_spans(walk);
+    if (spans > walk->tokens && spans * slices->q_heads.count <= decoder->partials_count) {
+        attend_spans(walk, attending, spans);
         walk_meet(walk);
-        join_spans(walk, layer);
+        join_spans(walk, attending);
     } else {
-        attend_tiles(walk, layer, together);
+        attend_tiles(walk, attending, together);
     }
 }

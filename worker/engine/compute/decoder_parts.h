@@ -17,9 +17,9 @@
 #include "worker/engine/threads/pool.h"
 
 enum {
-    DECODER_PRIVATE_TOKENS = 4,  /* up to this many, every thread prepares inputs for itself instead of meeting */
-    DECODER_GATING_PACKS = 4,    /* of gate and up that a thread holds for a step's most tokens */
-    DECODER_PHASES_PER_LAYER = 8 /* at most, that deal items dynamically */
+    DECODER_PRIVATE_TOKENS = 4,   /* up to this many, every thread prepares inputs for itself instead of meeting */
+    DECODER_GATING_PACKS = 4,     /* of gate and up that a thread holds for a step's most tokens */
+    DECODER_PHASES_PER_LAYER = 16 /* at most, that deal items dynamically */
 };
 
 /* Tokens of one slot, one after the other, that attend together: each brings the q heads of one kv head. */
@@ -32,10 +32,10 @@ struct decoder_tile {
 
 /* One thread's own memory. */
 struct decoder_thread {
-    float *normed;            /* [DECODER_PRIVATE_TOKENS][columns_max] */
+    float *normed;            /* [DECODER_PRIVATE_TOKENS][the widest input] */
     float *sum;               /* [hidden] */
-    void *gating;             /* from its first line on: [2][tokens_max][DECODER_GATING_PACKS][BACKEND_PACK] floats */
-    struct backend_act act;   /* [DECODER_PRIVATE_TOKENS][columns_max] */
+    float *gating;            /* [2][tokens_max][DECODER_GATING_PACKS][BACKEND_PACK] */
+    struct backend_act act;   /* [DECODER_PRIVATE_TOKENS][the widest input] */
     struct backend_act input; /* what the next products read, as wide as they are: its own or the step's */
     struct sampler sampler;
 };
@@ -66,11 +66,17 @@ struct decoder_sparse {
     size_t thread_floats;
 };
 
+/* Bytes that decoder_take was asked for. */
+struct decoder_counted {
+    uint64_t all, shared;
+};
+
 struct decoder {
     struct decoder_config config;
-    struct model_desc shape; /* the description without its tensors: sizes only */
+    struct model_desc shape; /* the description, with layers of its own; its tensors' data must not be read */
     const struct backend *backend;
     struct pool *pool;
+    unsigned threads;
     struct group self;
     struct group *group;
     struct group_progress *progress; /* NULL: nobody watches */
@@ -88,8 +94,6 @@ struct decoder {
     size_t ropes;        /* the model's rotations: one, or MODEL_ROPES */
     double *frequencies; /* [ropes][rope_dim / 2] */
     float query_scale;
-    void (*activate)(float *gate, const float *up, size_t n); /* the backend's of the model's kind */
-    size_t columns_max;                                       /* of any matrix */
 
     /* Slots: the block tables. */
     uint32_t *tables;        /* [slots][blocks_per_slot_max] */
@@ -115,21 +119,24 @@ struct decoder {
     _Atomic int failed; /* the first enum status of a lost group */
 
     /* Activations of a step; shared ones are seen by all ranks of the stage. */
-    float *x;                         /* shared [tokens_max][hidden] */
-    float *x_other, *block;           /* shared [tokens_max][hidden]; of models that norm what a block gives */
-    float *attended;                  /* shared [tokens_max][q_heads · head_dim] */
-    float *gate;                      /* shared [tokens_max][ffn] */
-    float *logits;                    /* shared [slots][vocab]; last stage, without a device */
-    float *normed;                    /* shared [tokens_max][hidden] */
-    struct backend_act act;           /* shared [tokens_max][columns_max] */
-    float *q, *k, *v;                 /* [tokens_max][rows of the slice] */
+    float *x;               /* shared [tokens_max][hidden] */
+    float *x_other, *block; /* shared [tokens_max][hidden]; of models that norm what a block gives */
+    float *attended;        /* shared [tokens_max][the columns of o] */
+    float *gate;            /* shared [tokens_max][ffn] */
+    float *logits;          /* shared [slots][vocab]; last stage, without a device */
+    float *normed;          /* shared [tokens_max][hidden] */
+    struct backend_act act; /* shared [tokens_max][the widest input] */
+    float *ple;             /* shared [layers][tokens_max][ple_dim] */
+    struct decoder_experts *experts;
+    float *q, *k, *v, *q_gate;        /* [tokens_max][rows of the slice] */
+    float *ones;                      /* [head_dim]: the weights of a norm that has none */
     struct backend_partial *partials; /* of attention, where spans are dealt one by one */
     size_t partials_count;
     struct decoder_sparse sparse;
     float *cosines, *sines; /* [ropes][tokens_max][rope_dim / 2] */
     struct decoder_thread *thread;
-    void *memory[40]; /* what the decoder itself allocated, to be freed */
-    size_t memory_count;
+    struct decoder_taken *taken;     /* what the decoder itself allocated, to be freed */
+    struct decoder_counted *counted; /* not NULL: it is no real decoder, and only counts its memory */
 };
 
 /* Where the pool has kv head `kv_head` of the slice. */
@@ -137,6 +144,20 @@ static inline size_t decoder_place(const struct decoder *decoder, size_t kv_head
 {
     return kv_head == 0 ? decoder->first_place : decoder->other_places + kv_head;
 }
+
+/* Fills in what follows from the configuration alone. */
+void decoder_describe(struct decoder *decoder, const struct decoder_config *config);
+
+/* decoder_memory.c. Zeroed memory: from the stage's ranks where `shared`, else the decoder's own, which begins at a line.
+ * NULL: the decoder only counts. */
+void *decoder_take(struct decoder *decoder, size_t count, size_t size, bool shared);
+struct backend_act decoder_take_act(struct decoder *decoder, size_t rows, size_t tiled_rows, size_t columns,
+                                    bool shared);
+/* The most columns that the role's tensor has in the stage's layers; 0: none has it. */
+size_t decoder_widest(const struct decoder *decoder, enum model_role role);
+void decoder_memory_open(struct decoder *decoder);
+void decoder_memory_close(struct decoder *decoder);
+struct decoder_counted decoder_memory_count(const struct decoder_config *config, const struct weights_slices *slices);
 
 /* decoder_pool.c. Layers are the stage's, and kv heads those of this rank's slice of the layer. */
 uint64_t decoder_pool_block_bytes(const struct decoder_config *config, const struct weights_slices *slices);

@@ -164,6 +164,21 @@ uint64_t probe_choosing(const struct backend *backend)
     return probe.hash;
 }
 
+uint64_t probe_gates(const struct backend *backend)
+{
+    struct probe probe = {.backend = backend};
+    float *gate = probe.x, *up = gate + COLUMNS, *sum = up + COLUMNS;
+    const unsigned mode = float_mode_enter();
+    rng_init(&probe.rng, 2);
+    fill(&probe, probe.x, COUNT_OF(probe.x));
+    backend->swiglu_clamped(gate, up, COLUMNS - 1, 1.5f, 1.702f);
+    backend->sigmoid_gate(up, sum, COLUMNS - 1);
+    backend->add_scaled(sum, gate, 0.3f, COLUMNS - 1);
+    absorb(&probe, probe.x, COUNT_OF(probe.x));
+    float_mode_leave(mode);
+    return probe.hash;
+}
+
 uint64_t probe_class(const struct backend *backend, uint32_t types)
 {
     struct probe probe = {.backend = backend};
@@ -267,6 +282,8 @@ const char *probe_difference(const struct backend *other, const struct backend *
 {
     const uint32_t all = (1u << MODEL_TYPE_COUNT) - 1;
     const char *difference = probe_class(other, all) == probe_class(reference, all) ? NULL : "class";
+    if (probe_gates(other) != probe_gates(reference))
+        difference = "gates";
     const unsigned mode = float_mode_enter();
     struct rng rng;
     rng_init(&rng, 0x616c696b65);

@@ -88,6 +88,8 @@ static double yarn_scaled(const struct model_rope *rope, double frequency, size_
 
 double rope_magnitude(const struct model_rope *rope)
 {
+    if (rope->scaling == MODEL_ROPE_LONG && rope->attention_factor != 0)
+        return rope->attention_factor;
     if (rope->scaling != MODEL_ROPE_YARN)
         return 1.0;
     if (rope->attention_factor != 0)
@@ -102,20 +104,29 @@ void rope_frequencies(const struct model_desc *desc, unsigned which, double *fre
 {
     const struct model_rope *rope = &desc->rope[which];
     const double log_base = rope_log(rope->base);
-    for (size_t i = 0; i < desc->rope_dim / 2; i++) {
-        double frequency = rope_exp(-2.0 * (double)i / (double)desc->rope_dim * log_base);
+    const size_t dims = model_rope_dim(desc, which);
+    for (size_t i = 0; i < dims / 2; i++) {
+        double frequency = rope_exp(-2.0 * (double)i / (double)dims * log_base);
         if (rope->scaling == MODEL_ROPE_LINEAR)
             frequency /= rope->factor;
         else if (rope->scaling == MODEL_ROPE_LLAMA3)
             frequency = llama3_scaled(rope, frequency);
         else if (rope->scaling == MODEL_ROPE_YARN)
-            frequency = yarn_scaled(rope, frequency, i, desc->rope_dim);
+            frequency = yarn_scaled(rope, frequency, i, dims);
         else if (rope->scaling == MODEL_ROPE_STILL)
             frequency = 0;
         if (desc->rope_freq_factors != NULL && which == MODEL_ROPE_GLOBAL)
             frequency /= (double)desc->rope_freq_factors[i];
         frequencies[i] = frequency;
     }
+}
+
+float rope_query_growth(const struct model_desc *desc, uint32_t position)
+{
+    if (desc->query_growth == 0)
+        return 1.0f;
+    const size_t contexts = position / desc->query_growth_tokens;
+    return (float)(1.0 + (double)desc->query_growth * rope_log(1.0 + (double)contexts));
 }
 
 void rope_angles(const double *frequencies, size_t count, double magnitude, uint32_t position, float *cosines,

@@ -9,11 +9,13 @@
 
 #include "model/desc.h"
 
-/* [desc->rope_dim / 2] angles per position of desc->rope[which], scaling (linear, Llama 3, YaRN, factors of the file)
+/* [model_rope_dim / 2] angles per position of desc->rope[which], scaling (linear, Llama 3, YaRN, factors of the file)
  * applied. */
 void rope_frequencies(const struct model_desc *desc, unsigned which, double *frequencies);
-/* By how much a rotation makes heads longer: 1, but with YaRN. */
+/* By how much a rotation makes heads longer: 1, but with YaRN and LongRoPE. */
 double rope_magnitude(const struct model_rope *rope);
+/* What a query at this position is multiplied by besides its scale: 1 in most models. */
+float rope_query_growth(const struct model_desc *desc, uint32_t position);
 /* [count] cosines and sines of position · frequency, times `magnitude`. */
 void rope_angles(const double *frequencies, size_t count, double magnitude, uint32_t position, float *cosines,
                  float *sines);

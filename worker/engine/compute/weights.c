@@ -12,8 +12,8 @@
 #include "base/crypto.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "model/features.h"
 #include "model/roles.h"
+#include "model/view.h"
 #include "worker/engine/compute/cpu/half.h"
 
 enum {
@@ -31,7 +31,7 @@ struct job {
     size_t row_first;
     size_t rope_head_dim, rope_dim; /* not 0: rows are heads in pairs layout, wanted in halves */
     float *vector;                  /* not NULL: a vector becomes floats instead, */
-    float more;                     /* each by so much larger */
+    float more, times;              /* each by so much larger, then multiplied */
 };
 
 /* The walk's state: with `slab` NULL it only counts. */
@@ -43,118 +43,6 @@ struct builder {
     size_t jobs_count;
     struct job counted; /* where the counting walk's jobs go */
 };
-
-/* ── what a member holds ─────────────────────────────────────────────────────────────────────────────────────── */
-
-/* Rows of a matrix dealt in packs of 16. */
-static struct group_slice deal_rows(size_t rows, const struct group *group)
-{
-    const struct group_slice packs = group_deal(backend_packs(rows), group->ranks, group->rank);
-    const size_t first = MIN_OF(packs.first * BACKEND_PACK, rows);
-    return (struct group_slice){first, MIN_OF((packs.first + packs.count) * BACKEND_PACK, rows) - first};
-}
-
-static bool is_matrix(enum model_role role)
-{
-    return model_role(role)->rows != DIM_ONE;
-}
-
-static enum status check_tensor(const struct model_tensor *tensor, const char *name, struct error *error)
-{
-    if (tensor->columns % model_type_block(tensor->type) != 0)
-        return error_set(error, STATUS_UNSUPPORTED, "%s is %s with %zu columns, which is not a multiple of %zu.", name,
-                         model_type_name(tensor->type), tensor->columns, model_type_block(tensor->type));
-    return STATUS_OK;
-}
-
-static enum status check_model(const struct model_desc *desc, struct error *error)
-{
-    const char *feature = model_feature_beyond(desc, 0);
-    if (feature != NULL)
-        return error_set(error, STATUS_UNSUPPORTED,
-                         "The model has %s, which this engine can't compute; use --engine vllm.", feature);
-    if (desc->head_dim > BACKEND_HEAD_DIM_MAX || desc->head_dim % 2 != 0 || desc->rope_dim > desc->head_dim ||
-        desc->rope_dim % 2 != 0)
-        return error_set(error, STATUS_UNSUPPORTED, "Heads of %zu with %zu rotated are not supported (even, up to %d).",
-                         desc->head_dim, desc->rope_dim, BACKEND_HEAD_DIM_MAX);
-    if (desc->kv_heads == 0 || desc->q_heads % desc->kv_heads != 0)
-        return error_set(error, STATUS_UNSUPPORTED, "%zu query heads on %zu key heads are not supported.",
-                         desc->q_heads, desc->kv_heads);
-    enum status status = check_tensor(&desc->embedding, "The embedding", error);
-    if (status == STATUS_OK)
-        status = check_tensor(&desc->output, "The output matrix", error);
-    for (size_t i = 0; i < desc->layers && status == STATUS_OK; i++) {
-        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT && status == STATUS_OK; role++) {
-            if (is_matrix(role))
-                status = check_tensor(&desc->layer[i].tensor[role], "A layer's matrix", error);
-        }
-    }
-    return status;
-}
-
-static double tensor_bytes(const struct model_tensor *tensor)
-{
-    return (double)tensor->rows * (double)tensor->columns * (double)model_type_block_bytes(tensor->type) /
-           (double)model_type_block(tensor->type);
-}
-
-/* How many layers the output matrix is. One stream takes the time that a step's bytes take to read, many take that of
- * its products; where the output's type is a finer one than the layers', it has more of the bytes than of the products.
- * What was measured is between the two, nearer to the bytes: behind layers in Q4_1, a matrix in Q8_0 with 13.6 times a
- * layer's bytes and 8 times its products took as long as 11.9 layers with 4 streams, and 11.6 with 16. */
-static double output_as_layers(const struct model_desc *desc)
-{
-    double bytes = 0, products = 0;
-    for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
-        const struct model_tensor *tensor = &desc->layer[0].tensor[role];
-        if (!is_matrix(role))
-            continue;
-        bytes += tensor_bytes(tensor);
-        products += (double)tensor->rows * (double)tensor->columns;
-    }
-    const double output_products = (double)desc->output.rows * (double)desc->output.columns;
-    return (2 * tensor_bytes(&desc->output) / bytes + output_products / products) / 3;
-}
-
-/* A stage's layers, so that a decode step takes about as long on all stages. Of a prompt only the last token needs the
- * output matrix: its prefill is uneven. */
-struct group_slice weights_layers(const struct model_desc *desc, unsigned stages, unsigned stage)
-{
-    if (stages == 1)
-        return (struct group_slice){0, desc->layers};
-    const double output_layers = output_as_layers(desc);
-    const double share = ((double)desc->layers + output_layers) / stages - output_layers;
-    const size_t last = MIN_OF(share > 1 ? (size_t)(share + 0.5) : 1, desc->layers - (stages - 1));
-    if (stage + 1 == stages)
-        return (struct group_slice){desc->layers - last, last};
-    return group_deal(desc->layers - last, stages - 1, stage);
-}
-
-enum status weights_slices(const struct model_desc *desc, const struct group *group, struct weights_slices *out,
-                           struct error *error)
-{
-    enum status status = check_model(desc, error);
-    if (status != STATUS_OK)
-        return status;
-    if (group->stages > desc->layers)
-        return error_set(error, STATUS_UNSUPPORTED, "%u stages exceed the model's %zu layers.", group->stages,
-                         desc->layers);
-    if (group->ranks > desc->q_heads)
-        return error_set(error, STATUS_UNSUPPORTED, "%u ranks exceed the model's %zu query heads.", group->ranks,
-                         desc->q_heads);
-    const size_t per_kv = desc->q_heads / desc->kv_heads;
-    struct weights_slices slices = {.layers = weights_layers(desc, group->stages, group->stage),
-                                    .q_heads = group_deal(desc->q_heads, group->ranks, group->rank),
-                                    .hidden = deal_rows(desc->hidden, group),
-                                    .ffn = deal_rows(desc->ffn, group),
-                                    .embedding = group_is_head(group)};
-    slices.kv_heads.first = slices.q_heads.first / per_kv;
-    slices.kv_heads.count = (slices.q_heads.first + slices.q_heads.count - 1) / per_kv + 1 - slices.kv_heads.first;
-    if (group_is_last_stage(group))
-        slices.vocab = deal_rows(desc->vocab_size, group);
-    *out = slices;
-    return STATUS_OK;
-}
 
 /* ── packing ─────────────────────────────────────────────────────────────────────────────────────────────────── */
 
@@ -174,22 +62,18 @@ static size_t source_row(const struct job *job, size_t row)
     return head * job->rope_head_dim + (i < half ? 2 * i : 2 * (i - half) + 1);
 }
 
-static size_t row_bytes(const struct model_tensor *tensor)
-{
-    return tensor->columns / model_type_block(tensor->type) * model_type_block_bytes(tensor->type);
-}
-
 static void pack_one(const struct job *job, size_t pack)
 {
     const struct model_tensor *tensor = job->tensor;
-    const uint8_t *rows[BACKEND_PACK];
-    for (size_t o = 0; o < BACKEND_PACK; o++) {
-        const size_t row = pack * BACKEND_PACK + o;
-        rows[o] =
-            row < job->matrix.rows ? tensor->data + source_row(job, job->row_first + row) * row_bytes(tensor) : NULL;
-    }
+    const size_t bytes = model_row_bytes(tensor), first = pack * BACKEND_PACK;
+    uint8_t *gathered = tensor->column_stride != 0 ? mem_alloc(BACKEND_PACK * bytes) : NULL;
+    const uint8_t *rows[BACKEND_PACK] = {0};
+    for (size_t o = 0; o < BACKEND_PACK && first + o < job->matrix.rows; o++)
+        rows[o] = model_tensor_row(tensor, source_row(job, job->row_first + first + o),
+                                   gathered != NULL ? gathered + o * bytes : NULL);
     uint8_t *to = job->matrix.data + pack * job->matrix.pack_bytes;
-    types_pack(tensor->type, rows, tensor->columns, to); /* the slab is zeroed */
+    types_pack_rows(tensor, rows, to); /* the slab is zeroed */
+    mem_free(gathered);
 }
 
 static float element_of(const struct model_tensor *tensor, size_t i)
@@ -207,19 +91,23 @@ static float element_of(const struct model_tensor *tensor, size_t i)
 static void copy_vector(const struct job *job)
 {
     for (size_t i = 0; i < job->matrix.rows; i++)
-        job->vector[i] = element_of(job->tensor, source_row(job, job->row_first + i)) + job->more;
+        job->vector[i] = (element_of(job->tensor, source_row(job, job->row_first + i)) + job->more) * job->times;
+}
+
+static struct backend_matrix matrix_of(const struct model_tensor *tensor, size_t rows, uint8_t *data)
+{
+    return (struct backend_matrix){.type = tensor->type,
+                                   .rows = rows,
+                                   .columns = tensor->columns,
+                                   .packs = backend_packs(rows),
+                                   .pack_bytes = types_pack_bytes(tensor->type, tensor->columns),
+                                   .data = data};
 }
 
 static struct backend_matrix pack_job(struct job job, size_t rows, uint8_t *data)
 {
-    const struct model_tensor *tensor = job.tensor;
-    job.matrix = (struct backend_matrix){.type = tensor->type,
-                                         .rows = rows,
-                                         .columns = tensor->columns,
-                                         .packs = backend_packs(rows),
-                                         .pack_bytes = types_pack_bytes(tensor->type, tensor->columns),
-                                         .data = data};
-    memset(data, 0, weights_matrix_bytes(tensor->type, rows, tensor->columns));
+    job.matrix = matrix_of(job.tensor, rows, data);
+    memset(data, 0, job.matrix.packs * job.matrix.pack_bytes);
     for (size_t pack = 0; pack < job.matrix.packs; pack++)
         pack_one(&job, pack);
     return job.matrix;
@@ -228,6 +116,32 @@ static struct backend_matrix pack_job(struct job job, size_t rows, uint8_t *data
 void weights_pack(const struct model_tensor *tensor, uint8_t *data, struct backend_matrix *out)
 {
     *out = pack_job((struct job){.tensor = tensor}, tensor->rows, data);
+}
+
+/* How a role's tensor is copied, from a file that has its heads in that layout. */
+static struct job role_job(const struct model_desc *desc, const struct model_layer *layer, enum model_role role,
+                           enum model_rope_layout layout)
+{
+    const struct model_role_row *row = model_role(role);
+    struct job job = {.tensor = &layer->tensor[role],
+                      .more = row->norm && desc->norms_less_one ? 1.0F : 0.0F,
+                      .times = role == ROLE_ROUTER_NORM ? desc->experts.input_scale : 1.0F};
+    if (row->rotated && layout == MODEL_ROPE_PAIRS) {
+        job.rope_dim = model_rope_dim(desc, layer->rope);
+        job.rope_head_dim = layer->mixer == MODEL_LATENT ? job.rope_dim : model_layer_sizes(desc, layer).head_dim;
+    }
+    return job;
+}
+
+void weights_pack_slice(const struct model_desc *desc, const struct weights_slices *slices,
+                        const struct model_layer *layer, enum model_role role, const struct model_tensor *tensor,
+                        enum model_rope_layout layout, uint8_t *data, struct backend_matrix *out)
+{
+    const struct group_slice rows = weights_part(desc, slices, layer, role).rows;
+    struct job job = role_job(desc, layer, role, layout);
+    job.tensor = tensor;
+    job.row_first = rows.first;
+    *out = pack_job(job, rows.count, data);
 }
 
 /* ── the walk ────────────────────────────────────────────────────────────────────────────────────────────────── */
@@ -239,108 +153,98 @@ static uint8_t *builder_take(struct builder *builder, size_t bytes)
     return at;
 }
 
-static struct job *builder_job(struct builder *builder, const struct model_tensor *tensor, struct group_slice rows,
-                               bool rope)
+/* Lists the job for tensor `i` of the part. */
+static struct job *builder_job(struct builder *builder, struct job job, struct weights_part part, size_t i)
 {
-    struct job *job = builder->slab == NULL ? &builder->counted : &builder->jobs[builder->jobs_count];
+    struct job *listed = builder->slab == NULL ? &builder->counted : &builder->jobs[builder->jobs_count];
     builder->jobs_count++;
-    *job = (struct job){.tensor = tensor, .row_first = rows.first};
-    job->matrix.rows = rows.count;
-    if (rope && builder->desc->rope_layout == MODEL_ROPE_PAIRS) {
-        job->rope_head_dim = builder->desc->head_dim;
-        job->rope_dim = builder->desc->rope_dim;
+    *listed = job;
+    listed->tensor = model_stack_at(job.tensor, part.stack.first + i);
+    listed->row_first = part.rows.first;
+    listed->matrix.rows = part.rows.count;
+    return listed;
+}
+
+static struct backend_matrix add_matrix(struct builder *builder, struct job job, struct weights_part part)
+{
+    const size_t bytes = weights_matrix_bytes(job.tensor->type, part.rows.count, job.tensor->columns);
+    struct backend_matrix first = {0};
+    for (size_t i = 0; i < part.stack.count; i++) {
+        const struct backend_matrix matrix = matrix_of(job.tensor, part.rows.count, builder_take(builder, bytes));
+        builder_job(builder, job, part, i)->matrix = matrix;
+        if (i == 0)
+            first = matrix;
     }
-    return job;
+    return first;
 }
 
-static struct backend_matrix add_matrix(struct builder *builder, const struct model_tensor *tensor,
-                                        struct group_slice rows, bool rope)
+static const float *add_vector(struct builder *builder, struct job job, struct weights_part part)
 {
-    uint8_t *data = builder_take(builder, weights_matrix_bytes(tensor->type, rows.count, tensor->columns));
-    const struct backend_matrix matrix = {.type = tensor->type,
-                                          .rows = rows.count,
-                                          .columns = tensor->columns,
-                                          .packs = backend_packs(rows.count),
-                                          .pack_bytes = types_pack_bytes(tensor->type, tensor->columns),
-                                          .data = data};
-    builder_job(builder, tensor, rows, rope)->matrix = matrix;
-    return matrix;
-}
-
-static const float *add_vector(struct builder *builder, const struct model_tensor *tensor, struct group_slice range,
-                               const struct model_role_row *row)
-{
-    if (tensor->data == NULL)
+    if (job.tensor->data == NULL)
         return NULL;
-    float *data = (float *)(void *)builder_take(builder, range.count * sizeof(float));
-    struct job *job = builder_job(builder, tensor, range, row->rotated);
-    job->vector = data;
-    job->more = row->norm && builder->desc->norms_less_one ? 1.0F : 0.0F;
+    float *data = (float *)(void *)builder_take(builder, part.stack.count * part.rows.count * sizeof(float));
+    for (size_t i = 0; i < part.stack.count; i++)
+        builder_job(builder, job, part, i)->vector = data != NULL ? data + i * part.rows.count : NULL;
     return data;
-}
-
-/* The rows of a matrix, or the elements of a vector, that a member needs: those of its outputs, or of its heads; what
- * is as wide as the residual stream it needs whole. */
-static struct group_slice part_of(const struct model_desc *desc, const struct weights_slices *slices,
-                                  enum model_role role)
-{
-    const struct model_role_row *row = model_role(role);
-    switch (is_matrix(role) ? row->rows : row->columns) {
-    case DIM_Q:
-        return (struct group_slice){slices->q_heads.first * desc->head_dim, slices->q_heads.count * desc->head_dim};
-    case DIM_KV:
-        return (struct group_slice){slices->kv_heads.first * desc->head_dim, slices->kv_heads.count * desc->head_dim};
-    case DIM_FFN:
-        return slices->ffn;
-    default:
-        return is_matrix(role) ? slices->hidden : (struct group_slice){0, model_dim(desc, row->columns)};
-    }
-}
-
-void weights_pack_slice(const struct model_desc *desc, const struct weights_slices *slices, enum model_role role,
-                        const struct model_tensor *tensor, enum model_rope_layout layout, uint8_t *data,
-                        struct backend_matrix *out)
-{
-    const struct group_slice part = part_of(desc, slices, role);
-    const bool is_permuted = model_role(role)->rotated && layout == MODEL_ROPE_PAIRS;
-    const struct job job = {.tensor = tensor,
-                            .row_first = part.first,
-                            .rope_head_dim = is_permuted ? desc->head_dim : 0,
-                            .rope_dim = desc->rope_dim};
-    *out = pack_job(job, part.count, data);
 }
 
 static void add_layer(struct builder *builder, const struct weights_slices *slices, const struct model_layer *from,
                       struct weights_layer *to)
 {
-    to->window = from->window;
-    to->rope = from->rope;
-    for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
-        const struct group_slice part = part_of(builder->desc, slices, role);
-        const struct model_role_row *row = model_role(role);
-        if (is_matrix(role))
-            to->matrix[role] = add_matrix(builder, &from->tensor[role], part, row->rotated);
+    const struct model_desc *desc = builder->desc;
+    const struct model_sizes sizes = model_layer_sizes(desc, from);
+    const bool v_is_k = from->tensor[ROLE_V].data != NULL && from->tensor[ROLE_V].data == from->tensor[ROLE_K].data;
+    *to = (struct weights_layer){.kv_heads = weights_kv_heads(desc, slices, from),
+                                 .per_kv = desc->q_heads / sizes.kv_heads,
+                                 .head_dim = sizes.head_dim,
+                                 .rope_dim = model_rope_dim(desc, from->rope),
+                                 .ffn = sizes.ffn,
+                                 .attended = model_layer_dim(desc, from, DIM_ATTENDED),
+                                 .window = from->window,
+                                 .kv_back = from->kv_back,
+                                 .rope = from->rope,
+                                 .mixer = from->mixer,
+                                 .routed = from->routed,
+                                 .output_scale = from->output_scale};
+    for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        if (from->tensor[role].columns == 0)
+            continue;
+        const struct weights_part part = weights_part(desc, slices, from, role);
+        const struct job job = role_job(desc, from, role, desc->rope_layout);
+        to->first_row[role] = part.rows.first;
+        if (role == ROLE_V && v_is_k && desc->rope_layout == MODEL_ROPE_HALVES)
+            to->matrix[role] = to->matrix[ROLE_K];
+        else if (weights_is_matrix(role))
+            to->matrix[role] = add_matrix(builder, job, part);
         else
-            to->vector[role] = add_vector(builder, &from->tensor[role], part, row);
+            to->vector[role] = add_vector(builder, job, part);
     }
+}
+
+static struct weights_part single(size_t first, size_t count)
+{
+    return (struct weights_part){.stack = {0, 1}, .rows = {first, count}};
 }
 
 static void build(struct builder *builder, const struct weights_slices *slices, struct weights *weights)
 {
     const struct model_desc *desc = builder->desc;
-    const bool last = slices->vocab.count > 0;
     for (size_t i = 0; i < slices->layers.count; i++)
         add_layer(builder, slices, &desc->layer[slices->layers.first + i], &weights->layer[i]);
-    if (last) {
-        weights->output_norm = add_vector(builder, &desc->output_norm, (struct group_slice){0, desc->hidden},
-                                          model_role(ROLE_ATTN_NORM)); /* is like any other */
-        weights->output = add_matrix(builder, &desc->output, slices->vocab, false);
+    if (slices->vocab.count > 0) {
+        /* The logits are linear in the last norm's weights, which so can carry their scale. */
+        const struct job norm = {.tensor = &desc->output_norm,
+                                 .more = desc->norms_less_one ? 1.0F : 0.0F,
+                                 .times = desc->logit_scale != 0 ? desc->logit_scale : 1.0F};
+        weights->output_norm = add_vector(builder, norm, single(0, desc->hidden));
+        weights->output = add_matrix(builder, (struct job){.tensor = &desc->output},
+                                     single(slices->vocab.first, slices->vocab.count));
     }
     if (slices->embedding) {
         const bool shared = desc->output.data == desc->embedding.data && slices->vocab.count == desc->vocab_size;
         weights->embedding =
             shared ? weights->output
-                   : add_matrix(builder, &desc->embedding, (struct group_slice){0, desc->vocab_size}, false);
+                   : add_matrix(builder, (struct job){.tensor = &desc->embedding}, single(0, desc->vocab_size));
     }
 }
 
@@ -360,14 +264,17 @@ struct packing {
     _Atomic size_t *next; /* [jobs_count]: the next pack to take */
 };
 
-/* The packs up to `last` are done, and most of those before. */
+/* The packs up to `last` are done, and most of those before. Rows that are a small part of their pages stay: other jobs
+ * would read those pages again and again. */
 static void release(const struct packing *packing, const struct job *job, size_t first, size_t last)
 {
-    const size_t bytes = BACKEND_PACK * row_bytes(job->tensor);
-    const uint8_t *data = job->tensor->data + job->row_first * row_bytes(job->tensor);
+    const struct model_tensor *tensor = job->tensor;
+    const uint8_t *data = model_row_place(tensor, job->row_first);
+    const size_t span = (size_t)(model_row_place(tensor, job->row_first + job->matrix.rows - 1) - data);
+    const size_t bytes = span / job->matrix.packs;
     const size_t from = first * bytes / RELEASE_BYTES * RELEASE_BYTES;
-    const size_t to = last == job->matrix.packs ? last * bytes : last * bytes / RELEASE_BYTES * RELEASE_BYTES;
-    if (to > from)
+    const size_t to = last == job->matrix.packs ? span : last * bytes / RELEASE_BYTES * RELEASE_BYTES;
+    if (to > from && span <= 2 * job->matrix.rows * model_row_bytes(tensor))
         model_release(packing->desc, data + from, to - from);
 }
 
@@ -403,12 +310,12 @@ static size_t slab_bytes(size_t used)
 static bool key_of(const struct model_desc *desc, const struct weights_slices *slices,
                    uint8_t out[WEIGHTS_SHARED_KEY_BYTES])
 {
-    uint8_t files[32], hash[32], numbers[13 * 8];
+    uint8_t files[32], hash[32], numbers[15 * 8];
     const uint64_t values[] = {slices->layers.first,  slices->layers.count,   slices->q_heads.first,
                                slices->q_heads.count, slices->kv_heads.first, slices->kv_heads.count,
                                slices->hidden.first,  slices->hidden.count,   slices->ffn.first,
                                slices->ffn.count,     slices->vocab.first,    slices->vocab.count,
-                               slices->embedding};
+                               slices->embedding,     slices->rank,           slices->ranks};
     if (!model_files_id(desc, files))
         return false;
     CHECK(sizeof values == sizeof numbers);

@@ -12,7 +12,7 @@
 #include "base/mem.h"
 #include "worker/engine/threads/pool.h"
 
-enum { SHARED_MAX = 16 };
+enum { SHARED_MAX = 48 };
 
 struct local_stage {
     struct pool_barrier gather;

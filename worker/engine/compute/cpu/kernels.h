@@ -551,6 +551,7 @@ static void kernel_gather(const struct backend_matrix *matrix, size_t row, float
 
 #include "worker/engine/compute/cpu/attention.h"
 #include "worker/engine/compute/cpu/choosing.h"
+#include "worker/engine/compute/cpu/gates.h"
 #include "worker/engine/compute/cpu/recurrence.h"
 
 /* ── sampling ────────────────────────────────────────────────────────────────────────────────────────────────── */
@@ -590,6 +591,7 @@ static double kernel_softmax_weights(const float *values, size_t n, float max, f
         .name = (path), .tile_bytes = (bytes_of_tiles), .quantize = (quantize_row), .norm = kernel_norm,               \
         .layer_norm = kernel_layer_norm, .matmul = (matrix_product), .gather = kernel_gather, .rope = kernel_rope,     \
         .swiglu = kernel_swiglu, .geglu = kernel_geglu, .gelu = kernel_gelu, .softcap = kernel_softcap,                \
+        .swiglu_clamped = kernel_swiglu_clamped, .sigmoid_gate = kernel_sigmoid_gate, .add_scaled = kernel_add_scaled, \
         .kv_store = kernel_kv_store, .kv_summarize = kernel_kv_summarize, .kv_choose = kernel_kv_choose,               \
         .attend = kernel_attend, .attend_merge = kernel_attend_merge, .attend_finish = kernel_attend_finish,           \
         .recur = kernel_recur, .argmax = kernel_argmax, .softmax_weights = kernel_softmax_weights                      \

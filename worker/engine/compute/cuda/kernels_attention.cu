@@ -24,7 +24,7 @@ enum {
     DIMENSIONS = 4,            /* of a thread: pairs 2i and 128 + 2i */
     IDS = 4,                   /* spans whose block ids are at hand */
     BUSY = 1024,               /* thread blocks that need no splitting, although some may take long */
-    QUERY_BYTES = 4 * (BACKEND_HEAD_DIM_MAX + BACKEND_SPAN)
+    QUERY_BYTES = 4 * (BACKEND_DEVICE_HEAD_DIM_MAX + BACKEND_SPAN)
 };
 
 struct attend {
@@ -84,7 +84,7 @@ DEVICE unsigned seen(const struct attend_shared *shared, unsigned i, unsigned sp
 
 DEVICE float *query_at(struct attend_shared *shared, unsigned i)
 {
-    return (float *)(void *)shared->bytes + i * BACKEND_HEAD_DIM_MAX;
+    return (float *)(void *)shared->bytes + i * BACKEND_DEVICE_HEAD_DIM_MAX;
 }
 
 DEVICE float *weights_at(struct attend_shared *shared, const unsigned queries, unsigned i)

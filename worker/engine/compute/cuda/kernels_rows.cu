@@ -245,7 +245,7 @@ void kernels_activate(cudaStream_t stream, enum model_act act, float *gate, size
 
 /* ── queries, keys, values ───────────────────────────────────────────────────────────────────────────────────── */
 
-enum { WARP = 32, OWN = BACKEND_HEAD_DIM_MAX / WARP };
+enum { WARP = 32, OWN = BACKEND_DEVICE_HEAD_DIM_MAX / WARP };
 
 struct store {
     const uint32_t *positions, *slots, *tables;

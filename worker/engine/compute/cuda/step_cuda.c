@@ -321,7 +321,7 @@ static void part_input(void *context, enum layer_rows rows, const float *norm, b
         step->input = prepare(step, device->gate, NULL, step->tokens, config->ffn, norm, integer);
 }
 
-static void part_heads(void *context, size_t layer)
+static void part_mix(void *context, size_t layer)
 {
     struct step *step = context;
     const struct device *device = step->device;
@@ -332,12 +332,7 @@ static void part_heads(void *context, size_t layer)
     const struct kernels_attention attention = attention_of(step, layer);
     fast_multiply(&device->fast, qkv, COUNT_OF(qkv));
     kernels_store(device->ranks.stream, &attention);
-}
-
-static void part_attend(void *context, size_t layer)
-{
-    const struct step *step = context;
-    const struct kernels_attention attention = attention_of(step, layer);
+    part_note(context, layer, GROUP_ATTEND);
     kernels_attend(step->device->ranks.stream, &attention);
 }
 
@@ -378,13 +373,8 @@ static bool part_add(void *context, const struct backend_matrix *matrix, const f
     return gather(step, to, device->hidden_first);
 }
 
-static const struct layer_parts parts = {.note = part_note,
-                                         .input = part_input,
-                                         .heads = part_heads,
-                                         .attend = part_attend,
-                                         .gate = part_gate,
-                                         .gather = part_gather,
-                                         .add = part_add};
+static const struct layer_parts parts = {
+    .note = part_note, .input = part_input, .mix = part_mix, .gate = part_gate, .gather = part_gather, .add = part_add};
 
 /* ── both ends ───────────────────────────────────────────────────────────────────────────────────────────────── */
 
