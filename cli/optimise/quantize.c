@@ -123,7 +123,8 @@ static enum status read_text(const char *path, struct bytes built_in, const stru
 static void take_evenly(const struct corpus *from, size_t tokens_max, struct corpus *to)
 {
     size_t seen = 0, taken = 0;
-    for (const struct corpus_chunk *chunk = from->chunks; chunk < from->chunks + from->count; chunk++) {
+    for (size_t n = 0; n < from->count; n++) {
+        const struct corpus_chunk *chunk = &from->chunks[n];
         seen += chunk->count;
         if (taken + chunk->count <= seen * tokens_max / from->ids.count) {
             corpus_add(to, from->ids.data, *chunk);
