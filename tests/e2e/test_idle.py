@@ -19,7 +19,7 @@ from tests.e2e.confined import small_disk
 from tests.e2e.conftest import make_model
 from tests.e2e.services import Host, Service
 
-MEMORY_MIB, POOL_TOKENS = 60, 120_000
+MEMORY_MIB, POOL_TOKENS = 200, 360_000  # room for one engine, also with what a sanitizer adds to it
 # Starts and stops real agents, as IPMI would their machines. They boot while the file `booting` exists. Nothing answers for n3.
 POWER = """#!/bin/sh
 cd "{folder}"
