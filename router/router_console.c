@@ -20,8 +20,9 @@ enum { ARENA_BYTES = 64 << 20, BODY_BYTES_MAX = 8 << 20, FIRST_ASK_US = 500000 }
     "require-trusted-types-for 'script'; trusted-types 'none'\r\n"
 
 /* The leader is asked in this order, so STATUS comes last and its age is that of all. */
-enum answer { NODES, LATENCY, CHANGES, STATUS, ANSWERS };
-static const enum proto_opcode opcodes[ANSWERS] = {PROTO_NODES, PROTO_LATENCY, PROTO_CHANGES, PROTO_STATUS};
+enum answer { NODES, LATENCY, CHANGES, BUDGETS, STATUS, ANSWERS };
+static const enum proto_opcode opcodes[ANSWERS] = {PROTO_NODES, PROTO_LATENCY, PROTO_CHANGES, PROTO_BUDGETS,
+                                                   PROTO_STATUS};
 
 struct report {
     struct buf frame;
@@ -94,6 +95,7 @@ void console_tick(struct router *router)
         ask(router, PROTO_LATENCY_ASK, &(struct proto_latency_ask){0});
         ask(router, PROTO_CHANGES_ASK,
             &(struct proto_changes_ask){.incarnation = known->incarnation, .wanted_index = known->wanted_index});
+        ask(router, PROTO_BUDGETS_ASK, &(struct proto_budgets_ask){0});
         ask(router, PROTO_STATUS_ASK, &(struct proto_status_ask){0});
     }
 }
@@ -236,6 +238,7 @@ void console_fleet(struct router *router, const struct router_event *event, cons
                                         .status = &answer_of(console, STATUS)->status,
                                         .nodes = &answer_of(console, NODES)->nodes,
                                         .latency = &answer_of(console, LATENCY)->latency,
+                                        .budgets = &answer_of(console, BUDGETS)->budgets,
                                         .changes = &answer_of(console, CHANGES)->changes};
     struct buf body;
     buf_init(&body, BODY_BYTES_MAX);

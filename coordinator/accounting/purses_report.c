@@ -107,3 +107,44 @@ enum status purses_report(const struct purses *purses, const struct fsm *fsm, co
     mem_free(answer.budgets);
     return status;
 }
+
+static void add_brief(const struct fsm *fsm, const struct fsm_budget *budget, const struct fsm_window *window,
+                      struct proto_budgets *answer)
+{
+    const struct fsm_allowance *allowance = fsm_allowance(fsm, budget->owner);
+    answer->budgets[answer->budgets_count++] =
+        (struct proto_budget_report){.owner = bytes_of_text(budget->owner),
+                                     .kind = budget->kind,
+                                     .limit = budget->limit,
+                                     .spent = window != NULL ? window->spent : 0,
+                                     .holder = bytes_of_text(allowance != NULL ? allowance->owner : ""),
+                                     .model = bytes_of_text(allowance != NULL ? allowance->model : "")};
+}
+
+/* There may be 262,144, so they are chosen by their windows' marks and not sorted. */
+enum status purses_report_briefly(const struct fsm *fsm, struct buf *out, struct error *error)
+{
+    struct proto_budget_report budgets[PURSES_BRIEF_MAX];
+    struct proto_budgets answer = {.budgets = budgets, .hour = fsm->hour};
+    for (unsigned mark = PURSE_MARKS; mark-- > 0;) {
+        for (size_t i = 0; i < fsm->windows.count && answer.budgets_count < PURSES_BRIEF_MAX; i++) {
+            const struct fsm_window *window = FSM_AT(fsm->windows, fsm_window, i);
+            const struct fsm_budget *budget =
+                window->marks >> mark == 1 && window->window == purse_window(window->kind, fsm->hour)
+                    ? fsm_budget(fsm, bytes_of_text(window->owner), window->kind)
+                    : NULL;
+            if (budget != NULL) {
+                add_brief(fsm, budget, window, &answer);
+            }
+        }
+    }
+    for (size_t i = fsm->budgets.count; i-- > 0 && answer.budgets_count < PURSES_BRIEF_MAX;) { /* tenants sort last */
+        const struct fsm_budget *budget = FSM_AT(fsm->budgets, fsm_budget, i);
+        const struct fsm_window *window =
+            fsm_window(fsm, bytes_of_text(budget->owner), budget->kind, purse_window(budget->kind, fsm->hour));
+        if (window == NULL || window->marks == 0) {
+            add_brief(fsm, budget, window, &answer);
+        }
+    }
+    return proto_encode(out, PROTO_BUDGETS, &answer, error);
+}

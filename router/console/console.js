@@ -350,7 +350,7 @@ function nodesPage(fleet) {
 
 const COMMANDS = {
   cmd_budget_put: "budget set", cmd_budget_remove: "budget removed", cmd_grace_put: "grace amount", cmd_alert_put: "budget alerts",
-  cmd_limit_put: "rate limits", cmd_key_rotate: "rotated", cmd_key_tier: "tier", cmd_tenant_target: "TTFT target or fallback",
+  cmd_limit_put: "rate limits", cmd_key_rotate: "rotated", cmd_key_tier: "tier", cmd_key_scope: "scope", cmd_tenant_target: "TTFT target or fallback",
   cmd_node_price: "price", cmd_node_labels: "labels", cmd_node_copies: "copies", cmd_node_power: "power",
 };
 
@@ -425,6 +425,21 @@ function usageCard(title, field, groups, next) {
         money(cost(rows)), total > 0 && meter(cost(rows) / total, percent(cost(rows) / total)), ...(next ? [name && command(next(word(name)))] : [])])));
 }
 
+const BUDGETS = ["day", "month", "total", "tokens-day", "tokens-month", "tokens-total"]; // enum budget_kind
+
+function budgetsCard(budgets) {
+  const shareOf = ({ spent = 0, limit }) => (limit ? spent / limit : 1);
+  const row = (budget) => {
+    const { kind = 0, model, spent = 0, limit = 0 } = budget, [, whose, name] = (budget.holder ?? budget.owner).match(/^(\w+)\/(.*)$/s);
+    const amount = (n) => (kind < 3 ? money(n / MONEY_UNIT) : short(n));
+    return [[h("span.name", name), h("small", model ? `${whose}, on ${model}` : whose)], BUDGETS[kind], amount(spent), amount(limit),
+      meter(shareOf(budget), percent(shareOf(budget))),
+      command(`shoal budget set --${whose} ${word(name)}${model ? ` --model ${word(model)}` : ""} --${BUDGETS[kind]} AMOUNT`)];
+  };
+  return card("Budgets", command("shoal budget show"), !budgets.length ? empty("No budgets are set.")
+    : table(["Owner", "Budget", "#Spent", "#Limit", "Used", "Change it"], budgets.toSorted((a, b) => shareOf(b) - shareOf(a)).map(row)));
+}
+
 function costsPage() {
   if (state.costs?.hours !== hoursShown()) return h(".card", empty("Loading…"));
   const { tenants: used, nodes, missing } = state.costs, measure = cost(used) > 0 ? cost : tokens;
@@ -441,6 +456,7 @@ function costsPage() {
     stats(...common, ["Cost of nodes", money(cost(nodes)), `${short(nodeHours(nodes))} node hours`],
       ["Idle cost", money(cost(idle)), nodes.length ? `idle ${percent(nodeHours(idle) / nodeHours(nodes))} of the time` : "no node has reported yet"]),
     h(".columns", spending, costChart(["Node hours, busy and idle", "Cost of nodes, busy and idle"], [["busy", busy, 0], ["idle", idle, 5]], nodeHours)),
+    state.fleet ? budgetsCard(state.fleet.budgets) : h("section"),
     usageCard("Tenants", "tenant", groups, (name) => `shoal budget set --tenant ${name} --month AMOUNT`),
     usageCard("Models", "model", ranked(used, "model", measure), (name) => `shoal price set ${name} --output PRICE`),
     h(".commands", ["shoal cost --by node", "shoal node set NODE --price 2.10", "shoal node set NODE --power auto"].map(command))];
@@ -517,7 +533,7 @@ const PAGES = {
   overview: { title: "Overview", ofFleet: overviewPage },
   models: { title: "Models", ofFleet: modelsPage, list: "replicas" },
   nodes: { title: "Nodes", ofFleet: nodesPage, list: "nodes" },
-  costs: { title: "Costs", show: costsPage, load: loadCosts, aside: rangeChoice },
+  costs: { title: "Costs", show: costsPage, load: async () => ({ ...(await loadCosts()), ...(seesFleet() && (await loadFleet())) }), aside: rangeChoice },
   changes: { title: "Changes", ofFleet: changesPage },
   playground: { title: "Playground", show: playgroundPage, load: loadModels },
 };

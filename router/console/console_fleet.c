@@ -266,6 +266,7 @@ void console_fleet_write(const struct console_fleet *fleet, const struct console
     write_list(out, "demotions", "demotion", status->demotions, status->demotions_count);
     write_list(out, "adapters", "adapter_status", status->adapters, status->adapters_count);
     write_list(out, "changes", "change_summary", fleet->changes->changes, fleet->changes->changes_count);
+    write_list(out, "budgets", "budget_report", fleet->budgets->budgets, fleet->budgets->budgets_count);
     write_page(fleet, query, (struct page){"members", is_member, 0, UINT64_MAX, false}, out);
     write_page(fleet, query, (struct page){"problems", is_problem, 0, CONSOLE_PROBLEMS_MAX, false}, out);
     if (strcmp(query->list, "nodes") == 0) {

@@ -16,6 +16,7 @@ struct console_fleet {
     const struct proto_nodes *nodes;
     const struct proto_latency *latency;
     const struct proto_changes *changes;
+    const struct proto_budgets *budgets;
 };
 
 struct console_query {

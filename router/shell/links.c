@@ -119,7 +119,8 @@ static void coordinator_received(void *context, struct bytes frame)
         links_follow_coordinators(shell, false); /* the sender may be none any more */
         return;
     }
-    if (opcode == PROTO_STATUS || opcode == PROTO_NODES || opcode == PROTO_LATENCY || opcode == PROTO_CHANGES) {
+    if (opcode == PROTO_STATUS || opcode == PROTO_NODES || opcode == PROTO_LATENCY || opcode == PROTO_CHANGES ||
+        opcode == PROTO_BUDGETS) {
         struct router_event event = {.kind = ROUTER_REPORT, .frame = frame}; /* the core keeps it */
         shell_step(shell, &event);
         return;

@@ -13,7 +13,7 @@ from tests.e2e.cluster import Cluster, wait_for
 from tests.e2e.conftest import make_model
 
 MARKUP = "<script>"
-PAGES = {"overview": "Replicas ready", "models": "shoal node drain", "nodes": "Coordinators and routers", "costs": "Idle cost",
+PAGES = {"overview": "Replicas ready", "models": "shoal node drain", "nodes": "Coordinators and routers", "costs": "Budgets",
          "changes": "Created tenant", "playground": "Requests are real"}
 
 
@@ -107,6 +107,14 @@ def test_changes_have_numbers_but_no_paths_or_urls(cluster):
     assert "ttft_ms 0 → 3000" in seen["changes"][0]["things"][0]["detail"]
     assert {"kind": "tenant", "name": MARKUP, "action": "created"} in [change["things"][0] for change in seen["changes"]]
     assert "hidden" not in json.dumps(seen) and str(cluster.model.parent) not in json.dumps(seen)
+
+
+def test_budgets_come_without_their_webhooks(cluster):
+    cluster.shoal("budget set", "--tenant", MARKUP, "--month", 500, "--alert-url", "http://127.0.0.1:1/hook")
+    cluster.shoal("budget set", "--tenant", MARKUP, "--model", cluster.model_name, "--tokens-day", 1000)
+    complete(cluster, cluster.marked_key)
+    answer = fleet(cluster, until=lambda answer: len([one for one in answer["budgets"] if one.get("spent")]) == 2)
+    assert {one.get("model") for one in answer["budgets"]} == {None, cluster.model_name} and "hook" not in json.dumps(answer)
 
 
 def test_the_scope_is_in_lists_and_fleet_files(cluster, tmp_path):
