@@ -80,7 +80,7 @@ static unsigned replicas_count;
 static struct fetch fetches[FETCHES_MAX];
 static uint64_t handles;
 static struct counts {
-    unsigned moves, losses, fetched, kept;
+    unsigned moves, losses, fetched, kept, accepted, rejected;
 } counts; /* of all schedules: that things did happen */
 
 static unsigned below(unsigned bound)
@@ -95,6 +95,7 @@ static void make_streams(void)
     for (uint32_t s = 0; s < STREAMS; s++) {
         struct stream *stream = &streams[s];
         stream->prompt_count = 1 + below(PROMPT_MAX);
+        memset(stream->want, 0, sizeof(stream->want));
         stream->new_tokens = 1 + below(NEW_MAX);
         for (uint32_t i = 0; i < stream->prompt_count; i++) /* shared beginnings, for the prefix cache */
             stream->ids[i] = i < 8 * (s % 5) ? (i * 13 + 5) % vocab : below(vocab);
@@ -175,13 +176,17 @@ static void submit(struct stream *stream, unsigned to, unsigned holder)
     struct error error = {0};
     stream->at = to;
     stream->handle = ++handles;
+    /* Two streams in three predict their answer, but for every fifth token: drafts are accepted and taken back. */
+    uint32_t prediction[NEW_MAX];
+    for (uint32_t i = 0; i < NEW_MAX; i++)
+        prediction[i] = i % 5 == 4 ? stream->want[i] == 0 : stream->want[i];
     const struct engine_request request = {.stream = {.handle = stream->handle,
                                                       .ids = stream->ids,
                                                       .ids_count = stream->prompt_count + stream->got_count,
                                                       .prompt_tokens = stream->prompt_count,
                                                       .max_tokens = stream->new_tokens,
                                                       .ignore_eos = true},
-                                           .sampling = stream->sampling};
+                                           .sampling = stream->sampling, .prediction = prediction, .prediction_count = (stream - streams) % 3 > 0 ? stream->new_tokens : 0};
     if (engine_submit(engine, &request, &error) != STATUS_OK)
         fail_msg("%s", error.text);
     const uint8_t(*hashes)[16];
@@ -214,6 +219,8 @@ static void take(const struct engine_step *step)
                 continue;
             }
             assert_true(stream->got_count < stream->new_tokens);
+            counts.accepted += event->drafts.accepted;
+            counts.rejected += event->drafts.rejected;
             stream->ids[stream->prompt_count + stream->got_count++] = event->id;
         }
     }
@@ -225,7 +232,8 @@ static void open_replica(struct replica *replica)
 {
     struct error error = {0};
     replica->config.desc = model;
-    replica->config.ranks = (unsigned)MIN_OF((size_t)replica->config.ranks, model->q_heads);
+    const size_t ranks_max = MIN_OF(model->q_heads, (model->vocab_size + 15) / 16); /* rows are dealt by 16 */
+    replica->config.ranks = (unsigned)MIN_OF((size_t)replica->config.ranks, ranks_max);
     replica->config.stages = (unsigned)MIN_OF((size_t)replica->config.stages, model->layers);
     replica->config.context_tokens = CONTEXT;
     replica->config.pool_file = replica->config.stages > 1 ? 0 : replica->pool_file;
@@ -437,8 +445,11 @@ static void test_schedules_over_all_layouts(void **state)
 static void test_schedules_of_a_family(void **state)
 {
     struct model_desc *desc = family_open(*state);
+    counts = (struct counts){0};
     run_schedules(desc, number_of("SHOAL_SCHEDULE_FIRST", 1), number_of("SHOAL_SCHEDULES", FAMILY_SCHEDULES));
     model_close(desc);
+    print_message("%u streams moved, %u blocks fetched, %u drafts accepted, %u rejected\n", counts.moves, counts.fetched, counts.accepted, counts.rejected);
+    assert_true(counts.accepted > 0 && counts.rejected > 0);
 }
 
 int main(void)
