@@ -186,7 +186,9 @@ static void submit(struct stream *stream, unsigned to, unsigned holder)
                                                       .prompt_tokens = stream->prompt_count,
                                                       .max_tokens = stream->new_tokens,
                                                       .ignore_eos = true},
-                                           .sampling = stream->sampling, .prediction = prediction, .prediction_count = (stream - streams) % 3 > 0 ? stream->new_tokens : 0};
+                                           .sampling = stream->sampling,
+                                           .prediction = prediction,
+                                           .prediction_count = (stream - streams) % 3 > 0 ? stream->new_tokens : 0};
     if (engine_submit(engine, &request, &error) != STATUS_OK)
         fail_msg("%s", error.text);
     const uint8_t(*hashes)[16];
@@ -448,7 +450,8 @@ static void test_schedules_of_a_family(void **state)
     counts = (struct counts){0};
     run_schedules(desc, number_of("SHOAL_SCHEDULE_FIRST", 1), number_of("SHOAL_SCHEDULES", FAMILY_SCHEDULES));
     model_close(desc);
-    print_message("%u streams moved, %u blocks fetched, %u drafts accepted, %u rejected\n", counts.moves, counts.fetched, counts.accepted, counts.rejected);
+    print_message("%u streams moved, %u blocks fetched, %u drafts accepted, %u rejected\n", counts.moves,
+                  counts.fetched, counts.accepted, counts.rejected);
     assert_true(counts.accepted > 0 && counts.rejected > 0);
 }
 
