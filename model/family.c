@@ -20,8 +20,8 @@ static void finish_gemma3(struct model_desc *desc, bool sees)
 }
 
 enum {
-    QWEN35_TRAITS =
-        FAMILY_QK_NORM | FAMILY_NORMS_LESS_ONE | FAMILY_GATED_ATTENTION | FAMILY_RECURRENT | FAMILY_PREDICTS,
+    QWEN35_TRAITS = FAMILY_QK_NORM | FAMILY_NORMS_LESS_ONE | FAMILY_GATED_ATTENTION | FAMILY_RECURRENT |
+                    FAMILY_PREDICTS | FAMILY_THREE_AXES,
     GEMMA4_TRAITS = FAMILY_WINDOWED | FAMILY_QK_NORM | FAMILY_POST_NORMS | FAMILY_EMBEDDING_SCALED | FAMILY_TIED |
                     FAMILY_UNSCALED | FAMILY_NAMES_ROPE | FAMILY_VARIED_LAYERS | FAMILY_EXPERTS | FAMILY_BESIDE
 };
@@ -88,7 +88,7 @@ static const struct family families[] = {
      .hf_type = "qwen3_vl_text",
      .hf_class = "Qwen3VLTextModel",
      .gguf_rows = MODEL_ROPE_HALVES,
-     .traits = FAMILY_QK_NORM,
+     .traits = FAMILY_THREE_AXES | FAMILY_QK_NORM,
      .rope_base = 5e5,
      .sizes = {[SIZE_KV_HEADS] = 32, [SIZE_HEAD_DIM] = 128}},
     {.gguf = "mistral3",
@@ -135,7 +135,7 @@ static const struct family families[] = {
      .hf_type = "qwen3_vl_moe_text",
      .hf_class = "Qwen3VLMoeTextModel",
      .gguf_rows = MODEL_ROPE_HALVES,
-     .traits = FAMILY_QK_NORM | FAMILY_EXPERTS,
+     .traits = FAMILY_THREE_AXES | FAMILY_QK_NORM | FAMILY_EXPERTS,
      .rope_base = 5e5,
      .experts = {.normalised = true},
      .sizes = {[SIZE_KV_HEADS] = 16}},

@@ -33,11 +33,12 @@ enum family_trait {
     FAMILY_CLAMPED_EXPERTS = 1 << 18, /* with biases; a folder stores them transposed, gate and up alternating */
     FAMILY_SINKS = 1 << 19,
     FAMILY_GATED_ATTENTION = 1 << 20,
-    FAMILY_RECURRENT = 1 << 21, /* some layers are */
-    FAMILY_LATENT = 1 << 22,    /* all layers are */
-    FAMILY_PREDICTS = 1 << 23,  /* shoal reads its first prediction head */
+    FAMILY_RECURRENT = 1 << 21,  /* some layers are */
+    FAMILY_LATENT = 1 << 22,     /* all layers are */
+    FAMILY_PREDICTS = 1 << 23,   /* shoal reads its first prediction head */
+    FAMILY_THREE_AXES = 1 << 24, /* positions have three, for pictures; in text they are equal */
     /* Gemma 4's layers: sizes by their kind, shared keys and values, normed values, embeddings and a scale of their own. */
-    FAMILY_VARIED_LAYERS = 1 << 24,
+    FAMILY_VARIED_LAYERS = 1 << 25,
 };
 
 /* The sizes that config.json has. */

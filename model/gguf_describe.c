@@ -11,6 +11,7 @@
 #include "model/advice.h"
 #include "model/ends.h"
 #include "model/owner.h"
+#include "model/shape.h"
 
 static const char GGML[] = "tokenizer.ggml";
 
@@ -35,8 +36,23 @@ static void describe_rope(const struct model_desc *desc, const char *arch, struc
         gguf_put_string(values, arch, "rope.scaling.type", bytes_of_text(is_yarn ? "yarn" : "linear"));
         gguf_put_f32(values, arch, "rope.scaling.factor", rope->factor);
     }
-    if (is_yarn) {
+    if (family_has(desc->family, FAMILY_THREE_AXES)) { /* the pairs take turns; a fourth axis has none */
+        gguf_put_array(values, arch, "rope.dimension_sections", GGUF_I32, 4);
+        for (size_t axis = 0; axis < 4; axis++) {
+            gguf_append_u32(&values->bytes, axis < 3 ? (uint32_t)(desc->rope_dim / 2 + 2 - axis) / 3 : 0);
+        }
+    }
+    if (is_yarn || rope->scaling == MODEL_ROPE_LONG) {
         gguf_put_u32(values, arch, "rope.scaling.original_context_length", rope->original_context);
+    }
+    if (rope->scaling == MODEL_ROPE_LONG) {
+        gguf_put_string(values, arch, "rope.scaling.type", BYTES_LITERAL("longrope"));
+        gguf_put_f32(values, arch, "rope.scaling.attn_factor", rope->attention_factor);
+    }
+    if (is_yarn && family_has(desc->family, FAMILY_QUERY_GROWTH)) {
+        gguf_put_f32(values, arch, "rope.scaling.yarn_log_multiplier", rope->magnitude_scale_all);
+    }
+    if (is_yarn) {
         gguf_put_f32(values, arch, "rope.scaling.yarn_beta_fast", rope->beta_fast);
         gguf_put_f32(values, arch, "rope.scaling.yarn_beta_slow", rope->beta_slow);
     }
@@ -76,12 +92,14 @@ static void describe_arithmetic(const struct model_desc *desc, const char *arch,
     gguf_put_u32(values, arch, "attention.key_length", desc->head_dim);
     gguf_put_u32(values, arch, "attention.value_length", desc->head_dim);
     gguf_put_f32(values, arch, "attention.layer_norm_rms_epsilon", desc->rms_epsilon);
-    if (desc->query_scale != 0 && desc->query_scale != 1.0F / sqrtf((float)desc->head_dim)) {
+    if (desc->query_scale != 0 &&
+        (desc->query_scale != 1.0F / sqrtf((float)desc->head_dim) || family_has(desc->family, FAMILY_UNSCALED))) {
         gguf_put_f32(values, arch, "attention.scale", desc->query_scale);
     }
     if (desc->logit_cap != 0) {
         gguf_put_f32(values, arch, "final_logit_softcapping", desc->logit_cap);
     }
+    shape_to_gguf(desc, arch, values);
     describe_rope(desc, arch, values);
     describe_windows(desc, arch, values);
 }

@@ -107,18 +107,22 @@ uint64_t gguf_padded(uint64_t bytes)
     return (bytes + GGUF_WRITE_ALIGNMENT - 1) / GGUF_WRITE_ALIGNMENT * GGUF_WRITE_ALIGNMENT;
 }
 
-void gguf_put_tensor(struct gguf_list *tensors, const char *name, enum model_type type, size_t rows, size_t columns)
+void gguf_put_tensor(struct gguf_list *tensors, const char *name, enum model_type type, size_t depth, size_t rows,
+                     size_t columns)
 {
     struct buf *out = &tensors->bytes;
     gguf_append_string(out, bytes_of_text(name));
-    gguf_append_u32(out, rows > 1 ? 2 : 1);
+    gguf_append_u32(out, depth > 0 ? 3 : rows > 1 ? 2 : 1);
     append_u64(out, columns);
-    if (rows > 1) {
+    if (depth > 0 || rows > 1) {
         append_u64(out, rows);
+    }
+    if (depth > 0) {
+        append_u64(out, depth);
     }
     gguf_append_u32(out, TYPE_NUMBERS[type]);
     append_u64(out, tensors->weights_bytes);
-    tensors->weights_bytes += gguf_padded(gguf_tensor_bytes(type, rows, columns));
+    tensors->weights_bytes += gguf_padded(gguf_tensor_bytes(type, (depth > 0 ? depth : 1) * rows, columns));
     tensors->count++;
 }
 

@@ -36,7 +36,9 @@ void gguf_put_copy(struct gguf_list *values, struct bytes key, const struct gguf
 /* Bytes that such a tensor takes in the file: without padding, and with it. */
 uint64_t gguf_tensor_bytes(enum model_type type, size_t rows, size_t columns);
 uint64_t gguf_padded(uint64_t bytes);
-void gguf_put_tensor(struct gguf_list *tensors, const char *name, enum model_type type, size_t rows, size_t columns);
+/* `depth` matrices of that shape; 0: it has no third dimension. */
+void gguf_put_tensor(struct gguf_list *tensors, const char *name, enum model_type type, size_t depth, size_t rows,
+                     size_t columns);
 
 /* Appends the whole head, padded. */
 void gguf_write_head(const struct gguf_list *values, const struct gguf_list *tensors, struct buf *out);

@@ -10,7 +10,7 @@
 /* In the order of the decoder's tap. */
 enum { INPUT_ATTENTION, INPUT_HEADS, INPUT_FFN, INPUT_GATED, INPUTS };
 
-static const unsigned INPUT_OF[ROLE_PLAIN_COUNT] = {
+static const unsigned INPUT_OF[ROLE_COUNT] = {
     [ROLE_Q] = INPUT_ATTENTION, [ROLE_K] = INPUT_ATTENTION, [ROLE_V] = INPUT_ATTENTION, [ROLE_O] = INPUT_HEADS,
     [ROLE_GATE] = INPUT_FFN,    [ROLE_UP] = INPUT_FFN,      [ROLE_DOWN] = INPUT_GATED};
 
@@ -24,7 +24,7 @@ static const char STREAM[] = "stream";
 
 static size_t weights_bytes_of(const struct mix_matrix *matrix, size_t rung)
 {
-    return gguf_tensor_bytes(matrix->rungs[rung].type, matrix->source->rows, matrix->source->columns);
+    return gguf_tensor_bytes(matrix->rungs[rung].type, mix_rows(matrix), matrix->source.columns);
 }
 
 static const char *entry_name(const struct mix_matrix *matrix, size_t rung, char out[64])
@@ -37,7 +37,7 @@ enum status calibrate_tensor(const struct job *job, const struct mix_matrix *mat
                              struct model_tensor *out, struct file_map *map, struct error *error)
 {
     char name[64];
-    *out = *matrix->source;
+    *out = matrix->source;
     *map = (struct file_map){0};
     if (matrix->rungs[rung].type == out->type) {
         return STATUS_OK;
@@ -45,8 +45,10 @@ enum status calibrate_tensor(const struct job *job, const struct mix_matrix *mat
     if (!store_map(&job->store, entry_name(matrix, rung, name), weights_bytes_of(matrix, rung) + sizeof(double), map)) {
         return error_set(error, STATUS_NOT_FOUND, "%s is missing from %s", name, job->store.folder);
     }
-    out->type = matrix->rungs[rung].type;
-    out->data = map->data;
+    *out = (struct model_tensor){.data = map->data,
+                                 .type = matrix->rungs[rung].type,
+                                 .rows = mix_rows(matrix),
+                                 .columns = matrix->source.columns};
     return STATUS_OK;
 }
 
@@ -79,7 +81,7 @@ static enum status round_rung(const struct job *job, struct mix_matrix *matrix, 
     if (entry == NULL) {
         return error_set(error, STATUS_NO_MEMORY, "%s: there is not enough memory for it", matrix->name);
     }
-    enum status status = rounding_run(&job->cores, matrix->source, own->type, hessian, entry, &own->loss, error);
+    enum status status = rounding_run(&job->cores, &matrix->source, own->type, hessian, entry, &own->loss, error);
     if (status == STATUS_OK) {
         memcpy(entry + bytes, &own->loss, sizeof(double));
         status = store_put(&job->store, entry_name(matrix, rung, name), bytes_of(entry, bytes + sizeof(double)), error);
@@ -96,9 +98,9 @@ static enum status round_layer(struct job *job, size_t layer, const struct hessi
 {
     enum status status = STATUS_OK;
     for (struct mix_matrix *matrix = job->mix.matrices; matrix < job->mix.matrices + job->mix.count; matrix++) {
-        const struct hessian *hessian = &hessians[matrix->role < ROLE_PLAIN_COUNT ? INPUT_OF[matrix->role] : 0];
+        const struct hessian *hessian = &hessians[matrix->role < ROLE_COUNT ? INPUT_OF[matrix->role] : 0];
         for (size_t rung = 0; status == STATUS_OK && matrix->layer == layer && rung < matrix->rungs_count; rung++) {
-            if (matrix->rungs[rung].type != matrix->source->type) {
+            if (matrix->rungs[rung].type != matrix->source.type) {
                 status = round_rung(job, matrix, rung, hessian->matrix != NULL ? hessian : NULL, error);
             }
         }
@@ -227,7 +229,8 @@ static enum status do_layer(struct job *job, size_t layer, float *stream, struct
 
 /* ---- all layers ---- */
 
-/* Q8_0 and floats are rounded to the nearest value, so they need no text. */
+/* Q8_0 and floats are rounded to the nearest value, so they need no text. The decoder doesn't show
+ * experts' inputs. */
 static bool needs_text(const struct job *job)
 {
     bool needs = false;
@@ -235,7 +238,7 @@ static bool needs_text(const struct job *job)
         const enum model_type lowest = job->mix.matrices[i].rungs[0].type;
         needs |= backend_type_is_integer(lowest) && lowest != MODEL_Q8_0;
     }
-    return needs && !job->config->is_quick;
+    return needs && !job->config->is_quick && job->desc->experts.count == 0;
 }
 
 /* The entry is the stream, then the number of the layer whose input it is. Returns that layer; 0: there is none to use. */

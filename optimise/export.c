@@ -31,24 +31,32 @@ struct item {
     const struct model_role_row *role; /* NULL: it is stored as it is */
 };
 
+static struct item factors_item(const char *name, const float *factors, const struct model_desc *desc)
+{
+    struct item item = {
+        .vector = {.data = (const uint8_t *)factors, .type = MODEL_F32, .rows = 1, .columns = desc->rope_dim / 2}};
+    (void)snprintf(item.name, sizeof(item.name), "%s", name);
+    return item;
+}
+
 /* The rotation's factors come first, so that a file which has only them can be opened. mem_free. */
 static struct item *list_items(const struct job *job, size_t *count)
 {
     const struct model_desc *desc = job->desc;
-    struct item *items = mem_new_array(struct item, desc->layers * ROLE_PLAIN_COUNT + 4), *item = items;
+    struct item *items = mem_new_array(struct item, desc->layers * ROLE_COUNT + 5), *item = items;
     const struct mix_matrix *matrix = job->mix.matrices;
-    if (job->rope_factors != NULL) {
-        *item++ = (struct item){"rope_freqs.weight", .vector = {.data = (const uint8_t *)job->rope_factors,
-                                                                .type = MODEL_F32,
-                                                                .rows = 1,
-                                                                .columns = desc->rope_dim / 2}};
+    if (desc->rope_long_factors != NULL) {
+        *item++ = factors_item("rope_factors_long.weight", desc->rope_long_factors, desc);
+        *item++ = factors_item("rope_factors_short.weight", job->rope_factors, desc);
+    } else if (job->rope_factors != NULL) {
+        *item++ = factors_item("rope_freqs.weight", job->rope_factors, desc);
     }
     if (!desc->tied) {
         (item++)->matrix = matrix++;
     }
     for (size_t layer = 0; layer < desc->layers; layer++) {
-        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
-            if (desc->layer[layer].tensor[role].data != NULL) {
+        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+            if (desc->layer[layer].tensor[role].data != NULL && !(role == ROLE_GATE && matrix->has_gate)) {
                 *item = (struct item){.vector = desc->layer[layer].tensor[role], .role = model_role(role)};
                 item->matrix = item->role->rows != DIM_ONE ? matrix++ : NULL;
                 (void)snprintf(item->name, sizeof(item->name), "blk.%zu.%s", layer, item->role->gguf);
@@ -75,9 +83,10 @@ static uint64_t make_head(const struct job *job, const struct item *items, size_
     for (const struct item *item = items; item < items + count; item++) {
         const struct mix_matrix *matrix = item->matrix;
         if (matrix != NULL) {
-            gguf_put_tensor(&tensors, matrix->name, mix_type(matrix), matrix->source->rows, matrix->source->columns);
+            gguf_put_tensor(&tensors, matrix->name, mix_type(matrix), matrix->source.count, matrix->source.rows,
+                            matrix->source.columns);
         } else {
-            gguf_put_tensor(&tensors, item->name, MODEL_F32, 1, item->vector.columns);
+            gguf_put_tensor(&tensors, item->name, MODEL_F32, 0, 1, item->vector.columns);
         }
     }
     buf_init(head, GGUF_WRITE_HEAD_MAX);
@@ -99,10 +108,11 @@ uint64_t export_bytes(const struct job *job)
     return bytes;
 }
 
-/* Writes `count` rows, or elements of a vector, and the padding. Errors stay in the stream. */
-static void write_rows(const struct job *job, const struct item *item, const uint8_t *data, size_t count,
-                       size_t row_bytes, FILE *file)
+/* Writes the rows and the padding. Errors stay in the stream. */
+static void write_rows(const struct job *job, const struct item *item, const struct model_tensor *tensor, FILE *file)
 {
+    const size_t count = model_stack_count(tensor) * tensor->rows, row_bytes = model_row_bytes(tensor);
+    uint8_t *scratch = mem_alloc(row_bytes);
     static const uint8_t zeros[GGUF_WRITE_ALIGNMENT];
     const struct model_desc *desc = job->desc;
     const bool to_pairs =
@@ -112,8 +122,10 @@ static void write_rows(const struct job *job, const struct item *item, const uin
         const size_t source = to_pairs && in_head < desc->rope_dim
                                   ? row - in_head + in_head / 2 + in_head % 2 * (desc->rope_dim / 2)
                                   : row;
-        (void)fwrite(data + source * row_bytes, 1, row_bytes, file);
+        (void)fwrite(model_tensor_row(model_stack_at(tensor, source / tensor->rows), source % tensor->rows, scratch), 1,
+                     row_bytes, file);
     }
+    mem_free(scratch);
     (void)fwrite(zeros, 1, gguf_padded(count * row_bytes) - count * row_bytes, file);
 }
 
@@ -126,7 +138,9 @@ static enum status write_item(const struct job *job, const struct item *item, FI
              item->role != NULL && item->role->norm && job->desc->norms_less_one && i < item->vector.columns; i++) {
             values[i] += 1;
         }
-        write_rows(job, item, (const uint8_t *)values, item->vector.columns, sizeof(float), file);
+        const struct model_tensor column = {
+            .data = (const uint8_t *)values, .type = MODEL_F32, .rows = item->vector.columns, .columns = 1};
+        write_rows(job, item, &column, file);
         mem_free(values);
         return STATUS_OK;
     }
@@ -134,7 +148,7 @@ static enum status write_item(const struct job *job, const struct item *item, FI
     struct file_map map;
     const enum status status = calibrate_tensor(job, item->matrix, item->matrix->chosen, &tensor, &map, error);
     if (status == STATUS_OK) {
-        write_rows(job, item, tensor.data, tensor.rows, gguf_tensor_bytes(tensor.type, 1, tensor.columns), file);
+        write_rows(job, item, &tensor, file);
         file_unmap(&map);
         model_release(job->desc, NULL, 0);
     }
@@ -154,7 +168,8 @@ static enum status write_file(const struct job *job, const char *path, bool has_
     const uint64_t bytes = make_head(job, items, count, &head);
     (void)fwrite(head.data, 1, head.length, file);
     buf_free(&head);
-    const size_t written = has_weights ? count : (size_t)(job->rope_factors != NULL);
+    const size_t written =
+        has_weights ? count : (size_t)(job->rope_factors != NULL) + (job->desc->rope_long_factors != NULL);
     enum status status = STATUS_OK;
     for (size_t i = 0; status == STATUS_OK && !ferror(file) && i < written; i++) {
         progress_tell(has_weights ? job->config->progress : NULL, "writing tensor", i, count);
@@ -290,8 +305,16 @@ static const char *find_difference(const struct model_desc *original, const stru
         }
     }
     if (original->act != written->act || !is_close(original->embedding_scale, written->embedding_scale) ||
-        !is_close(query_scale_of(original), query_scale_of(written))) {
+        !is_close(query_scale_of(original), query_scale_of(written)) ||
+        !is_close(original->residual_scale, written->residual_scale) ||
+        !is_close(original->logit_scale, written->logit_scale) ||
+        !is_close(original->query_growth, written->query_growth) ||
+        original->query_growth_tokens != written->query_growth_tokens) {
         return "activation function or scales";
+    }
+    if (original->experts.used != written->experts.used ||
+        original->experts.normalised != written->experts.normalised) {
+        return "choice of experts";
     }
     struct ids ids[2];
     const bool has_first = encode_samples(original, &ids[0]), has_second = encode_samples(written, &ids[1]);

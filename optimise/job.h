@@ -20,7 +20,7 @@ struct job {
 
 /* calibrate.c: rounds every matrix to each of its rungs, into the store, and fills in their losses. */
 MUST_CHECK enum status calibrate_run(struct job *job, struct error *error);
-/* The matrix on a rung: from the store, or the original if it has that type. *map is to be unmapped. */
+/* The matrix on a rung: from the store, or the original if it has that type. A stack from the store is one matrix of all its rows. *map is to be unmapped. */
 MUST_CHECK enum status calibrate_tensor(const struct job *job, const struct mix_matrix *matrix, size_t rung,
                                         struct model_tensor *out, struct file_map *map, struct error *error);
 

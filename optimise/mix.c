@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "model/family.h"
 #include "model/gguf_write.h"
 #include "model/roles.h"
 
@@ -46,7 +47,7 @@ static enum model_type preferred_type(const struct mix_preset *preset, const str
     if (matrix->role == MIX_OUTPUT && model_type_block(preset->type) > 1 && preset->type != MODEL_Q8_0) {
         return MODEL_Q6_K;
     }
-    if (matrix->role != ROLE_V && matrix->role != ROLE_DOWN) {
+    if (matrix->role != ROLE_V && matrix->role != ROLE_DOWN && matrix->role != ROLE_EXPERT_DOWN) {
         return preset->type;
     }
     if (preset->boost == BOOST_FIRST && layer < (matrix->role == ROLE_V ? 4 : eighth)) {
@@ -74,9 +75,9 @@ static enum model_type fitting_type(enum model_type type, size_t columns)
 /* Only if rows are whole blocks of the type, and it is larger than the rung before. */
 static void add_rung(struct mix_matrix *matrix, enum model_type type)
 {
-    const uint64_t bytes = gguf_padded(gguf_tensor_bytes(type, matrix->source->rows, matrix->source->columns));
+    const uint64_t bytes = gguf_padded(gguf_tensor_bytes(type, mix_rows(matrix), matrix->source.columns));
     const bool is_larger = matrix->rungs_count == 0 || bytes > matrix->rungs[matrix->rungs_count - 1].bytes;
-    if (matrix->source->columns % model_type_block(type) == 0 && is_larger) {
+    if (matrix->source.columns % model_type_block(type) == 0 && is_larger) {
         matrix->rungs[matrix->rungs_count++] = (struct mix_rung){.type = type, .bytes = bytes};
     }
 }
@@ -88,8 +89,12 @@ static void add_matrix(struct mix *mix, const struct mix_preset *preset, const c
     static const enum model_type ladder[] = {MODEL_Q4_K, MODEL_Q4_0, MODEL_Q5_K, MODEL_Q4_1,
                                              MODEL_Q5_0, MODEL_Q6_K, MODEL_Q5_1, MODEL_Q8_0};
     struct mix_matrix *matrix = &mix->matrices[mix->count++];
-    *matrix = (struct mix_matrix){.layer = layer, .role = role, .source = source};
+    *matrix = (struct mix_matrix){.layer = layer, .role = role, .source = *source};
     (void)snprintf(matrix->name, sizeof(matrix->name), "%s", name);
+    if (role == ROLE_ROUTER) { /* it is small, and an error in it changes the choice of experts */
+        add_rung(matrix, MODEL_F32);
+        return;
+    }
     if (preset != NULL) {
         add_rung(matrix, fitting_type(preferred_type(preset, matrix, mix->layers), source->columns));
         return;
@@ -103,19 +108,26 @@ static void add_matrix(struct mix *mix, const struct mix_preset *preset, const c
 
 void mix_init(struct mix *mix, const struct model_desc *desc, const struct mix_preset *preset)
 {
-    *mix = (struct mix){.matrices = mem_new_array(struct mix_matrix, desc->layers * ROLE_PLAIN_COUNT + 2),
+    *mix = (struct mix){.matrices = mem_new_array(struct mix_matrix, desc->layers * ROLE_COUNT + 2),
                         .layers = desc->layers,
                         .file_type = preset != NULL ? preset->file_type : UINT32_MAX};
     if (!desc->tied) {
         add_matrix(mix, preset, "token_embd.weight", desc->layers, MIX_EMBEDDING, &desc->embedding);
     }
     for (size_t layer = 0; layer < desc->layers; layer++) {
-        for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
+        for (enum model_role role = 0; role < ROLE_COUNT; role++) {
             char name[sizeof(mix->matrices->name)];
-            (void)snprintf(name, sizeof(name), "blk.%zu.%s", layer, model_role(role)->gguf);
-            if (model_role(role)->rows != DIM_ONE) {
-                add_matrix(mix, preset, name, layer, role, &desc->layer[layer].tensor[role]);
+            const struct model_tensor *tensors = desc->layer[layer].tensor;
+            const bool is_fused = (role == ROLE_GATE || role == ROLE_UP) && desc->family != NULL &&
+                                  family_has(desc->family, FAMILY_FUSED_UP);
+            struct model_tensor source = tensors[is_fused ? ROLE_GATE : role]; /* up follows it in the file */
+            if (model_role(role)->rows == DIM_ONE || source.rows == 0 || (is_fused && role == ROLE_GATE)) {
+                continue;
             }
+            source.rows *= is_fused ? 2 : 1;
+            (void)snprintf(name, sizeof(name), "blk.%zu.%s", layer, model_role(role)->gguf);
+            add_matrix(mix, preset, name, layer, role, &source);
+            mix->matrices[mix->count - 1].has_gate = is_fused;
         }
     }
     add_matrix(mix, preset, desc->tied ? "token_embd.weight" : "output.weight", desc->layers + 1, MIX_OUTPUT,
@@ -177,7 +189,7 @@ void mix_fit(struct mix *mix, const double *by_layer, const double *by_role)
         mix->matrices[i].sensitivity = 1;
     }
     for (int round = 0; round < FIT_ROUNDS; round++) {
-        for (size_t role = 0; role < ROLE_PLAIN_COUNT; role++) {
+        for (size_t role = 0; role < ROLE_COUNT; role++) {
             scale_to(mix, true, role, by_role[role]);
         }
         for (size_t layer = 0; layer < mix->layers + 2; layer++) {

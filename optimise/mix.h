@@ -6,12 +6,12 @@
 #ifndef SHOAL_OPTIMISE_MIX_H
 #define SHOAL_OPTIMISE_MIX_H
 
-#include "model/desc.h"
+#include "model/view.h"
 
 enum { MIX_RUNGS_MAX = 8 };
 
 /* Roles beside those of a layer. A tied embedding is the output. */
-enum { MIX_EMBEDDING = ROLE_PLAIN_COUNT, MIX_OUTPUT, MIX_ROLES };
+enum { MIX_EMBEDDING = ROLE_COUNT, MIX_OUTPUT, MIX_ROLES };
 
 struct mix_rung {
     enum model_type type;
@@ -20,10 +20,11 @@ struct mix_rung {
 };
 
 struct mix_matrix {
-    char name[48]; /* in a GGUF */
-    size_t layer;  /* the model's number of layers for the embedding, and one more for the output */
-    unsigned role; /* enum model_role, or one of the above */
-    const struct model_tensor *source;
+    char name[48];              /* in a GGUF */
+    size_t layer;               /* the model's number of layers for the embedding, and one more for the output */
+    unsigned role;              /* enum model_role, or one of the above */
+    struct model_tensor source; /* a stack counts as one matrix */
+    bool has_gate;              /* its first half is ROLE_GATE, in families whose GGUFs have it so */
     struct mix_rung rungs[MIX_RUNGS_MAX]; /* by size; a preset has one */
     size_t rungs_count, chosen;
     double sensitivity; /* KL divergence for a loss of 1 */
@@ -47,12 +48,17 @@ static inline enum model_type mix_type(const struct mix_matrix *matrix)
 {
     return matrix->rungs[matrix->chosen].type;
 }
+/* Of all tensors of its stack. */
+static inline size_t mix_rows(const struct mix_matrix *matrix)
+{
+    return model_stack_count(&matrix->source) * matrix->source.rows;
+}
 uint64_t mix_bytes(const struct mix *mix);
 /* For general.file_type: the preset's, or that of the type with the most bytes. */
 uint32_t mix_file_type(const struct mix *mix);
 
 /* Sets the sensitivities from measurements: the KL divergence when only the matrices of one layer are on their lowest rung,
- * [layers + 2], and when only those of one role are, [ROLE_PLAIN_COUNT]. */
+ * [layers + 2], and when only those of one role are, [ROLE_COUNT]. */
 void mix_fit(struct mix *mix, const double *by_layer, const double *by_role);
 /* Chooses the rungs. If `bytes_max` is less than the lowest ones take, those stay. */
 void mix_choose(struct mix *mix, uint64_t bytes_max);

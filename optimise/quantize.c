@@ -31,12 +31,6 @@ enum status quantize_check(const struct quantize_config *config, struct error *e
                          "%s is an embedding model or a reranker; only models that generate text can be quantized",
                          desc->path);
     }
-    const char *feature = model_feature_beyond(desc, 0);
-    if (feature != NULL) {
-        return error_set(error, STATUS_UNSUPPORTED,
-                         "%s has %s, which shoal cannot quantize; use a published GGUF, or llama.cpp's quantizer",
-                         desc->path, feature);
-    }
     for (enum model_type type = 0; type < MODEL_TYPE_COUNT; type++) {
         if ((model_types(desc) >> type & 1) != 0 && model_type_block(type) > 1) {
             return error_set(error, STATUS_UNSUPPORTED,
@@ -44,6 +38,14 @@ enum status quantize_check(const struct quantize_config *config, struct error *e
                              "the publisher's folder, or a GGUF in F16, BF16 or F32",
                              desc->path, model_type_name(type));
         }
+    }
+    const char *feature =
+        model_feature_beyond(desc, MODEL_HAS_EXPERTS | MODEL_HAS_SCALES | MODEL_HAS_QUERY_GROWTH | MODEL_HAS_LONG_ROPE);
+    if (feature != NULL) {
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "%s has %s, which shoal can't quantize: use a published GGUF, or make one with llama.cpp's "
+                         "convert_hf_to_gguf.py and llama-quantize",
+                         desc->path, feature);
     }
     if (is_same_file(desc->path, config->output)) {
         return error_set(error, STATUS_INVALID, "%s is the model itself: choose another name for the output",
@@ -81,7 +83,7 @@ static enum status check_room(const struct job *job, uint64_t file_bytes, struct
     uint64_t needed = file_bytes + 2 * config->calibration->ids.count * job->desc->hidden * sizeof(float);
     for (const struct mix_matrix *matrix = job->mix.matrices; matrix < job->mix.matrices + job->mix.count; matrix++) {
         for (size_t rung = 0; rung < matrix->rungs_count; rung++) {
-            needed += matrix->rungs[rung].type != matrix->source->type ? matrix->rungs[rung].bytes : 0;
+            needed += matrix->rungs[rung].type != matrix->source.type ? matrix->rungs[rung].bytes : 0;
         }
     }
     const uint64_t room = store_room(&job->store);
@@ -110,7 +112,7 @@ static enum status finish(struct job *job, const char *path, struct quantize_res
     out->bytes = export_bytes(job);
     for (const struct mix_matrix *matrix = job->mix.matrices; matrix < job->mix.matrices + job->mix.count; matrix++) {
         out->matrices[mix_type(matrix)]++;
-        out->weights += matrix->source->rows * matrix->source->columns;
+        out->weights += mix_rows(matrix) * matrix->source.columns;
     }
     return status == STATUS_OK ? file_rename(path, job->config->output, error) : status;
 }

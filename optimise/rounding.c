@@ -39,10 +39,16 @@ struct tile {
     float (*errors)[GRID_ROWS];  /* in the Hessian's order */
 };
 
+static size_t rows_of(const struct model_tensor *tensor)
+{
+    return model_stack_count(tensor) * tensor->rows;
+}
+
 void rounding_read_row(const struct model_tensor *tensor, size_t row, float *out)
 {
-    uint8_t *scratch = tensor->column_stride != 0 ? mem_alloc(model_row_bytes(tensor)) : NULL;
-    types_row(tensor, model_tensor_row(tensor, row, scratch), out);
+    const struct model_tensor *part = model_stack_at(tensor, row / tensor->rows);
+    uint8_t *scratch = part->column_stride != 0 ? mem_alloc(model_row_bytes(part)) : NULL;
+    types_row(part, model_tensor_row(part, row % tensor->rows, scratch), out);
     mem_free(scratch);
 }
 
@@ -138,7 +144,7 @@ static struct sums round_tile(const struct work *work, struct tile *tile)
 static bool convert_rows(const struct work *work, struct tile *tile, size_t index)
 {
     const size_t columns = work->tensor->columns, first = index * GRID_ROWS;
-    const size_t count = MIN_OF((size_t)GRID_ROWS, work->tensor->rows - first);
+    const size_t count = MIN_OF((size_t)GRID_ROWS, rows_of(work->tensor) - first);
     const float largest = work->type == MODEL_F32 || work->type == MODEL_BF16 ? FLT_MAX : 65504;
     const bool is_quantised = backend_type_is_integer(work->type);
     int fits = 1;
@@ -175,7 +181,7 @@ static void round_on_thread(void *context, unsigned thread)
     if (backend_type_is_integer(work->type)) {
         grid_init(&tile.grid, work->type, columns);
     }
-    for (size_t index; (index = work->next++) < backend_packs(work->tensor->rows);) {
+    for (size_t index; (index = work->next++) < backend_packs(rows_of(work->tensor));) {
         if (!convert_rows(work, &tile, index)) {
             work->is_damaged = true;
         }
@@ -188,7 +194,7 @@ static void round_on_thread(void *context, unsigned thread)
 enum status rounding_run(const struct cores *cores, const struct model_tensor *tensor, enum model_type type,
                          const struct hessian *hessian, uint8_t *out, double *loss, struct error *error)
 {
-    const size_t tiles = backend_packs(tensor->rows);
+    const size_t tiles = backend_packs(rows_of(tensor));
     float *ones = mem_new_array(float, tensor->columns);
     for (size_t i = 0; i < tensor->columns; i++) {
         ones[i] = 1;

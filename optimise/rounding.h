@@ -9,7 +9,7 @@
 
 #include "optimise/hessian.h"
 
-/* Row `row` of a tensor of any type. */
+/* Row `row` of a tensor of any type. Here and below, the rows of a stack are numbered through. */
 void rounding_read_row(const struct model_tensor *tensor, size_t row, float *out);
 
 /* Writes the tensor as `type`. `hessian` is factorised; NULL: all inputs count alike. *loss is the squared error of the

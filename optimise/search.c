@@ -19,14 +19,17 @@ static const double SIZE_PRECISION = 1.005;
 
 struct variant {
     struct model_desc desc;
-    struct file_map *maps; /* by matrix */
+    struct file_map *maps;        /* by matrix */
+    struct model_tensor **stacks; /* by matrix; NULL: none of its own */
     size_t count;
 };
 
 static void variant_init(struct variant *variant, const struct job *job)
 {
-    *variant = (struct variant){
-        .desc = *job->desc, .maps = mem_new_array(struct file_map, job->mix.count), .count = job->mix.count};
+    *variant = (struct variant){.desc = *job->desc,
+                                .maps = mem_new_array(struct file_map, job->mix.count),
+                                .stacks = mem_new_array(struct model_tensor *, job->mix.count),
+                                .count = job->mix.count};
     variant->desc.layer = mem_dup(job->desc->layer, job->desc->layers * sizeof(struct model_layer));
 }
 
@@ -34,7 +37,9 @@ static void variant_free(struct variant *variant)
 {
     for (size_t i = 0; i < variant->count; i++) {
         file_unmap(&variant->maps[i]);
+        mem_free(variant->stacks[i]);
     }
+    mem_free(variant->stacks);
     mem_free(variant->maps);
     mem_free(variant->desc.layer);
 }
@@ -45,10 +50,23 @@ static enum status variant_replace(struct variant *variant, const struct job *jo
     const struct mix_matrix *matrix = &job->mix.matrices[index];
     struct model_desc *desc = &variant->desc;
     struct model_tensor *place = matrix->role == MIX_OUTPUT ? &desc->output : &desc->embedding;
-    if (matrix->role < ROLE_PLAIN_COUNT) {
+    if (matrix->role < ROLE_COUNT) {
         place = &desc->layer[matrix->layer].tensor[matrix->role];
     }
     const enum status status = calibrate_tensor(job, matrix, rung, place, &variant->maps[index], error);
+    const struct model_tensor whole = *place;
+    if (matrix->has_gate) {
+        desc->layer[matrix->layer].tensor[ROLE_GATE] = view_rows(&whole, 0, whole.rows / 2);
+        *place = view_rows(&whole, whole.rows / 2, whole.rows / 2);
+    } else if (matrix->source.stack != NULL && whole.stack == NULL) {
+        struct model_tensor *stack = variant->stacks[index] = mem_new_array(struct model_tensor, matrix->source.count);
+        for (size_t i = 0; i < matrix->source.count; i++) {
+            stack[i] = view_rows(&whole, i * matrix->source.rows, matrix->source.rows);
+        }
+        *place = stack[0];
+        place->stack = stack;
+        place->count = matrix->source.count;
+    }
     if (desc->tied) {
         desc->embedding = desc->output;
     }
@@ -189,7 +207,7 @@ static enum status probe(const struct job *job, struct probes *probes, bool is_r
 static enum status fit_sensitivities(struct job *job, struct error *error)
 {
     const size_t layers = job->desc->layers + 2;
-    double by_role[ROLE_PLAIN_COUNT] = {0}, *by_layer = mem_new_array(double, layers);
+    double by_role[ROLE_COUNT] = {0}, *by_layer = mem_new_array(double, layers);
     struct probes probes = {0};
     corpus_init(&probes.corpus);
     choose_probe_text(job->config->calibration, &probes.corpus);
@@ -197,9 +215,13 @@ static enum status fit_sensitivities(struct job *job, struct error *error)
     probes.original_input = mem_new_array(float, probes.corpus.ids.count * job->desc->hidden);
     probes.stream = mem_new_array(float, probes.corpus.ids.count * job->desc->hidden);
     enum status status = run_original(job, &probes.corpus, NULL, &probes.original_last, error);
-    size_t roles[ROLE_PLAIN_COUNT], roles_count = 0;
-    for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
-        if (model_role(role)->rows != DIM_ONE) {
+    size_t roles[ROLE_COUNT], roles_count = 0;
+    for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        size_t i = 0;
+        while (i < job->mix.count && job->mix.matrices[i].role != role) {
+            i++;
+        }
+        if (i < job->mix.count) {
             roles[roles_count++] = role;
         }
     }

@@ -1,16 +1,38 @@
 /* model_facts: see model_facts.h. */
 #include "cli/local/model_facts.h"
 #include "base/check.h"
+#include "model/roles.h"
+#include "model/view.h"
 #include "proto/settings.h"
 
 static void add(struct model_facts *facts, const struct model_tensor *tensor)
 {
     if (tensor->data == NULL)
         return;
-    const uint64_t weights = (uint64_t)tensor->rows * tensor->columns;
+    const uint64_t weights = (uint64_t)model_stack_count(tensor) * tensor->rows * tensor->columns;
     facts->parameters += weights;
+    facts->active_parameters += weights;
     facts->types[tensor->type].tensors++;
-    facts->types[tensor->type].bytes += weights / model_type_block(tensor->type) * model_type_block_bytes(tensor->type);
+    facts->types[tensor->type].bytes += model_tensor_bytes(tensor);
+}
+
+/* A tensor that two roles or all layers have counts once. */
+static void add_layer(struct model_facts *facts, const struct model_desc *desc, const struct model_layer *layer)
+{
+    for (enum model_role role = 0; role < ROLE_COUNT; role++) {
+        const struct model_tensor *tensor = &layer->tensor[role];
+        if ((role == ROLE_V && tensor->data == layer->tensor[ROLE_K].data) ||
+            (role == ROLE_PLE_NORM && layer != desc->layer))
+            continue;
+        add(facts, tensor);
+        if (model_role(role)->stack == DIM_EXPERTS)
+            facts->active_parameters -=
+                (uint64_t)(desc->experts.count - desc->experts.used) * tensor->rows * tensor->columns;
+    }
+    facts->windowed += layer->window != 0 && layer->window < desc->context_tokens;
+    facts->recurrent += layer->mixer == MODEL_RECURRENT;
+    facts->latent += layer->mixer == MODEL_LATENT;
+    facts->sharing += layer->kv_back != 0;
 }
 
 void model_facts_read(const struct model_desc *desc, struct model_facts *out)
@@ -22,10 +44,8 @@ void model_facts_read(const struct model_desc *desc, struct model_facts *out)
     add(out, &desc->output_norm);
     if (!desc->tied)
         add(out, &desc->output);
-    for (size_t l = 0; l < desc->layers; l++) {
-        for (size_t role = 0; role < ROLE_COUNT; role++)
-            add(out, &desc->layer[l].tensor[role]);
-    }
+    for (size_t l = 0; l < desc->layers; l++)
+        add_layer(out, desc, &desc->layer[l]);
     for (size_t i = 0; i < desc->encoder_tensors_count; i++)
         add(out, &desc->encoder_tensors[i]);
     out->kv_count = desc->encoder ? 1 : MODEL_FACTS_KV_TYPES;

@@ -24,6 +24,8 @@ struct model_facts_kv {
 
 struct model_facts {
     uint64_t parameters;
+    uint64_t active_parameters;                  /* without the experts that a token doesn't use */
+    size_t windowed, recurrent, latent, sharing; /* layers; sharing ones read another's keys and values */
     struct model_facts_type types[MODEL_TYPE_COUNT];
     struct model_facts_kv kv[MODEL_FACTS_KV_TYPES];
     size_t kv_count;     /* an encoder keeps no keys and values: one row, of type none */

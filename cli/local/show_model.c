@@ -104,6 +104,33 @@ static const char *pooling_text(enum model_pooling pooling)
                                             : "last-token pooling";
 }
 
+/* What sets the model's layers apart from plain ones. */
+static void print_kinds(const struct shown *shown)
+{
+    const struct model_desc *desc = shown->desc;
+    const struct model_facts *facts = &shown->facts;
+    const struct {
+        size_t count;
+        const char *words;
+    } kinds[] = {{facts->windowed, "with a window"},
+                 {facts->recurrent, "recurrent"},
+                 {facts->latent, "with latent attention"},
+                 {facts->sharing, "sharing keys and values"}};
+    size_t printed = 0;
+    char active[32];
+    for (size_t i = 0; i < COUNT_OF(kinds); i++) {
+        if (kinds[i].count > 0)
+            printf("%s%zu %s", printed++ == 0 ? "of them       " : ", ", kinds[i].count, kinds[i].words);
+    }
+    if (printed > 0)
+        putchar('\n');
+    if (desc->experts.count > 0)
+        printf("experts       %zu of %zu for each token: %s active parameters\n", desc->experts.used,
+               desc->experts.count, count_text(facts->active_parameters, active));
+    if (desc->predictors > 0)
+        puts("prediction    it has a head that predicts a further token");
+}
+
 static void print_sizes(const struct shown *shown)
 {
     const struct model_desc *desc = shown->desc;
@@ -116,8 +143,11 @@ static void print_sizes(const struct shown *shown)
                desc->head_dim);
         if (desc->encoder)
             puts("; bidirectional attention");
+        else if (desc->latent.rank > 0)
+            printf(", from a latent of %zu\n", desc->latent.rank);
         else
             printf(", %zu for keys and values\n", desc->kv_heads);
+        print_kinds(shown);
     }
     if (desc->context_tokens > 0)
         printf("context       %s tokens\n", count_text(desc->context_tokens, text));
@@ -254,6 +284,9 @@ static void print_json(const struct shown *shown)
                    ", \"layers\": %zu, \"hidden\": %zu, \"heads\": %zu, \"kv_heads\": %zu, "
                    "\"head_dim\": %zu",
                    shown->facts.parameters, desc->layers, desc->hidden, desc->q_heads, desc->kv_heads, desc->head_dim);
+        if (desc->experts.count > 0)
+            buf_printf(&out, ",\n \"experts\": %zu, \"experts_used\": %zu, \"active_parameters\": %" PRIu64,
+                       desc->experts.count, desc->experts.used, shown->facts.active_parameters);
         write_types(&shown->facts, &out);
         write_memory(shown, &out);
     }

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import numpy as np
 import pytest
 
 from tests.e2e.cluster import BIN, ROOT
@@ -18,6 +19,8 @@ import families  # noqa: E402
 from tiny_model import CORPUS, Shape, TinyModel  # noqa: E402
 
 FAMILIES = ROOT / "tests/unit/worker/families"
+QUANTIZED = ["ministral3", "phi3-long", "granite-moe"]
+QUANTIZED += [pytest.param(name, marks=pytest.mark.long) for name in ("qwen3-vl", "granite", "mixtral", "qwen3-moe-mixed")]
 
 
 @pytest.fixture(scope="module")
@@ -37,17 +40,66 @@ def quantize(files: Path, model: Path, output: Path, *words: object) -> dict:
     return said
 
 
-@pytest.mark.parametrize("family", families.PLAIN)
-def test_every_family_becomes_a_gguf_that_computes_the_same(files, tmp_path, family):
-    TinyModel(1, Shape(alphabet=27, merges=10)).write(tmp_path / "model")
+def with_a_tokenizer(family: str, folder: Path) -> Path:
+    TinyModel(1, Shape(alphabet=27, merges=10)).write(folder)
     for name in ("config.json", "model.safetensors"):
-        shutil.copy(FAMILIES / family / name, tmp_path / "model")
+        shutil.copy(FAMILIES / family / name, folder)
+    return folder
+
+
+@pytest.mark.parametrize("family", families.PLAIN + QUANTIZED)
+def test_every_family_becomes_a_gguf_that_computes_the_same(files, tmp_path, family):
+    with_a_tokenizer(family, tmp_path / "model")
     if family == "llama-yarn-scaled":
         done = shoal("quantize", tmp_path / "model", "-o", tmp_path / "out.gguf")
         assert done.returncode == 1 and "cannot describe the rotary embedding" in done.stderr
         assert [path.name for path in tmp_path.iterdir()] == ["model"]
     else:
         assert quantize(files, tmp_path / "model", tmp_path / "out.gguf", "--type", "F32")["kl"] < 1e-6
+
+
+def write_wide(folder: Path, family: str, parts: dict[str, tuple[int, ...]], **config: object) -> Path:
+    """Two layers with these tensors, whose rows are whole blocks."""
+    TinyModel(1, Shape(alphabet=27, merges=10)).write(folder)
+    parts = {"input_layernorm": (32,), "post_attention_layernorm": (32,), "self_attn.o_proj": (32, 32), **parts}
+    shapes = {"embed_tokens": (47, 32), "norm": (32,)}
+    shapes |= {f"layers.{layer}.{name}": shape for layer in range(2) for name, shape in parts.items()}
+    rng, header, data = np.random.default_rng(1), {}, b""
+    for name, shape in shapes.items():
+        values = ((len(shape) == 1) + 0.2 * rng.standard_normal(shape)).astype("<f4").tobytes()
+        header[f"model.{name}.weight"] = {
+            "dtype": "F32", "shape": shape, "data_offsets": [len(data), len(data) + len(values)]}
+        data += values
+    text = json.dumps(header).encode()
+    (folder / "model.safetensors").write_bytes(len(text).to_bytes(8, "little") + text + data)
+    (folder / "config.json").write_text(json.dumps({
+        "model_type": family, "vocab_size": 47, "hidden_size": 32, "intermediate_size": 32, "num_hidden_layers": 2,
+        "num_attention_heads": 1, "max_position_embeddings": 128, "tie_word_embeddings": True, **config}))
+    return folder
+
+
+WIDE = {
+    "granitemoe": {**{f"self_attn.{name}_proj": (32, 32) for name in "qkv"}, "block_sparse_moe.router.layer": (3, 32),
+                   "block_sparse_moe.input_linear": (3, 64, 32), "block_sparse_moe.output_linear": (3, 32, 32)},
+    "phi3": {"self_attn.qkv_proj": (96, 32), "mlp.gate_up_proj": (64, 32), "mlp.down_proj": (32, 32)},
+}
+
+
+@pytest.mark.parametrize("family", WIDE)
+def test_a_mix_is_found_for_stacked_and_fused_matrices(files, tmp_path, family):
+    model = write_wide(tmp_path / "model", family, WIDE[family], num_local_experts=3, num_experts_per_tok=2)
+    said = quantize(files, model, tmp_path / "out.gguf", "--max-kl", 0.05, "--tokens", 512)
+    assert 0 < said["kl"] < 0.05 and said["bytes"] < (model / "model.safetensors").stat().st_size / 2
+
+
+@pytest.mark.parametrize(
+    ("family", "feature"),
+    [("qwen35", "recurrent layers"), ("deepseek3", "latent attention"), ("gpt-oss", "attention sinks")],
+)
+def test_what_cannot_be_written_is_refused_by_name(tmp_path, family, feature):
+    done = shoal("quantize", with_a_tokenizer(family, tmp_path / "model"), "-o", tmp_path / "out.gguf")
+    assert done.returncode == 1 and feature in done.stderr and "llama-quantize" in done.stderr
+    assert [path.name for path in tmp_path.iterdir()] == ["model"]
 
 
 @pytest.mark.parametrize("tokenizer", ["bpe", "spm"])

@@ -1,6 +1,8 @@
 """What `shoal show` promises: what a model is, which memory it needs, and all that keeps it from running."""
 
 import json
+import math
+import re
 import struct
 import subprocess
 import sys
@@ -48,6 +50,20 @@ def test_sizes_are_the_files(files):
     assert folder["parameters"] == answer["parameters"]
     assert [row["type"] for row in folder["types"]] == ["F32"]
     assert folder["types"][0]["bytes"] == 4 * answer["parameters"]
+
+
+@pytest.mark.parametrize("family", ["granite-moe", "gemma4-moe", "gpt-oss", "deepseek3"])
+def test_experts_count_in_full_and_as_active(family):
+    folder = ROOT / "tests/unit/worker/families" / family
+    data = (folder / "model.safetensors").read_bytes()
+    header = json.loads(data[8:8 + struct.unpack_from("<Q", data)[0]])
+    answer = facts(folder)
+    sizes = {name: math.prod(entry["shape"]) for name, entry in header.items()
+             if not re.search(rf"__metadata__|vision|layer_scalar|layers\.{answer['layers']}\.", name)}
+    routed = sum(size for name, size in sizes.items() if re.search(r"\.experts\.|put_linear", name))
+    assert answer["parameters"] == sum(sizes.values())
+    assert answer["active_parameters"] == answer["parameters"] - routed + routed // answer["experts"] * answer["experts_used"]
+    assert f"{answer['active_parameters']:,} active parameters" in show(folder)
 
 
 def test_memory_grows_with_the_context_alone(files):

@@ -57,7 +57,7 @@ static void bytes_go_where_harm_was_measured(void **state)
 {
     (void)state;
     struct mix mix;
-    double by_layer[LAYERS + 2], by_role[ROLE_PLAIN_COUNT];
+    double by_layer[LAYERS + 2], by_role[ROLE_COUNT] = {0};
     mix_init(&mix, small_model(), NULL);
     for (struct mix_matrix *matrix = mix.matrices; matrix < mix.matrices + mix.count; matrix++) {
         for (size_t rung = 0; rung + 1 < matrix->rungs_count; rung++) {
