@@ -86,9 +86,10 @@ def test_the_example_of_the_page(cluster, tmp_path):
     plan = json.loads(ends_with(3, cluster, "plan", file, "-o", "json").stdout)
     assert [(change["kind"], change["name"]) for change in plan["changes"]] == [
         ("model", "qwen3-8b"), ("tenant", "search"), ("key", "9f2c51d0c6a8"), ("node", "n1"),
-        ("defaults", "*")]
+        ("defaults", "*"), ("allowance", "tenant/search on qwen3-8b")]
     jsonschema.validate({"models": {"a": {"path": "/a", "replicas": 2, "layout": {"tp": 2}, "price": {"input": 0.15}}},
-                         "tenants": {"t": {"budget": {"month": 500, "tokens_day": "20M"}, "keys": [{"hash": "9f" * 32}]}},
+                         "tenants": {"t": {"budget": {"month": 500, "tokens_day": "20M"}, "keys": [{"hash": "9f" * 32}],
+                                           "per_model": {"a": {"limits": {"requests": 60}}}}},
                          "defaults": {"budget": {"alert_url": "https://a.example"}}},
                         schema)
     with pytest.raises(jsonschema.ValidationError):

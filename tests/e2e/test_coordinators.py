@@ -67,6 +67,7 @@ def test_all_of_them_are_replaced_under_streams(cluster, hosts, tmp_path):
     """In the end nobody is left of those that the members files name."""
     requests = list(requests_of(cluster, STREAMS, max_tokens=80))
     expected = run(cluster, requests)
+    audit_head = cluster.shoal("audit", "--verify").stdout.strip()
 
     async def disturb(streams, _tasks):
         await until("streams under way", lambda: streams.started > 0)
@@ -76,6 +77,7 @@ def test_all_of_them_are_replaced_under_streams(cluster, hosts, tmp_path):
     disturbed = run(cluster, requests, disturb)
     assert (disturbed.texts, disturbed.finish) == (expected.texts, expected.finish)
     assert set(coordinators(cluster)) == {"c4", "c5", "c6"}
+    cluster.shoal("audit", "--verify", "--head", audit_head, "--timeout", 60)
     names = {one["name"] for one in json.loads((cluster.folder / "keys/members.json").read_text())["coordinators"]}
     assert names == {"c1", "c2", "c3"}
 
