@@ -37,6 +37,7 @@ struct http1 {
     struct buf head;  /* of the current request; its views point here */
     struct buf body;
     size_t body_max;
+    const char *upload_path;
     size_t line_begin; /* of the line that is looked at, from input's `at` */
     size_t scanned;    /* IN_HEAD, IN_CHUNK_SIZE, IN_TRAILER: no LF before here, from input's `at` */
     size_t lines;      /* IN_HEAD: complete ones, the request line included; IN_TRAILER too */
@@ -318,6 +319,7 @@ static bool enter_body(struct http1 *http1)
     http1->received = 0;
     http1->chunk_overhead = 0;
     http1->skips = false;
+    http1->body.max = http_request_body_max(&http1->request, http1->body_max, http1->upload_path);
     if (found.codings > 0) {
         if (!enter_coded_body(http1, &found)) {
             return false;
@@ -326,7 +328,7 @@ static bool enter_body(struct http1 *http1)
         if (found.lengths > 1 || (found.lengths == 1 && !parse_length(found.length, &http1->left))) {
             return refuse(http1, 400, "Content-Length is malformed or duplicated.");
         }
-        if (http1->left > http1->body_max) {
+        if (http1->left > http1->body.max) {
             return refuse(http1, 413, "The body is too large.");
         }
         http1->state = http1->left > 0 ? IN_LENGTH : WHOLE;
@@ -461,7 +463,7 @@ static bool step_chunk_size(struct http1 *http1)
     if (http1->chunk_overhead > http1->received + CHUNK_LINES_BYTES_MAX) {
         return refuse(http1, 400, "The chunks are too small: their overhead is excessive.");
     }
-    if (size > http1->body_max - http1->received) {
+    if (size > http1->body.max - http1->received) {
         return refuse(http1, 413, "The body is too large.");
     }
     take(http1, http1->scanned);
@@ -522,6 +524,11 @@ struct http1 *http1_new(size_t body_bytes_max)
     buf_init(&http1->head, HTTP_HEAD_BYTES_MAX);
     buf_init(&http1->body, body_bytes_max);
     return http1;
+}
+
+void http1_allow_uploads(struct http1 *http1, const char *path)
+{
+    http1->upload_path = path;
 }
 
 void http1_free(struct http1 *http1)
@@ -611,7 +618,7 @@ enum http1_result http1_keep_body(struct http1 *http1)
 
 enum http1_result http1_skip_body(struct http1 *http1)
 {
-    CHECK(http1->judging);
+    CHECK(http1->state != IN_HEAD && http1->state != BAD);
     http1->judging = false;
     http1->skips = true;
     http1->continue_due = false;
@@ -641,15 +648,14 @@ struct bytes http1_target(const struct http1 *http1)
 
 const struct http_request *http1_request(const struct http1 *http1)
 {
-    CHECK(http1->state == WHOLE || http1->judging);
+    CHECK(http1->state != IN_HEAD && http1->state != BAD);
     return &http1->request;
 }
 
 struct buf http1_move_body(struct http1 *http1)
 {
-    CHECK(http1->state == WHOLE);
     struct buf body = http1->body;
-    buf_init(&http1->body, http1->body_max);
+    buf_init(&http1->body, body.max);
     http1->request.body = (struct bytes){0};
     return body;
 }

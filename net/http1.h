@@ -22,6 +22,7 @@ struct http1;
 
 struct http1 *http1_new(size_t body_bytes_max);
 void http1_free(struct http1 *http1);
+void http1_allow_uploads(struct http1 *http1, const char *path); /* see http_request_body_max; the text must stay */
 
 enum http1_result {
     HTTP1_MORE,    /* needs more bytes */
@@ -31,7 +32,7 @@ enum http1_result {
 };
 /* After HTTP1_BAD it takes nothing more. Takes all of data (kept inside, bounded by head and body limits). */
 enum http1_result http1_feed(struct http1 *http1, struct bytes data);
-/* After HTTP1_HEAD. A body that is skipped is held to the same rules and limits, and is empty in the end. */
+/* After HTTP1_HEAD; skipping may also begin later. A body that is skipped is held to the same rules and limits, and is empty in the end. */
 enum http1_result http1_keep_body(struct http1 *http1);
 enum http1_result http1_skip_body(struct http1 *http1);
 /* Forgets the request that was handed out and goes on with what is buffered. */
@@ -39,7 +40,7 @@ enum http1_result http1_next(struct http1 *http1);
 /* In any state, also of a refused request; empty: not known. */
 struct bytes http1_target(const struct http1 *http1);
 const struct http_request *http1_request(const struct http1 *http1); /* views live until http1_next or free */
-struct buf http1_move_body(struct http1 *http1);                     /* of a whole request: the caller's from now on */
+struct buf http1_move_body(struct http1 *http1);                     /* what came of it: the caller's from now on */
 bool http1_is_whole(const struct http1 *http1);                      /* a request is out, with its body */
 uint64_t http1_body_received(const struct http1 *http1);             /* of the current request, kept or not */
 unsigned http1_error_status(const struct http1 *http1);

@@ -32,6 +32,7 @@ _Static_assert((int)HTTP2_RESETS_MAX >= (int)HTTP2_STREAMS_MAX, "a client may ca
 struct http2 {
     nghttp2_session *session;
     size_t body_max;
+    const char *upload_path;
     struct list streams;
     struct list due;             /* those with news */
     struct http2_stream *last;   /* whose news was handed out last, */
@@ -176,8 +177,13 @@ static void end_head(struct http2_stream *stream, bool has_body)
 {
     struct http2 *http2 = stream->http2;
     const char *text = NULL;
-    const unsigned status = http2_head_end(http2->in, http2->body_max, &stream->head, &text);
+    unsigned status = http2_head_end(http2->in, http2->body_max, &stream->head, &text);
     http2->in = NULL;
+    if (status == 0 || status == 413) {
+        const struct http_request *request = &stream->head->request;
+        stream->body.max = http_request_body_max(request, http2->body_max, http2->upload_path);
+        status = stream->body.max > http2->body_max && request->body_length <= stream->body.max ? 0 : status;
+    }
     if (status != 0) {
         refuse(stream, status, text);
     } else if (has_body) {
@@ -231,14 +237,14 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
     }
     stream->received += length;
     stream->unread += length;
-    if (!stream->is_skipped && stream->received > stream->http2->body_max) {
+    if (!stream->is_skipped && stream->received > stream->body.max) {
         refuse(stream, 413, "The body is too large.");
     } else if (!stream->is_skipped) {
         buf_append(&stream->body, data, length);
         if (stream->is_judged) {
             note(stream, HTTP2_BODY);
         }
-    } else if (stream->received > stream->http2->body_max + SKIPPED_BYTES_MAX) {
+    } else if (stream->received > stream->body.max + SKIPPED_BYTES_MAX) {
         http2_reset(stream, HTTP2_BROKEN);
     }
     give_window(stream);
@@ -581,7 +587,6 @@ void http2_skip_body(struct http2_stream *stream)
     stream->is_held = false;
     forget(stream, 1u << HTTP2_REFUSED | 1u << HTTP2_HEAD | 1u << HTTP2_BODY | 1u << HTTP2_WHOLE);
     buf_free(&stream->body);
-    buf_init(&stream->body, stream->http2->body_max);
     give_window(stream);
 }
 
@@ -594,7 +599,7 @@ void http2_hold_body(struct http2_stream *stream, bool holds)
 struct buf http2_move_body(struct http2_stream *stream)
 {
     struct buf body = stream->body;
-    buf_init(&stream->body, stream->http2->body_max);
+    buf_init(&stream->body, body.max);
     return body;
 }
 
@@ -648,6 +653,11 @@ struct http2 *http2_new(size_t body_bytes_max)
     nghttp2_session_callbacks_del(callbacks);
     submit_settings(http2->session);
     return http2;
+}
+
+void http2_allow_uploads(struct http2 *http2, const char *path)
+{
+    http2->upload_path = path;
 }
 
 void http2_free(struct http2 *http2)

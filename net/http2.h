@@ -37,7 +37,8 @@ struct http2;
 struct http2_stream;
 
 struct http2 *http2_new(size_t body_bytes_max);
-void http2_free(struct http2 *http2); /* with all of its streams */
+void http2_free(struct http2 *http2);                            /* with all of its streams */
+void http2_allow_uploads(struct http2 *http2, const char *path); /* see http_request_body_max; the text must stay */
 
 /* What comes behind the preface. Takes all of it. */
 void http2_feed(struct http2 *http2, struct bytes data, uint64_t now_us);
@@ -83,7 +84,7 @@ unsigned http2_refusal(const struct http2_stream *stream, const char **text); /*
 void http2_keep_body(struct http2_stream *stream);
 void http2_skip_body(struct http2_stream *stream);             /* any time: what still comes is dropped */
 void http2_hold_body(struct http2_stream *stream, bool holds); /* the client gets no window */
-struct buf http2_move_body(struct http2_stream *stream);       /* after WHOLE: the caller's from now on */
+struct buf http2_move_body(struct http2_stream *stream);       /* what came of it: the caller's from now on */
 uint64_t http2_body_received(const struct http2_stream *stream);
 bool http2_is_whole(const struct http2_stream *stream); /* nothing more comes */
 

@@ -29,4 +29,8 @@ struct http_request {
 
 struct bytes http_request_header(const struct http_request *request, const char *name); /* any case; empty: absent */
 
+enum { HTTP_UPLOAD_BYTES_MAX = 2047 << 20 };
+/* How long its body may be: HTTP_UPLOAD_BYTES_MAX for a POST to `upload_path` (NULL: none), which the owner takes in pieces. */
+size_t http_request_body_max(const struct http_request *request, size_t otherwise, const char *upload_path);
+
 #endif

@@ -259,6 +259,14 @@ static void read_done(uv_stream_t *stream, ssize_t length, const uv_buf_t *buffe
     }
 }
 
+void tcp_widen(struct tcp *tcp)
+{
+    int send_buffer = 1 << 20;
+    if (tcp->state != TCP_CLOSED) {
+        (void)uv_send_buffer_size((uv_handle_t *)&tcp->uv, &send_buffer); /* best effort */
+    }
+}
+
 void tcp_read_pause(struct tcp *tcp, bool paused)
 {
     if (tcp->state == TCP_CLOSED || tcp->reading == !paused) {

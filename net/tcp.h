@@ -58,6 +58,7 @@ void tcp_flush(struct tcp *tcp);
 /* Whether tcp_write would take so much. If not, `writable` follows as if it had been asked to. */
 bool tcp_has_room(struct tcp *tcp, size_t length);
 size_t tcp_queued(const struct tcp *tcp);
+void tcp_widen(struct tcp *tcp); /* for bulk data: a send buffer that does not wait for every acknowledgement */
 void tcp_read_pause(struct tcp *tcp, bool paused);
 /* Sends what is queued, says so to the peer (FIN), drops what still comes, and closes when the peer has closed, too, is
  * silent for two seconds, or has sent far too much. Without this order a peer that is still sending would lose the

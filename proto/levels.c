@@ -151,6 +151,8 @@ static const struct entry entries[] = {
     /* the web console */
     {2, "view_key", 16}, /* scope */
     {2, "cmd_key_scope", 0},
+    /* batches */
+    {2, "view_model", 50}, /* batch_discount */
     /* LoRA adapters */
     {2, "view_model", 125}, /* base */
     {2, "view_model", 126}, /* adapter_mib */

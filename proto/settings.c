@@ -206,6 +206,11 @@ uint64_t settings_ttft_ms(const struct proto_view_model *model)
     return model->ttft_ms > 0 ? model->ttft_ms : SETTING_TTFT_MS;
 }
 
+uint64_t settings_batch_price(const struct proto_view_model *model, uint64_t price)
+{
+    return (uint64_t)((unsigned __int128)price * (100 - model->batch_discount) / 100);
+}
+
 void settings_imply(struct proto_view_model *model, bool says_replicas)
 {
     if (settings_are_of_adapter(model)) {

@@ -157,6 +157,8 @@ uint64_t settings_replicas_wanted(const struct proto_view_model *model);
 /* Whether its range begins at 0. */
 bool settings_may_rest(const struct proto_view_model *model);
 uint64_t settings_ttft_ms(const struct proto_view_model *model);
+/* What one of its prices comes to in a batch, rounded down. */
+uint64_t settings_batch_price(const struct proto_view_model *model, uint64_t price);
 /* Sets what follows from other settings: an adapter has no replicas, an attached model has one per URL, and a model with a range begins at its
  * floor. `says_replicas`: they were given in the same change and stay, for settings_check_engine to compare. */
 void settings_imply(struct proto_view_model *model, bool says_replicas);

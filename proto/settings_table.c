@@ -149,6 +149,8 @@ const struct setting settings[] = {
      .help = "Price per million input tokens served from the prefix cache"},
     {ROW("output", price_output, PRICE, ROUTING), .group = "price",
      .help = "Price per million output tokens"},
+    {ROW("batch_discount", batch_discount, NUMBER, ROUTING), .group = "price", .most = 100, .for_adapters = true,
+     .unit = "%", .help = "Percent off these prices for the lines of batches"},
 };
 /* clang-format on */
 

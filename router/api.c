@@ -9,6 +9,7 @@
 #include "router/router_asks.h"
 #include "router/router_console.h"
 #include "router/router_facts.h"
+#include "router/router_files.h"
 #include "router/router_models.h"
 #include "router/router_requests.h"
 #include "router/router_resume.h"
@@ -17,15 +18,26 @@
 static const struct endpoint {
     const char *path; /* ending in '/': a prefix with a name behind it */
     const char *method;
+    const char *allow; /* not NULL: all of its methods, of which `method` is the first */
     bool needs_key, needs_view;
     bool is_console; /* then the name behind a prefix may be empty */
     api_handler *answer;
+    api_handler *takes_head; /* of a POST, whose body is a form */
 } endpoints[] = {
     {.path = "/v1/models", .method = "GET", .answer = models_list, .needs_key = true},
     {.path = "/v1/models/", .method = "GET", .answer = models_tell, .needs_key = true},
     {.path = "/v1/streams/", .method = "GET", .answer = resume_receive, .needs_key = true},
     {.path = "/v1/usage", .method = "GET", .answer = asks_usage, .needs_key = true},
     {.path = "/v1/feedback", .method = "POST", .answer = signals_feedback, .needs_key = true},
+    {.path = API_UPLOAD_PATH,
+     .method = "GET",
+     .allow = "GET, HEAD, POST",
+     .answer = files_files,
+     .takes_head = files_upload_head,
+     .needs_key = true},
+    {.path = "/v1/files/", .method = "GET", .allow = "GET, HEAD, DELETE", .answer = files_file, .needs_key = true},
+    {.path = "/v1/batches", .method = "GET", .allow = "GET, HEAD, POST", .answer = files_batches, .needs_key = true},
+    {.path = "/v1/batches/", .method = "GET", .allow = "GET, HEAD, POST", .answer = files_batch, .needs_key = true},
     {.path = "/tokenizer_info", .method = "GET", .answer = models_tokenizer, .needs_key = true},
     {.path = "/health", .method = "GET", .answer = facts_health},
     {.path = "/ready", .method = "GET", .answer = facts_ready},
@@ -86,10 +98,23 @@ static bool is_json(struct bytes type)
 }
 
 /* A HEAD asks for a GET's headers. */
-static bool is_method(struct bytes method, const char *wanted)
+static const char *methods_of(const struct endpoint *endpoint)
 {
-    return bytes_equal(method, bytes_of_text(wanted)) ||
-           (strcmp(wanted, "GET") == 0 && bytes_equal(method, BYTES_LITERAL("HEAD")));
+    return endpoint->allow != NULL                ? endpoint->allow
+           : strcmp(endpoint->method, "GET") == 0 ? "GET, HEAD"
+                                                  : endpoint->method;
+}
+
+static bool is_allowed(struct bytes method, const char *allowed)
+{
+    for (; *allowed != '\0'; allowed += strspn(allowed, ", ")) {
+        const struct bytes word = bytes_of(allowed, strcspn(allowed, ","));
+        if (bytes_equal(method, word)) {
+            return true;
+        }
+        allowed += word.length;
+    }
+    return false;
 }
 
 /* Proxies' clients send the whole address. */
@@ -129,14 +154,15 @@ bool api_resolve(const struct api_http *http, struct api_call *call, struct open
                            path.data);
     }
     call->is_probe = !endpoint->needs_key || endpoint->is_console;
-    if (!is_method(http->method, endpoint->method)) {
-        call->allow = strcmp(endpoint->method, "GET") == 0 ? "GET, HEAD" : endpoint->method;
+    if (!is_allowed(http->method, methods_of(endpoint))) {
+        call->allow = methods_of(endpoint);
         return openai_fail(error, 405, "method_not_supported", NULL, "Method %.*s is not allowed on %.*s; use %s.",
                            (int)MIN_OF(http->method.length, 16U), http->method.data, (int)MIN_OF(path.length, 200U),
-                           path.data, endpoint->method);
+                           path.data, endpoint->allow != NULL ? endpoint->allow : endpoint->method);
     }
     bool post = bytes_equal(http->method, BYTES_LITERAL("POST"));
-    if (post && call->dialect->read_head == NULL && !is_json(http->content_type)) {
+    call->takes_head = post ? endpoint->takes_head : NULL;
+    if (post && call->takes_head == NULL && call->dialect->read_head == NULL && !is_json(http->content_type)) {
         return openai_fail(error, 415, "unsupported_content_type", NULL,
                            "Unsupported Content-Type: the body must be application/json.");
     }

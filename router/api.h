@@ -11,6 +11,8 @@
 #include "router/openai/openai_error.h"
 #include "router/request/api_call.h"
 
+#define API_UPLOAD_PATH "/v1/files" /* a POST to it is taken in pieces, or refused at its head */
+
 bool api_resolve(const struct api_http *http, struct api_call *call, struct openai_error *error);
 
 #endif

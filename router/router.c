@@ -11,11 +11,13 @@
 #include "proto/capacity.h"
 #include "router/router_answers.h"
 #include "router/router_asks.h"
+#include "router/router_batches.h"
 #include "router/router_console.h"
 #include "router/router_copies.h"
 #include "router/router_counts.h"
 #include "router/router_ends.h"
 #include "router/router_facts.h"
+#include "router/router_files.h"
 #include "router/router_gates.h"
 #include "router/router_golden.h"
 #include "router/router_hedges.h"
@@ -153,12 +155,16 @@ struct router *router_new(const struct router_config *config)
     hedges_open(router);
     signals_open(router);
     open_meter(router);
+    list_init(&router->file_calls);
+    batches_open(router);
     return router;
 }
 
 void router_free(struct router *router)
 {
     ends_all(router);
+    files_close(router);
+    batches_close(router);
     golden_runs_close(router);
     shadows_close(router);
     shared_close(router);
@@ -196,7 +202,7 @@ size_t router_open_requests(const struct router *router)
 
 bool router_usage_is_told(const struct router *router)
 {
-    return meter_is_settled(&router->meter) && wallet_is_settled(&router->wallet);
+    return batches_are_idle(router) && meter_is_settled(&router->meter) && wallet_is_settled(&router->wallet);
 }
 
 const struct view *router_kept_view(const struct router *router)
@@ -456,10 +462,13 @@ static void tell_answer(const struct router *router, const struct router_event *
 static void on_head(struct router *router, const struct router_event *event)
 {
     struct api_call call;
-    if (judge(router, event, &call)) {
-        actions_open(router->actions, ROUTER_TAKE_BODY, event->target);
-    } else {
+    if (!judge(router, event, &call)) {
         tell_answer(router, event, &call);
+    } else if (call.takes_head != NULL) {
+        call.takes_head(router, event, &call);
+        tell_answer(router, event, &call);
+    } else {
+        actions_open(router->actions, ROUTER_TAKE_BODY, event->target);
     }
 }
 
@@ -468,6 +477,8 @@ static void on_request(struct router *router, const struct router_event *event)
     struct api_call call;
     if (judge(router, event, &call)) {
         call.answer(router, event, &call);
+    } else if (call.takes_head != NULL) { /* its key was revoked while the body came */
+        files_client(router, &(struct router_event){.kind = ROUTER_CLIENT_GONE, .target = event->target});
     }
     tell_answer(router, event, &call);
 }
@@ -494,7 +505,20 @@ static void on_client(struct router *router, const struct router_event *event)
     if (event->kind == ROUTER_CLIENT_GONE) {
         asks_client_gone(router, event->target);
     }
+    files_client(router, event);
     requests_client(router, event);
+}
+
+static void on_stored(struct router *router, struct store_job *job)
+{
+    job->is_out = false;
+    (job->op < STORE_POLL ? files_stored : batches_stored)(router, job);
+}
+
+static void on_next_turn(struct router *router, const struct router_event *event)
+{
+    next_turns_remove(&router->next_turns, event->target);
+    metric_add(router->metrics.next_turns, 1);
 }
 
 static void on_tick(struct router *router, const struct router_event *event)
@@ -517,6 +541,8 @@ static void on_tick(struct router *router, const struct router_event *event)
     ends_tick(router);
     golden_runs_tick(router, (int64_t)event->wall_s);
     shadows_tick(router);
+    batches_tick(router, event->wall_s);
+    files_tick(router);
     usage_tick(router);
     signals_tick(router);
     asks_tick(router);
@@ -530,6 +556,10 @@ static void finish_step(struct router *router)
     ends_sweep(router);
     if (router->queue.is_due) {
         queue_run(router);
+        ends_sweep(router);
+    }
+    if (router->batches_are_due) {
+        batches_run(router);
         ends_sweep(router);
     }
     money_ask(router);
@@ -605,15 +635,21 @@ void router_step(struct router *router, const struct router_event *event, struct
     case ROUTER_REQUEST:
         on_request(router, event);
         break;
+    case ROUTER_PIECE:
+        files_piece(router, event);
+        break;
+    case ROUTER_STORED:
+        on_stored(router, event->job);
+        break;
     case ROUTER_PARSED:
         requests_parsed(router, event);
         break;
     case ROUTER_ENCODED:
         requests_encoded(router, event);
+        router->batches_are_due = true;
         break;
     case ROUTER_NEXT_TURN_OVER:
-        next_turns_remove(&router->next_turns, event->target);
-        metric_add(router->metrics.next_turns, 1);
+        on_next_turn(router, event);
         break;
     case ROUTER_CLIENT_GONE:
     case ROUTER_CLIENT_FULL:

@@ -123,7 +123,7 @@ void counts_call(const struct router *router, const char *model, unsigned http_s
 
 void counts_submission(const struct router *router, const struct stream *stream)
 {
-    if (stream->attempt == 1 && !stream->request->is_internal) {
+    if (stream->attempt == 1 && request_has_client(stream->request)) {
         const struct model_words *model = router_model(router, stream->request->model);
         metric_observe(model != NULL ? model->queued : queued(router, "other"),
                        (double)(router->now_us - stream->queue.queued_us) / 1e6);
@@ -167,7 +167,7 @@ void counts_ids(struct router *router, struct stream *stream, uint64_t count)
         return;
     }
     access_first_token(&stream->request->access, router->now_us);
-    const bool is_clients = !stream->request->is_internal;
+    const bool is_clients = request_has_client(stream->request);
     if (is_clients && stream->last_id_us == 0) {
         metric_observe(router->metrics.ttft, (double)(router->now_us - stream->request->arrived_us) / 1e6);
         count_first_token(router, stream);

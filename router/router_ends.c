@@ -134,9 +134,11 @@ static void end(struct router *router, struct request *request, unsigned http_st
     }
     money_leave(router, request);
     limits_leave(request);
-    router_count(router, http_status);
-    counts_call(router, request->model, http_status);
-    traffic_end(router, request, http_status);
+    if (request_has_client(request)) {
+        router_count(router, http_status);
+        counts_call(router, request->model, http_status);
+        traffic_end(router, request, http_status);
+    }
     access_tell_request(request, http_status, router->now_us);
     tell_spans(router, request, http_status);
     for (size_t i = 0; i < request->streams_count; i++) {

@@ -14,6 +14,7 @@
 #include "router/openai/text_model.h"
 
 struct golden_set;
+struct store_job;
 
 struct router_config {
     const char *name;
@@ -30,12 +31,16 @@ struct router_config {
     size_t bodies_bytes_max; /* of their bodies together; 0: 256 MiB */
     size_t blocks_max;       /* KV blocks known per replica; 0: 1 Mi */
     size_t kept_bytes_max;   /* of answers that are kept; 0: none are */
-    uint64_t tie_seed;       /* this router's own, to choose among equal replicas; 0: by their names */
-    struct book *book;       /* what is used is counted in it; NULL: in memory of the core's own */
-    bool strict_fields;      /* members of a request that nobody knows are an error */
-    bool traces;             /* SPANS of the requests whose trace is recorded */
-    bool is_successor;       /* another process is this router until ROUTER_SERVES, and ends its answers after that */
-    bool metrics_apart;      /* /metrics is not for clients: whoever wants the page asks elsewhere */
+    uint64_t batches_bytes_max; /* of a tenant's files; 0: there are neither files nor batches */
+    uint64_t batch_file_bytes_max;
+    size_t batch_line_bytes_max;
+    uint64_t batches_keep_s;
+    uint64_t tie_seed;  /* this router's own, to choose among equal replicas; 0: by their names */
+    struct book *book;  /* what is used is counted in it; NULL: in memory of the core's own */
+    bool strict_fields; /* members of a request that nobody knows are an error */
+    bool traces;        /* SPANS of the requests whose trace is recorded */
+    bool is_successor;  /* another process is this router until ROUTER_SERVES, and ends its answers after that */
+    bool metrics_apart; /* /metrics is not for clients: whoever wants the page asks elsewhere */
 };
 
 enum router_event_kind {
@@ -55,6 +60,8 @@ enum router_event_kind {
     ROUTER_FRAME,          /* target: the link; frame */
     ROUTER_HEAD,           /* target: the request's new number; http but its body, which is yet to come; wall_s */
     ROUTER_REQUEST,        /* target: the request's number, new if it has no body; http, wall_s, random */
+    ROUTER_PIECE,          /* target: the request; frame: more of its body, which is not over */
+    ROUTER_STORED,         /* job */
     ROUTER_PARSED,         /* target: the request; parsed */
     ROUTER_ENCODED,        /* target: the request; encoded */
     ROUTER_NEXT_TURN_OVER, /* target: its number */
@@ -94,6 +101,7 @@ struct router_event {
     uint64_t random[3];
     const struct router_parsed *parsed;
     struct router_encoded *encoded;
+    struct store_job *job;
 };
 
 #endif

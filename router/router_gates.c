@@ -49,6 +49,9 @@ void gates_enter(struct router *router, struct request *request, enum gate first
 {
     struct openai_error error;
     for (unsigned gate = first; gate < GATE_COUNT; gate++) {
+        if (request->batch_charge != NULL && (gate == GATE_FALLBACK || gate == GATE_TARGET)) {
+            continue; /* a batch's line is never late */
+        }
         request->admission.gate = gate;
         const enum gate_verdict verdict = gates[gate](router, request, &error);
         request->admission.waits = verdict == GATE_WAIT;

@@ -92,6 +92,9 @@ struct router {
     struct asks *asks;                      /* router_asks.c */
     struct console *console;                /* router_console.c */
     struct list golden_runs, shadow_phases; /* of rollouts: router_golden.c, router_shadows.c */
+    struct batches *batches;                /* router_batches.c */
+    bool batches_are_due;
+    struct list file_calls; /* router_files.c */
     uint64_t model_last, own_last;
     struct router_metrics metrics;
     /* Of the step that runs; fleet_lost reaches them here. */

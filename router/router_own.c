@@ -14,18 +14,29 @@
 
 #define FIRST_NUMBER (UINT64_C(1) << 47) /* above the shell's, and below the bits of a stream's choice */
 
-uint64_t own_start(struct router *router, const struct own_request *wanted)
+bool own_enter(struct router *router, size_t body_bytes)
 {
-    const struct proto_view_model *host = versions_host(router, wanted->version);
     const bool is_busy = router->admit.open >= router->admit.open_max / 2; /* the rest is for clients */
-    if (host == NULL || router->ending || is_busy || !admit_enter(&router->admit, wanted->body.length)) {
-        return 0;
-    }
+    return !router->ending && !is_busy && admit_enter(&router->admit, body_bytes);
+}
+
+struct request *own_new_request(struct router *router, size_t body_bytes)
+{
     struct request *request = request_new(FIRST_NUMBER + router->own_last++, router->now_us);
     list_push_back(&router->requests, &request->node);
     CHECK(map_put_u64(&router->requests_by_number, request->number, request) == STATUS_OK);
+    request->body_bytes = body_bytes;
+    return request;
+}
+
+uint64_t own_start(struct router *router, const struct own_request *wanted)
+{
+    const struct proto_view_model *host = versions_host(router, wanted->version);
+    if (host == NULL || !own_enter(router, wanted->body.length)) {
+        return 0;
+    }
+    struct request *request = own_new_request(router, wanted->body.length);
     request->is_internal = true;
-    request->body_bytes = wanted->body.length;
     request->seed = wanted->seed;
     request->wall_s = wanted->wall_s;
     request->class = FAIR_FLEX;
@@ -77,13 +88,19 @@ void own_abandon(struct router *router, uint64_t number)
     }
 }
 
-struct bytes own_answer(const struct router *router, const struct request *request)
+const struct router_action *own_answer_action(const struct router *router, const struct request *request)
 {
     const struct router_actions *actions = router->actions;
     for (size_t i = actions->count; i-- > 0;) {
         if (actions->items[i].kind == ROUTER_ANSWER && actions->items[i].target == request->number) {
-            return router_action_payload(actions, &actions->items[i]);
+            return &actions->items[i];
         }
     }
-    return (struct bytes){0};
+    return NULL;
+}
+
+struct bytes own_answer(const struct router *router, const struct request *request)
+{
+    const struct router_action *action = own_answer_action(router, request);
+    return action != NULL ? router_action_payload(router->actions, action) : (struct bytes){0};
 }

@@ -25,5 +25,10 @@ void own_parsed(struct router *router, struct request *request); /* in place of 
 void own_abandon(struct router *router, uint64_t number);
 /* Within `ended`: the body of its answer. */
 struct bytes own_answer(const struct router *router, const struct request *request);
+const struct router_action *own_answer_action(const struct router *router, const struct request *request); /* or NULL */
+
+/* The first steps of own_start, for batches, too. False: the router is too busy. True: own_new_request must follow. */
+bool own_enter(struct router *router, size_t body_bytes);
+struct request *own_new_request(struct router *router, size_t body_bytes);
 
 #endif

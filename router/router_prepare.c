@@ -141,12 +141,17 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     signals_begin(router, request, caller.key);
     meter_admit(&request->account, &caller, entry);
     money_admit(router, request, &caller);
-    limits_admit(router, request, &caller);
+    if (request->batch_charge != NULL) {
+        meter_defer(&request->account, entry, request->batch_charge);
+        asked->tier = FAIR_FLEX;
+    } else {
+        limits_admit(router, request, &caller);
+    }
     request->class = openai_class(asked, caller.key->tier);
     request->answer.tier = asked->tells_tier ? openai_tier_name(request->class) : NULL;
     request->answer.include_usage = asked->include_usage;
     request->shared.keep_s = entry->keep_answers_s;
-    request->hedges = entry->hedges;
+    request->hedges = entry->hedges && request_has_client(request);
     request->target_us = 1000 * settings_ttft_ms(host);
     request->seed = asked->sampling.has_seed ? asked->sampling.seed : request->seed;
     request_set_keys(request);

@@ -6,7 +6,7 @@
 #define FADE           0.99 /* of the share of cached tokens, with each prompt */
 #define ANSWERS_MEMORY 32   /* that the mean length of an answer is taken over */
 
-/* NULL: the request does not count. */
+/* NULL: the request does not count. A batch's line counts only as coming and open: it keeps a model awake, and adds no replica. */
 static struct model_words *model_of(const struct router *router, const struct request *request)
 {
     return request->asked.wish == OPENAI_WISH_ANSWER && !request->is_internal ? router_model(router, request->host)
@@ -103,7 +103,7 @@ void traffic_start(const struct router *router, const struct request *request)
 void traffic_shed(const struct router *router, const struct request *request)
 {
     struct model_words *model = model_of(router, request);
-    if (model != NULL) {
+    if (model != NULL && request_has_client(request)) {
         model->traffic.came++;
         model->traffic.refused++;
     }
@@ -153,8 +153,11 @@ static void report_request(const struct router *router, const struct request *re
     struct proto_model_traffic *report = model != NULL ? model->traffic.report : NULL;
     for (size_t i = 0; report != NULL && i < request->streams_count; i++) {
         struct stream *stream = request->streams[i];
-        collect(router, model, stream);
         report->open += i == 0;
+        if (!request_has_client(request)) {
+            break;
+        }
+        collect(router, model, stream);
         if (stream->counted_ids == 0 && (stream->state == STREAM_WAITING || stream->state == STREAM_SUBMITTED)) {
             report->waiting++;
             report->queued_us += (uint64_t)(1e6 * queued_s(model, stream));

@@ -99,7 +99,7 @@ uint64_t turns_places_left(const struct router *router, const struct stream *str
 void turns_insert(struct router *router, struct stream *stream)
 {
     insert(router, stream, stream->request->number >= router->queue.last);
-    router->queue.last = MAX_OF(router->queue.last, stream->request->is_internal ? 0 : stream->request->number);
+    router->queue.last = MAX_OF(router->queue.last, request_has_client(stream->request) ? stream->request->number : 0);
 }
 
 /* Who of the lower classes has waited longest for the model; NULL: nobody. They stand at the end. */

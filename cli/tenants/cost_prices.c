@@ -2,11 +2,12 @@
 #include "cli/tenants/cost_prices.h"
 
 #include "base/check.h"
+#include "proto/settings.h"
 
 enum { MODELS_MAX = 1 << 20, ARENA_BYTES = 64 << 20 };
 
 /* After those that the model has already. */
-static void add(struct cost_prices *prices, const struct proto_view_model *model)
+static void add_one(struct cost_prices *prices, const struct proto_view_model *model)
 {
     struct cost_price *last = NULL;
     for (struct cost_price *known = map_get(&prices->by_model, model->name); known != NULL; known = known->earlier) {
@@ -25,6 +26,16 @@ static void add(struct cost_prices *prices, const struct proto_view_model *model
     } else {
         CHECK(map_put(&prices->by_model, model->name, price) == STATUS_OK);
     }
+}
+
+static void add(struct cost_prices *prices, const struct proto_view_model *model)
+{
+    const struct proto_view_model in_batches = {.name = model->name,
+                                                .price_input = settings_batch_price(model, model->price_input),
+                                                .price_cached = settings_batch_price(model, model->price_cached),
+                                                .price_output = settings_batch_price(model, model->price_output)};
+    add_one(prices, model);
+    add_one(prices, &in_batches);
 }
 
 static void add_past(struct cost_prices *prices, struct bytes frame)

@@ -1,5 +1,6 @@
 /* cli/tenants/price: `shoal price`: what the tokens of each model cost. A request pays the prices that it was admitted with. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/buf.h"
@@ -16,12 +17,13 @@ enum { PRICES_OUTPUT_MAX = 1 << 20, NAME_BYTES = 97 };
 
 struct prices {
     uint64_t input, cached, output; /* of a token; UINT64_MAX: as it is */
+    uint64_t batch_discount;        /* in percent; likewise */
 };
 
 struct price_options {
     struct manage_options manage; /* the first, as its rows want it */
-    const char *input, *cached, *output;
-    struct prices prices; /* what these three say */
+    const char *input, *cached, *output, *batch_discount;
+    struct prices prices; /* what these four say */
 };
 
 static enum status read_one(const char *option, const char *text, uint64_t *price, struct error *error)
@@ -35,14 +37,29 @@ static enum status read_one(const char *option, const char *text, uint64_t *pric
     return status;
 }
 
+static enum status read_discount(const char *text, uint64_t *percent, struct error *error)
+{
+    char *end = NULL;
+    *percent = text != NULL ? strtoull(text, &end, 10) : UINT64_MAX;
+    if (text != NULL && (end == text || *percent > 100 || (strcmp(end, "") != 0 && strcmp(end, "%") != 0))) {
+        return error_set(error, STATUS_INVALID, "--batch-discount takes a whole percentage, such as 50%%, not '%s'",
+                         text);
+    }
+    return STATUS_OK;
+}
+
 static enum status read_prices(struct price_options *options, struct error *error)
 {
-    if (options->input == NULL && options->cached == NULL && options->output == NULL) {
+    if (options->input == NULL && options->cached == NULL && options->output == NULL &&
+        options->batch_discount == NULL) {
         return error_set(error, STATUS_INVALID, "pass a price, such as --input 0.15 --output 0.60; see --help");
     }
     enum status status = read_one("--input", options->input, &options->prices.input, error);
     if (status == STATUS_OK) {
         status = read_one("--cached", options->cached, &options->prices.cached, error);
+    }
+    if (status == STATUS_OK) {
+        status = read_discount(options->batch_discount, &options->prices.batch_discount, error);
     }
     return status == STATUS_OK ? read_one("--output", options->output, &options->prices.output, error) : status;
 }
@@ -101,6 +118,7 @@ static void apply(const struct prices *prices, struct proto_view_model *model)
     const bool is_first = !has_price(model);
     model->price_input = prices->input != UINT64_MAX ? prices->input : model->price_input;
     model->price_output = prices->output != UINT64_MAX ? prices->output : model->price_output;
+    model->batch_discount = prices->batch_discount != UINT64_MAX ? prices->batch_discount : model->batch_discount;
     model->price_cached = prices->cached != UINT64_MAX ? prices->cached
                           : is_first                   ? model->price_input
                                                        : model->price_cached;
@@ -117,6 +135,9 @@ static void say(const char *name, const struct proto_view_model *model)
     fprintf(stderr, "a million tokens of %s cost %s input, %s cached input, %s output\n", name,
             write_price(model->price_input, input), write_price(model->price_cached, cached),
             write_price(model->price_output, output));
+    if (model->batch_discount != 0) {
+        fprintf(stderr, "batches pay %u%% less\n", (unsigned)model->batch_discount);
+    }
 }
 
 /* Proposes the prices for the model as it was read, so that others who change it meanwhile keep what is theirs. */
@@ -159,6 +180,8 @@ static int price_set(int argc, char **argv)
          "Price per million input tokens served from the prefix cache (initial default: same as --input)"},
         {"output", 0, OPTS_TEXT, offsetof(struct price_options, output), NULL, 0, 0, NULL, "PRICE",
          "Price per million output tokens"},
+        {"batch-discount", 0, OPTS_TEXT, offsetof(struct price_options, batch_discount), NULL, 0, 0, NULL, "PERCENT",
+         "Discount on these prices for the lines of batches, such as 50% (initial default: none)"},
         MANAGE_DIR,
         MANAGE_TOLD_TIMEOUT,
     };
@@ -197,6 +220,9 @@ static void show_json(const struct proto_wanted *wanted)
         char input[MONEY_BYTES], cached[MONEY_BYTES], output[MONEY_BYTES];
         buf_append_text(&out, i > 0 ? ",\n {" : "{");
         json_member_text(&out, "model", model->name);
+        if (model->batch_discount != 0) {
+            buf_printf(&out, ", \"batch_discount\": %u", (unsigned)model->batch_discount);
+        }
         if (has_price(model)) {
             buf_printf(&out, ", \"input\": \"%s\", \"cached\": \"%s\", \"output\": \"%s\"}",
                        write_price(model->price_input, input), write_price(model->price_cached, cached),
@@ -211,9 +237,13 @@ static void show_json(const struct proto_wanted *wanted)
 
 static void show_table(const struct proto_wanted *wanted)
 {
-    const char *const head[] = {"MODEL", "INPUT", "CACHED", "OUTPUT"};
-    struct table *table = table_new(COUNT_OF(head));
-    table->is_number[1] = table->is_number[2] = table->is_number[3] = true;
+    const char *const head[] = {"MODEL", "INPUT", "CACHED", "OUTPUT", "BATCH"};
+    bool has_discounts = false;
+    for (size_t i = 0; i < wanted->models_count; i++) {
+        has_discounts = has_discounts || wanted->models[i].batch_discount != 0;
+    }
+    struct table *table = table_new(COUNT_OF(head) - !has_discounts);
+    table->is_number[1] = table->is_number[2] = table->is_number[3] = table->is_number[4] = true;
     table_add(table, head);
     for (size_t i = 0; i < wanted->models_count; i++) {
         const struct proto_view_model *model = &wanted->models[i];
@@ -224,7 +254,11 @@ static void show_table(const struct proto_wanted *wanted)
             (void)money_write(model->price_cached * MONEY_PRICED_TOKENS, 4, cached);
             (void)money_write(model->price_output * MONEY_PRICED_TOKENS, 4, output);
         }
-        const char *const cells[] = {name, input, cached, output};
+        char batch[16] = "-";
+        if (model->batch_discount != 0) {
+            snprintf(batch, sizeof(batch), "-%u%%", (unsigned)model->batch_discount);
+        }
+        const char *const cells[] = {name, input, cached, output, batch};
         table_add(table, cells);
     }
     const struct table_look look = {.width = terminal_columns(stdout, 0)};

@@ -302,6 +302,20 @@ static size_t add_list(const char *option, const struct home_list *list, struct 
     return at;
 }
 
+/* The routers share one folder of files and batches: by links, since a router of an older release has no --batches. */
+static void share_batches(const char *dir, const char *router)
+{
+    char *shared = file_join(dir, "batches"), *state = file_join(dir, router), *link_path = file_join(state, "batches");
+    struct error error;
+    if (file_make_dirs(shared, 0700, &error) != STATUS_OK || file_make_dirs(state, 0700, &error) != STATUS_OK ||
+        (symlink("../batches", link_path) != 0 && errno != EEXIST)) {
+        LOG_W("supervisor", "batches_not_shared", "router=%s", router);
+    }
+    mem_free(shared);
+    mem_free(state);
+    mem_free(link_path);
+}
+
 static void build_command(const struct child *child, struct child_command *command)
 {
     static const char *const programs[] = {"shoal-coordinator", "shoal-router", "shoal-worker"};
@@ -334,6 +348,7 @@ static void build_command(const struct child *child, struct child_command *comma
         }
     } else if (child->role == CHILD_ROUTER) {
         int64_t number_of_router = child->name[1] - '1';
+        share_batches(supervisor->dir, child->name);
         snprintf(number, sizeof(number), "%s:%" PRId64, address, supervisor->up.http_port + number_of_router);
         command->argv[at++] = "--listen";
         command->argv[at++] = own(command, mem_strdup(number));

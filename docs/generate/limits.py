@@ -88,6 +88,17 @@ LIMITS = {
         "EVENT_IDS_CHOICES_MAX": "Choices in a resumable stream",
         "KEEP_BYTES_MAX": "Size of the streams that an engine keeps for resumption",
     },
+    "Batches": {
+        "BATCH_LINES_MAX": "Requests in a batch",
+        "BATCH_MODELS_MAX": "Models that a batch names",
+        "BATCH_CUSTOM_ID_MAX": "Size of a `custom_id`",
+        "BATCH_ERRORS_MAX": "Bad lines that a refused batch lists",
+        "BATCHES_OPEN_MAX": "Unfinished batches per tenant",
+        "TENANT_OBJECTS_MAX": "Files and batches per tenant",
+        "STORE_CLAIMS_MAX": "Unfinished batches per router; further ones wait",
+        "READING_MAX": "Batches whose lines run at once on a router",
+        "TENANT_READING_MAX": "Those of one tenant",
+    },
     "Speculative decoding": {
         "PREDICTION_IDS_MAX": "Tokens of a `prediction` that are used",
         "DRAFT_COST_STREAMS_MAX": "Streams in a step that has drafts",

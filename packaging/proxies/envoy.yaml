@@ -23,6 +23,10 @@ static_resources:
                         # Metrics have tenants' names and costs.
                         - match: {path: /metrics}
                           direct_response: {status: 404}
+                        # Files and batches are on one router's disk. Delete this route if the routers share a --batches folder.
+                        - match:
+                            safe_regex: {regex: "/v1/(files|batches).*"}
+                          route: {cluster: batches, timeout: 0s}
                         - match: {prefix: /}
                           route:
                             cluster: routers
@@ -71,3 +75,13 @@ static_resources:
               - endpoint:
                   address:
                     socket_address: {address: router2.example.com, port_value: 8000}
+    - name: batches
+      type: STRICT_DNS
+      connect_timeout: 2s
+      load_assignment:
+        cluster_name: batches
+        endpoints:
+          - lb_endpoints:
+              - endpoint:
+                  address:
+                    socket_address: {address: router1.example.com, port_value: 8000}

@@ -30,6 +30,28 @@ static uint32_t checksum_of(const struct book_batch *batch)
     return hash_crc32c((uint32_t)batch->number, batch->rows, batch->rows_count * sizeof(batch->rows[0]));
 }
 
+void book_row_add(struct book_row *to, const struct book_row *more)
+{
+    to->requests += more->requests;
+    to->input_tokens += more->input_tokens;
+    to->cached_tokens += more->cached_tokens;
+    to->output_tokens += more->output_tokens;
+    to->amount += MIN_OF(more->amount, UINT64_MAX - to->amount);
+}
+
+struct proto_usage_row book_row_message(const struct book_row *row)
+{
+    return (struct proto_usage_row){.hour = row->whose.hour,
+                                    .tenant = bytes_of_text(row->whose.tenant),
+                                    .key = bytes_of_text(row->whose.key),
+                                    .model = bytes_of_text(row->whose.model),
+                                    .requests = row->requests,
+                                    .input_tokens = row->input_tokens,
+                                    .cached_tokens = row->cached_tokens,
+                                    .output_tokens = row->output_tokens,
+                                    .amount = row->amount};
+}
+
 void book_begin(struct book *book, const uint8_t id[BOOK_ID_BYTES])
 {
     book->head.format = 0; /* nothing, until it is all there */
@@ -42,6 +64,7 @@ void book_begin(struct book *book, const uint8_t id[BOOK_ID_BYTES])
     memset(book->former_purses, 0, sizeof(book->former_purses));
     memset(book->purses, 0, sizeof(book->purses));
     book->head.taken = 0;
+    book->head.receipt = 0;
     book->head.open = 1;
     batch_at(book, 1)->number = 1;
     in_this_order();
@@ -139,16 +162,7 @@ enum status book_report(const struct book *book, uint64_t number, const char *ro
     }
     struct proto_usage_row *rows = mem_new_array(struct proto_usage_row, batch->rows_count);
     for (size_t i = 0; i < batch->rows_count; i++) {
-        const struct book_row *row = &batch->rows[i];
-        rows[i] = (struct proto_usage_row){.hour = row->whose.hour,
-                                           .tenant = bytes_of_text(row->whose.tenant),
-                                           .key = bytes_of_text(row->whose.key),
-                                           .model = bytes_of_text(row->whose.model),
-                                           .requests = row->requests,
-                                           .input_tokens = row->input_tokens,
-                                           .cached_tokens = row->cached_tokens,
-                                           .output_tokens = row->output_tokens,
-                                           .amount = row->amount};
+        rows[i] = book_row_message(&batch->rows[i]);
     }
     const struct proto_usage_report report = {.ledger = bytes_of(book->head.id, BOOK_ID_BYTES),
                                               .router = bytes_of_text(router),

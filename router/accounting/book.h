@@ -16,6 +16,7 @@
 
 #include "base/buf.h"
 #include "base/status.h"
+#include "proto/proto.h"
 
 enum {
     BOOK_FORMAT = 1,
@@ -43,6 +44,9 @@ struct book_row {
     uint64_t amount; /* in 10⁻¹⁰ of the currency's unit */
 };
 
+void book_row_add(struct book_row *to, const struct book_row *more); /* its numbers */
+struct proto_usage_row book_row_message(const struct book_row *row); /* with views into it */
+
 struct book_batch {
     uint64_t number;
     uint32_t rows_count;
@@ -57,8 +61,9 @@ struct book_head {
     /* Where the file was made: for the shell, which goes on with it only there. */
     char machine[40], boot[40];
     uint64_t device, inode, born_ns;
-    uint64_t open;  /* number of the open batch, from 1 */
-    uint64_t taken; /* the last one that the log has */
+    uint64_t open;    /* number of the open batch, from 1 */
+    uint64_t taken;   /* the last one that the log has */
+    uint64_t receipt; /* of charges that are being committed to a batch's record, and are not counted yet; 0: none */
 };
 
 struct book {

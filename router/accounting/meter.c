@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/log.h"
+#include "proto/settings.h"
 
 enum { SEAL_US = 1000000, HURRY_US = 200000 };
 
@@ -67,6 +68,14 @@ void meter_admit(struct meter_account *account, const struct view_caller *caller
     meter_key_id(caller->key, account->whose.key);
 }
 
+void meter_defer(struct meter_account *account, const struct proto_view_model *model, struct book_row *aside)
+{
+    account->price_input = settings_batch_price(model, model->price_input);
+    account->price_cached = settings_batch_price(model, model->price_cached);
+    account->price_output = settings_batch_price(model, model->price_output);
+    account->aside = aside;
+}
+
 /* ---- rows */
 
 static void seal(struct meter *meter)
@@ -109,6 +118,14 @@ static struct book_row *coarse_row(struct meter *meter, struct book_whose whose)
 static struct book_row *row_of(struct meter *meter, struct meter_account *account, uint64_t hour)
 {
     enum { FINE_ROWS_MAX = BOOK_ROWS / 4 * 3 };
+    if (account->aside != NULL) {
+        if (account->total == NULL) {
+            account->whose.hour = hour;
+            account->total = &meter->unseen;
+            *account->aside = (struct book_row){.whose = account->whose, .requests = 1};
+        }
+        return account->aside;
+    }
     if (account->batch == meter->book->head.open) {
         return account->row;
     }
@@ -163,6 +180,24 @@ void meter_output(struct meter *meter, struct meter_account *account, uint64_t h
     row->output_tokens += tokens;
     charge(row, account->total, tokens, account->price_output);
     account->total->output += tokens;
+}
+
+void meter_add(struct meter *meter, const struct proto_usage_row *row)
+{
+    struct meter_account account = {.is_known = true};
+    const struct book_row more = {.requests = row->requests,
+                                  .input_tokens = row->input_tokens,
+                                  .cached_tokens = row->cached_tokens,
+                                  .output_tokens = row->output_tokens,
+                                  .amount = row->amount};
+    take_text(account.whose.tenant, sizeof(account.whose.tenant), row->tenant);
+    take_text(account.whose.key, sizeof(account.whose.key), row->key);
+    take_text(account.whose.model, sizeof(account.whose.model), row->model);
+    book_row_add(row_of(meter, &account, row->hour), &more);
+    account.total->input += row->input_tokens;
+    account.total->cached += row->cached_tokens;
+    account.total->output += row->output_tokens;
+    add_amount(&account.total->amount, row->amount);
 }
 
 /* ---- batches */

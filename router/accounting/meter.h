@@ -25,20 +25,25 @@ struct meter_account {
     uint64_t batch;                                   /* in which it has this row, */
     struct book_row *row;
     struct total *total;
+    struct book_row *aside; /* not NULL: it is counted there instead, for a later meter_add */
 };
 
 struct meter {
     struct book *book; /* the caller's */
     struct map rows;   /* of the open batch: struct book_whose → struct book_row */
     struct totals totals;
-    uint64_t looked_us; /* when it last looked at what is to be sealed, and told; 0: it shall look at once */
-    uint64_t coarse;    /* the last batch in which rows had to join others */
+    struct total unseen; /* of what is counted aside */
+    uint64_t looked_us;  /* when it last looked at what is to be sealed, and told; 0: it shall look at once */
+    uint64_t coarse;     /* the last batch in which rows had to join others */
 };
 
 void meter_open(struct meter *meter, struct book *book);
 void meter_close(struct meter *meter);
 
 void meter_admit(struct meter_account *account, const struct view_caller *caller, const struct proto_view_model *model);
+/* After that, for a batch's line: it has the model's discount, and is counted in `aside`, which is zero. */
+void meter_defer(struct meter_account *account, const struct proto_view_model *model, struct book_row *aside);
+void meter_add(struct meter *meter, const struct proto_usage_row *row);
 /* `hour`: of now; a request stays in the hour of its first call. */
 void meter_input(struct meter *meter, struct meter_account *account, uint64_t hour, uint64_t tokens, uint64_t cached);
 void meter_output(struct meter *meter, struct meter_account *account, uint64_t hour, uint64_t tokens);

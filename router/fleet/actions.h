@@ -19,6 +19,7 @@
 struct dialect_endpoint;
 struct dialect_head;
 struct next_turn;
+struct store_job;
 
 /* Requests up to this length cost the loop's thread little enough. */
 enum { ROUTER_SHORT_BODY_BYTES = 16 << 10 };
@@ -35,9 +36,11 @@ enum router_action_kind {
     ROUTER_NEXT_TURN,    /* its number: next_turn_encode, when no ENCODE waits; then NEXT_TURN_OVER */
     ROUTER_DROP,         /* router_remains_free: of a long request that takes a while */
     ROUTER_TAKE_BODY,    /* request: its head is fine: take its body; then REQUEST */
+    ROUTER_TAKE_PIECE,   /* request: take the next piece of its body; then PIECE, or REQUEST with the last */
+    ROUTER_STORE,        /* do `job` in the folder of files and batches; then STORED */
     ROUTER_ADD_HEADER,   /* request: payload is a header line of the answer that will come */
     ROUTER_ANSWER,       /* request: a whole answer; payload is its body; the request is over */
-    ROUTER_STREAM_BEGIN, /* request: 200 and the head of a stream of server-sent events */
+    ROUTER_STREAM_BEGIN, /* request: 200 and the head of a stream: of server-sent events, or of `content_type` */
     ROUTER_STREAM_DATA,  /* request: payload is one or more events */
     ROUTER_STREAM_END,   /* request: the stream is whole; the request is over */
     ROUTER_ABORT,        /* request: close its connection; the request is over */
@@ -77,6 +80,7 @@ struct router_action {
     const atomic_bool *gone;     /* the client went: nobody needs the result, but PARSED or ENCODED is awaited */
     size_t spans;                /* SPANS */
     struct next_turn *next_turn; /* NEXT_TURN: the performer's until NEXT_TURN_OVER */
+    struct store_job *job;       /* STORE: the performer's until STORED */
 };
 
 void router_remains_free(struct router_remains *remains);

@@ -28,6 +28,7 @@ struct api_http {
     struct bytes (*find_header)(const void *headers, const char *name); /* for api_header; NULL: there are no others */
     const void *headers;
     struct bytes body;
+    uint64_t body_length;              /* as the head says; 0: it does not */
     struct bytes request_id;           /* the client's, or one that was made for it */
     const struct trace_context *trace; /* NULL: it belongs to none */
     uint64_t head_us, head_wall_us;    /* when its head was in, by the core's clock and by the world's */

@@ -16,6 +16,7 @@ typedef void api_handler(struct router *router, const struct router_event *event
 
 struct api_call {
     api_handler *answer;
+    api_handler *takes_head; /* not NULL: it has the body taken in pieces, or refuses */
     bool needs_key;
     bool needs_view; /* its key must have that scope */
     bool is_probe;   /* it asks about the router itself, or is the web console's: no traffic of the API */

@@ -83,6 +83,8 @@ struct request {
     struct request_shared shared;
     struct request_signals signals;
     bool is_internal; /* the router's own: router_own.h */
+    struct book_row
+        *batch_charge; /* not NULL: it is a line of a batch (router_batches.h), and what it uses goes there */
     struct request_watch watch;
     uint64_t seed;
     uint8_t tenant_secret[32];
@@ -117,6 +119,12 @@ void request_begin_answer(struct request *request, const struct dialect_endpoint
 void request_settle_answer(struct request *request);
 /* A stream for each answer, with their prompts' ids, which it takes: [openai_request_prompts]. */
 void request_open(struct request *request, struct ids *prompts);
+
+/* Somebody waits for it: it counts in latencies, in statuses and for scaling. */
+static inline bool request_has_client(const struct request *request)
+{
+    return !request->is_internal && request->batch_charge == NULL;
+}
 
 /* Its answer takes the parts as they come: a stream's, or one whose items have the log-probabilities of their own tokens. */
 static inline bool request_takes_parts(const struct request *request)

@@ -162,7 +162,7 @@ static void skip_body(struct conn1 *conn)
 static void answer_whole(struct exchange *exchange, const struct exchange_answer *answer)
 {
     struct conn1 *conn = conn_of(exchange);
-    if (conn->state == JUDGED) {
+    if (conn->state == JUDGED || conn->state == BODY) {
         skip_body(conn);
     }
     const struct http1_answer written = {.status = answer->status,
@@ -173,17 +173,20 @@ static void answer_whole(struct exchange *exchange, const struct exchange_answer
     request_done(conn);
 }
 
-static void stream_begin(struct exchange *exchange)
+static void stream_begin(struct exchange *exchange, const char *file_type)
 {
     struct conn1 *conn = conn_of(exchange);
     const struct http1_answer answer = {
         .status = 200,
-        .content_type = "text/event-stream; charset=utf-8",
+        .content_type = file_type != NULL ? file_type : EXCHANGE_EVENTS_TYPE,
         .keep_alive = conn->keep_alive,
         .chunked = !conn->until_close,
         .until_close = conn->until_close,
     };
     conn->state = STREAMING;
+    if (file_type != NULL) {
+        wire_widen(conn->base.wire);
+    }
     conn->keep_alive = conn->keep_alive && !conn->until_close;
     wire_gather(conn->base.wire);
     write_head(conn, answer, EXCHANGE_STREAM_HEADERS);
@@ -239,6 +242,22 @@ static void take_body(struct exchange *exchange)
     process(conn, http1_keep_body(conn->http1));
 }
 
+static void take_piece(struct exchange *exchange)
+{
+    struct conn1 *conn = conn_of(exchange);
+    if (conn->state == JUDGED || conn->state == BODY) {
+        const enum http1_result result = conn->state == JUDGED ? http1_keep_body(conn->http1) : HTTP1_MORE;
+        conn->state = BODY;
+        wire_read_pause(conn->base.wire, false);
+        process(conn, result);
+    }
+}
+
+static void hold(struct exchange *exchange)
+{
+    wire_read_pause(conn_of(exchange)->base.wire, true);
+}
+
 static void read_on(struct exchange *exchange)
 {
     wire_read_pause(conn_of(exchange)->base.wire, false);
@@ -251,6 +270,7 @@ static struct buf give_body(struct exchange *exchange)
 
 static const struct exchange_carrier carrier = {
     .take_body = take_body,
+    .take_piece = take_piece,
     .read_on = read_on,
     .give_body = give_body,
     .answer = answer_whole,
@@ -334,13 +354,15 @@ static void refuse_clear(struct conn1 *conn)
 static void body_came(struct conn1 *conn)
 {
     struct http *http = conn->base.http;
-    if (!bodies_grow(&http->bodies, &conn->exchange.body, http1_body_received(conn->http1),
-                     loop_now_us(&http->shell->loop))) {
-        wire_read_pause(conn->base.wire, true);
-    }
     if (http1_wants_continue(conn->http1)) {
         http1_write_continue(&conn->base.http->piece);
         write_piece(conn);
+    }
+    if (conn->exchange.in_pieces) {
+        exchange_offer_piece(&conn->exchange, http1_body_received(conn->http1), hold);
+    } else if (!bodies_grow(&http->bodies, &conn->exchange.body, http1_body_received(conn->http1),
+                            loop_now_us(&http->shell->loop))) {
+        wire_read_pause(conn->base.wire, true);
     }
 }
 
@@ -558,6 +580,7 @@ void conn_open(struct http *http, struct tcp *tcp)
     struct conn1 *conn = mem_new(struct conn1);
     conn->base = (struct conn){.http = http, .kind = &kind};
     conn->http1 = http1_new((size_t)http->shell->options.body_mib_max << 20);
+    http1_allow_uploads(conn->http1, API_UPLOAD_PATH);
     conn->since_us = loop_now_us(&http->shell->loop);
     conn->keep_alive = true;
     exchange_init(&conn->exchange, http, &carrier);

@@ -234,6 +234,24 @@ static void take_body(struct exchange *exchange)
     turn(call->conn);
 }
 
+static void hold(struct exchange *exchange)
+{
+    http2_hold_body(call_of(exchange)->stream, true);
+}
+
+static void take_piece(struct exchange *exchange)
+{
+    struct call *call = call_of(exchange);
+    http2_hold_body(call->stream, false);
+    if (call->state == JUDGED) {
+        call->state = BODY;
+        http2_keep_body(call->stream);
+    } else if (call->state == BODY) {
+        exchange_offer_piece(exchange, http2_body_received(call->stream), hold);
+    }
+    turn(call->conn);
+}
+
 static void read_on(struct exchange *exchange)
 {
     struct call *call = call_of(exchange);
@@ -256,12 +274,15 @@ static void answer_whole(struct exchange *exchange, const struct exchange_answer
     turn(call->conn);
 }
 
-static void stream_begin(struct exchange *exchange)
+static void stream_begin(struct exchange *exchange, const char *file_type)
 {
     struct call *call = call_of(exchange);
     const struct http2_answer answer = {
-        .status = 200, .content_type = "text/event-stream; charset=utf-8", .is_stream = true};
+        .status = 200, .content_type = file_type != NULL ? file_type : EXCHANGE_EVENTS_TYPE, .is_stream = true};
     call->state = STREAMING;
+    if (file_type != NULL) {
+        wire_widen(call->conn->base.wire);
+    }
     wire_gather(call->conn->base.wire);
     write_answer(call, answer, EXCHANGE_STREAM_HEADERS);
     turn(call->conn);
@@ -305,6 +326,7 @@ static void give_up(struct exchange *exchange)
 
 static const struct exchange_carrier carrier = {
     .take_body = take_body,
+    .take_piece = take_piece,
     .read_on = read_on,
     .give_body = give_body,
     .answer = answer_whole,
@@ -375,7 +397,10 @@ static void body_came(struct call *call)
 {
     struct exchange *exchange = &call->exchange;
     const uint64_t received = http2_body_received(call->stream);
-    if (call->state == BODY && !bodies_grow(&exchange->http->bodies, &exchange->body, received, now_us(call->conn))) {
+    if (call->state == BODY && exchange->in_pieces) {
+        exchange_offer_piece(exchange, received, hold);
+    } else if (call->state == BODY &&
+               !bodies_grow(&exchange->http->bodies, &exchange->body, received, now_us(call->conn))) {
         http2_hold_body(call->stream, true);
     }
 }
@@ -549,6 +574,7 @@ void conn_open_http2(struct http *http, struct wire *wire, struct bytes data)
     struct conn2 *conn = mem_new(struct conn2);
     conn->base = (struct conn){.http = http, .wire = wire, .kind = &kind};
     conn->http2 = http2_new((size_t)http->shell->options.body_mib_max << 20);
+    http2_allow_uploads(conn->http2, API_UPLOAD_PATH);
     conn->since_us = now_us(conn);
     list_init(&conn->calls);
     list_push_back(&http->conns, &conn->base.node);

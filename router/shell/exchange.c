@@ -69,7 +69,7 @@ void exchange_end(struct exchange *exchange)
 {
     (void)map_remove_u64(&exchange->http->exchanges, exchange->number);
     exchange->number = 0;
-    exchange->full = false;
+    exchange->full = exchange->in_pieces = exchange->wants_piece = false;
 }
 
 void exchange_abandon(struct exchange *exchange)
@@ -107,6 +107,7 @@ static struct api_http api_of(const struct exchange *exchange, const struct http
         .find_header = find_header,
         .headers = request,
         .body = request->body,
+        .body_length = request->body_length,
         .request_id = bytes_of_text(exchange->id),
         .trace = &exchange->trace,
         .head_us = exchange->head_us,
@@ -132,6 +133,22 @@ void exchange_tell_whole(struct exchange *exchange, const struct http_request *r
     shell_step(exchange->http->shell, &event);
 }
 
+void exchange_offer_piece(struct exchange *exchange, uint64_t received, void (*hold)(struct exchange *exchange))
+{
+    body_progress(&exchange->body, received, loop_now_us(&exchange->http->shell->loop));
+    if (!exchange->wants_piece) {
+        return;
+    }
+    struct buf piece = exchange->carrier->give_body(exchange);
+    if (piece.length > 0) {
+        struct router_event event = {.kind = ROUTER_PIECE, .target = exchange->number, .frame = buf_bytes(&piece)};
+        exchange->wants_piece = false;
+        hold(exchange);
+        shell_step(exchange->http->shell, &event);
+    }
+    buf_free(&piece);
+}
+
 void exchange_write_headers(struct exchange *exchange, const char *extra, struct buf *out)
 {
     buf_init(out, HEADERS_BYTES_MAX);
@@ -153,6 +170,9 @@ void exchange_refuse(struct exchange *exchange, struct bytes target, const struc
     access_begin(&access, &http, (struct bytes){0});
     access_tell_answer(&access, error->http_status);
     metric_add(exchange->http->refused, 1);
+    if (exchange->in_pieces) {
+        exchange_abandon(exchange); /* the core has some of its body */
+    }
     exchange_end(exchange);
     exchange->head_only = false;
 }

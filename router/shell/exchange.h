@@ -12,6 +12,7 @@
 #include "router/request/bodies.h"
 #include "router/router.h"
 
+#define EXCHANGE_EVENTS_TYPE "text/event-stream; charset=utf-8"
 /* Above every stream of events. */
 #define EXCHANGE_STREAM_HEADERS "Cache-Control: no-cache\r\nX-Accel-Buffering: no\r\n"
 
@@ -27,11 +28,12 @@ struct exchange_answer {
 
 /* What the core's actions want of a connection, for one of its exchanges. */
 struct exchange_carrier {
-    void (*take_body)(struct exchange *exchange); /* the core wants it: go on reading, and keep it */
-    void (*read_on)(struct exchange *exchange);   /* there is room for its body again */
+    void (*take_body)(struct exchange *exchange);  /* the core wants it: go on reading, and keep it */
+    void (*take_piece)(struct exchange *exchange); /* … or only what comes next, with exchange_offer_piece */
+    void (*read_on)(struct exchange *exchange);    /* there is room for its body again */
     struct buf (*give_body)(struct exchange *exchange);
     void (*answer)(struct exchange *exchange, const struct exchange_answer *answer); /* a whole one */
-    void (*stream_begin)(struct exchange *exchange);
+    void (*stream_begin)(struct exchange *exchange, const char *file_type);          /* NULL: of events */
     void (*stream_data)(struct exchange *exchange, struct bytes data, bool may_wait);
     void (*stream_end)(struct exchange *exchange);
     void (*abort)(struct exchange *exchange);
@@ -47,6 +49,7 @@ struct exchange {
     uint64_t head_us, head_wall_us; /* when its head was in, by the loop's clock and by the world's */
     bool head_only;                 /* HEAD: answers have no body */
     bool full;                      /* the core was told CLIENT_FULL */
+    bool in_pieces, wants_piece;    /* the core takes its body so, and is ready for the next */
     struct buf headers;             /* that the core adds to the answer */
     struct body body;               /* on its way in */
 };
@@ -65,6 +68,8 @@ void exchange_abandon(struct exchange *exchange);
 void exchange_tell(struct exchange *exchange, enum router_event_kind kind);
 void exchange_tell_head(struct exchange *exchange, const struct http_request *request);
 void exchange_tell_whole(struct exchange *exchange, const struct http_request *request);
+/* Gives it what came of the body, if it wants a piece; the carrier reads no more until its next take_piece. */
+void exchange_offer_piece(struct exchange *exchange, uint64_t received, void (*hold)(struct exchange *exchange));
 
 /* The lines that all answers have, those that the core added, and `extra`, which are this answer's. */
 void exchange_write_headers(struct exchange *exchange, const char *extra, struct buf *out);

@@ -39,6 +39,18 @@ void http_take_body(struct http *http, uint64_t request)
     }
 }
 
+void http_take_piece(struct http *http, uint64_t request)
+{
+    struct exchange *exchange = find(http, request);
+    if (exchange != NULL) {
+        if (!exchange->in_pieces) {
+            body_begin(&exchange->body, loop_now_us(&http->shell->loop));
+        }
+        exchange->in_pieces = exchange->wants_piece = true;
+        exchange->carrier->take_piece(exchange);
+    }
+}
+
 struct buf http_give_body(struct http *http, uint64_t request)
 {
     struct exchange *exchange = find(http, request);
@@ -75,11 +87,11 @@ void http_answer(struct http *http, const struct router_action *action, struct b
     exchange->carrier->answer(exchange, &answer);
 }
 
-void http_stream_begin(struct http *http, uint64_t request)
+void http_stream_begin(struct http *http, uint64_t request, const char *content_type)
 {
     struct exchange *exchange = find(http, request);
     if (exchange != NULL) {
-        exchange->carrier->stream_begin(exchange);
+        exchange->carrier->stream_begin(exchange, content_type);
     }
 }
 

@@ -45,6 +45,14 @@ static const struct opts_entry entries[] = {
      "Total memory for request bodies being received; beyond it, they are read one at a time"},
     {"answers-mib", 0, OPTS_INT, offsetof(struct shell_options, answers_mib), "64", 0, 1 << 20, NULL, "MIB",
      "Response cache size (see shoal model set --keep-answers-s); 0: no caching on this router"},
+    {"batches", 0, OPTS_TEXT, offsetof(struct shell_options, batches), NULL, 0, 0, NULL, "FOLDER",
+     "Folder for /v1/files and /v1/batches, which several routers may share (default: batches in the state folder)"},
+    {"batches-mib", 0, OPTS_INT, offsetof(struct shell_options, batches_mib), "4096", 0, 1 << 30, NULL, "MIB",
+     "Disk space for each tenant's files and batch results; 0: no files or batches on this router"},
+    {"batch-file-mib-max", 0, OPTS_INT, offsetof(struct shell_options, batch_file_mib_max), "200", 1, 2000, NULL, "MIB",
+     "Maximum size of an uploaded file; beyond it, clients get 413"},
+    {"batches-keep-s", 0, OPTS_INT, offsetof(struct shell_options, batches_keep_s), "2592000", 1, 315360000, NULL,
+     "SECONDS", "How long files and finished batches are kept"},
     {"idle-s", 0, OPTS_INT, offsetof(struct shell_options, idle_s), "120", 1, 86400, NULL, "SECONDS",
      "Timeout for idle connections, and for clients that stop reading a response"},
     {"wake-s", 0, OPTS_INT, offsetof(struct shell_options, wake_s), "55", 1, 86400, NULL, "SECONDS",
@@ -90,6 +98,10 @@ static enum status check(const void *taken, struct error *error)
     enum status status = address_read("--listen", options->listen, &address, error);
     if (status == STATUS_OK && options->metrics != NULL) {
         status = scrape_check(options->metrics, error);
+    }
+    if (status == STATUS_OK && options->batches != NULL && !file_is_dir(options->batches)) {
+        status =
+            error_set(error, STATUS_INVALID, "--batches: %s is not a folder; create or mount it", options->batches);
     }
     if (status == STATUS_OK && options->traces != NULL) {
         status = tracer_check(options->traces, &options->traces_headers, error);

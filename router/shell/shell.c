@@ -34,6 +34,39 @@ static bool may_wait(const struct shell *shell, size_t index)
                               (next->kind == ROUTER_STREAM_DATA || next->kind == ROUTER_STREAM_END));
 }
 
+static void perform_for_client(struct shell *shell, const struct router_action *action, struct bytes payload,
+                               bool data_may_wait)
+{
+    switch (action->kind) {
+    case ROUTER_TAKE_BODY:
+        http_take_body(shell->http, action->target);
+        break;
+    case ROUTER_TAKE_PIECE:
+        http_take_piece(shell->http, action->target);
+        break;
+    case ROUTER_ADD_HEADER:
+        http_add_header(shell->http, action->target, payload);
+        break;
+    case ROUTER_ANSWER:
+        http_answer(shell->http, action, payload);
+        break;
+    case ROUTER_STREAM_BEGIN:
+        http_stream_begin(shell->http, action->target, action->content_type);
+        break;
+    case ROUTER_STREAM_DATA:
+        http_stream_data(shell->http, action->target, payload, data_may_wait);
+        break;
+    case ROUTER_STREAM_END:
+        http_stream_end(shell->http, action->target);
+        break;
+    case ROUTER_ABORT:
+        http_abort(shell->http, action->target);
+        break;
+    default:
+        UNREACHABLE();
+    }
+}
+
 static void perform(struct shell *shell, const struct router_action *action, bool data_may_wait)
 {
     struct bytes payload = router_action_payload(&shell->actions, action);
@@ -61,25 +94,17 @@ static void perform(struct shell *shell, const struct router_action *action, boo
         words_ask(shell->words, action, payload);
         break;
     case ROUTER_TAKE_BODY:
-        http_take_body(shell->http, action->target);
-        break;
+    case ROUTER_TAKE_PIECE:
     case ROUTER_ADD_HEADER:
-        http_add_header(shell->http, action->target, payload);
-        break;
     case ROUTER_ANSWER:
-        http_answer(shell->http, action, payload);
-        break;
     case ROUTER_STREAM_BEGIN:
-        http_stream_begin(shell->http, action->target);
-        break;
     case ROUTER_STREAM_DATA:
-        http_stream_data(shell->http, action->target, payload, data_may_wait);
-        break;
     case ROUTER_STREAM_END:
-        http_stream_end(shell->http, action->target);
-        break;
     case ROUTER_ABORT:
-        http_abort(shell->http, action->target);
+        perform_for_client(shell, action, payload, data_may_wait);
+        break;
+    case ROUTER_STORE:
+        store_ask(shell->store, action->job);
         break;
     case ROUTER_SPANS:
         tracer_take(shell->tracer, payload, action->spans);
@@ -360,6 +385,23 @@ static void read_kept_view(struct shell *shell)
     mem_free(path);
 }
 
+static void on_stored(void *context, struct store_job *job)
+{
+    struct router_event event = {.kind = ROUTER_STORED, .job = job};
+    shell_step(context, &event);
+}
+
+static void open_store(struct shell *shell)
+{
+    char *own = file_join(shell->options.state, "batches");
+    const struct store_config config = {.folder = shell->options.batches != NULL ? shell->options.batches : own,
+                                        .tenant_bytes_max = (uint64_t)shell->options.batches_mib << 20,
+                                        .context = shell,
+                                        .done = on_stored};
+    shell->store = store_open(&shell->loop, &config);
+    mem_free(own);
+}
+
 static void open_core(struct shell *shell)
 {
     shell->ledger = ledger_open(shell->options.state);
@@ -373,6 +415,10 @@ static void open_core(struct shell *shell)
         .wake_us = (uint64_t)shell->options.wake_s * 1000000,
         .keys_stale_us = (uint64_t)shell->options.keys_stale_s * 1000000,
         .kept_bytes_max = (size_t)shell->options.answers_mib << 20,
+        .batches_bytes_max = (uint64_t)shell->options.batches_mib << 20,
+        .batch_file_bytes_max = (uint64_t)shell->options.batch_file_mib_max << 20,
+        .batch_line_bytes_max = (size_t)shell->options.body_mib_max << 20,
+        .batches_keep_s = (uint64_t)shell->options.batches_keep_s,
         .strict_fields = shell->options.fields == 1,
         .is_successor = handover_is_successor(),
         .metrics_apart = shell->options.metrics != NULL,
@@ -383,6 +429,7 @@ static void open_core(struct shell *shell)
     router_actions_init(&shell->actions);
     map_init(&shell->links, LINKS_MAX);
     shell->words = words_open(shell);
+    open_store(shell);
     char *path = file_join(shell->options.state, "view");
     shell->keeper = keeper_open(path);
     shell->recorder = recorder_open(shell->options.state, shell->metrics);
@@ -459,6 +506,7 @@ void shell_close(struct shell *shell)
     scrape_close(shell->scrape);
     http_close(shell->http);
     words_close(shell->words);
+    store_close(shell->store);
     keeper_close(shell->keeper);
     recorder_close(shell->recorder);
     tracer_close(shell->tracer);

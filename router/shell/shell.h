@@ -25,6 +25,7 @@
 #include "router/shell/keeper.h"
 #include "router/shell/ledger.h"
 #include "router/shell/recorder.h"
+#include "router/shell/store.h"
 #include "router/shell/tracer.h"
 
 struct shell_options {
@@ -41,6 +42,8 @@ struct shell_options {
     int64_t bodies_mib_max;
     int64_t connections_max;
     int64_t answers_mib; /* that are kept */
+    const char *batches; /* NULL: in the state folder */
+    int64_t batches_mib, batch_file_mib_max, batches_keep_s;
     int64_t requests_max;
     int64_t idle_s;
     int64_t keys_stale_s; /* 0: never */
@@ -99,6 +102,7 @@ struct shell {
     struct words *words;
     struct keeper *keeper; /* of the view */
     struct recorder *recorder;
+    struct store *store;
     struct tracer *tracer; /* NULL: nobody gets spans */
     struct ledger *ledger; /* the core counts in its book */
     struct map links;      /* number → struct link (links.c) */
@@ -126,11 +130,12 @@ void http_reload(struct http *http); /* reads the certificate again, for the con
 void http_tick(struct http *http);
 bool http_is_over(const struct http *http); /* no connection is left */
 void http_take_body(struct http *http, uint64_t request);
+void http_take_piece(struct http *http, uint64_t request);
 struct buf http_give_body(struct http *http, uint64_t request); /* of a REQUEST; empty when its client went */
 /* A line, with CRLF, for the answer that will come. */
 void http_add_header(struct http *http, uint64_t request, struct bytes line);
 void http_answer(struct http *http, const struct router_action *action, struct bytes body);
-void http_stream_begin(struct http *http, uint64_t request);
+void http_stream_begin(struct http *http, uint64_t request, const char *content_type); /* NULL: events */
 /* The head, and data that may wait, go out with what follows; at the latest in the loop's next turn. */
 void http_stream_data(struct http *http, uint64_t request, struct bytes data, bool may_wait);
 void http_stream_end(struct http *http, uint64_t request);

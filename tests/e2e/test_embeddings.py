@@ -8,7 +8,7 @@ import numpy as np
 import openai
 import pytest
 
-from tests.e2e.cluster import BIN, ROOT, Cluster
+from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
 from tests.e2e.fleet import Fleet, in_parallel
 from tests.support import reference
 
@@ -133,3 +133,14 @@ def test_a_killed_engines_texts_are_embedded_by_another(fleet):
     finally:
         fleet.start_engine(0)
         fleet.wait_serving(2)
+
+
+def test_a_batch_gives_the_same_vectors(fleet):
+    client = fleet.client()
+    line = {"custom_id": "a", "method": "POST", "url": "/v1/embeddings", "body": {"model": "tiny", "input": TEXTS}}
+    file = client.files.create(file=("texts.jsonl", json.dumps(line).encode()), purpose="batch")
+    batch = client.batches.create(input_file_id=file.id, endpoint="/v1/embeddings", completion_window="24h")
+    output = wait_for("the batch", lambda: client.batches.retrieve(batch.id).output_file_id)
+    body = json.loads(client.files.content(output).text)["response"]["body"]
+    assert [one["embedding"] for one in body["data"]] == [
+        one.embedding for one in embed(fleet, TEXTS, encoding_format="float").data]

@@ -42,7 +42,7 @@ def proxy(name, folder, router_ports):
     text = (FILES / {"nginx": "nginx.conf", "haproxy": "haproxy.cfg"}[name]).read_text()
     text, listeners = re.subn(r"(listen|bind) :?8080", rf"\1 127.0.0.1:{port}", text)
     text, routers = re.subn(r"router(\d)\.example\.com:8000", lambda it: f"127.0.0.1:{router_ports[int(it[1]) - 1]}", text)
-    assert (listeners, routers) == (1, 2)
+    assert (listeners, routers) == (1, 3)  # the first once more, for batches
     (folder / "shoal.conf").write_text(re.sub(r"(?m)^ +(user|group) haproxy$", "", text))
     (folder / "main.conf").write_text(NGINX_MAIN)
     words = {"nginx": ["-e", "stderr", "-p", folder, "-c", "main.conf"], "haproxy": ["-dW", "-f", folder / "shoal.conf"]}[name]

@@ -64,7 +64,7 @@ DIALECTS = ["responses", "anthropic", "kserve"]
 LAYERS = {
     "cli": "common client local chat bench capacity run optimise tenants models cluster inspect preflight manifest up".split(),
     "coordinator": "state control accounting".split(),
-    "router": ["openai", *DIALECTS, "dialects", "fleet", "accounting", "request", "console"],
+    "router": ["openai", *DIALECTS, "dialects", "fleet", "accounting", "request", "batches", "console"],
 }
 # Folder -> its modules (x.h and x.c), lowest first. A module may include only those before it.
 MODULES = {
@@ -72,7 +72,8 @@ MODULES = {
         router_traffic router_models router_facts router_asks router_console
         router_overload router_copies router_turns router_shared router_limits router_money router_usage router_hedges
         router_ends router_followers router_queue router_moves router_answers router_prepare router_targets router_wake
-        router_gates router_parking router_tokenizers router_own router_golden router_shadows router_requests router_resume api router""".split(),
+        router_gates router_parking router_tokenizers router_own router_golden router_shadows
+        router_batches router_files router_requests router_resume api router""".split(),
 }
 ANYTHING = ("tests/", "chaos/")
 

@@ -1,0 +1,35 @@
+/* store_job: see store_job.h. */
+#include "router/batches/store_job.h"
+
+#include "base/mem.h"
+
+#define BUFFER_BYTES_MAX (SIZE_MAX / 4) /* their writers bound them */
+
+static void init_buffers(struct store_job *job)
+{
+    buf_init(&job->data, BUFFER_BYTES_MAX);
+    buf_init(&job->errors, BUFFER_BYTES_MAX);
+    buf_init(&job->record, PROTO_FRAME_BYTES_MAX);
+}
+
+void store_job_init(struct store_job *job)
+{
+    *job = (struct store_job){0};
+    list_init(&job->node);
+    list_init(&job->found);
+    init_buffers(job);
+}
+
+void store_job_free(struct store_job *job)
+{
+    LIST_FOR_EACH (node, &job->found) {
+        struct store_found *found = LIST_ENTRY(node, struct store_found, node);
+        list_remove(node);
+        buf_free(&found->record);
+        mem_free(found);
+    }
+    buf_free(&job->data);
+    buf_free(&job->errors);
+    buf_free(&job->record);
+    init_buffers(job);
+}

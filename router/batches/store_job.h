@@ -1,0 +1,61 @@
+/* router/batches/store_job: what the core asks of the folder of files and batches (router/shell/store.h).
+ *
+ * A job goes out with ROUTER_STORE, is the shell's until ROUTER_STORED, and is done in the order of its arrival. NOT_FOUND,
+ * FULL and CONFLICT are answers, with a sentence for the client; any other status is the folder's failure. */
+#ifndef SHOAL_ROUTER_BATCHES_STORE_JOB_H
+#define SHOAL_ROUTER_BATCHES_STORE_JOB_H
+
+#include "base/list.h"
+#include "router/batches/objects.h"
+
+enum { STORE_TENANT_BYTES = 33, STORE_PIECE_BYTES = 256 << 10, STORE_CLAIMS_MAX = 1024 };
+
+enum store_op {
+    /* For clients. Unless it says otherwise, `data` comes back as the JSON of the answer. */
+    STORE_RESERVE, /* room for an upload of `bytes`; 0: of `offset`, or less if that is all the room, which `bytes` then says */
+    STORE_WRITE,   /* `data` at `offset` of it; with a `record`, that is all */
+    STORE_DISCARD, /* it is given up */
+    STORE_GET,
+    STORE_LIST, /* `bytes` objects after the ID `other`; `id` is their prefix */
+    STORE_READ, /* `data` is a piece of a file at `offset`; `bytes` its whole length */
+    STORE_DELETE,
+    STORE_CREATE, /* a batch with that `record`, of the file `other` */
+    STORE_CANCEL,
+    /* For running batches. */
+    STORE_POLL,    /* claims open batches that no router has, and finds cancelled ones: `found` */
+    STORE_INPUT,   /* gives `input` its next piece */
+    STORE_COMMIT,  /* appends `data` and `errors`, then replaces the `record` */
+    STORE_RELEASE, /* gives up the claim, and clears up if the batch is over */
+    STORE_SWEEP    /* deletes what has expired of the tenant after `tenant`, which it then names; "": that was all */
+};
+
+enum store_filter { STORE_ANY, STORE_INPUTS, STORE_OUTPUTS, STORE_NONE };
+
+struct store_found {
+    struct list node;
+    char tenant[STORE_TENANT_BYTES], id[OBJECT_ID_BYTES];
+    struct buf record;    /* not empty: it was claimed just now */
+    uint64_t cancelled_s; /* 0: it is not */
+};
+
+struct store_job {
+    struct list node; /* the shell's */
+    enum store_op op;
+    char tenant[STORE_TENANT_BYTES], id[OBJECT_ID_BYTES], other[OBJECT_ID_BYTES];
+    uint64_t wall_s, offset, bytes;
+    enum store_filter filter; /* LIST */
+    bool is_ascending;        /* LIST */
+    bool checks_room;         /* COMMIT: afterwards, */
+    bool is_full;             /* … and the tenant or the disk has none */
+    struct buf data, errors, record;
+    struct batch_input *input;
+    struct list found;
+    enum status status;
+    struct error error;
+    bool is_out; /* the core's */
+};
+
+void store_job_init(struct store_job *job);
+void store_job_free(struct store_job *job); /* what is in it, but `input`; it can be used again */
+
+#endif

@@ -1,0 +1,196 @@
+"""/v1/files and /v1/batches through the official client, on two routers that share a folder."""
+
+import json
+import signal
+import socket
+import subprocess
+from decimal import Decimal
+from urllib.parse import urlsplit
+
+import openai
+import pytest
+
+from tests.e2e.cluster import Cluster, wait_for
+
+CHAT = "/v1/chat/completions"
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory, tiny_model):
+    cluster = Cluster(tmp_path_factory.mktemp("batches"), tiny_model, "--routers", 2).up()
+    cluster.shoal("price set", "tiny", "--input", "100", "--output", "400", "--batch-discount", "50%")
+    yield cluster
+    cluster.down()
+
+
+class Tenant:
+    """Of its own for each test. `clients` has one for each router."""
+
+    def __init__(self, cluster, name):
+        self.cluster, self.name = cluster, name
+        cluster.shoal("tenant add", name)
+        self.key = cluster.shoal("key create", "--tenant", name).stdout.strip()
+        url = urlsplit(cluster.url)
+        self.clients = [openai.OpenAI(base_url=f"http://{url.hostname}:{url.port + i}/v1", api_key=self.key, max_retries=0)
+                        for i in range(2)]
+        self.client = self.clients[0]
+
+    def upload(self, content):
+        return self.client.files.create(file=("requests.jsonl", content), purpose="batch")
+
+    def start(self, bodies, url=CHAT, **options):
+        content = "".join(line(f"r{i}", body, url) for i, body in enumerate(bodies)).encode()
+        return self.client.batches.create(input_file_id=self.upload(content).id, endpoint=url, completion_window="24h", **options)
+
+    def until(self, batch, check):
+        def found():
+            try:
+                now = self.clients[1].batches.retrieve(batch.id)
+            except openai.APIConnectionError:  # its router is being killed
+                return None
+            return now if check(now) else None
+        return wait_for("the batch", found)
+
+    def finish(self, batch):
+        return self.until(batch, lambda now: now.status in ("completed", "failed", "cancelled", "expired"))
+
+    def results(self, file_id):
+        return [json.loads(text) for text in self.clients[1].files.content(file_id).text.splitlines()]
+
+    def bill(self, requests):
+        def found():
+            rows = json.loads(self.cluster.shoal("cost", "-o", "json", "--since", "1d", "--by", "tenant").stdout)["rows"]
+            return next((row for row in rows if row["tenant"] == self.name and row["requests"] >= requests), None)
+        return wait_for("the bill", found)
+
+
+@pytest.fixture
+def tenant(cluster, request):
+    return Tenant(cluster, request.node.name[5:45].replace("_", "-").replace("[", "-").strip("]-"))
+
+
+def line(custom_id, body, url=CHAT):
+    return json.dumps({"custom_id": custom_id, "method": "POST", "url": url, "body": body}) + "\n"
+
+
+def chat(number, tokens=8, **more):
+    return {"model": "tiny", "messages": [{"role": "user", "content": f"Count to {number}"}], "max_tokens": tokens,
+            "temperature": 0, "ignore_eos": True, **more}
+
+
+def test_lines_get_the_answers_of_requests_at_the_batch_price(tenant):
+    batch = tenant.start([*(chat(i, service_tier="auto") for i in range(20)), chat(0, tokens=10**6)], metadata={"job": "nightly"})
+    assert batch.status == "validating"
+    batch = tenant.finish(batch)
+    assert (batch.status, batch.metadata, batch.model) == ("completed", {"job": "nightly"}, "tiny")
+    assert batch.request_counts.to_dict() == {"total": 21, "completed": 20, "failed": 1}
+    bodies = {result["custom_id"]: result["response"]["body"] for result in tenant.results(batch.output_file_id)}
+    assert len(bodies) == 20 and {body["service_tier"] for body in bodies.values()} == {"flex"}
+    [failed] = tenant.results(batch.error_file_id)
+    assert (failed["custom_id"], failed["response"]["status_code"]) == ("r20", 400)
+    bill = tenant.bill(20)
+    assert (bill["input_tokens"], bill["output_tokens"]) == (batch.usage.input_tokens, 160)
+    assert Decimal(bill["amount"]) == Decimal(50 * bill["input_tokens"] + 200 * 160) / 10**6
+    direct = tenant.client.chat.completions.create(model="tiny", messages=chat(7)["messages"], max_tokens=8, temperature=0,
+                                                   extra_body={"ignore_eos": True})
+    assert bodies["r7"]["choices"][0]["message"]["content"] == direct.choices[0].message.content
+    assert tenant.client.files.retrieve(batch.output_file_id).purpose == "batch_output"
+    with pytest.raises(openai.BadRequestError, match="has ended"):
+        tenant.client.batches.cancel(batch.id)
+
+
+def test_completions_and_responses(tenant):
+    batches = [tenant.start([{"model": "tiny", "prompt": "One", "max_tokens": 4}], "/v1/completions"),
+               tenant.start([{"model": "tiny", "input": "One", "max_output_tokens": 16}], "/v1/responses")]
+    kinds = [tenant.results(tenant.finish(batch).output_file_id)[0]["response"]["body"]["object"] for batch in batches]
+    assert kinds == ["text_completion", "response"]
+    assert [batch.id for batch in tenant.client.batches.list(limit=1)] == [batches[1].id, batches[0].id]
+
+
+def test_bad_lines_are_refused_with_their_numbers(tenant):
+    lines = [line("a", chat(1)), "\n", "{oops\n", line("a", chat(2)), line("b", chat(3), "/v1/embeddings"),
+             line("c", chat(4, stream=True)), line("d", {"model": "tiny"}), line("e", chat(5, model="nobody"))]
+    batch = tenant.finish(tenant.client.batches.create(input_file_id=tenant.upload("".join(lines).encode()).id, endpoint=CHAT,
+                                                       completion_window="24h"))
+    assert (batch.status, batch.output_file_id, batch.usage.total_tokens) == ("failed", None, 0)
+    assert [(error.line, error.code) for error in batch.errors.data] == [
+        (3, "invalid_json_line"), (4, "duplicate_custom_id"), (5, "mismatched_url"), (6, "unsupported_parameter"),
+        (7, "missing_required_parameter"), (8, "model_not_found")]
+
+
+def test_files_are_their_tenants_alone(cluster, tenant):
+    batch, other = tenant.start([chat(1)]), Tenant(cluster, "stranger").client
+    for call, argument in [(other.files.retrieve, batch.input_file_id), (other.files.content, batch.input_file_id),
+                           (other.files.delete, batch.input_file_id), (other.batches.retrieve, batch.id),
+                           (other.batches.cancel, batch.id)]:
+        with pytest.raises(openai.NotFoundError):
+            call(argument)
+    with pytest.raises(openai.NotFoundError):
+        other.batches.create(input_file_id=batch.input_file_id, endpoint=CHAT, completion_window="24h")
+    assert list(other.files.list()) == list(other.batches.list()) == []
+    assert tenant.client.files.delete(batch.input_file_id).deleted
+    assert tenant.finish(batch).status == "completed"  # it has its own link to the input
+    assert [file.purpose for file in tenant.client.files.list()] == ["batch_output"]
+
+
+def peak_mib(pid):
+    with open(f"/proc/{pid}/status") as status:
+        return next(int(row.split()[1]) for row in status if row.startswith("VmHWM")) / 1024
+
+
+@pytest.mark.parametrize("options", ["--http1.1", "--http2-prior-knowledge", "-HTransfer-Encoding:chunked"], ids=["h1", "h2", "chunks"])
+def test_large_files_pass_in_pieces(cluster, tenant, tmp_path, options):
+    content = b"".join(b"%07d\r\n--" % i for i in range(1000)) * 4000  # 44 MB, beyond --body-mib-max
+    (tmp_path / "large").write_bytes(content)
+    before = peak_mib(cluster.child("r1"))
+    curl = ["curl", "-sS", "--fail-with-body", "--noproxy", "*", options, "-H", f"Authorization: Bearer {tenant.key}"]
+    file = json.loads(subprocess.check_output([*curl, "-F", f"file=@{tmp_path}/large", "-F", "purpose=batch", f"{cluster.url}/files"]))
+    assert (file["bytes"], file["filename"]) == (len(content), "large")
+    is_same = subprocess.check_output([*curl[:5], *curl[6:], *[options][:options.startswith("--")],
+                                       f"{cluster.url}/files/{file['id']}/content"]) == content
+    assert is_same
+    if "asan" not in str(cluster.bin):  # which keeps what was freed
+        assert peak_mib(cluster.child("r1")) - before < 16
+    tenant.client.files.delete(file["id"])
+
+
+def test_bad_uploads_leave_nothing(cluster, tenant):
+    url = urlsplit(cluster.url)
+    with socket.create_connection((url.hostname, url.port), timeout=60) as connection:
+        connection.sendall(f"POST /v1/files HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {tenant.key}\r\nConnection: close\r\n"
+                           "Content-Type: multipart/form-data; boundary=b\r\nContent-Length: 300000000\r\n\r\n".encode())
+        answer = connection.makefile("rb").read()
+    assert answer.startswith(b"HTTP/1.1 413") and b"200 MiB" in answer
+    with pytest.raises(openai.BadRequestError, match="purpose"):
+        tenant.client.files.create(file=("x", b"x" * 3000000), purpose="fine-tune")
+    with pytest.raises(openai.BadRequestError, match="empty"):
+        tenant.upload(b"")
+    assert list(tenant.client.files.list()) == []
+
+
+def test_cancelling_keeps_what_was_answered(tenant):
+    batch = tenant.until(tenant.start([chat(i, tokens=32) for i in range(5000)]), lambda now: now.request_counts.completed > 0)
+    assert tenant.client.batches.cancel(batch.id).status == "cancelling"
+    batch = tenant.finish(batch)
+    answered, rest = tenant.results(batch.output_file_id), tenant.results(batch.error_file_id)
+    assert batch.status == "cancelled" and {result["error"]["code"] for result in rest} == {"batch_cancelled"}
+    assert sorted(result["custom_id"] for result in answered + rest) == sorted(f"r{i}" for i in range(5000))
+    assert tenant.bill(len(answered))["requests"] == len(answered)
+
+
+def test_each_line_is_answered_and_charged_once_across_restarts(cluster, tenant):
+    count = 600
+    batch = tenant.start([chat(i, tokens=16) for i in range(count)])
+    for number in (signal.SIGKILL, signal.SIGTERM):
+        done = batch.request_counts.completed
+        batch = tenant.until(batch, lambda now, done=done: now.request_counts.completed > done or now.status == "completed")
+        pids = [cluster.child(name) for name in ("r1", "r2")]
+        for pid in pids:
+            cluster.kill(pid, number)
+        wait_for("new routers", lambda pids=pids: all(cluster.child(name) not in (None, *pids) for name in ("r1", "r2")))
+    batch = tenant.finish(batch)
+    results = tenant.results(batch.output_file_id)
+    assert sorted(result["custom_id"] for result in results) == sorted(f"r{i}" for i in range(count))
+    bill = tenant.bill(count)
+    assert (bill["requests"], bill["output_tokens"]) == (count, 16 * count)
+    assert bill["input_tokens"] == sum(result["response"]["body"]["usage"]["prompt_tokens"] for result in results)
