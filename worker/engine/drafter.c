@@ -50,6 +50,10 @@ enum status drafter_check(const struct engine_config *config, struct error *erro
     if (model->pooling != MODEL_POOLING_NONE || draft->pooling != MODEL_POOLING_NONE)
         return error_set(error, STATUS_INVALID, "--draft needs two models that generate text, and %s does not",
                          model->pooling != MODEL_POOLING_NONE ? "the model" : "the draft model");
+    if (draft->recurrent.key_heads > 0)
+        return error_set(error, STATUS_INVALID,
+                         "a model with recurrent layers can't be a draft model; leave out --draft, and the model's own "
+                         "prediction head drafts if its files have one");
     if (model->vocab == NULL || draft->vocab == NULL)
         return STATUS_OK;
     for (uint32_t id = 0; id < MIN_OF(model->vocab->count, draft->vocab->count); id++) {

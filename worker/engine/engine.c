@@ -210,6 +210,7 @@ static struct plan_result result_of(const struct engine *engine, const struct en
     return (struct plan_result){.ids = flight->ids,
                                 .scores = flight->asked_count > 0 ? flight->scores : NULL,
                                 .vectors = flight->vectors,
+                                .hidden = engine->hidden,
                                 .vector_length = engine->info.vector_length};
 }
 
@@ -284,7 +285,10 @@ static enum status launch(struct engine *engine, const struct batch_plan *batch_
     note_asked(engine, batch_plan, flight);
     engine_vectors_note(engine, batch_plan, flight);
     struct plan_result result = result_of(engine, flight);
-    return ranks_launch(engine->ranks, &plan, &result, error);
+    const enum status status = ranks_launch(engine->ranks, &plan, &result, error);
+    if (status == STATUS_OK)
+        engine_drafts_show(engine, batch_plan);
+    return status;
 }
 
 /* A stage that hangs is given eight times what its steps should take. */

@@ -123,6 +123,8 @@ enum status engine_open(const struct engine_config *config, struct engine **out,
         status = ranks_open(&decoder, ranks, MAX_OF(config->stages, 1u), &engine->ranks, error);
     if (status == STATUS_OK && config->draft != NULL && engine_speculates(config))
         status = drafter_open(config, &engine->drafter, error);
+    if (status == STATUS_OK && predictor_is_wanted(config))
+        status = predictor_open(config, ranks_first(engine->ranks), sizes.streams, &engine->predictor, error);
     if (status != STATUS_OK) {
         ranks_close(engine->ranks);
         mem_free(engine);
@@ -159,6 +161,8 @@ void engine_close(struct engine *engine)
 {
     if (engine == NULL)
         return;
+    predictor_close(engine->predictor);
+    mem_free(engine->hidden);
     ranks_close(engine->ranks);
     batch_free(engine->batch);
     draft_free(engine->draft);

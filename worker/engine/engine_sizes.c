@@ -105,6 +105,8 @@ bool engine_speculates(const struct engine_config *config)
 
 static uint64_t draft_bytes(const struct engine_config *config)
 {
+    if (predictor_is_wanted(config))
+        return predictor_bytes(config);
     return config->draft != NULL && engine_speculates(config) ? drafter_bytes(config) : 0;
 }
 

@@ -9,6 +9,7 @@
 #include "worker/engine/engine.h"
 #include "worker/engine/group/pipe.h"
 #include "worker/engine/group/pipe_codec.h"
+#include "worker/engine/predictor.h"
 #include "worker/engine/ranks.h"
 
 /* A plan under way: one for each stage. */
@@ -63,8 +64,11 @@ struct engine {
     struct batch *batch;
     struct cost cost;
     struct engine_adapters adapters;
-    struct draft *draft;     /* NULL: it never drafts */
-    struct drafter *drafter; /* NULL: there is no draft model */
+    struct draft *draft;                  /* NULL: it never drafts */
+    struct drafter *drafter;              /* NULL: there is no draft model */
+    struct predictor *predictor;          /* NULL: no prediction head drafts */
+    float *hidden;                        /* [step_tokens][hidden]: of the last plan, for the prediction head */
+    uint32_t journals[PLAN_JOURNALS_MAX]; /* 1 + the stream whose last drafts are in it (plan.h); 0: it is free */
     uint64_t step;
     struct pipe *pipe;             /* NULL: no stage is in another process */
     struct engine_flight *flights; /* [flights_max], a ring */
@@ -126,7 +130,9 @@ void engine_drafts_begin(struct engine *engine, uint32_t stream, const struct en
 void engine_drafts_note(struct engine *engine, const struct batch_event *event);
 /* To the plan that was just made. False: it is not one that could have any. */
 bool engine_drafts_add(struct engine *engine, struct batch_plan *plan, uint64_t (*clock_us)(void));
-/* The rows that follow rows[0], which is `from`'s own. */
+/* The plan's rows, in engine->rows, have been computed. */
+void engine_drafts_show(struct engine *engine, const struct batch_plan *plan);
+/* Completes rows[0], which is `from`'s own, and fills those that follow it. */
 void engine_drafts_fill(const struct engine *engine, const struct batch_row *from, struct plan_row *rows);
 
 /* engine_vectors.c: embedding models. */

@@ -355,6 +355,11 @@ void ranks_info(const struct ranks *ranks, struct decoder_info *out)
     decoder_info(ranks->members[0].decoder, out);
 }
 
+const struct decoder *ranks_first(const struct ranks *ranks)
+{
+    return ranks->members[0].decoder;
+}
+
 enum status ranks_adapt(struct ranks *ranks, uint32_t number, const struct adapter *adapter, struct error *error)
 {
     return decoder_adapt(ranks->members[0].decoder, number, adapter, error);

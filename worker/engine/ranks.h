@@ -22,6 +22,7 @@ MUST_CHECK enum status ranks_open_crew(const struct decoder_config *config, stru
                                        struct error *error);
 void ranks_close(struct ranks *ranks);
 void ranks_info(const struct ranks *ranks, struct decoder_info *out);
+const struct decoder *ranks_first(const struct ranks *ranks); /* of this process */
 /* One stage of several in other processes, which `pipe` leads to; its ranks are the crew's, or `rank_count` in this
  * process where that is NULL. The head (stage 0) tells the others the sizes in `config`; returns when all are ready. */
 struct pipe;

@@ -11,6 +11,10 @@ add_test(NAME fixture.families COMMAND .venv/bin/python tests/support/families.p
     ${tiny_folder} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
 set_tests_properties(fixture.families PROPERTIES FIXTURES_SETUP tiny_models TIMEOUT 60)
 
+add_test(NAME fixture.prediction_head COMMAND .venv/bin/python tests/support/prediction_head.py
+    tests/unit/worker/families/qwen35 ${tiny_folder}/qwen35-head.bin WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
+set_tests_properties(fixture.prediction_head PROPERTIES FIXTURES_SETUP tiny_models TIMEOUT 60)
+
 add_test(NAME fixture.encoders COMMAND .venv/bin/python tests/support/encoders.py forms tests/unit/worker/encoders
     ${tiny_folder} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
 set_tests_properties(fixture.encoders PROPERTIES FIXTURES_SETUP tiny_models TIMEOUT 60)

@@ -50,15 +50,15 @@ static struct family FAMILIES[] = {
     {.name = "qwen3-moe"},
     {.name = "qwen3-moe-mixed", .gguf = FAMILY_NO_GGUF},
     {.name = "granite-moe"},
-    {.name = "qwen35", .gguf = FAMILY_ROUNDED, .is_refused = true},
-    {.name = "qwen35-moe", .gguf = FAMILY_ROUNDED, .is_refused = true},
+    {.name = "qwen35", .gguf = FAMILY_ROUNDED},
+    {.name = "qwen35-moe", .gguf = FAMILY_ROUNDED},
     {.name = "gemma4"},
     {.name = "gemma4-moe"},
     {.name = "gpt-oss"},
     {.name = "gpt-oss-mxfp4", .tolerance = 5e-2F, .is_refused = true}, /* its experts' inputs have 8 bits */
-    {.name = "deepseek3", .gguf = FAMILY_ROUNDED, .is_refused = true},
-    {.name = "kimi-k2", .gguf = FAMILY_ROUNDED, .is_refused = true},
-    {.name = "glm4-flash", .is_refused = true},
+    {.name = "deepseek3", .gguf = FAMILY_ROUNDED},
+    {.name = "kimi-k2", .gguf = FAMILY_ROUNDED},
+    {.name = "glm4-flash"},
 };
 
 static inline struct model_desc *family_open(const struct family *family)

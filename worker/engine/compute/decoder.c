@@ -136,6 +136,7 @@ static enum status find_device(struct decoder *decoder, struct error *error)
 static uint64_t class_of(const struct decoder *decoder, const struct model_desc *desc)
 {
     uint64_t class_id = probe_class(decoder->backend, model_types(desc));
+    class_id = probe_mixers(decoder->backend, model_features(desc), class_id);
     if ((model_features(desc) & GATES_FEATURES) != 0) {
         uint8_t gates[8];
         store_u64le(gates, probe_gates(decoder->backend));
@@ -156,12 +157,13 @@ enum status decoder_open(const struct decoder_config *config, struct decoder **o
     decoder->config.desc = NULL; /* not needed any more once open */
     decoder->shape.layer = mem_dup(config->desc->layer, config->desc->layers * sizeof(struct model_layer));
     const unsigned members = decoder->group->ranks * decoder->group->stages;
-    struct weights_slices slices;
+    struct weights_slices slices = {0};
     status = cpu_backend(config->cpu_path, &decoder->backend, error);
     if (status == STATUS_OK && config->device != NULL)
         status = find_device(decoder, error);
     if (status == STATUS_OK)
         status = weights_slices(config->desc, decoder->group, &slices, error);
+    slices.borrowed = config->borrows;
     if (status == STATUS_OK)
         status = pool_open(config->threads, config->threads * members, &decoder->pool, error);
     if (status == STATUS_OK && config->desc->encoder)
@@ -231,6 +233,7 @@ void decoder_estimate(const struct decoder_config *config, uint64_t *fixed_bytes
     *fixed_bytes = *block_bytes = 0;
     if (weights_slices(desc, group, &slices, NULL) != STATUS_OK)
         return;
+    slices.borrowed = config->borrows;
     *block_bytes = decoder_pool_block_bytes(config, &slices);
     if (desc->encoder) {
         *fixed_bytes = decoder_texts_bytes(config);
@@ -272,6 +275,8 @@ enum status decoder_run(struct decoder *decoder, const struct plan *plan, struct
     enum status status = decoder_plan_check(decoder, plan, error);
     if (status == STATUS_OK)
         status = decoder_adapters_plan(decoder, plan, error);
+    if (status == STATUS_OK)
+        status = decoder_recurrent_plan(decoder, plan, error);
     if (status != STATUS_OK)
         return status;
     /* The last stage writes ids after it got activations from the first, so the head's clearing comes before. */

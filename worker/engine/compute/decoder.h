@@ -55,6 +55,7 @@ struct decoder_config {
     int pool_file;                   /* memory file that keeps the KV pool beyond this process (kvpool.h); 0: none */
     bool pool_shared; /* it is one pool of all ranks of the stage; rank 0 says what it holds, the others map it */
     struct decoder_tap tap;
+    bool borrows; /* it packs no embedding and no output matrix: decoder_borrow gives it those of another */
 };
 
 struct decoder_info {
@@ -73,6 +74,8 @@ struct decoder_info {
 MUST_CHECK enum status decoder_check(const struct decoder_config *config, struct error *error);
 MUST_CHECK enum status decoder_open(const struct decoder_config *config, struct decoder **out, struct error *error);
 void decoder_close(struct decoder *decoder);
+/* `from` has one rank and one stage, and outlives it. Before the first plan. */
+void decoder_borrow(struct decoder *decoder, const struct decoder *from);
 void decoder_info(const struct decoder *decoder, struct decoder_info *out);
 /* Bytes that decoder_open would take besides the blocks, and per block: for sizing the pool before anything is taken.
  */

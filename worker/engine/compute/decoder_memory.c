@@ -110,6 +110,8 @@ static void take_activations(struct decoder *decoder)
     }
     if (shape->ple_dim > 0)
         decoder->ple = take_rows(decoder, layers * shape->ple_dim);
+    if (decoder_widest(decoder, ROLE_PREDICT_JOIN) > 0)
+        decoder->joined = take_rows(decoder, 2 * shape->hidden);
     decoder->normed = take_rows(decoder, normed);
     decoder->act = decoder_take_act(decoder, tokens, tokens, columns, true);
     take_mixers(decoder);

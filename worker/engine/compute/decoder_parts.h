@@ -128,6 +128,9 @@ struct decoder {
     struct backend_act act; /* shared [tokens_max][the widest input] */
     float *ple;             /* shared [layers][tokens_max][ple_dim] */
     struct decoder_experts *experts;
+    struct decoder_recurrent *recurrent;
+    struct decoder_latent *latent;
+    float *joined;                    /* [tokens_max][2 · hidden]; NULL: it is not a prediction head */
     float *q, *k, *v, *q_gate;        /* [tokens_max][rows of the slice] */
     float *ones;                      /* [head_dim]: the weights of a norm that has none */
     struct backend_partial *partials; /* of attention, where spans are dealt one by one */
@@ -192,6 +195,9 @@ void decoder_forward(void *decoder, unsigned thread);
 void decoder_sample(void *decoder, unsigned thread);
 /* Tells who watches what this rank is at, and in which of its stage's layers. */
 void decoder_note(const struct decoder *decoder, size_t layer, enum group_operation operation);
+
+/* decoder_recurrent.c: checks the plan's drafts, and finds how many of each stream's last ones were accepted. */
+MUST_CHECK enum status decoder_recurrent_plan(struct decoder *decoder, const struct plan *plan, struct error *error);
 
 /* decoder_adapt.c. `plan` loads what the plan says, and finds each token's adapter. */
 MUST_CHECK enum status decoder_adapters_plan(struct decoder *decoder, const struct plan *plan, struct error *error);

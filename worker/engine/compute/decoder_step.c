@@ -39,6 +39,8 @@ static void part_input(void *context, enum layer_rows rows, const float *norm, b
 
 const struct decoder_mixer decoder_mixers[] = {
     [MODEL_ATTENTION] = {decoder_heads_take, decoder_heads},
+    [MODEL_RECURRENT] = {decoder_recurrent_take, decoder_recurrent},
+    [MODEL_LATENT] = {decoder_latent_take, decoder_latent},
 };
 
 static void part_mix(void *context, size_t layer)
@@ -156,6 +158,8 @@ static void enter(struct walk *walk)
     }
     if (decoder->ple != NULL)
         decoder_ple_enter(walk);
+    if (decoder->joined != NULL)
+        decoder_predict_join(walk);
 }
 
 void decoder_sample(void *context, unsigned thread)
@@ -165,7 +169,9 @@ void decoder_sample(void *context, unsigned thread)
     struct walk walk = {.decoder = decoder, .thread = thread, .threads = pool_threads(decoder->pool)};
     for (size_t i = thread; i < decoder->wanted_count; i += walk.threads) {
         const uint32_t index = decoder->wanted[i];
-        const struct plan_row *row = &decoder->plan->rows[index];
+        struct plan_row ahead = decoder->plan->rows[index];
+        const struct plan_row *row = &ahead;
+        ahead.position += decoder->plan->draws_ahead;
         const struct device_draw *draw = decoder->device != NULL ? &decoder->device->draws[i] : NULL;
         float *logits = draw != NULL ? draw->logits : decoder->logits + i * vocab;
         if (draw == NULL && decoder->shape.logit_cap != 0)
@@ -245,11 +251,21 @@ static void leave(struct walk *walk)
     }
 }
 
-/* Of the stage's layers the one after whose mixer the step is narrowed; none of them before the last stage. */
+static bool wants_hidden(const struct decoder *decoder)
+{
+    for (size_t i = 0; i < decoder->plan->rows_count && decoder->group->stages == 1; i++) {
+        if (decoder->plan->rows[i].want_hidden)
+            return true;
+    }
+    return false;
+}
+
+/* Of the stage's layers the one after whose mixer the step is narrowed; none of them before the last stage, or where
+ * all hidden states are wanted. */
 static size_t narrowing_layer(const struct decoder *decoder)
 {
     size_t layer = decoder->weights.slices.layers.count;
-    if (!group_is_last_stage(decoder->group))
+    if (!group_is_last_stage(decoder->group) || wants_hidden(decoder))
         return layer;
     while (decoder->weights.layer[layer - 1].kv_back > 0)
         layer--;
@@ -273,6 +289,11 @@ void decoder_forward(void *context, unsigned thread)
         if (decoder->ple != NULL)
             decoder_ple(&walk);
         walk.scale = walk_weights(&walk)->output_scale;
+    }
+    if (wants_hidden(decoder)) {
+        walk.layer = layers - 1;
+        decoder_predict_show(&walk);
+        narrow(&walk);
     }
     if (group_is_last_stage(decoder->group))
         finish(&walk);

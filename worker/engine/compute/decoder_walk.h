@@ -177,6 +177,17 @@ static inline float *decoder_ple_rows(const struct decoder *decoder, size_t laye
 void decoder_heads_take(struct decoder *decoder);
 void decoder_heads(struct walk *walk, size_t layer);
 
+/* decoder_recurrent.c and decoder_latent.c: the mixers MODEL_RECURRENT and MODEL_LATENT. */
+void decoder_recurrent_take(struct decoder *decoder);
+void decoder_recurrent(struct walk *walk, size_t layer);
+void decoder_latent_take(struct decoder *decoder);
+void decoder_latent(struct walk *walk, size_t layer);
+
+/* decoder_predict.c. `join` turns the embeddings in the stream into a prediction head's input. `show` writes the result's
+ * hidden states. Both end with a meeting. */
+void decoder_predict_join(struct walk *walk);
+void decoder_predict_show(struct walk *walk);
+
 /* What a token attends to in a layer, for a kv head: a block table, and the token's position in it. */
 struct decoder_context {
     const uint32_t *table;

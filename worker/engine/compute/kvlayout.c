@@ -15,9 +15,7 @@ static size_t divide_up(size_t value, size_t by)
 
 size_t kvlayout_state_floats(const struct model_desc *desc)
 {
-    const struct model_recurrent *is = &desc->recurrent;
-    const size_t values = is->value_heads / is->key_heads * is->value_dim;
-    return is->key_dim * values + (is->taps - 1) * (2 * is->key_dim + values);
+    return backend_state_floats(&desc->recurrent);
 }
 
 /* All but its place. */
@@ -38,6 +36,7 @@ static struct kvlayout_layer describe(const struct kvlayout_config *config, cons
         shape.value_dim = desc->latent.rank;
     }
     out.unit_bytes = kvpool_unit_layout(&shape, &out.view);
+    out.view.latent_dim = shape.value_dim;
     return out;
 }
 

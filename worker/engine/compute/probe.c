@@ -7,6 +7,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/rng.h"
+#include "model/features.h"
 #include "worker/engine/compute/cpu/half.h"
 #include "worker/engine/compute/weights.h"
 #include "worker/engine/threads/float_mode.h"
@@ -284,6 +285,8 @@ const char *probe_difference(const struct backend *other, const struct backend *
     const char *difference = probe_class(other, all) == probe_class(reference, all) ? NULL : "class";
     if (probe_gates(other) != probe_gates(reference))
         difference = "gates";
+    if (probe_mixers(other, MODEL_HAS_ALL, 0) != probe_mixers(reference, MODEL_HAS_ALL, 0))
+        difference = "mixers";
     const unsigned mode = float_mode_enter();
     struct rng rng;
     rng_init(&rng, 0x616c696b65);

@@ -16,6 +16,8 @@ uint64_t probe_class(const struct backend *backend, uint32_t types);
 uint64_t probe_choosing(const struct backend *backend);
 /* And for those of gates.h, which count only for models with experts, gated attention or a clamped activation. */
 uint64_t probe_gates(const struct backend *backend);
+/* `class_id` with the kernels of those mixers that are among the model's features (model/features.h). */
+uint64_t probe_mixers(const struct backend *backend, unsigned features, uint64_t class_id);
 /* Where the other path's bits differ from the reference's, in words; NULL: nowhere. Compares the classes of all types,
  * and products of so many tokens that every kernel of a path has its turn. Some milliseconds, most of them plain C's. */
 const char *probe_difference(const struct backend *other, const struct backend *reference);

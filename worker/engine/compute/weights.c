@@ -31,6 +31,7 @@ struct job {
     size_t row_first;
     size_t rope_head_dim, rope_dim; /* not 0: rows are heads in pairs layout, wanted in halves */
     float *vector;                  /* not NULL: a vector becomes floats instead, */
+    size_t taps;                    /* not 0: it is [channels][taps], wanted as [channels / 16][taps][16] */
     float more, times;              /* each by so much larger, then multiplied */
 };
 
@@ -54,6 +55,10 @@ size_t weights_matrix_bytes(enum model_type type, size_t rows, size_t columns)
 /* Which row of the file becomes row `row`, both counted within whole heads. */
 static size_t source_row(const struct job *job, size_t row)
 {
+    if (job->taps > 0) {
+        const size_t line = row / BACKEND_PACK;
+        return (line / job->taps * BACKEND_PACK + row % BACKEND_PACK) * job->taps + line % job->taps;
+    }
     if (job->rope_head_dim == 0)
         return row;
     const size_t head = row / job->rope_head_dim, i = row % job->rope_head_dim, half = job->rope_dim / 2;
@@ -126,6 +131,8 @@ static struct job role_job(const struct model_desc *desc, const struct model_lay
     struct job job = {.tensor = &layer->tensor[role],
                       .more = row->norm && desc->norms_less_one ? 1.0F : 0.0F,
                       .times = role == ROLE_ROUTER_NORM ? desc->experts.input_scale : 1.0F};
+    if (row->columns == DIM_DELTA_KEY_TAPS || row->columns == DIM_DELTA_VALUE_TAPS)
+        job.taps = desc->recurrent.taps;
     if (row->rotated && layout == MODEL_ROPE_PAIRS) {
         job.rope_dim = model_rope_dim(desc, layer->rope);
         job.rope_head_dim = layer->mixer == MODEL_LATENT ? job.rope_dim : model_layer_sizes(desc, layer).head_dim;
@@ -237,6 +244,8 @@ static void build(struct builder *builder, const struct weights_slices *slices, 
                                  .more = desc->norms_less_one ? 1.0F : 0.0F,
                                  .times = desc->logit_scale != 0 ? desc->logit_scale : 1.0F};
         weights->output_norm = add_vector(builder, norm, single(0, desc->hidden));
+        if (slices->borrowed)
+            return;
         weights->output = add_matrix(builder, (struct job){.tensor = &desc->output},
                                      single(slices->vocab.first, slices->vocab.count));
     }

@@ -27,6 +27,7 @@ struct weights_slices {
     struct group_slice ffn;    /* rows of gate and up */
     struct group_slice vocab;  /* rows of output; none but on the last stage */
     bool embedding;            /* whole, on rank 0: of the first stage, or of all for per-layer embeddings */
+    bool borrowed;             /* the embedding and the output matrix are left out: they are another decoder's */
 };
 
 /* What a rank has of a role's tensor. */

@@ -2,11 +2,8 @@
 #include "worker/engine/compute/weights.h"
 
 #include "base/check.h"
-#include "model/features.h"
 #include "model/roles.h"
 #include "model/view.h"
-
-static const unsigned COMPUTED = MODEL_HAS_ALL & ~(MODEL_HAS_RECURRENT | MODEL_HAS_LATENT);
 
 /* ── ranks ───────────────────────────────────────────────────────────────────────────────────────────────────── */
 
@@ -160,13 +157,32 @@ static enum status check_layer(const struct model_desc *desc, const struct model
     return status;
 }
 
+static bool is_in_packs(size_t size, size_t most)
+{
+    return size % BACKEND_PACK == 0 && size <= most;
+}
+
+static enum status check_mixers(const struct model_desc *desc, struct error *error)
+{
+    const struct model_recurrent *delta = &desc->recurrent;
+    const struct model_latent *latent = &desc->latent;
+    if (!is_in_packs(delta->key_dim, BACKEND_RECURRENT_DIM_MAX) ||
+        !is_in_packs(delta->value_dim, BACKEND_RECURRENT_DIM_MAX) || delta->taps > BACKEND_TAPS_MAX)
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "Recurrent heads of %zu × %zu with a convolution over %zu tokens are not supported "
+                         "(multiples of 16 up to %d, and up to %d tokens).",
+                         delta->key_dim, delta->value_dim, delta->taps, BACKEND_RECURRENT_DIM_MAX, BACKEND_TAPS_MAX);
+    if (!is_in_packs(latent->rank, BACKEND_HEAD_DIM_MAX))
+        return error_set(error, STATUS_UNSUPPORTED, "Latents of %zu are not supported (multiples of 16 up to %d).",
+                         latent->rank, BACKEND_HEAD_DIM_MAX);
+    return STATUS_OK;
+}
+
 static enum status check_model(const struct model_desc *desc, struct error *error)
 {
-    const char *feature = model_feature_beyond(desc, COMPUTED);
-    if (feature != NULL)
-        return error_set(error, STATUS_UNSUPPORTED,
-                         "The model has %s, which this engine can't compute; use --engine vllm.", feature);
-    enum status status = check_tensor(&desc->embedding, "The embedding", error);
+    enum status status = check_mixers(desc, error);
+    if (status == STATUS_OK)
+        status = check_tensor(&desc->embedding, "The embedding", error);
     if (status == STATUS_OK)
         status = check_tensor(&desc->output, "The output matrix", error);
     for (size_t i = 0; i < desc->layers && status == STATUS_OK; i++)

@@ -7,7 +7,7 @@
 #include "base/mem.h"
 
 enum { FLAG_RESET = 1, FLAG_WANT_TOKEN = 2, FLAG_MASK = 4, FLAG_ADJUSTS = 8, FLAG_ADAPTER = 16, FLAG_ENTRIES = 32 };
-enum { FLAGS = 63, SCORES_SHIFT = 8 };
+enum { FLAG_WANT_HIDDEN = 64, FLAGS = 127, SCORES_SHIFT = 8 };
 
 void pipe_plan_open(struct pipe_plan *plan, const struct pipe_limits *limits)
 {
@@ -91,7 +91,8 @@ static void write_row(struct buf *out, const struct plan_row *row, uint32_t mask
     append_u32(out, row->slot);
     append_u32(out, (row->reset ? FLAG_RESET : 0) | (row->want_token ? FLAG_WANT_TOKEN : 0) | (masked ? FLAG_MASK : 0) |
                         (adjusted ? FLAG_ADJUSTS : 0) | (row->adapter != 0 ? FLAG_ADAPTER : 0) |
-                        (has_entries ? FLAG_ENTRIES : 0) | row->scores << SCORES_SHIFT);
+                        (has_entries ? FLAG_ENTRIES : 0) | (row->want_hidden ? FLAG_WANT_HIDDEN : 0) |
+                        row->scores << SCORES_SHIFT);
     append_u32(out, row->position);
     append_u32(out, row->count);
     append_u32(out, row->new_blocks_count);
@@ -215,6 +216,7 @@ static enum status read_row(struct cursor *cursor, struct pipe_plan *out, size_t
     row->scores = word >> SCORES_SHIFT;
     row->reset = (flags & FLAG_RESET) != 0;
     row->want_token = (flags & FLAG_WANT_TOKEN) != 0;
+    row->want_hidden = (flags & FLAG_WANT_HIDDEN) != 0;
     row->position = cursor_u32le(cursor);
     row->count = cursor_u32le(cursor);
     row->new_blocks_count = cursor_u32le(cursor);

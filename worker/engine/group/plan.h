@@ -30,6 +30,7 @@ struct plan_adjust {
 };
 
 enum { PLAN_TOP_MAX = 20 };
+enum { PLAN_DRAFTS_MAX = 15 /* of a stream */, PLAN_JOURNALS_MAX = 8 /* streams with states and drafts at once */ };
 
 /* Log-probabilities: the scored token's first, then the likeliest, equal ones by id. */
 struct plan_scores {
@@ -61,6 +62,7 @@ struct plan_row {
     uint32_t save_at;
     uint32_t journal; /* not 0: a draft of a model with states, which leaves the live one as it is */
     bool want_token;  /* the last token's logits are sampled: the row reaches the end of what is known */
+    bool want_hidden; /* the result has the last hidden states of all tokens of the plan; with one stage only */
     struct plan_sampling sampling;
     const uint32_t *mask; /* ids that may be drawn, ⌈vocab / 32⌉ words (sampler.h), until the step's result came; NULL:
                              all */
@@ -89,6 +91,9 @@ struct plan {
     uint64_t expected_us;                /* what the step is predicted to take, for who watches; 0: unknown */
     const struct plan_adapter *adapters; /* changes since the last plan */
     size_t adapters_count;
+    /* Only for a prediction head, whose plans don't travel. */
+    const float *hidden;  /* [tokens][hidden]: the hidden state before each token */
+    uint32_t draws_ahead; /* tokens are drawn as for a position so much later */
 };
 
 struct plan_result {
@@ -97,6 +102,7 @@ struct plan_result {
         *scores;    /* [rows_count], filled for rows that want some, so cleared by the caller; NULL: none does */
     float *vectors; /* [rows_count][vector_length]: an embedding model's, where the row wanted a token; NULL: none */
     size_t vector_length;
+    float *hidden;  /* [tokens][hidden], where a row wants them: normed, as the output matrix reads them */
     float **logits; /* tests and scoring only: NULL, or [rows_count] pointers to [vocab] of the last token (or NULL) */
 };
 
