@@ -238,7 +238,7 @@ static void build(struct builder *builder, const struct weights_slices *slices, 
     const struct model_desc *desc = builder->desc;
     for (size_t i = 0; i < slices->layers.count; i++)
         add_layer(builder, slices, &desc->layer[slices->layers.first + i], &weights->layer[i]);
-    if (slices->vocab.count > 0) {
+    if (slices->layers.first + slices->layers.count == desc->layers) { /* a rank without rows norms tokens, too */
         /* The logits are linear in the last norm's weights, which so can carry their scale. */
         const struct job norm = {.tensor = &desc->output_norm,
                                  .more = desc->norms_less_one ? 1.0F : 0.0F,
