@@ -88,6 +88,19 @@ static void test_a_device_computes_the_same_in_every_layout(void **state)
     check_layouts(random_model_new(3, mixed, false, true), 0);
 }
 
+/* Granite's, Phi's long rope, and Ministral's queries within the original context. */
+static void set_constants(struct model_desc *desc)
+{
+    static const float factors[RANDOM_HEAD_DIM / 2] = {1, 1, 2, 3, 5, 8, 13, 21};
+    desc->residual_scale = 0.22f;
+    desc->logit_scale = 0.5f;
+    desc->query_growth = 0.1f;
+    desc->query_growth_tokens = 4096;
+    desc->rope[MODEL_ROPE_GLOBAL] =
+        (struct model_rope){.base = 1e4, .scaling = MODEL_ROPE_LONG, .original_context = 16, .attention_factor = 1.2};
+    desc->rope_long_factors = factors;
+}
+
 /* Windows that end in the span before and in the same one; norms of heads and of blocks; what Gemma does besides. */
 static void test_a_device_computes_what_families_do_otherwise(void **state)
 {
@@ -97,6 +110,7 @@ static void test_a_device_computes_what_families_do_otherwise(void **state)
     random_model_set_windows(model, windows);
     random_model_norm_heads(model);
     random_model_norm_blocks(model);
+    set_constants(&model->desc);
     check_layouts(model, 3);
 }
 

@@ -95,6 +95,28 @@ static void test_quantised_experts_have_the_same_bits_however_they_are_dealt(voi
     }
 }
 
+static void test_heads_of_512_have_the_same_bits_on_every_path(void **state)
+{
+    (void)state;
+    static const enum model_type types[8] = {MODEL_F32};
+    struct random_model *model = random_model_new(5, types, true, false);
+    struct model_tensor *tensor = model->layers[0].tensor;
+    float want[RANDOM_VOCAB], got[RANDOM_VOCAB];
+    struct rng rng;
+    rng_init(&rng, 6);
+    model->desc.layers = model->desc.kv_heads = 1;
+    model->desc.q_heads = 2;
+    model->desc.head_dim = model->desc.rope_dim = 512;
+    tensor[ROLE_Q] = random_model_tensor(model, &rng, MODEL_Q8_0, 1024, RANDOM_HIDDEN);
+    tensor[ROLE_K] = tensor[ROLE_V] = random_model_tensor(model, &rng, MODEL_Q8_0, 512, RANDOM_HIDDEN);
+    tensor[ROLE_O] = random_model_tensor(model, &rng, MODEL_Q8_0, RANDOM_HIDDEN, 1024);
+    last_logits(&model->desc, (struct runner_options){.cpu_path = "c", .threads = 1, .ranks = 1, .stages = 1}, 1, want);
+    last_logits(&model->desc, (struct runner_options){.threads = 2, .ranks = 2, .stages = 1}, 100, got);
+    assert_true(isfinite(want[0]));
+    assert_memory_equal(got, want, sizeof want);
+    random_model_free(model);
+}
+
 static struct model_desc *open_named(const char *name)
 {
     return family_open(&(struct family){.name = name});
@@ -126,6 +148,7 @@ static void test_parts_that_are_lacking_are_refused_by_name(void **state)
     assert_checked("gemma4", device, "--engine vllm");
     assert_checked("granite", device, NULL);
     assert_checked("phi3-long", device, NULL);
+    assert_checked("ministral3", device, "has queries scaled by position");
     assert_checked("gemma4", (struct decoder_config){.attention = DECODER_SPARSE}, "use --attention dense");
     assert_checked("gpt-oss", (struct decoder_config){.attention = DECODER_SPARSE}, NULL);
     assert_checked("mixtral", (struct decoder_config){.tap = {.input = ignore}}, "has experts, which calibration");
@@ -193,10 +216,62 @@ static void test_an_adapter_needs_the_matrices_that_it_adapts(void **state)
     model_close(desc);
 }
 
+static void adapted_logits(const struct model_desc *desc, const struct adapter *adapter, float *logits)
+{
+    static const uint32_t ids[] = {3, 1, 4, 1, 5, 9, 2}, block = 0;
+    const struct decoder_config config = {
+        .desc = desc, .threads = 2, .blocks = 1, .slots = 1, .tokens_max = 16, .blocks_per_slot_max = 1};
+    const struct plan_row row = {.reset = true,
+                                 .count = COUNT_OF(ids),
+                                 .ids = ids,
+                                 .new_blocks = &block,
+                                 .new_blocks_count = 1,
+                                 .want_token = true,
+                                 .adapter = adapter != NULL};
+    const struct plan plan = {.epoch = 1, .step = 1, .rows = &row, .rows_count = 1, .tokens = row.count};
+    struct plan_result result = {.ids = &(uint32_t){0}, .logits = &logits};
+    struct decoder *decoder;
+    assert_int_equal(decoder_open(&config, &decoder, NULL), STATUS_OK);
+    assert_int_equal(decoder_adapt(decoder, 1, adapter, NULL), STATUS_OK);
+    assert_int_equal(decoder_run(decoder, &plan, &result, NULL), STATUS_OK);
+    decoder_close(decoder);
+}
+
+/* The adapter's A is one row of ones, so B is added to every column. */
+static void test_an_adapter_changes_a_shared_expert_as_if_it_were_merged(void **state)
+{
+    (void)state;
+    struct routed routed;
+    struct rng rng;
+    float ones[RANDOM_FFN], plain[RANDOM_VOCAB], adapted[RANDOM_VOCAB], merged[RANDOM_VOCAB];
+    routed_open(&routed, MODEL_F16, MODEL_F16);
+    rng_init(&rng, 8);
+    for (size_t i = 0; i < RANDOM_FFN; i++)
+        ones[i] = 1;
+    struct adapter_product product = {
+        .layer = 2,
+        .role = ROLE_DOWN,
+        .scale = 1,
+        .a = {.data = (const uint8_t *)ones, .type = MODEL_F32, .rows = 1, .columns = RANDOM_FFN},
+        .b = random_model_tensor(routed.model, &rng, MODEL_F32, RANDOM_HIDDEN, 1)};
+    adapted_logits(&routed.model->desc, NULL, plain);
+    adapted_logits(&routed.model->desc, &(struct adapter){.products = &product, .products_count = 1}, adapted);
+    float *down = (float *)(void *)routed.model->layers[2].tensor[ROLE_DOWN].data;
+    for (size_t i = 0; i < (size_t)RANDOM_HIDDEN * RANDOM_FFN; i++)
+        down[i] += ((const float *)(const void *)product.b.data)[i / RANDOM_FFN];
+    adapted_logits(&routed.model->desc, NULL, merged);
+    for (size_t i = 0; i < RANDOM_VOCAB; i++)
+        assert_true(fabsf(adapted[i] - merged[i]) < 1e-3F);
+    assert_true(fabsf(adapted[0] - plain[0]) > 1e-2F);
+    routed_close(&routed);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_quantised_experts_have_the_same_bits_however_they_are_dealt),
+        cmocka_unit_test(test_heads_of_512_have_the_same_bits_on_every_path),
+        cmocka_unit_test(test_an_adapter_changes_a_shared_expert_as_if_it_were_merged),
         cmocka_unit_test(test_parts_that_are_lacking_are_refused_by_name),
         cmocka_unit_test(test_no_stage_ends_between_a_layer_and_its_readers),
         cmocka_unit_test(test_long_and_short_rope_share_no_blocks),
