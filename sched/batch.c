@@ -61,6 +61,8 @@ static void free_arrays(struct batch_stream *stream)
     mem_free(stream->ids);
     mem_free(stream->hashes);
     mem_free(stream->table);
+    mem_free(stream->window);
+    mem_free(stream->pulled);
 }
 
 void batch_free(struct batch *batch)
@@ -223,7 +225,7 @@ static enum status check_request(const struct batch *batch, const struct batch_r
     if (total > batch->config.context_tokens)
         return error_set(error, STATUS_LIMIT, "%u prompt tokens and max_tokens %u exceed the context of %u tokens",
                          request->prompt_tokens, request->max_tokens, batch->config.context_tokens);
-    if (total > pool_tokens)
+    if (batch_blocks_needed(&batch->config.kinds, total, 0) > batch->config.blocks)
         return error_set(error, STATUS_LIMIT, "%u prompt tokens and max_tokens %u exceed the KV pool of %llu tokens",
                          request->prompt_tokens, request->max_tokens, (unsigned long long)pool_tokens);
     if (request->ids_count > total)
@@ -294,12 +296,13 @@ static void fill_stream(struct batch *batch, struct batch_stream *stream, const 
     list_init(&stream->by_size_node);
     stream->ids = mem_new_array(uint32_t, total);
     memcpy(stream->ids, request->ids, sizeof(*stream->ids) * request->ids_count);
-    stream->table = mem_new_array(uint32_t, batch_blocks_of(total));
+    stream->table = mem_new_array(uint32_t, batch_blocks_needed(&batch->config.kinds, total, 0)); /* for pulls, too */
     stream->hashes = mem_alloc_array(batch_blocks_of(total), sizeof(*stream->hashes));
     for (uint32_t i = 0; i < request->stop_ids_count; i++)
         stream->stop_ids[i] = request->stop_ids[i];
     memcpy(stream->cache_key, request->cache_key, sizeof(stream->cache_key));
     hash_known(batch, stream);
+    batch_kinds_open(batch, stream);
 }
 
 enum status batch_submit(struct batch *batch, const struct batch_request *request, uint32_t *index, struct error *error)
@@ -361,6 +364,7 @@ void batch_give_back(struct batch *batch, struct batch_stream *stream)
 {
     if (stream->table_count == 0)
         return;
+    batch_kinds_give_back(batch, stream);
     kv_drop(&batch->kv, stream->table, stream->table_count);
     batch->free_slots[batch->free_slots_count++] = stream->slot;
     stream->table_count = stream->table_sent = stream->published = stream->planned = stream->computed = 0;
@@ -417,8 +421,10 @@ static void publish_full(struct batch *batch, struct batch_stream *stream)
             stream->table_sent = 0;
             stream->reset = true;
         }
+        batch_window_publish(batch, stream, at);
         stream->published++;
     }
+    batch_kinds_advance(batch, stream);
 }
 
 /* The token after `accepted` of the row's drafts. True: it confirms the next one. */
@@ -586,6 +592,7 @@ static void check_stream(const struct batch *batch, const struct batch_stream *s
         holders[stream->table[i]]++;
         CHECK((block->state == KV_FINDABLE) == (i < stream->published));
     }
+    batch_kinds_check(batch, stream, holders);
 }
 
 void batch_check(const struct batch *batch)

@@ -41,6 +41,13 @@
  * as if those before it were right. A token is drawn after every one of them, and those up to the first that differs from its
  * draft are the stream's. So they are the tokens that it would have had without drafts.
  *
+ * A model with windows or states (prefix_kinds) needs further blocks. A stream holds the window entries from its window on,
+ * takes them as its rows get there, and leaves older ones to the cache. Its live state is its slot's. That is saved at marks:
+ * before the prompt's last header, where the stream left a cached chain or a waiting one leaves its own, and every 8,192 tokens.
+ * It is also saved at each block that decoding fills, and the last such state is published when the stream ends, is preempted,
+ * or is asked for by a pull. A save is left out rather than cause a preemption. A hit ends at the last block whose window
+ * and state are there.
+ *
  * Positions are absolute: a stream resumed at position n equals the one that computed its way there. Memory is bounded
  * by the configuration: streams_max streams of at most context_tokens ids. Pure; one thread. */
 #ifndef SHOAL_SCHED_BATCH_H
@@ -64,6 +71,7 @@ struct batch_config {
     uint32_t rows_max;        /* decodes and drafts in one plan: from slots to step_tokens_max; 0: slots */
     uint32_t plans_max;       /* in flight at once; 0: 1 */
     uint32_t context_tokens;
+    struct prefix_kinds kinds;
     double step_budget_s;    /* predicted time of a step with prefill in it; 0: no bound */
     const uint32_t *end_ids; /* the model's own; copied */
     size_t end_ids_count;
@@ -91,6 +99,17 @@ struct batch_request {
 
 enum { BATCH_STOP_IDS_MAX = 64, BATCH_DRAFTS_MAX = KV_BLOCK_TOKENS - 1 };
 
+enum { BATCH_MARK_BLOCKS = 8192 / KV_BLOCK_TOKENS, BATCH_PULL_BLOCKS_MAX = 4096 };
+
+/* The blocks that a stream of so many tokens holds at most, with chunks of its prompt that long under way. With 0, what it
+ * can't do without. */
+uint32_t batch_blocks_needed(const struct prefix_kinds *kinds, uint64_t tokens, uint32_t chunk_tokens);
+
+struct batch_blocks {
+    const uint32_t *ids;
+    uint32_t count;
+};
+
 /* One stream's part in a step; pointers live until the batch's next call. */
 struct batch_row {
     uint64_t handle;
@@ -103,6 +122,10 @@ struct batch_row {
     const uint32_t *ids;
     const uint32_t *new_blocks;
     uint32_t new_blocks_count;
+    struct batch_blocks window; /* entries for the slot, from that of block window_first on */
+    uint32_t window_first;
+    struct batch_blocks load, save; /* the state to begin with, and where to save it at position save_at (0: nowhere) */
+    uint32_t save_at;
     uint32_t drafts;    /* so many more follow in `ids`; sample after each */
     uint32_t predicted; /* as in struct batch_drafts */
 };
@@ -183,7 +206,8 @@ void batch_events_clear(struct batch *batch);
 const struct batch_event *batch_events(const struct batch *batch, size_t *count);
 const struct kv_event *batch_kv_events(const struct batch *batch, size_t *count);
 
-/* A pull's run of blocks; the arrays live until batch_pull_end. */
+/* A pull's run of blocks; the arrays live until batch_pull_end. The window and state that are needed to resume after the
+ * run follow it as if they were part of the chain, and are not counted by batch_pull_missing. */
 struct batch_pull {
     uint32_t first, count;                      /* blocks of the stream's chain */
     const uint8_t (*hashes)[PREFIX_HASH_BYTES]; /* [first + count], from the chain's begin */
@@ -195,7 +219,14 @@ uint32_t batch_pull_missing(struct batch *batch, uint64_t handle, uint32_t there
 /* The waiting stream's chain as far as it could be pulled: its length, and how many of it are here (*hits). 0: it does
  * not wait, or another stream computes or pulls the next block. The hashes live as long as the stream. */
 uint32_t batch_chain(struct batch *batch, uint64_t handle, const uint8_t (**hashes)[PREFIX_HASH_BYTES], uint32_t *hits);
-/* Begins to pull the first `count` of them (at most what batch_pull_missing says). Plans that are in flight may write
+/* After how many of the chain's `count` blocks a stream could resume, with the windows and states here and elsewhere. */
+struct batch_elsewhere {
+    bool (*has)(void *context, const uint8_t name[PREFIX_HASH_BYTES]);
+    void *context;
+};
+uint32_t batch_resumable(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count,
+                         const struct batch_elsewhere *elsewhere);
+/* Begins to pull the first `count` of them (at most what batch_pull_missing says; with kinds, just that). Plans that are in flight may write
  * to the blocks yet: who fetches into them waits its turn behind those. */
 void batch_pull_begin(struct batch *batch, uint64_t handle, uint32_t count, struct batch_pull *out);
 /* The same for a chain of `count` hashes that no stream waits for yet: what of it is not here. False: all of it is here

@@ -23,7 +23,12 @@ static uint32_t make_room(struct batch *batch, struct batch_stream *stream, uint
     if (stream->known + count > stream->table_count * KV_BLOCK_TOKENS &&
         kv_available(&batch->kv) > batch->running_count)
         stream->table[stream->table_count++] = kv_take(&batch->kv);
-    return MIN_OF(count, stream->table_count * KV_BLOCK_TOKENS - stream->known);
+    count = MIN_OF(count, stream->table_count * KV_BLOCK_TOKENS - stream->known);
+    const uint32_t entry = batch->config.kinds.window_blocks;
+    if (!batch_window_covers(batch, stream, stream->known + count) &&
+        kv_available(&batch->kv) < entry + batch->running_count * (1 + entry))
+        return stream->window_end * KV_BLOCK_TOKENS - stream->known;
+    return count;
 }
 
 void batch_draft(struct batch *batch, size_t index, const struct batch_drafts *drafts, struct batch_plan *plan)
@@ -39,6 +44,7 @@ void batch_draft(struct batch *batch, size_t index, const struct batch_drafts *d
            (batch->config.vocab_size == 0 || drafts->ids[count] < batch->config.vocab_size))
         count++;
     row->drafts = make_room(batch, stream, count);
+    batch_kinds_plan(batch, stream, stream->known, stream->known + row->drafts, row);
     row->predicted = drafts->predicted;
     row->new_blocks_count += stream->table_count - stream->table_sent;
     stream->table_sent = stream->table_count;

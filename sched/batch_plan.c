@@ -44,13 +44,26 @@ static void preempt(struct batch *batch, struct batch_stream *stream)
     batch_wait(batch, stream);
 }
 
-/* Gives the decoding stream a block for its next token. False: it was the one that had to go. */
+/* Saved states that running streams hold go before any stream does. */
+static bool release_a_state(struct batch *batch)
+{
+    for (struct list *node = batch->running.prev; node != &batch->running; node = node->prev) {
+        if (batch_release_saved(batch, BATCH_STREAM(node)))
+            return true;
+    }
+    return false;
+}
+
+/* Gives the stream the blocks for its next token. False: it was the one that had to go. */
 static bool ensure_block(struct batch *batch, struct batch_stream *stream)
 {
-    if (stream->planned < stream->table_count * KV_BLOCK_TOKENS)
-        return true;
-    uint32_t block;
-    while ((block = kv_take(&batch->kv)) == KV_NONE) {
+    const bool needs_block = stream->planned == stream->table_count * KV_BLOCK_TOKENS;
+    const bool needs_window = !batch_window_covers(batch, stream, stream->planned + 1);
+    while (kv_available(&batch->kv) < needs_block + needs_window * batch->config.kinds.window_blocks) {
+        if (stream->planned > stream->computed) /* its plans in flight will leave a part of its window behind */
+            return true;
+        if (release_a_state(batch))
+            continue;
         struct batch_stream *victim = preemption_victim(batch);
         if (victim == NULL) { /* a stream alone always fits, once nothing is pulled from here or to here */
             CHECK(batch->pulling_count > 0 || batch->pins > 0);
@@ -60,7 +73,9 @@ static bool ensure_block(struct batch *batch, struct batch_stream *stream)
         if (victim == stream)
             return false;
     }
-    stream->table[stream->table_count++] = block;
+    if (needs_block)
+        stream->table[stream->table_count++] = kv_take(&batch->kv);
+    batch_window_extend(batch, stream, stream->planned + 1);
     return true;
 }
 
@@ -72,7 +87,7 @@ static void ensure_blocks(struct batch *batch)
         for (struct list *node = batch->running.next; node != &batch->running && !changed; node = node->next) {
             struct batch_stream *stream = BATCH_STREAM(node);
             uint32_t running = batch->running_count;
-            if (is_decode(stream) && (!ensure_block(batch, stream) || running != batch->running_count))
+            if (stream->planned < stream->known && (!ensure_block(batch, stream) || running != batch->running_count))
                 changed = true;
         }
     }
@@ -96,6 +111,7 @@ static void add_row(struct batch *batch, struct batch_stream *stream, uint32_t c
         .new_blocks = stream->table + stream->table_sent,
         .new_blocks_count = stream->table_count - stream->table_sent,
     };
+    batch_kinds_plan(batch, stream, stream->planned, stream->planned + count, &flight->rows[flight->rows_count - 1]);
     batch->plan.tokens += count;
     batch->plan.kv_tokens += cost_kv_tokens(stream->planned, count);
     stream->planned += count;
@@ -130,7 +146,8 @@ static void add_decodes(struct batch *batch)
     for (int turn = 0; turn < 2; turn++) {
         LIST_FOR_EACH (node, &batch->running) {
             struct batch_stream *stream = BATCH_STREAM(node);
-            if (is_decode(stream) && (turn == 1 || stream->passed_over) && batch->plan.tokens < share)
+            if (is_decode(stream) && (turn == 1 || stream->passed_over) && batch->plan.tokens < share &&
+                batch_window_covers(batch, stream, stream->known))
                 batch_add_row(batch, stream, 1);
         }
     }

@@ -44,6 +44,8 @@ static uint32_t chunk_of(const struct batch *batch, const struct cost *cost, con
         const uint32_t piece = batch_blocks_of(left) / batch->config.plans_max * KV_BLOCK_TOKENS;
         most = MIN_OF(most, MAX_OF(piece, (uint32_t)PIECE_TOKENS));
     }
+    if (stream->state == BATCH_RUNNING)
+        most = batch_kinds_room(batch, stream, most);
     uint32_t chunk =
         cost_chunk_within(cost, batch->plan.tokens, batch->plan.kv_tokens, position, most, batch->config.step_budget_s);
     if (!batch->prefill_begun)
@@ -78,9 +80,10 @@ void batch_verify_kept(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_
 }
 
 /* The waiting stream begins to run with its hits, and blocks for all other known ids. */
-static void take_blocks(struct batch *batch, struct batch_stream *stream, uint32_t hits)
+static void take_blocks(struct batch *batch, struct batch_stream *stream, const struct batch_hit *hit)
 {
-    const uint32_t blocks = batch_blocks_of(stream->known);
+    const uint32_t blocks = batch_blocks_of(stream->known), hits = hit->blocks;
+    batch_kinds_resume(batch, stream, hit);
     for (uint32_t i = 0; i < hits; i++)
         stream->table[i] = kv_share(&batch->kv, stream->hashes[i]);
     for (uint32_t i = hits; i < blocks; i++) {
@@ -104,9 +107,9 @@ static void take_blocks(struct batch *batch, struct batch_stream *stream, uint32
     }
 }
 
-static void run(struct batch *batch, struct batch_stream *stream, uint32_t hits)
+static void run(struct batch *batch, struct batch_stream *stream, const struct batch_hit *hit)
 {
-    take_blocks(batch, stream, hits);
+    take_blocks(batch, stream, hit);
     batch_stop_waiting(batch, stream);
     batch_unqueue(batch, stream);
     stream->state = BATCH_RUNNING;
@@ -140,14 +143,13 @@ static enum admission admit(struct batch *batch, struct batch_stream *stream, co
         stream->seen = batch->plans;
         return PASSED_BY;
     }
-    batch_verify_kept(batch, stream->hashes, hits_max);
-    const struct kv_match match = kv_match(&batch->kv, stream->hashes, hits_max);
-    stream->awaited = match.computing ? match.hits + 1 : 0;
-    const uint32_t position = match.hits * KV_BLOCK_TOKENS, left = stream->known - position;
-    if (match.computing || batch_size_of(left) >= size) {
+    const struct batch_hit hit = batch_find(batch, stream->hashes, hits_max);
+    stream->awaited = hit.computing ? hit.blocks + 1 : 0;
+    const uint32_t position = hit.blocks * KV_BLOCK_TOKENS, left = stream->known - position;
+    if (hit.computing || batch_size_of(left) >= size) {
         batch_resize(batch, stream);
-        if (match.computing) {
-            hurry(batch, stream, match.hits);
+        if (hit.computing) {
+            hurry(batch, stream, hit.blocks);
             stream->seen = batch->plans;
         }
         return PASSED_BY;
@@ -155,11 +157,11 @@ static enum admission admit(struct batch *batch, struct batch_stream *stream, co
     const uint32_t blocks = batch_blocks_of(stream->known);
     const uint32_t blocks_final = batch_blocks_of((uint64_t)stream->prompt_tokens + stream->max_tokens);
     const uint32_t spare = blocks_final > blocks ? 1 : 0;
-    if (kv_available(&batch->kv) - match.idle < blocks - match.hits + spare)
+    if (kv_available(&batch->kv) - hit.idle < blocks - hit.blocks + spare + batch_window_growth(batch, hit.blocks, blocks + spare))
         return NO_MEMORY;
     if (chunk_of(batch, cost, stream, position, left, most) == 0)
         return NO_TOKENS;
-    run(batch, stream, match.hits);
+    run(batch, stream, &hit);
     return ADMITTED;
 }
 

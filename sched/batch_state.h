@@ -1,5 +1,5 @@
 /* batch_state: the inside of sched/batch, shared by batch.c (life of a stream), batch_plan.c (one step's plan),
- * batch_prefill.c (the prompts' part of it), batch_draft.c and batch_pull.c. */
+ * batch_prefill.c (the prompts' part of it), batch_draft.c, batch_kinds.c and batch_pull.c. */
 #ifndef SHOAL_SCHED_BATCH_STATE_H
 #define SHOAL_SCHED_BATCH_STATE_H
 
@@ -53,6 +53,19 @@ struct batch_stream {
     /* WAITING, PULLING: of its known ids, blocks that it wants from the prefix index, and the tokens after them, which
      * are computed whatever is cached: at least one. */
     uint32_t wanted_blocks, tail_tokens;
+    /* With kinds (batch_kinds.c). `loaded` and `saved` lie in the memory of `window`. */
+    uint32_t *window; /* [blocks of the stream][window_blocks]: entries [window_first, window_end) are held */
+    uint32_t window_first, window_end;
+    uint32_t window_sent;  /* the slot has the entries before this one */
+    uint32_t *loaded;      /* [state_blocks]: the hit's state, */
+    bool is_loaded;        /* held until the first row is computed; */
+    bool must_load;        /* that row is not planned yet */
+    uint32_t *saved;       /* [state_blocks], private: the state at saved_border, once that is computed */
+    uint32_t saved_border; /* 0: they are not held */
+    bool saved_at_mark;
+    uint32_t prompt_border, branch_border; /* marks */
+    uint8_t (*pulled)[PREFIX_HASH_BYTES];  /* PULLING: the names of the table's blocks, */
+    uint32_t pulled_chain;                 /* of which so many are the chain's */
 };
 
 /* A plan in flight, or the place for one. */
@@ -144,5 +157,39 @@ void batch_verify_kept(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_
 void batch_forget(struct batch *batch, struct batch_stream *stream);
 /* Reports the end and forgets the stream. */
 void batch_end(struct batch *batch, struct batch_stream *stream, enum batch_finish finish);
+
+/* batch_kinds.c. For a model without kinds they do nothing, and a hit is the chain's. */
+static inline bool batch_has_kinds(const struct batch *batch)
+{
+    return batch->config.kinds.window_blocks > 0 || batch->config.kinds.state_blocks > 0;
+}
+struct batch_hit {
+    uint32_t blocks; /* after which a stream can resume */
+    uint32_t chain;  /* leading findable blocks: at least as many */
+    uint32_t idle;   /* blocks of any kind that resuming takes from kv_available */
+    bool computing;  /* a longer hit is on its way */
+};
+struct batch_hit batch_find(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count);
+/* Blocks that a stream's window takes beyond its hit's, until it has `blocks`. */
+uint32_t batch_window_growth(const struct batch *batch, uint32_t hits, uint32_t blocks);
+void batch_kinds_open(const struct batch *batch, struct batch_stream *stream);
+/* The stream holds its hit's window and state. */
+void batch_kinds_resume(struct batch *batch, struct batch_stream *stream, const struct batch_hit *hit);
+/* Whether it has window entries for its first `tokens`; takes them, and the caller has seen that there are enough. */
+bool batch_window_covers(const struct batch *batch, const struct batch_stream *stream, uint32_t tokens);
+void batch_window_extend(struct batch *batch, struct batch_stream *stream, uint32_t tokens);
+/* How many of its next `most` tokens the running stream's next row can have. */
+uint32_t batch_kinds_room(const struct batch *batch, const struct batch_stream *stream, uint32_t most);
+/* Adds to the row what its positions [from, to) need. */
+void batch_kinds_plan(struct batch *batch, struct batch_stream *stream, uint32_t from, uint32_t to, struct batch_row *row);
+void batch_window_publish(struct batch *batch, struct batch_stream *stream, uint32_t at);
+/* After a row's blocks are published: lets go of what the stream no longer needs. */
+void batch_kinds_advance(struct batch *batch, struct batch_stream *stream);
+/* Its saved state goes to the cache, if it is complete. False: it holds none. */
+bool batch_release_saved(struct batch *batch, struct batch_stream *stream);
+/* The same for whichever running stream has saved its state after the block with this hash. */
+void batch_offer_saved(struct batch *batch, const uint8_t hash[PREFIX_HASH_BYTES]);
+void batch_kinds_give_back(struct batch *batch, struct batch_stream *stream);
+void batch_kinds_check(const struct batch *batch, const struct batch_stream *stream, uint32_t *holders);
 
 #endif

@@ -53,7 +53,7 @@ static uint32_t index_find(const struct kv *kv, const uint8_t hash[PREFIX_HASH_B
     return at;
 }
 
-static uintptr_t wanted_by(const struct kv *kv, const uint8_t hash[PREFIX_HASH_BYTES])
+size_t kv_wanted_by(const struct kv *kv, const uint8_t hash[PREFIX_HASH_BYTES])
 {
     return kv->wanted.count > 0 ? (uintptr_t)map_get(&kv->wanted, bytes_of(hash, PREFIX_HASH_BYTES)) : 0;
 }
@@ -64,7 +64,7 @@ static void index_add(struct kv *kv, uint32_t block, const uint8_t hash[PREFIX_H
     memcpy(kv->blocks[block].hash, hash, PREFIX_HASH_BYTES);
     kv->blocks[block].bucket_next = *bucket;
     *bucket = block;
-    kv->missing -= wanted_by(kv, hash) > 0;
+    kv->missing -= kv_wanted_by(kv, hash) > 0;
 }
 
 static void index_remove(struct kv *kv, uint32_t block)
@@ -75,13 +75,13 @@ static void index_remove(struct kv *kv, uint32_t block)
         link = &kv->blocks[*link].bucket_next;
     }
     *link = kv->blocks[block].bucket_next;
-    kv->missing += wanted_by(kv, kv->blocks[block].hash) > 0;
+    kv->missing += kv_wanted_by(kv, kv->blocks[block].hash) > 0;
 }
 
 void kv_want(struct kv *kv, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
-        const uintptr_t others = wanted_by(kv, hashes[i]);
+        const uintptr_t others = kv_wanted_by(kv, hashes[i]);
         CHECK(map_put(&kv->wanted, bytes_of(hashes[i], PREFIX_HASH_BYTES), (void *)(others + 1)) == STATUS_OK);
         kv->missing += others == 0 && index_find(kv, hashes[i]) == KV_NONE;
     }
@@ -91,7 +91,7 @@ void kv_unwant(struct kv *kv, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32
 {
     for (uint32_t i = 0; i < count; i++) {
         const struct bytes hash = bytes_of(hashes[i], PREFIX_HASH_BYTES);
-        const uintptr_t others = wanted_by(kv, hashes[i]) - 1;
+        const uintptr_t others = kv_wanted_by(kv, hashes[i]) - 1;
         CHECK(others != UINTPTR_MAX);
         if (others > 0)
             CHECK(map_put(&kv->wanted, hash, (void *)others) == STATUS_OK);
@@ -378,6 +378,24 @@ void kv_drop(struct kv *kv, const uint32_t *blocks, uint32_t count)
 {
     while (count > 0)
         drop_one(kv, blocks[--count]);
+}
+
+void kv_discard(struct kv *kv, const uint32_t *blocks, uint32_t count)
+{
+    while (count > 0) {
+        const uint32_t block = blocks[--count];
+        struct kv_block *b = &kv->blocks[block];
+        CHECK(b->parent == KV_NONE && b->children == 0);
+        drop_one(kv, block);
+        if (b->state != KV_FINDABLE || b->holders > 0 || kv->idle_oldest == block)
+            continue;
+        idle_remove(kv, block);
+        b->prev = KV_NONE;
+        b->next = kv->idle_oldest;
+        kv->blocks[b->next].prev = block;
+        kv->idle_oldest = block;
+        kv->idle_count++;
+    }
 }
 
 void kv_events_clear(struct kv *kv)

@@ -120,10 +120,13 @@ void kv_trust(struct kv *kv, uint32_t block);
 void kv_forget(struct kv *kv, uint32_t block);
 /* Gives blocks[0..count) of one chain back, last to first. */
 void kv_drop(struct kv *kv, const uint32_t *blocks, uint32_t count);
+/* The same for blocks that are chains of their own and unlikely to be wanted again: they are the next to be evicted. */
+void kv_discard(struct kv *kv, const uint32_t *blocks, uint32_t count);
 
 /* Somebody will want these contents, or does so no longer; in equal calls. kv->missing follows. */
 void kv_want(struct kv *kv, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count);
 void kv_unwant(struct kv *kv, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count);
+size_t kv_wanted_by(const struct kv *kv, const uint8_t hash[PREFIX_HASH_BYTES]);
 
 /* Events since the last kv_events_clear. */
 void kv_events_clear(struct kv *kv);

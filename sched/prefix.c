@@ -33,3 +33,50 @@ void prefix_adapt_key(uint8_t cache_key[32], const uint8_t adapter_digest[32])
     crypto_blake2b(mixed, bytes_of(cache_key, 32), &(struct bytes){adapter_digest, 32}, 1);
     memcpy(cache_key + 8, mixed, 24);
 }
+
+/* Hashes are uniform and keyed, so any one-to-one change of them is as good a name. Tables index by the first bytes. */
+void prefix_name(uint8_t out[PREFIX_HASH_BYTES], const uint8_t hash[PREFIX_HASH_BYTES], uint32_t number)
+{
+    memcpy(out, hash, PREFIX_HASH_BYTES);
+    store_u64le(out, load_u64le(hash) + (number + UINT64_C(1)) * UINT64_C(0x9e3779b97f4a7c15));
+}
+
+uint32_t prefix_window_span(const struct prefix_kinds *kinds)
+{
+    return kinds->window_blocks > 0 ? (kinds->window_tokens + PREFIX_BLOCK_TOKENS - 2) / PREFIX_BLOCK_TOKENS : 0;
+}
+
+uint32_t prefix_resume_count(const struct prefix_kinds *kinds, uint32_t blocks)
+{
+    return blocks > 0 ? kinds->state_blocks + MIN_OF(blocks, prefix_window_span(kinds)) * kinds->window_blocks : 0;
+}
+
+void prefix_resume_name(const struct prefix_kinds *kinds, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t blocks,
+                        uint32_t index, uint8_t out[PREFIX_HASH_BYTES])
+{
+    if (index < kinds->state_blocks) {
+        prefix_name(out, hashes[blocks - 1], index);
+        return;
+    }
+    const uint32_t first = blocks - MIN_OF(blocks, prefix_window_span(kinds)), at = index - kinds->state_blocks;
+    prefix_name(out, hashes[first + at / kinds->window_blocks], kinds->state_blocks + at % kinds->window_blocks);
+}
+
+uint32_t prefix_resumable(const struct prefix_kinds *kinds, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count,
+                          bool (*has)(void *context, const uint8_t name[PREFIX_HASH_BYTES]), void *context)
+{
+    for (uint32_t index = 0; index < prefix_resume_count(kinds, count);) {
+        uint8_t name[PREFIX_HASH_BYTES];
+        prefix_resume_name(kinds, hashes, count, index, name);
+        if (has(context, name)) {
+            index++;
+            continue;
+        }
+        if (index < kinds->state_blocks)
+            count--;
+        else /* every border after the missing entry needs it, too */
+            count = count - MIN_OF(count, prefix_window_span(kinds)) + (index - kinds->state_blocks) / kinds->window_blocks;
+        index = 0;
+    }
+    return count;
+}

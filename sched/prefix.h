@@ -6,6 +6,7 @@
 #ifndef SHOAL_SCHED_PREFIX_H
 #define SHOAL_SCHED_PREFIX_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -18,5 +19,25 @@ void prefix_hash_next(uint8_t out[PREFIX_HASH_BYTES], const uint8_t parent[PREFI
 void prefix_cache_key(uint8_t out[32], const uint8_t tenant_secret[32], const char *model);
 /* Makes it the key of streams with that LoRA adapter. Its first 8 bytes stay, since they name the tenant in queues. */
 void prefix_adapt_key(uint8_t cache_key[32], const uint8_t adapter_digest[32]);
+
+/* What a model keeps besides one block for every 16 tokens (docs/internals/kv-cache.md). All 0: nothing. */
+struct prefix_kinds {
+    uint32_t window_tokens; /* that its windowed layers see */
+    uint32_t window_blocks; /* that 16 tokens of those layers take */
+    uint32_t state_blocks;  /* that a saved state of its recurrent layers takes */
+};
+
+/* The name of a further block that belongs to the block with this hash. Those of the state after its last token are numbered
+ * from 0, and those of its window entry follow. */
+void prefix_name(uint8_t out[PREFIX_HASH_BYTES], const uint8_t hash[PREFIX_HASH_BYTES], uint32_t number);
+/* How many window entries before a block its first token reads. */
+uint32_t prefix_window_span(const struct prefix_kinds *kinds);
+/* The further blocks that a stream needs to resume after `blocks` of its chain: the state's, then the window's by position. */
+uint32_t prefix_resume_count(const struct prefix_kinds *kinds, uint32_t blocks);
+void prefix_resume_name(const struct prefix_kinds *kinds, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t blocks,
+                        uint32_t index, uint8_t out[PREFIX_HASH_BYTES]);
+/* The most blocks, up to `count`, after which a stream can resume: `has` knows all their further blocks. */
+uint32_t prefix_resumable(const struct prefix_kinds *kinds, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count,
+                          bool (*has)(void *context, const uint8_t name[PREFIX_HASH_BYTES]), void *context);
 
 #endif
