@@ -90,7 +90,8 @@ struct batch_hit batch_find(struct batch *batch, const uint8_t (*hashes)[PREFIX_
     const struct prefix_kinds *kinds = &batch->config.kinds;
     batch_verify_kept(batch, hashes, count);
     const struct kv_match chain = kv_match(&batch->kv, hashes, count);
-    struct batch_hit hit = {.blocks = chain.hits, .chain = chain.hits, .idle = chain.idle, .computing = chain.computing};
+    struct batch_hit hit = {
+        .blocks = chain.hits, .chain = chain.hits, .idle = chain.idle, .computing = chain.computing};
     if (!batch_has_kinds(batch) || hit.computing)
         return hit;
     struct search search = {.batch = batch};
@@ -161,7 +162,8 @@ static uint32_t next_save(const struct batch *batch, const struct batch_stream *
 /* A plan in flight saves at a mark. Its blocks are the stream's only ones for that. */
 static bool is_saving_mark(const struct batch_stream *stream)
 {
-    return stream->saved_border > 0 && stream->saved_at_mark && stream->saved_border * KV_BLOCK_TOKENS <= stream->planned;
+    return stream->saved_border > 0 && stream->saved_at_mark &&
+           stream->saved_border * KV_BLOCK_TOKENS <= stream->planned;
 }
 
 /* Blocks that are not needed for a stream to go on are taken only while every running one could still get its next. */
@@ -267,7 +269,8 @@ uint32_t batch_kinds_room(const struct batch *batch, const struct batch_stream *
     return (uint32_t)(end - from);
 }
 
-void batch_kinds_plan(struct batch *batch, struct batch_stream *stream, uint32_t from, uint32_t to, struct batch_row *row)
+void batch_kinds_plan(struct batch *batch, struct batch_stream *stream, uint32_t from, uint32_t to,
+                      struct batch_row *row)
 {
     const struct prefix_kinds *kinds = &batch->config.kinds;
     batch_window_extend(batch, stream, to);
@@ -290,8 +293,8 @@ void batch_kinds_plan(struct batch *batch, struct batch_stream *stream, uint32_t
 void batch_window_publish(struct batch *batch, struct batch_stream *stream, uint32_t at)
 {
     const struct prefix_kinds *kinds = &batch->config.kinds;
-    if (kinds->window_blocks > 0 &&
-        publish_entry(batch, stream->hashes[at], kinds->state_blocks, window_entry(batch, stream, at), kinds->window_blocks))
+    if (kinds->window_blocks > 0 && publish_entry(batch, stream->hashes[at], kinds->state_blocks,
+                                                  window_entry(batch, stream, at), kinds->window_blocks))
         stream->window_sent = MIN_OF(stream->window_sent, at);
 }
 

@@ -157,7 +157,8 @@ static enum admission admit(struct batch *batch, struct batch_stream *stream, co
     const uint32_t blocks = batch_blocks_of(stream->known);
     const uint32_t blocks_final = batch_blocks_of((uint64_t)stream->prompt_tokens + stream->max_tokens);
     const uint32_t spare = blocks_final > blocks ? 1 : 0;
-    if (kv_available(&batch->kv) - hit.idle < blocks - hit.blocks + spare + batch_window_growth(batch, hit.blocks, blocks + spare))
+    if (kv_available(&batch->kv) - hit.idle <
+        blocks - hit.blocks + spare + batch_window_growth(batch, hit.blocks, blocks + spare))
         return NO_MEMORY;
     if (chunk_of(batch, cost, stream, position, left, most) == 0)
         return NO_TOKENS;

@@ -13,16 +13,20 @@ static uint32_t reserve(const struct batch *batch)
 }
 
 /* How many blocks a pull can add to the hit in a chain of `there`. With kinds, a part of a run would be of no use. */
-static uint32_t gain(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t there, struct batch_hit hit)
+static uint32_t gain(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t there,
+                     struct batch_hit hit)
 {
     const uint32_t available = kv_available(&batch->kv);
     if (!batch_has_kinds(batch)) {
         const uint32_t kept_back = hit.idle + reserve(batch);
-        return hit.computing || hit.blocks >= there || available <= kept_back ? 0 : MIN_OF(there - hit.blocks, available - kept_back);
+        return hit.computing || hit.blocks >= there || available <= kept_back
+                   ? 0
+                   : MIN_OF(there - hit.blocks, available - kept_back);
     }
     const uint32_t further = prefix_resume_count(&batch->config.kinds, there);
     if (there + further > BATCH_PULL_BLOCKS_MAX)
-        there = (BATCH_PULL_BLOCKS_MAX - MIN_OF(further, (uint32_t)BATCH_PULL_BLOCKS_MAX)) / BATCH_MARK_BLOCKS * BATCH_MARK_BLOCKS;
+        there = (BATCH_PULL_BLOCKS_MAX - MIN_OF(further, (uint32_t)BATCH_PULL_BLOCKS_MAX)) / BATCH_MARK_BLOCKS *
+                BATCH_MARK_BLOCKS;
     const struct kv_match match = kv_match(&batch->kv, hashes, there);
     const bool fits = available >= match.idle + there - match.hits + further + reserve(batch);
     return hit.computing || hit.blocks >= there || !fits ? 0 : there - hit.blocks;
@@ -124,13 +128,14 @@ bool batch_pull_ahead(struct batch *batch, uint64_t handle, const uint8_t (*hash
     struct batch_stream *stream = BATCH_STREAM(node);
     CHECK(map_put_u64(&batch->by_handle, handle, stream) == STATUS_OK);
     list_remove(node);
-    *stream = (struct batch_stream){.handle = handle,
-                                    .ahead = true,
-                                    .known = count * KV_BLOCK_TOKENS,
-                                    .prompt_tokens = count * KV_BLOCK_TOKENS,
-                                    .hashes = mem_dup(hashes, (size_t)count * PREFIX_HASH_BYTES),
-                                    .hashes_count = count,
-                                    .table = mem_new_array(uint32_t, count + prefix_resume_count(&batch->config.kinds, count))};
+    *stream = (struct batch_stream){
+        .handle = handle,
+        .ahead = true,
+        .known = count * KV_BLOCK_TOKENS,
+        .prompt_tokens = count * KV_BLOCK_TOKENS,
+        .hashes = mem_dup(hashes, (size_t)count * PREFIX_HASH_BYTES),
+        .hashes_count = count,
+        .table = mem_new_array(uint32_t, count + prefix_resume_count(&batch->config.kinds, count))};
     list_init(&stream->node);
     list_init(&stream->by_size_node);
     begin(batch, stream, hit.blocks + missing, out);

@@ -181,7 +181,8 @@ void batch_window_extend(struct batch *batch, struct batch_stream *stream, uint3
 /* How many of its next `most` tokens the running stream's next row can have. */
 uint32_t batch_kinds_room(const struct batch *batch, const struct batch_stream *stream, uint32_t most);
 /* Adds to the row what its positions [from, to) need. */
-void batch_kinds_plan(struct batch *batch, struct batch_stream *stream, uint32_t from, uint32_t to, struct batch_row *row);
+void batch_kinds_plan(struct batch *batch, struct batch_stream *stream, uint32_t from, uint32_t to,
+                      struct batch_row *row);
 void batch_window_publish(struct batch *batch, struct batch_stream *stream, uint32_t at);
 /* After a row's blocks are published: lets go of what the stream no longer needs. */
 void batch_kinds_advance(struct batch *batch, struct batch_stream *stream);

@@ -75,7 +75,8 @@ uint32_t prefix_resumable(const struct prefix_kinds *kinds, const uint8_t (*hash
         if (index < kinds->state_blocks)
             count--;
         else /* every border after the missing entry needs it, too */
-            count = count - MIN_OF(count, prefix_window_span(kinds)) + (index - kinds->state_blocks) / kinds->window_blocks;
+            count =
+                count - MIN_OF(count, prefix_window_span(kinds)) + (index - kinds->state_blocks) / kinds->window_blocks;
         index = 0;
     }
     return count;

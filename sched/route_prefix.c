@@ -204,6 +204,11 @@ const uint8_t (*route_chain_of(struct route_chain *chain, const uint32_t *ids, s
     return (const uint8_t(*)[PREFIX_HASH_BYTES])chain->hashes;
 }
 
+static bool holds(void *prefix, const uint8_t name[PREFIX_HASH_BYTES])
+{
+    return route_prefix_holds(prefix, name);
+}
+
 void route_prefix_match(const struct route_prefix *const *prefixes, size_t prefixes_count, struct route_chain *chain,
                         const uint32_t *ids, size_t ids_count, const uint8_t cache_key[32],
                         const uint8_t cache_salt[32], uint64_t *cached_tokens)
@@ -221,6 +226,8 @@ void route_prefix_match(const struct route_prefix *const *prefixes, size_t prefi
                 above = look - 1;
             }
         }
+        held = prefix_resumable(&prefixes[i]->kinds, (const uint8_t(*)[PREFIX_HASH_BYTES])chain->hashes, (uint32_t)held,
+                                holds, (void *)prefixes[i]);
         cached_tokens[i] = held * PREFIX_BLOCK_TOKENS;
     }
 }

@@ -20,6 +20,7 @@ struct route_prefix {
     size_t capacity;                     /* a power of two, or 0 */
     size_t count;
     size_t blocks_max;
+    struct prefix_kinds kinds; /* the replica's, set by whoever hears its hello */
     uint64_t generation;
     uint64_t sequence;    /* of the last events applied */
     uint64_t parts_taken; /* of the snapshot that is coming in */
@@ -55,7 +56,8 @@ const uint8_t (*route_chain_of(struct route_chain *chain, const uint32_t *ids, s
 
 /* How many leading tokens of ids each replica holds: cached_tokens[i] of prefixes[i]. All replicas share cache_salt. At
  * most ⌊(count − 1) / 16⌋ blocks count, since the last token is always computed. Whoever holds a block holds those
- * before it (sched/kv), so that a few looks find the last one; the chain grows to at most twice of what is held. */
+ * before it (sched/kv), so that a few looks find the last one; the chain grows to at most twice of what is held. With kinds,
+ * the count ends at the last block whose window and state are held, too. */
 void route_prefix_match(const struct route_prefix *const *prefixes, size_t prefixes_count, struct route_chain *chain,
                         const uint32_t *ids, size_t ids_count, const uint8_t cache_key[32],
                         const uint8_t cache_salt[32], uint64_t *cached_tokens);

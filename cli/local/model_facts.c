@@ -63,7 +63,7 @@ void model_facts_read(const struct model_desc *desc, struct model_facts *out)
 
 uint64_t model_facts_bytes(const struct model_facts_kv *kv, uint64_t tokens)
 {
-    return kv->needs.fixed_bytes + tokens * kv->needs.token_bytes;
+    return kv->needs.fixed_bytes + engine_needs_bytes(&kv->needs, tokens);
 }
 
 enum decoder_kv_type model_facts_kv_type(struct bytes name)

@@ -113,7 +113,7 @@ static enum status check_memory(const struct up *up, const struct engine_needs *
     char pool[64] = "";
     if (asked->pool_tokens > 0) {
         snprintf(pool, sizeof(pool), " (%.1f GB for --pool-tokens)",
-                 (double)needs->token_bytes * (double)asked->pool_tokens / GB);
+                 (double)needs->token_bytes * (1 + needs->kinds.window_blocks) * (double)asked->pool_tokens / GB);
     }
     return error_set(error, STATUS_LIMIT,
                      "a node needs %.1f GB of memory for %s%s, and has %.1f GB, its share of this machine's: "

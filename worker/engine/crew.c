@@ -84,6 +84,7 @@ static enum status open_member(struct crew_member *member, const struct decoder_
     own.slots = setup->slots;
     own.tokens_max = setup->tokens_max;
     own.blocks_per_slot_max = setup->blocks_per_slot_max;
+    own.windows_apart = setup->windows_apart != 0;
     own.kv_type = (enum decoder_kv_type)setup->kv_type;
     own.threads = crew_threads(crew, config->threads);
     own.device_next = crew->rank;

@@ -21,7 +21,9 @@ struct crew;
 /* Rank 0's word: the others have nothing to choose. */
 struct crew_setup {
     uint32_t blocks, slots, tokens_max, blocks_per_slot_max, kv_type;
-    uint32_t pool_shared; /* 1: the KV pool's memory file comes, too */
+    uint32_t pool_shared;   /* 1: the KV pool's memory file comes, too */
+    uint32_t windows_apart; /* as in struct decoder_config */
+    uint32_t unused;
     uint64_t mapping_bytes;
 };
 

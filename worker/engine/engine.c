@@ -184,6 +184,15 @@ static void ask_scores(const struct engine *engine, const struct batch_row *from
     engine->scores_told[from->stream] = MAX_OF(position, engine->scores_told[from->stream]);
 }
 
+/* The state is saved by whichever of the stream's rows has the token before `save_at`: its own, or a draft's. */
+static void place_save(const struct batch_row *from, struct plan_row *rows)
+{
+    const uint32_t end = from->position + from->count;
+    struct plan_row *row = rows + (from->save_at > end ? from->save_at - end : 0);
+    row->save = (struct plan_blocks){from->save.ids, from->save.count};
+    row->save_at = from->save_at;
+}
+
 /* A plan's row is not the batch's: it goes to every rank and stage, and says how its token is drawn. */
 static void fill_rows(struct engine *engine, const struct batch_plan *plan)
 {
@@ -196,12 +205,16 @@ static void fill_rows(struct engine *engine, const struct batch_plan *plan)
                                 .ids = row->ids,
                                 .new_blocks = row->new_blocks,
                                 .new_blocks_count = row->new_blocks_count,
+                                .window = {row->window.ids, row->window.count},
+                                .window_first = row->window_first,
+                                .load = {row->load.ids, row->load.count},
                                 .want_token = row->want_token,
                                 .sampling = engine->sampling[row->stream],
                                 .adapter = engine->adapters.of_stream[row->stream]};
         shape_row(engine, row->handle, to);
         ask_scores(engine, row, to);
         engine_drafts_fill(engine, row, to);
+        place_save(row, to);
     }
 }
 
@@ -363,6 +376,7 @@ enum status engine_step(struct engine *engine, uint64_t (*clock_us)(void), struc
         struct batch_plan plan;
         batch_plan(engine->batch, &engine->cost, &plan);
         const bool may_draft = engine_drafts_add(engine, &plan, clock_us);
+        engine_seal_published(engine, false); /* states of streams that ended or were preempted, before any write */
         engine_tell_evicted(engine);
         if (plan.rows_count == 0)
             break;

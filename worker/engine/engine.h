@@ -67,6 +67,8 @@ struct engine_info {
     uint32_t context_tokens;
     uint64_t pool_tokens;
     uint32_t block_tokens;
+    struct prefix_kinds kinds;
+    uint32_t slots; /* streams that run at once */
     uint8_t cache_salt[32];
     uint32_t vocab_size;
     char cpu_path[16];
@@ -108,12 +110,17 @@ struct engine_needs {
     uint64_t fixed_bytes;     /* weights, and what steps work with */
     uint64_t present_bytes;   /* of them, weights that are in memory already, and would be shared */
     uint64_t shareable_bytes; /* likewise, weights that only the first engine of a machine takes memory for */
-    uint64_t token_bytes;     /* of a token's keys and values */
-    uint64_t pool_bytes;      /* of those that there has to be room for */
-    uint32_t context_tokens;  /* of the configuration, or as many as there is room for */
+    uint64_t token_bytes;     /* of a token's keys and values, in the layers that keep all tokens */
+    uint64_t block_bytes;     /* of a block of the pool */
+    struct prefix_kinds kinds;
+    uint32_t chunk_tokens;   /* of a prompt, that are under way at once */
+    uint64_t pool_bytes;     /* of those that there has to be room for */
+    uint32_t context_tokens; /* of the configuration, or as many as there is room for */
 };
 MUST_CHECK enum status engine_estimate(const struct engine_config *config, unsigned stage, struct engine_needs *out,
                                        struct error *error);
+/* Of the pool that one stream of so many tokens needs, with its window and saved states. */
+uint64_t engine_needs_bytes(const struct engine_needs *needs, uint64_t tokens);
 void engine_close(struct engine *engine);
 const struct engine_info *engine_info(const struct engine *engine);
 /* What an engine's cache_salt is, where only a decoder is at hand: a stage's. */
@@ -137,6 +144,9 @@ const struct kvpool *engine_pool(const struct engine *engine);
 uint32_t engine_pull_missing(struct engine *engine, uint64_t handle, uint32_t there);
 /* The stream's chain, and how many of its blocks are here: sched/batch's batch_chain. */
 uint32_t engine_chain(struct engine *engine, uint64_t handle, const uint8_t (**hashes)[16], uint32_t *hits);
+/* How many of a chain's first `count` blocks a hit could have, with what is here and elsewhere: sched/batch. */
+uint32_t engine_resumable(struct engine *engine, const uint8_t (*hashes)[16], uint32_t count,
+                          const struct batch_elsewhere *elsewhere);
 /* Fetching that many of them is faster than computing them. */
 bool engine_pull_is_worth(const struct engine *engine, const struct pull_link *link, uint32_t there, uint32_t count);
 void engine_pull_begin(struct engine *engine, uint64_t handle, uint32_t count, struct batch_pull *out);

@@ -89,14 +89,21 @@ bool engine_pull_is_worth(const struct engine *engine, const struct pull_link *l
 {
     struct batch_load load;
     batch_load(engine->batch, &load);
+    const uint64_t blocks = (uint64_t)count + prefix_resume_count(&engine->info.kinds, there);
     return pull_is_worth(link, &engine->cost, (uint64_t)(there - count) * KV_BLOCK_TOKENS,
-                         (uint64_t)count * KV_BLOCK_TOKENS, (uint64_t)count * engine_pool(engine)->block_bytes,
+                         (uint64_t)count * KV_BLOCK_TOKENS, blocks * engine_pool(engine)->block_bytes,
                          load.running > 0);
 }
 
 uint32_t engine_chain(struct engine *engine, uint64_t handle, const uint8_t (**hashes)[16], uint32_t *hits)
 {
     return engine_pool(engine) == NULL ? 0 : batch_chain(engine->batch, handle, hashes, hits);
+}
+
+uint32_t engine_resumable(struct engine *engine, const uint8_t (*hashes)[16], uint32_t count,
+                          const struct batch_elsewhere *elsewhere)
+{
+    return batch_resumable(engine->batch, hashes, count, elsewhere);
 }
 
 static void prepare_pull(struct engine *engine, const struct batch_pull *pull)
@@ -133,7 +140,9 @@ void engine_pull_end(struct engine *engine, uint64_t handle, uint32_t good)
 
 uint32_t engine_pin(struct engine *engine, const uint8_t (*hashes)[16], uint32_t count, uint32_t *blocks)
 {
-    return engine_pool(engine) == NULL ? 0 : batch_pin(engine->batch, hashes, count, blocks);
+    const uint32_t pinned = engine_pool(engine) == NULL ? 0 : batch_pin(engine->batch, hashes, count, blocks);
+    engine_seal_published(engine, false); /* a running stream's state may have been published for it */
+    return pinned;
 }
 
 void engine_unpin(struct engine *engine, const uint32_t *blocks, uint32_t count)

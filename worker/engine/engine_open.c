@@ -38,7 +38,9 @@ static void fill_info(struct engine *engine, const struct engine_config *config,
 {
     engine->info = (struct engine_info){.class_id = decoder->class_id,
                                         .context_tokens = sizes->context_tokens,
-                                        .pool_tokens = (uint64_t)sizes->blocks * DECODER_BLOCK_TOKENS,
+                                        .pool_tokens = sizes->pool_tokens,
+                                        .kinds = sizes->kinds,
+                                        .slots = sizes->slots,
                                         .block_tokens = DECODER_BLOCK_TOKENS,
                                         .vocab_size = (uint32_t)config->desc->vocab_size,
                                         .context_cut = sizes->context_cut,
@@ -56,6 +58,7 @@ static struct batch *new_batch(const struct engine *engine, const struct engine_
                                const struct engine_sizes *sizes)
 {
     struct batch_config batch = {.blocks = sizes->blocks,
+                                 .kinds = sizes->kinds,
                                  .slots = sizes->slots,
                                  .rows_max = sizes->rows,
                                  .streams_max = sizes->streams,

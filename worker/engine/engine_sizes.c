@@ -21,18 +21,69 @@ enum {
     CONTEXT_LEAST = 1024,              /* a shorter one is not offered unasked */
     CONTEXT_COUNTED = 4096,            /* a replica has to have room for so many tokens where no pool is asked for */
     ROWS_LEAST = 1 + BATCH_DRAFTS_MAX, /* of a plan, where drafts are made */
-    SPARE_SHARE = 20                   /* of the memory stays with everybody else */
+    STATES_SHARE = 8,                  /* of the memory is for live states, unless more streams are asked for */
+    STATES_LEAST = 4,
+    SPARE_SHARE = 20 /* of the memory stays with everybody else */
 };
 
-/* Bytes that the engine needs whatever it is asked, and of 16 tokens' keys and values. */
+/* Bytes that the engine needs whatever it is asked, and of a block of the pool. */
 struct needs {
     uint64_t fixed, block;
     uint64_t present; /* of the fixed ones: other engines have them in memory, and share them */
+    struct prefix_kinds kinds;
+    uint32_t chunk_tokens;
 };
+
+static uint64_t whole_blocks(uint64_t tokens)
+{
+    return (tokens + DECODER_BLOCK_TOKENS - 1) / DECODER_BLOCK_TOKENS;
+}
+
+/* For one stream, with room to save its state twice: at the end of its prompt, and of its answer. */
+static uint64_t stream_blocks(const struct prefix_kinds *kinds, uint64_t tokens, uint32_t chunk_tokens)
+{
+    return batch_blocks_needed(kinds, tokens, chunk_tokens) + 2 * (uint64_t)kinds->state_blocks;
+}
+
+/* For so many tokens in streams of any lengths: short ones lie within their windows. */
+static uint64_t pool_blocks(const struct prefix_kinds *kinds, uint64_t tokens)
+{
+    return whole_blocks(tokens) * (1 + kinds->window_blocks) + 3 * (uint64_t)kinds->state_blocks;
+}
 
 static uint64_t kv_bytes(const struct needs *needs, uint64_t tokens)
 {
-    return (tokens + DECODER_BLOCK_TOKENS - 1) / DECODER_BLOCK_TOKENS * needs->block;
+    return stream_blocks(&needs->kinds, tokens, needs->chunk_tokens) * needs->block;
+}
+
+uint64_t engine_needs_bytes(const struct engine_needs *needs, uint64_t tokens)
+{
+    return stream_blocks(&needs->kinds, tokens, needs->chunk_tokens) * needs->block_bytes;
+}
+
+/* The longest stream, of at most `most` tokens, that so many bytes hold. */
+static uint64_t tokens_within(const struct needs *needs, uint64_t bytes, uint64_t most)
+{
+    uint64_t low = 0, high = whole_blocks(most);
+    while (low < high) {
+        const uint64_t middle = (low + high + 1) / 2;
+        if (kv_bytes(needs, middle * DECODER_BLOCK_TOKENS) <= bytes)
+            low = middle;
+        else
+            high = middle - 1;
+    }
+    return low * DECODER_BLOCK_TOKENS;
+}
+
+static struct prefix_kinds kinds_of(const struct decoder_config *decoder)
+{
+    const struct kvlayout_kinds kinds = decoder_kinds(decoder);
+    return (struct prefix_kinds){kinds.window_tokens, kinds.window_blocks, kinds.state_blocks};
+}
+
+static uint32_t chunk_tokens_of(const struct engine_config *config, const struct decoder_config *decoder)
+{
+    return decoder->tokens_max * (config->pipe != NULL ? config->pipe->stages : MAX_OF(config->stages, 1u));
 }
 
 static double gigabytes(uint64_t bytes)
@@ -64,7 +115,7 @@ static enum status fit_context(const struct engine_config *config, const struct 
 {
     const uint64_t usable = memory->total - memory->total / SPARE_SHARE, wanted = *context;
     const uint64_t left = usable > needs->fixed ? usable - needs->fixed : 0;
-    const uint64_t fits = left / needs->block * DECODER_BLOCK_TOKENS;
+    const uint64_t fits = tokens_within(needs, left, wanted);
     if (fits < wanted && (config->context_tokens > 0 || fits < CONTEXT_LEAST))
         return refuse(needs, config->context_tokens > 0 ? wanted : MIN_OF(wanted, (uint64_t)CONTEXT_LEAST),
                       memory->total, "is all there is", error);
@@ -96,6 +147,19 @@ struct engine_defaults engine_defaults(const char *device)
 static uint32_t streams_of(const struct engine_config *config)
 {
     return config->streams_max > 0 ? config->streams_max : engine_defaults(config->device).streams;
+}
+
+/* Each running stream has a live state. The default number of streams is cut to what a share of the memory holds. */
+static uint32_t slots_of(const struct engine_config *config, const struct decoder_config *decoder)
+{
+    const uint32_t streams = streams_of(config);
+    const uint64_t state_bytes = decoder_state_bytes(decoder);
+    struct host_memory memory;
+    if (state_bytes == 0 || streams != STREAMS_DEFAULT)
+        return streams;
+    host_memory_read("", &memory);
+    return (uint32_t)MIN_OF(MAX_OF(memory.total / STATES_SHARE / state_bytes, (uint64_t)STATES_LEAST),
+                            (uint64_t)streams);
 }
 
 bool engine_speculates(const struct engine_config *config)
@@ -139,8 +203,8 @@ static bool device_blocks(const struct engine_config *config, const struct decod
     return true;
 }
 
-/* On the CPU four contexts, as far as an eighth of the memory goes; on a device what it holds. One context at least, and no
- * more than one for each stream. */
+/* On the CPU four contexts, as far as an eighth of the memory goes; on a device what it holds. No more than one context for each
+ * stream. */
 static uint64_t default_pool_tokens(const struct engine_config *config, const struct decoder_config *decoder,
                                     const struct needs *needs, uint64_t total, uint64_t context_tokens)
 {
@@ -148,7 +212,7 @@ static uint64_t default_pool_tokens(const struct engine_config *config, const st
     uint64_t blocks = total / 8 / needs->block, contexts = streams == 1 ? 1 : POOL_CONTEXTS_DEFAULT;
     if (device_blocks(config, decoder, total, &blocks))
         contexts = MAX_OF(contexts, streams);
-    return MAX_OF(MIN_OF(contexts * context_tokens, blocks * DECODER_BLOCK_TOKENS), context_tokens);
+    return MIN_OF(contexts * context_tokens, blocks / (1 + needs->kinds.window_blocks) * DECODER_BLOCK_TOKENS);
 }
 
 /* Context and pool. */
@@ -156,12 +220,12 @@ static enum status choose_tokens(const struct engine_config *config, struct deco
                                  uint64_t *pool, struct error *error)
 {
     struct host_memory memory;
-    struct needs needs;
+    struct needs needs = {.kinds = kinds_of(decoder), .chunk_tokens = chunk_tokens_of(config, decoder)};
     uint64_t shareable;
     host_memory_read("", &memory);
     decoder->blocks_per_slot_max = (uint32_t)((*context + DECODER_BLOCK_TOKENS - 1) / DECODER_BLOCK_TOKENS);
     decoder_estimate(decoder, &needs.fixed, &needs.block);
-    needs.fixed += draft_bytes(config);
+    needs.fixed += draft_bytes(config) + slots_of(config, decoder) * decoder_state_bytes(decoder);
     /* Other stages have a part of the weights, and a device memory of its own. */
     const bool all_is_here = config->pipe == NULL && config->device == NULL && config->pool_tokens == 0;
     if (needs.block == 0 || memory.total == 0) { /* opening the decoder will say why */
@@ -192,6 +256,7 @@ enum status engine_choose_sizes(const struct engine_config *config, struct decod
         return STATUS_UNSUPPORTED;
     if (config->draft != NULL && drafter_check(config, error) != STATUS_OK)
         return STATUS_INVALID;
+    decoder->windows_apart = config->device == NULL;
     decoder->tokens_max = MAX_OF(step_tokens, streams);
     decoder->slots = engine_speculates(config) ? MIN_OF(MAX_OF(streams, ROWS_LEAST), decoder->tokens_max) : streams;
     uint64_t context = config->context_tokens > 0 ? config->context_tokens : own, pool;
@@ -199,16 +264,23 @@ enum status engine_choose_sizes(const struct engine_config *config, struct decod
     enum status status = choose_tokens(config, decoder, &context, &pool, error);
     if (status != STATUS_OK)
         return status;
-    uint64_t blocks = (pool + DECODER_BLOCK_TOKENS - 1) / DECODER_BLOCK_TOKENS;
+    /* A pool that was asked for bounds the context; otherwise the pool holds one context at least. */
+    const struct prefix_kinds kinds = kinds_of(decoder);
+    const uint64_t held =
+        config->pool_tokens > 0 ? MIN_OF(context, whole_blocks(pool) * DECODER_BLOCK_TOKENS) : context;
+    const uint64_t blocks =
+        MAX_OF(pool_blocks(&kinds, pool), stream_blocks(&kinds, held, chunk_tokens_of(config, decoder)));
     if (context == 0 || context > UINT32_MAX || blocks == 0 || blocks > UINT32_MAX / 4)
         return error_set(error, STATUS_LIMIT, "a context of %" PRIu64 " tokens over %" PRIu64 " KV blocks", context,
                          blocks);
-    *out = (struct engine_sizes){.slots = streams,
+    *out = (struct engine_sizes){.slots = slots_of(config, decoder),
+                                 .kinds = kinds,
+                                 .pool_tokens = whole_blocks(MAX_OF(pool, held)) * DECODER_BLOCK_TOKENS,
                                  .rows = decoder->slots,
                                  .streams = streams + waiting,
                                  .step_tokens = decoder->tokens_max,
                                  .context_cut = context < wanted,
-                                 .context_tokens = (uint32_t)MIN_OF(context, blocks * DECODER_BLOCK_TOKENS),
+                                 .context_tokens = (uint32_t)held,
                                  .blocks = (uint32_t)blocks};
     decoder->blocks = out->blocks;
     decoder->blocks_per_slot_max = (out->context_tokens + DECODER_BLOCK_TOKENS - 1) / DECODER_BLOCK_TOKENS;
@@ -235,22 +307,27 @@ enum status engine_estimate(const struct engine_config *config, unsigned stage, 
                                      .attention = config->attention};
     struct engine_sizes sizes = {0};
     const enum status status = choose_stage_sizes(config, &decoder, &sizes, error);
+    const uint64_t slots = slots_of(config, &decoder);
     struct group group = group_self();
     group.stage = stage;
     group.stages = MAX_OF(config->stages, 1u);
     group.ranks = MAX_OF(config->ranks, 1u);
     decoder.group = &group;
     *out = (struct engine_needs){.context_tokens = sizes.context_tokens,
-                                 .fixed_bytes = stage == 0 ? draft_bytes(config) : 0};
+                                 .kinds = kinds_of(&decoder),
+                                 .chunk_tokens = chunk_tokens_of(config, &decoder),
+                                 .fixed_bytes =
+                                     (stage == 0 ? draft_bytes(config) : 0) + slots * decoder_state_bytes(&decoder)};
     for (group.rank = 0; group.rank < group.ranks; group.rank++) {
         uint64_t fixed, block, shareable;
         decoder_estimate(&decoder, &fixed, &block);
         out->present_bytes += decoder_present(&decoder, &shareable);
         out->shareable_bytes += shareable;
         out->fixed_bytes += fixed;
-        out->token_bytes += block / DECODER_BLOCK_TOKENS;
+        out->block_bytes += block;
     }
-    out->pool_bytes = out->token_bytes *
-                      (config->pool_tokens > 0 ? config->pool_tokens : MIN_OF(sizes.context_tokens, CONTEXT_COUNTED));
+    out->token_bytes = out->block_bytes / DECODER_BLOCK_TOKENS;
+    out->pool_bytes = config->pool_tokens > 0 ? pool_blocks(&out->kinds, config->pool_tokens) * out->block_bytes
+                                              : engine_needs_bytes(out, MIN_OF(sizes.context_tokens, CONTEXT_COUNTED));
     return status;
 }

@@ -100,6 +100,8 @@ struct engine {
 /* engine_sizes.c: the configuration with every 0 replaced, and what follows from it. */
 struct engine_sizes {
     uint32_t slots, streams, step_tokens, context_tokens, blocks;
+    uint64_t pool_tokens; /* that the blocks hold in streams of any lengths, or one context */
+    struct prefix_kinds kinds;
     uint32_t rows;    /* of a plan: the slots, or more for drafts */
     bool context_cut; /* to what the memory holds */
 };

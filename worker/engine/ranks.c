@@ -162,6 +162,7 @@ static enum status offer_mapping(struct ranks *ranks, const struct decoder_confi
                                      .tokens_max = config->tokens_max,
                                      .blocks_per_slot_max = config->blocks_per_slot_max,
                                      .kv_type = (uint32_t)config->kv_type,
+                                     .windows_apart = config->windows_apart,
                                      .pool_shared = ranks->pool_file > 0,
                                      .mapping_bytes = bytes};
     status = ranks->crew->ops->offer(ranks->crew, config->desc->hash, &setup, file, ranks->pool_file, error);
@@ -261,7 +262,7 @@ static struct pipe_setup setup_of(const struct ranks *ranks, const struct decode
                                .slots = config->slots,
                                .tokens_max = config->tokens_max,
                                .blocks_per_slot_max = config->blocks_per_slot_max,
-                               .kv_type = config->kv_type,
+                               .kv_type = config->kv_type | (config->windows_apart ? PIPE_WINDOWS_APART : 0),
                                .ranks = rank_count,
                                .class_id = info.class_id,
                                .mask_words = (uint32_t)((config->desc->vocab_size + 31) / 32)};
@@ -529,7 +530,8 @@ enum status ranks_follow(const struct decoder_config *config, const struct ranks
     own.slots = setup.slots;
     own.tokens_max = setup.tokens_max;
     own.blocks_per_slot_max = setup.blocks_per_slot_max;
-    own.kv_type = (enum decoder_kv_type)setup.kv_type;
+    own.kv_type = (enum decoder_kv_type)(setup.kv_type & ~(uint32_t)PIPE_WINDOWS_APART);
+    own.windows_apart = (setup.kv_type & PIPE_WINDOWS_APART) != 0 && config->device == NULL;
     struct ranks *ranks;
     status = open_all(&own, follower->rank_count, 1, pipe, follower->crew, &ranks, error);
     if (status != STATUS_OK)

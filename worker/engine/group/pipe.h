@@ -23,12 +23,15 @@
 #include "worker/engine/group/group.h"
 #include "worker/engine/group/plan.h"
 
+enum { PIPE_WINDOWS_APART = 1 << 8 /* as in struct decoder_config */ };
+
 struct pipe;
 
 /* What every stage must agree on before the first plan; the head's word counts. */
 struct pipe_setup {
     uint32_t blocks, slots, tokens_max, blocks_per_slot_max;
-    uint32_t kv_type, ranks, stages;
+    uint32_t kv_type; /* with PIPE_WINDOWS_APART */
+    uint32_t ranks, stages;
     uint64_t class_id;      /* numerics; answered by each stage */
     uint8_t model_hash[32]; /* answered by each stage */
     uint8_t build[32];      /* the pipe's own word */

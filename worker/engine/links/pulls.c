@@ -198,6 +198,8 @@ enum status pulls_start(struct pulls *pulls, const struct pulls_memory *memory, 
 {
     CHECK(pulls->thread == NULL);
     pulls->memory = *memory;
+    if (memory->pool->is_opaque) /* its blocks mean nothing to a replica that is cut elsewhere */
+        pulls->memory.salt[0] ^= (uint8_t)MAX_OF(pulls->config.stages, 1u);
     return pool_thread_start(run, pulls, &pulls->thread, error);
 }
 

@@ -14,7 +14,7 @@
  * on the link. A read that fails is repeated over the link.
  *
  * Siblings are replicas of the same model; each has a token and an epoch of its own, under which it is visited.
- * Replicas may be cut into stages anywhere: each stage has such a link, asks those of the owner's stages that have
+ * Replicas of a plain model (kvlayout.h) may be cut into stages anywhere, others must be cut alike: each stage has such a link, asks those of the owner's stages that have
  * layers of its own, and lends to whoever asks for layers that it has. In a replica of several stages only the head has
  * an engine:
  *

@@ -262,7 +262,8 @@ static void touch(struct tier *tier, struct slot *slot)
 void tier_step(struct tier *tier)
 {
     pthread_mutex_lock(&tier->mutex);
-    tier->bytes_left = MAX_OF((uint64_t)TIER_BYTES_PER_STEP, (uint64_t)tier->config.pool->block_bytes);
+    tier->bytes_left = MAX_OF((uint64_t)TIER_BYTES_PER_STEP,
+                              (1 + 2 * (uint64_t)tier->config.entry_blocks) * tier->config.pool->block_bytes);
     pthread_mutex_unlock(&tier->mutex);
 }
 
@@ -320,6 +321,22 @@ uint32_t tier_leading(struct tier *tier, const uint8_t (*hashes)[KVPOOL_HASH_BYT
         touch(tier, find(tier, hashes[i - 1]));
     pthread_mutex_unlock(&tier->mutex);
     return there;
+}
+
+static bool has(void *tier, const uint8_t name[KVPOOL_HASH_BYTES])
+{
+    return tier_leading(tier, (const uint8_t(*)[KVPOOL_HASH_BYTES])name, 1) > 0;
+}
+
+uint32_t tier_reach(struct tier *tier, struct engine *engine, uint64_t handle)
+{
+    const uint8_t(*hashes)[KVPOOL_HASH_BYTES];
+    uint32_t hits;
+    const uint32_t count = tier != NULL ? engine_chain(engine, handle, &hashes, &hits) : 0;
+    if (count == 0)
+        return 0;
+    hits += tier_leading(tier, hashes + hits, count - hits);
+    return engine_resumable(engine, hashes, hits, &(struct batch_elsewhere){has, tier});
 }
 
 void tier_begin(struct tier *tier, uint64_t handle, const uint8_t (*hashes)[KVPOOL_HASH_BYTES], uint32_t count,

@@ -31,6 +31,7 @@ struct tier_config {
     const char *path; /* in a folder that is there; nobody else's file. NULL: the machine's memory */
     uint64_t bytes;   /* at most; at least one block's */
     const struct kvpool *pool;
+    uint32_t entry_blocks; /* that are evicted together, and of use only together: a step takes two such entries */
     void (*notify)(void *context); /* the tier's thread: tier_receive has something */
     void *context;
 };
@@ -63,6 +64,8 @@ void tier_step(struct tier *tier);
 bool tier_put(struct tier *tier, const uint8_t hash[KVPOOL_HASH_BYTES], uint32_t block);
 /* How many of the leading hashes are here. They are wanted, and stay a while. */
 uint32_t tier_leading(struct tier *tier, const uint8_t (*hashes)[KVPOOL_HASH_BYTES], uint32_t count);
+/* How many blocks the waiting stream's hit would have with those that are here. NULL: 0. On the engine's thread. */
+uint32_t tier_reach(struct tier *tier, struct engine *engine, uint64_t handle);
 /* Gets those of them that are here, up to the first that isn't, into these blocks of the pool, which nobody else
  * touches until its result was received. */
 void tier_begin(struct tier *tier, uint64_t handle, const uint8_t (*hashes)[KVPOOL_HASH_BYTES], uint32_t count,

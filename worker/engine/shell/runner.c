@@ -86,15 +86,6 @@ static bool fetch_from(struct runner *runner, uint64_t handle, const char *sourc
     return true;
 }
 
-/* How many of the stream's leading blocks there would be with those in the tier. */
-static uint32_t blocks_with_tier(struct runner *runner, uint64_t handle)
-{
-    const uint8_t(*hashes)[16];
-    uint32_t hits;
-    const uint32_t count = runner->tier != NULL ? engine_chain(runner->replica.engine, handle, &hashes, &hits) : 0;
-    return count > 0 ? hits + tier_leading(runner->tier, hashes + hits, count - hits) : 0;
-}
-
 static double pulled_token_s(const struct kvpool *pool, const struct pull_link *link)
 {
     return (double)pool->block_bytes / KV_BLOCK_TOKENS / link->bytes_per_s;
@@ -111,7 +102,8 @@ static void fetch_prefix(struct runner *runner, const struct command *command)
         return;
     for (uint32_t i = 0; i < command->holders_count; i++)
         elsewhere = MAX_OF(elsewhere, command->holders[i].blocks);
-    const uint32_t here = MIN_OF(blocks_with_tier(runner, command->handle), (uint32_t)PULL_BLOCKS_MAX);
+    const uint32_t here =
+        MIN_OF(tier_reach(runner->tier, runner->replica.engine, command->handle), (uint32_t)PULL_BLOCKS_MAX);
     if (here > elsewhere) {
         link = tier_link(runner->tier);
         if (fetch_from(runner, command->handle, PULLS_TIER, &link, here))
@@ -256,11 +248,13 @@ static void open_tier(struct runner *runner, const struct kvpool *pool, const st
     struct error error;
     if (runner->link.tier_bytes == 0)
         return;
-    const struct tier_config config = {.path = runner->link.tier_path,
-                                       .bytes = tier_bytes(runner, pool, desc),
-                                       .pool = pool,
-                                       .notify = on_tier,
-                                       .context = runner};
+    const struct tier_config config = {
+        .path = runner->link.tier_path,
+        .bytes = tier_bytes(runner, pool, desc),
+        .pool = pool,
+        .entry_blocks = runner->replica.engine != NULL ? engine_info(runner->replica.engine)->kinds.state_blocks : 0,
+        .notify = on_tier,
+        .context = runner};
     if (tier_open(&config, &runner->tier, &error) != STATUS_OK)
         LOG_W("engine", "no_tier", "detail=%s", log_quoted(error.text));
     else
@@ -617,6 +611,7 @@ static void engine_thread(void *argument)
     }
     struct report *report = report_new(REPORT_READY);
     report->info = *engine_info(runner->replica.engine);
+    report->slots = report->info.slots;
     report->desc = runner->replica.desc;
     report->grammars = engine_grammars(runner->replica.engine);
     report->link_port =
