@@ -168,6 +168,45 @@ static void match(const struct route_prefix *const *all, const uint32_t *ids, si
     route_chain_free(&chain);
 }
 
+static void hear_of(struct route_prefix *prefix, const uint8_t hash[16], uint32_t number)
+{
+    uint8_t name[16];
+    prefix_name(name, hash, number);
+    assert_false(route_prefix_events(prefix, 5, prefix->sequence + 1, bytes_of(name, 16), bytes_of(NULL, 0)));
+}
+
+static void a_hit_needs_its_whole_state_and_window(void **state)
+{
+    (void)state;
+    assert_int_equal(crypto_init(), STATUS_OK);
+    const uint32_t ids[100] = {0};
+    const struct prefix_kinds kinds[3] = {{.state_blocks = 2}, {.window_tokens = 32, .window_blocks = 1}, {0}};
+    struct route_prefix held[3];
+    const struct route_prefix *all[] = {&held[0], &held[1], &held[2]};
+    struct route_chain chain = {0};
+    const uint8_t(*hashes)[16] = route_chain_of(&chain, ids, 6, cache_key, cache_salt);
+    for (size_t i = 0; i < 3; i++) {
+        start(&held[i], 100, 0);
+        held[i].kinds = kinds[i];
+        hold_chain(&held[i], ids, 6);
+    }
+    hear_of(&held[0], hashes[1], 0);
+    hear_of(&held[0], hashes[1], 1);
+    hear_of(&held[0], hashes[4], 0); /* half of a state */
+    hear_of(&held[1], hashes[1], 0);
+    hear_of(&held[1], hashes[2], 0);
+    hear_of(&held[1], hashes[4], 0); /* half of a window */
+    uint64_t cached[3];
+    match(all, ids, 100, cache_key, cached);
+    assert_int_equal(cached[0], 32);
+    assert_int_equal(cached[1], 48);
+    assert_int_equal(cached[2], 96);
+    route_chain_free(&chain);
+    for (size_t i = 0; i < 3; i++) {
+        route_prefix_free(&held[i]);
+    }
+}
+
 static void cached_tokens_follow_the_chain(void **state)
 {
     (void)state;
@@ -254,6 +293,7 @@ int main(void)
         cmocka_unit_test(memory_is_bounded),
         cmocka_unit_test(a_random_walk_equals_a_plain_list),
         cmocka_unit_test(cached_tokens_follow_the_chain),
+        cmocka_unit_test(a_hit_needs_its_whole_state_and_window),
         cmocka_unit_test(a_chain_is_kept),
         cmocka_unit_test(every_length_is_found),
     };

@@ -65,7 +65,7 @@ struct fetch {
     unsigned from, to; /* `from` NOWHERE: it is gone, and so is what was not copied yet */
     uint64_t handle;
     struct batch_pull pull;
-    uint32_t pinned[CHAIN_MAX], pinned_count;
+    uint32_t pinned[BATCH_PULL_BLOCKS_MAX], pinned_count;
     uint32_t good; /* copied */
     uint32_t ends; /* when so many are */
 };
@@ -161,10 +161,12 @@ static void begin_fetch(unsigned from, unsigned to, uint64_t handle, const uint8
         if (fetch->busy)
             engine_pull_begin(engine, handle, missing, &fetch->pull);
     }
-    if (fetch->busy)
-        fetch->ends = below(4) > 0 ? fetch->pull.count : below(fetch->pull.count);
-    else
-        engine_unpin(replicas[from].engine, fetch->pinned, fetch->pinned_count);
+    engine_unpin(replicas[from].engine, fetch->pinned, fetch->pinned_count);
+    if (!fetch->busy)
+        return;
+    const struct batch_pull *pull = &fetch->pull; /* it names windows and states, too, which the owner may lack */
+    fetch->pinned_count = engine_pin(replicas[from].engine, pull->hashes, pull->first + pull->count, fetch->pinned);
+    fetch->ends = MIN_OF(below(4) > 0 ? pull->count : below(pull->count), fetch->pinned_count - pull->first);
 }
 
 /* ── streams ─────────────────────────────────────────────────────────────────────────────────────────────────── */

@@ -38,6 +38,11 @@ static const struct plan_row rows[ROWS] = {
      .position = 6,
      .count = 4,
      .ids = ids + 5,
+     .window = {blocks, 4},
+     .window_first = 3,
+     .save = {blocks + 1, 2},
+     .save_at = 8,
+     .journal = 1,
      .want_token = true,
      .adjusts = adjusts + 1,
      .adjusts_count = 1},
@@ -52,6 +57,13 @@ static struct pipe_plan open_plan(uint32_t mask_words)
     own.mask_words = mask_words;
     pipe_plan_open(&out, &own);
     return out;
+}
+
+static void assert_blocks_equal(struct plan_blocks got, struct plan_blocks want)
+{
+    assert_int_equal(got.count, want.count);
+    for (uint32_t i = 0; i < want.count; i++)
+        assert_int_equal(got.ids[i], want.ids[i]);
 }
 
 static void what_is_read_is_what_was_written(void **state)
@@ -80,6 +92,12 @@ static void what_is_read_is_what_was_written(void **state)
             assert_int_equal(row->new_blocks_count, rows[i].new_blocks_count);
             for (uint32_t j = 0; j < row->new_blocks_count; j++)
                 assert_int_equal(row->new_blocks[j], blocks[j]);
+            assert_int_equal(row->window_first, rows[i].window_first);
+            assert_int_equal(row->save_at, rows[i].save_at);
+            assert_int_equal(row->journal, rows[i].journal);
+            assert_blocks_equal(row->window, rows[i].window);
+            assert_blocks_equal(row->load, rows[i].load);
+            assert_blocks_equal(row->save, rows[i].save);
             assert_memory_equal(&row->sampling, &rows[i].sampling, sizeof(row->sampling));
             assert_int_equal(row->adjusts_count, words > 0 ? rows[i].adjusts_count : 0);
             if (row->adjusts_count > 0)
