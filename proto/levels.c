@@ -217,8 +217,6 @@ static const struct entry entries[] = {
     {2, "cmd_budget_put", 4},    /* model */
     {2, "cmd_budget_remove", 3}, /* model */
     {2, "cmd_limit_put", 6},     /* model */
-    /* residency */
-    {2, "view_tenant", 30}, /* within */
 };
 
 const char *proto_level_version(unsigned level)

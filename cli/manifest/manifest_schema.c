@@ -74,7 +74,7 @@ static void write_kind(enum manifest_kind kind, struct buf *out)
     }
     buf_append_text(out, open != NULL ? "}}" : "");
     if (kind == MANIFEST_TENANT || kind == MANIFEST_KEY) {
-        buf_append_text(out, ",\n  \"per_model\": {\"description\": \"budgets and limits for single models, by name\", "
+        buf_append_text(out, ",\n  \"per_model\": {"
                              "\"type\": [\"object\", \"null\"], \"additionalProperties\": ");
         write_kind(MANIFEST_ALLOWANCE, out);
         buf_append_u8(out, '}');
