@@ -407,6 +407,10 @@ static void advance(struct router *router, struct run *run)
     if (run->job.is_out) {
         return;
     }
+    if (run->is_dropped) {
+        batches_ask_store(router, &run->job, STORE_RELEASE);
+        return;
+    }
     if (progress->record.state == PROTO_JOB_VALIDATING && run->input != NULL && run->input->is_over &&
         progress->record.outcome == PROTO_JOB_COMPLETED) {
         end_validation(router, run);
@@ -414,7 +418,7 @@ static void advance(struct router *router, struct run *run)
     progress_advance(progress, router->batches->wall_s);
     const bool has_lines_left = progress->record.state < PROTO_JOB_FINALIZING && !router->ending;
     const bool is_due = !has_lines_left || is_backed_up(run) || router->now_us - run->committed_us >= COMMIT_US;
-    if (run->is_dropped || (!has_lines_left && !progress->is_changed)) {
+    if (!has_lines_left && !progress->is_changed) {
         run->is_dropped = true;
         batches_ask_store(router, &run->job, STORE_RELEASE);
     } else if (progress->is_changed && is_due) {

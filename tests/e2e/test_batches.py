@@ -11,6 +11,7 @@ import openai
 import pytest
 
 from tests.e2e.cluster import Cluster, wait_for
+from tests.e2e.fleet import Fleet
 
 CHAT = "/v1/chat/completions"
 
@@ -140,17 +141,17 @@ def peak_mib(pid):
 
 @pytest.mark.parametrize("options", ["--http1.1", "--http2-prior-knowledge", "-HTransfer-Encoding:chunked"], ids=["h1", "h2", "chunks"])
 def test_large_files_pass_in_pieces(cluster, tenant, tmp_path, options):
-    content = b"".join(b"%07d\r\n--" % i for i in range(1000)) * 4000  # 44 MB, beyond --body-mib-max
+    content = b"".join(b"%07d\r\n--" % i for i in range(1000)) * 2200  # 24 MB, beyond --body-mib-max
     (tmp_path / "large").write_bytes(content)
     before = peak_mib(cluster.child("r1"))
     curl = ["curl", "-sS", "--fail-with-body", "--noproxy", "*", options, "-H", f"Authorization: Bearer {tenant.key}"]
     file = json.loads(subprocess.check_output([*curl, "-F", f"file=@{tmp_path}/large", "-F", "purpose=batch", f"{cluster.url}/files"]))
     assert (file["bytes"], file["filename"]) == (len(content), "large")
-    is_same = subprocess.check_output([*curl[:5], *curl[6:], *[options][:options.startswith("--")],
-                                       f"{cluster.url}/files/{file['id']}/content"]) == content
+    fetch = [word for word in curl if "chunked" not in word]
+    is_same = subprocess.check_output([*fetch, f"{cluster.url}/files/{file['id']}/content"]) == content
     assert is_same
     if "asan" not in str(cluster.bin):  # which keeps what was freed
-        assert peak_mib(cluster.child("r1")) - before < 16
+        assert peak_mib(cluster.child("r1")) - before < 12
     tenant.client.files.delete(file["id"])
 
 
@@ -194,3 +195,28 @@ def test_each_line_is_answered_and_charged_once_across_restarts(cluster, tenant)
     bill = tenant.bill(count)
     assert (bill["requests"], bill["output_tokens"]) == (count, 16 * count)
     assert bill["input_tokens"] == sum(result["response"]["body"]["usage"]["prompt_tokens"] for result in results)
+
+
+def test_a_budget_holds(cluster, tenant):
+    cluster.shoal("budget set", "--tenant", tenant.name, "--tokens-day", "2000")
+    batch = tenant.finish(tenant.start([chat(1, tokens=4), {**chat(2), "n": 100, "max_tokens": 100}]))
+    [refused] = tenant.results(batch.error_file_id)
+    assert (refused["custom_id"], refused["response"]["body"]["error"]["code"]) == ("r1", "insufficient_quota")
+
+
+def test_a_tenants_space_is_bounded(tmp_path, tiny_model):
+    fleet = Fleet(tmp_path, tiny_model, engines=1, router_options=["--batches-mib", "1"])
+    try:
+        client = fleet.client()
+        first = client.files.create(file=("a", b"x" * 700000), purpose="batch")
+        with pytest.raises(openai.BadRequestError, match="0.7 of 1 MiB"):
+            client.files.create(file=("b", b"x" * 700000), purpose="batch")
+        client.files.delete(first.id)
+        content = "".join(line(f"r{i}", chat(i, logprobs=True, top_logprobs=20)) for i in range(3000)).encode()
+        batch = client.batches.create(input_file_id=client.files.create(file=("c", content), purpose="batch").id,
+                                      endpoint=CHAT, completion_window="24h")
+        wait_for("the batch", lambda: client.batches.retrieve(batch.id).status == "failed")
+        batch = client.batches.retrieve(batch.id)
+        assert batch.errors.data[0].code == "storage_full" and 0 < batch.request_counts.completed < 3000
+    finally:
+        fleet.stop()

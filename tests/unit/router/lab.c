@@ -218,14 +218,10 @@ static void perform(struct lab *lab, const struct router_action *action)
         break;
     }
     case ROUTER_PARSE:
-        lab->held_parse = *action;
+        lab_keep(lab, action, payload);
         if (!lab->hold_parse) {
             lab_parse(lab);
         }
-        break;
-    case ROUTER_DROP:
-        lab->dropped++;
-        router_remains_free(action->remains);
         break;
     case ROUTER_ENCODE:
         lab->held_encode = action->target;
@@ -247,6 +243,8 @@ static void perform(struct lab *lab, const struct router_action *action)
         break;
     }
     case ROUTER_SPANS:
+    case ROUTER_DROP:
+    case ROUTER_STORE:
     case ROUTER_RECORD:
     case ROUTER_SAVE_VIEW:
         lab_keep(lab, action, payload);

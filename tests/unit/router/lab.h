@@ -134,6 +134,8 @@ struct lab {
     size_t wake_asks;                  /* and about resting models */
     struct buf spans;                  /* of the last request that had some, and */
     size_t spans_count;
+    struct store_job *jobs[16]; /* for the folder of batches, which the test does */
+    size_t jobs_count;
     size_t views_saved;
     size_t texts_loaded;
     struct next_turn *next_turn; /* the last one; nobody encodes it */

@@ -53,6 +53,24 @@ bool said(struct lab *lab, uint64_t request, const char *part)
 
 void lab_keep(struct lab *lab, const struct router_action *action, struct bytes payload)
 {
+    if (action->kind == ROUTER_PARSE) {
+        lab->held_parse = *action;
+        if (payload.length > 0) { /* a request of the router's own */
+            buf_clear(&lab->body);
+            buf_append_bytes(&lab->body, payload);
+        }
+        return;
+    }
+    if (action->kind == ROUTER_DROP) {
+        lab->dropped++;
+        router_remains_free(action->remains);
+        return;
+    }
+    if (action->kind == ROUTER_STORE) {
+        assert_true(lab->jobs_count < COUNT_OF(lab->jobs));
+        lab->jobs[lab->jobs_count++] = action->job;
+        return;
+    }
     if (action->kind == ROUTER_SPANS) {
         buf_clear(&lab->spans);
         buf_append_bytes(&lab->spans, payload);
