@@ -274,7 +274,7 @@ static void gate_runs(struct walk *walk)
     struct dealer dealer = walk_deal(walk, items, is_whole ? pairs : MIN_OF(items / turns, pairs) + (items < turns),
                                      items > 0 && (is_whole || walk->tokens >= WALK_MANY_TOKENS));
     struct pool_range range;
-    while (walk_next(&dealer, &range)) {
+    while (pairs > 0 && walk_next(&dealer, &range)) { /* a rank may have no rows of narrow experts */
         for (size_t run = range.first / pairs; run * pairs < range.last; run++) {
             const size_t first = MAX_OF(range.first, run * pairs) - run * pairs, last = range.last - run * pairs;
             gate_run(walk, &own->runs[run], (struct pool_range){2 * first, MIN_OF(2 * last, packs)},

@@ -54,10 +54,10 @@ static void choose(const struct routing *routing, const float *keys, struct rout
     struct ranking ranking = {out, 0, experts->used};
     if (is_grouped)
         choose_groups(routing, keys, size);
-    for (size_t first = 0; first + size <= experts->count; first += size) {
-        if (is_grouped && !is_chosen(routing, first / size))
+    for (size_t group = 0; group < (is_grouped ? experts->groups : 1); group++) {
+        if (is_grouped && !is_chosen(routing, group))
             continue;
-        for (size_t id = first; id < first + size; id++)
+        for (size_t id = group * size; id < (group + 1) * size; id++)
             offer(&ranking, id, keys[id]);
     }
     CHECK(ranking.count == experts->used);
