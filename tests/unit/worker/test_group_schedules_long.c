@@ -166,7 +166,8 @@ static void begin_fetch(unsigned from, unsigned to, uint64_t handle, const uint8
         return;
     const struct batch_pull *pull = &fetch->pull; /* it names windows and states, too, which the owner may lack */
     fetch->pinned_count = engine_pin(replicas[from].engine, pull->hashes, pull->first + pull->count, fetch->pinned);
-    fetch->ends = MIN_OF(below(4) > 0 ? pull->count : below(pull->count), fetch->pinned_count - pull->first);
+    const uint32_t ends = below(4) > 0 ? pull->count : below(pull->count);
+    fetch->ends = MIN_OF(ends, fetch->pinned_count - pull->first);
 }
 
 /* ── streams ─────────────────────────────────────────────────────────────────────────────────────────────────── */
