@@ -95,7 +95,8 @@ bool engine_drafts_add(struct engine *engine, struct batch_plan *plan, uint64_t 
         const struct engine_shaped *shaped = engine_shaped_of(engine, plan->rows[i].handle);
         if (chains[i].count > 0 && shaped != NULL && shaped->binding != NULL)
             chains[i].count = binding_look_ahead(shaped->binding, chains[i].ids, chains[i].count);
-        if (chains[i].count > 0 && (engine->desc->recurrent.key_heads == 0 || take_journal(engine, streams[i])))
+        if (chains[i].count > 0 &&
+            (engine->desc->recurrent.key_heads == 0 || take_journal(engine, plan->rows[i].stream)))
             batch_draft(engine->batch, i, &chains[i], plan);
     }
     return true;
