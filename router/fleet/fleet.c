@@ -283,6 +283,8 @@ void fleet_hello(struct fleet *fleet, struct replica *replica, const struct prot
     replica->hello_us = now_us;
     replica->warm_us = 0;
     route_prefix_forget(&replica->held);
+    replica->held.kinds = (struct prefix_kinds){(uint32_t)hello->window_tokens, (uint32_t)hello->window_blocks,
+                                                (uint32_t)hello->state_blocks};
     move(replica, REPLICA_SERVING);
     ask_snapshot(replica, now_us, actions);
 }

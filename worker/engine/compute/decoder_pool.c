@@ -95,6 +95,7 @@ static bool has_split_heads(const struct decoder *decoder, const struct decoder_
 {
     struct group other = *decoder->group;
     struct weights_slices its;
+    CHECK(decoder->layout.layer != NULL);
     for (other.rank = 1; other.rank < decoder->group->ranks; other.rank++) {
         CHECK(weights_slices(config->desc, &other, &its, NULL) == STATUS_OK); /* as ours were */
         for (size_t i = 0; i < its.layers.count; i++) {

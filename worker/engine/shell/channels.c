@@ -229,6 +229,9 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
                                       .context_tokens = shell->info.context_tokens,
                                       .pool_tokens = shell->info.pool_tokens,
                                       .block_tokens = shell->info.block_tokens,
+                                      .window_tokens = shell->info.kinds.window_tokens,
+                                      .window_blocks = shell->info.kinds.window_blocks,
+                                      .state_blocks = shell->info.kinds.state_blocks,
                                       .cache_salt = bytes_of(shell->info.cache_salt, 32),
                                       .submits_end = credits_tell(&router->credits),
                                       .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS |
