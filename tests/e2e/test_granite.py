@@ -32,7 +32,7 @@ def test_its_sure_choices_are_transformers(model):
 
 def test_a_chat_through_a_cluster(model, tmp_path):
     chat = CHATS[3]
-    cluster = Cluster(tmp_path, model, "--context", 512, "--nodes", 1).up()
+    cluster = Cluster(tmp_path, model, "--context", 512, "--nodes", 1, "--timeout", 110).up()
     try:
         answer = openai.OpenAI(base_url=cluster.url, api_key=cluster.api_key).chat.completions.create(
             model=cluster.model_name, messages=chat["messages"], temperature=0, max_tokens=12)

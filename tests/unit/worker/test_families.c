@@ -49,7 +49,7 @@ static void read_expected(const char *family, struct expected *out)
     struct arena arena;
     struct tensors tensors;
     struct error error = {0};
-    float ids[LENGTH];
+    float ids[LENGTH] = {0};
     snprintf(path, sizeof path, "tests/unit/worker/families/%s/expected.safetensors", family);
     buf_init(&file, 1 << 20);
     arena_init(&arena, 1 << 20);
@@ -103,8 +103,8 @@ static void assert_near(const struct family *family, const char *form, const str
     print_message("%s, %s: off by %g at most\n", family->name, form, (double)worst);
 }
 
-static void assert_same(const struct family *family, const char *how, size_t position, const float *want,
-                        const float *got)
+static void assert_same(const struct family *family, const char *how, size_t position, const void *want,
+                        const void *got)
 {
     if (memcmp(want, got, FAMILY_VOCAB * sizeof(float)) != 0)
         fail_msg("%s, %s: the logits at position %zu differ", family->name, how, position);

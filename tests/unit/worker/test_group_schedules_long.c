@@ -237,8 +237,7 @@ static void open_replica(struct replica *replica)
 {
     struct error error = {0};
     replica->config.desc = model;
-    const size_t ranks_max = MIN_OF(model->q_heads, (model->vocab_size + 15) / 16); /* rows are dealt by 16 */
-    replica->config.ranks = (unsigned)MIN_OF((size_t)replica->config.ranks, ranks_max);
+    replica->config.ranks = (unsigned)MIN_OF((size_t)replica->config.ranks, model->q_heads);
     replica->config.stages = (unsigned)MIN_OF((size_t)replica->config.stages, model->layers);
     replica->config.context_tokens = CONTEXT;
     replica->config.pool_file = replica->config.stages > 1 ? 0 : replica->pool_file;
