@@ -14,6 +14,7 @@
 #include "cli/common/table.h"
 #include "cli/local/model_facts.h"
 #include "cli/local/pull.h"
+#include "worker/engine/compute/weights.h"
 
 struct show_options {
     int output;
@@ -306,7 +307,10 @@ static enum status open_model(const char *path, struct model_desc **desc, struct
         return error_set(error, STATUS_IO, "the cryptography library failed to initialise");
     enum status status = model_open(path, &whole, desc, error);
     if (status == STATUS_OK) {
-        model_facts_read(*desc, &shown->facts);
+        const struct group self = group_self();
+        struct weights_slices slices;
+        if (weights_slices(*desc, &self, &slices, &shown->refusal) == STATUS_OK) /* the kernels can run it */
+            model_facts_read(*desc, &shown->facts);
         return STATUS_OK;
     }
     shown->refusal = *error;

@@ -155,6 +155,10 @@ static enum status read_texts(const struct options *options, struct texts *texts
         const bool is_held_out = options->text != NULL && options->eval_text == NULL && (i + 1) % HELD_OUT_EVERY == 0;
         corpus_add(&parts[is_held_out], all.ids.data, all.chunks[i]);
     }
+    if (status == STATUS_OK && options->text != NULL && config->desc->experts.count > 0) {
+        (void)fputs("shoal quantize: a model with experts is rounded without calibration, so --text only measures it\n",
+                    stderr);
+    }
     /* With fewer tokens than a matrix has inputs, rounding fits chance correlations and can end worse than --quick. */
     if (status == STATUS_OK && options->text != NULL && parts[0].ids.count < config->desc->hidden) {
         (void)fprintf(stderr, "shoal quantize: --text has only %zu tokens, so the built-in text is added to it\n",

@@ -101,6 +101,11 @@ def test_all_reasons_come_at_once_and_the_rest_is_shown(files, tmp_path):
     assert "; weights of type IQ2_XS and IQ3_S aren't supported" in text
 
 
+def test_what_the_kernels_cannot_run_is_not_said_to_run(tmp_path):
+    TinyModel(3, Shape(heads=1, kv_heads=1, head_dim=1024)).write(tmp_path / "wide.gguf", "F16")
+    assert "Heads of 1024" in facts(tmp_path / "wide.gguf")["refused"]
+
+
 def test_tokens_need_no_weights_that_are_read(files, tmp_path):
     data = (files / "tiny.gguf").read_bytes()
     (tmp_path / "types.gguf").write_bytes(with_type(data, "token_embd.weight", 17))
