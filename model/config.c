@@ -10,6 +10,7 @@
 #include "model/encoder.h"
 #include "model/family.h"
 #include "model/owner.h"
+#include "model/quantized.h"
 #include "model/shape.h"
 #include "model/text_part.h"
 
@@ -100,10 +101,8 @@ static enum status read_architecture(const struct json *whole, const struct json
     if (desc->family == NULL)
         return error_set(error, STATUS_UNSUPPORTED, "model_type %.64s (%.64s) isn't supported; " FAMILY_LISTED, type,
                          name == NULL || json_kind(name) != JSON_STRING ? "no architecture" : json_text(name));
-    if (json_kind(json_get(whole, "quantization_config")) != JSON_NULL)
-        return error_set(error, STATUS_UNSUPPORTED,
-                         "quantization_config isn't supported: use the model in F32, F16 or BF16, or as a GGUF");
-    return STATUS_OK;
+    return quantized_check(first_of(json_get(whole, "quantization_config"), json_get(config, "quantization_config")),
+                           error);
 }
 
 /* What a layer does besides its tensors. */

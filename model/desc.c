@@ -15,6 +15,7 @@
 #include "model/ends.h"
 #include "model/features.h"
 #include "model/owner.h"
+#include "model/scales.h"
 #include "model/view.h"
 
 enum { CONTEXT_MAX = 1 << 28 };
@@ -386,6 +387,8 @@ static void hash_tensor(struct buf *out, const struct model_tensor *tensor)
                        MIN_OF(model_row_bytes(part), (size_t)SLICE_BYTES));
         }
         mem_free(scratch);
+        if (tensor->scales != NULL)
+            buf_append(out, tensor->scales->data, MIN_OF(tensor->scales->bytes, (size_t)SLICE_BYTES));
         return;
     }
     const size_t bytes = model_tensor_bytes(tensor);

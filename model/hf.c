@@ -15,6 +15,7 @@
 #include "model/ends.h"
 #include "model/owner.h"
 #include "model/pooling.h"
+#include "model/quantized.h"
 #include "model/safetensors.h"
 #include "model/sentencepiece.h"
 #include "model/tokenizer_json.h"
@@ -149,6 +150,8 @@ static enum status load_weights(const char *folder, struct model_desc *desc, str
     struct tensors tensors;
     tensors_init(&tensors, desc_arena(desc));
     enum status status = safetensors_load(folder, desc, &tensors, error);
+    if (status == STATUS_OK)
+        status = quantized_join(&tensors, desc, error);
     if (status == STATUS_OK)
         status = tensors_bind(&tensors, TENSORS_HF, desc, error);
     tensors_free(&tensors);

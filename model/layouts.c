@@ -285,7 +285,7 @@ static enum status cut_slice(const struct binder *binder, const struct layout *l
     }
     if (layout->order != EXPANSION)
         return STATUS_OK;
-    if (model_type_block(slice->type) != 1)
+    if (model_type_block(slice->type) != 1 && slice->type != MODEL_FP8)
         return error_set(
             binder->error, STATUS_UNSUPPORTED,
             "tensor %s is in %s, whose blocks can't be transposed: use a GGUF that has attn_k_b and attn_v_b, "

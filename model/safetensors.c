@@ -11,22 +11,27 @@
 #include "base/json.h"
 #include "base/mem.h"
 #include "model/owner.h"
+#include "model/quantized.h"
 #include "model/text_part.h"
 
-static enum status type_of(const struct json *value, struct bytes name, enum model_type *out, struct error *error)
+/* The claim has its name and shape. */
+static enum status type_of(const struct json *value, struct tensors_claim *claim, struct error *error)
 {
     static const struct {
         const char *name;
         enum model_type type;
-    } types[] = {{"F32", MODEL_F32}, {"F16", MODEL_F16}, {"BF16", MODEL_BF16}};
+    } types[] = {{"F32", MODEL_F32}, {"F16", MODEL_F16}, {"BF16", MODEL_BF16}, {"F8_E4M3", MODEL_FP8}};
     for (size_t i = 0; i < COUNT_OF(types); i++) {
         if (json_is_string(value, types[i].name)) {
-            *out = types[i].type;
+            claim->type = types[i].type;
             return STATUS_OK;
         }
     }
-    return error_set(error, STATUS_UNSUPPORTED, "tensor %.128s has dtype %.32s; F32, F16 and BF16 are supported",
-                     (const char *)name.data, json_kind(value) == JSON_STRING ? json_text(value) : "(none)");
+    if (json_is_string(value, "U8") && quantized_claim_bytes(claim))
+        return STATUS_OK;
+    return error_set(error, STATUS_UNSUPPORTED,
+                     "tensor %.128s has dtype %.32s; F32, F16, BF16 and F8_E4M3 are supported",
+                     (const char *)claim->name.data, json_kind(value) == JSON_STRING ? json_text(value) : "(none)");
 }
 
 static enum status damaged(struct bytes name, const char *what, struct error *error)
@@ -39,9 +44,9 @@ static enum status read_entry(struct bytes name, const struct json *entry, struc
                               const char *file, struct error *error)
 {
     struct tensors_claim claim = {.name = name, .file = file};
-    enum status status = type_of(json_get(entry, "dtype"), name, &claim.type, error);
-    if (status != STATUS_OK)
-        return status;
+    const struct json *dtype = json_get(entry, "dtype");
+    if (json_kind(dtype) != JSON_STRING)
+        return type_of(dtype, &claim, error);
     const struct json *shape = json_get(entry, "shape"), *offsets = json_get(entry, "data_offsets");
     claim.dims = json_count(shape);
     if (json_kind(shape) != JSON_ARRAY || claim.dims > TENSORS_DIMS_MAX)
@@ -52,6 +57,11 @@ static enum status read_entry(struct bytes name, const struct json *entry, struc
             return damaged(name, "its shape has an entry that is not a valid size", error);
         claim.shape[i] = (uint64_t)size;
     }
+    if (claim.dims == 0) /* a scalar */
+        claim.shape[claim.dims++] = 1;
+    enum status status = type_of(dtype, &claim, error);
+    if (status != STATUS_OK)
+        return status;
     int64_t begin = json_integer(json_at(offsets, 0), -1), end = json_integer(json_at(offsets, 1), -1);
     if (json_kind(offsets) != JSON_ARRAY || json_count(offsets) != 2 || begin < 0 || end < begin)
         return damaged(name, "its data_offsets are not a start and an end", error);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "model/scales.h"
 
 size_t model_row_bytes(const struct model_tensor *tensor)
 {
@@ -33,6 +34,27 @@ const uint8_t *model_row_place(const struct model_tensor *tensor, size_t row)
     return tensor->data + row / tensor->run * tensor->run_stride + row % tensor->run * row_stride(tensor);
 }
 
+/* A float with a sign, 4 or 5 bits of exponent and `mantissa` bits more, at that many bits in all. */
+static float small_float(unsigned value, unsigned bits, unsigned mantissa)
+{
+    const unsigned exponent_bits = bits - 1 - mantissa, e = value >> mantissa & ((1u << exponent_bits) - 1);
+    const unsigned m = value & ((1u << mantissa) - 1), bias = (1u << (exponent_bits - 1)) - 1;
+    const float size =
+        (float)(e == 0 ? 2 * m : m + (1u << mantissa)) * (float)(1u << e) / (float)(1u << (bias + mantissa));
+    return value >> (bits - 1) != 0 ? -size : size;
+}
+
+static float fp8_weight(const struct model_scales *scales, const uint8_t *at)
+{
+    const uint8_t *from = scales_at(scales, at);
+    const uint32_t bits = scales->type == MODEL_F32 ? load_u32le(from) : (uint32_t)load_u16le(from) << 16;
+    float scale;
+    memcpy(&scale, &bits, sizeof scale);
+    if (scales->type == MODEL_F16)
+        scale = small_float(bits >> 16, 16, 10);
+    return (*at & 0x7f) == 0x7f ? NAN : small_float(*at, 8, 3) * scale;
+}
+
 const uint8_t *model_tensor_row(const struct model_tensor *tensor, size_t row, uint8_t *scratch)
 {
     const uint8_t *place = model_row_place(tensor, row);
@@ -40,7 +62,10 @@ const uint8_t *model_tensor_row(const struct model_tensor *tensor, size_t row, u
         return place;
     const size_t size = model_type_block_bytes(tensor->type);
     for (size_t i = 0; i < tensor->columns; i++) {
-        if (size == 2) /* a constant size is a move, not a call */
+        if (tensor->scales != NULL) {
+            const float weight = fp8_weight(tensor->scales, place + i * tensor->column_stride);
+            memcpy(scratch + sizeof weight * i, &weight, sizeof weight);
+        } else if (size == 2) /* a constant size is a move, not a call */
             memcpy(scratch + 2 * i, place + i * tensor->column_stride, 2);
         else
             memcpy(scratch + size * i, place + i * tensor->column_stride, size);
@@ -112,11 +137,13 @@ struct model_tensor view_columns(const struct model_tensor *tensor, size_t first
 
 struct model_tensor view_transposed(const struct model_tensor *tensor)
 {
-    CHECK(tensor->run == 0 && model_type_block(tensor->type) == 1);
+    const bool is_fp8 = tensor->type == MODEL_FP8;
+    CHECK(tensor->run == 0 && (model_type_block(tensor->type) == 1 || is_fp8));
     struct model_tensor view = *tensor;
+    view.type = is_fp8 ? MODEL_F32 : tensor->type;
     view.rows = tensor->columns;
     view.columns = tensor->rows;
-    view.row_stride = block_stride(tensor);
+    view.row_stride = is_fp8 ? 1 : block_stride(tensor);
     view.column_stride = row_stride(tensor);
     return view;
 }

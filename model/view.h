@@ -30,7 +30,7 @@ struct model_tensor view_rows(const struct model_tensor *tensor, size_t first, s
 struct model_tensor view_runs(const struct model_tensor *tensor, size_t first, size_t run, size_t period);
 /* `first` and `columns` are multiples of the type's block. */
 struct model_tensor view_columns(const struct model_tensor *tensor, size_t first, size_t columns);
-/* Only for types without blocks. */
+/* Only for types without blocks, and for FP8, which becomes F32: its scales would run the wrong way. */
 struct model_tensor view_transposed(const struct model_tensor *tensor);
 
 #endif

@@ -3,7 +3,10 @@
 #include <stdint.h>
 
 #include "base/check.h"
+#include "model/quantized.h"
 #include "model/safetensors.h"
+#include "model/scales.h"
+#include "model/view.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -18,7 +21,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     CHECK(status == STATUS_OK || error.text[0] != '\0');
     for (const struct tensors_entry *entry = tensors.first; entry != NULL; entry = entry->next) {
         CHECK(entry->tensor.data >= data && entry->tensor.data + entry->bytes <= data + size);
-        CHECK(entry->tensor.rows * entry->tensor.columns * model_type_block_bytes(entry->tensor.type) == entry->bytes);
+        CHECK(model_tensor_bytes(&entry->tensor) == entry->bytes);
+    }
+    struct model_desc desc = {0};
+    const bool is_joined = status == STATUS_OK && quantized_join(&tensors, &desc, &error) == STATUS_OK;
+    for (const struct tensors_entry *entry = tensors.first; is_joined && entry != NULL; entry = entry->next) {
+        const struct model_scales *scales = entry->tensor.scales;
+        if (scales != NULL)
+            CHECK(scales_at(scales, entry->tensor.data + entry->bytes - 1) + scales->element_bytes ==
+                  scales->data + scales->bytes);
     }
     tensors_free(&tensors);
     arena_free(&arena);

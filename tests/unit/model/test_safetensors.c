@@ -373,7 +373,7 @@ static void bad_headers(void **state)
         {"{\"a\": {\"dtype\": \"F32\", \"data_offsets\": [0, 8]}}", "its shape"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [1, 1, 1, 1, 1], \"data_offsets\": [0, 4]}}", "its shape"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [1, 1, 1, 2], \"data_offsets\": [0, 8]}}", "4 dimensions"},
-        {"{\"a\": {\"dtype\": \"F32\", \"shape\": [], \"data_offsets\": [0, 4]}}", "0 dimensions"},
+        {"{\"a\": {\"dtype\": \"F32\", \"shape\": [], \"data_offsets\": [0, 8]}}", "don't match"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [0], \"data_offsets\": [0, 0]}}", "a is empty"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [-1], \"data_offsets\": [0, 4]}}", "not a valid size"},
         {"{\"a\": {\"dtype\": \"F32\", \"shape\": [2.5], \"data_offsets\": [0, 8]}}", "not a valid size"},
