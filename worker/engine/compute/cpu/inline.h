@@ -22,13 +22,18 @@
 #endif
 
 /* For a product of few tokens, which reads each weight once and mostly waits for that: the processor's own prefetching
- * ends at each page. Where the `bytes` at `from` are read, asks for as many further on; beyond the weights it does nothing. */
+ * ends at each page. Where the `bytes` at `from` are read, asks for as many further on; beyond the weights it does nothing.
+ * A core gets more from memory where it reads several pages side by side, so the lines of one window of pages ask for
+ * those of the next in turns. Single rows of floats are too short to pay for that. */
 KERNEL_INLINE void kernel_read_ahead(const uint8_t *from, size_t bytes)
 {
-    enum { AHEAD = 4096, LINE = 64 };
+    enum { LINE = 64, PAGE = 4096, PAGES = 4, WINDOW = PAGES * PAGE };
     KERNEL_UNROLL
-    for (size_t at = 0; at < bytes; at += LINE)
-        __builtin_prefetch(from + AHEAD + at);
+    for (size_t at = 0; at < bytes; at += LINE) {
+        const size_t within = (uintptr_t)(from + at) % WINDOW;
+        const size_t next = WINDOW + within / LINE % PAGES * PAGE + within / PAGES;
+        __builtin_prefetch(from + at + (bytes < LINE ? PAGE : next - within));
+    }
 }
 
 #endif
