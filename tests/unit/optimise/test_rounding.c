@@ -63,12 +63,9 @@ static enum status round_to(enum model_type type, unsigned threads, bool compens
     memset(out, 0, sizeof(*out));
     const enum status status =
         rounding_run(&cores, &TENSOR, type, compensates ? &hessian : NULL, out->bytes, &out->loss, NULL);
-    uint8_t *pack = mem_alloc(types_pack_bytes(type, COLUMNS));
-    for (size_t row = 0; row < ROWS; row++) {
-        types_pack(type, (const uint8_t *[16]){out->bytes + gguf_tensor_bytes(type, row, COLUMNS)}, COLUMNS, pack);
-        types_unpack(type, pack, 0, COLUMNS, out->values[row]);
-    }
-    mem_free(pack);
+    const struct model_tensor written = {.type = type, .columns = COLUMNS};
+    for (size_t row = 0; row < ROWS; row++)
+        types_row(&written, out->bytes + gguf_tensor_bytes(type, row, COLUMNS), out->values[row]);
     hessian_free(&hessian);
     pool_close(cores.pool);
     return status;

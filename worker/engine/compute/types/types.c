@@ -142,11 +142,6 @@ void types_pack_rows(const struct model_tensor *tensor, const uint8_t *const row
     }
 }
 
-void types_pack(enum model_type type, const uint8_t *const rows[16], size_t columns, uint8_t *to)
-{
-    types_pack_rows(&(struct model_tensor){.type = type, .columns = columns}, rows, to);
-}
-
 /* ── floats ──────────────────────────────────────────────────────────────────────────────────────────────────── */
 
 /* 2^(e − 128) */

@@ -76,8 +76,6 @@ TYPE_INLINE struct type_form types_form(const enum model_type type)
 size_t types_pack_bytes(enum model_type type, size_t columns);
 /* rows[o]: where a row of the tensor begins in the file, NULL: `to` keeps its zeros there. */
 void types_pack_rows(const struct model_tensor *tensor, const uint8_t *const rows[16], uint8_t *to);
-/* The same for rows that carry their own scales. */
-void types_pack(enum model_type type, const uint8_t *const rows[16], size_t columns, uint8_t *to);
 /* Row `row` of a pack as floats, [columns]: what the file's weights are, each rounded once at most. */
 void types_unpack(enum model_type type, const uint8_t *pack, size_t row, size_t columns, float *out);
 /* The same of a row in the file. */
