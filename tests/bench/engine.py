@@ -7,8 +7,8 @@ Usage: engine.py --model PATH [--shoal build/release/bin/shoal] [--bench build/r
 
 Measures `shoal run` as a user has it (--shoal, the default), or the bare decoder (--bench), which also prints its share
 of the machine's read bandwidth. Of one thread its CPU time counts then, for machines that others use. The peer is
---llama-python, or the llama-bench of llama.cpp or of a fork. That runs once a round with each --setting, and the best
-setting counts for each phase. Instead of a prompt and an answer (not with --llama-bench):
+--llama-python, or the llama-bench of llama.cpp or of a fork. Its first round tries each --setting, and the best
+one for each phase runs in the others. Instead of a prompt and an answer (not with --llama-bench):
 
   --streams N   N streams at once, each of --prefill tokens in and --decode out: all tokens per second
   --depth N     decode behind N tokens, and attention's share of the read bandwidth; by the bare decoder
@@ -92,11 +92,11 @@ def run_llama_bench(options, setting):
 
 
 def best_setting(what, runs):
-    """The runs of the setting with the highest median."""
+    """The runs of the setting with the highest median, of those that are still in the race."""
     by_setting = {}
     for run in runs:
         by_setting.setdefault(run.get("setting"), []).append(run)
-    return max(by_setting.values(), key=lambda some: statistics.median(run[what] for run in some))
+    return max(by_setting.values(), key=lambda some: (len(some), statistics.median(run[what] for run in some)))
 
 
 class Waiting:
@@ -133,13 +133,14 @@ def run_deep(options):
 
 
 def run_both(options):
-    ours, theirs = [], []
+    ours, theirs, settings = [], [], options.setting or [""]
     for _ in range(options.runs):
         ours.append(run_engine(options) if options.bench else run_shoal(options))
         if options.llama_python:
             theirs.append(run_llama(options))
         elif options.llama_bench:
-            theirs += [run_llama_bench(options, setting) for setting in options.setting or [""]]
+            theirs += [run_llama_bench(options, setting) for setting in settings]
+            settings = sorted({best_setting(what, theirs)[0]["setting"] for what in ("prefill_tok_s", "decode_tok_s")})
     return ours, theirs
 
 
