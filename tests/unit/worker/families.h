@@ -55,7 +55,7 @@ static struct family FAMILIES[] = {
     {.name = "gemma4"},
     {.name = "gemma4-moe"},
     {.name = "gpt-oss"},
-    {.name = "gpt-oss-mxfp4", .tolerance = 5e-2F, .is_refused = true}, /* its experts' inputs have 8 bits */
+    {.name = "gpt-oss-mxfp4", .tolerance = 5e-2F}, /* its experts' inputs have 8 bits */
     {.name = "deepseek3", .gguf = FAMILY_ROUNDED},
     {.name = "kimi-k2", .gguf = FAMILY_ROUNDED},
     {.name = "glm4-flash"},

@@ -76,6 +76,8 @@ static void layout_hash(const struct decoder *decoder, const struct decoder_conf
 static enum status check_device(const struct decoder_config *config, struct error *error)
 {
     const struct model_desc *desc = config->desc;
+    if (device_check_types(config->device, desc, error) != STATUS_OK)
+        return STATUS_UNSUPPORTED;
     const char *feature = model_feature_beyond(desc, DEVICE_FEATURES);
     if (feature == NULL && desc->head_dim > BACKEND_DEVICE_HEAD_DIM_MAX)
         feature = "heads of more than 256";

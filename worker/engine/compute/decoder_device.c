@@ -99,8 +99,6 @@ enum status decoder_device_open(struct decoder *decoder, const struct model_desc
 {
     struct decoder_device *own = decoder->device;
     const struct model_desc *shape = &decoder->shape;
-    if (device_check_types(decoder->config.device, desc, error) != STATUS_OK)
-        return STATUS_UNSUPPORTED;
     struct device_config config = {.index = own->index,
                                    .rank = decoder->group->rank,
                                    .ranks = decoder->group->ranks,
