@@ -20,8 +20,8 @@ import families  # noqa: E402
 from tiny_model import Shape, TinyModel  # noqa: E402
 
 FOLDERS = ROOT / "tests/unit/worker/families"
-TABLE = re.findall(r'\{\.name = "([^"]+)"([^}]*)\}', FOLDERS.with_suffix(".h").read_text())
-COMPUTED = [name for name, row in TABLE if "is_refused" not in row and not name.startswith("llama-")]
+TABLE = re.findall(r'\{\.name = "([^"]+)"', FOLDERS.with_suffix(".h").read_text())
+NAMES = [name for name in families.MODELS if not name.startswith("llama-")]  # those differ only in their rotation
 ALWAYS = ("granite-moe", "qwen35")
 
 
@@ -40,10 +40,10 @@ def requests(cluster, count):
 
 
 def test_the_table_has_every_model():
-    assert sorted(name for name, _ in TABLE) == sorted(families.MODELS) == sorted(os.listdir(FOLDERS))
+    assert sorted(TABLE) == sorted(families.MODELS) == sorted(os.listdir(FOLDERS))
 
 
-@pytest.mark.parametrize("name", [pytest.param(name, marks=() if name in ALWAYS else pytest.mark.long) for name in COMPUTED])
+@pytest.mark.parametrize("name", [pytest.param(name, marks=() if name in ALWAYS else pytest.mark.long) for name in NAMES])
 def test_streams_survive_a_killed_engine(tmp_path, name):
     cluster = Cluster(tmp_path / "cluster", with_tokenizer(name, tmp_path / name), "--context", 256).up()
     try:
@@ -56,7 +56,7 @@ def test_streams_survive_a_killed_engine(tmp_path, name):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", COMPUTED)
+@pytest.mark.parametrize("name", NAMES)
 def test_ranks_and_stages_give_the_same_tokens(tmp_path, name):
     model, texts = with_tokenizer(name, tmp_path / name), []
     for number, layout in enumerate([(), ("--layout", "tp=2,pp=2")]):

@@ -27,7 +27,6 @@ struct family {
     enum family_gguf gguf;
     bool is_plain;   /* families.py's PLAIN */
     float tolerance; /* of the largest logit, where the usual 0.002 is too little */
-    bool is_refused; /* the engine doesn't compute it */
 };
 
 static struct family FAMILIES[] = {
@@ -78,7 +77,7 @@ static inline size_t family_tests(CMUnitTestFunction test, struct CMUnitTest out
     const char *only = getenv("SHOAL_FAMILY");
     size_t count = 0;
     for (size_t f = 0; f < COUNT_OF(FAMILIES); f++) {
-        if (only != NULL ? strcmp(only, FAMILIES[f].name) == 0 : !FAMILIES[f].is_refused)
+        if (only == NULL || strcmp(only, FAMILIES[f].name) == 0)
             out[count++] =
                 (struct CMUnitTest){.name = FAMILIES[f].name, .test_func = test, .initial_state = &FAMILIES[f]};
     }
