@@ -81,9 +81,21 @@ static struct prefix_kinds kinds_of(const struct decoder_config *decoder)
     return (struct prefix_kinds){kinds.window_tokens, kinds.window_blocks, kinds.state_blocks};
 }
 
+static unsigned stages_of(const struct engine_config *config)
+{
+    return config->pipe != NULL ? config->pipe->stages : MAX_OF(config->stages, 1u);
+}
+
 static uint32_t chunk_tokens_of(const struct engine_config *config, const struct decoder_config *decoder)
 {
-    return decoder->tokens_max * (config->pipe != NULL ? config->pipe->stages : MAX_OF(config->stages, 1u));
+    return decoder->tokens_max * stages_of(config);
+}
+
+/* A GPU keeps all tokens of windowed layers. The head chooses for all stages before it knows whether one is on a GPU. */
+static bool keeps_windows_apart(const struct engine_config *config)
+{
+    const struct decoder_config on_gpu = {.desc = config->desc, .device = "cuda"};
+    return config->device == NULL && (stages_of(config) == 1 || decoder_check(&on_gpu, NULL) != STATUS_OK);
 }
 
 static double gigabytes(uint64_t bytes)
@@ -187,7 +199,7 @@ static bool device_blocks(const struct engine_config *config, const struct decod
         return false;
     const uint64_t usable = MIN_OF(total - total / 10, available - MIN_OF(available, total / SPARE_SHARE));
     struct group member = {.ranks = config->crew != NULL ? config->crew->ranks : MAX_OF(config->ranks, 1u),
-                           .stages = config->pipe != NULL ? config->pipe->stages : MAX_OF(config->stages, 1u)};
+                           .stages = stages_of(config)};
     struct decoder_config its = *decoder;
     its.group = &member;
     *out = UINT32_MAX;
@@ -256,7 +268,7 @@ enum status engine_choose_sizes(const struct engine_config *config, struct decod
         return STATUS_UNSUPPORTED;
     if (config->draft != NULL && drafter_check(config, error) != STATUS_OK)
         return STATUS_INVALID;
-    decoder->windows_apart = config->device == NULL;
+    decoder->windows_apart = keeps_windows_apart(config);
     decoder->tokens_max = MAX_OF(step_tokens, streams);
     decoder->slots = engine_speculates(config) ? MIN_OF(MAX_OF(streams, ROWS_LEAST), decoder->tokens_max) : streams;
     uint64_t context = config->context_tokens > 0 ? config->context_tokens : own, pool;

@@ -11,6 +11,7 @@
 
 #include "tests/unit/worker/families.h"
 #include "tests/unit/worker/replicas.h"
+#include "worker/engine/engine_state.h"
 #include "worker/engine/links/tier.h"
 
 enum { CONTEXT = 256, PROMPT = 70, MOVED = 99, END = 120, PATIENCE_US = 60000000 };
@@ -232,8 +233,29 @@ static void gemma_3_4b_at_32k_takes_a_fifth(void **state)
     mem_free(desc);
 }
 
+static bool keeps_windows_apart(const char *name, unsigned stages)
+{
+    struct model_desc *desc = family_open(&(struct family){.name = name});
+    const struct engine_config config = {
+        .desc = desc, .stages = stages, .pool_tokens = CONTEXT, .context_tokens = CONTEXT};
+    struct decoder_config decoder = {.desc = desc};
+    assert_int_equal(engine_choose_sizes(&config, &decoder, &(struct engine_sizes){0}, NULL), STATUS_OK);
+    model_close(desc);
+    return decoder.windows_apart;
+}
+
+static void a_pipeline_that_may_have_a_gpu_keeps_the_gpus_layout(void **state)
+{
+    (void)state;
+    assert_true(keeps_windows_apart("gemma3", 1));
+    assert_false(keeps_windows_apart("gemma3", 2));
+    assert_true(keeps_windows_apart("gpt-oss", 2));
+}
+
 int main(void)
 {
-    struct CMUnitTest tests[1 + COUNT_OF(FAMILIES)] = {cmocka_unit_test(gemma_3_4b_at_32k_takes_a_fifth)};
-    return _cmocka_run_group_tests("kvlayout", tests, 1 + family_tests(test_family, tests + 1), NULL, NULL);
+    struct CMUnitTest tests[2 + COUNT_OF(FAMILIES)] = {
+        cmocka_unit_test(gemma_3_4b_at_32k_takes_a_fifth),
+        cmocka_unit_test(a_pipeline_that_may_have_a_gpu_keeps_the_gpus_layout)};
+    return _cmocka_run_group_tests("kvlayout", tests, 2 + family_tests(test_family, tests + 2), NULL, NULL);
 }
