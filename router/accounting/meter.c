@@ -126,7 +126,7 @@ static struct book_row *row_of(struct meter *meter, struct meter_account *accoun
         }
         return account->aside;
     }
-    if (account->batch == meter->book->head.open) {
+    if (account->total != NULL && account->batch == meter->book->head.open) {
         return account->row;
     }
     const bool is_new = account->total == NULL;

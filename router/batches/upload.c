@@ -33,11 +33,13 @@ void upload_free(struct upload *upload)
     multipart_free(&upload->form);
 }
 
-/* What does not fit makes a value that is wrong anyway. */
+/* What does not fit makes a value that is wrong anyway, and so does a NUL, which must not end it. */
 static void append_field(char field[UPLOAD_FIELD_BYTES], struct bytes data)
 {
     const size_t had = strlen(field), length = MIN_OF(data.length, UPLOAD_FIELD_BYTES - 1 - had);
-    memcpy(field + had, data.data, length);
+    for (size_t i = 0; i < length; i++) {
+        field[had + i] = (char)(data.data[i] != 0 ? data.data[i] : '?');
+    }
     field[had + length] = '\0';
 }
 
