@@ -86,7 +86,7 @@ static void write_files(struct buf *out, const struct proto_view_model *model)
 /* Prices have their own command. */
 static bool is_shown(const struct setting *setting)
 {
-    return setting->type != SETTING_PRICE;
+    return setting->group == NULL || strcmp(setting->group, "price") != 0;
 }
 
 /* The value alone; a list's items with commas between them. */

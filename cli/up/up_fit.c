@@ -91,7 +91,8 @@ static uint64_t shared_elsewhere(const struct up *up, const struct engine_needs 
         hosts_read(up->dir, &hosts, &error) != STATUS_OK || hosts.count > 0) {
         return 0;
     }
-    return needs->shareable_bytes - needs->shareable_bytes / replicas;
+    const uint64_t shared = MIN_OF(needs->shareable_bytes, needs->fixed_bytes); /* they are whole pages */
+    return shared - shared / replicas;
 }
 
 /* Whether the nodes' shares of this machine hold a replica. On other hosts placement will know. */

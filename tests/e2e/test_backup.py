@@ -95,7 +95,7 @@ def test_a_restore_on_another_disk_says_what_is_to_decide(tmp_path, tiny_model):
         cluster.shoal("backup", file, "--for", public, "--timeout", 60)
         cluster.down()
         (cluster.folder / "r1").rename(tmp_path / "old disk")
-        shutil.copytree(tmp_path / "old disk", cluster.folder / "r1")
+        shutil.copytree(tmp_path / "old disk", cluster.folder / "r1", symlinks=True)
         assert "budget release --awaited" in cluster.shoal("restore", file, "--key", tmp_path / "backup.key", "--yes").stderr
         cluster.up()
         with pytest.raises(openai.InternalServerError) as refused:

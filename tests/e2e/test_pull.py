@@ -470,7 +470,7 @@ def test_a_family_that_does_not_run_costs_no_weights(hub, user, folder, tmp_path
     config = json.loads((other / "config.json").read_text())
     (other / "config.json").write_text(json.dumps({**config, "model_type": "gpt2", "architectures": ["GPT2LMHeadModel"]}))
     hub.add("some/gpt2", other)
-    user.refused("pull", "some/gpt2", says=["gpt2", "isn't supported; shoal runs"])
+    user.refused("pull", "some/gpt2", says=["gpt2", "isn't supported; docs/reference/models.md lists"])
     assert hub.fetched() == []  # weights come from the CDN
 
 
