@@ -127,6 +127,9 @@ static const struct entry entries[] = {
     {2, "view_tenant", 20}, /* ttft_ms */
     {2, "view_tenant", 21}, /* takes_fallback */
     {2, "view_tenant", 22}, /* record_s */
+    /* tenants that stay in a region */
+    {2, "view_tenant", 40}, /* within */
+    {2, "view_tenant", 41}, /* confined_secret */
     /* other inference servers as engines */
     {2, "view_model", 41}, /* engine */
     {2, "view_model", 42}, /* engine_args */
