@@ -216,6 +216,14 @@ static const struct entry entries[] = {
     {2, "member", 6},        /* access */
     {2, "cmd_token_put", 5}, /* access */
     {2, "cmd_once", 7},      /* note */
+    /* reusable tokens, ephemeral members, and agents that drain before they exit */
+    {2, "cmd_member_expire", 0},
+    {2, "cmd_node_stop", 0},
+    {2, "cmd_token_put", 6}, /* uses_max */
+    {2, "cmd_token_put", 7}, /* ephemeral_s */
+    {2, "member", 7},        /* ephemeral_s */
+    {2, "view_node", 25},    /* stopping */
+    {2, "view_node", 26},    /* wish_after */
     /* limits and budgets for one model */
     {2, "cmd_budget_put", 4},    /* model */
     {2, "cmd_budget_remove", 3}, /* model */

@@ -100,6 +100,8 @@ struct fsm_node {
     enum proto_node_wish wish;
     uint64_t drain_end_s; /* of a draining one: what is left by then leaves at once; 0: nothing does */
     bool accepts_loss;    /* of a draining one: what has no room elsewhere leaves, too */
+    bool stopping;        /* it drains because its agent is about to exit, and gets wish_after with the next one */
+    enum proto_node_wish wish_after;
     struct labels labels;
     struct fsm_device devices[FSM_DEVICES_MAX];
     size_t devices_count;
@@ -294,19 +296,24 @@ struct fsm_member {
     bool is_rotated; /* its program may still speak with the former key */
     uint8_t former_key[FSM_CURVE_KEY_BYTES];
     enum proto_access access; /* of an operator */
+    uint64_t ephemeral_s;     /* it is removed after so much silence; 0: never */
 };
 
-/* Lets one program become a member. */
+#define FSM_USES_UNLIMITED UINT32_MAX
+
+/* Lets one program become a member, or several. */
 struct fsm_token {
     char name[FSM_NAME_MAX + 1]; /* its id */
     uint8_t key[FSM_CURVE_KEY_BYTES];
     enum proto_member_role role;
     char member[65]; /* the only one that it is for; "": any */
     uint64_t created_s, expires_s;
-    char used_by[65]; /* "": nobody */
+    char used_by[65]; /* the last one; "": nobody */
     uint8_t used_key[FSM_CURVE_KEY_BYTES];
     uint64_t used_s;
     enum proto_access access; /* that an operator gets by it */
+    uint64_t uses_max, uses;  /* of a reusable one; both 0 otherwise */
+    uint64_t ephemeral_s;     /* that its members get */
 };
 
 struct fsm_removed_key {
@@ -444,6 +451,8 @@ const struct fsm_tenant *fsm_tenant(const struct fsm *fsm, const char *name);
 /* The last batch of the ledger (16 bytes) that was counted; 0: none. */
 uint64_t fsm_usage_number(const struct fsm *fsm, struct bytes ledger);
 const struct fsm_ledger *fsm_ledger(const struct fsm *fsm, struct bytes ledger);
+/* Whether it may still spend of a current budget, as far as the log knows. */
+bool fsm_ledger_holds(const struct fsm *fsm, const struct fsm_ledger *ledger);
 /* Makes a state that came out of a backup the begin of a new log, whose next index is behind `index`; that must be more than
  * the old log ever had, since agents and routers compare. The new coordinators name themselves by a cmd_cluster with a new
  * incarnation before anything else happens. Replicas are placed anew: nobody knows what became of them. */

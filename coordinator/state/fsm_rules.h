@@ -116,6 +116,8 @@ void fsm_forget_replica(struct fsm *fsm, const char *name);
 /* fsm_rest.c. wall_s: what a majority of clocks says; 0: not known. */
 void fsm_apply_node_wish(struct fsm *fsm, const struct proto_cmd_node_wish *command, uint64_t wall_s,
                          struct fsm_outcome *outcome);
+void fsm_apply_node_stop(struct fsm *fsm, const struct proto_cmd_node_stop *command, struct fsm_outcome *outcome);
+void fsm_end_stop(struct fsm *fsm, struct fsm_node *node);
 void fsm_apply_node_remove(struct fsm *fsm, const struct proto_cmd_node_remove *command, struct fsm_outcome *outcome);
 void fsm_apply_replica_leave(struct fsm *fsm, const struct proto_cmd_replica_leave *command,
                              struct fsm_outcome *outcome);
@@ -142,6 +144,8 @@ void fsm_apply_budget_remove(struct fsm *fsm, const struct proto_cmd_budget_remo
 void fsm_apply_purses(struct fsm *fsm, const struct proto_cmd_purses *command, struct fsm_outcome *outcome);
 void fsm_apply_ledger_release(struct fsm *fsm, const struct proto_cmd_ledger_release *command,
                               struct fsm_outcome *outcome);
+/* Closes those of the router's ledgers that hold nothing, so that no restore waits for them. */
+void fsm_close_empty_ledgers(struct fsm *fsm, const char *router);
 struct fsm_window *fsm_window_find(const struct fsm *fsm, struct bytes owner, enum purse_kind kind, uint64_t window);
 /* "tenant/NAME" or "key/ID". */
 struct fsm_owner {
@@ -201,6 +205,8 @@ void fsm_history_free(struct fsm *fsm);
 
 /* fsm_members.c. who: gives the command, as in fsm_entry. */
 void fsm_apply_member_remove(struct fsm *fsm, const struct proto_cmd_member_remove *command, const char *who,
+                             struct fsm_outcome *outcome);
+void fsm_apply_member_expire(struct fsm *fsm, const struct proto_cmd_member_expire *command,
                              struct fsm_outcome *outcome);
 void fsm_apply_member_access(struct fsm *fsm, const struct proto_cmd_member_access *command, const char *who,
                              struct fsm_outcome *outcome);
