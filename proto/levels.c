@@ -156,6 +156,10 @@ static const struct entry entries[] = {
     {2, "cmd_key_scope", 0},
     /* batches */
     {2, "view_model", 50}, /* batch_discount */
+    /* pinned contexts */
+    {2, "view_model", 51}, /* price_pinned */
+    {2, "view_model", 52}, /* pin_share */
+    {2, "usage_row", 16},  /* pinned_token_hours */
     /* LoRA adapters */
     {2, "view_model", 125}, /* base */
     {2, "view_model", 126}, /* adapter_mib */

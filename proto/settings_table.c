@@ -111,6 +111,9 @@ const struct setting settings[] = {
      .flag = "keep-answers-s", .value = "SECONDS", .label = "response cache", .unit = "s", .unset = "off",
      .for_adapters = true,
      .help = "Response cache TTL in seconds, for identical requests of one tenant; 0 disables the cache"},
+    {ROW("pin_share", pin_share, TEXT, ROUTING), .most = 16, .syntax = SETTING_SHARE_OR_NONE,
+     .flag = "pin-share", .value = "SHARE", .label = "pin share", .unset = "25%",
+     .help = "Share of each replica's KV cache that pinned prompts may take, of all tenants together; 0% disables pins"},
     {ROW("hedge", hedges, SWITCH, ROUTING), .words = SETTING_OFF_ON, .flag = "hedge", .value = "HOW",
      .for_adapters = true,
      .help = "Hedge slow requests; a second replica is tried when TTFT reaches three times the prediction"},
@@ -149,6 +152,8 @@ const struct setting settings[] = {
      .help = "Price per million input tokens served from the prefix cache"},
     {ROW("output", price_output, PRICE, ROUTING), .group = "price",
      .help = "Price per million output tokens"},
+    {ROW("pinned", price_pinned, PRICE, ROUTING), .group = "price",
+     .help = "Price per million tokens that stay pinned in the prefix cache for an hour"},
     {ROW("batch_discount", batch_discount, NUMBER, ROUTING), .group = "price", .most = 100, .for_adapters = true,
      .unit = "%", .help = "Percent off these prices for the lines of batches"},
 };

@@ -474,7 +474,7 @@ static bool is_written(const struct setting *field, const struct manifest_record
     }
     return field->is_always || !manifest_field_is_default(field, record) ||
            (field->effect == SETTING_SCALE && field->type == SETTING_NUMBER && settings_scale(&record->model)) ||
-           (field->type == SETTING_PRICE &&
+           (field->type == SETTING_PRICE && field->offset != offsetof(struct manifest_record, model.price_pinned) &&
             (record->model.price_input | record->model.price_cached | record->model.price_output) != 0);
 }
 

@@ -319,8 +319,8 @@ static void change_setting(size_t row, struct proto_view_model *model)
     static struct proto_name items[SETTINGS_MAX];
     const struct setting *setting = &settings[row];
     void *field = setting_field(setting, model);
-    const bool is_fraction =
-        setting->syntax == SETTING_SHARE || setting->syntax == SETTING_SHARES || setting->syntax == SETTING_DECIMAL;
+    const bool is_fraction = setting->syntax == SETTING_SHARE || setting->syntax == SETTING_SHARE_OR_NONE ||
+                             setting->syntax == SETTING_SHARES || setting->syntax == SETTING_DECIMAL;
     snprintf(texts[row], sizeof(texts[row]),
              is_fraction                        ? "0.%zu"
              : setting->syntax == SETTING_LABEL ? "key=%zu"
