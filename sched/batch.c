@@ -31,6 +31,7 @@ struct batch *batch_new(const struct batch_config *config)
     batch->end_ids = mem_dup(config->end_ids, config->end_ids_count * sizeof(*config->end_ids));
     batch->config.end_ids = batch->end_ids;
     kv_init(&batch->kv, config->blocks);
+    batch->pins = pins_new(&batch->kv);
     batch->streams = mem_new_array(struct batch_stream, config->streams_max);
     batch->free_slots = mem_new_array(uint32_t, config->slots);
     batch->flights = mem_new_array(struct batch_flight, batch->config.plans_max);
@@ -72,6 +73,7 @@ void batch_free(struct batch *batch)
     for (uint32_t i = 0; i < batch->config.streams_max; i++)
         free_arrays(&batch->streams[i]);
     map_free(&batch->by_handle);
+    pins_free(batch->pins);
     kv_free(&batch->kv);
     mem_free(batch->streams);
     mem_free(batch->free_slots);
@@ -303,6 +305,7 @@ static void fill_stream(struct batch *batch, struct batch_stream *stream, const 
     memcpy(stream->cache_key, request->cache_key, sizeof(stream->cache_key));
     hash_known(batch, stream);
     batch_kinds_open(batch, stream);
+    batch_pins_open(batch, stream, request);
 }
 
 enum status batch_submit(struct batch *batch, const struct batch_request *request, uint32_t *index, struct error *error)
@@ -436,6 +439,7 @@ static bool add_token(struct batch *batch, struct batch_stream *stream, const st
     struct batch_event *event = event_add(batch, BATCH_TOKEN, stream);
     event->position = stream->known;
     event->id = id;
+    batch_pins_settle(batch, stream, event);
     event->drafts = confirms ? (struct batch_verdicts){.accepted = 1, .predicted_accepted = predicted & 1}
                              : (struct batch_verdicts){.rejected = left,
                                                        .predicted_rejected = (uint32_t)__builtin_popcount(predicted)};
@@ -537,6 +541,8 @@ void batch_load(const struct batch *batch, struct batch_load *out)
         .blocks_used = batch->kv.count - kv_available(&batch->kv),
         .blocks_cached = batch->kv.idle_count,
         .queued_tokens = (uint64_t)batch->kv.missing * KV_BLOCK_TOKENS + batch->tail_tokens,
+        .pins = pins_counts(batch->pins),
+        .tick_due_s = pins_due_s(batch->pins),
     };
     LIST_FOR_EACH (node, &batch->pulling)
         out->waiting += !BATCH_STREAM(node)->ahead;
@@ -599,8 +605,9 @@ void batch_check(const struct batch *batch)
 {
     CHECK(batch->flights_count <= batch->config.plans_max);
     kv_check(&batch->kv);
+    pins_check(batch->pins);
     uint32_t *holders = mem_new_array(uint32_t, batch->kv.count);
-    uint32_t counts[5] = {0}, with_slot = 0, pinned = 0;
+    uint32_t counts[5] = {0}, with_slot = 0, lent = 0;
     uint64_t tail_tokens = 0;
     for (uint32_t i = 0; i < batch->config.streams_max; i++) {
         const struct batch_stream *stream = &batch->streams[i];
@@ -611,8 +618,8 @@ void batch_check(const struct batch *batch)
             check_stream(batch, stream, holders);
     }
     for (uint32_t i = 0; i < batch->kv.count; i++)
-        pinned += batch->kv.blocks[i].holders - holders[i];
-    CHECK(pinned == batch->pins);
+        lent += batch->kv.blocks[i].holders - holders[i];
+    CHECK(lent == batch->lent);
     CHECK(tail_tokens == batch->tail_tokens);
     CHECK(counts[BATCH_WAITING] == batch->waiting_count && counts[BATCH_RUNNING] == batch->running_count);
     CHECK(counts[BATCH_PULLING] == batch->pulling_count);

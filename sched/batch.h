@@ -48,6 +48,10 @@
  * or is asked for by a pull. A save is left out rather than cause a preemption. A hit ends at the last block whose window
  * and state are there.
  *
+ * The marks of a prompt are pinned (sched/pins) with the stream's first token, each with the window and state that a hit there
+ * needs. A running stream takes pinned blocks rather than be preempted. A waiting one takes them only if no other runs, and
+ * pulls, drafts and saves never do.
+ *
  * Positions are absolute: a stream resumed at position n equals the one that computed its way there. Memory is bounded
  * by the configuration: streams_max streams of at most context_tokens ids. Pure; one thread. */
 #ifndef SHOAL_SCHED_BATCH_H
@@ -60,6 +64,7 @@
 #include "base/status.h"
 #include "sched/cost.h"
 #include "sched/kv.h"
+#include "sched/pins.h"
 
 struct batch;
 
@@ -95,6 +100,9 @@ struct batch_request {
     uint8_t priority; /* 0 is the most important */
     bool ignore_eos;  /* the model's end ids do not end it; stop_ids do */
     bool apart;       /* each token of its prompt is a row of its own, so that all of their logits are there */
+    struct pins_mark marks[PINS_MARKS_MAX]; /* the shortest first */
+    uint32_t marks_count;
+    uint32_t pins_permille; /* with marks: the share of the pool that all pins may take from now on */
 };
 
 enum { BATCH_STOP_IDS_MAX = 64, BATCH_DRAFTS_MAX = KV_BLOCK_TOKENS - 1 };
@@ -161,8 +169,10 @@ struct batch_event {
     uint32_t id;
     struct batch_verdicts drafts; /* TOKEN: the draft that it confirmed, or those that it refuted */
     enum batch_finish finish;
-    uint32_t cached_tokens;     /* prompt tokens that the prefix index gave at admission */
-    uint32_t completion_tokens; /* FINISHED: new tokens counted from the original prompt */
+    uint32_t cached_tokens;      /* prompt tokens that the prefix index gave at admission */
+    uint32_t completion_tokens;  /* FINISHED: new tokens counted from the original prompt */
+    uint32_t pinned_tokens;      /* the stream's first TOKEN: leading prompt tokens that are pinned, */
+    uint64_t pinned_token_hours; /* and what its tenant owes for them */
 };
 
 /* Prompts are as short as each other when their sizes are equal: the bits of the number of blocks left to compute. So a
@@ -177,6 +187,8 @@ struct batch_load {
     uint64_t queued_kv_tokens;            /* what attention will read for these, as cost.h counts it */
     uint64_t decode_kv_tokens;            /* what it reads for one token of each stream that decodes */
     uint32_t queued_by_size[BATCH_SIZES]; /* the queued tokens, by the size of their prompts */
+    struct pins_counts pins;
+    uint64_t tick_due_s; /* a pin may end then; UINT64_MAX: there is none */
 };
 
 struct batch *batch_new(const struct batch_config *config);
@@ -189,6 +201,9 @@ MUST_CHECK enum status batch_submit(struct batch *batch, const struct batch_requ
 /* Takes effect at the next batch_plan. False: no such stream. */
 bool batch_cancel(struct batch *batch, uint64_t handle);
 bool batch_idle(const struct batch *batch); /* no stream is alive */
+
+/* Tells the time, by any monotonic clock, and ends the pins that are over. */
+void batch_tick(struct batch *batch, uint64_t now_s);
 
 /* Ends what was cancelled, and makes the next plan; while fewer than plans_max are in flight. */
 void batch_plan(struct batch *batch, const struct cost *cost, struct batch_plan *out);
@@ -239,9 +254,9 @@ bool batch_awaits_another(const struct batch *batch, uint64_t handle);
 void batch_pull_end(struct batch *batch, uint64_t handle, uint32_t good);
 
 /* For pulls from here: holds the leading blocks of a chain that are here, and says which; at most count. Give them back
- * with batch_unpin, with the same blocks. */
-uint32_t batch_pin(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count, uint32_t *blocks);
-void batch_unpin(struct batch *batch, const uint32_t *blocks, uint32_t count);
+ * with batch_unlend, with the same blocks. */
+uint32_t batch_lend(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count, uint32_t *blocks);
+void batch_unlend(struct batch *batch, const uint32_t *blocks, uint32_t count);
 
 /* Takes up blocks that an earlier engine left behind (kv_adopt); before the first submit. */
 uint32_t batch_adopt(struct batch *batch, const struct kv_kept *kept, uint32_t count);

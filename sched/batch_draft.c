@@ -20,13 +20,12 @@ uint32_t batch_draft_room(const struct batch *batch)
  * still take one, so that a draft causes no preemption. */
 static uint32_t make_room(struct batch *batch, struct batch_stream *stream, uint32_t count)
 {
-    if (stream->known + count > stream->table_count * KV_BLOCK_TOKENS &&
-        kv_available(&batch->kv) > batch->running_count)
+    if (stream->known + count > stream->table_count * KV_BLOCK_TOKENS && kv_spare(&batch->kv) > batch->running_count)
         stream->table[stream->table_count++] = kv_take(&batch->kv);
     count = MIN_OF(count, stream->table_count * KV_BLOCK_TOKENS - stream->known);
     const uint32_t entry = batch->config.kinds.window_blocks;
     if (!batch_window_covers(batch, stream, stream->known + count) &&
-        kv_available(&batch->kv) < entry + batch->running_count * (1 + entry))
+        kv_spare(&batch->kv) < entry + batch->running_count * (1 + entry))
         return stream->window_end * KV_BLOCK_TOKENS - stream->known;
     return count;
 }

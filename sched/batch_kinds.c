@@ -90,18 +90,25 @@ struct batch_hit batch_find(struct batch *batch, const uint8_t (*hashes)[PREFIX_
     const struct prefix_kinds *kinds = &batch->config.kinds;
     batch_verify_kept(batch, hashes, count);
     const struct kv_match chain = kv_match(&batch->kv, hashes, count);
-    struct batch_hit hit = {
-        .blocks = chain.hits, .chain = chain.hits, .idle = chain.idle, .computing = chain.computing};
+    struct batch_hit hit = {.blocks = chain.hits,
+                            .chain = chain.hits,
+                            .idle = chain.idle,
+                            .spare = chain.spare,
+                            .computing = chain.computing};
     if (!batch_has_kinds(batch) || hit.computing)
         return hit;
     struct search search = {.batch = batch};
     hit.blocks = prefix_resumable(kinds, hashes, chain.hits, is_there, &search);
     hit.computing = search.arriving;
-    hit.idle = kv_match(&batch->kv, hashes, hit.blocks).idle;
+    const struct kv_match used = kv_match(&batch->kv, hashes, hit.blocks);
+    hit.idle = used.idle;
+    hit.spare = used.spare;
     for (uint32_t i = 0; i < prefix_resume_count(kinds, hit.blocks); i++) {
         uint8_t name[1][PREFIX_HASH_BYTES];
         prefix_resume_name(kinds, hashes, hit.blocks, i, name[0]);
-        hit.idle += kv_match(&batch->kv, (const uint8_t(*)[PREFIX_HASH_BYTES])name, 1).idle;
+        const struct kv_match further = kv_match(&batch->kv, (const uint8_t(*)[PREFIX_HASH_BYTES])name, 1);
+        hit.idle += further.idle;
+        hit.spare += further.spare;
     }
     return hit;
 }
@@ -143,7 +150,7 @@ static bool another_branches(const struct batch *batch, const struct batch_strea
 static bool is_mark(const struct batch *batch, const struct batch_stream *stream, uint32_t border)
 {
     return border == stream->prompt_border || border == stream->branch_border || border % BATCH_MARK_BLOCKS == 0 ||
-           another_branches(batch, stream, border);
+           batch_pins_at(stream, border) || another_branches(batch, stream, border);
 }
 
 /* The first border in (from, to], which are positions, where the state is saved: a mark, or the last one that is known,
@@ -170,7 +177,7 @@ static bool is_saving_mark(const struct batch_stream *stream)
 static uint32_t spare_blocks(const struct batch *batch)
 {
     const uint32_t reserve = batch->running_count * (1 + batch->config.kinds.window_blocks);
-    return kv_available(&batch->kv) - MIN_OF(kv_available(&batch->kv), reserve);
+    return kv_spare(&batch->kv) - MIN_OF(kv_spare(&batch->kv), reserve);
 }
 
 static void plan_save(struct batch *batch, struct batch_stream *stream, uint32_t border, struct batch_row *row)

@@ -66,7 +66,7 @@ static bool ensure_block(struct batch *batch, struct batch_stream *stream)
             continue;
         struct batch_stream *victim = preemption_victim(batch);
         if (victim == NULL) { /* a stream alone always fits, once nothing is pulled from here or to here */
-            CHECK(batch->pulling_count > 0 || batch->pins > 0);
+            CHECK(batch->pulling_count > 0 || batch->lent > 0);
             victim = stream;
         }
         preempt(batch, victim);
@@ -177,6 +177,6 @@ void batch_plan(struct batch *batch, const struct cost *cost, struct batch_plan 
     batch->plan.rows_count = flight->rows_count;
     batch->flights_count += flight->rows_count > 0;
     /* Whoever is alive makes progress, but for those who wait for a pull. */
-    CHECK(batch->flights_count > 0 || batch_idle(batch) || batch->pulling_count > 0 || batch->pins > 0);
+    CHECK(batch->flights_count > 0 || batch_idle(batch) || batch->pulling_count > 0 || batch->lent > 0);
     *out = batch->plan;
 }

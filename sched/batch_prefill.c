@@ -138,12 +138,11 @@ enum admission { ADMITTED, PASSED_BY, NO_MEMORY, NO_TOKENS };
 static enum admission admit(struct batch *batch, struct batch_stream *stream, const struct cost *cost, uint32_t size,
                             uint32_t most)
 {
-    const uint32_t hits_max = (stream->known - 1) / KV_BLOCK_TOKENS;
     if (stream->awaited > 0 && kv_is_computing(&batch->kv, stream->hashes[stream->awaited - 1])) {
         stream->seen = batch->plans;
         return PASSED_BY;
     }
-    const struct batch_hit hit = batch_find(batch, stream->hashes, hits_max);
+    const struct batch_hit hit = batch_find(batch, stream->hashes, batch_pins_hits_max(batch, stream));
     stream->awaited = hit.computing ? hit.blocks + 1 : 0;
     const uint32_t position = hit.blocks * KV_BLOCK_TOKENS, left = stream->known - position;
     if (hit.computing || batch_size_of(left) >= size) {
@@ -158,7 +157,8 @@ static enum admission admit(struct batch *batch, struct batch_stream *stream, co
     const uint32_t blocks_final = batch_blocks_of((uint64_t)stream->prompt_tokens + stream->max_tokens);
     const uint32_t spare = blocks_final > blocks ? 1 : 0;
     if (kv_available(&batch->kv) - hit.idle <
-        blocks - hit.blocks + spare + batch_window_growth(batch, hit.blocks, blocks + spare))
+            blocks - hit.blocks + spare + batch_window_growth(batch, hit.blocks, blocks + spare) ||
+        !batch_pins_admit(batch, stream, &hit))
         return NO_MEMORY;
     if (chunk_of(batch, cost, stream, position, left, most) == 0)
         return NO_TOKENS;

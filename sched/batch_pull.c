@@ -16,9 +16,9 @@ static uint32_t reserve(const struct batch *batch)
 static uint32_t gain(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t there,
                      struct batch_hit hit)
 {
-    const uint32_t available = kv_available(&batch->kv);
+    const uint32_t available = kv_spare(&batch->kv);
     if (!batch_has_kinds(batch)) {
-        const uint32_t kept_back = hit.idle + reserve(batch);
+        const uint32_t kept_back = hit.spare + reserve(batch);
         return hit.computing || hit.blocks >= there || available <= kept_back
                    ? 0
                    : MIN_OF(there - hit.blocks, available - kept_back);
@@ -28,7 +28,7 @@ static uint32_t gain(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BY
         there = (BATCH_PULL_BLOCKS_MAX - MIN_OF(further, (uint32_t)BATCH_PULL_BLOCKS_MAX)) / BATCH_MARK_BLOCKS *
                 BATCH_MARK_BLOCKS;
     const struct kv_match match = kv_match(&batch->kv, hashes, there);
-    const bool fits = available >= match.idle + there - match.hits + further + reserve(batch);
+    const bool fits = available >= match.spare + there - match.hits + further + reserve(batch);
     return hit.computing || hit.blocks >= there || !fits ? 0 : there - hit.blocks;
 }
 
@@ -168,7 +168,7 @@ void batch_pull_end(struct batch *batch, uint64_t handle, uint32_t good)
     batch_wait(batch, stream);
 }
 
-uint32_t batch_pin(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count, uint32_t *blocks)
+uint32_t batch_lend(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count, uint32_t *blocks)
 {
     batch_verify_kept(batch, hashes, count);
     struct kv_match match = kv_match(&batch->kv, hashes, count);
@@ -179,13 +179,13 @@ uint32_t batch_pin(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTE
     }
     for (uint32_t i = 0; i < match.hits; i++)
         blocks[i] = kv_share(&batch->kv, hashes[i]);
-    batch->pins += match.hits;
+    batch->lent += match.hits;
     return match.hits;
 }
 
-void batch_unpin(struct batch *batch, const uint32_t *blocks, uint32_t count)
+void batch_unlend(struct batch *batch, const uint32_t *blocks, uint32_t count)
 {
-    CHECK(batch->pins >= count);
+    CHECK(batch->lent >= count);
     kv_drop(&batch->kv, blocks, count);
-    batch->pins -= count;
+    batch->lent -= count;
 }

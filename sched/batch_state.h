@@ -1,5 +1,5 @@
 /* batch_state: the inside of sched/batch, shared by batch.c (life of a stream), batch_plan.c (one step's plan),
- * batch_prefill.c (the prompts' part of it), batch_draft.c, batch_kinds.c and batch_pull.c. */
+ * batch_prefill.c (the prompts' part of it), batch_draft.c, batch_kinds.c, batch_pins.c and batch_pull.c. */
 #ifndef SHOAL_SCHED_BATCH_STATE_H
 #define SHOAL_SCHED_BATCH_STATE_H
 
@@ -50,6 +50,8 @@ struct batch_stream {
     uint32_t published; /* leading blocks that are findable */
     uint32_t slot;      /* with a table */
     uint32_t cached_tokens;
+    struct pins_mark marks[PINS_MARKS_MAX]; /* until its first token pins them */
+    uint32_t marks_count;
     /* WAITING, PULLING: of its known ids, blocks that it wants from the prefix index, and the tokens after them, which
      * are computed whatever is cached: at least one. */
     uint32_t wanted_blocks, tail_tokens;
@@ -86,6 +88,7 @@ struct batch {
     struct batch_config config;
     uint32_t *end_ids;
     struct kv kv;
+    struct pins *pins;
     struct batch_stream *streams; /* [streams_max] */
     struct list spare;
     struct list waiting, running;             /* sorted: important first, then by turn, then old first */
@@ -101,7 +104,7 @@ struct batch {
     uint32_t *free_slots;
     uint32_t free_slots_count, waiting_count, running_count, pulling_count;
     uint64_t tail_tokens;         /* of all streams that wait */
-    uint32_t pins;                /* holds of blocks by batch_pin */
+    uint32_t lent;                /* holds of blocks by batch_lend */
     struct batch_flight *flights; /* [plans_max], a ring: flights_count of them from flights_first on are in flight */
     uint32_t flights_first, flights_count;
     struct batch_plan plan; /* the one that is being made, or was made last */
@@ -167,6 +170,7 @@ struct batch_hit {
     uint32_t blocks; /* after which a stream can resume */
     uint32_t chain;  /* leading findable blocks: at least as many */
     uint32_t idle;   /* blocks of any kind that resuming takes from kv_available */
+    uint32_t spare;  /* and from kv_spare */
     bool computing;  /* a longer hit is on its way */
 };
 struct batch_hit batch_find(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count);
@@ -192,5 +196,16 @@ bool batch_release_saved(struct batch *batch, struct batch_stream *stream);
 void batch_offer_saved(struct batch *batch, const uint8_t hash[PREFIX_HASH_BYTES]);
 void batch_kinds_give_back(struct batch *batch, struct batch_stream *stream);
 void batch_kinds_check(const struct batch *batch, const struct batch_stream *stream, uint32_t *holders);
+
+/* batch_pins.c */
+void batch_pins_open(struct batch *batch, struct batch_stream *stream, const struct batch_request *request);
+/* The stream is to be pinned up to this border. */
+bool batch_pins_at(const struct batch_stream *stream, uint32_t border);
+/* How many blocks the waiting stream may take from the prefix index. */
+uint32_t batch_pins_hits_max(struct batch *batch, const struct batch_stream *stream);
+/* False: it would evict pins, and has running streams to wait for. */
+bool batch_pins_admit(const struct batch *batch, const struct batch_stream *stream, const struct batch_hit *hit);
+/* With each token: the first one pins the marks, and tells of that in its event. */
+void batch_pins_settle(struct batch *batch, struct batch_stream *stream, struct batch_event *event);
 
 #endif

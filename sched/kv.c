@@ -11,7 +11,7 @@
 void kv_init(struct kv *kv, uint32_t blocks)
 {
     CHECK(blocks > 0 && blocks < KV_NONE / 2);
-    *kv = (struct kv){.count = blocks, .free_count = blocks, .idle_oldest = KV_NONE, .idle_newest = KV_NONE};
+    *kv = (struct kv){.count = blocks, .free_count = blocks, .idle = {{KV_NONE, KV_NONE, 0}, {KV_NONE, KV_NONE, 0}}};
     kv->blocks = mem_new_array(struct kv_block, blocks);
     uint32_t buckets = 16;
     while (buckets < 2 * blocks)
@@ -36,6 +36,11 @@ void kv_free(struct kv *kv)
 uint32_t kv_available(const struct kv *kv)
 {
     return kv->free_count + kv->idle_count;
+}
+
+uint32_t kv_spare(const struct kv *kv)
+{
+    return kv->free_count + kv->idle[false].count;
 }
 
 /* The index: COMPUTING and FINDABLE blocks by hash. */
@@ -101,34 +106,55 @@ void kv_unwant(struct kv *kv, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32
     }
 }
 
-/* The idle list: findable blocks without a holder, by the time of their last drop. */
+/* The idle lists: findable blocks without a holder, by the time of their last drop. */
 
 static void idle_push(struct kv *kv, uint32_t block)
 {
     struct kv_block *b = &kv->blocks[block];
-    b->prev = kv->idle_newest;
+    struct kv_idle *list = &kv->idle[b->pinned];
+    b->prev = list->newest;
     b->next = KV_NONE;
-    if (kv->idle_newest == KV_NONE)
-        kv->idle_oldest = block;
+    if (list->newest == KV_NONE)
+        list->oldest = block;
     else
-        kv->blocks[kv->idle_newest].next = block;
-    kv->idle_newest = block;
+        kv->blocks[list->newest].next = block;
+    list->newest = block;
+    list->count++;
     kv->idle_count++;
 }
 
 static void idle_remove(struct kv *kv, uint32_t block)
 {
     const struct kv_block *b = &kv->blocks[block];
+    struct kv_idle *list = &kv->idle[b->pinned];
     if (b->prev == KV_NONE)
-        kv->idle_oldest = b->next;
+        list->oldest = b->next;
     else
         kv->blocks[b->prev].next = b->next;
     if (b->next == KV_NONE)
-        kv->idle_newest = b->prev;
+        list->newest = b->prev;
     else
         kv->blocks[b->next].prev = b->prev;
-    CHECK(kv->idle_count > 0);
+    CHECK(list->count > 0);
+    list->count--;
     kv->idle_count--;
+}
+
+void kv_pin(struct kv *kv, uint32_t block)
+{
+    CHECK(block < kv->count && kv->blocks[block].state == KV_FINDABLE && kv->blocks[block].holders > 0);
+    kv->blocks[block].pinned = true;
+}
+
+void kv_unpin(struct kv *kv, uint32_t block)
+{
+    CHECK(block < kv->count && kv->blocks[block].pinned);
+    const bool is_idle = kv->blocks[block].holders == 0;
+    if (is_idle)
+        idle_remove(kv, block);
+    kv->blocks[block].pinned = false;
+    if (is_idle)
+        idle_push(kv, block);
 }
 
 static void event_add(struct kv *kv, uint32_t block, bool stored)
@@ -155,6 +181,8 @@ struct kv_match kv_match(const struct kv *kv, const uint8_t (*hashes)[PREFIX_HAS
         }
         match.hits++;
         match.idle += kv->blocks[block].holders == 0;
+        match.spare += kv->blocks[block].holders == 0 && !kv->blocks[block].pinned;
+        match.pinned += kv->blocks[block].pinned;
     }
     return match;
 }
@@ -212,8 +240,10 @@ static void evict(struct kv *kv, uint32_t block)
 
 uint32_t kv_take(struct kv *kv)
 {
+    if (kv_spare(kv) == 0 && kv->idle_count > 0)
+        kv->needs_pinned(kv->context, kv->idle[true].oldest);
     if (kv->free_count == 0 && kv->idle_count > 0)
-        evict(kv, kv->idle_oldest);
+        evict(kv, kv->idle[false].oldest);
     if (kv->free_count == 0)
         return KV_NONE;
     uint32_t block = kv->free_first;
@@ -387,13 +417,14 @@ void kv_discard(struct kv *kv, const uint32_t *blocks, uint32_t count)
         struct kv_block *b = &kv->blocks[block];
         CHECK(b->parent == KV_NONE && b->children == 0);
         drop_one(kv, block);
-        if (b->state != KV_FINDABLE || b->holders > 0 || kv->idle_oldest == block)
+        if (b->state != KV_FINDABLE || b->holders > 0 || b->pinned || kv->idle[false].oldest == block)
             continue;
         idle_remove(kv, block);
         b->prev = KV_NONE;
-        b->next = kv->idle_oldest;
+        b->next = kv->idle[false].oldest;
         kv->blocks[b->next].prev = block;
-        kv->idle_oldest = block;
+        kv->idle[false].oldest = block;
+        kv->idle[false].count++;
         kv->idle_count++;
     }
 }
@@ -421,6 +452,7 @@ static void check_block(const struct kv *kv, uint32_t block, uint32_t *children)
     if (b->state == KV_PRIVATE || b->state == KV_COMPUTING)
         CHECK(b->holders == 1 && b->children == 0);
     CHECK(!b->unverified || (b->state == KV_FINDABLE && b->holders == 0));
+    CHECK(!b->pinned || (b->state == KV_FINDABLE && (b->parent == KV_NONE || kv->blocks[b->parent].pinned)));
     if (b->state != KV_FINDABLE || b->parent == KV_NONE)
         return;
     CHECK(kv->blocks[b->parent].state == KV_FINDABLE);
@@ -442,14 +474,18 @@ void kv_check(const struct kv *kv)
 {
     check_wanted(kv);
     uint32_t *children = mem_new_array(uint32_t, kv->count);
-    uint32_t *seen = mem_new_array(uint32_t, kv->count); /* place in the idle list, from 1 */
+    uint32_t *seen = mem_new_array(uint32_t, kv->count); /* place in the order of eviction, from 1 */
     uint32_t free_count = 0, idle_count = 0;
     for (uint32_t at = kv->free_first; at != KV_NONE && kv->free_count > 0; at = kv->blocks[at].next) {
         CHECK(kv->blocks[at].state == KV_FREE && ++free_count <= kv->count);
     }
-    for (uint32_t at = kv->idle_oldest; at != KV_NONE; at = kv->blocks[at].next) {
-        CHECK(kv->blocks[at].state == KV_FINDABLE && kv->blocks[at].holders == 0 && idle_count < kv->count);
-        seen[at] = ++idle_count;
+    for (int pinned = 0; pinned < 2; pinned++) {
+        const uint32_t before = idle_count;
+        for (uint32_t at = kv->idle[pinned].oldest; at != KV_NONE; at = kv->blocks[at].next) {
+            CHECK(kv->blocks[at].pinned == pinned && idle_count < kv->count);
+            seen[at] = ++idle_count;
+        }
+        CHECK(idle_count - before == kv->idle[pinned].count);
     }
     CHECK(free_count == kv->free_count && idle_count == kv->idle_count);
     uint32_t states[4] = {0};

@@ -18,6 +18,8 @@
  * A holder of a block holds all blocks before it in its chain, and drops them last to first. Hence a parent is never
  * dropped before its children, and the oldest idle block is always a leaf: eviction never cuts a chain in the middle.
  *
+ * A *pinned* block (sched/pins) is evicted only when no other idle one is left. The parent of a pinned block is pinned.
+ *
  * Blocks that outlived an earlier engine are taken up idle and *unverified* (kv_adopt), before anything else is taken.
  * They are found like any other, but who wants to share one must first have its bytes compared with its seal: then it
  * is trusted for good (kv_trust), or it and everything behind it in its chain is forgotten (kv_forget).
@@ -51,6 +53,7 @@ struct kv_block {
     uint32_t bucket_next;
     enum kv_state state;
     bool unverified; /* FINDABLE: adopted, its bytes were not looked at yet; it has no holder */
+    bool pinned;     /* FINDABLE */
 };
 
 /* A block became findable or went away, in order. */
@@ -74,7 +77,13 @@ struct kv {
     uint32_t *buckets; /* hash → block, chained */
     uint32_t bucket_mask;
     uint32_t free_first, free_count;
-    uint32_t idle_oldest, idle_newest, idle_count;
+    struct kv_idle {
+        uint32_t oldest, newest, count;
+    } idle[2];           /* by `pinned` */
+    uint32_t idle_count; /* of both */
+    /* kv_take has nothing but this pinned block, which the callee must unpin. */
+    void (*needs_pinned)(void *context, uint32_t block);
+    void *context;
     struct map wanted; /* hash → how many want it */
     uint32_t missing;  /* of them, those that are neither COMPUTING nor FINDABLE */
     struct kv_event *events;
@@ -86,12 +95,16 @@ void kv_free(struct kv *kv);
 
 /* Blocks that kv_take can give: free ones and idle ones. */
 uint32_t kv_available(const struct kv *kv);
+/* Those of them that are not pinned. */
+uint32_t kv_spare(const struct kv *kv);
 
 /* How much of a chain of hashes is there. */
 struct kv_match {
-    uint32_t hits;  /* leading findable blocks */
-    uint32_t idle;  /* how many of them have no holder, so that sharing them lowers kv_available */
-    bool computing; /* the block behind the hits is being computed by another stream */
+    uint32_t hits;   /* leading findable blocks */
+    uint32_t idle;   /* how many of them have no holder, so that sharing them lowers kv_available */
+    uint32_t spare;  /* how many of those are not pinned, so that it lowers kv_spare, too */
+    uint32_t pinned; /* how many of the hits are pinned */
+    bool computing;  /* the block behind the hits is being computed by another stream */
 };
 struct kv_match kv_match(const struct kv *kv, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count);
 
@@ -122,6 +135,10 @@ void kv_forget(struct kv *kv, uint32_t block);
 void kv_drop(struct kv *kv, const uint32_t *blocks, uint32_t count);
 /* The same for blocks that are chains of their own and unlikely to be wanted again: they are the next to be evicted. */
 void kv_discard(struct kv *kv, const uint32_t *blocks, uint32_t count);
+
+/* Pins a block that the caller holds. A chain is unpinned from its last block to its first. */
+void kv_pin(struct kv *kv, uint32_t block);
+void kv_unpin(struct kv *kv, uint32_t block);
 
 /* Somebody will want these contents, or does so no longer; in equal calls. kv->missing follows. */
 void kv_want(struct kv *kv, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count);

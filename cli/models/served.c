@@ -15,6 +15,7 @@
 #include "cli/common/layout.h"
 #include "cli/local/pull.h"
 #include "sched/labels.h"
+#include "sched/pins.h"
 #include "sched/rollout.h"
 
 enum { COMMANDS_MAX = 4, OWN_ENTRIES_MAX = 32, HELP_BYTES = 512 };
@@ -243,6 +244,8 @@ const char *served_text_fault(const struct setting *setting, struct bytes text)
         return labels_key_fault(text);
     case SETTING_SHARE:
         return rollout_read_share(text, &number);
+    case SETTING_SHARE_OR_NONE:
+        return pins_read_share(text, &number);
     case SETTING_SHARES:
         return rollout_plan(&(struct rollout){0}, false, (struct bytes){0}, text);
     case SETTING_DECIMAL:

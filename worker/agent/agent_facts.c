@@ -41,6 +41,7 @@ static void tell_engine(const struct agent_engine *engine, struct metrics *out)
     } facts[] = {
         {"shoal_engine_kv_blocks", "KV blocks in the engine's pool", (double)report->blocks_total},
         {"shoal_engine_kv_blocks_used", "KV blocks held by streams", (double)report->blocks_used},
+        {"shoal_engine_kv_blocks_pinned", "KV blocks of pinned prompts", (double)report->blocks_pinned},
         {"shoal_engine_tier_blocks", "capacity of the KV offload tier, in blocks", (double)report->tier_blocks},
         {"shoal_engine_tier_blocks_used", "KV blocks in the offload tier", (double)report->tier_blocks_used},
         {"shoal_engine_streams_running", "streams in the batch", (double)report->running},
@@ -54,6 +55,19 @@ static void tell_engine(const struct agent_engine *engine, struct metrics *out)
     metric_add(metrics_series(out, METRIC_COUNTER, "shoal_engine_tier_fetched_total",
                               "KV blocks restored from the offload tier instead of recomputed", labels, 2),
                (double)report->tier_blocks_fetched);
+    const struct {
+        const char *reason;
+        uint64_t blocks;
+    } dropped[] = {
+        {"evicted", report->pins_evicted}, {"displaced", report->pins_displaced}, {"refused", report->pins_refused}};
+    for (size_t i = 0; i < COUNT_OF(dropped); i++) {
+        const struct metrics_label with_reason[] = {labels[0], labels[1], {"reason", dropped[i].reason}};
+        metric_add(
+            metrics_series(out, METRIC_COUNTER, "shoal_engine_pins_dropped_total",
+                           "KV blocks that lost their pin early, to streams or other tenants, or were refused one",
+                           with_reason, 3),
+            (double)dropped[i].blocks);
+    }
     agent_paths_tell(&engine->paths, engine->job.replica, stage, out);
 }
 

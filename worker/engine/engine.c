@@ -105,8 +105,10 @@ enum status engine_submit(struct engine *engine, const struct engine_request *re
     if (adapter != 0)
         prefix_adapt_key(for_batch.cache_key, request->adapter);
     for_batch.apart = request->scores > 0 && request->scores_prompt;
-    if (for_batch.apart || engine->desc->encoder) /* a key that nobody else has: nothing of it is cached */
+    if (for_batch.apart || engine->desc->encoder) { /* a key that nobody else has: nothing of it is cached */
         crypto_random(for_batch.cache_key, sizeof for_batch.cache_key);
+        for_batch.marks_count = 0;
+    }
     status = batch_submit(engine->batch, &for_batch, &stream, error);
     if (status != STATUS_OK) {
         engine_adapters_release(engine, adapter);
@@ -372,6 +374,8 @@ enum status engine_step(struct engine *engine, uint64_t (*clock_us)(void), struc
     size_t tokens = 0;
     enum status status = STATUS_OK;
     engine->scored_count = engine->vectors_count = 0;
+    if (clock_us != NULL)
+        batch_tick(engine->batch, clock_us() / 1000000);
     while (status == STATUS_OK && engine->flights_count < engine->flights_max) {
         struct batch_plan plan;
         batch_plan(engine->batch, &engine->cost, &plan);

@@ -138,7 +138,7 @@ bool engine_idle(const struct engine *engine);
 
 /* KV blocks that travel. The engine knows no network: it says what is missing, lends the blocks to write into, and
  * takes what came; or it holds blocks for somebody to read. The pool's memory may be read and written by others in
- * between: blocks of a pull until its end, pinned blocks until unpinned. NULL: this engine's blocks don't travel. */
+ * between: blocks of a pull until its end, lent blocks until engine_unlend. NULL: this engine's blocks don't travel. */
 const struct kvpool *engine_pool(const struct engine *engine);
 /* How many blocks behind the stream's own hits are among the first `there` of its chain: sched/batch. 0: no pull. */
 uint32_t engine_pull_missing(struct engine *engine, uint64_t handle, uint32_t there);
@@ -157,8 +157,8 @@ bool engine_pull_ahead(struct engine *engine, uint64_t handle, const uint8_t (*h
 /* The stream waits for a block that another one computes, or that is being pulled. */
 bool engine_awaits_another(const struct engine *engine, uint64_t handle);
 void engine_pull_end(struct engine *engine, uint64_t handle, uint32_t good);
-uint32_t engine_pin(struct engine *engine, const uint8_t (*hashes)[16], uint32_t count, uint32_t *blocks);
-void engine_unpin(struct engine *engine, const uint32_t *blocks, uint32_t count);
+uint32_t engine_lend(struct engine *engine, const uint8_t (*hashes)[16], uint32_t count, uint32_t *blocks);
+void engine_unlend(struct engine *engine, const uint32_t *blocks, uint32_t count);
 
 /* Log-probabilities of a token that the stream `handle` got at that position. */
 struct engine_score {

@@ -138,16 +138,16 @@ void engine_pull_end(struct engine *engine, uint64_t handle, uint32_t good)
     engine_seal_published(engine, true);
 }
 
-uint32_t engine_pin(struct engine *engine, const uint8_t (*hashes)[16], uint32_t count, uint32_t *blocks)
+uint32_t engine_lend(struct engine *engine, const uint8_t (*hashes)[16], uint32_t count, uint32_t *blocks)
 {
-    const uint32_t pinned = engine_pool(engine) == NULL ? 0 : batch_pin(engine->batch, hashes, count, blocks);
+    const uint32_t lent = engine_pool(engine) == NULL ? 0 : batch_lend(engine->batch, hashes, count, blocks);
     engine_seal_published(engine, false); /* a running stream's state may have been published for it */
-    return pinned;
+    return lent;
 }
 
-void engine_unpin(struct engine *engine, const uint32_t *blocks, uint32_t count)
+void engine_unlend(struct engine *engine, const uint32_t *blocks, uint32_t count)
 {
-    batch_unpin(engine->batch, blocks, count);
+    batch_unlend(engine->batch, blocks, count);
 }
 
 void engine_kv_snapshot(const struct engine *engine, void *context, void (*each)(void *context, const uint8_t hash[16]))

@@ -107,7 +107,7 @@ static double pull(uint64_t handle, const uint8_t (*hashes)[16], const uint32_t 
     struct pulls_result *result = wait_for(&owner);
     CHECK(result->kind == PULLS_PIN);
     if (owner.engine != NULL)
-        count = engine_pin(owner.engine, (const uint8_t(*)[16])result->hashes, count, pinned);
+        count = engine_lend(owner.engine, (const uint8_t(*)[16])result->hashes, count, pinned);
     pulls_pinned(owner.pulls, result->id, pinned, count);
     pulls_result_free(result);
     result = wait_for(&puller);
@@ -121,7 +121,7 @@ static double pull(uint64_t handle, const uint8_t (*hashes)[16], const uint32_t 
     pulls_result_free(result);
     result = wait_for(&owner);
     if (owner.engine != NULL)
-        engine_unpin(owner.engine, result->blocks, result->count);
+        engine_unlend(owner.engine, result->blocks, result->count);
     pulls_result_free(result);
     mem_free(pinned);
     return us;

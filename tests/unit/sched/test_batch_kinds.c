@@ -14,6 +14,7 @@ enum { IDS = 320, STREAMS = 12, SLOTS = 4, PLANS = 3, KINDS = 4, TURN_END = 7, B
 struct text {
     uint32_t ids[IDS + B];
     uint32_t count, cached;
+    uint32_t mark, pinned; /* tokens */
     bool alive;
 };
 
@@ -84,6 +85,7 @@ static void write_prompt(struct text *text, uint32_t shared, uint32_t which, uin
     for (uint32_t i = 0; i < count; i++)
         text->ids[i] = 10 + (uint32_t)(word(&i, 1, i < shared ? 0 : which) % 900);
     text->count = count;
+    text->mark = text->pinned = 0;
 }
 
 static void submit(struct model *model, uint32_t handle, uint32_t max_tokens)
@@ -94,7 +96,10 @@ static void submit(struct model *model, uint32_t handle, uint32_t max_tokens)
                                           .ids_count = text->count,
                                           .prompt_tokens = text->count,
                                           .max_tokens = max_tokens,
-                                          .priority = handle % 2};
+                                          .priority = handle % 2,
+                                          .marks = {{text->mark / 2, 100}, {text->mark, 50}},
+                                          .marks_count = text->mark > 0 ? 2 : 0,
+                                          .pins_permille = 250};
     struct error error;
     assert_int_equal(batch_submit(model->batch, &request, NULL, &error), STATUS_OK);
     text->alive = true;
@@ -107,6 +112,7 @@ static void take_events(struct model *model)
     for (size_t i = 0; i < count; i++) {
         struct text *text = &model->texts[events[i].handle];
         text->cached = events[i].cached_tokens;
+        text->pinned = MAX_OF(text->pinned, events[i].pinned_tokens);
         text->alive = events[i].kind == BATCH_TOKEN;
         if (!text->alive)
             continue;
@@ -248,17 +254,17 @@ static uint32_t cached_of(struct model *model, uint32_t shared, uint32_t which, 
 static void pull(struct model *to, struct model *from, uint32_t handle, uint32_t there)
 {
     const uint32_t missing = batch_pull_missing(to->batch, handle, there);
-    uint32_t pinned[IDS / B * (2 + KINDS)];
+    uint32_t lent[IDS / B * (2 + KINDS)];
     struct batch_pull run;
     if (missing == 0)
         return;
     batch_pull_begin(to->batch, handle, missing, &run);
     while (to->flights_count > 0)
         land(to);
-    const uint32_t count = batch_pin(from->batch, run.hashes, run.first + run.count, pinned);
+    const uint32_t count = batch_lend(from->batch, run.hashes, run.first + run.count, lent);
     for (uint32_t i = run.first; i < count; i++)
-        memcpy(to->pool[run.blocks[i - run.first]], from->pool[pinned[i]], sizeof(*to->pool));
-    batch_unpin(from->batch, pinned, count);
+        memcpy(to->pool[run.blocks[i - run.first]], from->pool[lent[i]], sizeof(*to->pool));
+    batch_unlend(from->batch, lent, count);
     batch_pull_end(to->batch, handle, count - MIN_OF(count, run.first));
 }
 
@@ -348,6 +354,69 @@ static void a_running_stream_moves_with_its_window_and_state(void **state)
     model_free(to);
 }
 
+static uint32_t pin_prompt(struct model *model, uint32_t which, uint32_t count, uint32_t mark)
+{
+    write_prompt(&model->texts[0], 100, which, count);
+    model->texts[0].mark = mark;
+    submit(model, 0, 2);
+    finish(model);
+    return model->texts[0].pinned;
+}
+
+/* Ten pools of other prompts, in more streams at once than the pool has room for. */
+static void flood(struct model *model)
+{
+    for (uint32_t i = 0; i < 10 * model->config.blocks / (280 / B); i++) {
+        write_prompt(&model->texts[i % STREAMS], 0, 1000 + i, 280);
+        submit(model, i % STREAMS, 24);
+        if (i % STREAMS == STREAMS - 1)
+            finish(model);
+    }
+    finish(model);
+}
+
+static void a_pinned_opening_of_any_kind_survives_a_flood_until_its_time_is_over(void **state)
+{
+    (void)state;
+    const struct prefix_kinds kinds[] = {{0}, {16, 1, 0}, {0, 0, 2}, {16, 1, 2}};
+    for (size_t i = 0; i < COUNT_OF(kinds); i++) {
+        struct model *model = model_new(kinds[i], 56, 64, 1 + i % 2);
+        assert_int_equal(pin_prompt(model, 1, 150, 100), 96);
+        flood(model);
+        assert_int_equal(cached_of(model, 100, 2, 150), 96);
+        batch_tick(model->batch, 50);
+        flood(model);
+        assert_int_equal(cached_of(model, 100, 3, 150), 48);
+        batch_tick(model->batch, 100);
+        flood(model);
+        assert_int_equal(cached_of(model, 100, 4, 150), 0);
+        model_free(model);
+    }
+}
+
+static void a_cached_prompt_is_computed_again_for_the_state_at_its_mark_if_that_can_be_pinned(void **state)
+{
+    (void)state;
+    struct model *model = model_new(STATES, 60, 64, 1);
+    assert_int_equal(cached_of(model, 100, 1, 300), 0);
+    assert_int_equal(pin_prompt(model, 1, 300, 260), 0); /* beyond the share */
+    assert_int_equal(model->texts[0].cached, 288);
+    assert_int_equal(pin_prompt(model, 1, 300, 100), 96);
+    model_free(model);
+}
+
+static void a_stream_that_needs_the_whole_pool_takes_the_pins(void **state)
+{
+    (void)state;
+    struct model *model = model_new((struct prefix_kinds){0}, 19, 64, 1);
+    struct batch_load load;
+    assert_int_equal(pin_prompt(model, 1, 150, 100), 64);
+    assert_int_equal(cached_of(model, 0, 2, 300), 0);
+    batch_load(model->batch, &load);
+    assert_int_equal(load.pins.evicted, 4);
+    model_free(model);
+}
+
 static void arrive(struct model *model, struct model *other, struct rng *rng, uint32_t room)
 {
     const uint32_t handle = (uint32_t)rng_below(rng, STREAMS);
@@ -361,6 +430,7 @@ static void arrive(struct model *model, struct model *other, struct rng *rng, ui
     if (text->count == 0 || text->count >= room || rng_below(rng, 2) == 0)
         write_prompt(text, 40 * (uint32_t)rng_below(rng, 3), 1 + (uint32_t)rng_below(rng, 3),
                      1 + (uint32_t)rng_below(rng, room - 1));
+    text->mark = rng_below(rng, 3) == 0 ? (uint32_t)rng_below(rng, text->count + 1) : 0;
     submit(model, handle, 1 + (uint32_t)rng_below(rng, MIN_OF(room - text->count, 60u)));
     if (rng_below(rng, 2) == 0)
         pull(model, other, handle, text->count / B);
@@ -385,6 +455,7 @@ static void run_seed(uint64_t seed)
     for (int round = 0; round < 300; round++) {
         if (rng_below(&rng, 6) == 0)
             arrive(models[round % 2], models[1 - round % 2], &rng, room);
+        batch_tick(models[round % 2]->batch, (uint64_t)round);
         step(models[round % 2]);
     }
     for (int i = 0; i < 2; i++) {
@@ -409,6 +480,9 @@ int main(void)
         cmocka_unit_test(a_state_is_saved_where_a_waiting_stream_branches),
         cmocka_unit_test(a_next_turn_resumes_at_the_answers_end_or_before_the_header),
         cmocka_unit_test(a_running_stream_moves_with_its_window_and_state),
+        cmocka_unit_test(a_pinned_opening_of_any_kind_survives_a_flood_until_its_time_is_over),
+        cmocka_unit_test(a_cached_prompt_is_computed_again_for_the_state_at_its_mark_if_that_can_be_pinned),
+        cmocka_unit_test(a_stream_that_needs_the_whole_pool_takes_the_pins),
         cmocka_unit_test(whatever_happens_every_read_is_right_and_everything_ends),
     };
     if (crypto_init() != STATUS_OK)

@@ -181,7 +181,7 @@ static void begin_pin(struct driver *driver, struct rng *rng, struct transfers *
     if (pin->count > 0)
         return;
     make_chain(driver, rng, pin->ids, hashes);
-    pin->count = batch_pin(driver->batch, (const uint8_t(*)[16])hashes, CHAIN, pin->blocks);
+    pin->count = batch_lend(driver->batch, (const uint8_t(*)[16])hashes, CHAIN, pin->blocks);
 }
 
 /* What was pinned is still what its hashes say. */
@@ -191,7 +191,7 @@ static void end_pin(struct driver *driver, struct pin *pin)
         assert_memory_equal(driver->pool + (size_t)pin->blocks[i] * KV_BLOCK_TOKENS, pin->ids + i * KV_BLOCK_TOKENS,
                             KV_BLOCK_TOKENS * sizeof(uint32_t));
     if (pin->count > 0)
-        batch_unpin(driver->batch, pin->blocks, pin->count);
+        batch_unlend(driver->batch, pin->blocks, pin->count);
     pin->count = 0;
 }
 

@@ -219,10 +219,11 @@ static inline void replica_take_result(struct replica *replica, const struct pul
         replica->last_good = result->good;
         replica->pulling--;
     } else if (result->kind == PULLS_UNPIN) {
-        engine_unpin(replica->engine, result->blocks, result->count);
+        engine_unlend(replica->engine, result->blocks, result->count);
     } else {
         uint32_t *blocks = mem_new_array(uint32_t, result->count);
-        const uint32_t count = engine_pin(replica->engine, (const uint8_t(*)[16])result->hashes, result->count, blocks);
+        const uint32_t count =
+            engine_lend(replica->engine, (const uint8_t(*)[16])result->hashes, result->count, blocks);
         pulls_pinned(pulls, result->id, blocks, count);
         mem_free(blocks);
     }

@@ -354,14 +354,14 @@ static uint32_t carry(const struct engine *from, const uint32_t *pinned, struct 
 static void assert_blocks_equal(struct engine *engine, struct engine *other, const struct batch_pull *pull)
 {
     uint32_t blocks[32], others[32];
-    const uint32_t count = engine_pin(engine, pull->hashes, pull->first + pull->count, blocks);
-    assert_int_equal(engine_pin(other, pull->hashes, pull->first + pull->count, others), count);
+    const uint32_t count = engine_lend(engine, pull->hashes, pull->first + pull->count, blocks);
+    assert_int_equal(engine_lend(other, pull->hashes, pull->first + pull->count, others), count);
     assert_int_equal(engine_pool(engine)->block_bytes, engine_pool(other)->block_bytes);
     for (uint32_t i = 0; i < count; i++)
         assert_memory_equal(kvpool_block(engine_pool(engine), blocks[i]), kvpool_block(engine_pool(other), others[i]),
                             engine_pool(engine)->block_bytes);
-    engine_unpin(engine, blocks, count);
-    engine_unpin(other, others, count);
+    engine_unlend(engine, blocks, count);
+    engine_unlend(other, others, count);
 }
 
 /* Whatever part of a prefix comes from another engine, whole or damaged, tokens are the same. The first
@@ -394,12 +394,12 @@ static void pull_between(unsigned from_ranks, unsigned to_ranks, uint32_t first_
                 continue;
             engine_pull_begin(engine, (uint64_t)i, missing, &pull);
             assert_int_equal(pull.count, missing);
-            uint32_t there = engine_pin(source, pull.hashes, pull.first + pull.count, pinned);
+            uint32_t there = engine_lend(source, pull.hashes, pull.first + pull.count, pinned);
             assert_int_equal(there, pull.first + pull.count);
             step(engine, streams); /* others go on meanwhile */
             assert_blocks_equal(source, alone, &pull);
             engine_pull_end(engine, (uint64_t)i, carry(source, pinned + pull.first, engine, &pull, bad));
-            engine_unpin(source, pinned, there);
+            engine_unlend(source, pinned, there);
         }
         run_all(engine, streams);
         assert_streams_equal(streams, expected);

@@ -108,7 +108,7 @@ static void make_streams(void)
 static void end_fetch(struct fetch *fetch)
 {
     if (fetch->from != NOWHERE)
-        engine_unpin(replicas[fetch->from].engine, fetch->pinned, fetch->pinned_count);
+        engine_unlend(replicas[fetch->from].engine, fetch->pinned, fetch->pinned_count);
     if (fetch->to != NOWHERE)
         engine_pull_end(replicas[fetch->to].engine, fetch->handle, fetch->good);
     counts.fetched += fetch->good;
@@ -151,7 +151,7 @@ static void begin_fetch(unsigned from, unsigned to, uint64_t handle, const uint8
     if (fetch == NULL || from == to || engine_pool(replicas[from].engine) == NULL || engine_pool(engine) == NULL)
         return;
     *fetch = (struct fetch){.from = from, .to = to, .handle = handle};
-    fetch->pinned_count = engine_pin(replicas[from].engine, hashes, MIN_OF(count, (uint32_t)CHAIN_MAX), fetch->pinned);
+    fetch->pinned_count = engine_lend(replicas[from].engine, hashes, MIN_OF(count, (uint32_t)CHAIN_MAX), fetch->pinned);
     if (ahead) {
         fetch->busy =
             fetch->pinned_count > 0 && engine_pull_ahead(engine, handle, hashes, fetch->pinned_count, &fetch->pull);
@@ -161,11 +161,11 @@ static void begin_fetch(unsigned from, unsigned to, uint64_t handle, const uint8
         if (fetch->busy)
             engine_pull_begin(engine, handle, missing, &fetch->pull);
     }
-    engine_unpin(replicas[from].engine, fetch->pinned, fetch->pinned_count);
+    engine_unlend(replicas[from].engine, fetch->pinned, fetch->pinned_count);
     if (!fetch->busy)
         return;
     const struct batch_pull *pull = &fetch->pull; /* it names windows and states, too, which the owner may lack */
-    fetch->pinned_count = engine_pin(replicas[from].engine, pull->hashes, pull->first + pull->count, fetch->pinned);
+    fetch->pinned_count = engine_lend(replicas[from].engine, pull->hashes, pull->first + pull->count, fetch->pinned);
     const uint32_t ends = below(4) > 0 ? pull->count : below(pull->count);
     fetch->ends = MIN_OF(ends, fetch->pinned_count - pull->first);
 }

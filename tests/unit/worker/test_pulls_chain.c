@@ -187,8 +187,8 @@ static void find_blocks(struct side *side, uint32_t blocks[BLOCKS])
     uint32_t hits;
     submit(side, 7, side->key);
     assert_int_equal(engine_chain(side->at.engine, 7, &hashes, &hits), BLOCKS);
-    assert_int_equal(engine_pin(side->at.engine, hashes, BLOCKS, blocks), BLOCKS);
-    engine_unpin(side->at.engine, blocks, BLOCKS);
+    assert_int_equal(engine_lend(side->at.engine, hashes, BLOCKS, blocks), BLOCKS);
+    engine_unlend(side->at.engine, blocks, BLOCKS);
     engine_cancel(side->at.engine, 7);
     while (!engine_idle(side->at.engine))
         turn(side);

@@ -618,6 +618,8 @@ void shell_take_step(struct shell *shell, const struct report *report)
         tokens->drafts = shell_verdicts(&event->drafts);
         if (stream->made == 1) { /* the router counts the input with it: a client that leaves waits for no end */
             tokens->cached_told = 1 + (uint64_t)event->cached_tokens;
+            tokens->pinned_tokens = event->pinned_tokens;
+            tokens->pinned_token_hours = event->pinned_token_hours;
             tokens->waited_told = 1 + report->begun_us[i] - MIN_OF(stream->came_us, report->begun_us[i]);
         }
     }

@@ -159,7 +159,7 @@ static void fetch_ahead(struct runner *runner, const struct command *command)
 static void pin(struct runner *runner, const struct pulls_result *asked)
 {
     uint32_t *blocks = mem_new_array(uint32_t, asked->count);
-    uint32_t count = engine_pin(runner->replica.engine, (const uint8_t(*)[16])asked->hashes, asked->count, blocks);
+    uint32_t count = engine_lend(runner->replica.engine, (const uint8_t(*)[16])asked->hashes, asked->count, blocks);
     pulls_pinned(runner->pulls, asked->id, blocks, count);
     mem_free(blocks);
 }
@@ -207,7 +207,7 @@ static bool take_pulls(struct runner *runner)
             pin(runner, result);
             break;
         case PULLS_UNPIN:
-            engine_unpin(engine, result->blocks, result->count);
+            engine_unlend(engine, result->blocks, result->count);
             break;
         }
         pulls_result_free(result);
@@ -400,8 +400,13 @@ static void wait_for_work(struct runner *runner, bool takes_commands)
     chain_flush(&runner->chain);
     timeline_mark(0, TIMELINE_SLEEP, 0, 0);
     pthread_mutex_lock(&runner->mutex);
-    while ((!takes_commands || ring_count(&runner->commands) == 0) && !runner->pulls_ready && !runner->chain_lost)
-        pthread_cond_wait(&runner->changed, &runner->mutex);
+    const struct timespec due = {.tv_sec =
+                                     (time_t)MIN_OF(takes_commands ? runner->due_s : UINT64_MAX, (uint64_t)INT32_MAX)};
+    bool is_due = false;
+    while ((!takes_commands || ring_count(&runner->commands) == 0) && !runner->pulls_ready && !runner->chain_lost &&
+           !is_due)
+        is_due = pthread_cond_clockwait(&runner->changed, &runner->mutex, CLOCK_MONOTONIC, &due) != 0;
+    runner->has_news |= is_due;
     pthread_mutex_unlock(&runner->mutex);
     timeline_mark(0, GROUP_IDLE, 0, 0);
 }
@@ -444,6 +449,7 @@ static enum status step(struct runner *runner, struct error *error)
     report->computed_tokens = out.tokens;
     engine_load(runner->replica.engine, &report->load);
     report->tier = tier_use(runner->tier);
+    runner->due_s = report->load.batch.tick_due_s;
     report->handle_last = runner->handle_last;
     report->pull_token_s = runner->pull_token_s;
     report->events = mem_dup(out.events, out.events_count * sizeof(*out.events));
@@ -673,6 +679,7 @@ enum status runner_start(struct runner *runner, const char *model_path, const ch
     static const struct runner_ops ops = {.send = send_command, .receive = receive_report, .join = join};
     *runner = (struct runner){.model_path = model_path, .link = *link, .nice = nice, .config = *config, .wake = wake};
     runner->ops = &ops;
+    runner->due_s = UINT64_MAX;
     runner->draft_path = draft_path;
     struct chain_config place = *chain;
     place.listening = on_listening;

@@ -135,6 +135,7 @@ struct runner {
     struct list put_aside; /* submits whose prefix another pull brings in part: then they look for the rest */
     unsigned stages_asked, stages_lacking; /* for an adapter: those that have not answered; those that have no files */
     bool has_news;                         /* of pulls, that came while it waited for those answers */
+    uint64_t due_s;                        /* an idle engine takes a step then, to end pins */
     struct tier *tier;                     /* the engine's thread's; NULL: there is none */
     int nice; /* of the computing threads only: who moves messages must not wait behind them */
     struct engine_config config;

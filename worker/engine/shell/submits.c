@@ -97,6 +97,12 @@ struct command *shell_command(const struct shell *shell, const struct proto_subm
                                 .prediction = command->ids + submit->ids_count,
                                 .prediction_count = (uint32_t)submit->prediction_count};
     memcpy(command->request.stream.cache_key, submit->cache_key.data, sizeof(command->request.stream.cache_key));
+    command->request.stream.marks_count = (uint32_t)MIN_OF(submit->pins_count, (size_t)PINS_MARKS_MAX);
+    command->request.stream.pins_permille = (uint32_t)submit->pins_permille;
+    for (uint32_t i = 0; i < command->request.stream.marks_count; i++) {
+        command->request.stream.marks[i] =
+            (struct pins_mark){.tokens = (uint32_t)submit->pins[i].tokens, .ttl_s = (uint32_t)submit->pins[i].ttl_s};
+    }
     if (submit->adapter.length > 0) {
         command->request.adapter_path = adapter_path_of(shell, submit);
         memcpy(command->request.adapter, submit->adapter.data, sizeof(command->request.adapter));
