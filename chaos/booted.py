@@ -1,9 +1,9 @@
 """booted: a lab's hosts with a systemd of their own: packages, units and reboots are the real ones.
 
-Each host of the lab (hosts.py: address, disk, faults) boots a Debian root in a container of systemd-nspawn. The root is
-made once by debootstrap and kept in ~/.cache/shoal/fleet; a host is an overlay on it, whose changes lie on the host's own
+Each host of the lab (hosts.py: address, disk, faults) boots a root of Debian or Ubuntu in a container of systemd-nspawn.
+The root is made once by chaos/make-root and kept in ~/.cache/shoal; a host is an overlay on it, whose changes lie on the host's own
 disk, in memory. So nothing outlives the lab, whatever ended it. A host has no way to a package mirror: what shoal's package
-depends on is in the root, or in a small repository there (OFFERED), from which apt takes it only when a package asks for it.
+depends on is in the root, or in a small repository there, from which apt takes it only when a package asks for it.
 
 Needs what a lab needs, systemd-container and debootstrap. Errors are LabError, for users.
 """
@@ -13,19 +13,17 @@ import os
 import shutil
 import subprocess
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from hosts import Lab, LabError, child_of, run, wait_until
 from hosts import why_not as why_no_lab
 
 ROOT = Path(__file__).resolve().parents[1]
-RELEASE = "bookworm"
-# The last two lines are what the programs are linked with. Changing these makes the root again.
 PACKAGES = ("systemd", "systemd-sysv", "systemd-timesyncd", "dbus", "iproute2", "nftables", "procps", "openssh-server",
-            "python3", "python3-apt", "ca-certificates",
-            "libbsd0", "libedit2", "libhttp-parser2.9", "libhwloc15", "libjansson4", "libsodium23", "libudev1",
-            "libuv1", "libxxhash0", "libyaml-0-2", "libzmq5")
-OFFERED = ("libcurl4",)  # loaded at run time: if it were installed, no test would see that the package forgot it
+            "python3", "python3-apt", "ca-certificates")
+LINKED = ("libbsd0", "libedit2", "libhttp-parser2.9", "libhwloc15", "libjansson4", "libsodium23", "libudev1",
+          "libuv1", "libxxhash0", "libyaml-0-2", "libzmq5")
+LOADED = ("libcurl4",)  # at run time: if it were installed, no test would see that the package forgot it
 REPOSITORY = "var/local/offered"
 DISK_MIB = 2048  # programs fetch no files that would leave less than 1 GiB free
 ENVIRONMENT = ("HOME=/root", "LANG=C.UTF-8", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
@@ -44,6 +42,21 @@ exec setsid --fork nsenter --net=/run/netns/$2 sh -c 'while
 """
 
 
+class System(NamedTuple):
+    """Changing one makes its root again."""
+
+    release: str
+    folder: str
+    installed: tuple[str, ...]
+    offered: tuple[str, ...]
+
+
+# Ubuntu has renamed some of the libraries, so apt must find them by the names that shoal's package knows.
+SYSTEMS = {"debian12": System("bookworm", "fleet", PACKAGES + LINKED, LOADED),
+           "ubuntu24.04": System("noble", "fleet-ubuntu", PACKAGES, LINKED + LOADED)}
+DEFAULT_SYSTEM = "debian12"
+
+
 def why_not() -> str | None:
     """A sentence when this machine can't boot hosts, else None."""
     for tool, package in (("systemd-nspawn", "systemd-container"), ("debootstrap", "debootstrap")):
@@ -53,37 +66,40 @@ def why_not() -> str | None:
     return missing
 
 
-def kept_root() -> Path:
+def kept_root(name: str = DEFAULT_SYSTEM) -> Path:
     """The root that all hosts begin with; made now if there is none, or one of other packages."""
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "shoal/fleet"
+    system = SYSTEMS[name]
+    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "shoal" / system.folder
     packages, root, new = cache / "packages", cache / "root", cache / "root.new"
     packages.mkdir(parents=True, exist_ok=True)
     with open(cache / ".lock", "w", encoding="utf-8") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # a second lab waits for the first one's root
-        made_of, wanted = root / "etc/shoal-fleet", " ".join((RELEASE, *PACKAGES, "offers", *OFFERED))
+        made_of, wanted = root / "etc/shoal-fleet", " ".join((system.release, *system.installed, "offers", *system.offered))
         if made_of.exists() and made_of.read_text(encoding="utf-8") == wanted:
             return root
-        print(f"making a root of Debian {RELEASE} in {cache}; this takes a minute or more", flush=True)
+        print(f"making a root of {name} in {cache}; this takes a minute or more", flush=True)
         for old in (root, new):
             shutil.rmtree(old, ignore_errors=True)
-        sources = run(ROOT / "tools/deps", "--sources", RELEASE).splitlines()
-        mirror = next(line.split()[1] for line in sources if line.endswith(f" {RELEASE} main"))
-        run("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "debootstrap", "--variant=minbase",
-            f"--cache-dir={packages}", "--include=" + ",".join(PACKAGES), RELEASE, new, mirror)
-        make_repository(new)
+        run("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", ROOT / "chaos/make-root", system.release, new,
+            f"--cache-dir={packages}", "--include=" + ",".join(system.installed))
+        make_repository(new, system.offered)
         (new / "etc/machine-id").write_text("", encoding="utf-8")  # each host makes its own
         (new / "etc/shoal-fleet").write_text(wanted, encoding="utf-8")
         new.rename(root)
     return root
 
 
-def make_repository(root: Path) -> None:
-    """OFFERED, and what the root lacks for it, becomes the root's only source of packages."""
-    folder, status = root / REPOSITORY, root / "var/lib/dpkg/status"
+def make_repository(root: Path, offered: tuple[str, ...]) -> None:
+    """These packages, and what the root lacks for them, become the root's only source of packages."""
+    folder, lists = root / REPOSITORY, root / "var/lib/apt/lists"
     (folder / "partial").mkdir(parents=True)
-    run("apt-get", "--yes", "--download-only", "--no-install-recommends", "-o", "Debug::NoLocking=1", "-o", "APT::Sandbox::User=",
-        "-o", f"Dir::State::status={status}", "-o", f"Dir::Cache::archives={folder}",
-        "-o", "Dir::Cache::pkgcache=", "-o", "Dir::Cache::srcpkgcache=", "install", *OFFERED)
+    options = {"Dir::Etc::SourceList": root / "etc/apt/sources.list", "Dir::Etc::SourceParts": "/dev/null",
+               "Dir::Etc::TrustedParts": root / "etc/apt/trusted.gpg.d", "Dir::State::lists": lists,
+               "Dir::State::status": root / "var/lib/dpkg/status", "Dir::Cache::archives": folder, "Dir::Cache::pkgcache": "",
+               "Dir::Cache::srcpkgcache": "", "Debug::NoLocking": 1, "APT::Sandbox::User": "", "Acquire::Languages": "none"}
+    apt = ["apt-get", *(f"--option={name}={value}" for name, value in options.items())]  # this machine's, with its way to the mirror
+    run(*apt, "update")
+    run(*apt, "--yes", "--download-only", "--no-install-recommends", "install", *offered)
     (folder / "Packages").write_text(run("env", f"--chdir={folder}", "dpkg-scanpackages", "."), encoding="utf-8")
     (root / "etc/apt/sources.list").write_text("", encoding="utf-8")
     (root / "etc/apt/sources.list.d/offered.list").write_text(f"deb [trusted=yes] file:/{REPOSITORY} ./\n", encoding="utf-8")
@@ -92,7 +108,7 @@ def make_repository(root: Path) -> None:
 
 @functools.cache
 def offered_files() -> set[str]:
-    """The paths that OFFERED and what it needs bring to a host."""
+    """The paths that the offered packages bring to a host of Debian."""
     listed = (run("dpkg-deb", "--contents", package) for package in (kept_root() / REPOSITORY).glob("*.deb"))
     return {line.split()[5].removeprefix(".").rstrip("/") for lines in listed for line in lines.splitlines()}
 
@@ -102,11 +118,11 @@ class Fleet(Lab):
 
     tool = "chaos/fleet"
 
-    def up(self, names: list[str], owner: int | None = None) -> "Fleet":
+    def up(self, names: list[str], owner: int | None = None, system: str = DEFAULT_SYSTEM) -> "Fleet":
         missing = why_not()
         if missing:
             raise LabError(missing)
-        root = kept_root()
+        root = kept_root(system)
         super().up(names, owner)
         try:
             for host in names:
@@ -148,7 +164,7 @@ class Fleet(Lab):
         self.wait_booted(host)
 
     def reinstall(self, host: str) -> None:
-        """Another machine takes its place, with nothing of what it had."""
+        """Another machine, of Debian, takes its place, with nothing of what it had."""
         disk = self.folder / "cluster" / host
         self.fault(host, "kill")
         wait_until(f"{host} to be down", lambda: not self.leader(host), 60)

@@ -93,6 +93,7 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "older releases": lambda _: [["sh", "-c", "tests/older || true"]],
     "release 0.2.0": lambda _: [["sh", "-c", "tests/older 0.2.0 || true"]],
     "root of Debian 13": lambda _: [["sh", "-c", "tests/debian 13 --prepare || true"]],
+    "root of Ubuntu": lambda _: [["sh", "-c", "tests/debian 24.04 --prepare || true"]],
     "real servers": lambda _: [["sh", "-c", "tools/fetch-engine llama.cpp; tools/fetch-engine vllm || true"]],
 }
 
@@ -219,18 +220,19 @@ def rdma(results: Results) -> None:
     results.read_junit(junit, "", status)
 
 
-def debian13(results: Results, *options: str) -> None:
-    status = run(["tests/debian", "13", *options])
-    folder = ROOT / "build/debian13"
+def fresh_system(results: Results, name: str, release: str, *options: str) -> None:
+    status = run(["tests/debian", release, *options])
+    system = name + release
+    folder = ROOT / "build" / system
     if status == SKIPPED:
-        results.skipped["debian13"] = (folder / "skipped").read_text().strip()
+        results.skipped[system] = (folder / "skipped").read_text().strip()
     elif (folder / "ctest.xml").exists():
-        results.passed.append("debian13:quickstart")
-        results.read_junit(folder / "ctest.xml", "debian13:", status)
+        results.passed.append(f"{system}:quickstart")
+        results.read_junit(folder / "ctest.xml", f"{system}:", status)
     elif status == 0 and options:
-        results.passed.append("debian13:quickstart")
+        results.passed.append(f"{system}:quickstart")
     else:
-        results.fail("debian13:quickstart", "it failed, or the unit tests could not be built; see above")
+        results.fail(f"{system}:quickstart", "it failed, or the unit tests could not be built; see above")
 
 
 @dataclass(frozen=True)
@@ -254,7 +256,8 @@ PARTS = {
     "fuzz": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "fuzz")),
     "tsan": Part(["tsan build"], lambda results, shard: ctest(
         results, shard, "tsan", "-R", rf"^unit\.({'|'.join(TSAN_ROOMS)})\.", "-E", ONE_THREAD, "-LE", "long")),
-    "debian13": Part(["root of Debian 13"], lambda results, _: debian13(results)),
+    "debian13": Part(["root of Debian 13"], lambda results, _: fresh_system(results, "debian", "13")),
+    "ubuntu": Part(["root of Ubuntu"], lambda results, _: fresh_system(results, "ubuntu", "24.04")),
     # Last, so that clang-tidy has run in the background by then.
     "lint": Part([RELEASE, "ruff", "mypy", "clang-tidy on changes"], lambda results, _: results.passed.append("lint")),
     "tidy": Part([RELEASE, "clang-tidy"], lambda results, _: results.passed.append("tidy")),
@@ -268,7 +271,7 @@ EXCERPTS = {
     "fleet-releases": Part([RELEASE, "root of hosts", "older releases"],
                            lambda results, _: fleet(results, "tests/fleet/test_older_programs.py", "tests/fleet/test_package.py")),
     "fleet-upgrade": Part([RELEASE, "root of hosts", "release 0.2.0"], lambda results, _: fleet(results, "tests/fleet/test_upgrade.py")),
-    "debian13-quickstart": Part(["root of Debian 13"], lambda results, _: debian13(results, "--quickstart")),
+    "debian13-quickstart": Part(["root of Debian 13"], lambda results, _: fresh_system(results, "debian", "13", "--quickstart")),
 }
 QUICK = "unit,e2e"
 # CI runs one of these for each commit, in turn. None may take more than 8 minutes on two cores, with what it must build.

@@ -15,7 +15,7 @@ import pytest
 from tests.e2e.cluster import ROOT, wait_for
 
 sys.path.insert(0, str(ROOT / "chaos"))
-from booted import Fleet, LabError, offered_files, why_not  # noqa: E402
+from booted import DEFAULT_SYSTEM, Fleet, LabError, offered_files, why_not  # noqa: E402
 
 HOSTS = ["h1", "h2", "h3", "h4"]
 COORDINATORS, ROUTERS = ["h1", "h2", "h3"], ["h1", "h2"]
@@ -44,7 +44,7 @@ class Machines(Fleet):
 
     @classmethod
     @contextlib.contextmanager
-    def booted(cls, folder, hosts):
+    def booted(cls, folder, hosts, system=DEFAULT_SYSTEM):
         """Skips the test where there can be none."""
         missing = why_not() or (None if ansibles() else "there is no ansible-playbook")
         if missing:
@@ -52,7 +52,7 @@ class Machines(Fleet):
         machines = cls(folder / "hosts")
         try:
             try:
-                machines.up(hosts, os.getpid())
+                machines.up(hosts, os.getpid(), system)
             except LabError as problem:  # such as: debootstrap reaches no mirror
                 pytest.skip(f"no hosts can be booted here: {problem}")
             machines.open_desk()
