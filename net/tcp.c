@@ -9,6 +9,7 @@
 
 #include <errno.h>
 #include <netdb.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -21,7 +22,7 @@
 #include "net/handover.h"
 
 enum {
-    SEND_BUFFER_BYTES = 32 << 10, /* the kernel takes twice of it */
+    UNSENT_BYTES = 32 << 10,
     READ_BYTES = 64 << 10,
     BACKLOG_USUAL = 511,
     ACCEPTS_PER_TURN = 64,
@@ -259,14 +260,6 @@ static void read_done(uv_stream_t *stream, ssize_t length, const uv_buf_t *buffe
     }
 }
 
-void tcp_widen(struct tcp *tcp)
-{
-    int send_buffer = 1 << 20;
-    if (tcp->state != TCP_CLOSED) {
-        (void)uv_send_buffer_size((uv_handle_t *)&tcp->uv, &send_buffer); /* best effort */
-    }
-}
-
 void tcp_read_pause(struct tcp *tcp, bool paused)
 {
     if (tcp->state == TCP_CLOSED || tcp->reading == !paused) {
@@ -351,11 +344,14 @@ void tcp_close_after_write(struct tcp *tcp)
 
 static void hand_in(struct tcp_listener *listener, struct tcp *tcp)
 {
-    int send_buffer = SEND_BUFFER_BYTES;
+    const int unsent = UNSENT_BYTES;
+    uv_os_fd_t socket = -1;
     /* Best effort: a connection that broke meanwhile shows at the first read. */
     (void)uv_tcp_nodelay(&tcp->uv, 1);
     (void)uv_tcp_keepalive(&tcp->uv, 1, KEEPALIVE_S);
-    (void)uv_send_buffer_size((uv_handle_t *)&tcp->uv, &send_buffer);
+    if (uv_fileno((uv_handle_t *)&tcp->uv, &socket) == 0) {
+        (void)setsockopt(socket, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof(unsent));
+    }
     listener->accepts_left--;
     listener->config.incoming(listener->config.context, tcp);
     if (tcp->events == NULL) {

@@ -1,8 +1,9 @@
 /* net/tcp: listening and stream connections on the loop, with bounded write queues.
  *
  * tcp_write copies into the connection's queue; what waits there is tcp_queued. A write that would go beyond queue_max
- * is STATUS_FULL and writes nothing; `writable` is called when at most half of queue_max waits again. The kernel's send
- * buffer is kept small (32 KiB asked for), so that a slow reader shows here and not there. A connection is its owner's
+ * is STATUS_FULL and writes nothing; `writable` is called when at most half of queue_max waits again. The kernel takes
+ * no more once 32 KiB are unsent, so that a slow reader shows here and not there. What is sent and not yet acknowledged
+ * has no limit of ours: with one, large answers would wait for every delayed acknowledgement. A connection is its owner's
  * from tcp_start on: tcp_close (or tcp_close_after_write), then `closed` is the last callback.
  *
  * A flood of connections can't starve the others: a bounded number is accepted per turn of the loop. Without
@@ -58,7 +59,6 @@ void tcp_flush(struct tcp *tcp);
 /* Whether tcp_write would take so much. If not, `writable` follows as if it had been asked to. */
 bool tcp_has_room(struct tcp *tcp, size_t length);
 size_t tcp_queued(const struct tcp *tcp);
-void tcp_widen(struct tcp *tcp); /* for bulk data: a send buffer that does not wait for every acknowledgement */
 void tcp_read_pause(struct tcp *tcp, bool paused);
 /* Sends what is queued, says so to the peer (FIN), drops what still comes, and closes when the peer has closed, too, is
  * silent for two seconds, or has sent far too much. Without this order a peer that is still sending would lose the

@@ -76,13 +76,6 @@ static void read_or_pause(struct wire *wire)
     tcp_read_pause(wire->tcp, wire->is_paused || wire->has_ended || wire->held.length > 0);
 }
 
-void wire_widen(struct wire *wire)
-{
-    if (!wire->is_closed) {
-        tcp_widen(wire->tcp);
-    }
-}
-
 void wire_read_pause(struct wire *wire, bool paused)
 {
     wire->is_paused = paused;

@@ -40,7 +40,6 @@ MUST_CHECK enum status wire_write(struct wire *wire, struct bytes text);
 void wire_gather(struct wire *wire);
 void wire_flush(struct wire *wire);
 size_t wire_queued(const struct wire *wire);
-void wire_widen(struct wire *wire);
 void wire_read_pause(struct wire *wire, bool paused);
 void wire_close_after_write(struct wire *wire);
 void wire_close(struct wire *wire);

@@ -184,9 +184,6 @@ static void stream_begin(struct exchange *exchange, const char *file_type)
         .until_close = conn->until_close,
     };
     conn->state = STREAMING;
-    if (file_type != NULL) {
-        wire_widen(conn->base.wire);
-    }
     conn->keep_alive = conn->keep_alive && !conn->until_close;
     wire_gather(conn->base.wire);
     write_head(conn, answer, EXCHANGE_STREAM_HEADERS);

@@ -280,9 +280,6 @@ static void stream_begin(struct exchange *exchange, const char *file_type)
     const struct http2_answer answer = {
         .status = 200, .content_type = file_type != NULL ? file_type : EXCHANGE_EVENTS_TYPE, .is_stream = true};
     call->state = STREAMING;
-    if (file_type != NULL) {
-        wire_widen(call->conn->base.wire);
-    }
     wire_gather(call->conn->base.wire);
     write_answer(call, answer, EXCHANGE_STREAM_HEADERS);
     turn(call->conn);
