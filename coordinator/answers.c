@@ -94,6 +94,9 @@ static const char *node_state(const struct fsm *fsm, const struct fsm_node *node
     if (node->sleep != PROTO_SLEEP_NONE) {
         return control_sleep_name(node);
     }
+    if (node->stopping && node->state == PROTO_NODE_DOWN) {
+        return "stopped";
+    }
     bool new_leader = now_us - control->leading_since_us < control->health.suspect_after_us;
     const struct control_node *heard = control_node(control, node->name);
     bool silent = heard != NULL ? heard->health == HEALTH_SUSPECT : !new_leader;

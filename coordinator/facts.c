@@ -18,7 +18,7 @@ static const double AMOUNTS_PER_UNIT = 1e10;
 static const char *state_of(const struct fsm_node *node)
 {
     return node->sleep != PROTO_SLEEP_NONE                                           ? control_sleep_name(node)
-           : node->state == PROTO_NODE_DOWN                                          ? "down"
+           : node->state == PROTO_NODE_DOWN && !node->stopping                       ? "down"
            : node->state == PROTO_NODE_DRAINING || node->wish == PROTO_WISH_DRAINING ? "draining"
            : node->wish == PROTO_WISH_CORDONED                                       ? "cordoned"
            : node->wish == PROTO_WISH_RESTING                                        ? "resting"
@@ -187,6 +187,18 @@ static void share_of_node(const struct fsm *fsm, const struct fsm_model *model, 
     }
 }
 
+/* An autoscaler that has just removed the node would otherwise add one for the time of the drain. */
+static bool is_replaced(const struct fsm *fsm, const struct fsm_replica *replica, size_t stage)
+{
+    const struct fsm_node *node = fsm_node(fsm, replica->stages[stage].node);
+    bool is = replica->leaving;
+    for (size_t i = 0; node != NULL && node->stopping && i < fsm->replicas.count && !is; i++) {
+        const struct fsm_replica *other = FSM_AT(fsm->replicas, fsm_replica, i);
+        is = other->stages_count > 0 && strcmp(other->instead_of, replica->name) == 0;
+    }
+    return node != NULL && node->stopping && is;
+}
+
 /* Nodes that run something, and as many more as the replicas without a node would fill. */
 static double nodes_needed(const struct fsm *fsm)
 {
@@ -199,8 +211,9 @@ static double nodes_needed(const struct fsm *fsm)
         homeless[fsm_table_bound(&fsm->models, replica->model)] += !has_place && !replica->leaving;
         for (size_t stage = 0; has_place && stage < replica->stages_count; stage++) {
             bool *its = &is_used[fsm_table_bound(&fsm->nodes, replica->stages[stage].node)];
-            used += !*its;
-            *its = true;
+            const bool counts = !*its && !is_replaced(fsm, replica, stage);
+            used += counts;
+            *its = *its || counts;
         }
     }
     for (size_t i = 0; i < fsm->models.count; i++) {

@@ -314,6 +314,10 @@ static void describe_node(struct note *note, const struct proto_message *command
         begin(note, wishes[any->cmd_node_wish.wish], "node/", any->cmd_node_wish.name);
         add_if_any(note, "accepts_loss", bytes_of_text(any->cmd_node_wish.accepts_loss ? "yes" : ""));
         break;
+    case PROTO_CMD_NODE_STOP:
+        begin(note, "node.stop", "node/", any->cmd_node_stop.name);
+        add_if_any(note, "accepts_loss", bytes_of_text(any->cmd_node_stop.accepts_loss ? "yes" : ""));
+        break;
     case PROTO_CMD_NODE_REMOVE:
         begin(note, "node.remove", "node/", any->cmd_node_remove.name);
         add_word(note, "dead", "no|yes", any->cmd_node_remove.is_dead);
@@ -356,6 +360,38 @@ static void add_access(struct note *note, uint64_t role, uint64_t access)
     }
 }
 
+/* Names the journals whose leases stay held, for `shoal budget release`. */
+static void describe_expiry(struct note *note, const struct fsm *fsm, struct bytes key)
+{
+    const struct fsm_member *member = key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(fsm, key.data) : NULL;
+    begin(note, "member.expire", "", bytes_of_text(member != NULL ? member->name : ""));
+    add_number(note, "silent_s", member != NULL ? member->ephemeral_s : 0);
+    for (size_t i = 0; member != NULL && member->role == PROTO_MEMBER_ROUTER && i < fsm->ledgers.count; i++) {
+        const struct fsm_ledger *ledger = FSM_AT(fsm->ledgers, fsm_ledger, i);
+        if (strcmp(ledger->router, fsm_member_name(member)) == 0 && fsm_ledger_holds(fsm, ledger)) {
+            add_text(note, "leases_held", bytes_of_text(ledger->name));
+        }
+    }
+}
+
+static void describe_token_put(struct note *note, const struct proto_cmd_token_put *command)
+{
+    char id[FSM_KEY_ID_MAX + 1];
+    begin(note, "token.create", "token/", id_of(command->key, id));
+    add_text(note, "role", bytes_of_text(fsm_role_name((enum proto_member_role)command->role)));
+    add_if_any(note, "name", command->name);
+    add_access(note, command->role, command->access);
+    add_number(note, "ttl_s", command->length_s);
+    if (command->uses_max == FSM_USES_UNLIMITED) {
+        add_text(note, "uses", BYTES_LITERAL("unlimited"));
+    } else if (command->uses_max != 0) {
+        add_number(note, "uses", command->uses_max);
+    }
+    if (command->ephemeral_s != 0) {
+        add_number(note, "ephemeral_s", command->ephemeral_s);
+    }
+}
+
 static void describe_member(struct note *note, const struct fsm *fsm, const struct proto_message *command)
 {
     const union proto_any *any = &command->any;
@@ -392,12 +428,11 @@ static void describe_member(struct note *note, const struct fsm *fsm, const stru
         add_access(note, known->role, known->access);
         break;
     }
+    case PROTO_CMD_MEMBER_EXPIRE:
+        describe_expiry(note, fsm, any->cmd_member_expire.key);
+        break;
     case PROTO_CMD_TOKEN_PUT:
-        begin(note, "token.create", "token/", id_of(any->cmd_token_put.key, id));
-        add_text(note, "role", bytes_of_text(fsm_role_name((enum proto_member_role)any->cmd_token_put.role)));
-        add_if_any(note, "name", any->cmd_token_put.name);
-        add_access(note, any->cmd_token_put.role, any->cmd_token_put.access);
-        add_number(note, "ttl_s", any->cmd_token_put.length_s);
+        describe_token_put(note, &any->cmd_token_put);
         break;
     case PROTO_CMD_TOKEN_REMOVE:
         begin(note, "token.remove", "token/", any->cmd_token_remove.id);

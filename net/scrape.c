@@ -80,25 +80,38 @@ static void send_page(struct scrape_conn *conn, bool head_only)
     buf_free(&page);
 }
 
+/* problem: NULL, or a constant without characters that JSON escapes. */
+static void send_probe(struct scrape_conn *conn, const char *problem, bool head_only)
+{
+    char body[128];
+    (void)snprintf(body, sizeof(body), "{\"status\":\"%s\"}", problem != NULL ? problem : "ok");
+    const struct http1_answer answer = {.status = problem != NULL ? 503 : 200,
+                                        .content_type = "application/json",
+                                        .body = bytes_of_text(body),
+                                        .head_only = head_only};
+    send_answer(conn, &answer);
+}
+
 static void answer_request(struct scrape_conn *conn, const struct http_request *request)
 {
+    const struct scrape_config *config = &conn->scrape->config;
     const bool head_only = bytes_equal(request->method, BYTES_LITERAL("HEAD"));
     struct bytes path = request->target;
     const uint8_t *query = memchr(path.data, '?', path.length);
     path.length = query != NULL ? (size_t)(query - path.data) : path.length;
     const bool is_page = bytes_equal(path, BYTES_LITERAL("/metrics"));
-    if (!is_page && !bytes_equal(path, BYTES_LITERAL("/health"))) {
+    const bool is_ready = config->lacks != NULL && bytes_equal(path, BYTES_LITERAL("/ready"));
+    const bool is_member = config->is_refused != NULL && bytes_equal(path, BYTES_LITERAL("/member"));
+    if (!is_page && !is_ready && !is_member && !bytes_equal(path, BYTES_LITERAL("/health"))) {
         send_text(conn, 404, "Not found. Use /metrics or /health.\n", NULL);
     } else if (!head_only && !bytes_equal(request->method, BYTES_LITERAL("GET"))) {
         send_text(conn, 405, "Use GET.\n", "Allow: GET, HEAD\r\n");
     } else if (is_page) {
         send_page(conn, head_only);
+    } else if (is_ready) {
+        send_probe(conn, config->lacks(config->context), head_only);
     } else {
-        const struct http1_answer answer = {.status = 200,
-                                            .content_type = "application/json",
-                                            .body = BYTES_LITERAL("{\"status\":\"ok\"}"),
-                                            .head_only = head_only};
-        send_answer(conn, &answer);
+        send_probe(conn, is_member && *config->is_refused ? "not a member" : NULL, head_only);
     }
 }
 

@@ -1,4 +1,5 @@
-/* net/scrape: a small HTTP server beside a program's work, for those who watch it: GET /metrics and GET /health.
+/* net/scrape: a small HTTP server beside a program's work, for those who watch it: GET /metrics, and the probes /health,
+ * /ready and /member.
  *
  * It runs on the program's own loop and can't hold it: a page is made at once, and goes out as its reader takes it. Each
  * connection has one request, of a head without a body, and 10 s for it; the answer has 10 s more. SCRAPE_CONNS_MAX may
@@ -6,6 +7,7 @@
 #ifndef SHOAL_NET_SCRAPE_H
 #define SHOAL_NET_SCRAPE_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"
@@ -21,6 +23,8 @@ struct scrape_config {
     const char *state;   /* the program's folder: its file "metrics" says where that is; NULL: nobody needs to know */
     void *context;
     void (*print)(void *context, struct buf *out); /* the page of /metrics, in Prometheus' text format */
+    const char *(*lacks)(void *context);           /* why /ready fails, or NULL. Without it there is no /ready */
+    const bool *is_refused;                        /* by the coordinators: /member fails. NULL: there is no /member */
 };
 
 /* What --metrics says. INVALID: it is no address. */

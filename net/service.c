@@ -23,6 +23,18 @@ void service_ignore_hangup(void)
     (void)signal(SIGHUP, SIG_IGN); /* a child gets the default again: uv_spawn sees to it */
 }
 
+static void exit_at_once(int number)
+{
+    _exit(128 + number);
+}
+
+void service_heed_term(void)
+{
+    if (getpid() == 1) {
+        (void)signal(SIGTERM, exit_at_once);
+    }
+}
+
 /* False: the manager didn't take it. */
 static bool send_text(const struct service *service, const char *text)
 {

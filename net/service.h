@@ -28,7 +28,7 @@ enum { SERVICE_STATUS_MAX = 160 };
 /* `more` is a literal that ends the help. */
 #define SERVICE_METRICS_ENTRY(type, more) \
     SERVICE_TEXT_ENTRY(type, metrics, "HOST:PORT", \
-        "Serve /metrics (for Prometheus) and /health here, without authentication; " more)
+        "Serve /metrics (for Prometheus), /health and /ready here, without authentication; " more)
 /* The last rows. The levels are in the order of enum log_level. */
 #define SERVICE_LAST_ENTRIES(type) \
     {"log-level", 0, OPTS_CHOICE, offsetof(type, log_level), "info", 0, 0, "debug|info|warn|error", "LEVEL", \
@@ -62,6 +62,8 @@ struct service {
 
 /* For the first lines of main: from there on SIGHUP is not a program's end, and service_open takes it over. */
 void service_ignore_hangup(void);
+/* Likewise. The kernel drops SIGTERM for a container's first process while that has no handler: this one exits. */
+void service_heed_term(void);
 
 void service_open(struct service *service, struct loop *loop, const struct service_origin *origin);
 /* At SIGHUP, whatever the configuration file says by then. */

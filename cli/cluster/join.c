@@ -23,13 +23,14 @@
 #include "cli/common/quote.h"
 #include "net/address.h"
 
-enum { HOST_BYTES = 256, LINE_MAX_BYTES = 16384, TICKET_ARENA_BYTES = 64 << 10 };
+enum { HOST_BYTES = 256, LINE_MAX_BYTES = 16384, TICKET_ARENA_BYTES = 64 << 10, CHECK_MS = 5000 };
 
 #define SYSTEM_FOLDER "/etc/shoal" /* where the units look */
 
 struct join_options {
     const char *name, *out, *endpoint;
     double timeout_s;
+    bool if_needed;
 };
 
 /* What the units call a role's files and programs. */
@@ -49,6 +50,7 @@ struct join {
     char *folder, *key_path, *members_path;
     struct members members; /* the coordinators */
     bool key_is_made;
+    bool is_skipped; /* --if-needed found no need */
 };
 
 /* ---- before anybody is asked ------------------------------------------------------------------------------------- */
@@ -81,6 +83,9 @@ static enum status check_endpoint(struct join *join, struct error *error)
                          is_coordinator
                              ? "a coordinator needs --endpoint HOST:PORT, the address at which other members reach it"
                              : "--endpoint is only for coordinators, and this token is for another role");
+    }
+    if (is_coordinator && join->options->if_needed) {
+        return error_set(error, STATUS_INVALID, "--if-needed is not for coordinators, which join only once");
     }
     if (asked == NULL) {
         return STATUS_OK;
@@ -151,22 +156,46 @@ static enum status check_members_file(const struct join *join, struct error *err
 
 /* ---- joining ----------------------------------------------------------------------------------------------------- */
 
-static enum status ask_coordinators(struct join *join, const struct identity *identity, struct error *error)
+/* Sends the join of `identity` with the keys of `speaker`. */
+static enum status ask_as(const struct join *join, const struct identity *speaker, const struct identity *identity,
+                          uint64_t timeout_ms, struct error *error)
 {
-    struct identity token = {.name = "the token"};
     struct operator_channel *channel = NULL;
     struct members members = {.list = mem_new_array(struct member, join->members.count), .count = join->members.count};
     memcpy(members.list, join->members.list, members.count * sizeof(*members.list));
     memcpy(members.cluster_id, join->members.cluster_id, sizeof(members.cluster_id));
-    memcpy(token.keys.secret_key, join->ticket.secret.data, CURVE_KEY_BYTES);
-    crypto_curve_public(token.keys.public_key, token.keys.secret_key);
     log_set_level(LOG_ERROR); /* followers may refuse a new token for a moment; what the leader says is told in words */
-    enum status status = operator_open_as(&token, &members, &channel, error);
+    enum status status = operator_open_as(speaker, &members, &channel, error);
     if (status == STATUS_OK) {
-        status = operator_join(channel, identity->name, identity->keys.public_key, join->endpoint,
-                               (uint64_t)(join->options->timeout_s * 1000), error);
+        status = operator_join(channel, identity->name, identity->keys.public_key, join->endpoint, timeout_ms, error);
         operator_close(channel);
     }
+    return status;
+}
+
+/* A host that has joined before needs the token only if the coordinators refuse its key. Without a leader it goes on, as its
+ * program can. */
+static bool is_needed(const struct join *join, const struct identity *identity)
+{
+    struct error error = {0};
+    if (join->key_is_made || !file_exists(join->members_path)) {
+        return true;
+    }
+    const uint64_t timeout_ms = MIN_OF((uint64_t)(join->options->timeout_s * 1000), (uint64_t)CHECK_MS);
+    const enum status status = ask_as(join, identity, identity, timeout_ms, &error);
+    if (status != STATUS_DENIED) {
+        printf("%s %s %s\n", member_role_name((enum member_role)join->ticket.role), join->name,
+               status == STATUS_UNREACHABLE ? "has joined before; no leader responds to confirm that" : "is a member");
+    }
+    return status == STATUS_DENIED;
+}
+
+static enum status ask_coordinators(struct join *join, const struct identity *identity, struct error *error)
+{
+    struct identity token = {.name = "the token"};
+    memcpy(token.keys.secret_key, join->ticket.secret.data, CURVE_KEY_BYTES);
+    crypto_curve_public(token.keys.public_key, token.keys.secret_key);
+    const enum status status = ask_as(join, &token, identity, (uint64_t)(join->options->timeout_s * 1000), error);
     crypto_wipe(&token, sizeof(token));
     if (status == STATUS_DENIED && strstr(error->text, "refuse the key") != NULL) {
         return error_set(error, status, "the coordinators do not know this token: it was revoked, or expired long ago");
@@ -187,7 +216,8 @@ static enum status join_cluster(struct join *join, struct error *error)
     if (status != STATUS_OK) {
         return status;
     }
-    status = ask_coordinators(join, &identity, error);
+    join->is_skipped = join->options->if_needed && !is_needed(join, &identity);
+    status = join->is_skipped ? STATUS_OK : ask_coordinators(join, &identity, error);
     if (status == STATUS_OK && !file_exists(join->members_path)) {
         status = members_write(join->members_path, &join->members, error);
     } else if (status != STATUS_OK && status != STATUS_UNREACHABLE && join->key_is_made) {
@@ -241,9 +271,11 @@ static enum status run(const struct join_options *options, const char *text, str
         choose_files(&join);
         status = join_cluster(&join, error);
     }
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK && !join.is_skipped) {
         printf("%s %s has joined the cluster; its key is in %s\n", member_role_name((enum member_role)join.ticket.role),
                join.name, join.key_path);
+    }
+    if (status == STATUS_OK && !options->if_needed) {
         say_next_step(&join);
     }
     mem_free(join.home);
@@ -267,6 +299,8 @@ int command_join(int argc, char **argv)
          " for root, otherwise keys in the state folder); for an operator, the state folder"},
         {"endpoint", 0, OPTS_TEXT, offsetof(struct join_options, endpoint), NULL, 0, 0, NULL, "HOST:PORT",
          "For a coordinator: address at which other members reach it"},
+        {"if-needed", 0, OPTS_FLAG, offsetof(struct join_options, if_needed), NULL, 0, 0, NULL, NULL,
+         "If this host has joined before, use the token only if the coordinators refuse its key; for start scripts"},
         {"timeout", 0, OPTS_REAL, offsetof(struct join_options, timeout_s), "20", 0.1, 3600, NULL, "SECONDS",
          "How long to wait for a leader"},
     };
@@ -276,7 +310,8 @@ int command_join(int argc, char **argv)
                    "token create`.",
         .details = "If TOKEN is -, it is read from standard input, which keeps it out of the process list.\n"
                    "Exit codes: 0 joined, 1 refused, 2 usage, 4 no coordinator responded.",
-        .examples = "  shoal join - < token.txt",
+        .examples = "  shoal join - < token.txt\n"
+                    "  shoal join --if-needed --out /var/lib/shoal/keys - < token.txt",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,

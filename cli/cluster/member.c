@@ -43,7 +43,7 @@ struct list {
 
 /* is_rotated: a former key still holds. */
 static void add_row(struct list *list, const char *role, struct bytes name, struct bytes key, struct bytes endpoint,
-                    struct bytes access, bool is_rotated)
+                    struct bytes access, bool is_rotated, bool is_ephemeral)
 {
     if (list->is_json) {
         buf_append_text(&list->out, list->count++ > 0 ? ",\n {" : "{");
@@ -56,12 +56,14 @@ static void add_row(struct list *list, const char *role, struct bytes name, stru
         json_member_text(&list->out, "endpoint", endpoint);
         buf_append_text(&list->out, ", ");
         json_member_text(&list->out, "access", access);
-        buf_printf(&list->out, ", \"rotating\": %s}", is_rotated ? "true" : "false");
+        buf_printf(&list->out, ", \"rotating\": %s, \"ephemeral\": %s}", is_rotated ? "true" : "false",
+                   is_ephemeral ? "true" : "false");
         return;
     }
     char name_text[NAME_BYTES], key_text[CURVE_TEXT_BYTES], more[NAME_BYTES];
-    snprintf(more, sizeof(more), "%s%s%.*s", is_rotated ? "and its previous key" : "",
-             is_rotated && access.length > 0 ? "; " : "", (int)access.length, (const char *)access.data);
+    snprintf(more, sizeof(more), "%s%s%.*s%s%s", is_rotated ? "and its previous key" : "",
+             is_rotated && access.length > 0 ? "; " : "", (int)access.length, (const char *)access.data,
+             is_ephemeral && (is_rotated || access.length > 0) ? "; " : "", is_ephemeral ? "ephemeral" : "");
     snprintf(name_text, sizeof(name_text), "%s/%.*s", role, (int)name.length, (const char *)name.data);
     snprintf(key_text, sizeof(key_text), "%.*s", (int)key.length, (const char *)key.data);
     const char *const cells[] = {name_text, key_text, more};
@@ -73,7 +75,7 @@ static void add_members(struct list *list, const struct proto_members *members)
     const struct bytes nowhere = {0};
     for (size_t i = 0; i < members->coordinators_count; i++) {
         const struct proto_view_coordinator *one = &members->coordinators[i];
-        add_row(list, "coordinator", one->name, one->key, one->endpoint, BYTES_LITERAL(""), false);
+        add_row(list, "coordinator", one->name, one->key, one->endpoint, BYTES_LITERAL(""), false, false);
     }
     for (uint64_t role = PROTO_MEMBER_ROUTER; role <= PROTO_MEMBER_OPERATOR; role++) {
         for (size_t i = 0; i < members->members_count; i++) {
@@ -82,7 +84,7 @@ static void add_members(struct list *list, const struct proto_members *members)
             if (one->role == role && one->key.length == CURVE_KEY_BYTES) {
                 crypto_z85_encode(key, one->key.data);
                 add_row(list, role_name(role), one->name, bytes_of_text(key), nowhere, access_name(role, one->access),
-                        one->former_key.length > 0);
+                        one->former_key.length > 0, one->ephemeral_s != 0);
             }
         }
     }

@@ -1,5 +1,8 @@
 /* cli/cluster/token: `shoal token`: tokens by which new hosts join a cluster. */
+#include <ctype.h>
+#include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -16,13 +19,16 @@
 #include "proto/directory.h"
 
 enum { OUTPUT_MAX = 1 << 20, ID_BYTES = 13, ID_KEY_BYTES = 6, TEXT_BYTES = 96, TTL_MAX_S = 31536000 };
+enum { USES_MAX = 1000000 };
+
+#define USES_UNLIMITED UINT32_MAX
 
 struct token_options {
     struct manage_options manage; /* the first, as its rows want it */
     int role;                     /* of the choices */
     int access;                   /* -1: not given */
-    const char *name, *ttl;
-    uint64_t ttl_s;
+    const char *name, *ttl, *uses, *ephemeral;
+    uint64_t ttl_s, uses_max, ephemeral_s; /* the last two as in cmd_token_put */
 };
 
 static const char *role_name(uint64_t role)
@@ -72,15 +78,19 @@ static bool is_here_only(const struct proto_ticket *ticket)
 static void print_token(const struct token_options *options, const struct proto_ticket *ticket,
                         const uint8_t key[CURVE_KEY_BYTES])
 {
-    char id[ID_BYTES], until[TIMES_BYTES];
+    char id[ID_BYTES], until[TIMES_BYTES], count[TEXT_BYTES] = "one";
     struct buf text;
     buf_init(&text, TICKET_TEXT_MAX);
     ticket_write(ticket, &text);
     crypto_hex(id, key, ID_KEY_BYTES);
-    fprintf(stderr, "token %s for one %s%s%s, valid until %s%s; on its host: shoal join TOKEN\n", id,
-            role_name(ticket->role), options->name != NULL ? " " : "", options->name != NULL ? options->name : "",
-            times_write(clock_wall_us() / 1000000 + options->ttl_s, until),
-            is_here_only(ticket) ? " (this machine only: the coordinators listen nowhere else)" : "");
+    if (options->uses_max != 0) {
+        snprintf(count, sizeof(count), "%s", options->uses_max == USES_UNLIMITED ? "any number of" : options->uses);
+    }
+    fprintf(stderr, "token %s for %s %s%s%s%s, valid until %s%s; on %s host: shoal join TOKEN\n", id, count,
+            role_name(ticket->role), options->uses_max != 0 ? "s" : "", options->name != NULL ? " " : "",
+            options->name != NULL ? options->name : "", times_write(clock_wall_us() / 1000000 + options->ttl_s, until),
+            is_here_only(ticket) ? " (this machine only: the coordinators listen nowhere else)" : "",
+            options->uses_max != 0 ? "each" : "its");
     if (options->manage.output == MANAGE_JSON) {
         printf("{\"id\": \"%s\", \"token\": \"%s\"}\n", id, buf_text(&text));
     } else {
@@ -122,13 +132,42 @@ static enum status create(struct manage *manage, struct error *error)
                                                 .role = role,
                                                 .name = bytes_of_text(name),
                                                 .access = (uint64_t)MAX_OF(options->access, 0),
-                                                .length_s = options->ttl_s};
+                                                .length_s = options->ttl_s,
+                                                .uses_max = options->uses_max,
+                                                .ephemeral_s = options->ephemeral_s};
     status = manage_propose(manage, PROTO_CMD_TOKEN_PUT, &command, error);
     if (status == STATUS_OK) {
         print_token(options, &ticket, public_key);
     }
     crypto_wipe(secret_key, sizeof(secret_key));
     return status;
+}
+
+static enum status check_reuse(struct token_options *options, struct error *error)
+{
+    char *end = NULL;
+    const bool is_unlimited = strcmp(options->uses, "unlimited") == 0;
+    const unsigned long long uses = strtoull(options->uses, &end, 10);
+    if (!is_unlimited && (!isdigit((unsigned char)options->uses[0]) || *end != '\0' || uses == 0 || uses > USES_MAX)) {
+        return error_set(error, STATUS_INVALID, "--uses must be a number from 1 to %d, or unlimited, not '%s'",
+                         USES_MAX, options->uses);
+    }
+    options->uses_max = is_unlimited ? USES_UNLIMITED : uses > 1 ? uses : 0;
+    if (options->ephemeral != NULL && (!times_parse_length(options->ephemeral, &options->ephemeral_s) ||
+                                       options->ephemeral_s == 0 || options->ephemeral_s > TTL_MAX_S)) {
+        return error_set(error, STATUS_INVALID,
+                         "--ephemeral must be a duration up to 365d, such as 15m or 1h, not '%s'", options->ephemeral);
+    }
+    if (options->uses_max != 0 && options->name != NULL) {
+        return error_set(error, STATUS_INVALID, "--name is for one member, so it can't be combined with --uses");
+    }
+    const bool is_admin = role_of(options) == PROTO_MEMBER_OPERATOR && options->access <= PROTO_ACCESS_ADMIN;
+    if ((options->uses_max != 0 || options->ephemeral_s != 0) &&
+        (is_admin || role_of(options) == PROTO_MEMBER_COORDINATOR)) {
+        return error_set(error, STATUS_INVALID,
+                         "--uses and --ephemeral are for routers, nodes, and operators with --access operate or read");
+    }
+    return STATUS_OK;
 }
 
 static enum status check(struct token_options *options, struct error *error)
@@ -143,7 +182,9 @@ static enum status check(struct token_options *options, struct error *error)
         return error_set(error, STATUS_INVALID, "--ttl must be a duration up to 365d, such as 30m, 1h or 7d, not '%s'",
                          options->ttl);
     }
-    return options->name != NULL ? manage_check_name("member", options->name, MEMBER_NAME_MAX, error) : STATUS_OK;
+    const enum status status =
+        options->name != NULL ? manage_check_name("member", options->name, MEMBER_NAME_MAX, error) : STATUS_OK;
+    return status == STATUS_OK ? check_reuse(options, error) : status;
 }
 
 static int token_create(int argc, char **argv)
@@ -157,6 +198,10 @@ static int token_create(int argc, char **argv)
          "What the new operator may do (default: admin)"},
         {"ttl", 0, OPTS_TEXT, offsetof(struct token_options, ttl), "1h", 0, 0, NULL, "TIME",
          "How long the token is valid: 30m, 1h, 7d"},
+        {"uses", 0, OPTS_TEXT, offsetof(struct token_options, uses), "1", 0, 0, NULL, "N",
+         "How many hosts may join with it, or unlimited"},
+        {"ephemeral", 0, OPTS_TEXT, offsetof(struct token_options, ephemeral), NULL, 0, 0, NULL, "TIME",
+         "Remove each member that joins with it once it has been silent for this long (default: never)"},
         MANAGE_DIR,
         {"output", 'o', OPTS_CHOICE, offsetof(struct manage_options, output), "table", 0, 0, "table|json", "FORMAT",
          "Output format: the token alone, or an object with id and token"},
@@ -164,10 +209,13 @@ static int token_create(int argc, char **argv)
     };
     static const struct opts opts = {
         .usage = "shoal token create --role ROLE [options]",
-        .summary = "Creates a single-use join token for a new host, and prints it.",
-        .details = "On that host, run shoal join TOKEN. Anyone with the token can join once: treat it as a password.\n"
+        .summary = "Creates a join token for new hosts, and prints it.",
+        .details = "On each host, run shoal join TOKEN. Anyone with the token can join, under a name that is free: "
+                   "treat it as "
+                   "a password.\n"
                    "\n" ACCESS_HELP "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal token create --role node --ttl 30m\n"
+                    "  shoal token create --role router --uses unlimited --ttl 90d --ephemeral 15m\n"
                     "  shoal token create --role operator --name bob --access read",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
@@ -186,6 +234,21 @@ static int token_create(int argc, char **argv)
 }
 
 /* ---- ls ---------------------------------------------------------------------------------------------------------- */
+
+static uint64_t uses_of(const struct proto_token *token)
+{
+    return token->uses_max != 0 ? token->uses : token->used_by.length > 0;
+}
+
+/* 0 is null. */
+static void add_count(struct buf *out, const char *name, uint64_t count)
+{
+    if (count != 0) {
+        buf_printf(out, ", \"%s\": %" PRIu64, name, count);
+    } else {
+        buf_printf(out, ", \"%s\": null", name);
+    }
+}
 
 static void show_json(const struct proto_members *members)
 {
@@ -207,6 +270,9 @@ static void show_json(const struct proto_members *members)
         json_member_text(&out, "used_by", token->used_by);
         buf_append_text(&out, ", ");
         json_member_time(&out, "used", token->used_s);
+        buf_printf(&out, ", \"uses\": %" PRIu64, uses_of(token));
+        add_count(&out, "uses_max", token->uses_max == USES_UNLIMITED ? 0 : MAX_OF(token->uses_max, (uint64_t)1));
+        add_count(&out, "ephemeral_s", token->ephemeral_s);
         buf_append_u8(&out, '}');
     }
     printf("[%s]\n", buf_text(&out));
@@ -215,20 +281,26 @@ static void show_json(const struct proto_members *members)
 
 static void show_table(const struct proto_members *members)
 {
-    const char *const head[] = {"TOKEN", "FOR", "EXPIRES", "USED BY"};
+    const char *const head[] = {"TOKEN", "FOR", "EXPIRES", "USED BY", "USES"};
     struct table *table = table_new(COUNT_OF(head));
     table_add(table, head);
     for (size_t i = 0; i < members->tokens_count; i++) {
         const struct proto_token *token = &members->tokens[i];
-        char id[ID_BYTES], role[TEXT_BYTES], expires[TIMES_BYTES], used_by[TEXT_BYTES];
+        char id[ID_BYTES], role[TEXT_BYTES], expires[TIMES_BYTES], used_by[TEXT_BYTES], uses[TEXT_BYTES];
         crypto_hex(id, token->key.data, ID_KEY_BYTES);
         const struct bytes access = access_name(token->role, token->access);
-        snprintf(role, sizeof(role), "%s%s%.*s%s%.*s", role_name(token->role), token->name.length > 0 ? "/" : "",
+        snprintf(role, sizeof(role), "%s%s%.*s%s%.*s%s", role_name(token->role), token->name.length > 0 ? "/" : "",
                  (int)token->name.length, (const char *)token->name.data, access.length > 0 ? ", " : "",
-                 (int)access.length, (const char *)access.data);
+                 (int)access.length, (const char *)access.data, token->ephemeral_s != 0 ? ", ephemeral" : "");
         snprintf(used_by, sizeof(used_by), "%.*s", (int)token->used_by.length, (const char *)token->used_by.data);
+        if (token->uses_max == USES_UNLIMITED) {
+            snprintf(uses, sizeof(uses), "%" PRIu64 " of unlimited", token->uses);
+        } else {
+            snprintf(uses, sizeof(uses), "%" PRIu64 " of %" PRIu64, uses_of(token),
+                     MAX_OF(token->uses_max, (uint64_t)1));
+        }
         const char *const cells[] = {id, role, times_write(token->expires_s, expires),
-                                     used_by[0] != '\0' ? used_by : "-"};
+                                     used_by[0] != '\0' ? used_by : "-", uses};
         table_add(table, cells);
     }
     table_print(table, stdout);
@@ -250,7 +322,7 @@ static int token_ls(int argc, char **argv)
     static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_OUTPUT, MANAGE_ASK_TIMEOUT};
     static const struct opts opts = {
         .usage = "shoal token ls [options]",
-        .summary = "Lists the join tokens and who has used them. The tokens themselves can't be shown.",
+        .summary = "Lists the join tokens and who used each last. The tokens themselves can't be shown.",
         .examples = "  shoal token ls",
         .entries = entries,
         .entries_count = COUNT_OF(entries)};

@@ -254,6 +254,7 @@ void control_heartbeat(struct control *control, const struct proto_heartbeat *he
     node->gives_files = heartbeat->giver.link.length > 0;
     node->assign_index = heartbeat->assign_index;
     node->level = heartbeat->level;
+    node->stops_in_s = heartbeat->stops_in_s;
     control->needs_index = needs_differ(node, heartbeat) ? 0 : control->needs_index;
     node->engines_count = MIN_OF(heartbeat->engines_count, (size_t)CONTROL_ENGINES_MAX);
     node->engines = mem_realloc_array(node->engines, node->engines_count, sizeof(*node->engines));
@@ -389,7 +390,7 @@ static void note_return(struct control_node *heard, const struct fsm_node *known
 }
 
 /* Judges everybody that the log knows; those that went silent for good go down, once. Of a node that rests, silence means
- * nothing. */
+ * nothing. One that has drained in order to exit is down once it is silent, and is no sign of a partition. */
 static void step_health(struct control *control, const struct fsm *fsm, uint64_t now_us,
                         struct control_commands *commands)
 {
@@ -399,7 +400,8 @@ static void step_health(struct control *control, const struct fsm *fsm, uint64_t
         const struct fsm_node *known = FSM_AT(fsm->nodes, fsm_node, i);
         const struct control_node *heard = control_node(control, known->name);
         nodes[i].heard_us = heard != NULL ? heard->heard_us : 0;
-        nodes[i].logged_down = known->state == PROTO_NODE_DOWN || known->wish == PROTO_WISH_RESTING;
+        nodes[i].logged_down = known->state == PROTO_NODE_DOWN || known->wish == PROTO_WISH_RESTING ||
+                               (known->stopping && fsm_node_is_empty(fsm, known->name));
     }
     struct health_verdict verdict = health_judge(&control->health, nodes, count, control->leading_since_us, now_us);
     control->frozen = verdict.frozen;
@@ -411,7 +413,7 @@ static void step_health(struct control *control, const struct fsm *fsm, uint64_t
             heard->health = nodes[i].state;
             note_return(heard, known, now_us);
         }
-        if (!nodes[i].logged_down && nodes[i].state == HEALTH_DOWN) {
+        if (known->state != PROTO_NODE_DOWN && known->wish != PROTO_WISH_RESTING && nodes[i].state == HEALTH_DOWN) {
             const struct proto_view_node node = {
                 .name = bytes_of_text(known->name),
                 .state = PROTO_NODE_DOWN,
@@ -606,6 +608,7 @@ void control_step(struct control *control, const struct fsm *fsm, uint64_t now_u
     control_step_power(control, fsm, now_us, commands);
     step_heard(control, fsm, now_us, commands);
     step_rests(control, fsm, commands);
+    control_step_stops(control, fsm, commands);
     step_replicas(control, fsm, commands);
     control_step_rollouts(control, fsm, now_us, commands);
     control_step_adapters(control, fsm, commands);

@@ -126,7 +126,8 @@ struct control_node {
     char dials[SERVER_PATTERNS_BYTES_MAX + 1]; /* servers that it may attach to */
     struct control_check *checks;              /* the last that it told */
     size_t checks_count;
-    uint64_t sequence; /* of the last heartbeat */
+    uint64_t sequence;   /* of the last heartbeat */
+    uint64_t stops_in_s; /* its agent is about to exit; 0: it is not */
     uint64_t heard_us;
     uint64_t begun_us;   /* this incarnation was heard first */
     uint64_t older_us;   /* an older one spoke long after that; 0: never */
@@ -241,6 +242,7 @@ struct control_command {
     union {
         struct proto_cmd_node cmd_node;
         struct proto_cmd_node_wish cmd_node_wish;
+        struct proto_cmd_node_stop cmd_node_stop;
         struct proto_cmd_node_sleep cmd_node_sleep;
         struct proto_cmd_model_rest cmd_model_rest;
         struct proto_cmd_place cmd_place;
@@ -302,6 +304,8 @@ MUST_CHECK enum status control_check_rest(const struct fsm *fsm, const char *nod
 /* Whether the node may be forgotten: it has been silent. BUSY: it is there; UNREACHABLE: this leader can't know yet. */
 MUST_CHECK enum status control_check_remove(const struct control *control, const char *node, bool is_dead,
                                             uint64_t now_us, struct error *error);
+/* What the node's agent is told of the drain that it has asked for. */
+enum proto_stop_state control_stop_state(const struct control *control, const struct fsm *fsm, const char *node);
 /* Whether it has been examined and this leader was not told yet what was found. */
 bool control_wants_checks(const struct control *control, const char *node);
 
@@ -327,6 +331,8 @@ struct control_restless {
     bool *moves; /* [replicas of the state]: placement finds it other nodes in this step */
     bool any_moves, any_waits;
 };
+/* control_stops.c */
+void control_step_stops(const struct control *control, const struct fsm *fsm, struct control_commands *commands);
 /* control_chains.c */
 void control_step_chains(struct control *control, const struct fsm *fsm, uint64_t now_us,
                          struct control_commands *commands, struct control_restless *restless);

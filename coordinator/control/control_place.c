@@ -515,13 +515,23 @@ bool control_bears_loss(const struct control *control, const struct fsm *fsm, ch
     return why[0] == '\0';
 }
 
+static bool is_on_stopping_node(const struct fsm *fsm, const struct fsm_replica *replica)
+{
+    bool is = false;
+    for (size_t i = 0; i < replica->stages_count && !is; i++) {
+        const struct fsm_node *node = fsm_node(fsm, replica->stages[i].node);
+        is = node != NULL && node->stopping;
+    }
+    return is;
+}
+
 /* Whether another one serves the model while the node rests. */
 static bool is_served_beside(const struct fsm *fsm, const struct fsm_replica *replica, const char *node)
 {
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *other = FSM_AT(fsm->replicas, fsm_replica, i);
         if (strcmp(other->model, replica->model) == 0 && other->state == PROTO_REPLICA_READY && !other->leaving &&
-            !fsm_replica_is_on(other, node) && !fsm_replica_rests(fsm, other)) {
+            !fsm_replica_is_on(other, node) && !fsm_replica_rests(fsm, other) && !is_on_stopping_node(fsm, other)) {
             return true;
         }
     }

@@ -37,6 +37,7 @@ struct proto_member roster_told(const struct roster_member *member)
 {
     return (struct proto_member){.role = member->role,
                                  .access = member->access,
+                                 .ephemeral_s = member->ephemeral_s,
                                  .name = bytes_of_text(member->name),
                                  .key = bytes_of(member->key, sizeof(member->key)),
                                  .former_key = member->is_rotated && !member->is_former
@@ -56,6 +57,7 @@ static void add_logged(struct roster *roster, const struct fsm_member *from, boo
     fill(to, from->role, fsm_member_name(from), is_former ? from->former_key : from->key);
     to->is_logged = true;
     to->access = from->access;
+    to->ephemeral_s = from->ephemeral_s;
     to->is_unlisted =
         from->from_file && !is_former && roster->seeds_count > 0; /* `shoal join` writes a file without any */
     to->is_rotated = from->is_rotated;
@@ -68,6 +70,7 @@ static void remember_heard(struct roster *roster, const struct roster *before)
     for (size_t i = 0; i < roster->count; i++) {
         const struct roster_member *known = roster_find(before, roster->list[i].key);
         roster->list[i].heard_us = known != NULL ? known->heard_us : 0;
+        roster->list[i].listed_us = known != NULL ? known->listed_us : 0;
     }
 }
 
@@ -148,6 +151,7 @@ void roster_slept(struct roster *roster, uint64_t slept_us)
 {
     for (size_t i = 0; i < roster->count; i++) {
         roster->list[i].heard_us += roster->list[i].heard_us > 0 ? slept_us : 0;
+        roster->list[i].listed_us += roster->list[i].listed_us > 0 ? slept_us : 0;
     }
 }
 
@@ -168,6 +172,32 @@ const struct roster_member *roster_settled(const struct roster *roster, uint64_t
         }
     }
     return NULL;
+}
+
+static bool is_excused(const struct fsm *fsm, const struct roster_member *member)
+{
+    const struct fsm_node *node = member->role == PROTO_MEMBER_NODE ? fsm_node(fsm, member->name) : NULL;
+    return node != NULL && (node->sleep != PROTO_SLEEP_NONE || node->wish == PROTO_WISH_RESTING);
+}
+
+const struct roster_member *roster_expired(struct roster *roster, const struct fsm *fsm, uint64_t since_us,
+                                           uint64_t now_us)
+{
+    const struct roster_member *expired = NULL;
+    for (size_t i = 0; i < roster->count; i++) {
+        struct roster_member *member = &roster->list[i];
+        if (member->ephemeral_s == 0 || member->is_former) {
+            continue;
+        }
+        member->listed_us = member->listed_us == 0 || is_excused(fsm, member) ? now_us : member->listed_us;
+        const struct roster_member *former = member->is_rotated ? roster_find(roster, member->former_key) : NULL;
+        const uint64_t heard_us = MAX_OF(member->heard_us, former != NULL ? former->heard_us : 0);
+        const uint64_t known_us = MAX_OF(member->listed_us, since_us);
+        if (expired == NULL && now_us >= MAX_OF(heard_us, known_us) + member->ephemeral_s * 1000000) {
+            expired = member;
+        }
+    }
+    return expired;
 }
 
 const struct roster_member *roster_find(const struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES])

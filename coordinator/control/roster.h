@@ -22,6 +22,8 @@ struct roster_member {
     bool is_rotated, is_former; /* this member has two keys for now; this is the one that goes */
     uint8_t former_key[FSM_CURVE_KEY_BYTES];
     uint64_t heard_us; /* its program spoke with this key; 0: it did not */
+    uint64_t ephemeral_s;
+    uint64_t listed_us; /* when roster_expired first saw it: silence counts from then on */
 };
 
 struct roster {
@@ -45,6 +47,10 @@ void roster_hear(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], 
 void roster_slept(struct roster *roster, uint64_t slept_us);
 /* A former key that nobody needs any more; NULL: there is none. since_us: we can judge silence from then on. */
 const struct roster_member *roster_settled(const struct roster *roster, uint64_t since_us, uint64_t now_us);
+/* An ephemeral member that has been silent for its time; NULL: there is none. A node that sleeps or is in maintenance is not
+ * silent. since_us: as above. */
+const struct roster_member *roster_expired(struct roster *roster, const struct fsm *fsm, uint64_t since_us,
+                                           uint64_t now_us);
 const struct roster_member *roster_find(const struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES]);
 struct proto_member roster_told(const struct roster_member *member); /* its texts are the member's own */
 

@@ -188,6 +188,26 @@ static void settle_rotation(struct shell *shell)
     }
 }
 
+static void expire_member(struct shell *shell)
+{
+    const struct fsm *fsm = &shell->fsm;
+    const struct roster_member *member =
+        roster_expired(&shell->roster, fsm, shell->control.leading_since_us, loop_now_us(&shell->loop));
+    if (member == NULL) {
+        return;
+    }
+    LOG_I("control", "member_expired", "role=%s name=%s", fsm_role_name(member->role), log_quoted(member->name));
+    for (size_t i = 0; member->role == PROTO_MEMBER_ROUTER && i < fsm->ledgers.count; i++) {
+        const struct fsm_ledger *ledger = FSM_AT(fsm->ledgers, fsm_ledger, i);
+        if (strcmp(ledger->router, member->name) == 0 && fsm_ledger_holds(fsm, ledger)) {
+            LOG_W("control", "leases_held", "router=%s detail=\"it is gone: `shoal budget release %s` frees them\"",
+                  log_quoted(member->name), ledger->name);
+        }
+    }
+    const struct proto_cmd_member_expire command = {.key = bytes_of(member->key, sizeof(member->key))};
+    propose_upkeep(shell, PROTO_CMD_MEMBER_EXPIRE, &command);
+}
+
 void shell_hear_incarnation(struct shell *shell, uint64_t incarnation)
 {
     if (shell->leading && upkeep_is_outranked(&shell->fsm, incarnation)) {
@@ -244,6 +264,7 @@ static void step_upkeep(struct shell *shell)
     propose_members(shell);
     shell_log_claims(shell);
     settle_rotation(shell);
+    expire_member(shell);
 }
 
 /* Steps the control loop from applied state: never while its own commands are outstanding. */

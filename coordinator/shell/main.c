@@ -89,6 +89,7 @@ int main(int argc, char **argv)
     int exit_code;
     terminal_fill_standard();
     service_ignore_hangup();
+    service_heed_term();
     if (!opts_take(&options_table, "shoal-coordinator", argc, argv, &options, NULL, NULL, &exit_code))
         return exit_code;
     options.origin = (struct service_origin){&options_table, argc, argv};

@@ -63,6 +63,13 @@ static void print(void *context, struct buf *out)
     metrics_free(cluster);
 }
 
+static const char *lacks(void *context)
+{
+    struct shell *shell = context;
+    const uint64_t recent_ms = 1000 + 3 * (uint64_t)shell->options.election_ms;
+    return shell_contact_ms(shell, loop_now_us(&shell->loop)) < recent_ms ? NULL : "no contact with a quorum";
+}
+
 void shell_time_syncs(struct shell *shell, struct replog_config *config)
 {
     shell->metrics = metrics_new();
@@ -77,8 +84,11 @@ void shell_time_syncs(struct shell *shell, struct replog_config *config)
 
 void shell_open_metrics(struct shell *shell)
 {
-    const struct scrape_config config = {
-        .address = shell->options.metrics, .state = shell->options.state, .context = shell, .print = print};
+    const struct scrape_config config = {.address = shell->options.metrics,
+                                         .state = shell->options.state,
+                                         .context = shell,
+                                         .print = print,
+                                         .lacks = lacks};
     process_facts(shell->metrics, SHOAL_VERSION, shell->options.state);
     shell->scrape = scrape_open(&shell->loop, &config);
 }

@@ -105,7 +105,8 @@ static void on_heartbeat(struct shell *shell, const struct member *from, uint64_
                                        .index = shell->fsm.index,
                                        .sequence = heartbeat->sequence,
                                        .wall_us = clock_wall_us(),
-                                       .wants_checks = control_wants_checks(&shell->control, from->name)};
+                                       .wants_checks = control_wants_checks(&shell->control, from->name),
+                                       .stop = control_stop_state(&shell->control, &shell->fsm, from->name)};
         shell_send(shell, channel, PROTO_VIEW_SAME, &same); /* the agent looks for a leader when nobody answers */
         return;
     }
@@ -157,7 +158,7 @@ static void pass_on(struct shell *shell, uint64_t channel, struct proto_message 
     }
 }
 
-static uint64_t contact_ms(const struct shell *shell, uint64_t now_us)
+uint64_t shell_contact_ms(const struct shell *shell, uint64_t now_us)
 {
     struct contact contact = {
         .leading = shell->leading, .led_us = shell->led_us, .election_us = (uint64_t)shell->options.election_ms * 1000};
@@ -261,7 +262,7 @@ static void on_view_ask(struct shell *shell, const struct member *from, uint64_t
     const struct proto_view_same same = {.incarnation = fsm->incarnation,
                                          .index = fsm->view_index,
                                          .sequence = ask->sequence,
-                                         .contact_ms = contact_ms(shell, now_us),
+                                         .contact_ms = shell_contact_ms(shell, now_us),
                                          .leading = shell->leading};
     shell_send(shell, channel, PROTO_VIEW_SAME, &same);
 }

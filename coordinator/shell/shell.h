@@ -226,6 +226,8 @@ void shell_log_claims(struct shell *shell); /* those that the state lacks */
 void shell_received(void *context, const struct bus_peer *peer, struct bytes frame);
 /* Whoever does not get it asks again. */
 void shell_send(struct shell *shell, uint64_t channel, enum proto_opcode opcode, const void *message);
+/* Since this coordinator was last in contact with a quorum. */
+uint64_t shell_contact_ms(const struct shell *shell, uint64_t now_us);
 void shell_answer_not_leader(struct shell *shell, uint64_t channel); /* but who does, as far as is known */
 
 /* members.c: who may speak. */

@@ -204,6 +204,9 @@ static void apply_place(struct fsm *fsm, const struct proto_message *message, ui
     case PROTO_CMD_NODE_WISH:
         fsm_apply_node_wish(fsm, &any->cmd_node_wish, wall_s, outcome);
         break;
+    case PROTO_CMD_NODE_STOP:
+        fsm_apply_node_stop(fsm, &any->cmd_node_stop, outcome);
+        break;
     case PROTO_CMD_NODE_REMOVE:
         fsm_apply_node_remove(fsm, &any->cmd_node_remove, outcome);
         break;
@@ -242,6 +245,9 @@ static bool apply_member(struct fsm *fsm, const struct proto_message *message, c
         return true;
     case PROTO_CMD_MEMBER_REMOVE:
         fsm_apply_member_remove(fsm, &any->cmd_member_remove, entry->who, outcome);
+        return true;
+    case PROTO_CMD_MEMBER_EXPIRE:
+        fsm_apply_member_expire(fsm, &any->cmd_member_expire, outcome);
         return true;
     case PROTO_CMD_MEMBER_ACCESS:
         fsm_apply_member_access(fsm, &any->cmd_member_access, entry->who, outcome);

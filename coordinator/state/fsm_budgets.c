@@ -501,6 +501,18 @@ static uint64_t money_held(const struct fsm *fsm, struct bytes ledger)
     return held;
 }
 
+bool fsm_ledger_holds(const struct fsm *fsm, const struct fsm_ledger *ledger)
+{
+    bool holds = ledger->awaited;
+    for (size_t i = 0; !holds && ledger->purses > 0 && i < fsm->windows.count; i++) {
+        const struct fsm_window *window = FSM_AT(fsm->windows, fsm_window, i);
+        const struct purse *purse = fsm_purse(window, bytes_of(ledger->id, LEDGER_BYTES));
+        holds =
+            purse != NULL && purse->ceiling > purse->spent && window->window == purse_window(window->kind, fsm->hour);
+    }
+    return holds;
+}
+
 void fsm_apply_ledger_release(struct fsm *fsm, const struct proto_cmd_ledger_release *command,
                               struct fsm_outcome *outcome)
 {

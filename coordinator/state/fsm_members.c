@@ -5,7 +5,9 @@
  * remembered: no file brings it back, but an operator can.
  *
  * A member changes its key by itself: it proves who it is with the one that it has. Both hold until its program has been heard
- * with the new one and is silent with the other. */
+ * with the new one and is silent with the other.
+ *
+ * An ephemeral member expires when the leader has not heard it for its time. That revokes nothing: its key may join again. */
 #include <stdio.h>
 #include <string.h>
 
@@ -170,6 +172,7 @@ void fsm_put_member(struct fsm *fsm, const struct proto_member *from, struct fsm
     if (!was_there && member->role == PROTO_MEMBER_OPERATOR) { /* a repeated put must not make an admin */
         member->access = (enum proto_access)from->access;
     }
+    member->ephemeral_s = was_there ? member->ephemeral_s : from->ephemeral_s;
     if (was_there && fsm_member_of_key(fsm, from->key.data) == member) {
         return;
     }
@@ -208,6 +211,7 @@ void fsm_apply_member_access(struct fsm *fsm, const struct proto_cmd_member_acce
         fsm_refuse(outcome, STATUS_DENIED, "%s can't lower its own access: let another admin do it", name);
     } else {
         member->access = (enum proto_access)command->access;
+        member->ephemeral_s = demotes ? member->ephemeral_s : 0; /* admins don't expire */
         fsm->members_index = fsm->index;
     }
 }
@@ -260,6 +264,26 @@ void fsm_apply_member_remove(struct fsm *fsm, const struct proto_cmd_member_remo
     }
     remember_keys(fsm, member);
     fsm_table_remove(&fsm->members, name);
+    touch_members(fsm, role);
+}
+
+/* A router's ledgers stay, with their usage and their leases: only an operator knows that it spends no more. */
+void fsm_apply_member_expire(struct fsm *fsm, const struct proto_cmd_member_expire *command,
+                             struct fsm_outcome *outcome)
+{
+    const struct fsm_member *member =
+        command->key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(fsm, command->key.data) : NULL;
+    if (member == NULL || member->ephemeral_s == 0 || is_last_admin(fsm, member)) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "no ephemeral member has that key");
+        return;
+    }
+    const enum proto_member_role role = member->role;
+    const char *name = fsm_member_name(member);
+    if (role == PROTO_MEMBER_NODE && fsm_node(fsm, name) != NULL) {
+        fsm_apply_node_remove(fsm, &(struct proto_cmd_node_remove){.name = bytes_of_text(name), .is_dead = true},
+                              outcome);
+    }
+    fsm_table_remove(&fsm->members, member->name);
     touch_members(fsm, role);
 }
 
@@ -340,6 +364,7 @@ bool fsm_member_take(struct fsm *fsm, const struct proto_member *from)
     struct fsm_member *member = fsm_table_put(&fsm->members, name, sizeof(*member));
     member->role = (enum proto_member_role)from->role;
     member->from_file = from->from_file;
+    member->ephemeral_s = from->ephemeral_s;
     member->access = (enum proto_access)from->access;
     memcpy(member->key, from->key.data, sizeof(member->key));
     member->is_rotated = from->former_key.length == FSM_CURVE_KEY_BYTES;
@@ -369,6 +394,7 @@ struct proto_member *fsm_members_told(const struct fsm *fsm, struct arena *arena
             .key = bytes_of(from->key, sizeof(from->key)),
             .from_file = from->from_file,
             .access = from->access,
+            .ephemeral_s = from->ephemeral_s,
             .former_key = from->is_rotated ? bytes_of(from->former_key, sizeof(from->former_key)) : (struct bytes){0}};
     }
     return list;

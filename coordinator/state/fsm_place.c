@@ -199,6 +199,9 @@ void fsm_apply_node(struct fsm *fsm, const struct proto_cmd_node *command, struc
     if (node->wish == PROTO_WISH_RESTING && state != PROTO_NODE_DOWN && from->incarnation != node->incarnation) {
         fsm_end_rest(fsm, node);
     }
+    if (node->stopping && from->incarnation != node->incarnation) {
+        fsm_end_stop(fsm, node);
+    }
     bool differs = !was_there || node->state != state;
     node->state = state;
     node->sleep = state == PROTO_NODE_DOWN ? node->sleep : PROTO_SLEEP_NONE;

@@ -3,9 +3,12 @@
  *
  * A node that rests is about to start anew, with newer programs perhaps. It is told to run nothing, and so are the other nodes
  * of chains that it has a stage of; all of it stays placed where it is. The rest ends with the next incarnation of its agent, or
- * when the leader says that it has taken too long. */
+ * when the leader says that it has taken too long.
+ *
+ * A node whose agent is about to exit drains. Its next agent gets back what operators wanted of it. */
 #include <string.h>
 
+#include "base/check.h"
 #include "coordinator/state/fsm_rules.h"
 
 static struct fsm_node *find_node(struct fsm *fsm, struct bytes text, struct fsm_outcome *outcome)
@@ -93,7 +96,9 @@ void fsm_apply_node_wish(struct fsm *fsm, const struct proto_cmd_node_wish *comm
         forget_substitutes(fsm, node->name);
     }
     const bool rested = node->wish == PROTO_WISH_RESTING;
-    bool differs = node->wish != (enum proto_node_wish)command->wish;
+    bool differs = node->wish != (enum proto_node_wish)command->wish || node->stopping;
+    node->stopping = false; /* an agent that is still about to exit asks again */
+    node->wish_after = PROTO_WISH_OPEN;
     node->wish = (enum proto_node_wish)command->wish;
     differs |= fsm_take(&node->drain_end_s, has_end ? wall_s + command->deadline_s : 0);
     differs |= fsm_take_flag(&node->accepts_loss, drains && command->accepts_loss);
@@ -107,6 +112,37 @@ void fsm_apply_node_wish(struct fsm *fsm, const struct proto_cmd_node_wish *comm
     if (differs) {
         fsm_touch(fsm);
     }
+}
+
+void fsm_apply_node_stop(struct fsm *fsm, const struct proto_cmd_node_stop *command, struct fsm_outcome *outcome)
+{
+    struct fsm_node *node = find_node(fsm, command->name, outcome);
+    if (node == NULL) {
+        return;
+    }
+    if (node->incarnation != command->incarnation || node->wish == PROTO_WISH_RESTING) {
+        fsm_refuse(outcome, STATUS_CONFLICT, "%s has another agent, or is in maintenance", node->name);
+        return;
+    }
+    forget_substitutes(fsm, node->name);
+    node->wish_after = node->stopping ? node->wish_after : node->wish;
+    node->stopping = true;
+    node->wish = PROTO_WISH_DRAINING;
+    node->drain_end_s = node->drain_end_s != 0 ? MIN_OF(node->drain_end_s, command->drain_end_s) : command->drain_end_s;
+    node->accepts_loss = node->accepts_loss || command->accepts_loss;
+    fsm_touch(fsm);
+}
+
+void fsm_end_stop(struct fsm *fsm, struct fsm_node *node)
+{
+    node->wish = node->wish_after;
+    node->wish_after = PROTO_WISH_OPEN;
+    node->stopping = false;
+    if (node->wish != PROTO_WISH_DRAINING) {
+        node->drain_end_s = 0;
+        node->accepts_loss = false;
+    }
+    fsm_touch(fsm);
 }
 
 /* What it ran is lost for the log, and placed again in a new epoch: should the node come back, it ends what it has. */

@@ -43,6 +43,8 @@ static bool take_nodes(struct fsm *fsm, const struct proto_view_node *list, size
         node->wish = (enum proto_node_wish)from->wish;
         node->drain_end_s = from->drain_end_s;
         node->accepts_loss = from->accepts_loss;
+        node->stopping = from->stopping;
+        node->wish_after = (enum proto_node_wish)from->wish_after;
         node->copies = from->copies;
         node->power = (enum proto_power_mode)from->power;
         node->sleep = (enum proto_sleep_state)from->sleep;

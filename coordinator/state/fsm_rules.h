@@ -144,8 +144,6 @@ void fsm_apply_budget_remove(struct fsm *fsm, const struct proto_cmd_budget_remo
 void fsm_apply_purses(struct fsm *fsm, const struct proto_cmd_purses *command, struct fsm_outcome *outcome);
 void fsm_apply_ledger_release(struct fsm *fsm, const struct proto_cmd_ledger_release *command,
                               struct fsm_outcome *outcome);
-/* Closes those of the router's ledgers that hold nothing, so that no restore waits for them. */
-void fsm_close_empty_ledgers(struct fsm *fsm, const char *router);
 struct fsm_window *fsm_window_find(const struct fsm *fsm, struct bytes owner, enum purse_kind kind, uint64_t window);
 /* "tenant/NAME" or "key/ID". */
 struct fsm_owner {

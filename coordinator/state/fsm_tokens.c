@@ -1,4 +1,5 @@
-/* coordinator/state/fsm_tokens.c: join tokens: made by operators, spent once, by the first program that comes with one.
+/* coordinator/state/fsm_tokens.c: join tokens: made by operators, and spent by the first program that comes with one. A
+ * reusable one admits several, each under a name that is free and with a key that nobody has removed.
  *
  * A token that is spent stays for a while, with who has it: an answer may have been lost, and whoever asks again hears the same; and
  * the next one hears why it is refused. One that is over is forgotten a day later, or when there is no room. */
@@ -18,10 +19,16 @@ const struct fsm_token *fsm_token_of_key(const struct fsm *fsm, const uint8_t ke
     return token != NULL && memcmp(token->key, key, sizeof(token->key)) == 0 ? token : NULL;
 }
 
+static bool is_spent(const struct fsm_token *token)
+{
+    return token->uses_max == 0 ? token->used_by[0] != '\0'
+                                : token->uses_max != FSM_USES_UNLIMITED && token->uses >= token->uses_max;
+}
+
 /* Since when nobody can use it any more. */
 static uint64_t end_of(const struct fsm_token *token)
 {
-    return token->used_by[0] != '\0' ? token->used_s : token->expires_s;
+    return is_spent(token) ? token->used_s : token->expires_s;
 }
 
 static void forget_old(struct fsm *fsm, uint64_t wall_s)
@@ -43,6 +50,12 @@ void fsm_apply_token_put(struct fsm *fsm, const struct proto_cmd_token_put *comm
         fsm_refuse(outcome, STATUS_INVALID, "a token needs a key, a role and a time");
         return;
     }
+    if ((command->uses_max != 0 || command->ephemeral_s != 0) &&
+        (command->role == PROTO_MEMBER_COORDINATOR ||
+         (command->role == PROTO_MEMBER_OPERATOR && command->access == PROTO_ACCESS_ADMIN))) {
+        fsm_refuse(outcome, STATUS_INVALID, "a token for a coordinator or an admin can't be reusable or ephemeral");
+        return;
+    }
     if (wall_s == 0) {
         fsm_refuse(outcome, STATUS_BUSY, "the coordinators have not agreed on the time yet: try again in a moment");
         return;
@@ -61,6 +74,8 @@ void fsm_apply_token_put(struct fsm *fsm, const struct proto_cmd_token_put *comm
         FSM_SET(token->member, command->name);
         token->created_s = wall_s;
         token->expires_s = wall_s + command->length_s;
+        token->uses_max = command->uses_max;
+        token->ephemeral_s = command->ephemeral_s;
         fsm->members_index = fsm->index;
     }
 }
@@ -76,11 +91,19 @@ void fsm_apply_token_remove(struct fsm *fsm, const struct proto_cmd_token_remove
     fsm->members_index = fsm->index;
 }
 
+static struct proto_member member_of(const struct fsm_token *token, const struct proto_cmd_join *command)
+{
+    return (struct proto_member){.role = token->role,
+                                 .name = command->name,
+                                 .key = command->key,
+                                 .access = token->access,
+                                 .ephemeral_s = token->ephemeral_s};
+}
+
 static bool may_put(const struct fsm *fsm, const struct fsm_token *token, const struct proto_cmd_join *command,
                     struct fsm_outcome *outcome)
 {
-    const struct proto_member member = {
-        .role = token->role, .name = command->name, .key = command->key, .access = token->access};
+    const struct proto_member member = member_of(token, command);
     const struct proto_cmd_coordinator_put coordinator = {command->name, command->key, command->endpoint};
     return token->role == PROTO_MEMBER_COORDINATOR ? fsm_may_put_coordinator(fsm, &coordinator, outcome)
                                                    : fsm_may_put_member(fsm, &member, outcome);
@@ -89,8 +112,7 @@ static bool may_put(const struct fsm *fsm, const struct fsm_token *token, const 
 static void put(struct fsm *fsm, const struct fsm_token *token, const struct proto_cmd_join *command,
                 struct fsm_outcome *outcome)
 {
-    const struct proto_member member = {
-        .role = token->role, .name = command->name, .key = command->key, .access = token->access};
+    const struct proto_member member = member_of(token, command);
     const struct proto_cmd_coordinator_put coordinator = {command->name, command->key, command->endpoint};
     if (token->role == PROTO_MEMBER_COORDINATOR) {
         fsm_apply_coordinator_put(fsm, &coordinator, outcome);
@@ -107,6 +129,27 @@ static bool is_repetition(const struct fsm *fsm, const struct fsm_token *token, 
            (fsm_member_of_key(fsm, token->used_key) != NULL || fsm_coordinator_of_key(fsm, token->used_key) != NULL);
 }
 
+/* Everybody who has joined with it may ask again, and that uses nothing up. */
+static bool is_member_already(const struct fsm *fsm, const struct fsm_token *token,
+                              const struct proto_cmd_join *command)
+{
+    const struct fsm_member *member =
+        command->key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(fsm, command->key.data) : NULL;
+    return member != NULL && member->role == token->role &&
+           bytes_equal(command->name, bytes_of_text(fsm_member_name(member)));
+}
+
+/* A host that joins at each of its starts would undo its removal. With a token's key, it would get that token's joins. */
+static bool may_reuse(const struct fsm *fsm, const struct proto_cmd_join *command, struct fsm_outcome *outcome)
+{
+    if (fsm_key_was_removed(fsm, command->key.data)) {
+        fsm_refuse(outcome, STATUS_DENIED, "this key was removed from the cluster: delete it to join with a new one");
+    } else if (fsm_token_of_key(fsm, command->key.data) != NULL) {
+        fsm_refuse(outcome, STATUS_EXISTS, "that key is a token's");
+    }
+    return outcome->status == STATUS_OK;
+}
+
 bool fsm_wants_join(const struct fsm *fsm, const struct proto_cmd_join *command, struct fsm_outcome *outcome)
 {
     const struct fsm_token *token =
@@ -114,7 +157,12 @@ bool fsm_wants_join(const struct fsm *fsm, const struct proto_cmd_join *command,
     *outcome = (struct fsm_outcome){.status = STATUS_OK, .index = fsm->index};
     if (token == NULL) {
         fsm_refuse(outcome, STATUS_NOT_FOUND, "there is no such token any more");
-    } else if (token->used_by[0] != '\0') {
+    } else if (token->uses_max != 0 && is_member_already(fsm, token, command)) {
+        return false;
+    } else if (token->uses_max != 0 && is_spent(token)) {
+        fsm_refuse(outcome, STATUS_DENIED, "the token is used up: %llu have joined with it",
+                   (unsigned long long)token->uses);
+    } else if (is_spent(token)) {
         if (!is_repetition(fsm, token, command)) {
             fsm_refuse(outcome, STATUS_DENIED, "%s %s has joined with this token: each is for one",
                        fsm_role_name(token->role), token->used_by);
@@ -126,7 +174,7 @@ bool fsm_wants_join(const struct fsm *fsm, const struct proto_cmd_join *command,
     } else if (token->member[0] != '\0' && !bytes_equal(command->name, bytes_of_text(token->member))) {
         fsm_refuse(outcome, STATUS_DENIED, "the token is for %s %s alone", fsm_role_name(token->role), token->member);
     } else {
-        return may_put(fsm, token, command, outcome);
+        return may_put(fsm, token, command, outcome) && (token->uses_max == 0 || may_reuse(fsm, command, outcome));
     }
     return false;
 }
@@ -144,6 +192,7 @@ void fsm_apply_join(struct fsm *fsm, const struct proto_cmd_join *command, struc
         FSM_SET(token->used_by, command->name);
         memcpy(token->used_key, command->key.data, sizeof(token->used_key));
         token->used_s = command->wall_s;
+        token->uses += token->uses_max != 0 && token->uses < UINT32_MAX;
     }
 }
 
@@ -167,6 +216,9 @@ bool fsm_token_take(struct fsm *fsm, const struct proto_token *from)
     token->expires_s = from->expires_s;
     FSM_SET(token->used_by, from->used_by);
     token->used_s = from->used_s;
+    token->uses_max = from->uses_max;
+    token->uses = from->uses;
+    token->ephemeral_s = from->ephemeral_s;
     if (from->used_by.length > 0) {
         memcpy(token->used_key, from->used_key.data, sizeof(token->used_key));
     }
@@ -186,6 +238,9 @@ void fsm_tokens_told(const struct fsm *fsm, struct proto_token *out)
                                       .expires_s = from->expires_s,
                                       .used_by = bytes_of_text(from->used_by),
                                       .used_key = bytes_of(from->used_key, is_used ? sizeof(from->used_key) : 0),
-                                      .used_s = from->used_s};
+                                      .used_s = from->used_s,
+                                      .uses_max = from->uses_max,
+                                      .uses = from->uses,
+                                      .ephemeral_s = from->ephemeral_s};
     }
 }

@@ -43,6 +43,8 @@ static void fill_nodes(const struct fsm *fsm, struct arena *arena, struct proto_
             .wish = from->wish,
             .drain_end_s = from->drain_end_s,
             .accepts_loss = from->accepts_loss,
+            .stopping = from->stopping,
+            .wish_after = from->wish_after,
             .labels = fsm_labels_told(&from->labels, arena),
             .labels_count = from->labels.count,
             .devices = fsm_devices_told(from, arena),

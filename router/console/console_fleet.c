@@ -65,7 +65,7 @@ static const struct proto_node_report *report_of(const struct console_fleet *fle
 /* Serving, idle, out of service on purpose, or faulty. */
 static char health_of(const struct proto_status_row *row, const struct proto_node_report *node)
 {
-    static const char *const resting[] = {"cordoned", "draining", "drained", "resting", "asleep", "waking"};
+    static const char *const resting[] = {"cordoned", "draining", "drained", "stopped", "resting", "asleep", "waking"};
     for (size_t i = 0; i < COUNT_OF(resting); i++) {
         if (is(row->state, resting[i])) {
             return 'o';

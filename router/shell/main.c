@@ -131,6 +131,7 @@ int main(int argc, char **argv)
     int exit_code;
     terminal_fill_standard();
     service_ignore_hangup();
+    service_heed_term();
     handover_begin();
     if (!opts_take(&options_table, "shoal-router", argc, argv, &options, NULL, NULL, &exit_code))
         return exit_code;

@@ -214,6 +214,12 @@ static void print_metrics(void *context, struct buf *out)
     router_print_metrics(shell->router, loop_now_us(&shell->loop), out);
 }
 
+static const char *lacks_for_probe(void *context)
+{
+    const struct shell *shell = context;
+    return shell->leaving ? "stopping" : router_view_index(shell->router) == 0 ? "no view of the cluster" : NULL;
+}
+
 /* What status shows. All interfaces are nowhere that a client could dial: the host's name is, as a rule. */
 static void set_address(struct shell *shell)
 {
@@ -246,8 +252,12 @@ static void warn_of_public_metrics(const struct shell *shell)
 
 static enum status listen_to_clients(struct shell *shell, struct error *error)
 {
-    const struct scrape_config scrape = {
-        .address = shell->options.metrics, .state = shell->options.state, .context = shell, .print = print_metrics};
+    const struct scrape_config scrape = {.address = shell->options.metrics,
+                                         .state = shell->options.state,
+                                         .context = shell,
+                                         .print = print_metrics,
+                                         .lacks = lacks_for_probe,
+                                         .is_refused = &shell->refused};
     const enum status status = http_listen(shell->http, error);
     if (status == STATUS_OK) {
         set_address(shell); /* the port may be the system's choice */
@@ -492,6 +502,10 @@ bool shell_run(struct shell *shell)
 {
     loop_run(&shell->loop);
     shell->is_busy = false;
+    if (shell->stopping && !router_usage_is_told(shell->router)) {
+        LOG_W("router", "usage_undelivered", "detail=%s",
+              log_quoted("usage or leases remain in the journal, until a router starts with this state folder"));
+    }
     log_flush();
     return !shell->failed;
 }

@@ -29,6 +29,15 @@ static enum state state_of(const struct agent_engine *engine)
     UNREACHABLE();
 }
 
+bool agent_is_loading(const struct agent *agent)
+{
+    size_t i = 0;
+    while (i < agent->engines_count && state_of(agent->engines[i]) != STARTING) {
+        i++;
+    }
+    return i < agent->engines_count;
+}
+
 static void tell_engine(const struct agent_engine *engine, struct metrics *out)
 {
     char stage[24];

@@ -7,5 +7,7 @@
 
 /* Adds them to a registry that has none of them yet. */
 void agent_facts(const struct agent *agent, struct metrics *out);
+/* Whether an engine is fetching its files, starting or loading. */
+bool agent_is_loading(const struct agent *agent);
 
 #endif

@@ -137,6 +137,7 @@ static void make_batch(struct hours *hours, uint64_t now_us)
         hours->told_us += row->us;
     }
     hours->number++;
+    hours->is_hurried = false;
     hours->batch_us = now_us;
     hours->sent_us = 0;
 }
@@ -144,7 +145,8 @@ static void make_batch(struct hours *hours, uint64_t now_us)
 static bool is_due(const struct hours *hours, uint64_t now_us)
 {
     const uint64_t age_us = hours->batch_us - hours->begin_us;
-    return hours->rows_count > 0 && now_us - hours->batch_us >= MIN_OF(MAX_OF(age_us, FIRST_US), TELL_US);
+    return hours->rows_count > 0 &&
+           (hours->is_hurried || now_us - hours->batch_us >= MIN_OF(MAX_OF(age_us, FIRST_US), TELL_US));
 }
 
 bool hours_report(struct hours *hours, uint64_t now_us, struct proto_usage_row *rows, struct proto_usage_report *out)
@@ -190,4 +192,14 @@ void hours_taken(struct hours *hours, const struct proto_usage_taken *taken)
         hours->number = taken->number;
         hours->batch_count = 0;
     }
+}
+
+void hours_hurry(struct hours *hours)
+{
+    hours->is_hurried = hours->rows_count > 0;
+}
+
+bool hours_are_hurrying(const struct hours *hours)
+{
+    return hours->is_hurried || hours->batch_count > 0;
 }

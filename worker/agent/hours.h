@@ -47,6 +47,7 @@ struct hours {
     struct hours_row batch[HOURS_ROWS_MAX];
     uint64_t from_us[HOURS_ROWS_MAX]; /* of each of them: as usage_row's node_from_us */
     size_t batch_count;               /* 0: there is none */
+    bool is_hurried;                  /* the next batch is due at once */
 };
 
 void hours_init(struct hours *hours, const char *node, const uint8_t ledger[HOURS_LEDGER_BYTES], uint64_t now_us,
@@ -56,5 +57,8 @@ void hours_look(struct hours *hours, const struct agent *agent, uint64_t now_us,
 /* What is to be sent now; `rows` is the caller's, HOURS_ROWS_MAX long. False: nothing. */
 bool hours_report(struct hours *hours, uint64_t now_us, struct proto_usage_row *rows, struct proto_usage_report *out);
 void hours_taken(struct hours *hours, const struct proto_usage_taken *taken);
+/* Before the agent exits: what it has counted so far is sent now. */
+void hours_hurry(struct hours *hours);
+bool hours_are_hurrying(const struct hours *hours); /* the leader has not taken that yet */
 
 #endif

@@ -72,8 +72,11 @@ static const struct opts_entry entries[] = {
      "Niceness of the engines' compute threads"},
     {"tier-mib", 0, OPTS_INT, offsetof(struct shell_options, tier_mib), "0", 0, 1e9, NULL, "MIB",
      "KV offload tier per engine, on the state folder's disk, for blocks evicted from the pool; 0: none"},
-    {"on-term", 0, OPTS_CHOICE, offsetof(struct shell_options, on_term), "leave", 0, 0, "leave|stop", "WHAT",
-     "At SIGTERM, leave the engines running for the next agent, or stop them too"},
+    {"on-term", 0, OPTS_CHOICE, offsetof(struct shell_options, on_term), "leave", 0, 0, "leave|stop|drain", "WHAT",
+     "At SIGTERM, leave the engines running for the next agent, stop them too, or first move their replicas to other "
+     "nodes; use drain in a container"},
+    {"drain-s", 0, OPTS_INT, offsetof(struct shell_options, drain_s), "300", 1, 86400, NULL, "SECONDS",
+     "With --on-term drain, stop whatever has not moved after this long"},
     {"stop-engines", 0, OPTS_FLAG, offsetof(struct shell_options, stop_engines), NULL, 0, 0, NULL, NULL,
      "Stop the engines that the previous agent left running, and exit"},
     SERVICE_LAST_ENTRIES(struct shell_options),
@@ -123,6 +126,7 @@ int main(int argc, char **argv)
     int exit_code;
     terminal_fill_standard();
     service_ignore_hangup();
+    service_heed_term();
     if (argc > 1 && strcmp(argv[1], "launch") == 0)
         return launch(argc, argv);
     if (!opts_take(&options_table, "shoal-worker", argc, argv, &options, NULL, NULL, &exit_code))

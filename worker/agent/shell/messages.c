@@ -150,6 +150,10 @@ void shell_coordinator_received(void *context, struct bytes frame)
         shell->answered_us = now_us;
         shell->heard = true;
         shell->examination.tell |= message.any.view_same.wants_checks;
+        if (message.any.view_same.stop != PROTO_STOP_UNKNOWN) {
+            shell->drain_heard_us = now_us;
+            shell->is_drained = message.any.view_same.stop == PROTO_STOP_DRAINED;
+        }
         if (from == shell->coordinators[shell->leader]) {
             clock_probe_answered(&shell->clock, message.any.view_same.sequence, message.any.view_same.wall_us,
                                  clock_wall_us());
@@ -221,6 +225,10 @@ void shell_send_heartbeat(struct shell *shell)
     shell_adapters_tell(shell, faults, &heartbeat);
     shell_give_tell(shell, &heartbeat.giver);
     heartbeat.engines_key = bytes_of(shell->engines_identity.keys.public_key, CURVE_KEY_BYTES);
+    if (shell->drain_end_us != 0) {
+        const uint64_t left_us = shell->drain_end_us - MIN_OF(loop_now_us(&shell->loop), shell->drain_end_us);
+        heartbeat.stops_in_s = MAX_OF((left_us + 999999) / 1000000, (uint64_t)1);
+    }
     clock_probe_asked(&shell->clock, heartbeat.sequence, clock_wall_us());
     struct buf frame;
     struct error error;

@@ -54,13 +54,28 @@ static void print(void *context, struct buf *out)
     metrics_free(now);
 }
 
+static const char *lacks(void *context)
+{
+    const struct shell *shell = context;
+    if (shell->stopping || shell->drain_end_us != 0) {
+        return "stopping";
+    }
+    return !shell->heard || shell->refused   ? "not accepted by a leader"
+           : agent_is_loading(&shell->agent) ? "loading a replica"
+                                             : NULL;
+}
+
 void shell_open_metrics(struct shell *shell)
 {
     shell->metrics = metrics_new();
     process_facts(shell->metrics, SHOAL_VERSION, shell->options.state);
     if (!shell->options.stop_engines) {
-        const struct scrape_config config = {
-            .address = shell->options.metrics, .state = shell->options.state, .context = shell, .print = print};
+        const struct scrape_config config = {.address = shell->options.metrics,
+                                             .state = shell->options.state,
+                                             .context = shell,
+                                             .print = print,
+                                             .lacks = lacks,
+                                             .is_refused = &shell->refused};
         shell->scrape = scrape_open(&shell->loop, &config);
         shell->gpus = shell->scrape != NULL ? gpus_watch() : NULL;
     }

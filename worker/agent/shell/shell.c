@@ -15,6 +15,7 @@
 #include "proto/proto.h"
 
 enum { HEARTBEAT_MS = 100, TICK_MS = 50, QUEUE_MAX = 256, STATE_FILE_MAX = 4 << 20, STOP_MAX_US = 8000000 };
+enum { DRAIN_PATIENCE_US = 10000000, HOURS_PATIENCE_US = 2000000 };
 
 static void heartbeat_due(struct loop_timer *timer)
 {
@@ -44,6 +45,8 @@ static void tell_manager(struct shell *shell)
     }
     if (shell->stopping) {
         service_tell(&shell->service, false, "stopping %zu engines", shell->agent.engines_count);
+    } else if (shell->drain_end_us != 0) {
+        service_tell(&shell->service, false, "draining %zu engines", shell->agent.engines_count);
     } else if (shell->refused) {
         service_tell(&shell->service, false, "%s", identity_advice(&shell->identity, MEMBER_NODE, advice));
     } else if (shell->heard) {
@@ -51,6 +54,39 @@ static void tell_manager(struct shell *shell)
     } else {
         service_tell(&shell->service, false, "waiting for the leader");
     }
+}
+
+/* The ticks go on until they have ended. */
+static void stop_engines(struct shell *shell)
+{
+    struct agent_actions actions = {0};
+    shell->stopping = true;
+    shell->stopping_since_us = loop_now_us(&shell->loop);
+    agent_stop_all(&shell->agent, shell->stopping_since_us, &actions);
+    shell_perform(shell, &actions);
+}
+
+/* Without a leader that drains the node, the engines still hand their streams to other replicas as they stop. */
+static void watch_drain(struct shell *shell, uint64_t now_us)
+{
+    const char *end = shell->is_drained                                     ? "drained"
+                      : shell->refused                                      ? "not_a_member"
+                      : now_us >= shell->drain_heard_us + DRAIN_PATIENCE_US ? "no_leader_drains"
+                      : now_us >= shell->drain_end_us + DRAIN_PATIENCE_US   ? "deadline"
+                                                                            : NULL;
+    if (end != NULL) {
+        log_event(shell->is_drained ? LOG_INFO : LOG_WARN, "agent", "drain_over", "why=%s engines=%zu", end,
+                  shell->agent.engines_count);
+        hours_hurry(&shell->hours);
+        stop_engines(shell);
+    }
+}
+
+static bool may_exit(const struct shell *shell, uint64_t now_us)
+{
+    const uint64_t waited_us = now_us - MIN_OF(shell->stopping_since_us, now_us);
+    const bool reports = shell->is_drained && hours_are_hurrying(&shell->hours) && waited_us < HOURS_PATIENCE_US;
+    return (shell->agent.engines_count == 0 && !reports) || waited_us >= STOP_MAX_US;
 }
 
 static void tick_due(struct loop_timer *timer)
@@ -72,32 +108,28 @@ static void tick_due(struct loop_timer *timer)
     shell_programs_tick(shell);
     tell_manager(shell);
     shell_reckon_tick(shell);
-    if (shell->stopping && (shell->agent.engines_count == 0 || now_us - shell->stopping_since_us >= STOP_MAX_US)) {
+    if (shell->drain_end_us != 0 && !shell->stopping) {
+        watch_drain(shell, now_us);
+    }
+    if (shell->stopping && may_exit(shell, now_us)) {
         loop_stop(&shell->loop);
     }
 }
 
-/* The ticks go on until they have ended. */
-static void stop_engines(struct shell *shell)
-{
-    struct agent_actions actions = {0};
-    shell->stopping = true;
-    shell->stopping_since_us = loop_now_us(&shell->loop);
-    agent_stop_all(&shell->agent, shell->stopping_since_us, &actions);
-    shell_perform(shell, &actions);
-}
-
 static void on_stop(struct loop_signals *signals, int number)
 {
+    static const char *const fates[] = {"leave", "stop", "drain"};
     struct shell *shell = signals->context;
-    LOG_I("agent", "stopping", "signal=%d engines=%s", number,
-          shell->options.on_term == SHELL_TERM_STOP ? "stop" : "leave");
+    LOG_I("agent", "stopping", "signal=%d engines=%s", number, fates[shell->options.on_term]);
     service_stopping(&shell->service);
     if (shell->options.on_term == SHELL_TERM_LEAVE) {
         loop_stop(&shell->loop);
         return;
     }
-    if (!shell->stopping) {
+    if (shell->options.on_term == SHELL_TERM_DRAIN && shell->drain_end_us == 0) {
+        shell->drain_heard_us = loop_now_us(&shell->loop);
+        shell->drain_end_us = shell->drain_heard_us + (uint64_t)shell->options.drain_s * 1000000;
+    } else if (!shell->stopping) { /* a second signal cuts a drain short */
         stop_engines(shell);
     }
 }

@@ -34,6 +34,7 @@ enum {
     SHELL_COORDINATORS_MAX = 16,
     SHELL_TERM_LEAVE = 0,
     SHELL_TERM_STOP = 1,
+    SHELL_TERM_DRAIN = 2,
     SHELL_DEVICE_CPU = 0,
     SHELL_DEVICE_CUDA_FAST = 2,
     SHELL_DEVICES_MAX = 16,
@@ -69,6 +70,7 @@ struct shell_options {
     int64_t device_first, devices; /* of this machine's that are ours; 0: all from that one on */
     int device;                    /* SHELL_DEVICE_CPU: none */
     int on_term;                   /* SHELL_TERM_LEAVE: engines go on; SHELL_TERM_STOP: they end too */
+    int64_t drain_s;
     bool stop_engines;
     int log_level;
     struct opts_config config;
@@ -216,9 +218,12 @@ struct shell {
     struct clock_probe clock;
     struct hours hours;
     struct metrics *metrics;
-    struct scrape *scrape; /* NULL: nobody shall ask */
-    struct gpus *gpus;     /* NULL: likewise */
-    int lock;              /* of the state folder: two agents of one node would each run every engine */
+    struct scrape *scrape;   /* NULL: nobody shall ask */
+    struct gpus *gpus;       /* NULL: likewise */
+    int lock;                /* of the state folder: two agents of one node would each run every engine */
+    uint64_t drain_end_us;   /* of the drain before this agent exits; 0: it has asked for none */
+    uint64_t drain_heard_us; /* when the leader last spoke of it, or else its begin */
+    bool is_drained;
     bool stopping;
     uint64_t stopping_since_us;
 };

@@ -219,6 +219,7 @@ static void heartbeat(struct little_cluster *cluster, struct little_node *node)
     message.inventory.models_free_bytes = 1 << 30;
     message.inventory.models = bytes_of(node->here, node->any_here ? sizeof(node->here) : 0);
     message.inventory.models_missing = bytes_of(node->missing, node->any_missing ? sizeof(node->missing) : 0);
+    message.stops_in_s = node->stops_in_s;
     control_heartbeat(&cluster->control, &message, "key", cluster->now_us);
     if (fsm_assign_is_current(&cluster->fsm, node->name, message.assign_incarnation, message.assign_index)) {
         return;
@@ -363,6 +364,7 @@ void little_cluster_kill_node(struct little_cluster *cluster, size_t node)
 {
     struct little_node *dead = &cluster->nodes[node];
     dead->up = dead->cut = false;
+    dead->stops_in_s = 0;
     agent_free(&dead->agent);
     memset(dead->processes, 0, sizeof(dead->processes));
 }

@@ -1,10 +1,12 @@
 /* Promises of nodes that rest and go, on the little cluster: nothing new comes to a cordoned node; what a draining one has
  * leaves when others serve in its place, and not before; at the deadline it leaves whatever is there; one that starts anew keeps
- * its places, for a while; a lost node is forgotten, and what it had runs elsewhere. */
+ * its places, for a while; a lost node is forgotten, and what it had runs elsewhere. An agent that is about to exit gets
+ * a drain that ends with it. */
 #include <stdio.h>
 #include <string.h>
 
 #include "base/crypto.h"
+#include "coordinator/facts.h"
 #include "tests/support/seeds.h"
 #include "tests/unit/coordinator/commands.h"
 #include "tests/unit/coordinator/control/little_cluster.h"
@@ -353,6 +355,109 @@ static void test_a_chain_rests_as_a_whole(void **state)
     end();
 }
 
+static enum proto_stop_state stop_of(size_t node)
+{
+    return control_stop_state(&cluster.control, &cluster.fsm, cluster.nodes[node].name);
+}
+
+static void assert_nodes_needed(const char *line)
+{
+    struct metrics *metrics = metrics_new();
+    struct buf page;
+    buf_init(&page, 1 << 16);
+    facts_of_scaling(&cluster.fsm, &cluster.control.scaling, metrics);
+    metrics_print(metrics, &page);
+    assert_non_null(strstr(buf_text(&page), line));
+    buf_free(&page);
+    metrics_free(metrics);
+}
+
+static void test_an_agent_that_exits_drains_until_its_successor_reports(void **state)
+{
+    (void)state;
+    const enum proto_node_wish wishes[] = {PROTO_WISH_OPEN, PROTO_WISH_CORDONED, PROTO_WISH_DRAINING};
+    for (size_t i = 0; i < COUNT_OF(wishes); i++) {
+        struct fsm copy;
+        struct buf snapshot;
+        make(2);
+        assert_int_equal(wish("n1", wishes[i], 0, false), STATUS_OK);
+        cluster.nodes[0].stops_in_s = 600;
+        assert_int_equal(stop_of(0), PROTO_STOP_UNKNOWN);
+        for (const uint64_t end_us = cluster.now_us + 10 * (uint64_t)SECOND; stop_of(0) != PROTO_STOP_DRAINED;) {
+            assert_true(cluster.now_us < end_us);
+            little_cluster_run(&cluster, LITTLE_STEP_US);
+            assert_true(count_ready("m") >= 1);
+            if (wishes[i] != PROTO_WISH_DRAINING) { /* or an autoscaler would undo its own step */
+                assert_nodes_needed("shoal_nodes_needed 1\n");
+            }
+        }
+        assert_string_equal(node_of("m/2"), "n2");
+        little_cluster_kill_node(&cluster, 0);
+        little_cluster_run(&cluster, 5 * (uint64_t)SECOND);
+        buf_init(&snapshot, 1 << 20);
+        fsm_init(&copy);
+        assert_int_equal(fsm_snapshot(&cluster.fsm, &snapshot, &(struct error){0}), STATUS_OK);
+        assert_int_equal(fsm_restore(&copy, buf_bytes(&snapshot), &(struct error){0}), STATUS_OK);
+        assert_true(fsm_node(&copy, "n1")->stopping);
+        assert_int_equal(fsm_node(&copy, "n1")->wish_after, wishes[i]);
+        little_cluster_start_node(&cluster, 0);
+        little_cluster_run(&cluster, SECOND);
+        assert_false(fsm_node(&cluster.fsm, "n1")->stopping);
+        assert_int_equal(fsm_node(&cluster.fsm, "n1")->wish, wishes[i]);
+        fsm_free(&copy);
+        buf_free(&snapshot);
+        end();
+    }
+}
+
+static void test_nodes_that_have_drained_and_exited_freeze_nothing(void **state)
+{
+    (void)state;
+    make(4);
+    for (size_t i = 1; i < 4; i++) {
+        cluster.nodes[i].stops_in_s = 600;
+    }
+    little_cluster_run(&cluster, SECOND);
+    for (size_t i = 1; i < 4; i++) {
+        assert_int_equal(stop_of(i), PROTO_STOP_DRAINED);
+        little_cluster_kill_node(&cluster, i);
+    }
+    little_cluster_run(&cluster, 5 * (uint64_t)SECOND);
+    assert_false(cluster.control.frozen);
+    assert_int_equal(fsm_node(&cluster.fsm, "n4")->state, PROTO_NODE_DOWN);
+    end();
+}
+
+/* A rolling restart without a spare node, which does not wait for its pods. */
+static void test_of_two_that_exit_without_room_one_serves_on(void **state)
+{
+    (void)state;
+    make(2);
+    little_cluster_model(&cluster, "m", 2, 100);
+    little_cluster_await(&cluster, "m/2", PROTO_REPLICA_READY, 2 * (uint64_t)SECOND);
+    cluster.nodes[0].stops_in_s = cluster.nodes[1].stops_in_s = 600;
+    little_cluster_run(&cluster, 10 * (uint64_t)SECOND);
+    assert_int_equal(stop_of(0), PROTO_STOP_DRAINED);
+    assert_int_equal(stop_of(1), PROTO_STOP_DRAINING);
+    assert_int_equal(count_ready("m"), 1);
+    little_cluster_kill_node(&cluster, 0);
+    little_cluster_start_node(&cluster, 0);
+    await_empty("n2", 1, 10 * (uint64_t)SECOND);
+    end();
+}
+
+static void test_the_last_replica_serves_until_the_agents_deadline(void **state)
+{
+    (void)state;
+    make(1);
+    cluster.nodes[0].stops_in_s = 30;
+    little_cluster_run(&cluster, 28 * (uint64_t)SECOND);
+    assert_int_equal(count_ready("m"), 1);
+    little_cluster_run(&cluster, 4 * (uint64_t)SECOND);
+    assert_int_equal(stop_of(0), PROTO_STOP_DRAINED);
+    end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -368,6 +473,10 @@ int main(void)
         cmocka_unit_test(test_an_accepted_loss_is_only_that_of_what_has_no_room),
         cmocka_unit_test(test_a_chain_leaves_whole),
         cmocka_unit_test(test_lost_nodes_are_forgotten_one_by_one),
+        cmocka_unit_test(test_an_agent_that_exits_drains_until_its_successor_reports),
+        cmocka_unit_test(test_nodes_that_have_drained_and_exited_freeze_nothing),
+        cmocka_unit_test(test_of_two_that_exit_without_room_one_serves_on),
+        cmocka_unit_test(test_the_last_replica_serves_until_the_agents_deadline),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }

@@ -134,6 +134,35 @@ static void test_a_former_key_goes_when_nobody_needs_it(void **state)
     fsm_free(&fsm);
 }
 
+static void test_an_ephemeral_member_expires_by_silence_that_this_leader_has_seen(void **state)
+{
+    (void)state;
+    const uint64_t second = 1000000;
+    const struct proto_cmd_member_put command = {
+        .member = {
+            .role = PROTO_MEMBER_NODE, .name = BYTES_LITERAL("n1"), .key = bytes_of(node_key, 32), .ephemeral_s = 60}};
+    struct fsm fsm;
+    struct roster roster = {0};
+    start(&fsm);
+    put(&fsm, PROTO_MEMBER_ROUTER, "r1", router_key); /* never expires */
+    assert_int_equal(apply(&fsm, PROTO_CMD_MEMBER_PUT, &command), STATUS_OK);
+    roster_follow(&roster, &fsm);
+    assert_null(roster_expired(&roster, &fsm, 0, 1000 * second)); /* it has only just joined */
+    roster_follow(&roster, &fsm);
+    assert_null(roster_expired(&roster, &fsm, 0, 1059 * second));
+    assert_string_equal(roster_expired(&roster, &fsm, 0, 1060 * second)->name, "n1");
+    assert_null(roster_expired(&roster, &fsm, 1030 * second, 1060 * second)); /* a new leader */
+    roster_hear(&roster, node_key, 1060 * second);
+    roster_slept(&roster, 100 * second);
+    assert_null(roster_expired(&roster, &fsm, 0, 1219 * second));
+    assert_non_null(roster_expired(&roster, &fsm, 0, 1220 * second));
+    assert_int_equal(put_node(&fsm, "n1", PROTO_NODE_UP), STATUS_OK);
+    assert_int_equal(drain_and_stay(&fsm, "n1"), STATUS_OK);
+    assert_null(roster_expired(&roster, &fsm, 0, 5000 * second));
+    roster_free(&roster);
+    fsm_free(&fsm);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -141,6 +170,7 @@ int main(void)
         cmocka_unit_test(test_the_log_joins_and_overrules_the_file),
         cmocka_unit_test(test_everybody_hears_of_it),
         cmocka_unit_test(test_a_former_key_goes_when_nobody_needs_it),
+        cmocka_unit_test(test_an_ephemeral_member_expires_by_silence_that_this_leader_has_seen),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

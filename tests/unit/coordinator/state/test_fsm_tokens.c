@@ -1,5 +1,6 @@
 /* Promises of join tokens in the log: one program joins with each, and hears the same when it asks again; another one, and
- * whoever is late, is refused with the reason; snapshots have them. */
+ * whoever is late, is refused with the reason; snapshots have them. A reusable one admits so many, under free names;
+ * an ephemeral member's expiry revokes nothing. */
 #include <stdio.h>
 #include <string.h>
 
@@ -17,11 +18,9 @@ static struct bytes key_of(unsigned number)
 }
 
 /* As operators' commands come: with the time. */
-static enum status create(struct fsm *fsm, unsigned token, const char *name, uint64_t wall_s)
+static enum status put(struct fsm *fsm, struct proto_cmd_token_put command, uint64_t wall_s)
 {
     static uint64_t sequence;
-    const struct proto_cmd_token_put command = {
-        .key = key_of(token), .role = PROTO_MEMBER_NODE, .name = bytes_of_text(name), .length_s = HOUR_S};
     struct buf frame;
     struct error error;
     buf_init(&frame, 4096);
@@ -35,6 +34,20 @@ static enum status create(struct fsm *fsm, unsigned token, const char *name, uin
     const enum status status = apply(fsm, PROTO_CMD_ONCE, &once);
     buf_free(&frame);
     return status;
+}
+
+static enum status create(struct fsm *fsm, unsigned token, const char *name, uint64_t wall_s)
+{
+    const struct proto_cmd_token_put command = {
+        .key = key_of(token), .role = PROTO_MEMBER_NODE, .name = bytes_of_text(name), .length_s = HOUR_S};
+    return put(fsm, command, wall_s);
+}
+
+static enum status create_reusable(struct fsm *fsm, unsigned token, enum proto_member_role role, uint64_t uses_max)
+{
+    const struct proto_cmd_token_put command = {
+        .key = key_of(token), .role = role, .length_s = HOUR_S, .uses_max = uses_max, .ephemeral_s = 60};
+    return put(fsm, command, NOW_S);
 }
 
 static enum status join(struct fsm *fsm, unsigned token, const char *name, unsigned key, uint64_t wall_s)
@@ -134,6 +147,65 @@ static void test_snapshots_have_tokens(void **state)
     fsm_free(&fsm);
 }
 
+static void restart(struct fsm *fsm)
+{
+    struct buf snapshot;
+    buf_init(&snapshot, 1 << 20);
+    assert_int_equal(fsm_snapshot(fsm, &snapshot, &(struct error){0}), STATUS_OK);
+    assert_int_equal(fsm_restore(fsm, buf_bytes(&snapshot), &(struct error){0}), STATUS_OK);
+    buf_free(&snapshot);
+}
+
+static void test_a_reusable_one_admits_so_many_under_free_names(void **state)
+{
+    (void)state;
+    struct fsm fsm;
+    start(&fsm);
+    assert_int_equal(create_reusable(&fsm, 0, PROTO_MEMBER_COORDINATOR, 2), STATUS_INVALID);
+    assert_int_equal(create_reusable(&fsm, 0, PROTO_MEMBER_OPERATOR, 2), STATUS_INVALID); /* admins */
+    assert_int_equal(create_reusable(&fsm, 0, PROTO_MEMBER_NODE, 2), STATUS_OK);
+    assert_int_equal(join(&fsm, 0, "n1", 100, NOW_S), STATUS_OK);
+    assert_int_equal(join(&fsm, 0, "n1", 101, NOW_S), STATUS_EXISTS); /* a member's name */
+    assert_int_equal(join(&fsm, 0, "n2", 100, NOW_S), STATUS_EXISTS); /* a member's key */
+    assert_int_equal(join(&fsm, 0, "n2", 0, NOW_S), STATUS_EXISTS);   /* the token's own */
+    assert_int_equal(join(&fsm, 0, "n1", 100, NOW_S), STATUS_OK);     /* uses nothing up */
+    assert_int_equal(join(&fsm, 0, "n2", 101, NOW_S + HOUR_S), STATUS_DENIED);
+    restart(&fsm);
+    assert_int_equal(join(&fsm, 0, "n2", 101, NOW_S), STATUS_OK);
+    assert_int_equal(join(&fsm, 0, "n3", 102, NOW_S), STATUS_DENIED);
+    assert_int_equal(join(&fsm, 0, "n1", 100, NOW_S), STATUS_OK);
+    assert_int_equal(fsm.members.count, 2);
+    assert_int_equal(fsm_member_of_key(&fsm, key_of(101).data)->ephemeral_s, 60);
+    fsm_free(&fsm);
+}
+
+static void test_an_expired_member_may_come_back_and_a_removed_one_may_not(void **state)
+{
+    (void)state;
+    struct fsm fsm;
+    start(&fsm);
+    assert_int_equal(create_reusable(&fsm, 0, PROTO_MEMBER_NODE, FSM_USES_UNLIMITED), STATUS_OK);
+    assert_int_equal(create(&fsm, 1, "", NOW_S), STATUS_OK);
+    assert_int_equal(join(&fsm, 0, "n1", 100, NOW_S), STATUS_OK);
+    assert_int_equal(join(&fsm, 1, "n2", 101, NOW_S), STATUS_OK);
+    assert_int_equal(put_node(&fsm, "n1", PROTO_NODE_UP), STATUS_OK);
+    assert_int_equal(put_model(&fsm, "m", "/m", 1), STATUS_OK);
+    assert_int_equal(place(&fsm, "m/1", "m", "n1", 0), STATUS_OK);
+    restart(&fsm);
+    assert_int_equal(apply(&fsm, PROTO_CMD_MEMBER_EXPIRE, &(struct proto_cmd_member_expire){key_of(101)}),
+                     STATUS_NOT_FOUND);
+    assert_int_equal(apply(&fsm, PROTO_CMD_MEMBER_EXPIRE, &(struct proto_cmd_member_expire){key_of(100)}), STATUS_OK);
+    assert_null(fsm_member_of_key(&fsm, key_of(100).data));
+    assert_null(fsm_node(&fsm, "n1"));
+    assert_int_equal(fsm_replica(&fsm, "m/1")->state, PROTO_REPLICA_LOST);
+    assert_int_equal(join(&fsm, 0, "n1", 100, NOW_S), STATUS_OK);
+    const struct proto_cmd_member_remove gone = {.role = PROTO_MEMBER_NODE, .name = BYTES_LITERAL("n1")};
+    assert_int_equal(apply(&fsm, PROTO_CMD_MEMBER_REMOVE, &gone), STATUS_OK);
+    assert_int_equal(join(&fsm, 0, "n1", 100, NOW_S), STATUS_DENIED);
+    assert_int_equal(join(&fsm, 0, "n1", 102, NOW_S), STATUS_OK);
+    fsm_free(&fsm);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -141,6 +213,8 @@ int main(void)
         cmocka_unit_test(test_who_may_not_is_told_why),
         cmocka_unit_test(test_old_ones_make_room),
         cmocka_unit_test(test_snapshots_have_tokens),
+        cmocka_unit_test(test_a_reusable_one_admits_so_many_under_free_names),
+        cmocka_unit_test(test_an_expired_member_may_come_back_and_a_removed_one_may_not),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
