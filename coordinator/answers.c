@@ -58,8 +58,17 @@ static void add_coordinators(struct proto_status *status, const struct fsm *fsm,
     }
 }
 
+static struct proto_name *labels_told(const struct labels *labels, struct arena *arena, size_t *count)
+{
+    struct proto_name *names = labels->count > 0 ? room_for(arena, labels->count, sizeof(*names)) : NULL;
+    for (*count = 0; names != NULL && *count < labels->count; ++*count) {
+        names[*count].name = bytes_of_text(labels->list[*count]);
+    }
+    return names;
+}
+
 static void add_routers(struct proto_status *status, const struct fsm *fsm, const struct control *control,
-                        uint64_t now_us)
+                        uint64_t now_us, struct arena *arena)
 {
     for (size_t i = 0; i < control->routers.count; i++) {
         const struct control_router *router = FSM_AT(control->routers, control_router, i);
@@ -70,9 +79,25 @@ static void add_routers(struct proto_status *status, const struct fsm *fsm, cons
         row->has_load = !silent;
         row->view_index = router->view_index;
         row->disk = router->disk;
+        row->labels = labels_told(&router->labels, arena, &row->labels_count);
         row->reason = bytes_of_text(router->level < 2 && fsm_needs_pages(fsm)
                                         ? "too old for this many keys, so it gets no updates: upgrade it"
                                         : router->warning);
+    }
+}
+
+void answer_routers(const struct control *control, uint64_t now_us, struct arena *arena, struct proto_view_same *same)
+{
+    same->tells_routers = true;
+    same->routers = room_for(arena, control->routers.count, sizeof(*same->routers));
+    for (size_t i = 0; same->routers != NULL && i < control->routers.count; i++) {
+        const struct control_router *router = FSM_AT(control->routers, control_router, i);
+        if (router->labels.count > 0 && now_us - router->heard_us <= ROUTER_SILENT_AFTER_US) {
+            struct proto_router_report *told = &same->routers[same->routers_count++];
+            *told = (struct proto_router_report){.name = bytes_of_text(router->name),
+                                                 .address = bytes_of_text(router->address)};
+            told->labels = labels_told(&router->labels, arena, &told->labels_count);
+        }
     }
 }
 
@@ -425,7 +450,7 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     arena_init(&arena, ANSWER_ARENA_BYTES);
     answer.rows = mem_new_array(struct proto_status_row, rows_max);
     add_coordinators(&answer, fsm, leader);
-    add_routers(&answer, fsm, control, now_us);
+    add_routers(&answer, fsm, control, now_us, &arena);
     add_nodes(&answer, fsm, control, now_us, &arena);
     add_replicas(&answer, fsm, control, &arena);
     add_withdrawals(&answer, fsm, &arena);
@@ -479,14 +504,6 @@ static struct proto_inventory inventory_of(const struct control_node *heard, boo
     return inventory;
 }
 
-static void add_labels(const struct labels *labels, struct arena *arena, struct proto_node_report *node)
-{
-    node->labels = labels->count > 0 ? room_for(arena, labels->count, sizeof(*node->labels)) : NULL;
-    for (size_t i = 0; node->labels != NULL && i < labels->count; i++) {
-        node->labels[node->labels_count++].name = bytes_of_text(labels->list[i]);
-    }
-}
-
 static int compare_names(const void *left, const void *right)
 {
     const struct proto_node_report *a = left, *b = right;
@@ -533,7 +550,7 @@ static enum status tell_nodes(const struct fsm *fsm, const struct control *contr
                                                      .price_hour = node->price_hour,
                                                      .copies = node->copies,
                                                      .power = node->power};
-        add_labels(&node->labels, &arena, &answer.nodes[i]);
+        answer.nodes[i].labels = labels_told(&node->labels, &arena, &answer.nodes[i].labels_count);
         if (heard != NULL) {
             answer.nodes[i].inventory = inventory_of(heard, has_checks, &arena);
             answer.nodes[i].engines = heard->engines_count;

@@ -28,6 +28,8 @@ struct answer_leader {
 MUST_CHECK enum status answer_status(const struct fsm *fsm, const struct control *control,
                                      const struct answer_leader *leader, uint64_t request, uint64_t now_us,
                                      struct buf *out, struct error *error);
+/* Adds the routers that are up and have labels. */
+void answer_routers(const struct control *control, uint64_t now_us, struct arena *arena, struct proto_view_same *same);
 /* Each node with what it has and what its preflight found. */
 MUST_CHECK enum status answer_nodes(const struct fsm *fsm, const struct control *control, uint64_t request,
                                     uint64_t now_us, struct buf *out, struct error *error);

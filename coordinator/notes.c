@@ -205,6 +205,9 @@ static void describe_tenant_target(struct note *note, const struct proto_cmd_ten
     if (command->sets_record) {
         add_number(note, "record_s", command->record_s);
     }
+    if (command->sets_within) {
+        add_text(note, "within", command->within);
+    }
 }
 
 static void describe_tenant(struct note *note, const struct fsm *fsm, const struct proto_message *command)

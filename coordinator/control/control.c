@@ -280,6 +280,10 @@ enum status control_router_report(struct control *control, const struct proto_ro
     router->level = report->level;
     router->disk = report->disk;
     FSM_SET(router->warning, report->warning);
+    router->labels = (struct labels){0};
+    for (size_t i = 0; i < report->labels_count; i++) {
+        (void)labels_set(&router->labels, report->labels[i].name);
+    }
     router->view_index = view_index;
     control_take_versions(router, report);
     control_rest_report(control, name, report, now_us);

@@ -171,6 +171,7 @@ struct control_router {
     uint64_t heard_us;
     struct proto_disk disk;
     char warning[321];
+    struct labels labels;
     uint64_t pages_asked, pages_sent_us; /* a hash of the page indexes that it was last sent pages for, and when */
 };
 

@@ -259,12 +259,18 @@ static void on_view_ask(struct shell *shell, const struct member *from, uint64_t
     }
     /* Behind the view, on the same channel: what it says of this coordinator's contact is true of what the router has
      * by then. */
-    const struct proto_view_same same = {.incarnation = fsm->incarnation,
-                                         .index = fsm->view_index,
-                                         .sequence = ask->sequence,
-                                         .contact_ms = shell_contact_ms(shell, now_us),
-                                         .leading = shell->leading};
+    struct proto_view_same same = {.incarnation = fsm->incarnation,
+                                   .index = fsm->view_index,
+                                   .sequence = ask->sequence,
+                                   .contact_ms = shell_contact_ms(shell, now_us),
+                                   .leading = shell->leading};
+    struct arena arena;
+    arena_init(&arena, PROTO_FRAME_BYTES_MAX);
+    if (ask->wants_routers && shell->leading) {
+        answer_routers(&shell->control, now_us, &arena, &same);
+    }
     shell_send(shell, channel, PROTO_VIEW_SAME, &same);
+    arena_free(&arena);
 }
 
 static void on_status_ask(struct shell *shell, uint64_t channel, const struct proto_status_ask *ask)

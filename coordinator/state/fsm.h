@@ -184,7 +184,8 @@ struct fsm_tenant {
     struct purse_grace grace;
     uint64_t ttft_ms; /* 0: each model's own */
     bool takes_fallback;
-    uint64_t record_s; /* 0: its prompts are not recorded */
+    uint64_t record_s;        /* 0: its prompts are not recorded */
+    char within[LABEL_BYTES]; /* the label of the nodes and routers that may serve it; "": all may */
 };
 
 /* What became of an operator's command. */

@@ -71,6 +71,16 @@ void fsm_apply_tenant_target(struct fsm *fsm, const struct proto_cmd_tenant_targ
         fsm_refuse(outcome, STATUS_NOT_FOUND, "no such tenant");
         return;
     }
+    const char *fault = command->within.length > 0 ? labels_fault(command->within) : NULL;
+    if (fault != NULL) {
+        fsm_refuse(outcome, STATUS_INVALID, "%.*s %s", (int)command->within.length, (const char *)command->within.data,
+                   fault);
+        return;
+    }
+    if (command->sets_within && !bytes_equal(bytes_of_text(tenant->within), command->within)) {
+        FSM_SET(tenant->within, command->within);
+        fsm_touch(fsm);
+    }
     if (command->sets_ttft && fsm_take(&tenant->ttft_ms, command->ttft_ms)) {
         fsm_touch(fsm);
     }

@@ -163,6 +163,7 @@ static bool take_tenants(struct fsm *fsm, const struct proto_view_tenant *list, 
         tenant->ttft_ms = from->ttft_ms;
         tenant->takes_fallback = from->takes_fallback;
         tenant->record_s = from->record_s;
+        FSM_SET(tenant->within, from->within);
     }
     return true;
 }

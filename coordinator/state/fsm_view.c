@@ -124,6 +124,7 @@ struct proto_view_tenant fsm_view_tenant(const struct fsm_tenant *from)
                                       .ttft_ms = from->ttft_ms,
                                       .takes_fallback = from->takes_fallback,
                                       .record_s = from->record_s,
+                                      .within = bytes_of_text(from->within),
                                       .limit_requests = from->limits[LIMIT_REQUESTS],
                                       .limit_tokens = from->limits[LIMIT_TOKENS],
                                       .limit_streams = from->limits[LIMIT_STREAMS]};
@@ -204,14 +205,15 @@ void fsm_fill_view(const struct fsm *fsm, bool with_keys, struct arena *arena, s
     }
 }
 
-/* Routers go where replicas are, however they came there. Claims are a matter between coordinators. */
+/* Routers go where replicas are, however they came there; only labels tell them where that is, or will be. Claims are a matter
+ * between coordinators. */
 static void leave_out(struct proto_view *view)
 {
     for (size_t i = 0; i < view->coordinators_count; i++) {
         view->coordinators[i].claim = (struct bytes){0};
     }
     for (size_t i = 0; i < view->nodes_count; i++) {
-        view->nodes[i].labels_count = view->nodes[i].devices_count = 0;
+        view->nodes[i].devices_count = 0;
         view->nodes[i].copies = 0;
     }
     for (size_t i = 0; i < view->replicas_count; i++) {
@@ -221,9 +223,22 @@ static void leave_out(struct proto_view *view)
     }
     for (size_t i = 0; i < view->models_count; i++) {
         for (const struct setting *setting = settings; setting < settings + settings_count; setting++) {
-            if (setting->effect == SETTING_PLACEMENT || setting->effect == SETTING_ROLLOUT) {
+            if ((setting->effect == SETTING_PLACEMENT && setting->syntax != SETTING_LABEL) ||
+                setting->effect == SETTING_ROLLOUT) {
                 setting_reset(setting, &view->models[i]);
             }
+        }
+    }
+}
+
+/* A router that does not know `within` would skip it. Without a secret it rejects the tenant's keys, also from a saved view. */
+static void hide_confined(struct proto_view *view)
+{
+    for (size_t i = 0; i < view->tenants_count; i++) {
+        struct proto_view_tenant *tenant = &view->tenants[i];
+        if (tenant->within.length > 0) {
+            tenant->confined_secret = tenant->secret;
+            tenant->secret = (struct bytes){0};
         }
     }
 }
@@ -237,6 +252,7 @@ enum status fsm_view(const struct fsm *fsm, bool takes_pages, struct buf *out, s
     fsm_fill_view(fsm, !has_pages, &arena, &view);
     fsm_fill_rollouts(fsm, &arena, &view);
     leave_out(&view);
+    hide_confined(&view);
     for (size_t page = 0; page < KEY_PAGES; page++) {
         store_u64le(indexes + 8 * page, fsm->keys.pages[page].index);
     }

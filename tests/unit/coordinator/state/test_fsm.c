@@ -274,6 +274,27 @@ static void fill_access(struct fsm *fsm, const char *longest)
     }
 }
 
+/* Routers get them all. */
+static void fill_labels(struct fsm *fsm)
+{
+    char texts[LABELS_MAX][LABEL_BYTES], name[65];
+    struct proto_name labels[LABELS_MAX];
+    for (size_t i = 0; i < LABELS_MAX; i++) {
+        labels[i].name = bytes_of_text(long_name(texts[i], LABEL_BYTES - 1, "k", i));
+        texts[i][8] = '=';
+    }
+    for (size_t i = 0; i < FSM_NODES_MAX; i++) {
+        const struct proto_cmd_node_labels command = {
+            .name = bytes_of_text(long_name(name, 64, "n", i)), .labels = labels, .labels_count = LABELS_MAX};
+        assert_int_equal(apply(fsm, PROTO_CMD_NODE_LABELS, &command), STATUS_OK);
+    }
+    for (size_t i = 0; i < FSM_TENANTS_MAX; i++) {
+        const struct proto_cmd_tenant_target command = {
+            .name = bytes_of_text(long_name(name, 64, "t", i)), .sets_within = true, .within = labels[0].name};
+        assert_int_equal(apply(fsm, PROTO_CMD_TENANT_TARGET, &command), STATUS_OK);
+    }
+}
+
 /* Everything as many and as long as it may be: the snapshot still fits, one more is refused. */
 static void test_the_largest_state_can_be_saved(void **state)
 {
@@ -323,6 +344,7 @@ static void test_the_largest_state_can_be_saved(void **state)
         assert_int_equal(apply(&fsm, PROTO_CMD_REPLICA_STATE, &command), fits ? STATUS_OK : STATUS_NOT_FOUND);
     }
     fill_access(&fsm, path);
+    fill_labels(&fsm);
     struct buf frame;
     struct error error;
     uint8_t hashes[2][32];

@@ -364,10 +364,59 @@ static void a_scope_needs_level_2_and_outlasts_rotation_and_snapshots(void **sta
     fsm_free(&fsm);
 }
 
+static enum status confine(struct fsm *fsm, const char *within)
+{
+    const struct proto_cmd_tenant_target command = {
+        .name = BYTES_LITERAL("t"), .sets_within = true, .within = bytes_of_text(within)};
+    return apply(fsm, PROTO_CMD_TENANT_TARGET, &command);
+}
+
+static void assert_routers_see(const struct fsm *fsm, const char *within)
+{
+    struct buf frame;
+    struct arena arena;
+    struct proto_message message;
+    struct error error;
+    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    arena_init(&arena, 1 << 20);
+    assert_int_equal(fsm_view(fsm, false, &frame, &error), STATUS_OK);
+    assert_int_equal(proto_decode(buf_bytes(&frame), &arena, &message, &error), STATUS_OK);
+    const struct proto_view_tenant *tenant = &message.any.view.tenants[0];
+    assert_true(bytes_equal(tenant->within, bytes_of_text(within)));
+    assert_int_equal(tenant->secret.length, within[0] == '\0' ? 32 : 0); /* older routers reject keys without one */
+    assert_int_equal(tenant->confined_secret.length, 32 - tenant->secret.length);
+    arena_free(&arena);
+    buf_free(&frame);
+}
+
+static void a_region_outlasts_snapshots_and_shuts_out_older_routers(void **state)
+{
+    (void)state;
+    static struct fsm fsm, copy;
+    struct buf snapshot;
+    struct error error;
+    start(&fsm);
+    fsm_init(&copy);
+    assert_int_equal(put_tenant(&fsm, "t", true), STATUS_OK);
+    assert_int_equal(confine(&fsm, "region=eu"), STATUS_OK);
+    assert_int_equal(confine(&fsm, "eu"), STATUS_INVALID);
+    assert_int_equal(put_tenant(&fsm, "t", false), STATUS_OK);
+    buf_init(&snapshot, FSM_SNAPSHOT_BYTES_MAX);
+    assert_int_equal(fsm_snapshot(&fsm, &snapshot, &error), STATUS_OK);
+    assert_int_equal(fsm_restore(&copy, buf_bytes(&snapshot), &error), STATUS_OK);
+    assert_routers_see(&copy, "region=eu");
+    assert_int_equal(confine(&copy, ""), STATUS_OK);
+    assert_routers_see(&copy, "");
+    buf_free(&snapshot);
+    fsm_free(&fsm);
+    fsm_free(&copy);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_scope_needs_level_2_and_outlasts_rotation_and_snapshots),
+        cmocka_unit_test(a_region_outlasts_snapshots_and_shuts_out_older_routers),
         cmocka_unit_test(test_new_means_new),
         cmocka_unit_test(test_a_change_knows_what_it_changes),
         cmocka_unit_test(test_whoever_asks_for_a_name_gets_one_model),
