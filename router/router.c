@@ -27,6 +27,7 @@
 #include "router/router_moves.h"
 #include "router/router_parking.h"
 #include "router/router_queue.h"
+#include "router/router_regions.h"
 #include "router/router_replies.h"
 #include "router/router_requests.h"
 #include "router/router_resume.h"
@@ -132,6 +133,7 @@ struct router *router_new(const struct router_config *config)
         .stall_us = router->config.stall_us,
         .blocks_max = router->config.blocks_max,
         .tie_seed = router->config.tie_seed,
+        .labels = router->config.labels,
     };
     fleet_init(&router->fleet, &fleet);
     router->admit =
@@ -171,6 +173,7 @@ void router_free(struct router *router)
     asks_close(router);
     console_close(router);
     signals_close(router);
+    regions_close(router);
     meter_close(&router->meter);
     wallet_close(&router->wallet);
     shares_close(&router->shares);
@@ -240,6 +243,11 @@ size_t router_report_rollouts(const struct router *router, struct proto_rollout_
     return count;
 }
 
+bool router_wants_routers(const struct router *router)
+{
+    return regions_want_routers(router);
+}
+
 void router_warn(const struct router *router, char *out, size_t out_size)
 {
     facts_warn(router, out, out_size);
@@ -302,6 +310,10 @@ static void on_view(struct router *router, const struct router_event *event)
     const struct fleet_lost lost = lost_of(router);
     tokenizers_follow_view(router);
     fleet_take_view(&router->fleet, view, event->now_us, &lost, router->actions);
+    regions_follow_view(router);
+    moves_follow_view(router);
+    copies_follow_view(router);
+    batches_follow_view(router);
     wallet_hear(&router->wallet, view->incarnation);
     money_view_changed(router);
     limits_view_changed(router);
@@ -406,8 +418,11 @@ static bool authenticate(struct router *router, const struct router_event *event
     return true;
 }
 
-static bool authorize(const struct api_call *call, struct openai_error *error)
+static bool authorize(const struct router *router, const struct api_call *call, struct openai_error *error)
 {
+    if (call->needs_key && !call->is_probe && !regions_admit(router, call->caller.tenant->within, error)) {
+        return false;
+    }
     return !call->needs_view || call->caller.key->scope == PROTO_SCOPE_VIEW ||
            openai_fail(error, 403, "insufficient_scope", NULL,
                        "This API key may not see the fleet. An operator can create one that may: "
@@ -429,7 +444,7 @@ static bool judge(struct router *router, const struct router_event *event, struc
     struct openai_error error;
     const bool is_fine = api_resolve(event->http, call, &error) &&
                          (!call->needs_key || authenticate(router, event, &call->caller, &error)) &&
-                         authorize(call, &error);
+                         authorize(router, call, &error);
     if (call->dialect->request_id_header != NULL && (!is_fine || event->kind == ROUTER_REQUEST)) {
         name_request(router, event, call->dialect->request_id_header);
     }
@@ -491,6 +506,8 @@ static void on_said(struct router *router, const struct proto_message *said)
         signals_taken(router, &said->any.signals_taken);
     } else if (said->opcode == PROTO_WAKE_ANSWER) {
         wake_answered(router, &said->any.wake_answer);
+    } else if (said->opcode == PROTO_VIEW_SAME) {
+        regions_take_routers(router, &said->any.view_same);
     } else if (said->opcode == PROTO_USAGE) {
         asks_answered(router, &said->any.usage);
     } else if (said->opcode == PROTO_PURSE_ANSWER && money_answered(router, &said->any.purse_answer)) {

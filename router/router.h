@@ -36,6 +36,8 @@ size_t router_open_requests(const struct router *router);
 const char *router_lacks(const struct router *router);
 /* Which models it can't serve and why, for `shoal status`; "": none. */
 void router_warn(const struct router *router, char *out, size_t out_size);
+/* Whether to ask the leader for the other routers; its view_same is then SAID. */
+bool router_wants_routers(const struct router *router);
 /* The coordinators have all that was counted, and what budgets had lent. */
 bool router_usage_is_told(const struct router *router);
 /* The coordinators as the view names them. */

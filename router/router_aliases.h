@@ -1,7 +1,8 @@
 /* router/router_aliases: which of the models that share an alias answers a request.
  *
  * Each gets a part by its weight, while it is served; one that the leader has demoted within the alias has a hundredth of its
- * weight. Requests with the same prompt_cache_key stay together. */
+ * weight. Requests with the same prompt_cache_key stay together. Only those count that serve where the tenant must stay, and those
+ * in this router's region go first. */
 #ifndef SHOAL_ROUTER_ROUTER_ALIASES_H
 #define SHOAL_ROUTER_ROUTER_ALIASES_H
 
@@ -19,8 +20,8 @@ struct alias_parts {
     bool are_compared; /* the alias is routed by quality */
 };
 
-void aliases_parts(const struct router *router, const struct proto_view_key *key, struct bytes alias,
-                   struct alias_parts *out);
+void aliases_parts(const struct router *router, const struct proto_view_key *key, const char *within,
+                   struct bytes alias, struct alias_parts *out);
 /* NULL: the key may use none of them. */
 const struct proto_view_model *aliases_draw(const struct router *router, const struct proto_view_key *key,
                                             const struct request *request, struct bytes alias);

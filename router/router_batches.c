@@ -42,7 +42,8 @@ struct run {
     uint64_t committed_us;  /* when the last commit began, */
     uint64_t checked_bytes; /* and how long the results were when the tenant's room was last measured */
     uint8_t key_hash[CRYPTO_HASH_BYTES];
-    bool is_dropped; /* it is to be released as it is */
+    char within[LABEL_BYTES]; /* its tenant's rule, or else the one that it was created under */
+    bool is_dropped;          /* it is to be released as it is */
 };
 
 /* A line that has started. */
@@ -140,6 +141,45 @@ static const struct proto_view_model *model_for(const struct router *router, con
                           name[0] != '\0' ? bytes_of_text(name) : view_only_model(&router->view, caller->key));
 }
 
+/* ---- where it may run */
+
+void batches_follow_view(struct router *router)
+{
+    const struct proto_view *view = &router->view.now;
+    for (size_t i = 0; i < view->tenants_count && router->batches->runs_count > 0; i++) {
+        char folder[STORE_TENANT_BYTES];
+        if (view->tenants[i].within.length == 0) {
+            continue;
+        }
+        batches_tenant_folder(&view->tenants[i], folder);
+        LIST_FOR_EACH (node, &router->batches->runs) {
+            if (strcmp(run_at(node)->job.tenant, folder) == 0) {
+                view_copy_label(view->tenants[i].within, run_at(node)->within);
+            }
+        }
+    }
+    LIST_FOR_EACH (node, &router->batches->runs) {
+        run_at(node)->is_dropped |= !labels_allow(&router->config.labels, run_at(node)->within);
+    }
+}
+
+static void ask_for_batches(struct router *router)
+{
+    const struct proto_view *view = &router->view.now;
+    struct store_job *poll = &router->batches->poll;
+    poll->labels = &router->config.labels;
+    for (size_t i = 0; i < view->tenants_count; i++) {
+        struct store_rule rule = {0};
+        char within[LABEL_BYTES];
+        if (view->tenants[i].within.length > 0) {
+            batches_tenant_folder(&view->tenants[i], rule.tenant);
+            rule.is_inside = labels_allow(poll->labels, view_copy_label(view->tenants[i].within, within));
+            buf_append(&poll->data, &rule, sizeof(rule));
+        }
+    }
+    batches_ask_store(router, poll, STORE_POLL);
+}
+
 /* ---- lines */
 
 static void attempt_free(struct attempt *attempt)
@@ -205,6 +245,8 @@ static void start_line(struct router *router, struct run *run, struct batch_line
     request->wall_s = (int64_t)router->batches->wall_s;
     request->seed = hash_xx64(run->job.id, strlen(run->job.id), line->index);
     memcpy(request->tenant_secret, caller->tenant->secret.data, sizeof(request->tenant_secret));
+    request->residency = view_residency(caller->tenant);
+    memcpy(request->residency.within, run->within, sizeof(run->within));
     memcpy(request->key_hash, run->key_hash, sizeof(request->key_hash));
     char id[ACCESS_ID_MAX + 1];
     progress_line_id(&run->progress, line, id, sizeof(id));
@@ -251,17 +293,17 @@ static bool is_idle(const struct replica *replica)
 }
 
 /* Without a replica one line goes ahead: it wakes the model, waits for it, or is told that there is none. */
-static bool has_idle_capacity(const struct router *router, const struct proto_view_model *entry)
+static bool has_idle_capacity(const struct router *router, const struct proto_view_model *entry, const char *within)
 {
     const struct proto_view_model *host = view_host(&router->view, entry);
     const struct model_words *model = host != NULL ? map_get(&router->models_by_name, host->name) : NULL;
-    if (model == NULL || fleet_serving(&router->fleet, model->name) == 0) {
+    if (model == NULL || !fleet_reach(&router->fleet, model->name, within).serves) {
         return true;
     }
     LIST_FOR_EACH (node, &router->fleet.replicas) {
         const struct replica *replica = LIST_ENTRY(node, struct replica, node);
         if (model->waiting == 0 && replica->role != PROTO_ROLE_PREFILL && strcmp(replica->model, model->name) == 0 &&
-            is_idle(replica)) {
+            replica_is_within(replica, within) && is_idle(replica)) {
             return true;
         }
     }
@@ -298,7 +340,8 @@ static bool try_line(struct router *router, struct run *run)
         return false;
     }
     struct batch_line *line = LIST_ENTRY(run->lines.next, struct batch_line, node);
-    if (!has_idle_capacity(router, model_for(router, &caller, line->model)) || !own_enter(router, line->body.length)) {
+    if (!has_idle_capacity(router, model_for(router, &caller, line->model), run->within) ||
+        !own_enter(router, line->body.length)) {
         return false;
     }
     start_line(router, run, line, &caller);
@@ -507,6 +550,7 @@ static void take_claim(struct router *router, const struct store_found *found)
     run->endpoint =
         progress_open(&run->progress, buf_bytes(&found->record)) ? dialects_find_endpoint(record->endpoint) : NULL;
     run->is_dropped = run->endpoint == NULL;
+    view_copy_label(record->within, run->within);
     if (record->receipt != 0 && record->receipt == batches->lost_receipt) {
         count_charges(router, record);
         batches->lost_receipt = 0;
@@ -529,6 +573,7 @@ static void polled(struct router *router)
             }
         }
     }
+    batches_follow_view(router); /* it may be newer than the question */
 }
 
 static void committed(struct router *router, struct run *run)
@@ -570,7 +615,7 @@ void batches_stored(struct router *router, struct store_job *job)
         return;
     } else if (job->op != STORE_SWEEP) {
         struct run *run = CONTAINER_OF(job, struct run, job);
-        run->is_dropped = job->status != STATUS_OK;
+        run->is_dropped |= job->status != STATUS_OK;
         if (job->op == STORE_COMMIT) {
             committed(router, run);
         }
@@ -599,7 +644,7 @@ void batches_tick(struct router *router, uint64_t wall_s)
     }
     if (!batches->poll.is_out && router->now_us >= batches->poll_us) {
         batches->poll_us = router->now_us + POLL_US;
-        batches_ask_store(router, &batches->poll, STORE_POLL);
+        ask_for_batches(router);
     }
     if (!batches->sweep.is_out && (batches->sweep.tenant[0] != '\0' || wall_s >= batches->sweep_s)) {
         batches->sweep_s = wall_s + MIN_OF(router->config.batches_keep_s, (uint64_t)SWEEP_S);

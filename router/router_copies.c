@@ -36,7 +36,7 @@ void copies_count_coming(struct router *router)
 static struct replica *destination(struct router *router, struct stream *stream)
 {
     struct replica *to = fleet_of_link(&router->fleet, stream->copies.ahead.link);
-    if (to != NULL && replica_open(to)) {
+    if (to != NULL && replica_open(to) && replica_is_within(to, stream_within(stream))) {
         return to;
     }
     struct fleet_need need = stream_need(stream);
@@ -50,12 +50,13 @@ static struct replica *destination(struct router *router, struct stream *stream)
     return to;
 }
 
-static void ask_to_copy(struct router *router, const struct replica *to, const struct replica *holder,
-                        const uint8_t (*hashes)[PREFIX_HASH_BYTES], size_t count)
+static void ask_to_copy(struct router *router, const struct residency *residency, const struct replica *to,
+                        const struct replica *holder, const uint8_t (*hashes)[PREFIX_HASH_BYTES], size_t count)
 {
     const struct proto_kv_fetch message = {
         .epoch = to->epoch, .holder = bytes_of_text(holder->name), .hashes = bytes_of(hashes, count * sizeof(*hashes))};
-    actions_send(router->actions, to->link, PROTO_KV_FETCH, &message);
+    CHECK(replica_is_within(holder, residency->within));
+    replica_send(to, residency, PROTO_KV_FETCH, &message, router->actions);
 }
 
 /* What is behind the last copied block is computed anew, and of all who leave at the same time in one step: so a stream
@@ -94,7 +95,7 @@ bool copies_ahead(struct router *router, struct stream *stream)
         ahead->grown_us = router->now_us;
     }
     if (here < there && (there > ahead->asked || router->now_us - ahead->asked_us >= AGAIN_US)) {
-        ask_to_copy(router, to, from, hashes, there);
+        ask_to_copy(router, &stream->request->residency, to, from, hashes, there);
         ahead->asked = there;
         ahead->asked_us = router->now_us;
     }
@@ -118,7 +119,14 @@ void copies_remember(struct router *router, struct stream *stream)
     const size_t count = MIN_OF((size_t)stream->prompt_tokens / PREFIX_BLOCK_TOKENS, (size_t)HOT_BLOCKS_MAX);
     const uint8_t(*hashes)[PREFIX_HASH_BYTES] = route_chain_of(
         &stream->chain, stream->ids.data, count, stream->request->blocks_key, stream->replica->cache_salt);
-    hot_see(&router->hot, hashes, count);
+    hot_see(&router->hot, &stream->request->residency, hashes, count);
+}
+
+void copies_follow_view(struct router *router)
+{
+    for (size_t i = 0; i < HOT_CHAINS; i++) {
+        view_confine(&router->view, &router->hot.chains[i].residency);
+    }
 }
 
 static size_t held(const struct replica *replica, const struct hot_chain *chain)
@@ -139,7 +147,8 @@ static const struct replica *holder_of(const struct router *router, const struct
     LIST_FOR_EACH (node, &router->fleet.replicas) {
         const struct replica *replica = LIST_ENTRY(node, struct replica, node);
         const size_t there = replica->state == REPLICA_SERVING ? held(replica, chain) : 0;
-        if (there > *blocks && memcmp(replica->cache_salt, to->cache_salt, sizeof(to->cache_salt)) == 0) {
+        if (there > *blocks && replica_is_within(replica, chain->residency.within) &&
+            memcmp(replica->cache_salt, to->cache_salt, sizeof(to->cache_salt)) == 0) {
             *blocks = there;
             best = replica;
         }
@@ -153,6 +162,9 @@ static void warm(struct router *router, struct replica *to)
     size_t sum = 0;
     for (size_t i = 0; i < HOT_CHAINS; i++) {
         const struct hot_chain *chain = &router->hot.chains[i];
+        if (!replica_is_within(to, chain->residency.within)) {
+            continue;
+        }
         size_t blocks;
         const struct replica *holder = holder_of(router, chain, to, &blocks);
         sum += blocks;
@@ -160,7 +172,7 @@ static void warm(struct router *router, struct replica *to)
             return;
         }
         if (holder != NULL) {
-            ask_to_copy(router, to, holder, chain->hashes, blocks);
+            ask_to_copy(router, &chain->residency, to, holder, chain->hashes, blocks);
         }
     }
 }

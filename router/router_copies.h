@@ -15,6 +15,7 @@ void copies_follow(struct router *router,
                    struct replica *replica); /* it has more blocks: of streams that it prefills */
 /* A prompt is placed for the first time: what it shares with others is worth having everywhere. */
 void copies_remember(struct router *router, struct stream *stream);
+void copies_follow_view(struct router *router);  /* what is hot keeps to its tenant's region */
 void copies_warm(struct router *router);         /* replicas that are new get what is hot */
 void copies_count_coming(struct router *router); /* sets `coming` of every replica */
 

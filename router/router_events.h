@@ -12,6 +12,7 @@
 #include "router/openai/api_http.h"
 #include "router/openai/bound.h"
 #include "router/openai/text_model.h"
+#include "sched/labels.h"
 
 struct golden_set;
 struct store_job;
@@ -20,6 +21,7 @@ struct router_config {
     const char *name;
     const char *version; /* of shoal */
     uint64_t incarnation;
+    struct labels labels;    /* where it is */
     struct metrics *metrics; /* the core registers its series in it, and prints it on GET /metrics */
     uint64_t silence_us;     /* without load: an engine is dead; 0: 500 ms */
     uint64_t stall_us;       /* without a step though streams run: an engine is stuck; 0: 10 s */

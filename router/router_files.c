@@ -312,6 +312,7 @@ static bool read_batches(struct router *router, const struct router_event *event
         meter_key_id(api->caller.key, key);
         batch.id = bytes_of_text(call->job.id);
         batch.key = bytes_of_text(key);
+        batch.within = api->caller.tenant->within;
         batch.metadata = buf_bytes(&metadata);
         batch.keep_s = MIN_OF((uint64_t)keep_s, router->config.batches_keep_s);
         batch.removed_s = batch.expires_s + router->config.batches_keep_s;

@@ -11,6 +11,7 @@
 #include "router/router_overload.h"
 #include "router/router_prepare.h"
 #include "router/router_queue.h"
+#include "router/router_regions.h"
 #include "router/router_shared.h"
 #include "router/router_targets.h"
 #include "router/router_traffic.h"
@@ -21,6 +22,7 @@ static gate_check *const gates[GATE_COUNT] = {
     [GATE_MODEL] = prepare_gate_model,
     [GATE_FALLBACK] = targets_gate_fallback,
     [GATE_SETTINGS] = prepare_gate_settings,
+    [GATE_REGION_EARLY] = regions_gate,
     [GATE_LIMITS_EARLY] = limits_gate_early,
     [GATE_CHOICES] = prepare_gate_choices,
     [GATE_TARGET] = targets_gate,
@@ -31,6 +33,7 @@ static gate_check *const gates[GATE_COUNT] = {
     [GATE_LIMITS] = limits_gate,
     [GATE_BUDGETS] = money_gate,
     [GATE_WAKE] = wake_gate,
+    [GATE_REGION] = regions_gate,
 };
 
 static void start(struct router *router, struct request *request)

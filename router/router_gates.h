@@ -16,6 +16,7 @@ enum gate {
     GATE_MODEL,        /* which model answers: aliases, weights, fallbacks */
     GATE_FALLBACK,     /* the model's own fallback, if the request would be late */
     GATE_SETTINGS,     /* that model's and the key's: prices, tier, which budgets and limits apply */
+    GATE_REGION_EARLY, /* it has no replica where the tenant must stay */
     GATE_LIMITS_EARLY, /* a rate limit that is reached already */
     GATE_CHOICES,      /* room for all of its answers */
     GATE_TARGET,       /* load shedding by its tenant's TTFT target */
@@ -26,6 +27,7 @@ enum gate {
     GATE_LIMITS,       /* takes its part of rate and concurrency limits; may wait for the leading coordinator */
     GATE_BUDGETS,      /* reserves for its prompts and first tokens; likewise */
     GATE_WAKE,         /* wakes a model that is scaled to zero, and waits for it */
+    GATE_REGION,       /* it woke outside; and for requests that skip the early gates */
     GATE_COUNT
 };
 

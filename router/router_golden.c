@@ -174,7 +174,7 @@ static void ended(struct router *router, struct request *request, unsigned http_
 static void send_case(struct router *router, const struct golden_run *run, struct attempt *attempt,
                       const struct proto_view_model *version, int64_t wall_s)
 {
-    if (versions_replicas(router, version) == 0) {
+    if (versions_replicas(router, version, "") == 0) {
         return;
     }
     const struct model_words *words = versions_words(router, version);

@@ -84,7 +84,7 @@ static void submit(struct router *router, struct stream *stream, struct replica 
     message.class_id = 0; /* nothing was said yet */
     message.deadline_ms = overload_left_ms(router, stream);
     record_attach(stream, &message, &note);
-    actions_send(router->actions, replica->link, PROTO_SUBMIT, &message);
+    replica_send(replica, &stream->request->residency, PROTO_SUBMIT, &message, router->actions);
     buf_free(&note.record);
     LOG_I("router", "hedge", "replica=%s second=%s waited_ms=%llu req=%s", stream->replica->name, replica->name,
           (unsigned long long)((router->now_us - stream->heard_us) / 1000), log_quoted(stream->request->access.id));
@@ -131,6 +131,14 @@ void hedges_drop(struct router *router, struct stream *stream)
     if (stream->hedge.link != 0) {
         stream->hedge.link = 0;
         metric_add(count_of(router, "no"), 1);
+    }
+}
+
+void hedges_confine(struct router *router, struct stream *stream)
+{
+    const struct replica *second = second_of(router, stream);
+    if (second != NULL && !replica_is_within(second, stream_within(stream))) {
+        hedges_drop(router, stream);
     }
 }
 

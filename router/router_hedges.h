@@ -13,6 +13,8 @@ void hedges_count(const struct router *router, const struct stream *stream); /* 
 void hedges_tick(struct router *router);
 /* The second submit is not needed, if there is one. */
 void hedges_drop(struct router *router, struct stream *stream);
+/* Likewise, if its replica is outside the tenant's region by now. */
+void hedges_confine(struct router *router, struct stream *stream);
 /* The stream loses its replica. True: it has the second one from now on. */
 bool hedges_take_over(struct router *router, struct stream *stream);
 /* Something of the stream comes from the replica: if that is the second submit, it has won. */

@@ -13,6 +13,7 @@
 #include "router/fleet/view.h"
 #include "router/request/api_call.h"
 #include "router/request/next_turn.h"
+#include "router/request/regions_state.h"
 #include "router/request/request.h"
 #include "router/request/stream.h"
 #include "router/request/traffic_state.h"
@@ -45,9 +46,10 @@ struct model_words {
     struct text_reuse_stats counted; /* by the metrics */
     struct fair turns[FAIR_CLASSES]; /* of tenants in the queue */
     struct fair_below below;
-    struct cost_model cost; /* of its replicas' steps, as of the last submit; zero: not known */
-    size_t waiting;         /* there, as far as is known between two ticks */
-    struct pace pace;       /* at which places become free there */
+    struct cost_model cost;  /* of its replicas' steps, as of the last submit; zero: not known */
+    size_t waiting;          /* there, as far as is known between two ticks */
+    size_t waiting_confined; /* of them, those that may not go everywhere; as of the last tick */
+    struct pace pace;        /* at which places become free there */
     struct hedge hedge;
     struct retry retry;
     struct model_wake wake;
@@ -88,6 +90,7 @@ struct router {
     struct book *own_book; /* the meter's, where the shell gave none */
     struct shared shared;
     struct wakes wakes;
+    struct peer_routers peers;
     struct router_signals signals;
     struct asks *asks;                      /* router_asks.c */
     struct console *console;                /* router_console.c */

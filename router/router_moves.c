@@ -12,6 +12,7 @@
 #include "router/router_ends.h"
 #include "router/router_hedges.h"
 #include "router/router_queue.h"
+#include "router/router_regions.h"
 
 enum { FORGOTTEN_US = 2000000, UNCOUNTED_US = 10000000 };
 
@@ -101,7 +102,7 @@ void moves_replica_lost(void *context, struct replica *replica, const char *why)
 static void leave_silent(struct router *router, struct stream *stream)
 {
     const bool stalled = stream->replica->stalled; /* which the stream may have caused */
-    if (!stream_is_suspect(stream) && fleet_takes(&router->fleet, stream_model(stream), false) &&
+    if (!stream_is_suspect(stream) && fleet_takes(&router->fleet, stream_model(stream), 0, stream_within(stream)) &&
         move_on(router, stream, stalled ? "stalled" : "silent")) {
         stream->failover.deaths += stalled;
     }
@@ -126,7 +127,7 @@ static void tick_stream(struct router *router, struct stream *stream)
         replica->load_us >= stream->heard_us + FORGOTTEN_US / 2) {
         moves_submit_again(router, stream, "forgotten");
     } else if (replica->state == REPLICA_SERVING && (!replica_open(replica) || replica->is_retired) &&
-               replica->alone == NULL && fleet_takes(&router->fleet, stream_model(stream), false)) {
+               replica->alone == NULL && fleet_takes(&router->fleet, stream_model(stream), 0, stream_within(stream))) {
         if (stream_is_suspect(stream) || copies_ahead(router, stream)) {
             moves_remember_holder(stream); /* it lends until its streams have moved */
             (void)move_on(router, stream, "draining");
@@ -145,6 +146,43 @@ void moves_tick(struct router *router)
             if (stream->state != STREAM_ENDING && !stream_is_over(stream)) {
                 tick_stream(router, stream);
             }
+        }
+    }
+}
+
+/* It does not wait for a place inside: nothing more of it may be computed there. */
+static void leave_outside(struct router *router, struct stream *stream)
+{
+    stream_cancel(stream, router->actions);
+    if (stream->state == STREAM_ENDING) {
+        ends_finish(router, stream, "stop", stream_new_tokens(stream));
+        return;
+    }
+    moves_submit_again(router, stream, "outside");
+}
+
+void moves_follow_view(struct router *router)
+{
+    LIST_FOR_EACH (node, &router->requests) {
+        struct request *request = LIST_ENTRY(node, struct request, node);
+        struct openai_error error;
+        view_confine(&router->view, &request->residency);
+        if (!regions_admit(router, bytes_of_text(request->residency.within), &error)) {
+            request->signals.has_version = false;
+            ends_refuse(router, request, &error);
+        }
+    }
+    LIST_FOR_EACH (node, &router->streams) {
+        struct stream *stream = LIST_ENTRY(node, struct stream, node);
+        if (stream_is_over(stream) || stream_within(stream)[0] == '\0') {
+            continue;
+        }
+        hedges_confine(router, stream);
+        if (stream_is_suspect(stream)) {
+            fleet_release_outside(&router->fleet, stream, stream_within(stream));
+        }
+        if (stream->replica != NULL && !replica_is_within(stream->replica, stream_within(stream))) {
+            leave_outside(router, stream);
         }
     }
 }

@@ -9,5 +9,8 @@ void moves_submit_again(struct router *router, struct stream *stream, const char
 void moves_remember_holder(struct stream *stream);
 void moves_replica_lost(void *context, struct replica *replica, const char *why);
 void moves_tick(struct router *router);
+/* A tenant's rule or a node's labels may have changed: streams leave replicas outside at once, and requests end if this router is
+ * outside. So a router that reports a view keeps to it. */
+void moves_follow_view(struct router *router);
 
 #endif

@@ -42,12 +42,15 @@ void overload_left(struct router *router, const struct stream *stream)
 void overload_tick(struct router *router)
 {
     LIST_FOR_EACH (node, &router->models) {
-        LIST_ENTRY(node, struct model_words, node)->waiting = 0;
+        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        model->waiting = model->waiting_confined = 0;
     }
     LIST_FOR_EACH (node, &router->queue.streams) {
-        struct model_words *model = router_model(router, stream_model(LIST_ENTRY(node, struct stream, queue.node)));
+        const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
+        struct model_words *model = router_model(router, stream_model(stream));
         if (model != NULL) {
             model->waiting++;
+            model->waiting_confined += stream_within(stream)[0] != '\0';
         }
     }
     LIST_FOR_EACH (node, &router->models) {
@@ -84,6 +87,9 @@ static double wait_s(const struct model_words *model, uint64_t before)
 
 double overload_wait_s(const struct router *router, const struct model_words *model, const struct request *request)
 {
+    if (model->waiting_confined > 0 && fleet_reach(&router->fleet, model->name, request->residency.within).has_room) {
+        return 0; /* they wait for another region */
+    }
     return model->waiting > 0 ? wait_s(model, count_before(router, model, request)) : 0;
 }
 

@@ -37,6 +37,7 @@ uint64_t own_start(struct router *router, const struct own_request *wanted)
     }
     struct request *request = own_new_request(router, wanted->body.length);
     request->is_internal = true;
+    request->residency = wanted->residency;
     request->seed = wanted->seed;
     request->wall_s = wanted->wall_s;
     request->class = FAIR_FLEX;

@@ -14,6 +14,7 @@
 #include "router/router_limits.h"
 #include "router/router_money.h"
 #include "router/router_overload.h"
+#include "router/router_regions.h"
 #include "router/router_signals.h"
 #include "router/router_versions.h"
 
@@ -85,7 +86,8 @@ static const struct proto_view_model *choose_model(const struct router *router, 
             continue;
         }
         (void)format_into(name, sizeof(name), "%.*s", (int)host->name.length, (const char *)host->name.data);
-        const int fitness = fleet_takes(&router->fleet, name, false) ? 2 : fleet_serving(&router->fleet, name) > 0;
+        const char *within = request->residency.within;
+        const int fitness = (int)regions_prospect(router, host, within) + fleet_takes(&router->fleet, name, 0, within);
         if (fitness > best) {
             chosen = model;
             best = fitness;

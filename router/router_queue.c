@@ -14,6 +14,7 @@
 #include "router/router_hedges.h"
 #include "router/router_money.h"
 #include "router/router_overload.h"
+#include "router/router_regions.h"
 #include "router/router_shared.h"
 #include "router/router_turns.h"
 #include "router/router_versions.h"
@@ -88,7 +89,7 @@ static struct replica *pick_by_role(struct router *router, struct stream *stream
         .decode_s = choice->first_s,
         .prefill_s = prefill != NULL ? first.first_s : 0,
     };
-    if (prefill == NULL || !split_is_worth(&question) ||
+    if (prefill == NULL || prefill->is_near != decode->is_near || !split_is_worth(&question) ||
         memcmp(prefill->cache_salt, decode->cache_salt, sizeof(decode->cache_salt)) != 0) {
         return decode;
     }
@@ -134,7 +135,9 @@ struct replica *queue_pick(struct router *router, struct stream *stream, struct 
         return NULL;
     }
     stream->copies.prefills = prefills;
-    if (stream->copies.holder[0] != '\0' && strcmp(stream->copies.holder, replica->name) != 0) {
+    const struct replica *holder = map_get(&router->fleet.by_name, bytes_of_text(stream->copies.holder));
+    const bool may_ask = holder != NULL ? replica_is_within(holder, need.within) : need.within[0] == '\0';
+    if (stream->copies.holder[0] != '\0' && holder != replica && may_ask) {
         fleet_choice_add_holder(choice, stream->copies.holder, stream->copies.holder_blocks);
     }
     return replica;
@@ -209,7 +212,7 @@ void queue_submit(struct router *router, struct stream *stream, struct replica *
     struct proto_submit message = stream_submission(stream, choice);
     message.deadline_ms = overload_left_ms(router, stream);
     record_attach(stream, &message, &note);
-    actions_send(router->actions, replica->link, PROTO_SUBMIT, &message);
+    replica_send(replica, &stream->request->residency, PROTO_SUBMIT, &message, router->actions);
     buf_free(&note.record);
     replica->submits++;
     stream->copies.holder[0] = '\0';
@@ -279,8 +282,9 @@ static bool place_others(struct router *router, bool suspects_wait)
             (full != NULL && strcmp(full, stream_model(stream)) == 0)) {
             continue;
         }
-        if (!fleet_takes(&router->fleet, stream_model(stream), turns_places_left(router, stream))) {
-            full = stream_model(stream);
+        if (!fleet_takes(&router->fleet, stream_model(stream), turns_places_left(router, stream),
+                         stream_within(stream))) {
+            full = stream_within(stream)[0] == '\0' ? stream_model(stream) : full;
             continue;
         }
         const struct replica *replica = place(router, stream);
@@ -307,15 +311,28 @@ void queue_run(struct router *router)
 
 /* Whether a request's time to wait runs. */
 struct clock {
-    const char *model;
+    const char *model, *within;
     bool suspects, others;
 };
 
-static struct clock clock_of(const struct router *router, const char *model)
+static struct clock clock_of(const struct router *router, const char *model, const char *within)
 {
+    const bool is_served = fleet_reach(&router->fleet, model, within).serves;
     return (struct clock){.model = model,
-                          .suspects = fleet_serving(&router->fleet, model) == 0, /* else they wait for their turn */
-                          .others = fleet_suspect(&router->fleet, model) == NULL};
+                          .within = within,
+                          .suspects = !is_served, /* else they wait for their turn */
+                          .others = fleet_suspect(&router->fleet, model) == NULL || (within[0] != '\0' && !is_served)};
+}
+
+static void say_waited_in_vain(struct router *router, const struct stream *stream, struct openai_error *error)
+{
+    const bool is_served = fleet_reach(&router->fleet, stream_model(stream), stream_within(stream)).serves;
+    if (!is_served && stream_within(stream)[0] != '\0') {
+        regions_say_unserved(stream->request, error);
+        return;
+    }
+    openai_unavailable(error, overload_again_s(router), "No replica of the model could take the request in time.");
+    error->code = is_served ? "overloaded" : error->code;
 }
 
 void queue_tick(struct router *router)
@@ -330,8 +347,9 @@ void queue_tick(struct router *router)
         if (stream_is_over(stream)) {
             continue;
         }
-        if (clock.model == NULL || strcmp(clock.model, stream_model(stream)) != 0) {
-            clock = clock_of(router, stream_model(stream));
+        if (clock.model == NULL || strcmp(clock.model, stream_model(stream)) != 0 ||
+            strcmp(clock.within, stream_within(stream)) != 0) {
+            clock = clock_of(router, stream_model(stream), stream_within(stream));
         }
         if (stream_is_suspect(stream) ? clock.suspects : clock.others) {
             count_wait(router, stream);
@@ -358,9 +376,7 @@ void queue_tick(struct router *router)
             ends_finish(router, stream, "length", stream_new_tokens(stream));
             clock.model = NULL;
         } else if (stream->queue.waited_us >= router->config.wait_us) {
-            openai_unavailable(&error, overload_again_s(router),
-                               "No replica of the model could take the request in time.");
-            error.code = fleet_serving(&router->fleet, stream_model(stream)) > 0 ? "overloaded" : error.code;
+            say_waited_in_vain(router, stream, &error);
             ends_fail(router, stream, &error);
             clock.model = NULL; /* it was the stream's */
         }

@@ -79,6 +79,7 @@ void requests_receive(struct router *router, const struct router_event *event, c
     request->wall_s = (int64_t)event->wall_s;
     request->seed = event->random[2];
     memcpy(request->tenant_secret, call->caller.tenant->secret.data, sizeof(request->tenant_secret));
+    request->residency = view_residency(call->caller.tenant);
     memcpy(request->key_hash, call->caller.key->hash.data, sizeof(request->key_hash));
     struct router_action *action = prepare_open_work(router, request, ROUTER_PARSE);
     action->endpoint = call->endpoint;

@@ -52,7 +52,7 @@ static struct resume_ask *ask_of(struct resume *resume, uint64_t link)
     return NULL;
 }
 
-/* Each engine whose model the key may use, as soon as it is there. */
+/* Each engine that may have it, as soon as it is there. */
 static void ask_engines(struct router *router, struct request *request, const struct proto_view_key *key)
 {
     struct resume *resume = request->resume;
@@ -62,7 +62,7 @@ static void ask_engines(struct router *router, struct request *request, const st
         const struct replica *replica = LIST_ENTRY(node, struct replica, node);
         if (replica->state < REPLICA_SERVING || (replica->features & PROTO_FEATURE_KEEPS) == 0 ||
             !view_key_may_reach(&router->view, key, bytes_of_text(replica->model)) ||
-            ask_of(resume, replica->link) != NULL) {
+            !replica_is_within(replica, request->residency.within) || ask_of(resume, replica->link) != NULL) {
             continue;
         }
         if (resume->asks_count == resume->asks_capacity) {
@@ -70,7 +70,7 @@ static void ask_engines(struct router *router, struct request *request, const st
             resume->asks = mem_realloc_array(resume->asks, resume->asks_capacity, sizeof(*resume->asks));
         }
         resume->asks[resume->asks_count++] = (struct resume_ask){.link = replica->link};
-        actions_send(router->actions, replica->link, PROTO_STREAM_ASK, &message);
+        replica_send(replica, &request->residency, PROTO_STREAM_ASK, &message, router->actions);
     }
 }
 
@@ -444,6 +444,7 @@ void resume_receive(struct router *router, const struct router_event *event, con
     request->events.is_told = true;
     request->wall_s = (int64_t)event->wall_s;
     memcpy(request->tenant_secret, call->caller.tenant->secret.data, sizeof(request->tenant_secret));
+    request->residency = view_residency(call->caller.tenant);
     memcpy(request->key_hash, call->caller.key->hash.data, sizeof(request->key_hash));
     (void)snprintf(request->answer_id, sizeof(request->answer_id), "%s", id);
     request_begin_answer(request, &call->dialect->endpoints[0], event->wall_s); /* for errors */

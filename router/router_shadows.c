@@ -82,6 +82,18 @@ void shadows_close(struct router *router)
     }
 }
 
+/* Copies that have yet to start; the others are requests. */
+static void confine(const struct router *router, struct shadow_phase *phase)
+{
+    LIST_FOR_EACH (node, &phase->shadows) {
+        struct shadow *shadow = LIST_ENTRY(node, struct shadow, node);
+        view_confine(&router->view, &shadow->copy.residency);
+        if (shadow->state == SHADOW_WAITING && !labels_allow(&router->config.labels, shadow->copy.residency.within)) {
+            drop(shadow);
+        }
+    }
+}
+
 void shadows_follow_view(struct router *router)
 {
     const struct proto_view *view = &router->view.now;
@@ -90,6 +102,8 @@ void shadows_follow_view(struct router *router)
         const struct proto_view_rollout *rollout = versions_compared(router, bytes_of_text(phase->model)).rollout;
         if (rollout == NULL || rollout->shadow_permille == 0 || rollout->trial != phase->trial) {
             drop_phase(router, phase);
+        } else {
+            confine(router, phase);
         }
     }
     for (size_t i = 0; i < view->rollouts_count; i++) {
@@ -153,7 +167,7 @@ void shadows_tick(struct router *router)
     LIST_FOR_EACH (at, &router->shadow_phases) {
         struct shadow_phase *phase = LIST_ENTRY(at, struct shadow_phase, node);
         const struct proto_view_model *version = versions_compared(router, bytes_of_text(phase->model)).new;
-        const size_t replicas = versions_replicas(router, version);
+        const size_t replicas = versions_replicas(router, version, "");
         const bool clients_wait =
             replicas > 0 && router_model(router, versions_words(router, version)->name)->waiting > 0;
         const size_t most = clients_wait ? 0 : RUNNING_MAX * replicas;
@@ -176,7 +190,7 @@ void shadows_tick(struct router *router)
 static void write_scoring(const struct router *router, struct shadow *shadow, const struct stream *stream)
 {
     const bool is_full =
-        stream->ids.count >= fleet_version_capacity(&router->fleet, stream_model(stream), stream->version);
+        stream->ids.count >= fleet_version_capacity(&router->fleet, stream_model(stream), stream->version, "");
     const size_t count = MIN_OF(stream->ids.count - is_full, (size_t)stream->prompt_tokens + TOKEN_NOTES_MAX);
     buf_append_text(&shadow->body, "{\"model\":");
     json_write_text(&shadow->body, stream->request->model);
@@ -250,6 +264,9 @@ void shadows_draw(struct router *router, struct request *request)
     if (drawn >= now.rollout->shadow_permille || request_version(request) != now.old->version) {
         return;
     }
+    if (request->residency.within[0] != '\0' && versions_replicas(router, now.new, request->residency.within) == 0) {
+        return;
+    }
     if (phase->count == SHADOWS_MAX) {
         phase->counts.shed++;
         return;
@@ -260,6 +277,7 @@ void shadows_draw(struct router *router, struct request *request)
     shadow->is_scored = request->streams_count == 1 && can_score(router, phase, request, &now);
     shadow->copy = (struct own_request){.endpoint = endpoint_of(request, shadow->is_scored),
                                         .tenant_secret = shadow->tenant_secret,
+                                        .residency = request->residency,
                                         .seed = request->seed,
                                         .wall_s = request->wall_s};
     memcpy(shadow->tenant_secret, request->tenant_secret, sizeof(shadow->tenant_secret));

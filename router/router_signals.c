@@ -183,7 +183,8 @@ static uint16_t find_comparisons(const struct router *router, const struct proto
     if (key != NULL && model != NULL && drawn->alias <= model->aliases_count) {
         const struct bytes alias = model->aliases[drawn->alias - 1].name;
         struct alias_parts parts;
-        aliases_parts(router, key, alias, &parts);
+        const struct proto_view_tenant *tenant = map_get(&router->view.tenants, key->tenant); /* a caller's */
+        aliases_parts(router, key, view_residency(tenant).within, alias, &parts);
         for (size_t i = 0; parts.are_compared && parts.count > 1 && i < parts.count; i++) {
             const struct alias_part *part = &parts.list[i];
             out->rows[out->count++] = (struct proto_signals_row){

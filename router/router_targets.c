@@ -75,7 +75,8 @@ static struct outlook look_ahead(struct router *router, const struct model_words
     struct outlook outlook = {.wait_s = INFINITY, .own_s = model->cost.token_s * (double)need.tokens};
     LIST_FOR_EACH (node, &router->fleet.replicas) {
         const struct replica *replica = LIST_ENTRY(node, struct replica, node);
-        if (!replica_open(replica) || replica->is_retired || strcmp(replica->model, model->name) != 0) {
+        if (!replica_open(replica) || replica->is_retired || strcmp(replica->model, model->name) != 0 ||
+            !replica_is_within(replica, request->residency.within)) {
             continue;
         }
         struct backlog backlog = {0};

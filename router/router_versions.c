@@ -18,11 +18,13 @@ static const char *name_of(const struct router *router, const struct proto_view_
 }
 
 /* Its part of the model's new requests. */
-static size_t part_of(const struct router *router, const char *model, const struct proto_view_model *version)
+static size_t part_of(const struct router *router, const char *model, const struct proto_view_model *version,
+                      const char *within)
 {
     const struct model_words *words =
         bytes_equal(version->name, bytes_of_text(model)) ? router_words(router, model, version->weights) : NULL;
-    return words != NULL && words->state == WORDS_READY ? fleet_active(&router->fleet, model, version->version) : 0;
+    return words != NULL && words->state == WORDS_READY ? fleet_active(&router->fleet, model, version->version, within)
+                                                        : 0;
 }
 
 const struct proto_view_model *versions_find(const struct router *router, struct bytes model, uint64_t version)
@@ -71,16 +73,16 @@ const struct proto_view_model *versions_host(const struct router *router, const 
     }
     const struct comparison now = versions_compared(router, host->name);
     const char *name = name_of(router, host);
-    for (size_t i = 0; now.rollout == NULL && i < view->formers_count && part_of(router, name, host) == 0; i++) {
-        host = part_of(router, name, &view->formers[i]) > 0 ? &view->formers[i] : host;
+    for (size_t i = 0; now.rollout == NULL && i < view->formers_count && part_of(router, name, host, "") == 0; i++) {
+        host = part_of(router, name, &view->formers[i], "") > 0 ? &view->formers[i] : host;
     }
     return now.rollout != NULL ? now.old : host;
 }
 
-size_t versions_replicas(const struct router *router, const struct proto_view_model *version)
+size_t versions_replicas(const struct router *router, const struct proto_view_model *version, const char *within)
 {
     const struct proto_view_model *host = versions_host(router, version);
-    return host != NULL ? part_of(router, name_of(router, host), host) : 0;
+    return host != NULL ? part_of(router, name_of(router, host), host, within) : 0;
 }
 
 struct model_words *versions_words(const struct router *router, const struct proto_view_model *version)
@@ -116,8 +118,12 @@ static uint64_t draw_below(const struct request *request, uint64_t salt, uint64_
 static const struct proto_view_model *draw_canary(const struct router *router, struct request *request,
                                                   const struct comparison *now)
 {
-    if (now->rollout->canary_permille == 0 || versions_replicas(router, now->new) == 0) {
+    const char *within = request->residency.within;
+    if (now->rollout->canary_permille == 0 || versions_replicas(router, now->new, within) == 0) {
         return now->old;
+    }
+    if (within[0] != '\0' && versions_replicas(router, now->old, within) == 0) {
+        return now->new;
     }
     const bool is_new = draw_below(request, now->new->version, 1000) < now->rollout->canary_permille;
     const struct proto_view_model *version = is_new ? now->new : now->old;
@@ -129,16 +135,17 @@ static const struct proto_view_model *draw(const struct router *router, const st
                                            const struct proto_view_model *current)
 {
     const struct proto_view *view = &router->view.now;
+    const char *within = request->residency.within;
     size_t formers = 0;
     for (size_t i = 0; i < view->formers_count; i++) {
-        formers += part_of(router, request->host, &view->formers[i]);
+        formers += part_of(router, request->host, &view->formers[i], within);
     }
     if (formers == 0) {
         return current;
     }
-    uint64_t drawn = draw_below(request, 0, formers + part_of(router, request->host, current));
+    uint64_t drawn = draw_below(request, 0, formers + part_of(router, request->host, current, within));
     for (size_t i = 0; i < view->formers_count; i++) {
-        const size_t part = part_of(router, request->host, &view->formers[i]);
+        const size_t part = part_of(router, request->host, &view->formers[i], within);
         if (drawn < part) {
             return &view->formers[i];
         }
@@ -185,7 +192,8 @@ bool versions_follow(const struct router *router, struct stream *stream)
     if (current->weights != request->weights) {
         return router_words(router, request->host, request->weights) != NULL;
     }
-    const uint64_t capacity = fleet_version_capacity(&router->fleet, request->host, current->version);
+    const uint64_t capacity =
+        fleet_version_capacity(&router->fleet, request->host, current->version, request->residency.within);
     if (capacity == 0) {
         return true; /* none of its replicas is ready yet */
     }

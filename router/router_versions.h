@@ -34,7 +34,7 @@ const struct proto_view_model *versions_host(const struct router *router, const 
 void versions_give(struct request *request, const struct proto_view_model *version,
                    const struct proto_view_model *host);
 /* The replicas of the host that take new requests, if the router has its tokenizer. */
-size_t versions_replicas(const struct router *router, const struct proto_view_model *version);
+size_t versions_replicas(const struct router *router, const struct proto_view_model *version, const char *within);
 struct model_words *versions_words(const struct router *router,
                                    const struct proto_view_model *version); /* the host's, or NULL */
 /* A waiting stream whose version is gone takes the current one, and ends where that one's context does. False: that has other

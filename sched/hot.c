@@ -42,7 +42,8 @@ static void fade(struct hot *hot)
         hot->chains[i].uses /= 2;
 }
 
-void hot_see(struct hot *hot, const uint8_t (*hashes)[PREFIX_HASH_BYTES], size_t count)
+void hot_see(struct hot *hot, const struct residency *residency, const uint8_t (*hashes)[PREFIX_HASH_BYTES],
+             size_t count)
 {
     size_t shared;
     count = MIN_OF(count, (size_t)HOT_BLOCKS_MAX);
@@ -58,6 +59,7 @@ void hot_see(struct hot *hot, const uint8_t (*hashes)[PREFIX_HASH_BYTES], size_t
     chain->count = count;
     chain->shared = shared;
     chain->uses = uses + 1;
+    chain->residency = *residency;
     while (chain > hot->chains && chain->uses >= chain[-1].uses) {
         const struct hot_chain other = chain[-1];
         chain[-1] = *chain;

@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #include "sched/prefix.h"
+#include "sched/residency.h"
 
 enum { HOT_CHAINS = 32, HOT_BLOCKS_MAX = 128 };
 
@@ -18,6 +19,7 @@ struct hot_chain {
     size_t count;
     size_t shared; /* leading ones that came at least twice; 0: it was seen once */
     uint64_t uses;
+    struct residency residency;
 };
 
 struct hot {
@@ -26,6 +28,7 @@ struct hot {
 };
 
 /* A prompt came, of so many full blocks; beyond HOT_BLOCKS_MAX they don't count. */
-void hot_see(struct hot *hot, const uint8_t (*hashes)[PREFIX_HASH_BYTES], size_t count);
+void hot_see(struct hot *hot, const struct residency *residency, const uint8_t (*hashes)[PREFIX_HASH_BYTES],
+             size_t count);
 
 #endif

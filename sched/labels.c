@@ -82,16 +82,32 @@ const char *labels_value(const struct labels *labels, const char *key)
     return "";
 }
 
+bool labels_allow(const struct labels *labels, const char *label)
+{
+    bool has = label[0] == '\0';
+    for (size_t i = 0; i < labels->count && !has; i++) {
+        has = strcmp(labels->list[i], label) == 0;
+    }
+    return has;
+}
+
 bool labels_have(const struct labels *labels, const struct labels *asked)
 {
     for (size_t i = 0; i < asked->count; i++) {
-        size_t at = 0;
-        while (at < labels->count && strcmp(labels->list[at], asked->list[i]) != 0) {
-            at++;
-        }
-        if (at == labels->count) {
+        if (!labels_allow(labels, asked->list[i])) {
             return false;
         }
     }
     return true;
+}
+
+void labels_keep_common(struct labels *labels, const struct labels *other)
+{
+    struct labels common = {0};
+    for (size_t i = 0; i < labels->count; i++) {
+        if (labels_allow(other, labels->list[i])) {
+            memcpy(common.list[common.count++], labels->list[i], LABEL_BYTES);
+        }
+    }
+    *labels = common;
 }

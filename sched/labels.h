@@ -26,5 +26,9 @@ bool labels_set(struct labels *labels, struct bytes label);
 const char *labels_value(const struct labels *labels, const char *key);
 /* Whether it has all that are asked for. */
 bool labels_have(const struct labels *labels, const struct labels *asked);
+/* Whether it has that label, or the label is "". */
+bool labels_allow(const struct labels *labels, const char *label);
+/* Removes those that the other lacks. */
+void labels_keep_common(struct labels *labels, const struct labels *other);
 
 #endif

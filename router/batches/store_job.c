@@ -1,6 +1,8 @@
 /* store_job: see store_job.h. */
 #include "router/batches/store_job.h"
 
+#include <string.h>
+
 #include "base/mem.h"
 
 #define BUFFER_BYTES_MAX (SIZE_MAX / 4) /* their writers bound them */
@@ -32,4 +34,15 @@ void store_job_free(struct store_job *job)
     buf_free(&job->errors);
     buf_free(&job->record);
     init_buffers(job);
+}
+
+const struct store_rule *store_job_rule(const struct store_job *job)
+{
+    const struct store_rule *rules = (const void *)job->data.data;
+    for (size_t i = 0; i < job->data.length / sizeof(*rules); i++) {
+        if (strcmp(rules[i].tenant, job->tenant) == 0) {
+            return &rules[i];
+        }
+    }
+    return NULL;
 }

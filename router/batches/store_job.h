@@ -7,6 +7,7 @@
 
 #include "base/list.h"
 #include "router/batches/objects.h"
+#include "sched/labels.h"
 
 enum { STORE_TENANT_BYTES = 33, STORE_PIECE_BYTES = 256 << 10, STORE_CLAIMS_MAX = 1024 };
 
@@ -22,14 +23,20 @@ enum store_op {
     STORE_CREATE, /* a batch with that `record`, of the file `other` */
     STORE_CANCEL,
     /* For running batches. */
-    STORE_POLL,    /* claims open batches that no router has, and finds cancelled ones: `found` */
-    STORE_INPUT,   /* gives `input` its next piece */
+    STORE_POLL,  /* claims open batches that no router has, and finds cancelled ones: `found`. `data` has store_rules */
+    STORE_INPUT, /* gives `input` its next piece */
     STORE_COMMIT,  /* appends `data` and `errors`, then replaces the `record` */
     STORE_RELEASE, /* gives up the claim, and clears up if the batch is over */
     STORE_SWEEP    /* deletes what has expired of the tenant after `tenant`, which it then names; "": that was all */
 };
 
 enum store_filter { STORE_ANY, STORE_INPUTS, STORE_OUTPUTS, STORE_NONE };
+
+/* Whether the router may run the batches of a tenant that has a region. Those of any other go by the rule in their record. */
+struct store_rule {
+    char tenant[STORE_TENANT_BYTES];
+    bool is_inside;
+};
 
 struct store_found {
     struct list node;
@@ -49,12 +56,14 @@ struct store_job {
     bool is_full;             /* … and the tenant or the disk has none */
     struct buf data, errors, record;
     struct batch_input *input;
+    const struct labels *labels; /* POLL: the router's */
     struct list found;
     enum status status;
     struct error error;
     bool is_out; /* the core's */
 };
 
+const struct store_rule *store_job_rule(const struct store_job *job); /* of `tenant`; NULL: it has none */
 void store_job_init(struct store_job *job);
 void store_job_free(struct store_job *job); /* what is in it, but `input`; it can be used again */
 

@@ -341,7 +341,7 @@ function nodesPage(fleet) {
     nodeMap(fleet, command("shoal node set NODE --price 2.10 --label gpu=h100")),
     pagedCard("Workers", "Filter by name, label or state", fleet.nodes, ["Node", "State", "Devices", "Memory", "Labels", "#Replicas", "#Per hour", "Change it"], nodeRow),
     card("Coordinators and routers", null, table(["Member", "State", "Address", "#Disk free", "Manage it"], fleet.members.rows.map((row) => [
-      [h("span.name", row.name), h("small", row.role), h("small", row.reason)], pill(row.state), row.address,
+      [h("span.name", row.name), h("small", [row.role, ...(row.labels ?? []).map((label) => label.name)].join(" ")), h("small", row.reason)], pill(row.state), row.address,
       row.disk ? gibibytes(row.disk.free_bytes) : "–",
       command(row.state === "leader" ? "shoal coordinator transfer" : row.role === "router" ? "shoal member ls" : "shoal coordinator ls")])))];
 }
@@ -350,7 +350,7 @@ function nodesPage(fleet) {
 
 const COMMANDS = {
   cmd_budget_put: "budget set", cmd_budget_remove: "budget removed", cmd_grace_put: "grace amount", cmd_alert_put: "budget alerts",
-  cmd_limit_put: "rate limits", cmd_key_rotate: "rotated", cmd_key_tier: "tier", cmd_key_scope: "scope", cmd_tenant_target: "TTFT target or fallback",
+  cmd_limit_put: "rate limits", cmd_key_rotate: "rotated", cmd_key_tier: "tier", cmd_key_scope: "scope", cmd_tenant_target: "settings",
   cmd_node_price: "price", cmd_node_labels: "labels", cmd_node_copies: "copies", cmd_node_power: "power",
 };
 

@@ -62,6 +62,12 @@ void actions_close(struct router_actions *actions)
 
 void actions_send(struct router_actions *actions, uint64_t link, enum proto_opcode opcode, const void *message)
 {
+    CHECK(opcode == PROTO_ATTACH || opcode == PROTO_CANCEL || opcode == PROTO_KV_SNAPSHOT_ASK);
+    actions_send_any(actions, link, opcode, message);
+}
+
+void actions_send_any(struct router_actions *actions, uint64_t link, enum proto_opcode opcode, const void *message)
+{
     actions_open(actions, ROUTER_SEND, link);
     struct error why = {0};
     if (proto_encode(&actions->payload, opcode, message, &why) != STATUS_OK) {

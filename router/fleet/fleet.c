@@ -207,6 +207,7 @@ void fleet_take_view(struct fleet *fleet, const struct proto_view *view, uint64_
         }
     }
     fleet_take_prices(fleet, view);
+    fleet_take_labels(fleet, view);
 }
 
 struct replica *fleet_of_link(const struct fleet *fleet, uint64_t link)
@@ -467,9 +468,12 @@ void fleet_tick(struct fleet *fleet, uint64_t now_us, const struct fleet_lost *l
     }
 }
 
+/* What the coordinators have lost in this router's region may only be cut off from them, as the router is. */
 bool replica_open(const struct replica *replica)
 {
-    return replica->state == REPLICA_SERVING && !replica->draining && replica->view_state == PROTO_REPLICA_READY;
+    const bool is_there =
+        replica->view_state == PROTO_REPLICA_READY || (replica->view_state == PROTO_REPLICA_LOST && replica->is_near);
+    return replica->state == REPLICA_SERVING && !replica->draining && is_there;
 }
 
 bool replica_has_place(const struct replica *replica, uint64_t leaves)
@@ -500,11 +504,12 @@ bool fleet_has_role(const struct fleet *fleet, const char *model, enum proto_rep
     return false;
 }
 
-bool fleet_takes(const struct fleet *fleet, const char *model, uint64_t leaves)
+bool fleet_takes(const struct fleet *fleet, const char *model, uint64_t leaves, const char *within)
 {
     LIST_FOR_EACH (node, &fleet->replicas) {
         const struct replica *replica = LIST_ENTRY(node, struct replica, node);
-        if (replica_has_place(replica, leaves) && replica->alone == NULL && strcmp(replica->model, model) == 0) {
+        if (replica_has_place(replica, leaves) && replica->alone == NULL && strcmp(replica->model, model) == 0 &&
+            replica_is_within(replica, within)) {
             return true;
         }
     }
@@ -516,22 +521,25 @@ static bool runs(const struct replica *replica, const char *model, uint64_t vers
     return replica->version == version && strcmp(replica->model, model) == 0;
 }
 
-size_t fleet_active(const struct fleet *fleet, const char *model, uint64_t version)
+size_t fleet_active(const struct fleet *fleet, const char *model, uint64_t version, const char *within)
 {
     size_t count = 0;
     LIST_FOR_EACH (node, &fleet->replicas) {
         const struct replica *replica = LIST_ENTRY(node, struct replica, node);
-        count += replica_open(replica) && !replica->is_retired && runs(replica, model, version);
+        count += replica_open(replica) && !replica->is_retired && runs(replica, model, version) &&
+                 replica_is_within(replica, within);
     }
     return count;
 }
 
-uint64_t fleet_version_capacity(const struct fleet *fleet, const char *model, uint64_t version)
+uint64_t fleet_version_capacity(const struct fleet *fleet, const char *model, uint64_t version, const char *within)
 {
     uint64_t largest = 0;
     LIST_FOR_EACH (node, &fleet->replicas) {
         const struct replica *replica = LIST_ENTRY(node, struct replica, node);
-        largest = runs(replica, model, version) ? MAX_OF(largest, replica->capacity_tokens) : largest;
+        if (runs(replica, model, version) && replica_is_within(replica, within)) {
+            largest = MAX_OF(largest, replica->capacity_tokens);
+        }
     }
     return largest;
 }

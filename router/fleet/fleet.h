@@ -22,8 +22,11 @@
 #include "base/map.h"
 #include "proto/proto.h"
 #include "router/fleet/actions.h"
+#include "sched/residency.h"
 #include "sched/route.h"
 #include "sched/route_prefix.h"
+
+#define FLEET_REGION_KEY "region" /* of the label by which a replica is near */
 
 enum replica_state { REPLICA_IDLE, REPLICA_DIALLING, REPLICA_ATTACHING, REPLICA_SERVING, REPLICA_SILENT };
 
@@ -47,6 +50,8 @@ struct replica {
     uint64_t version, weights;   /* as in view_model */
     bool is_retired;             /* it gets no new requests, but finishes those of its version */
     uint64_t resumable_until_us; /* it keeps a stream whose client may come back */
+    struct labels labels;        /* that the nodes of all its stages have; none if it is attached to a URL */
+    bool is_near;                /* it is in this router's region */
     /* From hello, until then from the view. */
     uint64_t class_id;
     uint64_t capacity_tokens; /* min(context, pool); 0: not known */
@@ -95,9 +100,10 @@ struct fleet_config {
     const char *router; /* name */
     uint64_t incarnation;
     uint64_t silence_us;
-    uint64_t stall_us; /* of replicas that tell none of their own */
-    size_t blocks_max; /* known per replica */
-    uint64_t tie_seed; /* what chooses among equal replicas, with the stream; 0: their names */
+    uint64_t stall_us;    /* of replicas that tell none of their own */
+    size_t blocks_max;    /* known per replica */
+    uint64_t tie_seed;    /* what chooses among equal replicas, with the stream; 0: their names */
+    struct labels labels; /* the router's own */
 };
 
 struct fleet {
@@ -122,7 +128,8 @@ void fleet_take_view(struct fleet *fleet, const struct proto_view *view, uint64_
                      struct router_actions *actions);
 /* Part of that: a replica costs what its stages' nodes do, or the share of their devices that it has. */
 void fleet_take_prices(struct fleet *fleet, const struct proto_view *view);
-struct replica *fleet_of_link(const struct fleet *fleet, uint64_t link); /* NULL: hung up meanwhile */
+void fleet_take_labels(struct fleet *fleet, const struct proto_view *view); /* another part */
+struct replica *fleet_of_link(const struct fleet *fleet, uint64_t link);    /* NULL: hung up meanwhile */
 /* No channel could be opened, as without file descriptors: it is dialled again after a second. */
 void fleet_dial_failed(struct fleet *fleet, struct replica *replica, uint64_t now_us);
 void fleet_link_up(struct fleet *fleet, struct replica *replica, uint64_t now_us, struct router_actions *actions);
@@ -141,6 +148,13 @@ void fleet_tick(struct fleet *fleet, uint64_t now_us, const struct fleet_lost *l
 bool replica_open(const struct replica *replica);
 /* … and has a place for one more, which leaves the last ones to others: so many. */
 bool replica_has_place(const struct replica *replica, uint64_t leaves);
+/* … and a slot in its batch, too. */
+bool replica_starts_now(const struct replica *replica);
+/* `within`, here and below, is as in struct residency: "" stands for anywhere. */
+bool replica_is_within(const struct replica *replica, const char *within);
+/* The only way to an engine for a prompt, or for the names of its blocks or streams. A replica outside is the caller's bug. */
+void replica_send(const struct replica *replica, const struct residency *residency, enum proto_opcode opcode,
+                  const void *message, struct router_actions *actions);
 /* Leading blocks of the ids that it holds, as its events said. */
 uint64_t replica_blocks(const struct replica *replica, struct route_chain *chain, const uint32_t *ids, size_t ids_count,
                         const uint8_t cache_key[32]);
@@ -148,6 +162,7 @@ uint64_t replica_blocks(const struct replica *replica, struct route_chain *chain
 /* What a stream needs. */
 struct fleet_need {
     const char *model;
+    const char *within;
     uint64_t weights;    /* of the versions that will do */
     uint64_t weights_id; /* that its tokens so far came from; 0: any */
     uint64_t version;    /* its own: it goes to a retired replica only if it has begun, or this has no other */
@@ -163,6 +178,7 @@ struct fleet_need {
     uint64_t capacity_tokens;
     uint64_t class_id;
     double first_s;           /* the first token is wanted within so long; 0: any time */
+    double late_s;            /* a replica of another region will do, if those of this one take longer; 0: never */
     uint64_t features;        /* that the replica must have */
     const uint8_t *cache_key; /* 32 bytes */
     const uint8_t *adapter;   /* its digest; NULL: none */
@@ -184,7 +200,8 @@ struct fleet_choice {
     struct proto_holder holders[FLEET_HOLDERS_MAX]; /* names are the fleet's */
     size_t holders_count;
 };
-/* By sched/route, among those that have a place. NULL: none has, or none the capacity. */
+/* By sched/route, among those that have a place; the near ones go first if one of them can start it now, and in time.
+ * NULL: none has a place, or none the capacity. */
 struct replica *fleet_pick(struct fleet *fleet, const struct fleet_need *need, struct fleet_choice *choice);
 /* One more holder, known for certain; before the others. */
 void fleet_choice_add_holder(struct fleet_choice *choice, const char *replica, uint64_t blocks);
@@ -193,6 +210,7 @@ bool fleet_has_role(const struct fleet *fleet, const char *model, enum proto_rep
 
 /* Ends what `alone` reserved; then it is the others' turn. */
 void fleet_release(struct fleet *fleet, const void *alone);
+void fleet_release_outside(struct fleet *fleet, const void *alone, const char *within); /* only what it can't use */
 /* The suspect for whom one of the model's replicas is reserved; NULL: none. */
 const void *fleet_suspect(const struct fleet *fleet, const char *model);
 
@@ -200,12 +218,20 @@ const void *fleet_suspect(const struct fleet *fleet, const char *model);
  * said hello. */
 uint64_t fleet_lacks(const struct fleet *fleet, const char *model, uint64_t version, const char **engine);
 /* The version's replicas that take new requests. */
-size_t fleet_active(const struct fleet *fleet, const char *model, uint64_t version);
-uint64_t fleet_version_capacity(const struct fleet *fleet, const char *model, uint64_t version); /* as the next one */
+size_t fleet_active(const struct fleet *fleet, const char *model, uint64_t version, const char *within);
+/* As the next one. */
+uint64_t fleet_version_capacity(const struct fleet *fleet, const char *model, uint64_t version, const char *within);
 /* The largest capacity among the model's replicas that are not retired; 0: not known. */
 uint64_t fleet_capacity(const struct fleet *fleet, const char *model);
 /* Has a replica of the model a place that is not kept for a suspect, or among the last ones that it leaves to others? */
-bool fleet_takes(const struct fleet *fleet, const char *model, uint64_t leaves);
+bool fleet_takes(const struct fleet *fleet, const char *model, uint64_t leaves, const char *within);
+/* What some replica of the model does there. */
+struct fleet_reach {
+    bool is_placed;
+    bool serves, has_room; /* replica_open, replica_starts_now */
+    bool serves_near, has_room_near;
+};
+struct fleet_reach fleet_reach(const struct fleet *fleet, const char *model, const char *within);
 size_t fleet_serving(const struct fleet *fleet, const char *model); /* NULL: of any model */
 size_t fleet_streams(const struct fleet *fleet, const char *model); /* of this router, at its replicas */
 /* What the replicas last reported, in Prometheus' text format: their number changes, so they are no fixed series. */

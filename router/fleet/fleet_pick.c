@@ -32,14 +32,16 @@ static bool has_weights(const struct fleet *fleet, const struct fleet_need *need
         return !replica->is_retired &&
                memcmp(replica->cache_salt, need->retired->cache_salt, sizeof(replica->cache_salt)) == 0;
     }
-    return !replica->is_retired || need->has_begun || fleet_active(fleet, need->model, need->version) == 0;
+    return !replica->is_retired || need->has_begun ||
+           fleet_active(fleet, need->model, need->version, need->within) == 0;
 }
 
 static bool eligible(const struct fleet *fleet, const struct fleet_need *need, const struct replica *replica)
 {
     return replica_has_place(replica, need->leaves) && (replica->alone == NULL || replica->alone == need->alone) &&
-           strcmp(replica->model, need->model) == 0 && !excluded(need, replica) &&
-           (need->link == 0 || need->link == replica->link) && (need->features & ~replica->features) == 0 &&
+           strcmp(replica->model, need->model) == 0 && replica_is_within(replica, need->within) &&
+           !excluded(need, replica) && (need->link == 0 || need->link == replica->link) &&
+           (need->features & ~replica->features) == 0 &&
            (need->roles == 0 || (need->roles >> replica->role & 1) != 0) && has_weights(fleet, need, replica);
 }
 
@@ -82,6 +84,16 @@ void fleet_release(struct fleet *fleet, const void *alone)
         if (replica->alone == alone) {
             replica->alone = NULL;
             replica->others_first = OTHERS_BETWEEN;
+        }
+    }
+}
+
+void fleet_release_outside(struct fleet *fleet, const void *alone, const char *within)
+{
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (replica->alone == alone && !replica_is_within(replica, within)) {
+            replica->alone = NULL;
         }
     }
 }
@@ -193,7 +205,7 @@ static void find_holders(const struct option *options, const struct route_candid
 }
 
 /* All that will do, or for a suspect the one whose turn it is. */
-static size_t find_options(struct fleet *fleet, const struct fleet_need *need, struct option *options)
+static size_t find_options(struct fleet *fleet, const struct fleet_need *need, bool near_only, struct option *options)
 {
     size_t count = 0;
     if (need->alone != NULL) {
@@ -202,7 +214,7 @@ static size_t find_options(struct fleet *fleet, const struct fleet_need *need, s
     }
     LIST_FOR_EACH (node, &fleet->replicas) {
         struct replica *replica = LIST_ENTRY(node, struct replica, node);
-        if (eligible(fleet, need, replica)) {
+        if ((!near_only || (replica->is_near && replica_starts_now(replica))) && eligible(fleet, need, replica)) {
             options[count++].replica = replica;
         }
     }
@@ -254,10 +266,11 @@ static uint64_t seed_of(const struct fleet *fleet, const struct fleet_need *need
     return fleet->config.tie_seed != 0 ? hash_xx64(&need->stream, sizeof(need->stream), fleet->config.tie_seed) : 0;
 }
 
-struct replica *fleet_pick(struct fleet *fleet, const struct fleet_need *need, struct fleet_choice *choice)
+static struct replica *pick_among(struct fleet *fleet, const struct fleet_need *need, bool near_only,
+                                  struct fleet_choice *choice)
 {
     struct option *options = mem_new_array(struct option, fleet->by_name.count + 1);
-    const size_t count = find_options(fleet, need, options);
+    const size_t count = find_options(fleet, need, near_only, options);
     struct route_candidate *candidates = mem_alloc_array(count + 1, sizeof(*candidates));
     const struct route_need wanted = {.tokens = need->ids_count,
                                       .capacity_tokens = need->capacity_tokens,
@@ -283,6 +296,31 @@ struct replica *fleet_pick(struct fleet *fleet, const struct fleet_need *need, s
     mem_free(candidates);
     mem_free(options);
     return picked;
+}
+
+/* It has replicas both in this router's region and elsewhere. */
+static bool is_spread(const struct fleet *fleet, const struct fleet_need *need)
+{
+    bool near = false, far = false;
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (strcmp(replica->model, need->model) == 0 && replica_is_within(replica, need->within)) {
+            near |= replica->is_near;
+            far |= !replica->is_near;
+        }
+    }
+    return near && far;
+}
+
+struct replica *fleet_pick(struct fleet *fleet, const struct fleet_need *need, struct fleet_choice *choice)
+{
+    const bool has_choice = fleet->config.labels.count > 0 && need->alone == NULL && is_spread(fleet, need);
+    struct replica *near = has_choice ? pick_among(fleet, need, true, choice) : NULL;
+    if (near != NULL && (need->class_id == 0 || need->class_id == near->class_id) &&
+        (need->late_s == 0 || choice->is_guess || choice->first_s <= need->late_s)) {
+        return near;
+    }
+    return pick_among(fleet, need, false, choice);
 }
 
 void fleet_choice_add_holder(struct fleet_choice *choice, const char *replica, uint64_t blocks)

@@ -53,7 +53,9 @@ static bool index_entries(struct view *view)
         }
     }
     for (size_t i = 0; i < now->tenants_count && status == STATUS_OK; i++) {
-        status = map_put(&view->tenants, now->tenants[i].name, &now->tenants[i]);
+        struct proto_view_tenant *tenant = &now->tenants[i];
+        tenant->secret = tenant->confined_secret.length > 0 ? tenant->confined_secret : tenant->secret;
+        status = map_put(&view->tenants, tenant->name, tenant);
     }
     for (size_t i = 0; i < now->allowances_count && status == STATUS_OK; i++) {
         char name[ALLOWANCE_NAME_BYTES];
@@ -302,4 +304,30 @@ bool view_key_may_reach(const struct view *view, const struct proto_view_key *ke
         may = model != NULL && bytes_equal(model->base, host);
     }
     return may;
+}
+
+const char *view_copy_label(struct bytes label, char out[LABEL_BYTES])
+{
+    CHECK(label.length < LABEL_BYTES); /* the decoder's bound */
+    if (label.length > 0) {
+        memcpy(out, label.data, label.length);
+    }
+    out[label.length] = '\0';
+    return out;
+}
+
+struct residency view_residency(const struct proto_view_tenant *tenant)
+{
+    struct residency residency = {0};
+    memcpy(residency.tenant, tenant->name.data, MIN_OF(tenant->name.length, sizeof(residency.tenant) - 1));
+    view_copy_label(tenant->within, residency.within);
+    return residency;
+}
+
+void view_confine(const struct view *view, struct residency *residency)
+{
+    const struct proto_view_tenant *tenant = map_get(&view->tenants, bytes_of_text(residency->tenant));
+    if (tenant != NULL && tenant->within.length > 0) {
+        view_copy_label(tenant->within, residency->within);
+    }
 }

@@ -15,6 +15,7 @@
 #include "base/map.h"
 #include "proto/proto.h"
 #include "router/fleet/view_pages.h"
+#include "sched/residency.h"
 
 enum { VIEW_FILE_BYTES_MAX = 256 << 20 };
 
@@ -73,5 +74,10 @@ const struct proto_view_model *view_host(const struct view *view, const struct p
 bool view_key_may_reach(const struct view *view, const struct proto_view_key *key, struct bytes host);
 /* Whether clients may call the model so with this key. */
 bool view_answers_to(const struct proto_view_key *key, const struct proto_view_model *model, struct bytes name);
+
+struct residency view_residency(const struct proto_view_tenant *tenant);
+/* Takes the tenant's rule as it is now. A rule that was lifted, or whose tenant is gone, stays for what began under it. */
+void view_confine(const struct view *view, struct residency *residency);
+const char *view_copy_label(struct bytes label, char out[LABEL_BYTES]); /* returns `out` */
 
 #endif

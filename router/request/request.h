@@ -32,6 +32,7 @@
 #include "router/request/own_state.h"
 #include "router/request/shared_state.h"
 #include "router/request/signals_state.h"
+#include "sched/residency.h"
 
 struct stream;
 struct spans;
@@ -88,6 +89,7 @@ struct request {
     struct request_watch watch;
     uint64_t seed;
     uint8_t tenant_secret[32];
+    struct residency residency;
     uint8_t key_hash[32]; /* whose models it may use */
     enum fair_class class;
     uint8_t cache_key[32];

@@ -161,7 +161,7 @@ bool stream_fit(struct stream *stream, const struct fleet *fleet, struct openai_
 {
     const struct request *request = stream->request;
     uint64_t prompt = stream->ids.count;
-    uint64_t capacity = fleet_version_capacity(fleet, request->host, stream->version);
+    uint64_t capacity = fleet_version_capacity(fleet, request->host, stream->version, request->residency.within);
     if (capacity == 0) {
         capacity = request->words->desc->context_tokens;
     }
@@ -262,10 +262,18 @@ static uint32_t scores_of(const struct openai_request *asked)
     return asked->best_of > asked->n ? MAX_OF(asked->scores, 1U) : asked->scores;
 }
 
+const char *stream_within(const struct stream *stream)
+{
+    return stream->request->residency.within;
+}
+
 struct fleet_need stream_need(struct stream *stream)
 {
+    const uint64_t asked_ms = stream->request->asked.first_token_ms;
+    const double target_s = asked_ms > 0 ? (double)asked_ms / 1e3 : (double)stream->request->target_us / 1e6;
     return (struct fleet_need){
         .model = stream->request->host,
+        .within = stream_within(stream),
         .weights = stream->request->weights,
         .weights_id = stream_new_tokens(stream) > 0 ? stream->weights_id : 0,
         .version = stream->version,
@@ -281,6 +289,7 @@ struct fleet_need stream_need(struct stream *stream)
                            (stream->request->asked.kind == OPENAI_EMBEDDING ? 0 : stream->max_tokens),
         .class_id = stream->class_id,
         .first_s = stream_new_tokens(stream) == 0 ? stream->request->asked.first_token_ms / 1e3 : 0,
+        .late_s = stream_new_tokens(stream) == 0 ? target_s : 0,
         .features = (openai_sampling_has_rules(&stream->request->asked.sampling) ? PROTO_FEATURE_RULES : 0U) |
                     (scores_of(&stream->request->asked) > 0 ? PROTO_FEATURE_SCORES : 0U) |
                     (stream->request->adapter.path != NULL ? PROTO_FEATURE_ADAPTERS : 0U),

@@ -118,7 +118,8 @@ void stream_move(struct stream *stream, enum stream_state to, uint64_t now_us);
 bool stream_on_replica(const struct stream *stream);
 /* Its answer's system_fingerprint, if the replica that it is on makes it. */
 uint64_t stream_fingerprint(const struct stream *stream);
-const char *stream_model(const struct stream *stream); /* the name of its request's host */
+const char *stream_model(const struct stream *stream);  /* the name of its request's host */
+const char *stream_within(const struct stream *stream); /* of its request's residency */
 /* On the replica's list, and in its load with so many tokens to compute; before its submit is counted. */
 void stream_enter_replica(struct stream *stream, struct replica *replica, uint64_t load_tokens);
 /* From its replica, if it is on one, to that of its hedge. */

@@ -139,6 +139,9 @@ static void coordinator_received(void *context, struct bytes frame)
         coordinators_answered(&shell->asking, coordinator->index, &message.any.view_same, loop_now_us(&shell->loop));
         struct router_event event = {.kind = ROUTER_CONTACT, .fresh_us = shell->asking.fresh_us};
         shell_step(shell, &event);
+        if (message.any.view_same.tells_routers) {
+            shell_step(shell, &(struct router_event){.kind = ROUTER_SAID, .said = &message});
+        }
     } else if (message.opcode == PROTO_GIVER) {
         words_told(shell->words, &message.any.giver);
     } else if (message.opcode == PROTO_FILE_PART) {
@@ -264,6 +267,10 @@ void links_ask_coordinators(struct shell *shell)
     struct proto_version_report versions[2 * CAPACITY_MODELS];
     struct proto_rollout_report rollouts[CAPACITY_MODELS];
     char warning[WARNING_BYTES];
+    struct proto_name labels[LABELS_MAX];
+    for (size_t i = 0; i < shell->labels.count; i++) {
+        labels[i].name = bytes_of_text(shell->labels.list[i]);
+    }
     router_warn(shell->router, warning, sizeof(warning));
     struct proto_view_ask ask = {
         .incarnation = router_view_incarnation(shell->router),
@@ -275,10 +282,13 @@ void links_ask_coordinators(struct shell *shell)
                    .versions_count = router_report_versions(shell->router, versions, COUNT_OF(versions)),
                    .rollouts = rollouts,
                    .rollouts_count = router_report_rollouts(shell->router, rollouts, COUNT_OF(rollouts)),
+                   .labels = labels,
+                   .labels_count = shell->labels.count,
                    .level = PROTO_LEVEL,
                    .disk = shell->disk,
                    .warning = bytes_of_text(warning)},
         .sequence = now_us,
+        .wants_routers = router_wants_routers(shell->router),
     };
     struct proto_model_traffic traffic[CAPACITY_MODELS];
     router_report_traffic(shell->router, traffic, &ask.router);

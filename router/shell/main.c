@@ -20,6 +20,9 @@ static const struct opts_entry entries[] = {
      "API listen address; port 0 picks a free one"},
     {"advertise", 0, OPTS_TEXT, offsetof(struct shell_options, advertise), NULL, 0, 0, NULL, "URL",
      "URL shown by shoal status (default: --listen with http:// or https://)"},
+    {"label", 0, OPTS_LIST, offsetof(struct shell_options, labels), NULL, 0, 0, NULL, "KEY=VALUE",
+     "Where the router is, such as region=eu: it prefers replicas in its region, and serves the tenants that must stay "
+     "within one of its labels"},
     SERVICE_METRICS_ENTRY(struct shell_options, "the API address then no longer serves /metrics"),
     {"traces", 0, OPTS_TEXT, offsetof(struct shell_options, traces), NULL, 0, 0, NULL, "URL",
      "Send request spans to this OpenTelemetry collector, http://HOST:4318 (OTLP over HTTP)"},
@@ -95,7 +98,11 @@ static enum status check(const void *taken, struct error *error)
 {
     const struct shell_options *options = taken;
     struct address address;
+    struct labels labels;
     enum status status = address_read("--listen", options->listen, &address, error);
+    if (status == STATUS_OK) {
+        status = shell_read_labels(&options->labels, &labels, error);
+    }
     if (status == STATUS_OK && options->metrics != NULL) {
         status = scrape_check(options->metrics, error);
     }

@@ -375,6 +375,23 @@ static enum status read_listen(struct shell *shell, struct error *error)
     return status;
 }
 
+enum status shell_read_labels(const struct opts_list *given, struct labels *out, struct error *error)
+{
+    *out = (struct labels){0};
+    if (given->count > LABELS_MAX) {
+        return error_set(error, STATUS_INVALID, "--label: a router can have at most %d labels", LABELS_MAX);
+    }
+    for (size_t i = 0; i < given->count; i++) {
+        const struct bytes label = bytes_of_text(given->items[i]);
+        const char *fault = labels_fault(label);
+        if (fault != NULL || !labels_set(out, label) || out->count == i) {
+            return error_set(error, STATUS_INVALID, "--label: '%s' %s", given->items[i],
+                             fault != NULL ? fault : "has the key of an earlier one");
+        }
+    }
+    return STATUS_OK;
+}
+
 /* The view of an earlier run: enough to serve without any coordinator. A damaged one is not fatal: the next comes. */
 static void read_kept_view(struct shell *shell)
 {
@@ -419,6 +436,7 @@ static void open_core(struct shell *shell)
         .name = shell->identity.name,
         .version = SHOAL_VERSION,
         .incarnation = clock_wall_us(),
+        .labels = shell->labels,
         .metrics = shell->metrics,
         .requests_max = (size_t)shell->options.requests_max,
         .tie_seed = hash_xx64(shell->identity.name, strlen(shell->identity.name), 1),
@@ -465,6 +483,7 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
         return error_set(error, status, "libsodium can't be initialised");
     }
     if ((status = read_listen(shell, error)) != STATUS_OK ||
+        (status = shell_read_labels(&options->labels, &shell->labels, error)) != STATUS_OK ||
         (status = identity_read(options->identity, &shell->identity, error)) != STATUS_OK ||
         (status = members_read(options->members, &shell->members, error)) != STATUS_OK ||
         (status = members_check_self(&shell->members, &shell->identity, MEMBER_ROUTER, options->members, error)) !=

@@ -38,6 +38,7 @@ struct shell_options {
     struct opts_list traces_headers;
     double trace_share;
     const char *advertise; /* what status shows; NULL: http:// or https://, and listen */
+    struct opts_list labels;
     int64_t body_mib_max;
     int64_t bodies_mib_max;
     int64_t connections_max;
@@ -70,6 +71,7 @@ struct shell_coordinator {
 
 struct shell {
     struct shell_options options;
+    struct labels labels;
     struct identity identity;
     struct members members;
     struct loop loop;
@@ -114,6 +116,7 @@ struct shell {
     char address[128]; /* http://host:port or https://host:port, for status */
 };
 
+MUST_CHECK enum status shell_read_labels(const struct opts_list *given, struct labels *out, struct error *error);
 MUST_CHECK enum status shell_open(struct shell *shell, const struct shell_options *options, struct error *error);
 bool shell_run(struct shell *shell); /* false: it could not serve */
 void shell_close(struct shell *shell);

@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "base/process_facts.h"
 #include "router/batches/batch_input.h"
+#include "router/fleet/view.h"
 
 enum {
     DISK_BYTES_MIN = 256 << 20, /* stay free for the rest of the router's state */
@@ -473,12 +474,18 @@ static struct store_found *add_found(struct store_job *job)
 static enum status claim(struct store_folder *folder, struct store_job *job, struct record *record)
 {
     const struct path marker = marker_of(folder, job->tenant, job->id, "");
+    const struct store_rule *rule = store_job_rule(job);
+    char within[LABEL_BYTES];
     int fd;
+    if (rule != NULL && !rule->is_inside) {
+        return STATUS_OK;
+    }
     enum status status = file_lock(marker.text, &fd, &job->error);
     if (status != STATUS_OK) {
         return status == STATUS_BUSY ? STATUS_OK : status;
     }
-    if ((status = record_read(folder, job, job->id, record)) == STATUS_OK) {
+    if ((status = record_read(folder, job, job->id, record)) == STATUS_OK &&
+        (rule != NULL || labels_allow(job->labels, view_copy_label(record->message.any.kept_batch.within, within)))) {
         CHECK(map_put(&folder->claims, bytes_of_text(job->id), mem_dup(&fd, sizeof(fd))) == STATUS_OK);
         buf_append_bytes(&add_found(job)->record, buf_bytes(&record->frame));
         return STATUS_OK;

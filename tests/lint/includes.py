@@ -68,7 +68,7 @@ LAYERS = {
 }
 # Folder -> its modules (x.h and x.c), lowest first. A module may include only those before it.
 MODULES = {
-    "router": """router_events router_internal router_versions router_counts router_replies router_aliases router_signals
+    "router": """router_events router_internal router_versions router_counts router_replies router_regions router_aliases router_signals
         router_traffic router_models router_facts router_asks router_console
         router_overload router_copies router_turns router_shared router_limits router_money router_usage router_hedges
         router_ends router_followers router_queue router_moves router_answers router_prepare router_targets router_wake

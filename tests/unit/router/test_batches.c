@@ -4,7 +4,7 @@
 #include "base/file.h"
 #include "router/router_batches.h"
 #include "router/shell/store.h"
-#include "tests/unit/router/lab.h"
+#include "tests/unit/router/lab_pair.h"
 
 #define FILE_ID "file-00000000000000000000000000000001"
 #define LINE(id)                                                                                                       \
@@ -235,6 +235,63 @@ static void a_revoked_key_runs_no_more_lines(void **state)
     assert_int_equal(lab->engines[0].submits_count, 0);
 }
 
+/* The router and the node have that label, or none. */
+static void confine(const char *within, const char *label)
+{
+    struct proto_view view = *router_view(lab->router);
+    struct proto_view_tenant tenants[] = {view.tenants[0], view.tenants[1]};
+    struct proto_name name = {bytes_of_text(label)};
+    struct proto_view_node node = {.name = BYTES_LITERAL("n"), .labels = &name, .labels_count = name.name.length > 0};
+    lab->router->config.labels = (struct labels){0};
+    assert_true(labels_set(&lab->router->config.labels, name.name));
+    tenants[1].within = bytes_of_text(within);
+    view.tenants = tenants;
+    view.nodes = &node;
+    view.nodes_count = 1;
+    lab_offer_view(lab, view);
+}
+
+static void a_router_outside_gives_up_a_batch_and_does_not_claim_it_again(void **state)
+{
+    (void)state;
+    begin(LINE("a"));
+    pass();
+    confine("region=eu", "region=us");
+    pass();
+    assert_int_equal(lab->engines[0].cancels, 1);
+    while (lab->jobs_count == 0) {
+        tick();
+    }
+    store_folder_do(&folder, lab->jobs[0]);
+    assert_true(lab->jobs[0]->op == STORE_POLL && list_empty(&lab->jobs[0]->found));
+    confine("region=eu", "region=eu");
+    pass();
+    assert_int_equal(lab->engines[0].submits_count, 2);
+    answer_last();
+    pass();
+    expect("\"status\":\"completed\"");
+}
+
+/* As on a router whose view is older than the rule. */
+static void a_batch_keeps_the_rule_that_it_was_created_under(void **state)
+{
+    (void)state;
+    begin(LINE("a"));
+    char url[96];
+    (void)snprintf(url, sizeof(url), "%s/cancel", batch_url);
+    (void)ask("POST", url, "");
+    confine("region=eu", "region=eu");
+    (void)ask("POST", "/v1/batches",
+              "{\"input_file_id\":\"" FILE_ID "\",\"endpoint\":\"/v1/completions\",\"completion_window\":\"24h\"}");
+    confine("", "");
+    pass();
+    pass();
+    assert_int_equal(lab->engines[0].submits_count, 0);
+    confine("", "region=eu");
+    pass();
+    assert_int_equal(lab->engines[0].submits_count, 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -244,6 +301,8 @@ int main(void)
         cmocka_unit_test_teardown(lines_wait_for_idle_capacity, end),
         cmocka_unit_test_teardown(a_batch_expires_and_is_deleted_later, end),
         cmocka_unit_test_teardown(a_revoked_key_runs_no_more_lines, end),
+        cmocka_unit_test_teardown(a_router_outside_gives_up_a_batch_and_does_not_claim_it_again, end),
+        cmocka_unit_test_teardown(a_batch_keeps_the_rule_that_it_was_created_under, end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -16,7 +16,7 @@ static void see(struct hot *hot, uint8_t text, size_t shared, size_t count)
         hashes[i][2] = i < shared ? 0 : others;
         hashes[i][3] = 1;
     }
-    hot_see(hot, (const uint8_t(*)[PREFIX_HASH_BYTES])hashes, count);
+    hot_see(hot, &(struct residency){0}, (const uint8_t(*)[PREFIX_HASH_BYTES])hashes, count);
 }
 
 static void what_prompts_share_is_found(void **state)

@@ -46,7 +46,7 @@ static void take_view(struct fleet *fleet, struct proto_view_node *nodes, size_t
 static const uint8_t cache_key[32] = {2};
 static const uint32_t ids[] = {1, 2, 3};
 static const struct fleet_need any = {
-    .model = "m", .ids = ids, .ids_count = COUNT_OF(ids), .capacity_tokens = 10, .cache_key = cache_key};
+    .within = "", .model = "m", .ids = ids, .ids_count = COUNT_OF(ids), .capacity_tokens = 10, .cache_key = cache_key};
 
 /* All replicas serve, since 1 s. */
 static void open_fleet(struct fleet *fleet, struct router_actions *actions)

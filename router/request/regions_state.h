@@ -1,0 +1,20 @@
+/* router/request/regions_state: the router's part of router_regions. */
+#ifndef SHOAL_ROUTER_REQUEST_REGIONS_STATE_H
+#define SHOAL_ROUTER_REQUEST_REGIONS_STATE_H
+
+#include <stdint.h>
+
+#include "sched/labels.h"
+
+/* The routers that have labels. */
+struct peer_routers {
+    struct peer_router {
+        char address[129];
+        struct labels labels;
+    } * list;
+    size_t count;
+    bool are_needed; /* this router is outside some tenant's region */
+    uint64_t fresh_until_us;
+};
+
+#endif
