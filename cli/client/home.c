@@ -190,6 +190,7 @@ enum status home_up_read(const char *dir, struct home_up *out, struct error *err
     take_list(&up.engine_allows, json_get(root, "engine_allows"));
     take_list(&up.engine_dials, json_get(root, "engine_dials"));
     take_list(&up.engine_keys, json_get(root, "engine_keys"));
+    take_list(&up.router_labels, json_get(root, "router_labels"));
     take_text(up.tls_cert, sizeof(up.tls_cert), json_get(root, "tls_cert"));
     take_text(up.tls_key, sizeof(up.tls_key), json_get(root, "tls_key"));
     take_text(up.device, sizeof(up.device), json_get(root, "device"));
@@ -229,6 +230,7 @@ enum status home_up_write(const char *dir, const struct home_up *up, struct erro
     write_list(&text, "engine_allows", &up->engine_allows);
     write_list(&text, "engine_dials", &up->engine_dials);
     write_list(&text, "engine_keys", &up->engine_keys);
+    write_list(&text, "router_labels", &up->router_labels);
     buf_append_text(&text, ", \"tls_cert\": ");
     json_write_text(&text, up->tls_cert);
     buf_append_text(&text, ", \"tls_key\": ");

@@ -36,6 +36,7 @@ struct home_up {
     char kv_type[9];
     char engine[17];                                                         /* "": shoal's own */
     struct home_list engine_paths, engine_allows, engine_dials, engine_keys; /* for the agents */
+    struct home_list router_labels;                                          /* [ROUTER:]KEY=VALUE */
     char tls_cert[4096], tls_key[4096];         /* of the routers; "": they speak plain HTTP */
     char device[16];                            /* cuda or cuda-fast; "": the CPU */
     char fabric_devices[256];                   /* of --fabric ucx; "": TCP */

@@ -45,6 +45,26 @@ static int node_ls(int argc, char **argv)
     return manage_run(&opts, argc, argv, &options, list_nodes);
 }
 
+/* A label that a tenant must stay within is gone only when every router knows it. */
+static enum status await_loss(struct manage *manage, const struct labels *before, const struct labels *after,
+                              struct error *error)
+{
+    const struct proto_wanted *wanted;
+    if (labels_have(after, before)) {
+        return STATUS_OK;
+    }
+    const enum status status = manage_wanted_without_keys(manage, &wanted, error);
+    for (size_t i = 0; status == STATUS_OK && i < wanted->tenants_count; i++) {
+        const struct bytes within = wanted->tenants[i].within;
+        char label[LABEL_BYTES];
+        snprintf(label, sizeof(label), "%.*s", (int)within.length, within.length > 0 ? (const char *)within.data : "");
+        if (labels_allow(before, label) && !labels_allow(after, label)) {
+            return manage_tell_routers(manage, error);
+        }
+    }
+    return status;
+}
+
 /* Those that were said, on top of what it has. */
 static enum status set_labels(struct manage *manage, const struct proto_node_report *node, struct error *error)
 {
@@ -55,6 +75,7 @@ static enum status set_labels(struct manage *manage, const struct proto_node_rep
     for (size_t i = 0; i < node->labels_count; i++) {
         fits = fits && labels_set(&labels, node->labels[i].name);
     }
+    const struct labels before = labels;
     for (size_t i = 0; i < options->labels.count; i++) {
         fits = fits && labels_set(&labels, bytes_of_text(options->labels.items[i]));
     }
@@ -66,8 +87,8 @@ static enum status set_labels(struct manage *manage, const struct proto_node_rep
     for (size_t i = 0; i < labels.count; i++) {
         names[i].name = bytes_of_text(labels.list[i]);
     }
-    const enum status status = manage_propose(manage, PROTO_CMD_NODE_LABELS, &command, error);
-    if (status == STATUS_OK) {
+    enum status status = manage_propose(manage, PROTO_CMD_NODE_LABELS, &command, error);
+    if (status == STATUS_OK && (status = await_loss(manage, &before, &labels, error)) == STATUS_OK) {
         fprintf(stderr, "%s has %zu label%s\n", manage->words[0], labels.count, labels.count == 1 ? "" : "s");
     }
     return status;
@@ -146,7 +167,7 @@ static int node_set(int argc, char **argv)
         {"price", 0, OPTS_TEXT, offsetof(struct node_options, price), NULL, 0, 0, NULL, "PRICE",
          "Hourly price, such as 2.10; 0: free"},
         {"label", 0, OPTS_LIST, offsetof(struct node_options, labels), NULL, 0, 0, NULL, "KEY=VALUE",
-         "Label for a model's --on and --spread, such as gpu=h100; KEY= removes one"},
+         "Label for a model's --on and --spread and a tenant's --within, such as gpu=h100; KEY= removes one"},
         {"copies", 0, OPTS_INT, offsetof(struct node_options, copies), NULL, 0, 64, NULL, "N",
          "Maximum replicas of one model on this node; 0: one, or as many as fit on its GPUs"},
         {"power", 0, OPTS_CHOICE, offsetof(struct node_options, power), NULL, 0, 0, "manual|auto", "MODE",

@@ -33,6 +33,20 @@ static size_t label_key_length(struct bytes label)
     return length;
 }
 
+void node_view_write_labels(struct buf *out, const struct proto_name *labels, size_t count)
+{
+    buf_append_text(out, ", \"labels\": {");
+    for (size_t i = 0; i < count; i++) {
+        const struct bytes label = labels[i].name;
+        const size_t key = label_key_length(label);
+        buf_append_text(out, i > 0 ? ", " : "");
+        json_write_string(out, bytes_of(label.data, key));
+        buf_append_text(out, ": ");
+        json_write_string(out, bytes_of(label.data + key + 1, label.length - key - 1));
+    }
+    buf_append_u8(out, '}');
+}
+
 static void write_json(struct buf *out, const struct proto_node_report *node)
 {
     char price[MONEY_BYTES] = "";
@@ -49,16 +63,8 @@ static void write_json(struct buf *out, const struct proto_node_report *node)
     write_size(out, "memory_bytes", node->inventory.memory_bytes);
     buf_printf(out, ", \"replicas\": %" PRIu64 ", ", node->replicas);
     json_member_text(out, "price", bytes_of_text(price));
-    buf_append_text(out, ", \"labels\": {");
-    for (size_t i = 0; i < node->labels_count; i++) {
-        const struct bytes label = node->labels[i].name;
-        const size_t key = label_key_length(label);
-        buf_append_text(out, i > 0 ? ", " : "");
-        json_write_string(out, bytes_of(label.data, key));
-        buf_append_text(out, ": ");
-        json_write_string(out, bytes_of(label.data + key + 1, label.length - key - 1));
-    }
-    buf_printf(out, "}, \"copies\": %" PRIu64 ", \"devices_used\": %" PRIu64 ", \"devices\": [", node->copies,
+    node_view_write_labels(out, node->labels, node->labels_count);
+    buf_printf(out, ", \"copies\": %" PRIu64 ", \"devices_used\": %" PRIu64 ", \"devices\": [", node->copies,
                node->devices_used);
     for (size_t i = 0; i < node->inventory.devices_count; i++) {
         const struct proto_device *device = &node->inventory.devices[i];

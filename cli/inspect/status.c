@@ -11,6 +11,7 @@
 #include "base/terminal.h"
 #include "cli/client/home.h"
 #include "cli/client/operator.h"
+#include "cli/cluster/node_view.h"
 #include "cli/common/command.h"
 #include "cli/common/table.h"
 #include "cli/common/times.h"
@@ -54,6 +55,11 @@ void show_status_wide(const struct proto_status *status, FILE *to)
             const size_t length = strlen(reason);
             snprintf(reason + length, sizeof(reason) - length, "%s%.*s", length > 0 ? ", " : "",
                      (int)row->fabric.length, (const char *)row->fabric.data);
+        }
+        for (size_t j = 0; j < row->labels_count; j++) {
+            const size_t length = strlen(reason);
+            snprintf(reason + length, sizeof(reason) - length, "%s%.*s", length > 0 ? ", " : "",
+                     (int)row->labels[j].name.length, (const char *)row->labels[j].name.data);
         }
         if (row->has_load) {
             bool has_pool = bytes_equal(row->role, bytes_of_text("replica"));
@@ -150,6 +156,7 @@ void show_status_json(const struct proto_status *status, FILE *to)
         write_if_any(&out, "node", row->node);
         if (bytes_equal(row->role, bytes_of_text("router"))) {
             buf_printf(&out, ", \"view_index\": %" PRIu64, row->view_index);
+            node_view_write_labels(&out, row->labels, row->labels_count);
         }
         if (row->is_outdated || row->on_trial) {
             buf_printf(&out, ", \"rollout\": \"%s\"", row->on_trial ? "trial" : row->is_retired ? "retired" : "old");

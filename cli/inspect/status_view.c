@@ -297,6 +297,10 @@ static void describe(const struct proto_status_row *row, char *out, size_t out_s
 {
     char name[TEXT_BYTES], state[TEXT_BYTES];
     copy(name, row->name);
+    for (size_t i = 0; i < row->labels_count; i++) {
+        const size_t used = strlen(name);
+        snprintf(name + used, sizeof(name) - used, " %.96s", copy(state, row->labels[i].name));
+    }
     copy(state, row->state);
     if (is_text(row->state, "leader")) {
         snprintf(out, out_size, "%s leads", name);

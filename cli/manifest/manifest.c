@@ -159,6 +159,7 @@ void manifest_take(struct manifest *manifest, const struct proto_fleet *state)
         record->ttft_ms = tenant->ttft_ms;
         record->takes_fallback = tenant->takes_fallback;
         record->record_s = tenant->record_s;
+        record->within = tenant->within.length > 0 ? copy(manifest, tenant->within) : (struct bytes){0};
     }
     for (size_t i = 0; i < state->keys_count; i++) {
         const struct proto_view_key *key = &state->keys[i];

@@ -249,8 +249,10 @@ static void put_target(struct writing *writing, const struct manifest_change *ch
                                                        change->record.takes_fallback != before->takes_fallback,
                                                    .takes_fallback = change->record.takes_fallback,
                                                    .sets_record = change->record.record_s != before->record_s,
-                                                   .record_s = change->record.record_s};
-    if (target.sets_ttft || target.sets_fallback || target.sets_record) {
+                                                   .record_s = change->record.record_s,
+                                                   .sets_within = !bytes_equal(change->record.within, before->within),
+                                                   .within = change->record.within};
+    if (target.sets_ttft || target.sets_fallback || target.sets_record || target.sets_within) {
         put(writing, PROTO_CMD_TENANT_TARGET, &target);
     }
 }

@@ -52,6 +52,8 @@ static const struct setting tenant_fields[] = {
      .help = "whether a model's fallback may answer the requests that would miss their TTFT target"},
     {.name = "record_s", .type = SETTING_NUMBER, .offset = AT(record_s), .most = 7776000,
      .help = "seconds for which routers keep its prompts on their disks, for `shoal distill`; 0: they are not recorded"},
+    {.name = "within", .type = SETTING_TEXT, .offset = AT(within), .most = LABEL_BYTES - 1, .syntax = SETTING_LABEL,
+     .help = "label that the nodes and routers which serve it must have, such as region=eu; none: any may"},
     BUDGETS, ALERT_URL, LIMITS};
 static const struct setting key_fields[] = {
     {.name = "label", .type = SETTING_TEXT, .offset = AT(key.label), .most = LABEL_MAX_BYTES, .help = "description of the key"},

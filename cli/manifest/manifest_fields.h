@@ -35,9 +35,10 @@ enum manifest_kind {
 struct manifest_record {
     struct proto_view_model model;
     struct proto_view_key key;
-    uint64_t ttft_ms; /* of a tenant, like the next two */
+    uint64_t ttft_ms; /* of a tenant, like the next three */
     bool takes_fallback;
     uint64_t record_s;
+    struct bytes within;
     uint64_t budgets[BUDGET_KINDS]; /* the limit + 1; 0: none */
     uint64_t limits[LIMIT_KINDS];   /* 0: none */
     struct purse_grace grace;       /* of its budgets */

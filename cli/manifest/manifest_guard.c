@@ -127,6 +127,18 @@ static void add_lower(const struct manifest_guard *guard, const struct manifest_
     }
 }
 
+/* A line that went missing from a file must not let a tenant's prompts out. */
+static void add_unconfined(const struct manifest_change *change, char what[WHAT_BYTES])
+{
+    const struct bytes before = change->action == MANIFEST_CHANGE ? change->present->record.within : (struct bytes){0};
+    if (before.length > 0 && !bytes_equal(before, change->record.within)) {
+        const size_t length = strlen(what);
+        snprintf(what + length, WHAT_BYTES - length, "%sTenant %s will no longer stay within %.*s.",
+                 length > 0 ? " " : "", (const char *)change->present->name.data, (int)before.length,
+                 (const char *)before.data);
+    }
+}
+
 enum status manifest_guard_ask(struct manage *manage, const struct manifest_guard *guard,
                                const struct manifest_changes *changes, struct error *error)
 {
@@ -140,6 +152,7 @@ enum status manifest_guard_ask(struct manage *manage, const struct manifest_guar
                  manifest_view_removed(changes, removed, sizeof(removed)));
     }
     for (size_t i = 0; i < changes->count; i++) {
+        add_unconfined(&changes->list[i], what);
         add_lower(guard, &changes->list[i], what);
     }
     return what[0] != '\0' ? manage_confirm(manage, what, error) : STATUS_OK;

@@ -16,6 +16,8 @@
 #include "cli/common/table.h"
 #include "cli/common/times.h"
 #include "cli/tenants/key_list.h"
+#include "cli/tenants/tenant_within.h"
+#include "sched/labels.h"
 
 enum { TENANT_NAME_MAX = 64, TTFT_S_MAX = 3600, RECORD_S_MAX = 90 * 86400, TENANTS_OUTPUT_MAX = 64 << 20 };
 
@@ -92,7 +94,7 @@ static int tenant_add(int argc, char **argv)
 
 struct set_options {
     struct manage_options manage;
-    const char *ttft, *record;
+    const char *ttft, *record, *within;
     int fallback; /* -1: not given */
     uint64_t ttft_ms, record_s;
 };
@@ -107,16 +109,28 @@ static enum status set(struct manage *manage, struct error *error)
         return manage_unknown("tenant", name, wanted->tenants, sizeof(wanted->tenants[0]), wanted->tenants_count,
                               error);
     }
+    const char *within = options->within != NULL ? options->within : "";
     const struct proto_cmd_tenant_target command = {.name = bytes_of_text(name),
                                                     .sets_ttft = options->ttft != NULL,
                                                     .ttft_ms = options->ttft_ms,
                                                     .sets_fallback = options->fallback >= 0,
                                                     .takes_fallback = options->fallback > 0,
                                                     .sets_record = options->record != NULL,
-                                                    .record_s = options->record_s};
-    status = status == STATUS_OK ? manage_propose(manage, PROTO_CMD_TENANT_TARGET, &command, error) : status;
-    if (status == STATUS_OK && (status = manage_tell_routers(manage, error)) == STATUS_OK) {
+                                                    .record_s = options->record_s,
+                                                    .sets_within = options->within != NULL,
+                                                    .within = bytes_of_text(within)};
+    if (status != STATUS_OK ||
+        (status = manage_propose(manage, PROTO_CMD_TENANT_TARGET, &command, error)) != STATUS_OK) {
+        return status;
+    }
+    status = manage_tell_routers(manage, error);
+    if (status == STATUS_OK && within[0] != '\0') {
+        fprintf(stderr, "tenant %s stays within %s\n", name, within);
+        tenant_within_show(manage, within);
+    } else if (status == STATUS_OK) {
         fprintf(stderr, "tenant %s is changed\n", name);
+    } else if (within[0] != '\0') {
+        fprintf(stderr, "Warning: a router that lacks the change may still serve %s outside %s\n", name, within);
     }
     return status;
 }
@@ -124,8 +138,15 @@ static enum status set(struct manage *manage, struct error *error)
 static enum status read_target(struct set_options *options, struct error *error)
 {
     double seconds = 0;
-    if (options->ttft == NULL && options->fallback < 0 && options->record == NULL) {
-        return error_set(error, STATUS_INVALID, "nothing to change: give --ttft, --fallback or --record");
+    if (options->ttft == NULL && options->fallback < 0 && options->record == NULL && options->within == NULL) {
+        return error_set(error, STATUS_INVALID, "nothing to change: give --ttft, --fallback, --record or --within");
+    }
+    const char *fault =
+        options->within != NULL && options->within[0] != '\0' ? labels_fault(bytes_of_text(options->within)) : NULL;
+    if (fault != NULL) {
+        return error_set(error, STATUS_INVALID,
+                         "--within must be one label, such as region=eu, or '' for anywhere; not '%s'",
+                         options->within);
     }
     if (options->record != NULL && strcmp(options->record, "off") != 0 &&
         (!times_parse_length(options->record, &options->record_s) || options->record_s > RECORD_S_MAX)) {
@@ -152,18 +173,24 @@ static int tenant_set(int argc, char **argv)
          "Let a model's fallback answer the requests that would miss the target"},
         {"record", 0, OPTS_TEXT, offsetof(struct set_options, record), NULL, 0, 0, NULL, "TIME",
          "Keep the tenant's prompts on the routers' disks for this long, for `shoal distill`; off deletes them"},
+        {"within", 0, OPTS_TEXT, offsetof(struct set_options, within), NULL, 0, 0, NULL, "KEY=VALUE",
+         "Serve the tenant only on nodes and routers with this label, such as region=eu; '' lifts the rule"},
         MANAGE_DIR,
         MANAGE_TOLD_TIMEOUT,
     };
     static const struct opts opts = {
         .usage = "shoal tenant set [options] NAME",
-        .summary = "Changes a tenant's TTFT target, fallback and recording.",
+        .summary = "Changes a tenant's TTFT target, fallback, recording and region.",
         .details =
             "Routers pick a replica that meets the target. Under load they shed the requests that would miss it,\n"
             "except at the priority tier. Late requests make a model with a range of replicas grow.\n"
+            "\n"
+            "With --within, the tenant gets 503 wherever only a node or router outside could answer. Its running\n"
+            "requests move inside. The rule holds on every router once this command exits with status 0.\n"
             "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal tenant set search --ttft 500ms --fallback on\n"
-                    "  shoal tenant set support --record 7d",
+                    "  shoal tenant set support --record 7d\n"
+                    "  shoal tenant set clinic --within region=eu",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,
@@ -195,6 +222,10 @@ static void show_json(const struct proto_wanted *wanted, const size_t *counts)
         if (wanted->tenants[i].record_s > 0) {
             buf_printf(&out, ", \"record_s\": %" PRIu64, wanted->tenants[i].record_s);
         }
+        if (wanted->tenants[i].within.length > 0) {
+            buf_append_text(&out, ", ");
+            json_member_text(&out, "within", wanted->tenants[i].within);
+        }
         buf_append_text(&out, wanted->tenants[i].takes_fallback ? ", \"fallback\": true}" : "}");
     }
     printf("%s]\n", buf_text(&out));
@@ -215,27 +246,33 @@ static const char *write_retention(uint64_t seconds, char out[24])
 
 static void show_table(const struct proto_wanted *wanted, const size_t *counts)
 {
-    bool has_targets = false, has_recording = false;
+    bool has_targets = false, has_recording = false, has_regions = false;
     for (size_t i = 0; i < wanted->tenants_count; i++) {
         has_targets |= wanted->tenants[i].ttft_ms > 0 || wanted->tenants[i].takes_fallback;
         has_recording |= wanted->tenants[i].record_s > 0;
+        has_regions |= wanted->tenants[i].within.length > 0;
     }
-    struct table *table = table_new(has_recording ? 6 : has_targets ? 5 : 3);
-    const char *const head[] = {"TENANT", "KEYS", "CREATED", "TTFT", "FALLBACK", "RECORD"};
+    struct table *table = table_new(has_regions ? 7 : has_recording ? 6 : has_targets ? 5 : 3);
+    const char *const head[] = {"TENANT", "KEYS", "CREATED", "TTFT", "FALLBACK", "RECORD", "WITHIN"};
     table->is_number[1] = true;
     table_add(table, head);
     for (size_t i = 0; i < wanted->tenants_count; i++) {
         const struct proto_view_tenant *tenant = &wanted->tenants[i];
-        char name[TENANT_NAME_MAX + 1], keys[24], ttft[24], record[24], created[TIMES_BYTES] = "-";
+        char name[TENANT_NAME_MAX + 1], keys[24], ttft[24], record[24], within[LABEL_BYTES] = "-",
+                                                                        created[TIMES_BYTES] = "-";
         snprintf(name, sizeof(name), "%.*s", (int)tenant->name.length, (const char *)tenant->name.data);
         snprintf(keys, sizeof(keys), "%zu", counts[i]);
         snprintf(ttft, sizeof(ttft), "%" PRIu64 "ms", tenant->ttft_ms);
+        if (tenant->within.length > 0) {
+            snprintf(within, sizeof(within), "%.*s", (int)tenant->within.length, (const char *)tenant->within.data);
+        }
         const char *const cells[] = {name,
                                      keys,
                                      tenant->created_s != 0 ? times_write(tenant->created_s, created) : created,
                                      tenant->ttft_ms > 0 ? ttft : "-",
                                      tenant->takes_fallback ? "on" : "off",
-                                     tenant->record_s > 0 ? write_retention(tenant->record_s, record) : "off"};
+                                     tenant->record_s > 0 ? write_retention(tenant->record_s, record) : "off",
+                                     within};
         table_add(table, cells);
     }
     table_print(table, stdout);
@@ -315,7 +352,7 @@ static int tenant_remove(int argc, char **argv)
 const struct command tenant_commands[] = {
     {"add", "Add a tenant", tenant_add},
     {"ls", "List tenants", tenant_ls},
-    {"set", "Change a tenant's TTFT target, fallback and recording", tenant_set},
+    {"set", "Change a tenant's TTFT target, fallback, recording and region", tenant_set},
     {"remove", "Remove a tenant and its keys", tenant_remove},
     {NULL, NULL, NULL},
 };

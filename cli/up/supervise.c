@@ -33,6 +33,7 @@
 #include "net/loop.h"
 #include "net/proc.h"
 #include "net/service.h"
+#include "sched/labels.h"
 
 enum {
     CHILDREN_MAX = HOME_COORDINATORS_MAX + HOME_NODES_MAX + HOME_ROUTERS_MAX,
@@ -236,7 +237,7 @@ static bool has_started_once(const struct child *child)
 
 struct child_command {
     const char *argv[CHILD_ARGS_MAX];
-    char *owned[16];
+    char *owned[16 + LABELS_MAX];
     size_t owned_count;
 };
 
@@ -302,6 +303,24 @@ static size_t add_list(const char *option, const struct home_list *list, struct 
     return at;
 }
 
+/* Of two with one key, the later one counts. */
+static size_t add_labels(const struct child *child, struct child_command *command, size_t at)
+{
+    const struct home_list *given = &child->supervisor->up.router_labels;
+    struct labels labels = {0};
+    for (size_t i = 0; i < given->count; i++) {
+        const char *item = given->items[i], *colon = strchr(item, ':');
+        if (colon == NULL || bytes_equal(bytes_of(item, (size_t)(colon - item)), bytes_of_text(child->name))) {
+            (void)labels_set(&labels, bytes_of_text(colon != NULL ? colon + 1 : item));
+        }
+    }
+    for (size_t i = 0; i < labels.count; i++) {
+        command->argv[at++] = "--label";
+        command->argv[at++] = own(command, mem_strdup(labels.list[i]));
+    }
+    return at;
+}
+
 /* The routers share one folder of files and batches: by links, since a router of an older release has no --batches. */
 static void share_batches(const char *dir, const char *router)
 {
@@ -352,6 +371,7 @@ static void build_command(const struct child *child, struct child_command *comma
         snprintf(number, sizeof(number), "%s:%" PRId64, address, supervisor->up.http_port + number_of_router);
         command->argv[at++] = "--listen";
         command->argv[at++] = own(command, mem_strdup(number));
+        at = add_labels(child, command, at);
         if (supervisor->up.tls_cert[0] != '\0') {
             command->argv[at++] = "--tls-cert";
             command->argv[at++] = supervisor->up.tls_cert;

@@ -240,6 +240,8 @@ static const struct opts_entry entries[] = {
      "Coordinators (default 3); fixed once the cluster exists"},
     {"routers", 0, OPTS_INT, offsetof(struct up_options, routers), NULL, 1, HOME_ROUTERS_MAX, NULL, "N",
      "Routers, on consecutive ports (default 1)"},
+    {"router-label", 0, OPTS_LIST, offsetof(struct up_options, router_labels), NULL, 0, 0, NULL, "KEY=VALUE",
+     "Label for the routers, such as region=eu, or r2:region=us for one of them; '' removes all"},
     {"port", 'p', OPTS_INT, offsetof(struct up_options, port), NULL, 1, 65535, NULL, "PORT",
      "The first router's port (default 8000, or the next free one)"},
     {"tls-cert", 0, OPTS_TEXT, offsetof(struct up_options, tls_cert), NULL, 0, 0, NULL, "FILE",

@@ -17,6 +17,7 @@ struct up_options {
     const char *tls_cert, *tls_key; /* NULL: as the last time; "": none */
     struct served_options served;
     struct opts_list engine_paths, engine_allows, engine_dials, engine_keys; /* empty: as the last time; one "": none */
+    struct opts_list router_labels;                                          /* likewise */
     int64_t replicas; /* with another range and default than the setting, to which it is copied */
     int64_t nodes, coordinators, routers, port, tier_mib;
     double timeout_s;

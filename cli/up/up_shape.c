@@ -10,6 +10,7 @@
 #include "cli/local/pull.h"
 #include "cli/up/up.h"
 #include "fabric/fabric.h"
+#include "sched/labels.h"
 #include "worker/kinds/policy.h"
 
 /* A single '' stands for none. */
@@ -193,6 +194,30 @@ static enum status take_policy(struct up *up, struct error *error)
     return status == STATUS_OK ? allow_urls(up, error) : status;
 }
 
+static enum status take_router_labels(struct up *up, struct error *error)
+{
+    const struct opts_list given = items_of(&up->options->router_labels);
+    const enum status status =
+        take_list("--router-label", &up->options->router_labels, &up->asked.router_labels, error);
+    struct labels keys = {0};
+    for (size_t i = 0; status == STATUS_OK && i < given.count; i++) {
+        const char *item = given.items[i], *colon = strchr(item, ':');
+        const struct bytes label = bytes_of_text(colon != NULL ? colon + 1 : item);
+        const char *fault = labels_fault(label);
+        if (fault == NULL && !labels_set(&keys, label)) {
+            fault = "is one too many: the labels may have 8 keys";
+        }
+        if (colon != NULL &&
+            (colon != item + 2 || item[0] != 'r' || item[1] < '1' || item[1] > '0' + up->asked.routers)) {
+            fault = "names no router of this cluster; they are r1, r2 and so on, up to --routers";
+        }
+        if (fault != NULL) {
+            return error_set(error, STATUS_INVALID, "--router-label: '%s' %s", item, fault);
+        }
+    }
+    return status;
+}
+
 /* Whether this command would give the nodes other addresses to dial than they have. */
 static bool is_other_dials(const struct up *up)
 {
@@ -257,6 +282,8 @@ static enum status check_running(const struct up *up, struct error *error)
         snprintf(what, sizeof(what), "runs with another --engine-path or --engine-allow");
     } else if (is_other_dials(up) || is_other_list(&options->engine_keys, &runs->engine_keys)) {
         snprintf(what, sizeof(what), "runs with another --engine-dial or --engine-key-file");
+    } else if (is_other_list(&options->router_labels, &runs->router_labels)) {
+        snprintf(what, sizeof(what), "runs with another --router-label");
     } else if (up_is_other_certificate(up)) {
         snprintf(what, sizeof(what), "serves %s", runs->tls_cert[0] != '\0' ? "HTTPS with other files" : "plain HTTP");
     }
@@ -311,6 +338,9 @@ enum status up_take_shape(struct up *up, struct error *error)
     enum status status = up_take_certificate(up, error);
     if (status == STATUS_OK) {
         status = take_policy(up, error);
+    }
+    if (status == STATUS_OK) {
+        status = take_router_labels(up, error);
     }
     return status == STATUS_OK ? take_served(up, error) : status;
 }

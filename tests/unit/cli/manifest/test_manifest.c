@@ -135,13 +135,16 @@ static void random_tenant(struct fsm *fsm, struct rng *rng, bool rotates)
     assert_int_equal(apply(fsm, PROTO_CMD_TENANT_PUT, &put), STATUS_OK);
     snprintf(owner, sizeof(owner), "tenant/%.*s", (int)name.length, (const char *)name.data);
     random_bounds(fsm, rng, owner);
-    const struct proto_cmd_tenant_target target = {.name = name,
-                                                   .sets_ttft = true,
-                                                   .ttft_ms = some(rng, 5000),
-                                                   .sets_fallback = true,
-                                                   .takes_fallback = below(rng, 2) == 0,
-                                                   .sets_record = true,
-                                                   .record_s = some(rng, 5000)};
+    const struct proto_cmd_tenant_target target = {
+        .name = name,
+        .sets_ttft = true,
+        .ttft_ms = some(rng, 5000),
+        .sets_fallback = true,
+        .takes_fallback = below(rng, 2) == 0,
+        .sets_record = true,
+        .record_s = some(rng, 5000),
+        .sets_within = true,
+        .within = bytes_of_text((const char *[]){"", "region=eu", "site=a"}[below(rng, 3)])};
     assert_int_equal(apply(fsm, PROTO_CMD_TENANT_TARGET, &target), STATUS_OK);
     for (size_t i = below(rng, 4); i > 0; i--) {
         uint8_t hash[32];
