@@ -1,6 +1,9 @@
 ---
 router_port: 8000
 
+# Where the router is, such as {region: eu}.
+router_labels: {}
+
 # Further options of `shoal-router --help`, such as tls-cert.
 router_options: {}
 

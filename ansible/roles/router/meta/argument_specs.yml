@@ -7,6 +7,12 @@ argument_specs:
         type: int
         default: 8000
         description: API listen port.
+      router_labels:
+        type: dict
+        default: {}
+        description: >-
+          Where the router is, such as C({region: eu}). It prefers replicas in its region, and serves the tenants that must stay within one of
+          its labels.
       router_options:
         type: dict
         default: {}

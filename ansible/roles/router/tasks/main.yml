@@ -22,4 +22,4 @@
     tasks_from: program
   vars:
     host_program: router
-    host_options: "{{ router_settings | combine(router_private, router_options) }}"
+    host_options: "{{ router_settings | combine(router_private, router_labelled, router_options) }}"

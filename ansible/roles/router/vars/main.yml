@@ -6,6 +6,8 @@ router_settings:
   leave-s: 5
   drain-s: 120
 
+router_labelled: "{{ {'label': router_labels | dictsort | map('join', '=') | list} if router_labels else {} }}"
+
 # A fleet that has served its metrics on the API's port goes on doing so, also on new routers: somebody may scrape them there.
 router_is_public: >-
   {{ router_metrics == 'public' or router_metrics == 'auto' and groups.routers | map('extract', hostvars)
