@@ -8,6 +8,7 @@ clients outside reach the hosts; it goes with the lab.
 
     machine ──veth── bridge (lab's own namespace) ──veth── host c1 (10.S.0.1)
                                                   ──veth── host n1 (10.S.0.5) …
+                                                  ──relay.py── bridge of a remote site ──veth── its hosts
 
 Needs root (or CAP_SYS_ADMIN and CAP_NET_ADMIN), iproute2, nftables and util-linux. Linux only.
 """
@@ -185,6 +186,29 @@ class Lab:
             except OSError:
                 continue  # it ended meanwhile
         return found
+
+    # ── a remote site
+
+    def make_site(self, hosts, delay_ms):
+        """Moves the hosts behind one link, on which each packet takes so long in each direction."""
+        for host in hosts:
+            self.known(host)
+        if " site:" in self.run(None, "ip", "-o", "link"):
+            raise LabError("the lab has a remote site already")
+        self.run(None, "ip", "link", "add", "site", "up", "type", "bridge")
+        for tap, bridge in (("link-here", "bridge"), ("link-there", "site")):
+            self.run(None, "ip", "tuntap", "add", tap, "mode", "tap")
+            self.run(None, "ip", "link", "set", tap, "master", bridge, "up")
+        self.run(None, sys.executable, Path(__file__).with_name("relay.py"), "link-here", "link-there", str(delay_ms))
+        for host in hosts:
+            self.run(None, "ip", "link", "set", f"to-{host}", "master", "site")
+
+    def set_link(self, state):
+        """The site's link goes "down" or "up"; its hosts still reach each other."""
+        if " site:" not in self.run(None, "ip", "-o", "link"):
+            raise LabError(f"the lab has no remote site; make one with: {self.tool} site HOST...")
+        for tap in ("link-here", "link-there"):
+            self.run(None, "ip", "link", "set", tap, state)
 
     # ── faults
 

@@ -27,15 +27,15 @@ def lab_names(nodes):
 class LabCluster(Cluster):
     """The lab ends with this process, whatever becomes of it."""
 
-    def __init__(self, folder, model, nodes=2, *options):
+    def __init__(self, folder, model, nodes=2, *options, routers=1):
         need_lab()
         self.lab = Lab(folder)
-        super().__init__(self.lab.folder / "cluster", model, "--nodes", nodes, *options)
-        self.nodes = nodes
+        super().__init__(self.lab.folder / "cluster", model, "--nodes", nodes, "--routers", routers, *options)
+        self.nodes, self.routers = nodes, routers
 
     def up(self, *more):
         subprocess.run([ROOT / "chaos/lab", "--dir", self.lab.folder, "up", "--nodes", str(self.nodes), "--owner",
-                        str(os.getpid())], check=True, capture_output=True)
+                        str(os.getpid()), "--routers", str(self.routers)], check=True, capture_output=True)
         self.lab.load()
         try:
             return super().up(*more)
@@ -47,7 +47,7 @@ class LabCluster(Cluster):
         self.lab.down()
 
     def shoal(self, command, *args, check=True, timeout=120):
-        done = subprocess.run([*self.lab.inside(), BIN / "shoal", command, "--dir", self.folder, *map(str, args)],
+        done = subprocess.run([*self.lab.inside(), BIN / "shoal", *command.split(), "--dir", self.folder, *map(str, args)],
                               capture_output=True, text=True, timeout=timeout, stdin=subprocess.DEVNULL)
         if check:
             assert done.returncode == 0, f"shoal {command}: exit {done.returncode}\n{done.stderr}\n{self.logs()}"
