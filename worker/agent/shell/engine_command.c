@@ -130,7 +130,7 @@ void engine_command_build(struct shell *shell, const struct agent_job *running, 
     add_text(command, "--job", job);
     add_text(command, "--listen", command->listen);
     add_text(command, "--link-host", shell->options.host);
-    add_number(command, "--link-port", port != 0 ? port + 1u : 0);
+    add_number(command, "--link-port", port != 0 && shell->ports.first != 0 ? port + 1u : 0);
     if (shell->options.links == LINKS_PLAIN) {
         add_text(command, "--links", "plain");
     }

@@ -149,6 +149,7 @@ void shell_coordinator_received(void *context, struct bytes frame)
     } else if (message.opcode == PROTO_VIEW_SAME) {
         shell->answered_us = now_us;
         shell->heard = true;
+        shell_ports_told(shell);
         shell->examination.tell |= message.any.view_same.wants_checks;
         if (message.any.view_same.stop != PROTO_STOP_UNKNOWN) {
             shell->drain_heard_us = now_us;

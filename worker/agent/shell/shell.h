@@ -98,6 +98,7 @@ struct shell_engine {
     size_t pids_count;
     uint64_t scanned_us;
     uint16_t port;         /* the first of those that it was dealt; 0: it takes any */
+    uint16_t told_port;    /* the one in its folder, where routers dial; 0: none was written yet */
     uint64_t channel;      /* of its last report; 0: none */
     struct proc reckoning; /* running: finds out what the job's next engine will take */
     int needs_file;        /* where it writes that */
@@ -210,6 +211,7 @@ struct shell {
     struct agent agent;
     struct port_range ports; /* for engines */
     uint32_t ports_next;     /* where the next look begins */
+    uint64_t ports_told_us;  /* when the leader last took a heartbeat; 0: never */
     struct shell_examination examination;
     struct shell_devices devices;
     struct shell_program programs[SHELL_KINDS_MAX]; /* by the rows of worker/kinds */
@@ -303,6 +305,8 @@ MUST_CHECK enum status shell_deal_ports(struct shell *shell, const struct agent_
                                         struct error *error);
 /* One for hub/swarm, from the range's end; 0: there is no range, or none is free. */
 uint16_t shell_port_for_files(const struct shell *shell);
+/* The leader has taken a heartbeat, and so routers will know where the engines listen now. */
+void shell_ports_told(struct shell *shell);
 
 /* pools.c: memory files that outlive the engines. */
 /* A path by which the replica's next engine opens its file. False: there is none, the engine goes without. */
