@@ -277,3 +277,31 @@ def test_nodes_of_the_last_release_give_and_take_files(nodes, source):  # noqa: 
     nodes.spread("far", 3)
     assert nodes.files("n3", "far.gguf").read_bytes() == right
     assert "event=not_encrypted node=n2" in nodes.workers["n3"].log.read_text()
+
+
+@pytest.mark.parametrize("release", COMMITS)
+def test_an_older_router_rejects_a_tenant_that_must_stay_in_a_region(tmp_path, release, slow_model):  # noqa: F811
+    """It can't keep the rule. Here it starts from the view that a newer one has saved."""
+    cluster = Cluster(tmp_path / "state", slow_model, "--coordinators", 1, "--nodes", 1).up()
+    try:
+        cluster.shoal("tenant add", "clinic")
+        cluster.shoal("tenant set", "clinic", "--within", "region=eu")
+        key = cluster.shoal("key create", "--tenant", "clinic").stdout.strip()
+    finally:
+        cluster.down()
+    router = subprocess.Popen([built_release(release) / "bin/shoal-router", "--identity", cluster.folder / "keys/r1.key", "--members",
+                               cluster.folder / "keys/members.json", "--state", cluster.folder / "r1", "--listen",
+                               cluster.url.split("/")[2]])
+
+    def status(api_key):
+        try:
+            return httpx2.get(f"{cluster.url}/models", headers={"Authorization": f"Bearer {api_key}"}).status_code
+        except httpx2.TransportError:
+            return None
+
+    try:
+        wait_for("it serves other tenants", lambda: status(cluster.api_key) == 200)
+        assert status(key) == 401
+    finally:
+        router.kill()
+        router.wait()
