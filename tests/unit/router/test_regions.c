@@ -234,6 +234,59 @@ static void a_running_stream_moves_inside_when_the_rule_is_set(void **state)
     assert_text(world.lab, request, "hex");
 }
 
+static void a_drain_stops_copying_to_a_node_that_loses_its_label(void **state)
+{
+    (void)state;
+    start();
+    const uint64_t request = ask("sk-1", "m", LONG_PROMPT "0123456789");
+    lab_tokens(world.lab, 0, request, 0, "x");
+    lab_stored(world.lab, 0, lab_last(world.lab, 0), 0, 3);
+    world.labels[1] = EU;
+    world.states[0] = PROTO_REPLICA_DRAINING;
+    offer_view();
+    lab_pass(world.lab, 50000);
+    const size_t fetches = world.lab->engines[1].fetches;
+    assert_true(fetches > 0);
+    world.labels[1] = US;
+    world.labels[2] = EU;
+    offer_view();
+    lab_pass(world.lab, SECOND);
+    assert_int_equal(world.lab->engines[1].fetches, fetches);
+    assert_int_equal(lab_where(world.lab, request), 2);
+}
+
+static void blocks_are_not_sought_at_a_node_that_has_lost_its_label(void **state)
+{
+    (void)state;
+    start();
+    const uint64_t request = ask("sk-1", "m", LONG_PROMPT);
+    lab_tokens(world.lab, 0, request, 0, "x");
+    lab_down(world.lab, 0);
+    struct stream_copies *copies = &router_stream(world.lab->router, request)->copies;
+    (void)snprintf(copies->holder, sizeof(copies->holder), "m/0"); /* as after a split prefill */
+    copies->holder_blocks = 3;
+    world.labels[0] = US;
+    world.labels[1] = EU;
+    offer_view();
+    lab_pass(world.lab, 200000);
+    assert_string_equal(lab_last(world.lab, 1)->holder, "");
+}
+
+static void a_shadow_that_waits_keeps_to_a_new_rule(void **state)
+{
+    (void)state;
+    world.within = "";
+    world.lab->engines[2].is_new = true;
+    world.models[0].version = world.models[0].weights = 1;
+    world.rollout = (struct proto_view_rollout){.model = BYTES_LITERAL("m"), .trial = 1, .shadow_permille = 1000};
+    start();
+    (void)answer(ask("sk-1", "m", "abcd"));
+    world.within = EU;
+    offer_view();
+    lab_pass(world.lab, SECOND);
+    assert_int_equal(world.lab->engines[2].submits_count, 0);
+}
+
 static void a_router_outside_refuses_at_the_head_and_names_those_inside(void **state)
 {
     (void)state;
@@ -546,6 +599,9 @@ int main(void)
         TEST(what_is_not_known_to_be_inside_is_outside),
         TEST(a_stream_waits_for_its_region_and_fails_rather_than_leave_it),
         TEST(a_running_stream_moves_inside_when_the_rule_is_set),
+        TEST(a_drain_stops_copying_to_a_node_that_loses_its_label),
+        TEST(blocks_are_not_sought_at_a_node_that_has_lost_its_label),
+        TEST(a_shadow_that_waits_keeps_to_a_new_rule),
         TEST(a_router_outside_refuses_at_the_head_and_names_those_inside),
         TEST(only_engines_inside_are_asked_for_a_stream),
         TEST(an_alias_wakes_the_model_inside),
