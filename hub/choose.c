@@ -8,7 +8,9 @@
 
 #include "base/buf.h"
 #include "base/check.h"
+#include "hub/graphs.h"
 #include "model/desc.h"
+#include "model/onnx.h"
 
 enum { PART_ENDING = 20, PARTS_MAX = 1024 }; /* -00001-of-00003.gguf */
 
@@ -53,7 +55,7 @@ static const char *const preferred[] = {"Q4_K_M", "Q4_K_XL", "Q4_K_S", "Q4_1",  
 /* The last two are the weights. */
 static size_t known_count(enum hub_use use)
 {
-    return COUNT_OF(known) - (use == HUB_FOR_TOKENIZER ? 2 : 0);
+    return COUNT_OF(known) - (use == HUB_FOR_TOKENIZER || use == HUB_FOR_ONNX ? 2 : 0);
 }
 
 const char *hub_known_file(size_t index, enum hub_use use)
@@ -347,6 +349,8 @@ static enum status no_model(const struct hub_files *files, const struct hub_name
     if (has(files, choice, "adapter_config.json"))
         return error_set(error, STATUS_UNSUPPORTED,
                          "%s is an adapter for another model: add it with `shoal model add --base MODEL`", name->repo);
+    if (has(files, choice, "config.json") && hub_graphs_exist(files))
+        return error_set(error, STATUS_UNSUPPORTED, "%s has only ONNX weights: pass --engine onnx", name->repo);
     if (has(files, choice, "config.json"))
         return error_set(error, STATUS_UNSUPPORTED,
                          "%s has neither safetensors nor GGUF files, the only weights that shoal reads", name->repo);
@@ -370,11 +374,30 @@ static enum status choose_adapter(const struct hub_files *files, const struct hu
     return status;
 }
 
+/* The graph comes first. Its data files are known once it can be read: hub_graphs_add_data. */
+static enum status choose_graph(const struct hub_files *files, const struct hub_name *name, struct hub_choice *out,
+                                struct error *error)
+{
+    const struct hub_file *graph;
+    enum status status = hub_graphs_find(files, name, &graph, error);
+    if (status != STATUS_OK)
+        return status;
+    const int folder_length = (int)(hub_graphs_name(files, graph->path) - graph->path);
+    snprintf(out->opens, sizeof out->opens, "%.*s", MAX_OF(folder_length - 1, 0), graph->path);
+    status = add(out, graph, error);
+    if (status == STATUS_OK)
+        status = choose_folder(files, HUB_FOR_TOKENIZER, out, error);
+    snprintf(out->opens, sizeof out->opens, "%s", graph->path);
+    return status;
+}
+
 static enum status choose(const struct hub_files *files, const struct hub_name *name, struct hub_choice *out,
                           struct error *error)
 {
     const struct hub_file *named = name->path[0] != '\0' ? hub_files_find(files, name->path) : NULL;
     char first[HUB_PATH_MAX];
+    if (name->use == HUB_FOR_ONNX || onnx_is_graph(name->path))
+        return choose_graph(files, name, out, error);
     if (is_gguf(name->path)) {
         if (hub_gguf_part(name->path, 1, first))
             named = hub_files_find(files, first);

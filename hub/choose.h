@@ -2,7 +2,8 @@
  *
  * That is config.json with tokenizer, template and one set of safetensors, or one GGUF with all its parts. Where there are
  * GGUFs of many types, the name's tag says which, or else the usual choice of 4 bits. For another inference server any
- * type will do, and a folder's other configuration and code come along. Pure. */
+ * type will do, and a folder's other configuration and code come along. For ONNX Runtime
+ * a graph (hub/graphs.h) takes the place of the safetensors. Pure. */
 #ifndef SHOAL_HUB_CHOOSE_H
 #define SHOAL_HUB_CHOOSE_H
 
@@ -16,7 +17,7 @@
 
 struct hub_choice {
     struct hub_files files;   /* what is needed */
-    char opens[HUB_PATH_MAX]; /* a .gguf file, or a folder; "": the root */
+    char opens[HUB_PATH_MAX]; /* a .gguf or .onnx file, or a folder; "": the root */
     bool sharded;             /* the weights are those that the index names: hub_choose_shards */
 };
 

@@ -9,6 +9,8 @@
 #include "base/json.h"
 #include "base/mem.h"
 #include "hub/cache.h"
+#include "hub/graphs.h"
+#include "model/onnx.h"
 
 enum { INDEX_BYTES_MAX = 64 << 20 };
 
@@ -51,7 +53,7 @@ static bool has_tokenizer(const struct hub_choice *choice)
         if (hub_files_find(&choice->files, path) != NULL)
             return true;
     }
-    return strstr(choice->opens, ".gguf") != NULL;
+    return strstr(choice->opens, ".gguf") != NULL || onnx_is_graph(choice->opens);
 }
 
 static enum status find(const struct hub_name *name, struct hub_found *out)
@@ -61,8 +63,10 @@ static enum status find(const struct hub_name *name, struct hub_found *out)
         return STATUS_NOT_FOUND;
     char *snapshot = hub_cache_snapshot(out->folder, out->commit);
     hub_cache_list(snapshot, &files);
-    mem_free(snapshot);
     enum status status = hub_choose(&files, name, &out->choice, NULL);
+    if (status == STATUS_OK && onnx_is_graph(out->choice.opens))
+        status = hub_graphs_add_data(snapshot, &files, &out->choice, NULL);
+    mem_free(snapshot);
     if (status == STATUS_OK && out->choice.sharded)
         status = hub_found_shards(out->folder, out->commit, &files, false, &out->choice, NULL);
     hub_files_free(&files);

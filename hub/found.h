@@ -10,7 +10,7 @@
 struct hub_found {
     char *folder; /* models--OWNER--NAME */
     char commit[41];
-    char *path; /* what is opened: a .gguf file or a folder */
+    char *path; /* what is opened: a .gguf or .onnx file, or a folder */
     struct hub_choice choice;
 };
 

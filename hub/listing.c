@@ -6,11 +6,27 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/check.h"
 #include "base/mem.h"
+#include "hub/graphs.h"
 #include "hub/name.h"
+#include "model/onnx.h"
 
 enum { KIND_LENGTH = 5, DIGEST_LENGTH = HUB_DIGEST_TEXT_MAX - 1, NUMBER_LENGTH_MAX = 18 };
+
+char *hub_listing_folder(const struct hub_listing *listing, const char *path)
+{
+    char *folder = mem_strdup(path);
+    for (const char *part = listing->is_file ? listing->list[0].name : NULL; part != NULL;
+         part = strchr(part + 1, '/')) {
+        char *slash = strrchr(folder, '/');
+        if (slash == NULL) {
+            mem_free(folder);
+            return mem_strdup(".");
+        }
+        slash[slash == folder] = '\0';
+    }
+    return folder;
+}
 
 void hub_listing_free(struct hub_listing *listing)
 {
@@ -42,9 +58,11 @@ static bool read_piece(struct bytes line, struct hub_piece *out)
     return hub_path_is_safe(out->name);
 }
 
-static bool is_weights(const char *name)
+static bool is_weights(const struct hub_listing *listing, const char *name)
 {
     const char *ending = strrchr(name, '.');
+    if (onnx_is_graph(listing->count > 0 ? listing->list[0].name : name))
+        return hub_graphs_is_weights(name);
     return ending != NULL && (strcasecmp(ending, ".safetensors") == 0 || strcasecmp(ending, ".gguf") == 0);
 }
 
@@ -69,7 +87,7 @@ static bool take_line(struct hub_listing *listing, struct bytes line, bool words
     }
     if (*first == UINT64_MAX)
         *first = piece.bytes;
-    if (sound && (words ? is_head || !is_weights(piece.name) : !is_head))
+    if (sound && (words ? is_head || !is_weights(listing, piece.name) : !is_head))
         keep(listing, &piece);
     else
         mem_free(piece.name);

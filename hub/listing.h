@@ -4,6 +4,8 @@
  *   file SHA256 BYTES NAME     below the model's folder, or beside the .gguf that the model is, which comes first
  *   head SHA256 BYTES NAME     of that .gguf: what stands before its weights, which is all that routers need
  *
+ * An ONNX graph comes first, too, by its name within the model's folder. Routers need none of it, so its head is one byte.
+ *
  * Pure; hub/survey makes such lists. */
 #ifndef SHOAL_HUB_LISTING_H
 #define SHOAL_HUB_LISTING_H
@@ -17,6 +19,7 @@
 #include "hub/digest.h"
 
 enum { HUB_LISTING_BYTES_MAX = 60000 }; /* some 500 files */
+enum { HUB_LISTING_GRAPH_HEAD_BYTES = 1 };
 
 struct hub_piece {
     char *name;
@@ -34,6 +37,8 @@ struct hub_listing {
 
 /* `words`: only what tokenizer and template need. INVALID: it is no such list, or has names that lead elsewhere. */
 MUST_CHECK enum status hub_listing_read(struct bytes text, bool words, struct hub_listing *out, struct error *error);
+/* The folder that the names are relative to, for a model at that path: mem_free. */
+char *hub_listing_folder(const struct hub_listing *listing, const char *path);
 void hub_listing_free(struct hub_listing *listing);
 void hub_listing_add(struct buf *out, const char *kind, const char *digest, uint64_t bytes, const char *name);
 

@@ -239,7 +239,8 @@ enum status hub_name_parse(const char *text, struct hub_name *out, struct error 
         return take_repo(rest, out) ? STATUS_OK : no_name(text, error);
     const size_t first = strcspn(text, "/@:");
     const bool is_path = text[first] != '/' || text[first + 1 + strcspn(text + first + 1, "/@:")] == '/' ||
-                         strchr("./~", text[0]) != NULL || ends_with(text, strlen(text), ".gguf");
+                         strchr("./~", text[0]) != NULL || ends_with(text, strlen(text), ".gguf") ||
+                         ends_with(text, strlen(text), ".onnx");
     if (is_path)
         return error_set(error, STATUS_NOT_FOUND, "there is no %.200s", is_printable(text) ? text : "such file");
     return take_repo(text, out) ? STATUS_OK : no_name(text, error);

@@ -17,14 +17,15 @@ enum hub_use {
     HUB_FOR_SHOAL,
     HUB_FOR_OTHERS,    /* another inference server, which may know what shoal doesn't */
     HUB_FOR_TOKENIZER, /* the weights are elsewhere: a folder needs none */
-    HUB_FOR_ADAPTER    /* it is a LoRA adapter */
+    HUB_FOR_ADAPTER,   /* it is a LoRA adapter */
+    HUB_FOR_ONNX       /* ONNX Runtime: one graph, and no other weights */
 };
 
 struct hub_name {
     char repo[HUB_REPO_MAX];         /* owner/name; "": an address */
     char revision[HUB_REVISION_MAX]; /* a branch, a tag or a commit */
-    char path[HUB_PATH_MAX];         /* a folder or a .gguf file in the repository; "": its root */
-    char tag[HUB_TAG_MAX];           /* the type of GGUF that is wanted; "": shoal chooses */
+    char path[HUB_PATH_MAX];         /* a folder, a .gguf or a .onnx file in the repository; "": its root */
+    char tag[HUB_TAG_MAX];           /* the type of GGUF, or the graph, that is wanted; "": shoal chooses */
     char address[HUB_ADDRESS_MAX];
     const char *sha256; /* that the one file must have; NULL: what its source says */
     enum hub_use use;   /* set by the caller */

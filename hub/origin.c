@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "hub/http.h"
 #include "hub/name.h"
+#include "model/onnx.h"
 
 enum { URL_BYTES_MAX = 1024, COMMIT_LENGTH = 40 };
 
@@ -73,6 +74,9 @@ char *hub_origin_of(const struct hub_settings *settings, const char *path)
     char *text = is_known && !url.overflow ? mem_strdup(buf_text(&url)) : NULL;
     const size_t length = text != NULL ? strlen(text) : 0;
     if (length > 5 && strcmp(text + length - 5, ".gguf") == 0)
+        *strrchr(text, '/') = '\0';
+    for (const char *part = length > 0 && onnx_is_graph(path) ? onnx_graph_name(path, NULL, NULL) : NULL; part != NULL;
+         part = strchr(part + 1, '/'))
         *strrchr(text, '/') = '\0';
     buf_free(&url);
     return text;

@@ -15,8 +15,10 @@
 #include "hub/cache.h"
 #include "hub/choose.h"
 #include "hub/found.h"
+#include "hub/graphs.h"
 #include "hub/repo.h"
 #include "model/desc.h"
+#include "model/onnx.h"
 
 /* A model on its way: the files of `choice`, with what the hub says about each. */
 struct pull {
@@ -149,7 +151,8 @@ static enum status take_file(struct pull *pull, size_t i, struct error *error)
 static bool is_weights(const struct pull *pull, size_t i)
 {
     const char *ending = strrchr(pull->choice.files.list[i].path, '.');
-    return ending != NULL && (strcmp(ending, ".safetensors") == 0 || strcmp(ending, ".gguf") == 0);
+    return ending != NULL &&
+           (strcmp(ending, ".safetensors") == 0 || strcmp(ending, ".gguf") == 0 || onnx_is_graph(ending));
 }
 
 /* Nobody should wait for the weights of a model that shoal doesn't run. */
@@ -158,8 +161,13 @@ static enum status check_folder(const struct pull *pull, struct error *error)
     char *path = hub_found_path(pull->folder, pull->repo.commit, &pull->choice);
     struct stat info;
     enum status status = STATUS_OK;
-    if (stat(path, &info) == 0 && S_ISDIR(info.st_mode))
+    struct model_desc *desc = NULL;
+    if (onnx_is_graph(pull->choice.opens))
+        status = model_open(path, &(struct model_options){.vocab_only = true}, &desc, error);
+    else if (pull->repo.name->use == HUB_FOR_SHOAL && stat(path, &info) == 0 && S_ISDIR(info.st_mode))
         status = model_check_folder(path, error);
+    if (desc != NULL)
+        model_close(desc);
     mem_free(path);
     return status;
 }
@@ -170,7 +178,7 @@ static enum status take_files(struct pull *pull, size_t first, struct error *err
     enum status status = plan(pull, first, error);
     for (size_t i = first; status == STATUS_OK && i < pull->choice.files.count; i++)
         status = is_weights(pull, i) ? STATUS_OK : take_file(pull, i, error);
-    if (status == STATUS_OK && first == 0 && pull->repo.name->use == HUB_FOR_SHOAL)
+    if (status == STATUS_OK && first == 0)
         status = check_folder(pull, error);
     for (size_t i = first; status == STATUS_OK && i < pull->choice.files.count; i++)
         status = is_weights(pull, i) ? take_file(pull, i, error) : STATUS_OK;
@@ -190,7 +198,12 @@ static enum status pull_repo(struct pull *pull, char **path, struct error *error
     if (status == STATUS_OK && pull->choice.sharded)
         status = hub_found_shards(pull->folder, pull->repo.commit, &pull->repo.files, pull->repo.partial, &pull->choice,
                                   error);
-    if (status == STATUS_OK && pull->choice.sharded)
+    if (status == STATUS_OK && onnx_is_graph(pull->choice.opens)) {
+        char *snapshot = hub_cache_snapshot(pull->folder, pull->repo.commit);
+        status = hub_graphs_add_data(snapshot, &pull->repo.files, &pull->choice, error);
+        mem_free(snapshot);
+    }
+    if (status == STATUS_OK && pull->choice.files.count > count)
         status = take_files(pull, count, error);
     if (status == STATUS_OK)
         status = hub_cache_put_commit(pull->folder, name->revision, pull->repo.commit, error);

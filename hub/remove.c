@@ -17,6 +17,8 @@
 #include "hub/cache.h"
 #include "hub/choose.h"
 #include "hub/found.h"
+#include "hub/graphs.h"
+#include "model/onnx.h"
 
 enum { REFS_BYTES_MAX = 1 << 20 };
 
@@ -143,6 +145,12 @@ static char *blob_of(const char *blobs, const char *link, const char *real)
     return blob;
 }
 
+/* The configuration and the tokenizer around an ONNX graph may be other models', too. */
+static bool is_shared(const struct hub_choice *choice, size_t index)
+{
+    return onnx_is_graph(choice->opens) && !hub_graphs_is_weights(choice->files.list[index].path);
+}
+
 /* The links of one model, and the blobs that no other has. */
 static enum status remove_found(const char *cache, const struct hub_found *found, uint64_t *bytes, struct error *error)
 {
@@ -150,6 +158,8 @@ static enum status remove_found(const char *cache, const struct hub_found *found
     char *blobs = file_join(found->folder, "blobs");
     enum status status = STATUS_OK;
     for (size_t i = 0; i < found->choice.files.count && status == STATUS_OK; i++) {
+        if (is_shared(&found->choice, i))
+            continue;
         char *path = file_join(snapshot, found->choice.files.list[i].path), *real = realpath(path, NULL);
         char *blob = blob_of(blobs, path, real);
         status = remove_file(path, found->folder, bytes, error);

@@ -19,6 +19,7 @@
 #include "hub/choose.h"
 #include "hub/found.h"
 #include "model/gguf.h"
+#include "model/onnx.h"
 
 enum { CONFIG_BYTES_MAX = 16 << 20, GGUF_ARENA_MAX = 256 << 20 };
 
@@ -160,20 +161,26 @@ static void add_found(const struct hub_settings *settings, const struct hub_name
     struct hub_found found;
     if (hub_find(settings, asked, &found) != STATUS_OK)
         return;
-    const bool is_file = hub_gguf_is_model(found.choice.opens);
-    if (is_file == (asked->path[0] != '\0')) { /* each GGUF is asked for by its path */
+    const bool is_graph = onnx_is_graph(found.choice.opens),
+               is_file = is_graph || hub_gguf_is_model(found.choice.opens);
+    if (is_file == (asked->path[0] != '\0')) { /* each file is asked for by its path */
         char *snapshot = hub_cache_snapshot(found.folder, found.commit);
-        char *said = is_file ? mem_strdup(found.path) : file_join(found.path, "config.json");
+        char *folder = mem_strndup(found.path, is_graph ? (size_t)(onnx_graph_name(found.path, NULL, NULL) - found.path)
+                                                        : strlen(found.path));
+        char *said = is_file && !is_graph ? mem_strdup(found.path) : file_join(folder, "config.json");
         struct hub_item *item = add(shelf, name_of(settings, asked, &found), mem_strdup(found.path));
         measure(item, snapshot, &found.choice.files);
         describe(said, item);
+        if (is_graph)
+            snprintf(item->type, sizeof item->type, "ONNX");
         mem_free(said);
+        mem_free(folder);
         mem_free(snapshot);
     }
     hub_found_free(&found);
 }
 
-/* All models of one revision: the folder, and each GGUF. */
+/* All models of one revision: the folder, each GGUF and each ONNX graph. */
 static void add_revision(const struct hub_settings *settings, const char *repo, const char *revision,
                          const char *snapshot, struct hub_shelf *shelf)
 {
@@ -184,7 +191,7 @@ static void add_revision(const struct hub_settings *settings, const char *repo, 
     hub_cache_list(snapshot, &files);
     add_found(settings, &name, shelf);
     for (size_t i = 0; i < files.count; i++) {
-        if (hub_gguf_is_model(files.list[i].path)) {
+        if (hub_gguf_is_model(files.list[i].path) || onnx_is_graph(files.list[i].path)) {
             snprintf(name.path, sizeof name.path, "%s", files.list[i].path);
             add_found(settings, &name, shelf);
         }

@@ -19,6 +19,7 @@
 #include "hub/cache.h"
 #include "hub/http.h"
 #include "hub/sums.h"
+#include "model/onnx.h"
 
 enum { URL_BYTES_MAX = 16 << 10, HEAD_BYTES_MAX = 256 << 20, TRIES = 2, TRIES_WITH_OTHERS = 8, PAUSE_MS = 250 };
 
@@ -429,7 +430,7 @@ enum status hub_supply(const struct hub_supply *wanted, const struct hub_watch *
     struct supply supply = {.wanted = wanted,
                             .listing = wanted->listing,
                             .watch = watch,
-                            .base = wanted->listing->is_file ? folder_of(wanted->path) : mem_strdup(wanted->path),
+                            .base = hub_listing_folder(wanted->listing, wanted->path),
                             .has = mem_new_array(bool, wanted->listing->count),
                             .lacks = mem_new_array(bool, wanted->listing->count)};
     struct error why = {0};
@@ -448,6 +449,14 @@ enum status hub_supply(const struct hub_supply *wanted, const struct hub_watch *
     mem_free(supply.has);
     mem_free(supply.lacks);
     return status;
+}
+
+size_t hub_supply_folder_length(const char *opens)
+{
+    const char *slash = file_is_dir(opens) ? NULL : strrchr(opens, '/');
+    if (slash != NULL && onnx_is_graph(opens))
+        slash = onnx_graph_name(opens, NULL, NULL) - 1;
+    return slash != NULL ? MAX_OF((size_t)(slash - opens), (size_t)1) : strlen(opens);
 }
 
 enum status hub_source_check(const char *source, struct error *error)

@@ -32,6 +32,9 @@ struct hub_supply {
 MUST_CHECK enum status hub_supply(const struct hub_supply *wanted, const struct hub_watch *watch, char **opens,
                                   struct error *error);
 
+/* How much of what hub_supply gave as *opens is the folder that the list's names are relative to. */
+size_t hub_supply_folder_length(const char *opens);
+
 /* A source as the cluster keeps it: an http or https address, or a folder, without a slash at its end. INVALID: neither. */
 MUST_CHECK enum status hub_source_check(const char *source, struct error *error);
 

@@ -11,8 +11,10 @@
 #include "base/mem.h"
 #include "hub/cache.h"
 #include "hub/choose.h"
+#include "hub/graphs.h"
 #include "hub/listing.h"
 #include "model/desc.h"
+#include "model/onnx.h"
 
 enum { INDEX_BYTES_MAX = 64 << 20 };
 
@@ -79,16 +81,34 @@ static enum status find_folder(const char *folder, enum hub_use use, struct hub_
     return status;
 }
 
+/* An ONNX graph, its data and the files around it; *folder: the model's. */
+static enum status find_graph(const char *path, char **folder, struct hub_choice *choice, struct error *error)
+{
+    struct hub_files all = {0};
+    struct hub_name name = {.use = HUB_FOR_ONNX};
+    const char *graph = onnx_graph_name(path, NULL, NULL);
+    *folder = graph > path ? mem_strndup(path, (size_t)(graph - path)) : mem_strdup(".");
+    snprintf(name.repo, sizeof name.repo, "%s", *folder); /* for errors */
+    snprintf(name.path, sizeof name.path, "%s", graph);
+    hub_cache_list(*folder, &all);
+    enum status status = hub_choose(&all, &name, choice, error);
+    if (status == STATUS_OK)
+        status = hub_graphs_add_data(*folder, &all, choice, error);
+    hub_files_free(&all);
+    return status;
+}
+
 /* Adds what stands before the weights. */
 static enum status add_head(const char *path, const char *name, struct buf *out, struct error *error)
 {
     struct file_map map;
     char digest[HUB_DIGEST_TEXT_MAX];
-    uint64_t head = 0;
+    uint64_t head = HUB_LISTING_GRAPH_HEAD_BYTES;
     enum status status = file_map(path, &map, error);
     if (status != STATUS_OK)
         return status;
-    status = model_head_bytes(bytes_of(map.data, map.length), &head, error);
+    if (!onnx_is_graph(name))
+        status = model_head_bytes(bytes_of(map.data, map.length), &head, error);
     file_unmap(&map);
     if (status == STATUS_OK)
         status = hub_sums_of_head(path, head, digest, error);
@@ -97,8 +117,8 @@ static enum status add_head(const char *path, const char *name, struct buf *out,
     return status;
 }
 
-/* A line for each file, and the head of a GGUF. */
-static enum status list(const char *folder, const struct hub_files *files, bool is_gguf, struct hub_sums *sums,
+/* A line for each file, and the head of a model that is a file. */
+static enum status list(const char *folder, const struct hub_files *files, bool is_file, struct hub_sums *sums,
                         const struct hub_watch *watch, struct buf *out, struct error *error)
 {
     struct hub_sums_place place = {0};
@@ -112,7 +132,7 @@ static enum status list(const char *folder, const struct hub_files *files, bool 
         status = hub_sums_of(sums, path, &place, watch, digest, &bytes, error);
         if (status == STATUS_OK)
             hub_listing_add(out, "file", digest, bytes, place.name);
-        if (status == STATUS_OK && is_gguf && i == 0)
+        if (status == STATUS_OK && is_file && i == 0)
             status = add_head(path, place.name, out, error);
         place.done += files->list[i].size;
         mem_free(path);
@@ -129,8 +149,9 @@ enum status hub_survey(const char *path, enum hub_use use, struct hub_sums *sums
     struct hub_choice choice = {0};
     char *folder = NULL;
     const bool is_folder = file_is_dir(path);
-    enum status status =
-        is_folder ? find_folder(path, use, &choice, error) : find_gguf(path, &folder, &choice.files, error);
+    enum status status = is_folder             ? find_folder(path, use, &choice, error)
+                         : onnx_is_graph(path) ? find_graph(path, &folder, &choice, error)
+                                               : find_gguf(path, &folder, &choice.files, error);
     if (status == STATUS_OK)
         status = list(is_folder ? path : folder, &choice.files, !is_folder, sums, watch, out, error);
     mem_free(folder);

@@ -9,12 +9,12 @@
 #include "hub/settings.h"
 #include "hub/sums.h"
 
-/* Of a .gguf, with its parts, or of a Hugging Face folder. Appends to `out`, whose maximum should be that of a listing;
+/* Of a .gguf with its parts, of a .onnx with the files around it, or of a Hugging Face folder. Appends to `out`, whose maximum should be that of a listing;
  * LIMIT: the model has more files. */
 MUST_CHECK enum status hub_survey(const char *path, enum hub_use use, struct hub_sums *sums,
                                   const struct hub_watch *watch, struct buf *out, struct error *error);
-/* Of what lies below an http address: `gguf`, or, with NULL, a folder's files. */
-MUST_CHECK enum status hub_survey_address(const char *url, const char *gguf, enum hub_use use,
+/* Of what lies below an http address: the model `file`, or, with NULL, a folder's files. */
+MUST_CHECK enum status hub_survey_address(const char *url, const char *file, enum hub_use use,
                                           const struct hub_settings *settings, const struct hub_watch *watch,
                                           struct buf *out, struct error *error);
 

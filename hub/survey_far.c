@@ -6,6 +6,7 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/crypto.h"
+#include "base/format.h"
 #include "base/json.h"
 #include "base/mem.h"
 #include "hub/choose.h"
@@ -13,6 +14,7 @@
 #include "hub/listing.h"
 #include "hub/survey.h"
 #include "model/desc.h"
+#include "model/onnx.h"
 
 enum { URL_BYTES_MAX = 16 << 10, KEPT_BYTES_MAX = 256 << 20 };
 
@@ -76,21 +78,28 @@ static enum status read_file(struct far *far, const char *name, bool keeps, stru
     return status;
 }
 
+/* Of the file that was just read. */
+static void add_head(struct far *far, uint64_t bytes)
+{
+    char digest[HUB_DIGEST_TEXT_MAX];
+    uint8_t hash[CRYPTO_HASH_BYTES];
+    crypto_sha256_init(&far->sha);
+    crypto_sha256_update(&far->sha, far->kept.data, bytes);
+    crypto_sha256_final(&far->sha, hash);
+    crypto_hex(digest, hash, sizeof hash);
+    hub_listing_add(far->out, "head", digest, bytes, far->name);
+}
+
 static enum status read_gguf(struct far *far, const char *name, struct error *error)
 {
-    char part[HUB_PATH_MAX], digest[HUB_DIGEST_TEXT_MAX];
-    uint8_t hash[CRYPTO_HASH_BYTES];
+    char part[HUB_PATH_MAX];
     uint64_t head = 0;
     enum status status = read_file(far, name, true, error);
     if (status == STATUS_OK)
         status = model_head_bytes(buf_bytes(&far->kept), &head, error);
     if (status != STATUS_OK)
         return status;
-    crypto_sha256_init(&far->sha);
-    crypto_sha256_update(&far->sha, far->kept.data, head);
-    crypto_sha256_final(&far->sha, hash);
-    crypto_hex(digest, hash, sizeof hash);
-    hub_listing_add(far->out, "head", digest, head, name);
+    add_head(far, head);
     for (unsigned i = 1; status == STATUS_OK && hub_gguf_part(name, i, part); i++) {
         if (strcmp(part, name) != 0)
             status = read_file(far, part, false, error);
@@ -132,7 +141,30 @@ static enum status read_folder(struct far *far, enum hub_use use, struct error *
     return has_config ? STATUS_OK : error_set(error, STATUS_NOT_FOUND, "%s has no config.json", far->url);
 }
 
-enum status hub_survey_address(const char *url, const char *gguf, enum hub_use use, const struct hub_settings *settings,
+/* A graph that is too large to keep has its weights inside. */
+static enum status read_graph(struct far *far, const char *name, struct error *error)
+{
+    const char *slash = strrchr(name, '/');
+    struct buf names;
+    buf_init(&names, ONNX_DATA_NAMES_BYTES_MAX);
+    enum status status = read_file(far, name, true, error);
+    if (status == STATUS_OK && far->bytes == far->kept.length)
+        status = onnx_data_names(buf_bytes(&far->kept), &names, error);
+    if (status == STATUS_OK)
+        add_head(far, HUB_LISTING_GRAPH_HEAD_BYTES);
+    if (status == STATUS_OK)
+        status = read_folder(far, HUB_FOR_ONNX, error);
+    for (size_t at = 0; status == STATUS_OK && at < names.length; at += strlen((const char *)names.data + at) + 1) {
+        char path[HUB_PATH_MAX];
+        (void)format_into(path, sizeof path, "%.*s%s", slash != NULL ? (int)(slash + 1 - name) : 0, name,
+                          (const char *)names.data + at);
+        status = read_file(far, path, false, error);
+    }
+    buf_free(&names);
+    return status;
+}
+
+enum status hub_survey_address(const char *url, const char *file, enum hub_use use, const struct hub_settings *settings,
                                const struct hub_watch *watch, struct buf *out, struct error *error)
 {
     const struct hub_http_config config = {.certificates = settings->certificates,
@@ -147,7 +179,9 @@ enum status hub_survey_address(const char *url, const char *gguf, enum hub_use u
     buf_init(&far.kept, KEPT_BYTES_MAX);
     enum status status = hub_http_new(&config, &far.http, error);
     if (status == STATUS_OK)
-        status = gguf != NULL ? read_gguf(&far, gguf, error) : read_folder(&far, use, error);
+        status = file == NULL          ? read_folder(&far, use, error)
+                 : onnx_is_graph(file) ? read_graph(&far, file, error)
+                                       : read_gguf(&far, file, error);
     if (status == STATUS_OK && out->overflow)
         status = error_set(error, STATUS_LIMIT, "the model has too many files for the cluster's file list");
     hub_http_free(far.http);

@@ -14,6 +14,7 @@
 #include "base/mem.h"
 #include "model/ends.h"
 #include "model/features.h"
+#include "model/onnx.h"
 #include "model/owner.h"
 #include "model/scales.h"
 #include "model/view.h"
@@ -554,6 +555,17 @@ static void take_repo_name(const char *path, size_t *start, size_t *end)
         --*start;
 }
 
+/* A graph that is called model.onnx, or model_fp16.onnx, has the name of the model's folder. */
+static void take_graph_name(const char *path, size_t *start, size_t *end)
+{
+    *end -= strlen(".onnx");
+    while (*start > 1 && (strncmp(path + *start, "onnx/", 5) == 0 ||
+                          (path[*end] == '.' && strncmp(path + *start, "model", 5) == 0))) {
+        *end = *start - 1;
+        *start = part_before(path, *end);
+    }
+}
+
 void model_id_of_path(const char *path, char *out, size_t out_length)
 {
     CHECK(out_length > 0);
@@ -562,6 +574,8 @@ void model_id_of_path(const char *path, char *out, size_t out_length)
         end--;
     size_t start = part_before(path, end);
     bool gguf = end - start > 5 && strncasecmp(path + end - 5, ".gguf", 5) == 0;
+    if (onnx_is_graph(path))
+        take_graph_name(path, &start, &end);
     if (!gguf)
         take_repo_name(path, &start, &end);
     size_t length = MIN_OF(end - start - (gguf ? 5 : 0), out_length - 1);

@@ -278,8 +278,10 @@ struct model_desc {
     float logit_scale;    /* multiplies the logits, before any cap; 0: none */
     bool values_normed;   /* each head of v is normed, without weights */
     enum model_pooling pooling;
-    bool scores_are_logits;               /* a reranker's files ask for no sigmoid */
-    bool encoder;                         /* each token sees those behind it, too: whole inputs at once, no cache */
+    bool scores_are_logits; /* a reranker's files ask for no sigmoid */
+    bool encoder;           /* each token sees those behind it, too: whole inputs at once, no cache */
+    bool
+        is_onnx; /* `path` is a graph (model/onnx.h): an encoder without tensors, whose sizes but `hidden` mean nothing */
     size_t first_position;                /* an encoder's first token has this row of its table of positions */
     struct model_tensor *encoder_tensors; /* instead of the layers': model/encoder.h */
     size_t encoder_tensors_count;         /* 0: a decoder, or vocab_only */
@@ -316,6 +318,7 @@ struct model_desc {
 struct model_options {
     bool vocab_only;    /* for routers: no weights are needed, tensors stay absent */
     bool samples_files; /* the hash covers the weights even so (model/sample.h) */
+    bool takes_onnx;    /* ONNX Runtime computes, so the model must be a graph; else only vocab_only opens one */
 };
 
 static inline struct model_sizes model_layer_sizes(const struct model_desc *desc, const struct model_layer *layer)

@@ -129,19 +129,17 @@ void encoder_read_activation(const struct json *name, struct model_desc *desc)
         desc->scores_are_logits = strcmp(last, ".Identity") == 0;
 }
 
-/* A classifier with one label is a reranker. transformers leaves the labels out where there are two. */
-static enum status read_head(const struct json *config, struct model_desc *desc, struct error *error)
+/* transformers leaves the labels out where there are two. */
+enum status encoder_read_reranker(const struct json *config, const char *class, struct model_desc *desc,
+                                  struct error *error)
 {
-    const char *class = desc->family->hf_reranker;
-    if (class == NULL || !json_is_string(json_at(json_get(config, "architectures"), 0), class))
-        return STATUS_OK;
     const struct json *names = json_get(config, "id2label");
     const int64_t labels =
         json_kind(names) == JSON_OBJECT ? (int64_t)json_count(names) : json_integer(json_get(config, "num_labels"), 2);
     if (labels != 1)
         return error_set(error, STATUS_UNSUPPORTED,
-                         "a %s with %lld labels isn't supported; shoal runs those with one label, as rerankers", class,
-                         (long long)labels);
+                         "a %.64s with %lld labels isn't supported; shoal runs those with one label, as rerankers",
+                         class, (long long)labels);
     desc->pooling = MODEL_POOLING_SCORE;
     encoder_read_activation(json_get(config, "sbert_ce_default_activation_function"), desc);
     encoder_read_activation(json_get(json_get(config, "sentence_transformers"), "activation_fn"), desc);
@@ -154,7 +152,10 @@ enum status encoder_config(const struct json *config, struct model_desc *desc, s
     desc->rms_epsilon = (float)json_number(json_get(config, epsilon), 1e-12);
     desc->pooling = MODEL_POOLING_MEAN; /* where the folder doesn't say it */
     const enum status status = is_gated(desc) ? read_gated(config, desc, error) : read_plain(config, desc, error);
-    return status == STATUS_OK ? read_head(config, desc, error) : status;
+    const char *class = desc->family->hf_reranker;
+    if (status != STATUS_OK || class == NULL || !json_is_string(json_at(json_get(config, "architectures"), 0), class))
+        return status;
+    return encoder_read_reranker(config, class, desc, error);
 }
 
 /* ---- tensors ------------------------------------------------------------------------------------------------ */

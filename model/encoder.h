@@ -51,6 +51,9 @@ const struct model_tensor *encoder_head_tensor(const struct model_desc *desc, en
 
 /* Takes the activation that sentence-transformers applies to a reranker's score, if `name` is one. */
 void encoder_read_activation(const struct json *name, struct model_desc *desc);
+/* config.json of a sequence classifier of that class, which is a reranker if it has one label. */
+MUST_CHECK enum status encoder_read_reranker(const struct json *config, const char *class, struct model_desc *desc,
+                                             struct error *error);
 /* What config.json of an encoder's folder says besides its sizes; the context loses the positions that no text has. */
 MUST_CHECK enum status encoder_config(const struct json *config, struct model_desc *desc, struct error *error);
 /* As tensors_bind, which calls it. */

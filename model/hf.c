@@ -13,6 +13,7 @@
 #include "model/config.h"
 #include "model/encoder.h"
 #include "model/ends.h"
+#include "model/onnx.h"
 #include "model/owner.h"
 #include "model/pooling.h"
 #include "model/quantized.h"
@@ -91,7 +92,7 @@ static enum status load_pooling(const char *folder, const struct model_options *
     }
     json_free(modules);
     json_free(config);
-    return options->vocab_only ? STATUS_OK : status; /* its words are good in any case */
+    return options->vocab_only && !desc->is_onnx ? STATUS_OK : status; /* its words are good in any case */
 }
 
 /* Newer releases of sentence-transformers save a reranker's activation in a file of their own. */
@@ -297,13 +298,12 @@ static enum status load_tokenizer(const char *folder, struct model_desc *desc, s
     return status;
 }
 
-enum status hf_load(const char *folder, const struct model_options *options, struct model_desc *desc,
-                    struct error *error)
+/* Everything but config.json. */
+static enum status load_rest(const char *folder, const struct model_options *options, struct model_desc *desc,
+                             struct error *error)
 {
-    enum status status = load_config(folder, options, desc, error);
-    if (status == STATUS_OK)
-        status = desc->pooling == MODEL_POOLING_SCORE ? load_activation(folder, desc, error)
-                                                      : load_pooling(folder, options, desc, error);
+    enum status status = desc->pooling == MODEL_POOLING_SCORE ? load_activation(folder, desc, error)
+                                                              : load_pooling(folder, options, desc, error);
     if (status == STATUS_OK && !options->vocab_only)
         status = load_weights(folder, desc, error);
     if (status == STATUS_OK)
@@ -313,6 +313,50 @@ enum status hf_load(const char *folder, const struct model_options *options, str
     if (status == STATUS_OK && desc->pooling == MODEL_POOLING_SCORE && desc->tokenizer.between_count == 0)
         status = error_set(error, STATUS_UNSUPPORTED, "the reranker's tokenizer has no separator for a pair of texts");
     return status == STATUS_OK ? desc_check_vocab(desc, error) : status;
+}
+
+enum status hf_load(const char *folder, const struct model_options *options, struct model_desc *desc,
+                    struct error *error)
+{
+    const enum status status = load_config(folder, options, desc, error);
+    return status == STATUS_OK ? load_rest(folder, options, desc, error) : status;
+}
+
+static enum status load_onnx_config(const char *folder, const struct model_options *options, struct model_desc *desc,
+                                    struct error *error)
+{
+    struct json *config, *tokenizer = NULL;
+    enum status status = read_json(folder, "config.json", CONFIG_BYTES_MAX, &config, error);
+    if (status == STATUS_OK && config == NULL)
+        status = error_set(error, STATUS_NOT_FOUND,
+                           "config.json is missing: put it and the tokenizer's files beside the graph");
+    if (status == STATUS_OK)
+        status = read_json(folder, "tokenizer_config.json", CONFIG_BYTES_MAX, &tokenizer, error);
+    if (status == STATUS_OK) {
+        status = config_read(config, options, desc, error);
+        status = status == STATUS_OK ? onnx_config(config, tokenizer, desc, error) : status;
+        if (status != STATUS_OK)
+            error_prefix(error, "config.json");
+    }
+    json_free(config);
+    json_free(tokenizer);
+    return status == STATUS_OK ? load_length(folder, desc, error) : status;
+}
+
+enum status hf_load_onnx(const char *graph, struct model_desc *desc, struct error *error)
+{
+    const struct model_options options = {.vocab_only = true};
+    const size_t length = (size_t)(onnx_graph_name(graph, NULL, NULL) - graph);
+    char *folder = length > 0 ? mem_strndup(graph, length) : mem_strdup(".");
+    enum status status = load_onnx_config(folder, &options, desc, error);
+    if (status == STATUS_OK)
+        status = load_rest(folder, &options, desc, error);
+    if (status == STATUS_OK && desc->pooling == MODEL_POOLING_NONE)
+        status = error_set(error, STATUS_UNSUPPORTED,
+                           "the model generates text, and --engine onnx runs only embedding models and rerankers: "
+                           "serve its safetensors or a GGUF with another engine");
+    mem_free(folder);
+    return status;
 }
 
 enum status model_check_folder(const char *path, struct error *error)

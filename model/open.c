@@ -8,12 +8,20 @@
 #include "model/config.h"
 #include "model/desc.h"
 #include "model/gguf.h"
+#include "model/onnx.h"
 #include "model/owner.h"
 #include "model/sample.h"
 
 static enum status load(const char *path, const struct model_options *options, struct model_desc *desc,
                         struct error *error)
 {
+    const bool is_graph = onnx_is_graph(path) && !file_is_dir(path);
+    if (is_graph && !options->takes_onnx && !options->vocab_only)
+        return error_set(error, STATUS_UNSUPPORTED, "it is an ONNX graph: serve it with --engine onnx");
+    if (is_graph)
+        return hf_load_onnx(path, desc, error);
+    if (options->takes_onnx)
+        return error_set(error, STATUS_INVALID, "--engine onnx needs a .onnx file");
     if (file_is_dir(path))
         return hf_load(path, options, desc, error);
     struct bytes file;
@@ -77,6 +85,10 @@ enum status model_open(const char *path, const struct model_options *options, st
     desc_hash(desc);
     if (options->samples_files)
         model_sample_files(path, desc->hash);
+    if (options->takes_onnx && (status = onnx_sample(desc, error)) != STATUS_OK) {
+        model_close(desc);
+        return status;
+    }
     *out = desc;
     return STATUS_OK;
 }

@@ -7,9 +7,9 @@
 
 #include "base/check.h"
 #include "model/owner.h"
+#include "model/protobuf.h"
 #include "model/vocab_make.h"
 
-enum { WIRE_VARINT = 0, WIRE_EIGHT = 1, WIRE_BYTES = 2, WIRE_FOUR = 5 };
 enum { MODEL_PIECES = 1, MODEL_TRAINER = 2, MODEL_NORMALIZER = 3, MODEL_DENORMALIZER = 5 };
 enum { PIECE_TEXT = 1, PIECE_SCORE = 2, PIECE_TYPE = 3 };
 enum {
@@ -22,52 +22,6 @@ enum {
 };
 enum { NORMALIZER_MAP = 2, NORMALIZER_PREFIX = 3, NORMALIZER_REMOVE = 4, NORMALIZER_ESCAPE = 5 };
 enum { TYPE_UNIGRAM = 1, TYPE_BPE = 2 };
-
-/* One field of a message. */
-struct field {
-    uint32_t number;
-    uint64_t value;     /* of a varint, or four or eight bytes */
-    struct bytes bytes; /* of a length-delimited one */
-};
-
-static uint64_t varint(struct cursor *cursor)
-{
-    uint64_t value = 0;
-    for (unsigned shift = 0; shift < 64; shift += 7) {
-        uint8_t byte = cursor_u8(cursor);
-        value |= (uint64_t)(byte & 0x7f) << shift;
-        if ((byte & 0x80) == 0)
-            return value;
-    }
-    cursor->bad = true;
-    return 0;
-}
-
-/* The next field; false at the end or when the bytes are damaged (cursor->bad). */
-static bool next_field(struct cursor *cursor, struct field *field)
-{
-    if (cursor->bad || cursor_left(cursor) == 0)
-        return false;
-    uint64_t key = varint(cursor);
-    *field = (struct field){.number = (uint32_t)(key >> 3)};
-    switch (key & 7) {
-    case WIRE_VARINT:
-        field->value = varint(cursor);
-        break;
-    case WIRE_EIGHT:
-        field->value = cursor_u64le(cursor);
-        break;
-    case WIRE_BYTES:
-        field->bytes = cursor_take(cursor, varint(cursor));
-        break;
-    case WIRE_FOUR:
-        field->value = cursor_u32le(cursor);
-        break;
-    default:
-        cursor->bad = true;
-    }
-    return !cursor->bad && key >> 3 <= UINT32_MAX;
-}
 
 /* What the messages say, with their defaults. */
 struct spm {
@@ -87,8 +41,8 @@ static enum status damaged(struct error *error)
 static bool read_trainer(struct bytes text, struct spm *spm)
 {
     struct cursor cursor = cursor_of(text);
-    struct field field;
-    while (next_field(&cursor, &field)) {
+    struct protobuf_field field;
+    while (protobuf_next(&cursor, &field)) {
         switch (field.number) {
         case TRAINER_TYPE:
             spm->type = field.value;
@@ -118,8 +72,8 @@ static bool read_trainer(struct bytes text, struct spm *spm)
 static bool read_normalizer(struct bytes text, struct spm *spm)
 {
     struct cursor cursor = cursor_of(text);
-    struct field field;
-    while (next_field(&cursor, &field)) {
+    struct protobuf_field field;
+    while (protobuf_next(&cursor, &field)) {
         if (field.number == NORMALIZER_MAP)
             spm->map = field.bytes;
         else if (field.number == NORMALIZER_PREFIX)
@@ -145,7 +99,7 @@ static bool read_denormalizer(struct bytes text, struct spm *spm)
 static enum status read_message(struct bytes text, struct spm *spm, struct error *error)
 {
     struct cursor cursor = cursor_of(text);
-    struct field field;
+    struct protobuf_field field;
     bool good = true;
     *spm = (struct spm){.type = TYPE_UNIGRAM,
                         .bos_id = 1,
@@ -153,7 +107,7 @@ static enum status read_message(struct bytes text, struct spm *spm, struct error
                         .prefix = true,
                         .remove = true,
                         .escape = true};
-    while (good && next_field(&cursor, &field)) {
+    while (good && protobuf_next(&cursor, &field)) {
         spm->pieces += field.number == MODEL_PIECES;
         if (field.number == MODEL_TRAINER)
             good = read_trainer(field.bytes, spm);
@@ -181,11 +135,11 @@ static enum status put_piece(struct vocab_make *make, const struct spm *spm, uin
     static const enum vocab_kind kinds[] = {VOCAB_UNUSED,       VOCAB_NORMAL, VOCAB_UNKNOWN, VOCAB_CONTROL,
                                             VOCAB_USER_DEFINED, VOCAB_UNUSED, VOCAB_BYTE};
     struct cursor cursor = cursor_of(message);
-    struct field field;
+    struct protobuf_field field;
     struct bytes piece = {0};
     float score = 0;
     uint64_t type = 1;
-    while (next_field(&cursor, &field)) {
+    while (protobuf_next(&cursor, &field)) {
         uint32_t bits = (uint32_t)field.value;
         if (field.number == PIECE_TEXT)
             piece = field.bytes;
@@ -214,7 +168,7 @@ static enum status load_pieces(struct bytes text, const struct spm *spm, struct 
                                struct model_desc *desc, struct error *error)
 {
     struct cursor cursor = cursor_of(text);
-    struct field field;
+    struct protobuf_field field;
     uint32_t id = 0;
     enum status status = vocab_make_init(make, desc_arena(desc), spm->pieces, error);
     if (status != STATUS_OK)
@@ -222,7 +176,7 @@ static enum status load_pieces(struct bytes text, const struct spm *spm, struct 
     desc->tokenizer.scores = arena_alloc_array(make->arena, spm->pieces, sizeof(double));
     if (desc->tokenizer.scores == NULL)
         return desc_no_memory(error);
-    while (status == STATUS_OK && next_field(&cursor, &field)) {
+    while (status == STATUS_OK && protobuf_next(&cursor, &field)) {
         if (field.number == MODEL_PIECES)
             status = put_piece(make, spm, id++, field.bytes, desc->tokenizer.scores, error);
     }

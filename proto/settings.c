@@ -379,6 +379,12 @@ enum status settings_check_engine(const struct proto_view_model *model, struct e
                                "engine shoal does not take %s; remove that, or choose another --engine",
                                needs_foreign(model));
     }
+    if (bytes_equal(model->engine, BYTES_LITERAL(SETTING_ENGINE_ONNX)) &&
+        (settings_are_attached(model) || model->ranks > 1 || model->stages > 1 || model->shares_cache)) {
+        return error_set(
+            error, STATUS_INVALID,
+            "engine onnx runs in one process and has no cache, so it takes no --url, --layout or --shared-cache");
+    }
     if (needs_own(model) != NULL) {
         return error_set(error, STATUS_INVALID, "engine %.*s does not support %s", (int)model->engine.length,
                          (const char *)model->engine.data, needs_own(model));

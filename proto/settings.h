@@ -24,7 +24,9 @@
     "changes"
 #define SETTING_OFF_ON "off|on"
 /* shoal's own engine, then the rows of worker/kinds. */
-#define SETTING_ENGINES "shoal|vllm|llama.cpp|sglang|tensorrt-llm|completions"
+#define SETTING_ENGINES "shoal|vllm|llama.cpp|sglang|tensorrt-llm|completions|onnx"
+/* The one that is a library in shoal's engine, not a server. */
+#define SETTING_ENGINE_ONNX "onnx"
 /* Those that can run one replica on several nodes. */
 #define SETTING_PIPELINED_ENGINES "shoal|vllm|sglang"
 /* Those that apply LoRA adapters, and the argument without which the other servers among them don't. */

@@ -94,6 +94,7 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "release 0.2.0": lambda _: [["sh", "-c", "tests/older 0.2.0 || true"]],
     "root of Debian 13": lambda _: [["sh", "-c", "tests/debian 13 --prepare || true"]],
     "root of Ubuntu": lambda _: [["sh", "-c", "tests/debian 24.04 --prepare || true"]],
+    "ONNX Runtime": lambda _: [["sh", "-c", "tools/fetch-test-tool onnxruntime || true"]],
     "real servers": lambda _: [["sh", "-c", "tools/fetch-engine llama.cpp; tools/fetch-engine vllm || true"]],
 }
 
@@ -244,15 +245,15 @@ class Part:
 RELEASE, ASAN = "release build", "asan build"
 PARTS = {
     "unit": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-LE", "long")),
-    "e2e": Part([RELEASE], lambda results, shard: e2e(results, shard, "release", "-m", "not long")),
-    "long-e2e": Part([RELEASE], long_e2e),
+    "e2e": Part([RELEASE, "ONNX Runtime"], lambda results, shard: e2e(results, shard, "release", "-m", "not long")),
+    "long-e2e": Part([RELEASE, "ONNX Runtime"], long_e2e),
     "fleet": Part([RELEASE, "root of hosts", "older releases"],
                   lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
     "engines": Part([RELEASE, "real servers"], lambda results, _: engines(results, "tests/engines")),
     "rdma": Part([RELEASE], lambda results, _: rdma(results)),
     "simulations": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-L", "long")),
     "asan-unit": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "unit", "-LE", "long")),
-    "asan-e2e": Part([ASAN], asan_e2e),
+    "asan-e2e": Part([ASAN, "ONNX Runtime"], asan_e2e),
     "fuzz": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "fuzz")),
     "tsan": Part(["tsan build"], lambda results, shard: ctest(
         results, shard, "tsan", "-R", rf"^unit\.({'|'.join(TSAN_ROOMS)})\.", "-E", ONE_THREAD, "-LE", "long")),

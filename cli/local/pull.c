@@ -13,9 +13,12 @@
 #include "base/nearest.h"
 #include "cli/common/command.h"
 #include "cli/local/pull_watch.h"
+#include "hub/cache.h"
+#include "hub/graphs.h"
 #include "hub/name.h"
 #include "hub/pull.h"
 #include "hub/settings.h"
+#include "model/onnx.h"
 #include "proto/settings.h"
 
 enum { NAMES_BYTES = 1000 };
@@ -81,8 +84,8 @@ static enum status take(const char *command, const char *model, enum hub_use use
         return status;
     name.use = use;
     *path = listed_file(&hub, model);
-    if (*path == NULL &&
-        (how != TAKE_PRESENT || use == HUB_FOR_OTHERS || hub_pull_find(&hub, &name, path, error) != STATUS_OK))
+    if (*path == NULL && (how != TAKE_PRESENT || use == HUB_FOR_OTHERS || use == HUB_FOR_ONNX ||
+                          hub_pull_find(&hub, &name, path, error) != STATUS_OK))
         status = fetch(command, quiet, &hub, &name, path, error);
     hub_settings_free(&hub);
     return status;
@@ -99,7 +102,8 @@ static bool is_path(const char *model)
 static enum status check_word(const char *model, struct error *error)
 {
     const char *name, *file, *end = strrchr(model, '.');
-    if (file_exists(model) || strchr(model, '/') != NULL || (end != NULL && strcasecmp(end, ".gguf") == 0))
+    if (file_exists(model) || strchr(model, '/') != NULL || (end != NULL && strcasecmp(end, ".gguf") == 0) ||
+        onnx_is_graph(model))
         return STATUS_OK;
     struct nearest nearest = nearest_begin(model, strlen(model));
     struct buf names;
@@ -126,8 +130,25 @@ static enum status take_path(const char *model, char **path, struct error *error
     return status;
 }
 
+/* The graph that a folder stands for. */
+static enum status take_graph(const char *folder, char **path, struct error *error)
+{
+    struct hub_files files = {0};
+    struct hub_name name = {0};
+    const struct hub_file *graph;
+    snprintf(name.repo, sizeof name.repo, "%s", folder); /* for errors */
+    hub_cache_list(folder, &files);
+    const enum status status = hub_graphs_find(&files, &name, &graph, error);
+    if (status == STATUS_OK)
+        *path = file_join(folder, graph->path);
+    hub_files_free(&files);
+    return status;
+}
+
 static enum status take_any(const char *command, const char *model, enum hub_use use, char **path, struct error *error)
 {
+    if (use == HUB_FOR_ONNX && file_is_dir(model))
+        return take_graph(model, path, error);
     if (is_path(model))
         return take_path(model, path, error);
     const enum status status = take(command, model, use, TAKE_PRESENT, false, path, error);
@@ -135,6 +156,13 @@ static enum status take_any(const char *command, const char *model, enum hub_use
     if (is_doubtful && strstr(model, "://") == NULL)
         error_prefix(error, "no file here is called %.200s, and as a model name", model);
     return status;
+}
+
+enum hub_use pull_use_of(struct bytes engine)
+{
+    if (bytes_equal(engine, BYTES_LITERAL(SETTING_ENGINE_ONNX)))
+        return HUB_FOR_ONNX;
+    return engine.length > 0 ? HUB_FOR_OTHERS : HUB_FOR_SHOAL;
 }
 
 enum status pull_model(const char *command, const char *model, char **path, struct error *error)
@@ -154,19 +182,25 @@ enum status pull_present_model(const char *model, char **path, struct error *err
     if (status != STATUS_OK)
         return status;
     *path = listed_file(&hub, model);
-    if (*path == NULL && hub_pull_find(&hub, &name, path, error) != STATUS_OK)
+    struct hub_name as_graph = name;
+    as_graph.use = HUB_FOR_ONNX;
+    if (*path == NULL && hub_pull_find(&hub, &name, path, error) != STATUS_OK &&
+        (name.repo[0] == '\0' || hub_pull_find(&hub, &as_graph, path, error) != STATUS_OK))
         status =
             error_set(error, STATUS_NOT_FOUND, "there is no %.200s here; `shoal pull` downloads models by name", model);
     hub_settings_free(&hub);
     return status;
 }
 
-/* Absolute, through links, but for one from a name to a nameless blob: the name says what the file is. */
+/* Absolute, through links, but for one from a name to a nameless blob: the name says what the file is. A graph
+ * stays where the rest of its model is. */
 static char *absolute(const char *path)
 {
     char *whole = realpath(path, NULL);
     const char *end = strrchr(path, '.'), *name = strrchr(path, '/');
-    if (whole == NULL || end == NULL || strcasecmp(end, ".gguf") != 0 || strstr(whole, "/blobs/") == NULL)
+    const bool is_blob =
+        whole != NULL && end != NULL && strcasecmp(end, ".gguf") == 0 && strstr(whole, "/blobs/") != NULL;
+    if (whole == NULL || (!is_blob && !onnx_is_graph(path)))
         return whole;
     char *folder = name != NULL ? mem_strndup(path, (size_t)(name - path)) : mem_strdup(".");
     free(whole);
@@ -217,6 +251,7 @@ int command_pull(int argc, char **argv)
                    "  OWNER/NAME                     a repository on Hugging Face, with or without huggingface.co/ "
                    "before it;\n"
                    "  OWNER/NAME:Q4_K_M              one of its GGUFs; OWNER/NAME@REVISION a branch, tag or commit\n"
+                   "  OWNER/NAME:quantized           with --engine onnx, its model_quantized.onnx\n"
                    "  https://huggingface.co/…       the URL of a model, a folder or a file\n"
                    "  https://…/MODEL.gguf           any other file\n"
                    "\n"
@@ -234,7 +269,8 @@ int command_pull(int argc, char **argv)
     if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code))
         return exit_code;
     struct error error = {0};
-    enum hub_use use = options.engine > 0 ? HUB_FOR_OTHERS : HUB_FOR_SHOAL;
+    enum hub_use use =
+        pull_use_of(options.engine > 0 ? setting_word_at(SETTING_ENGINES, (size_t)options.engine) : (struct bytes){0});
     use = options.is_tokenizer ? HUB_FOR_TOKENIZER : use;
     const enum status status =
         file_exists(positional[0])

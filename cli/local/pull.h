@@ -6,6 +6,7 @@
 
 #include <stdbool.h>
 
+#include "base/bytes.h"
 #include "base/status.h"
 #include "hub/name.h"
 #include "hub/settings.h"
@@ -24,5 +25,7 @@ MUST_CHECK enum status pull_settings(struct hub_settings *out, struct error *err
 /* `shoal models --local`; the exit code. */
 enum pull_form { PULL_TABLE, PULL_JSON, PULL_NAMES };
 int pull_show_local(enum pull_form form);
+/* What a model's files are wanted for, by its engine; empty: shoal's own. */
+enum hub_use pull_use_of(struct bytes engine);
 
 #endif

@@ -200,6 +200,10 @@ static void print_verdict(const struct shown *shown)
 {
     const struct model_facts_kv *kv = &shown->facts.kv[0];
     char total[32], available[32], context[32];
+    if (shown->desc->is_onnx) {
+        puts("It is an ONNX graph: serve it with --engine onnx.");
+        return;
+    }
     if (!runs(shown)) {
         printf("\nshoal can't run it: %s\n", shown->refusal.text);
         return;

@@ -12,6 +12,7 @@
 #include "cli/models/model_adapters.h"
 #include "cli/models/model_files.h"
 #include "cli/models/model_memory.h"
+#include "model/onnx.h"
 #include "proto/files.h"
 
 enum { PATH_BYTES = 4097 };
@@ -64,15 +65,18 @@ static enum status find_path(const char *command, const struct manifest_item *pr
     char said[PATH_BYTES], had[PATH_BYTES], *found = NULL;
     struct hub_name name;
     const struct proto_view_model *before = present != NULL ? &present->record.model : model;
-    if (!is_name(text_of(model->path, said), &name) || (present != NULL && bytes_equal(before->path, model->path))) {
+    const bool is_onnx = model_files_use(model) == HUB_FOR_ONNX, is_named = is_name(text_of(model->path, said), &name);
+    const bool has_graph = !is_named && is_onnx && file_is_dir(said); /* the folder stands for it */
+    if ((!is_named && !has_graph) || (present != NULL && bytes_equal(before->path, model->path))) {
         return STATUS_OK;
     }
     enum status status = STATUS_OK;
-    if (present != NULL && is_copy_of(text_of(before->path, had), &name)) {
+    const bool was_onnx = onnx_is_graph(text_of(before->path, had));
+    if (present != NULL && is_named && is_onnx == was_onnx && is_copy_of(had, &name)) {
         found = mem_strdup(had);
-    } else if (fetches) {
-        status = pull_served_model(command, said, model_files_use(settings_are_foreign(model) ? model : before), &found,
-                                   error);
+    } else if (fetches || has_graph) {
+        status = pull_served_model(
+            command, said, model_files_use(settings_are_foreign(model) || was_onnx ? model : before), &found, error);
     } else if (pull_present_model(said, &found, &(struct error){0}) != STATUS_OK) {
         return STATUS_OK;
     }

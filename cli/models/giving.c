@@ -114,8 +114,7 @@ static void add(struct giving *giving, const struct proto_view_model *model)
     proto_files_id(model->files, id);
     if (file_exists(path) && hub_listing_read(model->files, false, &given->listing, NULL) == STATUS_OK &&
         crypto_unhex(given->id, ID_BYTES, id) == STATUS_OK) {
-        const char *slash = given->listing.is_file ? strrchr(path, '/') : NULL;
-        given->folder = slash != NULL ? mem_strndup(path, (size_t)(slash - path) + 1) : mem_strdup(path);
+        given->folder = hub_listing_folder(&given->listing, path);
         given->model = mem_strndup((const char *)model->name.data, model->name.length);
         given->has_source = model->source.length > 0;
         giving->count++;

@@ -58,7 +58,7 @@ static enum status wait_for(struct manage *manage, struct giving *giving, const 
 static enum status look_at(const struct manage *manage, const char *model, const char *from, enum hub_use use,
                            char **path, char name[MODEL_NAME_MAX + 1], struct error *error)
 {
-    const struct model_options how = {.vocab_only = use != HUB_FOR_SHOAL};
+    const struct model_options how = {.vocab_only = use != HUB_FOR_SHOAL, .takes_onnx = use == HUB_FOR_ONNX};
     struct model_desc *desc = NULL;
     if (model[0] == '/' && !file_exists(model) && (from != NULL || model_files_are_elsewhere(manage->dir))) {
         *path = mem_strdup(model);
@@ -222,10 +222,12 @@ static int model_add(int argc, char **argv)
             "from this machine. It may also be a path that exists only on the nodes or, with --from, the path to fetch "
             "it to.\n"
             "With --url, only MODEL's tokenizer and chat template are used.\n"
+            "With --engine onnx, MODEL is a .onnx file, or a folder or a name that has one.\n"
             "With --base, MODEL is a LoRA adapter: a PEFT folder, a .gguf file or a name.\n"
             "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal model add qwen3-0.6b --name small --replicas 2\n"
                     "  shoal model add ./support-lora --base small --name support\n"
+                    "  shoal model add Xenova/all-MiniLM-L6-v2 --engine onnx --name minilm\n"
                     "  shoal model add Qwen/Qwen3-8B --engine vllm --url http://gpu1:8000",
         .entries = entries,
         .entries_count = COUNT_OF(entries),

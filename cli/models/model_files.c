@@ -13,11 +13,16 @@
 #include "hub/origin.h"
 #include "hub/supply.h"
 #include "hub/survey.h"
+#include "model/onnx.h"
 #include "proto/settings.h"
 
+/* Of a model that is a file, within its folder. */
 static const char *name_of(const char *path)
 {
     const char *slash = strrchr(path, '/');
+    if (onnx_is_graph(path)) {
+        return onnx_graph_name(path, NULL, NULL);
+    }
     return slash != NULL ? slash + 1 : path;
 }
 
@@ -25,7 +30,8 @@ static const char *name_of(const char *path)
 static bool is_file(const char *path)
 {
     const size_t length = strlen(path);
-    return file_exists(path) ? !file_is_dir(path) : length > 5 && strcmp(path + length - 5, ".gguf") == 0;
+    return file_exists(path) ? !file_is_dir(path)
+                             : (length > 5 && strcmp(path + length - 5, ".gguf") == 0) || onnx_is_graph(path);
 }
 
 enum hub_use model_files_use(const struct proto_view_model *record)
@@ -36,7 +42,20 @@ enum hub_use model_files_use(const struct proto_view_model *record)
     if (settings_are_attached(record)) {
         return HUB_FOR_TOKENIZER;
     }
-    return settings_are_foreign(record) ? HUB_FOR_OTHERS : HUB_FOR_SHOAL;
+    return pull_use_of(record->engine);
+}
+
+/* Routers know an ONNX model by its path alone, so the path and the engine must agree. */
+static enum status check_engine(const char *path, enum hub_use use, struct error *error)
+{
+    if (use == HUB_FOR_ONNX && !onnx_is_graph(path)) {
+        return error_set(error, STATUS_INVALID,
+                         "engine onnx needs a .onnx file, not %s; give its path, or the model's name, as well", path);
+    }
+    if (use != HUB_FOR_ONNX && use != HUB_FOR_TOKENIZER && onnx_is_graph(path)) {
+        return error_set(error, STATUS_INVALID, "%s is an ONNX graph, which only --engine onnx runs", path);
+    }
+    return STATUS_OK;
 }
 
 enum status model_files_source(const char *path, const char *from, struct model_files *out, struct error *error)
@@ -50,8 +69,9 @@ enum status model_files_source(const char *path, const char *from, struct model_
     for (size_t length = strlen(out->source); length > 1 && out->source[length - 1] == '/'; length--) {
         out->source[length - 1] = '\0';
     }
-    char *name = strrchr(out->source, '/');
-    if (is_file(path) && name != NULL && name != out->source && strcmp(name + 1, name_of(path)) == 0) {
+    const size_t length = strlen(out->source), name_length = strlen(name_of(path));
+    char *name = length > name_length + 1 ? out->source + length - name_length - 1 : NULL;
+    if (is_file(path) && name != NULL && *name == '/' && strcmp(name + 1, name_of(path)) == 0) {
         *name = '\0'; /* the file itself was named */
     }
     const enum status status = hub_source_check(out->source, error);
@@ -123,14 +143,15 @@ enum status model_files_complete(const char *command, const char *dir, struct pr
     } else if (elsewhere) {
         from = origin_of(path);
     }
-    enum status status = STATUS_OK;
+    enum status status = check_engine(path, model_files_use(record), error);
     const bool is_adapter = settings_are_of_adapter(record); /* it is known by its files */
-    if (record->files.length == 0 && is_adapter && from == NULL && !file_exists(path)) {
+    const bool is_unlisted = status == STATUS_OK && record->files.length == 0;
+    if (is_unlisted && is_adapter && from == NULL && !file_exists(path)) {
         status = error_set(
             error, STATUS_NOT_FOUND,
             "the adapter %s is not on this machine: run this command where it is, or give its source with --from",
             path);
-    } else if (record->files.length == 0 && (from != NULL || is_adapter || (elsewhere && file_exists(path)))) {
+    } else if (is_unlisted && (from != NULL || is_adapter || (elsewhere && file_exists(path)))) {
         status = model_files_find(command, path, from, model_files_use(record), out, error);
         model_files_put(out, record);
     }
@@ -162,10 +183,11 @@ enum status model_files_renew(const char *command, const char *dir, const struct
     const enum hub_use use = model_files_use(record);
     char *path = mem_strndup((const char *)record->path.data, record->path.length);
     const bool was_listed = record->files.length > 0;
-    enum status status = STATUS_OK;
+    enum status status = check_engine(path, use, error);
     *out = (struct model_files){0};
     const bool is_refused = settings_are_of_adapter(record) != settings_are_of_adapter(before); /* by the leader */
-    if (use != model_files_use(before) && use != HUB_FOR_TOKENIZER && !is_refused && !is_file(path)) {
+    if (status == STATUS_OK && use != model_files_use(before) && use != HUB_FOR_TOKENIZER && !is_refused &&
+        !is_file(path)) {
         record->files = (struct bytes){0};
         status = top_up(command, path, use, error);
         status = status == STATUS_OK ? model_files_complete(command, dir, record, out, error) : status;

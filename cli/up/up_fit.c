@@ -142,7 +142,8 @@ static enum status check_model(struct up *up, const struct model_desc *desc, str
 
 enum status up_check_fit(struct up *up, struct error *error)
 {
-    const struct model_options how = {.vocab_only = up->asked.engine[0] != '\0'}; /* another server judges the rest */
+    const struct model_options how = {.vocab_only = up->asked.engine[0] != '\0', /* another server judges the rest */
+                                      .takes_onnx = strcmp(up->asked.engine, SETTING_ENGINE_ONNX) == 0};
     struct model_desc *desc = NULL;
     enum status status = check_disk(up, error);
     if (status == STATUS_OK && !up->runs) {

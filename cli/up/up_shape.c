@@ -33,7 +33,7 @@ enum status up_take_model(struct up *up, struct error *error)
         return STATUS_OK;
     }
     const uint64_t begin_us = clock_mono_us();
-    enum hub_use use = asked->engine[0] != '\0' ? HUB_FOR_OTHERS : HUB_FOR_SHOAL;
+    enum hub_use use = pull_use_of(bytes_of_text(asked->engine));
     use = given_urls(up).count > 0 ? HUB_FOR_TOKENIZER : use;
     enum status status = pull_served_model("up", up->options->model, use, &path, error);
     if (status != STATUS_OK) {

@@ -1,20 +1,25 @@
 /* bench_encoder: how long an encoder takes for texts, which come as lines of token ids on standard input.
  *
  * Prints the median and the best of its calls in seconds, and then each text's vector, for tests/bench/encoder.py, which
- * compares them with transformers. One thread's time is that of the CPU, which others on the machine hardly change. */
+ * compares them with transformers, and for onnx_runtime.py. One thread's time is that of the CPU, which others on the machine hardly change. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/opts.h"
 #include "worker/engine/compute/encoder.h"
+#include "worker/engine/compute/onnx_encoder.h"
+#include "worker/engine/compute/onnx_session.h"
+#include "worker/engine/engine.h"
 
 enum { TEXTS_MAX = 4096, LINE_MAX_BYTES = 1 << 17 };
 
 struct bench_options {
     int64_t threads, runs, together;
+    const char *onnx;
 };
 
 static const struct opts_entry ENTRIES[] = {
@@ -22,6 +27,7 @@ static const struct opts_entry ENTRIES[] = {
     {"runs", 'r', OPTS_INT, offsetof(struct bench_options, runs), "3", 1, 100, NULL, "N", "runs over all texts"},
     {"together", 'b', OPTS_INT, offsetof(struct bench_options, together), "1", 1, ENCODER_TEXTS_MAX, NULL, "N",
      "texts in one call"},
+    {"onnx", 0, OPTS_TEXT, offsetof(struct bench_options, onnx), NULL, 0, 0, NULL, "LIBRARY", "ONNX Runtime computes"},
 };
 static const struct opts OPTS = {.usage = "bench_encoder [options] MODEL <IDS",
                                  .summary = "Measures how long an encoder takes for texts.",
@@ -67,7 +73,7 @@ static int compare_times(const void *a, const void *b)
 
 int main(int argc, char **argv)
 {
-    struct bench_options options;
+    struct bench_options options = {0};
     struct error error = {0};
     char **positional;
     int exit_code;
@@ -75,13 +81,23 @@ int main(int argc, char **argv)
         return exit_code;
     struct model_desc *desc;
     struct pool *pool = NULL;
-    struct encoder *encoder;
-    if (model_open(positional[0], NULL, &desc, &error) != STATUS_OK ||
-        pool_open((unsigned)options.threads, 0, &pool, &error) != STATUS_OK)
+    struct encoder *encoder = NULL;
+    struct onnx_encoder *onnx = NULL;
+    onnx_session_prepare();
+    if (model_open(positional[0], &(struct model_options){.takes_onnx = options.onnx != NULL}, &desc, &error) !=
+            STATUS_OK ||
+        pool_open(options.onnx != NULL ? 1 : (unsigned)options.threads, 0, &pool, &error) != STATUS_OK)
         die(&error);
     const size_t together = (size_t)options.together;
     const struct encoder_config config = {.desc = desc, .pool = pool, .tokens_max = together * desc->context_tokens};
-    if (encoder_open(&config, &encoder, &error) != STATUS_OK)
+    const struct onnx_encoder_config graph = {.desc = desc,
+                                              .settings = &(struct onnx_settings){.library = options.onnx},
+                                              .threads = (unsigned)options.threads,
+                                              .context_tokens = desc->context_tokens,
+                                              .tokens_max =
+                                                  MAX_OF(desc->context_tokens, engine_defaults(NULL).step_tokens)};
+    if ((desc->is_onnx ? onnx_encoder_open(&graph, &onnx, &error) : encoder_open(&config, &encoder, &error)) !=
+        STATUS_OK)
         die(&error);
     struct encoder_text *texts = mem_new_array(struct encoder_text, TEXTS_MAX);
     const size_t count = read_texts(texts);
@@ -91,8 +107,10 @@ int main(int argc, char **argv)
     for (int64_t run = 0; run < options.runs; run++) {
         for (size_t i = 0; i < count; i += together) {
             const uint64_t begin = now_ns(&options);
-            if (encoder_run(encoder, texts + i, together < count - i ? together : count - i, vectors + i * desc->hidden,
-                            &error) != STATUS_OK)
+            const size_t some = MIN_OF(together, count - i);
+            float *out = vectors + i * desc->hidden;
+            if ((onnx != NULL ? onnx_encoder_run(onnx, texts + i, some, out, &error)
+                              : encoder_run(encoder, texts + i, some, out, &error)) != STATUS_OK)
                 die(&error);
             times[calls++] = now_ns(&options) - begin;
         }

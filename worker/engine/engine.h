@@ -33,8 +33,9 @@ struct engine_config {
     const struct model_desc *draft; /* a smaller model that proposes tokens (drafter.h); NULL: look-up alone does */
     bool never_drafts;              /* no speculative decoding at all */
     const char *cpu_path;
-    const char *device; /* "cuda" or "cuda-fast:N" computes (device.h); NULL: the CPU */
-    unsigned threads;   /* 0: all cores */
+    const char *device;               /* "cuda" or "cuda-fast:N" computes (device.h); NULL: the CPU */
+    unsigned threads;                 /* 0: all cores */
+    const struct onnx_settings *onnx; /* ONNX Runtime computes, on a device of its own; NULL: we do */
     enum decoder_kv_type kv_type;
     enum decoder_attention attention;
     uint64_t pool_tokens;     /* 0: a sensible size for the model and the machine's memory */

@@ -106,6 +106,7 @@ enum status engine_open(const struct engine_config *config, struct engine **out,
                                      .kv_type = config->kv_type,
                                      .attention = config->attention,
                                      .progress = config->progress,
+                                     .onnx = config->onnx,
                                      .pool_file = config->pool_file};
     struct engine_sizes sizes = {0};
     enum status status = engine_choose_sizes(config, &decoder, &sizes, error);

@@ -221,6 +221,8 @@ static uint64_t default_pool_tokens(const struct engine_config *config, const st
                                     const struct needs *needs, uint64_t total, uint64_t context_tokens)
 {
     const uint32_t streams = streams_of(config);
+    if (config->onnx != NULL) /* it holds only ids, and must not bound a step */
+        return POOL_CONTEXTS_DEFAULT * MAX_OF(context_tokens, (uint64_t)decoder->tokens_max);
     uint64_t blocks = total / 8 / needs->block, contexts = streams == 1 ? 1 : POOL_CONTEXTS_DEFAULT;
     if (device_blocks(config, decoder, total, &blocks))
         contexts = MAX_OF(contexts, streams);

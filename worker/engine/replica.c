@@ -12,7 +12,8 @@ static enum status open_models(const char *path, const char *draft_path, struct 
                                struct replica *out, struct error *error)
 {
     *out = (struct replica){0};
-    enum status status = model_open(path, &(struct model_options){0}, &out->desc, error);
+    enum status status =
+        model_open(path, &(struct model_options){.takes_onnx = config->onnx != NULL}, &out->desc, error);
     if (status == STATUS_OK && draft_path != NULL)
         status = drafter_read(draft_path, &out->draft, error);
     config->desc = out->desc;

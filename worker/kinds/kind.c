@@ -13,7 +13,8 @@
 
 enum { WORD_BYTES_MAX = 1 << 20 };
 
-static const struct kind *const kinds[] = {&kind_vllm, &kind_llama, &kind_sglang, &kind_tensorrt, &kind_completions};
+static const struct kind *const kinds[] = {&kind_vllm,     &kind_llama,       &kind_sglang,
+                                           &kind_tensorrt, &kind_completions, &kind_onnx};
 
 const struct kind *kind_at(size_t index)
 {

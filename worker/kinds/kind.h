@@ -33,6 +33,7 @@ enum kind_feature {
     KIND_EMBEDS = 256,
     KIND_TEXT_EVENTS = 512,   /* may send text instead of ids, and may leave the end id out */
     KIND_TEXT_PROMPTS = 1024, /* takes text instead of ids, and no biases */
+    KIND_LIBRARY = 2048,      /* no server: shoal's engine loads `program`, and the row has no functions */
 };
 
 /* ---- starting a server ---- */

@@ -4,7 +4,7 @@
 
 #include "worker/kinds/kind.h"
 
-extern const struct kind kind_completions, kind_llama, kind_sglang, kind_tensorrt, kind_vllm;
+extern const struct kind kind_completions, kind_llama, kind_onnx, kind_sglang, kind_tensorrt, kind_vllm;
 
 #define PARTS_NO_TELEMETRY "DO_NOT_TRACK=1 HF_HUB_DISABLE_TELEMETRY=1 HF_HUB_OFFLINE=1"
 

@@ -25,7 +25,9 @@
 #include "base/status.h"
 #include "worker/kinds/kind.h"
 
-#define POLICY_PATH_HELP "Program of another inference server, such as vllm=/opt/vllm/bin/vllm (default: found on PATH)"
+#define POLICY_PATH_HELP                                                                                               \
+    "Program of another inference server, such as vllm=/opt/vllm/bin/vllm, or the library of onnx (default: found on " \
+    "PATH)"
 #define POLICY_ALLOW_HELP                                                                                              \
     "Flag that models may pass to that server besides its usual tuning flags, such as vllm=--trust-remote-code; "      \
     "KIND=none drops the usual ones"

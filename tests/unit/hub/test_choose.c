@@ -75,6 +75,18 @@ static void folders_of_safetensors(void **state)
     expect(adapter, "", "", "adapter", "unsupported");
 }
 
+static void onnx_graphs(void **state)
+{
+    (void)state;
+    static const char *const repo[] = {"config.json",          "tokenizer.json",   "onnx/model.onnx",
+                                       "onnx/model_fp16.onnx", "onnx/config.json", NULL};
+    expect(repo, "", "", "pass --engine onnx", "unsupported");
+    expect(repo, "onnx/model_fp16.onnx", "", "onnx/model_fp16.onnx", "onnx/model_fp16.onnx config.json tokenizer.json");
+    expect(repo, "onnx/none.onnx", "", "onnx/model.onnx, onnx/model_fp16.onnx", "unsupported");
+    static const char *const nested[] = {"config.json", "a/b/config.json", "a/b/m.onnx", NULL};
+    expect(nested, "a/b/m.onnx", "", "a/b/m.onnx", "a/b/m.onnx a/b/config.json");
+}
+
 static void ggufs(void **state)
 {
     (void)state;
@@ -212,9 +224,13 @@ static void another_server_gets_any_type_and_all_configuration(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(folders_of_safetensors), cmocka_unit_test(ggufs),
-        cmocka_unit_test(types_in_names),         cmocka_unit_test(shards),
-        cmocka_unit_test(lists_of_the_hub),       cmocka_unit_test(another_server_gets_any_type_and_all_configuration),
+        cmocka_unit_test(folders_of_safetensors),
+        cmocka_unit_test(onnx_graphs),
+        cmocka_unit_test(ggufs),
+        cmocka_unit_test(types_in_names),
+        cmocka_unit_test(shards),
+        cmocka_unit_test(lists_of_the_hub),
+        cmocka_unit_test(another_server_gets_any_type_and_all_configuration),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,7 +1,10 @@
 /* worker/agent/shell/programs.c: which other inference servers this node has.
  *
  * A kind counts from the moment its program is found. Its version follows when the program has printed it, which takes
- * vLLM many seconds, and is only shown to people: the engine asks the running server, and refuses one that is too old. */
+ * vLLM many seconds, and is only shown to people: the engine asks the running server, and refuses one that is too old.
+ * A library's version is in the name of its file. */
+#include <glob.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,29 +20,70 @@
 
 enum { SEEK_EVERY_US = 2000000, PATIENCE_US = 300000000, OUTPUT_MAX = 1 << 20 };
 
-/* Changes with the file; 0: it is not a program. */
-static uint64_t stamp_of(const char *path)
+/* Changes with the file; 0: it is not one that we may run (X_OK) or load (R_OK). */
+static uint64_t stamp_of(const char *path, int use)
 {
     struct stat info;
-    const bool runs = stat(path, &info) == 0 && S_ISREG(info.st_mode) && access(path, X_OK) == 0;
+    const bool runs = stat(path, &info) == 0 && S_ISREG(info.st_mode) && access(path, use) == 0;
     return runs ? (info.st_ino ^ ((uint64_t)info.st_mtime << 32)) | 1 : 0;
 }
 
-/* As a shell would, but only in absolute folders. Returns the stamp of what it found. */
-static uint64_t find(const char *program, char *path, size_t path_size)
+/* In the first of the folders that has it, as a shell would, but only in absolute ones. Returns its stamp. */
+static uint64_t find_in(const char *folders, uint64_t (*look)(char *folder, const char *name), const char *name,
+                        char path[PATH_MAX])
 {
-    if (program[0] == '/') {
-        snprintf(path, path_size, "%s", program);
-        return stamp_of(path);
-    }
     uint64_t stamp = 0;
-    for (const char *folder = getenv("PATH"); folder != NULL && *folder != '\0' && stamp == 0;) {
+    for (const char *folder = folders; folder != NULL && *folder != '\0' && stamp == 0;) {
         const size_t length = strcspn(folder, ":");
-        snprintf(path, path_size, "%.*s/%s", (int)length, folder, program);
-        stamp = folder[0] == '/' ? stamp_of(path) : 0;
+        snprintf(path, PATH_MAX, "%.*s", (int)length, folder);
+        stamp = folder[0] == '/' ? look(path, name) : 0;
         folder += length + (folder[length] == ':');
     }
     return stamp;
+}
+
+/* These turn the folder's path into the file's. */
+static uint64_t look_for_program(char *path, const char *name)
+{
+    snprintf(path + strlen(path), PATH_MAX - strlen(path), "/%s", name);
+    return stamp_of(path, X_OK);
+}
+
+/* Where a system, conda and pip put it, seen from a folder of libraries or of programs. */
+static uint64_t look_for_library(char *path, const char *name)
+{
+    char pattern[PATH_MAX + 256];
+    glob_t found = {0};
+    uint64_t stamp = 0;
+    snprintf(pattern, sizeof(pattern),
+             "%s/{,../lib/,../lib/*-linux-gnu/,../lib/python3*/*-packages/onnxruntime/capi/}%s*", path, name);
+    if (glob(pattern, GLOB_BRACE, NULL, &found) == 0) {
+        snprintf(path, PATH_MAX, "%s", found.gl_pathv[0]);
+        stamp = stamp_of(path, R_OK);
+    }
+    globfree(&found);
+    return stamp;
+}
+
+static uint64_t find(const struct kind *kind, const char *wanted, char path[PATH_MAX])
+{
+    const bool is_library = (kind->features & KIND_LIBRARY) != 0;
+    if (wanted[0] == '/') {
+        snprintf(path, PATH_MAX, "%s", wanted);
+        return stamp_of(path, is_library ? R_OK : X_OK);
+    }
+    const uint64_t stamp = is_library ? find_in(getenv("LD_LIBRARY_PATH"), look_for_library, wanted, path) : 0;
+    return stamp != 0 ? stamp : find_in(getenv("PATH"), is_library ? look_for_library : look_for_program, wanted, path);
+}
+
+/* libonnxruntime.so.1.32.0, to which shorter names are links. */
+static void read_library_version(struct shell_program *program)
+{
+    char *file = realpath(program->path, NULL);
+    const char *ending = file != NULL ? strstr(strrchr(file, '/'), ".so.") : NULL;
+    ending = ending != NULL ? ending + strlen(".so.") : "";
+    snprintf(program->version, sizeof(program->version), "%.*s", (int)strspn(ending, "0123456789."), ending);
+    free(file);
 }
 
 static char *output_path(const struct shell_program *program)
@@ -94,13 +138,15 @@ static void seek(struct shell_program *program, uint64_t now_us)
 {
     const char *wanted = policy_program(&program->shell->options.engine_paths, program->kind);
     const bool is_first = program->shell->programs_sought_us == 0;
-    const uint64_t stamp = find(wanted, program->path, sizeof(program->path));
+    const uint64_t stamp = find(program->kind, wanted, program->path);
     if (stamp == 0 && (program->stamp != 0 || (is_first && wanted[0] == '/'))) {
         LOG_W("agent", "engine_missing", "kind=%s program=%s", program->kind->name, log_quoted(wanted));
     } else if (stamp != program->stamp) {
         LOG_I("agent", "engine_found", "kind=%s program=%s", program->kind->name, log_quoted(program->path));
         program->version[0] = '\0';
-        if (program->kind->version_argument != NULL) {
+        if (program->kind->features & KIND_LIBRARY) {
+            read_library_version(program);
+        } else if (program->kind->version_argument != NULL) {
             ask_version(program, now_us);
         }
     }

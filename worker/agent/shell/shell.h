@@ -7,6 +7,7 @@
 #ifndef SHOAL_WORKER_AGENT_SHELL_SHELL_H
 #define SHOAL_WORKER_AGENT_SHELL_SHELL_H
 
+#include <limits.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -132,7 +133,7 @@ struct shell_devices {
 struct shell_program {
     struct shell *shell;
     const struct kind *kind;
-    char path[4096];
+    char path[PATH_MAX];
     uint64_t stamp; /* of the file, since another one may be another version; 0: it is not installed */
     char version[KIND_VERSION_MAX];
     struct proc proc; /* running: it is asked for that */

@@ -292,8 +292,7 @@ static void note_list(struct shell_lists *lists, struct shell_lists *others, con
 /* It outlives this agent. */
 static void mark_here(struct shell *shell, const char *id, const char *opens)
 {
-    const char *slash = file_is_dir(opens) ? NULL : strrchr(opens, '/');
-    const size_t length = slash != NULL ? MAX_OF((size_t)(slash - opens), (size_t)1) : strlen(opens);
+    const size_t length = hub_supply_folder_length(opens);
     char *path = place_of(shell, id, ".here");
     note_list(&shell->models_here, &shell->models_missing, id);
     if (file_write_atomic(path, bytes_of(opens, length), 0600, NULL) != STATUS_OK) {

@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "model/features.h"
 #include "worker/engine/compute/cpu/cpu.h"
+#include "worker/engine/compute/onnx_encoder.h"
 #include "worker/engine/compute/probe.h"
 #include "worker/engine/compute/probe_device.h"
 
@@ -119,7 +120,8 @@ static enum status check_config(const struct decoder_config *config, struct erro
     CHECK(config->desc != NULL);
     if (config->blocks == 0 || config->slots == 0 || config->tokens_max == 0 || config->blocks_per_slot_max == 0)
         return error_set(error, STATUS_INVALID, "A decoder needs blocks, slots and tokens.");
-    if (config->desc->layer == NULL || config->desc->embedding.data == NULL || config->desc->output.data == NULL)
+    const bool has_tensors = config->desc->embedding.data != NULL && config->desc->output.data != NULL;
+    if (config->desc->layer == NULL || !(config->desc->is_onnx ? config->onnx != NULL : has_tensors))
         return error_set(error, STATUS_INVALID, "The model was opened without its weights.");
     return decoder_check(config, error);
 }
@@ -137,6 +139,8 @@ static enum status find_device(struct decoder *decoder, struct error *error)
 /* Kernels count only for the models that use them. */
 static uint64_t class_of(const struct decoder *decoder, const struct model_desc *desc)
 {
+    if (decoder->onnx != NULL)
+        return onnx_encoder_class(decoder->onnx);
     uint64_t class_id = probe_class(decoder->backend, model_types(desc));
     class_id = probe_mixers(decoder->backend, model_features(desc), class_id);
     if ((model_features(desc) & GATES_FEATURES) != 0) {
@@ -166,8 +170,9 @@ enum status decoder_open(const struct decoder_config *config, struct decoder **o
     if (status == STATUS_OK)
         status = weights_slices(config->desc, decoder->group, &slices, error);
     slices.borrowed = config->borrows;
+    const unsigned threads = config->desc->is_onnx ? 1 : config->threads; /* the library has its own */
     if (status == STATUS_OK)
-        status = pool_open(config->threads, config->threads * members, &decoder->pool, error);
+        status = pool_open(threads, threads * members, &decoder->pool, error);
     if (status == STATUS_OK && config->desc->encoder)
         status = decoder_texts_open(decoder, config, error);
     else if (status == STATUS_OK)
@@ -194,10 +199,12 @@ enum status decoder_open(const struct decoder_config *config, struct decoder **o
         decoder_close(decoder);
         return status;
     }
-    const char *computes = decoder->device != NULL ? config->device : decoder->backend->name;
+    const char *computes = decoder->device != NULL ? config->device
+                           : decoder->onnx != NULL ? onnx_encoder_name(decoder->onnx)
+                                                   : decoder->backend->name;
     (void)snprintf(decoder->info.cpu_path, sizeof(decoder->info.cpu_path), "%s", computes);
     decoder->info.block_bytes = decoder->kv.block_bytes;
-    decoder->info.weights_bytes = decoder->encoder != NULL ? config->desc->weights_bytes : decoder->weights.slab_bytes;
+    decoder->info.weights_bytes = config->desc->encoder ? config->desc->weights_bytes : decoder->weights.slab_bytes;
     decoder->info.weights = decoder->weights.found ? "found" : decoder->weights.shared.file > 0 ? "shared" : "own";
     decoder->shape.encoder_tensors = NULL;
     decoder->shape.embedding.data = decoder->shape.output.data = NULL;
@@ -214,6 +221,7 @@ void decoder_close(struct decoder *decoder)
     decoder_memory_close(decoder);
     decoder_pool_close(decoder);
     encoder_close(decoder->encoder);
+    onnx_encoder_close(decoder->onnx);
     mem_free(decoder->text_ids);
     weights_close(&decoder->weights);
     pool_close(decoder->pool);
@@ -290,7 +298,7 @@ enum status decoder_run(struct decoder *decoder, const struct plan *plan, struct
     atomic_store(&decoder->failed, STATUS_OK);
     for (size_t i = 0; i < decoder->counters_count; i++)
         atomic_store_explicit(&decoder->counters[i], 0, memory_order_relaxed);
-    if (decoder->tokens > 0 && decoder->encoder != NULL)
+    if (decoder->tokens > 0 && decoder->shape.encoder)
         return decoder_texts_run(decoder, error);
     if (decoder->tokens > 0 && decoder->device != NULL)
         return decoder_device_run(decoder, error);

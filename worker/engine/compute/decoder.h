@@ -22,6 +22,7 @@ struct decoder;
 struct device_products;
 struct group;
 struct kvpool;
+struct onnx_settings;
 
 /* The share of its context that a token reads: all, a quarter, a half or an eighth (decoder_sparse.c). */
 enum decoder_attention { DECODER_DENSE, DECODER_SPARSE, DECODER_SPARSE_HALF, DECODER_SPARSE_EIGHTH };
@@ -55,6 +56,7 @@ struct decoder_config {
     int pool_file;                   /* memory file that keeps the KV pool beyond this process (kvpool.h); 0: none */
     bool pool_shared; /* it is one pool of all ranks of the stage; rank 0 says what it holds, the others map it */
     struct decoder_tap tap;
+    const struct onnx_settings *onnx; /* for a model that is an ONNX graph; outlives the decoder */
     bool borrows; /* it packs no embedding and no output matrix: decoder_borrow gives it those of another */
 };
 

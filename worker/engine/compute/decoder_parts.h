@@ -83,12 +83,13 @@ struct decoder {
     uint64_t expected_us;            /* the plan's */
     struct weights weights;
     struct kvpool kv;
-    struct kvlayout layout;            /* of a plain model, only its kinds */
-    uint8_t *states;                   /* [slots][layout.bytes[KVLAYOUT_STATE]]: the live ones */
-    size_t first_place, other_places;  /* in the pool: of kv head 0 of the slice; of head h > 0, less h */
-    bool kv_is_gathered;               /* some rank reads keys and values that another stores */
-    struct decoder_device *device;     /* NULL: the pool's threads compute */
-    struct encoder *encoder;           /* NULL: the model is a decoder */
+    struct kvlayout layout;           /* of a plain model, only its kinds */
+    uint8_t *states;                  /* [slots][layout.bytes[KVLAYOUT_STATE]]: the live ones */
+    size_t first_place, other_places; /* in the pool: of kv head 0 of the slice; of head h > 0, less h */
+    bool kv_is_gathered;              /* some rank reads keys and values that another stores */
+    struct decoder_device *device;    /* NULL: the pool's threads compute */
+    struct encoder *encoder;          /* NULL: the model is a decoder, or the next computes it */
+    struct onnx_encoder *onnx;
     struct decoder_adapters *adapters; /* NULL: it never had one */
     struct decoder_info info;
     size_t ropes;        /* the model's rotations: one, or MODEL_ROPES */

@@ -1,4 +1,4 @@
-/* decoder_texts: a decoder's place in an engine, with an encoder in it.
+/* decoder_texts: a decoder's place in an engine, with an encoder in it: our own, or an ONNX graph.
  *
  * An encoder takes a text whole, but plans bring it in parts: so the pool's blocks hold the texts' ids instead of keys
  * and values, and when a row wants its token, which ends a text, the text is computed. Few of them are in a call at once:
@@ -8,6 +8,9 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "worker/engine/compute/decoder_parts.h"
+#include "worker/engine/compute/onnx_encoder.h"
+
+enum { HANG_FACTOR = 8 /* the agent ends an engine that takes so many times as long as it expected to */ };
 
 /* Blocks of 16 ids. */
 struct kvpool_shape decoder_texts_shape(void)
@@ -33,7 +36,7 @@ static struct encoder_config config_of(const struct decoder_config *config, stru
 uint64_t decoder_texts_bytes(const struct decoder_config *config)
 {
     const struct encoder_config encoder = config_of(config, NULL);
-    return encoder_bytes(&encoder);
+    return config->desc->is_onnx ? config->desc->weights_bytes : encoder_bytes(&encoder);
 }
 
 enum status decoder_texts_open(struct decoder *decoder, const struct decoder_config *config, struct error *error)
@@ -42,6 +45,15 @@ enum status decoder_texts_open(struct decoder *decoder, const struct decoder_con
         return error_set(error, STATUS_UNSUPPORTED,
                          "An encoder runs in one process: it supports neither ranks nor stages.");
     decoder->text_ids = mem_new_array(uint32_t, tokens_max(config));
+    if (config->desc->is_onnx) {
+        const size_t context_tokens = (size_t)config->blocks_per_slot_max * DECODER_BLOCK_TOKENS;
+        const struct onnx_encoder_config onnx = {.desc = config->desc,
+                                                 .settings = config->onnx,
+                                                 .threads = config->threads != 0 ? config->threads : pool_cores(),
+                                                 .context_tokens = MIN_OF(context_tokens, config->desc->context_tokens),
+                                                 .tokens_max = tokens_max(config)};
+        return onnx_encoder_open(&onnx, &decoder->onnx, error);
+    }
     const struct encoder_config encoder = config_of(config, decoder->pool);
     return encoder_open(&encoder, &decoder->encoder, error);
 }
@@ -68,10 +80,22 @@ struct texts {
     size_t count, tokens;
 };
 
+/* The library shows no progress within a call, so the agent is told how long one may take. */
+static enum status run_onnx(struct decoder *decoder, const struct texts *texts, struct error *error)
+{
+    decoder->expected_us = decoder->config.onnx->stall_us / HANG_FACTOR;
+    decoder_note(decoder, 0, GROUP_DEVICE);
+    const enum status status = onnx_encoder_run(decoder->onnx, texts->list, texts->count, decoder->x, error);
+    decoder_note(decoder, 0, GROUP_IDLE);
+    return status;
+}
+
 static enum status compute(struct decoder *decoder, struct texts *texts, struct error *error)
 {
     const size_t hidden = decoder->shape.hidden, length = model_vector_length(&decoder->shape);
-    enum status status = encoder_run(decoder->encoder, texts->list, texts->count, decoder->x, error);
+    enum status status = decoder->onnx != NULL
+                             ? run_onnx(decoder, texts, error)
+                             : encoder_run(decoder->encoder, texts->list, texts->count, decoder->x, error);
     for (size_t i = 0; i < texts->count && status == STATUS_OK && decoder->result->vectors != NULL; i++)
         memcpy(decoder->result->vectors + texts->row[i] * length, decoder->x + i * hidden, length * sizeof(float));
     texts->count = texts->tokens = 0;

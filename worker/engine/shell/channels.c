@@ -219,26 +219,27 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
 {
     credits_attach(&shell->credits, &router->credits);
     spread_places(shell);
-    const struct proto_hello hello = {.replica = text_of(shell->options.replica),
-                                      .model = text_of(shell->model_name),
-                                      .epoch = (uint64_t)shell->options.epoch,
-                                      .incarnation = shell->incarnation,
-                                      .class_id = shell->info.class_id,
-                                      .weights_id = shell->weights_id,
-                                      .batch_streams = shell->credits.streams_max / (1 + WAITING_SHARE),
-                                      .context_tokens = shell->info.context_tokens,
-                                      .pool_tokens = shell->info.pool_tokens,
-                                      .block_tokens = shell->info.block_tokens,
-                                      .window_tokens = shell->info.kinds.window_tokens,
-                                      .window_blocks = shell->info.kinds.window_blocks,
-                                      .state_blocks = shell->info.kinds.state_blocks,
-                                      .cache_salt = bytes_of(shell->info.cache_salt, 32),
-                                      .submits_end = credits_tell(&router->credits),
-                                      .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS |
-                                                  (shell_adapts(shell) ? PROTO_FEATURE_ADAPTERS : 0),
-                                      .lacks = shell->kind != NULL ? PROTO_FEATURE_PROMPT_SCORES : 0,
-                                      .engine = text_of(shell->kind != NULL ? shell->kind->name : ""),
-                                      .stall_ms = (uint64_t)shell->options.stall_s * 1000};
+    const struct proto_hello hello = {
+        .replica = text_of(shell->options.replica),
+        .model = text_of(shell->model_name),
+        .epoch = (uint64_t)shell->options.epoch,
+        .incarnation = shell->incarnation,
+        .class_id = shell->info.class_id,
+        .weights_id = shell->weights_id,
+        .batch_streams = shell->credits.streams_max / (1 + WAITING_SHARE),
+        .context_tokens = shell->info.context_tokens,
+        .pool_tokens = shell->info.pool_tokens,
+        .block_tokens = shell->info.block_tokens,
+        .window_tokens = shell->info.kinds.window_tokens,
+        .window_blocks = shell->info.kinds.window_blocks,
+        .state_blocks = shell->info.kinds.state_blocks,
+        .cache_salt = bytes_of(shell->info.cache_salt, 32),
+        .submits_end = credits_tell(&router->credits),
+        .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS |
+                    (shell_adapts(shell) ? PROTO_FEATURE_ADAPTERS : 0),
+        .lacks = shell->kind != NULL ? PROTO_FEATURE_PROMPT_SCORES : 0,
+        .engine = text_of(strcmp(shell->options.engine, KIND_OWN) != 0 ? shell->options.engine : ""),
+        .stall_ms = (uint64_t)shell->options.stall_s * 1000};
     snprintf(router->name, sizeof(router->name), "%.*s", (int)attach->router.length, (const char *)attach->router.data);
     if (!router->attached)
         LOG_I("engine", "router_attached", "router=%s channel=%" PRIu64, router->name, router->channel);

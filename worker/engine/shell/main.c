@@ -12,11 +12,14 @@
 #include "base/terminal.h"
 #include "net/service.h"
 #include "proto/settings.h"
+#include "worker/engine/compute/onnx_session.h"
 #include "worker/engine/links/crew_link.h"
 #include "worker/engine/shell/devices.h"
 #include "worker/engine/shell/follower.h"
 #include "worker/engine/shell/needs.h"
 #include "worker/engine/shell/shell.h"
+
+enum { ONNX_GPU_STEP_TOKENS = 8192 };
 
 static const struct opts_entry entries[] = {
     SERVICE_FIRST_ENTRIES(struct shell_options, "node"),
@@ -95,9 +98,9 @@ static const struct opts_entry entries[] = {
     {"needs", 0, OPTS_TEXT, offsetof(struct shell_options, needs), NULL, 0, 0, NULL, "FILE",
      "Write this engine's memory requirements to this file as JSON, and exit"},
     {"engine", 0, OPTS_TEXT, offsetof(struct shell_options, engine), KIND_OWN, 0, 0, NULL, "KIND",
-     "Engine kind: shoal, or a server to start as a child, such as vllm, which needs --job"},
+     "Engine kind: shoal, onnx, or a server to start as a child, such as vllm, which needs --job"},
     {"engine-program", 0, OPTS_TEXT, offsetof(struct shell_options, engine_program), NULL, 0, 0, NULL, "PATH",
-     "Program of that server (default: its usual name, on PATH)"},
+     "Program of that server, or ONNX Runtime's library (default: its usual name, on PATH)"},
     {"engine-arg", 0, OPTS_LIST, offsetof(struct shell_options, engine_args), NULL, 0, 0, NULL, "ARG",
      "Extra argument for the server"},
     {"url", 0, OPTS_TEXT, offsetof(struct shell_options, url), NULL, 0, 0, NULL, "URL",
@@ -134,7 +137,9 @@ static enum status check_foreign(const struct shell_options *options, struct err
     const struct kind *kind = kind_find(bytes_of_text(options->engine));
     if (kind == NULL)
         return error_set(error, STATUS_INVALID, "unknown --engine '%s'; --help lists the kinds", options->engine);
-    if (options->job == NULL)
+    if ((kind->features & KIND_LIBRARY) && (options->url != NULL || options->ranks > 1))
+        return error_set(error, STATUS_INVALID, "--engine %s doesn't support --url or --ranks", options->engine);
+    if (options->job == NULL && !(kind->features & KIND_LIBRARY))
         return error_set(error, STATUS_INVALID, "--engine %s needs --job, where the server listens", options->engine);
     if (options->stages > 1 && (options->link_host == NULL || options->url != NULL))
         return error_set(error, STATUS_INVALID, "--stages needs --link-host, and does not go with --url");
@@ -189,7 +194,11 @@ int main(int argc, char **argv)
         return follower_run(&options, rank);
     if (options.fabric == FABRIC_UCX)
         fabric_prepare();
-    const struct engine_defaults defaults = engine_defaults(is_foreign(&options) ? NULL : options.device);
+    struct engine_defaults defaults = engine_defaults(is_foreign(&options) ? NULL : options.device);
+    if (strcmp(options.engine, SETTING_ENGINE_ONNX) == 0) {
+        onnx_session_prepare();
+        defaults.step_tokens = options.device != NULL ? ONNX_GPU_STEP_TOKENS : defaults.step_tokens;
+    }
     options.streams = options.streams > 0 ? options.streams : defaults.streams;
     options.step_tokens = options.step_tokens > 0 ? options.step_tokens : defaults.step_tokens;
     struct shell *shell = mem_new(struct shell);

@@ -505,6 +505,7 @@ static enum status start_engine(struct shell *shell, struct error *error)
                                          .adapter_bytes = (uint64_t)options->adapter_mib << 20,
                                          .device = options->device,
                                          .threads = (unsigned)options->threads,
+                                         .onnx = shell->onnx.library != NULL ? &shell->onnx : NULL,
                                          .kv_type = (enum decoder_kv_type)options->kv_type,
                                          .attention = (enum decoder_attention)options->attention,
                                          .pool_tokens = (uint64_t)options->pool_tokens,
@@ -548,11 +549,31 @@ static enum status read_files(struct shell *shell, struct error *error)
     return status;
 }
 
+/* Another kind is a server with a runner of its own, or a library in our engine. */
+static void take_kind(struct shell *shell)
+{
+    struct shell_options *options = &shell->options;
+    const struct kind *kind = kind_find(bytes_of_text(options->engine));
+    if (kind == NULL)
+        return;
+    options->stall_s = options->stall_s != 0 ? options->stall_s : FOREIGN_STALL_S_DEFAULT;
+    if (!(kind->features & KIND_LIBRARY)) {
+        shell->kind = kind;
+        return;
+    }
+    shell->onnx =
+        (struct onnx_settings){.library = options->engine_program != NULL ? options->engine_program : kind->program,
+                               .device = options->device,
+                               .arguments = options->engine_args,
+                               .stall_us = (uint64_t)options->stall_s * 1000000};
+    options->device = options->adapters = NULL;
+    options->tier_mib = 0;
+}
+
 enum status shell_open(struct shell *shell, const struct shell_options *options, struct error *error)
 {
-    *shell = (struct shell){.options = *options, .kind = kind_find(bytes_of_text(options->engine))};
-    if (shell->kind != NULL && options->stall_s == 0)
-        shell->options.stall_s = FOREIGN_STALL_S_DEFAULT;
+    *shell = (struct shell){.options = *options};
+    take_kind(shell);
     if (crypto_init() != STATUS_OK)
         return error_set(error, STATUS_IO, "the cryptography library failed to initialise");
     crypto_random(&shell->incarnation, sizeof(shell->incarnation));

@@ -23,6 +23,7 @@
 #include "proto/proto.h"
 #include "sched/credits.h"
 #include "sched/keep.h"
+#include "worker/engine/compute/onnx_encoder.h"
 #include "worker/engine/shell/runner.h"
 #include "worker/kinds/kind.h"
 
@@ -76,7 +77,8 @@ struct shell_done {
 
 struct shell {
     struct shell_options options;
-    const struct kind *kind; /* of the foreign server that computes; NULL: our own engine does */
+    const struct kind *kind;   /* of the foreign server that computes; NULL: our own engine does */
+    struct onnx_settings onnx; /* library NULL: that engine has its own kernels */
     struct identity identity;
     struct members members;
     struct loop loop;

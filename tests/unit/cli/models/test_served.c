@@ -212,7 +212,7 @@ static void test_settings_must_go_with_the_engine(void **state)
         {"--engine-arg=--enforce-eager", "engine shoal does not take engine arguments"},
         {"--shared-cache on", "--shared-cache"},
         {"--memory-mib 5", "--memory-mib"},
-        {"--engine tgi", "llama.cpp, sglang, tensorrt-llm or completions"},
+        {"--engine tgi", "llama.cpp, sglang, tensorrt-llm, completions or onnx"},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
         struct proto_view_model record = {.replicas = 2};
