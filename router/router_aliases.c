@@ -79,6 +79,19 @@ void aliases_parts(const struct router *router, const struct proto_view_key *key
     }
 }
 
+const struct proto_view_model *aliases_first(const struct router *router, const struct proto_view_key *key,
+                                             const char *within, struct bytes name)
+{
+    if (within[0] != '\0' && router->view.has_shared) {
+        struct alias_parts parts;
+        aliases_parts(router, key, within, name, &parts);
+        if (parts.count > 0) {
+            return parts.list[0].model;
+        }
+    }
+    return view_model_for(&router->view, key, name);
+}
+
 const struct proto_view_model *aliases_draw(const struct router *router, const struct proto_view_key *key,
                                             const struct request *request, struct bytes alias)
 {

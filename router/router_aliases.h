@@ -22,6 +22,9 @@ struct alias_parts {
 
 void aliases_parts(const struct router *router, const struct proto_view_key *key, const char *within,
                    struct bytes alias, struct alias_parts *out);
+/* One that the name would reach within the region, as view_model_for finds one anywhere. */
+const struct proto_view_model *aliases_first(const struct router *router, const struct proto_view_key *key,
+                                             const char *within, struct bytes name);
 /* NULL: the key may use none of them. */
 const struct proto_view_model *aliases_draw(const struct router *router, const struct proto_view_key *key,
                                             const struct request *request, struct bytes alias);

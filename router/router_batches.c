@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "router/batches/progress.h"
 #include "router/dialects/dialects.h"
+#include "router/router_aliases.h"
 #include "router/router_ends.h"
 #include "router/router_own.h"
 #include "router/router_prepare.h"
@@ -137,8 +138,8 @@ static bool trusts_view(const struct router *router, const struct run *run)
 static const struct proto_view_model *model_for(const struct router *router, const struct view_caller *caller,
                                                 const char *name)
 {
-    return view_model_for(&router->view, caller->key,
-                          name[0] != '\0' ? bytes_of_text(name) : view_only_model(&router->view, caller->key));
+    return aliases_first(router, caller->key, view_residency(caller->tenant).within,
+                         name[0] != '\0' ? bytes_of_text(name) : view_only_model(&router->view, caller->key));
 }
 
 /* ---- where it may run */

@@ -1,7 +1,7 @@
 /* Promises of regions: nothing of a tenant that must stay within one goes to a replica outside, whatever happens; it is told why
  * when nothing inside can answer; and others go to the router's own region first. */
 #include "base/rng.h"
-#include "router/router_internal.h"
+#include "router/router_aliases.h"
 #include "tests/unit/router/lab_pair.h"
 
 #define EU          "region=eu"
@@ -346,6 +346,19 @@ static void an_alias_wakes_the_model_inside(void **state)
     assert_int_equal(answer(request), 0);
 }
 
+/* Batches measure idle capacity there. */
+static void an_alias_stands_for_the_model_inside(void **state)
+{
+    (void)state;
+    share_alias();
+    world.labels[0] = US;
+    world.labels[1] = EU;
+    start();
+    const struct router *router = world.lab->router;
+    assert_ptr_equal(aliases_first(router, router->view.now.keys, EU, BYTES_LITERAL("a")), &router->view.now.models[1]);
+    assert_ptr_equal(aliases_first(router, router->view.now.keys, "", BYTES_LITERAL("a")), &router->view.now.models[0]);
+}
+
 static void a_model_that_wakes_outside_gets_nothing(void **state)
 {
     (void)state;
@@ -605,6 +618,7 @@ int main(void)
         TEST(a_router_outside_refuses_at_the_head_and_names_those_inside),
         TEST(only_engines_inside_are_asked_for_a_stream),
         TEST(an_alias_wakes_the_model_inside),
+        TEST(an_alias_stands_for_the_model_inside),
         TEST(a_model_that_wakes_outside_gets_nothing),
         TEST(others_get_the_nearest_replica_until_it_is_full),
         TEST(others_get_the_nearest_model_of_an_alias_until_it_is_full),
