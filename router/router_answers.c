@@ -74,6 +74,9 @@ static void take_cached(struct stream *stream, const struct proto_stream_tokens 
     if (tokens->cached_told > 0 && had == stream->prompt_tokens && stream->ids.count > had) {
         stream->cached_tokens = MIN_OF(tokens->cached_told - 1, stream->prompt_tokens);
         stream->cached_known = true;
+        stream->usage.pinned_tokens = MIN_OF(tokens->pinned_tokens, stream->prompt_tokens);
+        stream->usage.pinned_token_hours =
+            MIN_OF(tokens->pinned_token_hours, openai_pins_token_hours(&stream->request->pins, stream->prompt_tokens));
     }
 }
 

@@ -155,8 +155,12 @@ static void write_row(struct buf *out, const struct proto_usage_row *row)
     json_write_string(out, row->model);
     buf_printf(out,
                ",\"requests\":%" PRIu64 ",\"input_tokens\":%" PRIu64 ",\"cached_tokens\":%" PRIu64
-               ",\"output_tokens\":%" PRIu64 ",\"cost\":",
+               ",\"output_tokens\":%" PRIu64,
                row->requests, row->input_tokens, row->cached_tokens, row->output_tokens);
+    if (row->pinned_token_hours > 0) {
+        buf_printf(out, ",\"pinned_token_hours\":%" PRIu64, row->pinned_token_hours);
+    }
+    buf_append_text(out, ",\"cost\":");
     write_amount(out, row->amount);
     buf_append_u8(out, '}');
 }

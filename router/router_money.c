@@ -41,11 +41,13 @@ static struct wallet_sum output_sum(const struct request *request, uint64_t toke
     return (struct wallet_sum){.money = price_of(tokens, request->account.price_output), .tokens = tokens};
 }
 
-/* Nobody knows yet what the prefix cache will give. */
+/* Nobody knows yet what the prefix cache will give, or what is pinned already. */
 static struct wallet_sum prompt_sum(const struct request *request, uint64_t tokens)
 {
     const struct meter_account *account = &request->account;
-    return (struct wallet_sum){.money = price_of(tokens, MAX_OF(account->price_input, account->price_cached)),
+    const uint64_t for_pins = price_of(openai_pins_token_hours(&request->pins, tokens), account->price_pinned);
+    return (struct wallet_sum){.money =
+                                   add(price_of(tokens, MAX_OF(account->price_input, account->price_cached)), for_pins),
                                .tokens = tokens};
 }
 
@@ -331,13 +333,16 @@ void money_view_changed(struct router *router)
 
 /* ---- spending */
 
-void money_spend_prompt(struct router *router, struct request *request, uint64_t tokens, uint64_t cached)
+void money_spend_prompt(struct router *router, struct request *request, uint64_t tokens, uint64_t cached,
+                        uint64_t pinned_token_hours)
 {
     if (request->money != NULL) {
         const struct meter_account *account = &request->account;
         const struct wallet_sum reserved = prompt_sum(request, tokens);
-        const struct wallet_sum spent = {
-            .money = (tokens - cached) * account->price_input + cached * account->price_cached, .tokens = tokens};
+        const struct wallet_sum spent = {.money = (tokens - cached) * account->price_input +
+                                                  cached * account->price_cached +
+                                                  pinned_token_hours * account->price_pinned,
+                                         .tokens = tokens};
         wallet_spend(&router->wallet, &request->money->hold, spent);
         wallet_return(&router->wallet, &request->money->hold,
                       (struct wallet_sum){.money = reserved.money - spent.money});

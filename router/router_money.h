@@ -24,7 +24,8 @@ uint64_t money_room(const struct stream *stream);
 /* Reserves what the stream needs next. False: it has no room, and must leave its engine: then money_park. */
 bool money_goes_on(struct router *router, struct stream *stream);
 void money_park(struct router *router, struct stream *stream);
-void money_spend_prompt(struct router *router, struct request *request, uint64_t tokens, uint64_t cached);
+void money_spend_prompt(struct router *router, struct request *request, uint64_t tokens, uint64_t cached,
+                        uint64_t pinned_token_hours);
 void money_spend_output(struct router *router, struct request *request, uint64_t tokens);
 uint64_t money_bound(const struct stream *stream, uint64_t completion_tokens); /* no more than is covered */
 void money_rest(struct router *router, struct stream *stream);    /* no id comes for now: what is left goes back */

@@ -58,7 +58,7 @@ void prepare_name_ignored(struct router *router, const struct request *request, 
 enum gate_verdict prepare_gate_fields(struct router *router, struct request *request, struct openai_error *error)
 {
     const struct openai_ignored *ignored = &request->asked.ignored;
-    if (ignored->count > 0 && router->config.strict_fields) {
+    if (ignored->count > ignored->tolerated && router->config.strict_fields) {
         metric_add(router->metrics.ignored, (double)ignored->count);
         openai_ignored_refuse(ignored, error);
         return GATE_REFUSE;
@@ -155,6 +155,7 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     request->shared.keep_s = entry->keep_answers_s;
     request->hedges = entry->hedges && request_has_client(request);
     request->target_us = 1000 * settings_ttft_ms(host);
+    (void)pins_read_share(host->pin_share, &request->pins_permille); /* checked when it was set */
     request->seed = asked->sampling.has_seed ? asked->sampling.seed : request->seed;
     request_set_keys(request);
     return GATE_PASS;

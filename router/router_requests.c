@@ -155,6 +155,7 @@ void requests_encoded(struct router *router, const struct router_event *event)
     encoded->bound = (struct bound){0};
     request->prediction = encoded->prediction;
     encoded->prediction = (struct ids){0};
+    request->pins = request->is_internal ? (struct openai_pins){0} : encoded->pins;
     prepare_name_ignored(router, request, &request->bound.loose); /* and of what its schema can't make sure of */
     request->state = REQUEST_OPEN;
     spans_take(request->spans, &request->asked);

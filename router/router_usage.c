@@ -23,7 +23,10 @@ static void count_prompt(struct router *router, struct stream *stream)
     first->usage.prompt_counted = true;
     first->usage.prompt_known = stream->cached_known;
     first->usage.prompt_cached = MIN_OF(stream->cached_tokens, stream->prompt_tokens);
-    money_spend_prompt(router, request, stream->prompt_tokens, first->usage.prompt_cached);
+    first->usage.pinned_tokens = stream->usage.pinned_tokens;
+    money_spend_prompt(router, request, stream->prompt_tokens, first->usage.prompt_cached,
+                       stream->usage.pinned_token_hours);
+    meter_pins(&router->meter, &request->account, hour_of(router, request), stream->usage.pinned_token_hours);
     meter_input(&router->meter, &request->account, hour_of(router, request), stream->prompt_tokens,
                 first->usage.prompt_cached);
 }

@@ -145,14 +145,37 @@ static bool has_room(const struct route_candidate *candidate)
     return candidate->batch_streams == 0 || candidate->streams < candidate->batch_streams;
 }
 
-void route_prefer_holders(struct route_candidate *candidates, size_t count, uint64_t adapter_bytes)
+static bool lacks_adapter(const struct route_candidate *candidate)
+{
+    return candidate->lacks_adapter;
+}
+
+static bool lacks_prefix(const struct route_candidate *candidate)
+{
+    return candidate->cached_tokens < candidate->others_tokens;
+}
+
+static bool holders_are_enough(const struct route_candidate *candidates, size_t count,
+                               bool (*lacks)(const struct route_candidate *candidate))
 {
     uint64_t fewest[2] = {UINT32_MAX, UINT32_MAX}; /* streams, of those with room that hold it, and that lack it */
     for (const struct route_candidate *it = candidates; it < candidates + count; it++) {
-        fewest[it->lacks_adapter] =
-            has_room(it) ? MIN_OF(fewest[it->lacks_adapter], it->streams) : fewest[it->lacks_adapter];
+        fewest[lacks(it)] = has_room(it) ? MIN_OF(fewest[lacks(it)], it->streams) : fewest[lacks(it)];
     }
-    const bool are_enough = fewest[false] <= 2 * fewest[true] + AFFINITY_STREAMS;
+    return fewest[false] <= 2 * fewest[true] + AFFINITY_STREAMS;
+}
+
+void route_prefer_pins(struct route_candidate *candidates, size_t count)
+{
+    const bool are_enough = holders_are_enough(candidates, count, lacks_prefix);
+    for (size_t i = 0; are_enough && i < count; i++) {
+        candidates[i].others_tokens = 0;
+    }
+}
+
+void route_prefer_holders(struct route_candidate *candidates, size_t count, uint64_t adapter_bytes)
+{
+    const bool are_enough = holders_are_enough(candidates, count, lacks_adapter);
     for (struct route_candidate *it = candidates; it < candidates + count; it++) {
         it->load_s = it->lacks_adapter && are_enough ? 2 * ROUTE_TIE_S + (double)adapter_bytes / LOAD_BYTES_PER_S : 0;
     }

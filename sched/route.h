@@ -71,6 +71,9 @@ void route_allow_for_others(struct route_candidate *candidates, size_t count);
 /* Fills in load_s, for an adapter of that size. Those that lack it get none once all that hold it are full or run far more
  * streams, so that a popular adapter spreads. */
 void route_prefer_holders(struct route_candidate *candidates, size_t count, uint64_t adapter_bytes);
+/* For a stream that pins its prompt, a copy elsewhere is a second pin to pay for. So others_tokens count only once all that
+ * have the most of it are full or run far more streams. */
+void route_prefer_pins(struct route_candidate *candidates, size_t count);
 /* Fills in what a prediction for a stream of so many tokens needs beside the report; after cached_tokens. */
 void route_look_ahead(struct route_candidate *candidate, const struct route_load *load, uint64_t tokens);
 

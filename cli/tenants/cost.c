@@ -174,6 +174,9 @@ static enum status report(struct manage *manage, const struct cost_prices *price
     cost_labels_read(wanted, &labels);
     view.labels = &labels;
     view.prices = prices;
+    for (size_t i = 0; i < wanted->models_count; i++) {
+        view.prices_pins = view.prices_pins || wanted->models[i].price_pinned != 0;
+    }
     cost_view_begin(&view);
     status = show_all(manage, &options->range, &view, error);
     if (status == STATUS_OK && shows_scaling) {

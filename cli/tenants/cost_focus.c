@@ -25,7 +25,8 @@ enum source {
     PERIOD_END,
     CHARGE_BEGIN, /* of the day that was used */
     CHARGE_END,
-    TOKENS,
+    QUANTITY,
+    UNIT,
     REQUESTS,
     INPUT,
     CACHED,
@@ -49,15 +50,15 @@ static const struct column {
     {"ChargeFrequency", TEXT, "Usage-Based"},
     {"ChargePeriodEnd", CHARGE_END, NULL},
     {"ChargePeriodStart", CHARGE_BEGIN, NULL},
-    {"ConsumedQuantity", TOKENS, NULL},
-    {"ConsumedUnit", TEXT, "Tokens"},
+    {"ConsumedQuantity", QUANTITY, NULL},
+    {"ConsumedUnit", UNIT, NULL},
     {"ContractedCost", AMOUNT, NULL},
     {"EffectiveCost", AMOUNT, NULL},
     {"InvoiceIssuerName", TEXT, "shoal"},
     {"ListCost", AMOUNT, NULL},
     {"ListUnitPrice", UNIT_PRICE, NULL},
-    {"PricingQuantity", TOKENS, NULL},
-    {"PricingUnit", TEXT, "Tokens"},
+    {"PricingQuantity", QUANTITY, NULL},
+    {"PricingUnit", UNIT, NULL},
     {"ProviderName", TEXT, "shoal"},
     {"PublisherName", TEXT, "shoal"},
     {"ResourceId", MODEL, NULL},
@@ -81,9 +82,20 @@ static const struct column {
 /* The part of a cost_row that is of one SKU. */
 struct charge {
     const char *sku, *meter;
-    uint64_t price; /* of a token */
+    uint64_t price; /* of its unit */
     struct cost_numbers sum;
 };
+
+/* Pins are charged by the token-hour, all else by the token. */
+static bool is_of_pins(const struct cost_numbers *sum)
+{
+    return sum->input_tokens + sum->output_tokens == 0 && sum->pinned_token_hours > 0;
+}
+
+static uint64_t quantity_of(const struct cost_numbers *sum)
+{
+    return is_of_pins(sum) ? sum->pinned_token_hours : sum->input_tokens + sum->output_tokens;
+}
 
 void cost_focus_head(struct csv *csv)
 {
@@ -113,8 +125,11 @@ static void add_number(struct csv *csv, const struct cost_numbers *sum, enum sou
     case AMOUNT:
         csv_number(csv, money_write(sum->amount, 0, amount));
         break;
-    case TOKENS:
-        add_count(csv, sum->input_tokens + sum->output_tokens);
+    case UNIT:
+        csv_text(csv, bytes_of_text(is_of_pins(sum) ? "Token-Hours" : "Tokens"));
+        break;
+    case QUANTITY:
+        add_count(csv, quantity_of(sum));
         break;
     case REQUESTS:
         add_count(csv, sum->requests);
@@ -223,13 +238,14 @@ void cost_focus_row(struct csv *csv, const struct cost_row *row, struct bytes la
          "Cached Input Tokens",
          row->price->cached,
          {.input_tokens = sum->cached_tokens, .cached_tokens = sum->cached_tokens}},
+        {"pinned", "Pinned Token-Hours", row->price->pinned, {.pinned_token_hours = sum->pinned_token_hours}},
         {"output", "Output Tokens", row->price->output, {.output_tokens = sum->output_tokens}}};
     uint64_t requests = sum->requests;
     for (size_t i = 0; i < COUNT_OF(charges); i++) {
         struct cost_numbers *part = &charges[i].sum;
-        const uint64_t tokens = part->input_tokens + part->output_tokens;
-        if (tokens > 0 || (requests > 0 && i + 1 == COUNT_OF(charges))) {
-            part->amount = tokens * charges[i].price;
+        const uint64_t quantity = quantity_of(part);
+        if (quantity > 0 || (requests > 0 && i + 1 == COUNT_OF(charges))) {
+            part->amount = quantity * charges[i].price;
             part->requests = requests;
             requests = 0;
             add_charge(csv, row, &charges[i], label, currency);

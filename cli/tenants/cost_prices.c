@@ -12,15 +12,17 @@ static void add_one(struct cost_prices *prices, const struct proto_view_model *m
     struct cost_price *last = NULL;
     for (struct cost_price *known = map_get(&prices->by_model, model->name); known != NULL; known = known->earlier) {
         if (known->input == model->price_input && known->cached == model->price_cached &&
-            known->output == model->price_output) {
+            known->output == model->price_output && known->pinned == model->price_pinned) {
             return;
         }
         last = known;
     }
     struct cost_price *price = arena_alloc(&prices->arena, sizeof(*price));
     CHECK(price != NULL); /* the history is far smaller */
-    *price =
-        (struct cost_price){.input = model->price_input, .cached = model->price_cached, .output = model->price_output};
+    *price = (struct cost_price){.input = model->price_input,
+                                 .cached = model->price_cached,
+                                 .output = model->price_output,
+                                 .pinned = model->price_pinned};
     if (last != NULL) {
         last->earlier = price;
     } else {
@@ -33,7 +35,8 @@ static void add(struct cost_prices *prices, const struct proto_view_model *model
     const struct proto_view_model in_batches = {.name = model->name,
                                                 .price_input = settings_batch_price(model, model->price_input),
                                                 .price_cached = settings_batch_price(model, model->price_cached),
-                                                .price_output = settings_batch_price(model, model->price_output)};
+                                                .price_output = settings_batch_price(model, model->price_output),
+                                                .price_pinned = settings_batch_price(model, model->price_pinned)};
     add_one(prices, model);
     add_one(prices, &in_batches);
 }
@@ -77,7 +80,8 @@ static bool explains(const struct cost_price *price, const struct proto_usage_ro
     return row->cached_tokens <= row->input_tokens &&
            (unsigned __int128)(row->input_tokens - row->cached_tokens) * price->input +
                    (unsigned __int128)row->cached_tokens * price->cached +
-                   (unsigned __int128)row->output_tokens * price->output ==
+                   (unsigned __int128)row->output_tokens * price->output +
+                   (unsigned __int128)row->pinned_token_hours * price->pinned ==
                row->amount;
 }
 

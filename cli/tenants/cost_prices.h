@@ -13,6 +13,7 @@
 
 struct cost_price {
     uint64_t input, cached, output; /* of a token, in 10⁻¹⁰ of the currency's unit */
+    uint64_t pinned;                /* of a token-hour */
     struct cost_price *earlier;     /* of the same model */
 };
 

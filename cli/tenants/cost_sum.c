@@ -132,6 +132,7 @@ enum status cost_numbers_add(struct cost_numbers *to, const struct cost_numbers 
     status = add_one(&sum.input_tokens, more->input_tokens, status);
     status = add_one(&sum.cached_tokens, more->cached_tokens, status);
     status = add_one(&sum.output_tokens, more->output_tokens, status);
+    status = add_one(&sum.pinned_token_hours, more->pinned_token_hours, status);
     status = add_one(&sum.amount, more->amount, status);
     status = add_one(&sum.node_us, more->node_us, status);
     if (status != STATUS_OK) {
@@ -191,6 +192,7 @@ enum status cost_sum_add(struct cost_sum *sum, const struct proto_usage_row *row
                                       .input_tokens = row->input_tokens,
                                       .cached_tokens = row->cached_tokens,
                                       .output_tokens = row->output_tokens,
+                                      .pinned_token_hours = row->pinned_token_hours,
                                       .amount = row->amount,
                                       .node_us = row->node_us};
     return cost_numbers_add(&to->sum, &more, error);

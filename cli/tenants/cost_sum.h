@@ -26,7 +26,7 @@ struct cost_by {
 };
 
 struct cost_numbers {
-    uint64_t requests, input_tokens, cached_tokens, output_tokens;
+    uint64_t requests, input_tokens, cached_tokens, output_tokens, pinned_token_hours;
     uint64_t amount;  /* in 10⁻¹⁰ of the currency's unit */
     uint64_t node_us; /* of nodes' time */
 };

@@ -19,13 +19,13 @@ enum {
     LABELS_BYTES_MAX = 64 << 20,
     ROW_BYTES_MAX = 64 << 10,
     CELL_BYTES = 128,
-    NUMBERS = 5,              /* at most */
+    NUMBERS = 6,              /* at most */
     TABLE_SHOWN_MAX = 1 << 18 /* a table is held in memory */
 };
 
 static const char *const heads[COST_COLUMNS] = {"HOUR", "DAY", "MONTH", "TENANT", "KEY", "NODE", "MODEL"};
 
-enum number { REQUESTS, INPUT, CACHED, OUTPUT, HOURS, PER_MILLION, AMOUNT };
+enum number { REQUESTS, INPUT, CACHED, OUTPUT, PINNED, HOURS, PER_MILLION, AMOUNT };
 
 struct cost_number {
     enum number kind;
@@ -38,6 +38,12 @@ static const struct cost_number of_keys[] = {{REQUESTS, "REQS", "requests", fals
                                              {CACHED, "CACHED", "cached_tokens", false},
                                              {OUTPUT, "OUTPUT", "output_tokens", false},
                                              {AMOUNT, "AMOUNT", "amount", true}};
+static const struct cost_number with_pins[] = {{REQUESTS, "REQS", "requests", false},
+                                               {INPUT, "INPUT", "input_tokens", false},
+                                               {CACHED, "CACHED", "cached_tokens", false},
+                                               {OUTPUT, "OUTPUT", "output_tokens", false},
+                                               {PINNED, "PINNED TOK-H", "pinned_token_hours", false},
+                                               {AMOUNT, "AMOUNT", "amount", true}};
 static const struct cost_number of_nodes[] = {{HOURS, "HOURS", "hours", false},
                                               {INPUT, "INPUT", "input_tokens", false},
                                               {OUTPUT, "OUTPUT", "output_tokens", false},
@@ -110,10 +116,11 @@ static void write_per_million(const struct cost_numbers *sum, char out[MONEY_BYT
 
 static void write_numbers(const struct cost_view *view, const struct cost_numbers *sum, char out[NUMBERS][MONEY_BYTES])
 {
-    const uint64_t counts[] = {sum->requests, sum->input_tokens, sum->cached_tokens, sum->output_tokens};
+    const uint64_t counts[] = {sum->requests, sum->input_tokens, sum->cached_tokens, sum->output_tokens,
+                               sum->pinned_token_hours};
     for (size_t i = 0; i < view->numbers_count; i++) {
         const enum number kind = view->numbers[i].kind;
-        if (kind <= OUTPUT) {
+        if (kind <= PINNED) {
             snprintf(out[i], MONEY_BYTES, "%" PRIu64, counts[kind]);
         } else if (kind == HOURS) {
             write_hours(sum->node_us, out[i]);
@@ -226,6 +233,9 @@ static void write_json_numbers(struct cost_view *view, const struct cost_numbers
     write_numbers(view, sum, numbers);
     for (size_t i = 0; i < view->numbers_count; i++) {
         const struct cost_number *number = &view->numbers[i];
+        if (number->kind == PINNED && sum->pinned_token_hours == 0 && !view->prices_pins) {
+            continue;
+        }
         buf_append_text(out, i > 0 ? ", " : "");
         if (number->is_text) {
             json_member_text(out, number->name, bytes_of_text(numbers[i]));
@@ -315,8 +325,9 @@ static void add_to_csv(struct cost_view *view, const struct cost_row *row)
 void cost_view_begin(struct cost_view *view)
 {
     const bool is_by_node = cost_by_has(&view->by, COST_NODE);
-    view->numbers = is_by_node ? of_nodes : of_keys;
-    view->numbers_count = is_by_node ? COUNT_OF(of_nodes) : COUNT_OF(of_keys);
+    const bool has_pins = view->prices_pins || view->format == COST_JSON;
+    view->numbers = is_by_node ? of_nodes : has_pins ? with_pins : of_keys;
+    view->numbers_count = is_by_node ? COUNT_OF(of_nodes) : has_pins ? COUNT_OF(with_pins) : COUNT_OF(of_keys);
     buf_init(&view->text.text, ROW_BYTES_MAX);
     switch (view->format) {
     case COST_TABLE:

@@ -38,6 +38,7 @@ struct cost_view {
     const char *currency;        /* as ISO 4217 has it; FOCUS wants to know */
     uint64_t since_s, until_s;   /* what was asked for */
     size_t columns;              /* of a line of a table; 0: any */
+    bool prices_pins;            /* some model does: tables and CSV have a column for them */
     FILE *to;
     char missing[481]; /* what could not be read, so that the sums lack it; empty: nothing */
     /* Its own. */

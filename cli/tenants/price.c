@@ -17,13 +17,14 @@ enum { PRICES_OUTPUT_MAX = 1 << 20, NAME_BYTES = 97 };
 
 struct prices {
     uint64_t input, cached, output; /* of a token; UINT64_MAX: as it is */
+    uint64_t pinned;                /* of a token-hour; likewise */
     uint64_t batch_discount;        /* in percent; likewise */
 };
 
 struct price_options {
     struct manage_options manage; /* the first, as its rows want it */
-    const char *input, *cached, *output, *batch_discount;
-    struct prices prices; /* what these four say */
+    const char *input, *cached, *output, *pinned, *batch_discount;
+    struct prices prices; /* what these say */
 };
 
 static enum status read_one(const char *option, const char *text, uint64_t *price, struct error *error)
@@ -50,13 +51,16 @@ static enum status read_discount(const char *text, uint64_t *percent, struct err
 
 static enum status read_prices(struct price_options *options, struct error *error)
 {
-    if (options->input == NULL && options->cached == NULL && options->output == NULL &&
+    if (options->input == NULL && options->cached == NULL && options->output == NULL && options->pinned == NULL &&
         options->batch_discount == NULL) {
         return error_set(error, STATUS_INVALID, "pass a price, such as --input 0.15 --output 0.60; see --help");
     }
     enum status status = read_one("--input", options->input, &options->prices.input, error);
     if (status == STATUS_OK) {
         status = read_one("--cached", options->cached, &options->prices.cached, error);
+    }
+    if (status == STATUS_OK) {
+        status = read_one("--pinned", options->pinned, &options->prices.pinned, error);
     }
     if (status == STATUS_OK) {
         status = read_discount(options->batch_discount, &options->prices.batch_discount, error);
@@ -73,7 +77,7 @@ bool price_is_any(const struct proto_wanted *wanted)
 {
     bool is_any = false;
     for (size_t i = 0; i < wanted->models_count; i++) {
-        is_any = is_any || has_price(&wanted->models[i]);
+        is_any = is_any || has_price(&wanted->models[i]) || wanted->models[i].price_pinned != 0;
     }
     return is_any;
 }
@@ -118,6 +122,7 @@ static void apply(const struct prices *prices, struct proto_view_model *model)
     const bool is_first = !has_price(model);
     model->price_input = prices->input != UINT64_MAX ? prices->input : model->price_input;
     model->price_output = prices->output != UINT64_MAX ? prices->output : model->price_output;
+    model->price_pinned = prices->pinned != UINT64_MAX ? prices->pinned : model->price_pinned;
     model->batch_discount = prices->batch_discount != UINT64_MAX ? prices->batch_discount : model->batch_discount;
     model->price_cached = prices->cached != UINT64_MAX ? prices->cached
                           : is_first                   ? model->price_input
@@ -135,6 +140,9 @@ static void say(const char *name, const struct proto_view_model *model)
     fprintf(stderr, "a million tokens of %s cost %s input, %s cached input, %s output\n", name,
             write_price(model->price_input, input), write_price(model->price_cached, cached),
             write_price(model->price_output, output));
+    if (model->price_pinned != 0) {
+        fprintf(stderr, "pinning a million tokens for an hour costs %s\n", write_price(model->price_pinned, input));
+    }
     if (model->batch_discount != 0) {
         fprintf(stderr, "batches pay %u%% less\n", (unsigned)model->batch_discount);
     }
@@ -180,6 +188,8 @@ static int price_set(int argc, char **argv)
          "Price per million input tokens served from the prefix cache (initial default: same as --input)"},
         {"output", 0, OPTS_TEXT, offsetof(struct price_options, output), NULL, 0, 0, NULL, "PRICE",
          "Price per million output tokens"},
+        {"pinned", 0, OPTS_TEXT, offsetof(struct price_options, pinned), NULL, 0, 0, NULL, "PRICE",
+         "Price per million tokens that stay pinned in the prefix cache for an hour (initial default: 0)"},
         {"batch-discount", 0, OPTS_TEXT, offsetof(struct price_options, batch_discount), NULL, 0, 0, NULL, "PERCENT",
          "Discount on these prices for the lines of batches, such as 50% (initial default: none)"},
         MANAGE_DIR,
@@ -223,6 +233,9 @@ static void show_json(const struct proto_wanted *wanted)
         if (model->batch_discount != 0) {
             buf_printf(&out, ", \"batch_discount\": %u", (unsigned)model->batch_discount);
         }
+        if (model->price_pinned != 0) {
+            buf_printf(&out, ", \"pinned\": \"%s\"", write_price(model->price_pinned, input));
+        }
         if (has_price(model)) {
             buf_printf(&out, ", \"input\": \"%s\", \"cached\": \"%s\", \"output\": \"%s\"}",
                        write_price(model->price_input, input), write_price(model->price_cached, cached),
@@ -235,15 +248,19 @@ static void show_json(const struct proto_wanted *wanted)
     buf_free(&out);
 }
 
+/* The last two columns are there only if some model uses them. */
 static void show_table(const struct proto_wanted *wanted)
 {
-    const char *const head[] = {"MODEL", "INPUT", "CACHED", "OUTPUT", "BATCH"};
-    bool has_discounts = false;
+    bool has_discounts = false, has_pins = false;
     for (size_t i = 0; i < wanted->models_count; i++) {
         has_discounts = has_discounts || wanted->models[i].batch_discount != 0;
+        has_pins = has_pins || wanted->models[i].price_pinned != 0;
     }
-    struct table *table = table_new(COUNT_OF(head) - !has_discounts);
-    table->is_number[1] = table->is_number[2] = table->is_number[3] = table->is_number[4] = true;
+    const char *const head[] = {"MODEL", "INPUT", "CACHED", "OUTPUT", has_pins ? "PINNED/H" : "BATCH", "BATCH"};
+    struct table *table = table_new(COUNT_OF(head) - !has_discounts - !has_pins);
+    for (size_t i = 1; i < COUNT_OF(head); i++) {
+        table->is_number[i] = true;
+    }
     table_add(table, head);
     for (size_t i = 0; i < wanted->models_count; i++) {
         const struct proto_view_model *model = &wanted->models[i];
@@ -254,11 +271,14 @@ static void show_table(const struct proto_wanted *wanted)
             (void)money_write(model->price_cached * MONEY_PRICED_TOKENS, 4, cached);
             (void)money_write(model->price_output * MONEY_PRICED_TOKENS, 4, output);
         }
-        char batch[16] = "-";
+        char pinned[MONEY_BYTES] = "-", batch[16] = "-";
+        if (model->price_pinned != 0) {
+            (void)money_write(model->price_pinned * MONEY_PRICED_TOKENS, 4, pinned);
+        }
         if (model->batch_discount != 0) {
             snprintf(batch, sizeof(batch), "-%u%%", (unsigned)model->batch_discount);
         }
-        const char *const cells[] = {name, input, cached, output, batch};
+        const char *const cells[] = {name, input, cached, output, has_pins ? pinned : batch, batch};
         table_add(table, cells);
     }
     const struct table_look look = {.width = terminal_columns(stdout, 0)};

@@ -37,6 +37,9 @@ void shell_take_usage(struct shell *shell, const struct member *from, uint64_t c
         shell_tell_taken(shell, channel, report->ledger);
         return;
     }
+    for (size_t i = 0; shell->fsm.level < 2 && i < report->rows_count; i++) {
+        report->rows[i].pinned_token_hours = 0; /* the log has no field for them yet, and no price */
+    }
     const struct proto_cmd_usage command = {.ledger = report->ledger,
                                             .router = report->router,
                                             .number = report->number,

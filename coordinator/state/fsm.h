@@ -259,7 +259,7 @@ struct fsm_usage {
     char model[97];
     char node[65];   /* "": the row is a key's */
     uint64_t serial; /* grows with each row that is made: askers page by it */
-    uint64_t requests, input_tokens, cached_tokens, output_tokens, amount;
+    uint64_t requests, input_tokens, cached_tokens, output_tokens, pinned_token_hours, amount;
     uint64_t node_us;
     uint64_t sized_s, replica_s, replicas_peak; /* of a model that scales; such a row has the tenant FSM_SIZES */
 };

@@ -146,6 +146,7 @@ static void count(struct fsm *fsm, const struct proto_usage_row *from)
     add(&row->input_tokens, from->input_tokens);
     add(&row->cached_tokens, from->cached_tokens);
     add(&row->output_tokens, from->output_tokens);
+    add(&row->pinned_token_hours, from->pinned_token_hours);
     add(&row->amount, amount);
     add(&row->node_us, from->node_us);
 }
@@ -160,6 +161,7 @@ struct proto_usage_row fsm_usage_row(const struct fsm_usage *usage)
                                     .input_tokens = usage->input_tokens,
                                     .cached_tokens = usage->cached_tokens,
                                     .output_tokens = usage->output_tokens,
+                                    .pinned_token_hours = usage->pinned_token_hours,
                                     .amount = usage->amount,
                                     .node = bytes_of_text(usage->node),
                                     .node_us = usage->node_us,
@@ -181,6 +183,7 @@ bool fsm_usage_take(struct fsm *fsm, const struct proto_kept_usage *from)
     usage.input_tokens = from->row.input_tokens;
     usage.cached_tokens = from->row.cached_tokens;
     usage.output_tokens = from->row.output_tokens;
+    usage.pinned_token_hours = from->row.pinned_token_hours;
     usage.amount = from->row.amount;
     usage.node_us = from->row.node_us;
     usage.sized_s = from->row.sized_s;

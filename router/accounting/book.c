@@ -12,6 +12,7 @@
 _Static_assert(sizeof(struct book_head) <= BOOK_HEAD_BYTES, "the head has grown out of its page");
 _Static_assert(offsetof(struct book, batches) == BOOK_HEAD_BYTES + BOOK_PURSES_BYTES, "the batches have moved");
 _Static_assert(sizeof(struct book_row) == 240, "rows of older files could not be read");
+_Static_assert(offsetof(struct book_row, requests) == 200, "the token-hours must fit into the padding");
 
 /* What stands before it is in memory before what follows. The process may be killed in between, and the memory stays; no
  * other processor looks on, so that the compiler keeps the order is enough. */
@@ -36,6 +37,7 @@ void book_row_add(struct book_row *to, const struct book_row *more)
     to->input_tokens += more->input_tokens;
     to->cached_tokens += more->cached_tokens;
     to->output_tokens += more->output_tokens;
+    to->pinned_token_hours = ((uint64_t)to->pinned_token_hours + more->pinned_token_hours) & BOOK_PINNED_MASK;
     to->amount += MIN_OF(more->amount, UINT64_MAX - to->amount);
 }
 
@@ -49,6 +51,7 @@ struct proto_usage_row book_row_message(const struct book_row *row)
                                     .input_tokens = row->input_tokens,
                                     .cached_tokens = row->cached_tokens,
                                     .output_tokens = row->output_tokens,
+                                    .pinned_token_hours = row->pinned_token_hours,
                                     .amount = row->amount};
 }
 

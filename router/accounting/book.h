@@ -28,15 +28,18 @@ enum {
 };
 
 /* Of which hour, tenant, key and model; the rest of each text is zero, so that equal ones are equal bytes. */
-struct book_whose {
+struct __attribute__((packed)) book_whose {
     uint64_t hour; /* since 1970 */
     char tenant[72];
     char key[16];
-    char model[104];
+    char model[97];
 };
+
+#define BOOK_PINNED_MASK (UINT64_MAX >> 8)
 
 struct book_row {
     struct book_whose whose;
+    uint64_t pinned_token_hours : 56; /* in what files of 0.2.0 have as zeros after the model */
     uint64_t requests;
     uint64_t input_tokens;
     uint64_t cached_tokens; /* of the input */

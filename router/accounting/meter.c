@@ -61,8 +61,10 @@ void meter_key_id(const struct proto_view_key *key, char out[METER_KEY_ID_BYTES]
 
 void meter_admit(struct meter_account *account, const struct view_caller *caller, const struct proto_view_model *model)
 {
-    *account = (struct meter_account){
-        .price_input = model->price_input, .price_cached = model->price_cached, .price_output = model->price_output};
+    *account = (struct meter_account){.price_input = model->price_input,
+                                      .price_cached = model->price_cached,
+                                      .price_output = model->price_output,
+                                      .price_pinned = model->price_pinned};
     take_text(account->whose.tenant, sizeof(account->whose.tenant), caller->tenant->name);
     take_text(account->whose.model, sizeof(account->whose.model), model->name);
     meter_key_id(caller->key, account->whose.key);
@@ -73,6 +75,7 @@ void meter_defer(struct meter_account *account, const struct proto_view_model *m
     account->price_input = settings_batch_price(model, model->price_input);
     account->price_cached = settings_batch_price(model, model->price_cached);
     account->price_output = settings_batch_price(model, model->price_output);
+    account->price_pinned = settings_batch_price(model, model->price_pinned);
     account->aside = aside;
 }
 
@@ -182,6 +185,14 @@ void meter_output(struct meter *meter, struct meter_account *account, uint64_t h
     account->total->output += tokens;
 }
 
+void meter_pins(struct meter *meter, struct meter_account *account, uint64_t hour, uint64_t token_hours)
+{
+    struct book_row *row = row_of(meter, account, hour);
+    book_row_add(row, &(struct book_row){.pinned_token_hours = token_hours & BOOK_PINNED_MASK});
+    charge(row, account->total, token_hours, account->price_pinned);
+    account->total->pinned_hours += token_hours;
+}
+
 void meter_add(struct meter *meter, const struct proto_usage_row *row)
 {
     struct meter_account account = {.is_known = true};
@@ -189,6 +200,7 @@ void meter_add(struct meter *meter, const struct proto_usage_row *row)
                                   .input_tokens = row->input_tokens,
                                   .cached_tokens = row->cached_tokens,
                                   .output_tokens = row->output_tokens,
+                                  .pinned_token_hours = row->pinned_token_hours & BOOK_PINNED_MASK,
                                   .amount = row->amount};
     take_text(account.whose.tenant, sizeof(account.whose.tenant), row->tenant);
     take_text(account.whose.key, sizeof(account.whose.key), row->key);
@@ -197,6 +209,7 @@ void meter_add(struct meter *meter, const struct proto_usage_row *row)
     account.total->input += row->input_tokens;
     account.total->cached += row->cached_tokens;
     account.total->output += row->output_tokens;
+    account.total->pinned_hours += row->pinned_token_hours;
     add_amount(&account.total->amount, row->amount);
 }
 

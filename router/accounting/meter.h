@@ -21,6 +21,7 @@
 struct meter_account {
     struct book_whose whose;                          /* hour 0: nothing was counted yet */
     uint64_t price_input, price_cached, price_output; /* of a token */
+    uint64_t price_pinned;                            /* of a token-hour */
     bool is_known;                                    /* another router has counted it as a request */
     uint64_t batch;                                   /* in which it has this row, */
     struct book_row *row;
@@ -47,6 +48,7 @@ void meter_add(struct meter *meter, const struct proto_usage_row *row);
 /* `hour`: of now; a request stays in the hour of its first call. */
 void meter_input(struct meter *meter, struct meter_account *account, uint64_t hour, uint64_t tokens, uint64_t cached);
 void meter_output(struct meter *meter, struct meter_account *account, uint64_t hour, uint64_t tokens);
+void meter_pins(struct meter *meter, struct meter_account *account, uint64_t hour, uint64_t token_hours);
 
 /* Seals what is due. The number of the batch to tell the coordinators now; 0: none. */
 uint64_t meter_tick(struct meter *meter, uint64_t now_us, bool hurry);

@@ -18,8 +18,9 @@ struct total {
     char tenant[72];
     char model[104];
     uint64_t input, cached, output;
-    uint64_t amount; /* that they cost, in 10⁻¹⁰ of the currency's unit */
-    bool is_hidden;  /* its model went before anything was counted */
+    uint64_t pinned_hours; /* token-hours */
+    uint64_t amount;       /* that they cost, in 10⁻¹⁰ of the currency's unit */
+    bool is_hidden;        /* its model went before anything was counted */
 };
 
 struct totals {

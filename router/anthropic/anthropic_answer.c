@@ -37,10 +37,11 @@ void anthropic_free(struct anthropic *anthropic)
 static void write_usage(struct buf *out, const struct openai_usage *usage)
 {
     buf_printf(out,
-               "{\"input_tokens\":%" PRIu64 ",\"cache_creation_input_tokens\":0,\"cache_read_input_tokens\":%" PRIu64
-               ",\"output_tokens\":%" PRIu64 ",\"output_tokens_details\":{\"thinking_tokens\":%" PRIu64 "}",
-               usage->prompt_tokens - usage->cached_tokens, usage->cached_tokens, usage->completion_tokens,
-               usage->reasoning_tokens);
+               "{\"input_tokens\":%" PRIu64 ",\"cache_creation_input_tokens\":%" PRIu64
+               ",\"cache_read_input_tokens\":%" PRIu64 ",\"output_tokens\":%" PRIu64
+               ",\"output_tokens_details\":{\"thinking_tokens\":%" PRIu64 "}",
+               usage->prompt_tokens - usage->cached_tokens - usage->written_tokens, usage->written_tokens,
+               usage->cached_tokens, usage->completion_tokens, usage->reasoning_tokens);
 }
 
 static void write_reason(struct buf *out, const struct anthropic *anthropic)
@@ -72,6 +73,10 @@ void anthropic_write_whole(const struct anthropic *anthropic, const struct opena
     write_reason(out, anthropic);
     buf_append_text(out, ",\"usage\":");
     write_usage(out, usage);
+    buf_printf(out,
+               ",\"cache_creation\":{\"ephemeral_5m_input_tokens\":%" PRIu64 ",\"ephemeral_1h_input_tokens\":%" PRIu64
+               "}",
+               usage->written_tokens - usage->written_long_tokens, usage->written_long_tokens);
     const bool has_priority = answer->tier != NULL && strcmp(answer->tier, "priority") == 0;
     buf_printf(out, ",\"service_tier\":\"%s\"}}", has_priority ? "priority" : "standard");
 }

@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "router/anthropic/anthropic_tools.h"
+#include "router/openai/openai_pins.h"
 #include "router/openai/openai_translate.h"
 #include "router/openai/openai_values.h"
 
@@ -14,6 +15,7 @@ struct turns {
     struct json *turn; /* the last message, which what follows may join; NULL: none */
     const char *role;  /* its */
     struct json *texts, *calls;
+    struct json *part; /* the last of texts */
     struct buf thoughts;
     struct openai_ignored *ignored;
     struct openai_error *error;
@@ -38,9 +40,10 @@ static void end_turn(struct turns *it)
                             : it->calls != NULL ? json_share(NULL)
                                                 : json_new_text((struct bytes){0});
         openai_put(it->turn, "content", text);
+        openai_copy_mark(it->turn, it->part);
         json_free(it->texts);
     }
-    it->turn = it->texts = it->calls = NULL;
+    it->turn = it->texts = it->calls = it->part = NULL;
 }
 
 /* Each result is a message of its own; otherwise one that goes on is joined. */
@@ -63,6 +66,16 @@ static void add_text(struct turns *it, struct json *text)
     openai_put(part, "type", json_new_text(BYTES_LITERAL("text")));
     openai_put(part, "text", text);
     json_push(it->texts, part);
+    it->part = part;
+}
+
+/* The block was read: its cache_control goes to what it ended with. */
+static bool keep_mark(struct turns *it, const struct json *block)
+{
+    if (it->turn != NULL) {
+        openai_copy_mark(it->part != NULL && it->calls == NULL ? it->part : it->turn, block);
+    }
+    return true;
 }
 
 /* ---- blocks */
@@ -168,7 +181,7 @@ static bool read_result(struct turns *it, const struct json *block, const char *
     openai_put(it->turn, "tool_call_id", json_share(id));
     (void)snprintf(param, sizeof(param), "%.64s.content", at);
     const struct json *content = json_get(block, "content");
-    return json_kind(content) == JSON_NULL || read_content(it, content, param);
+    return (json_kind(content) == JSON_NULL || read_content(it, content, param)) && keep_mark(it, block);
 }
 
 static bool read_call(struct turns *it, const struct json *block, const char *at)
@@ -300,7 +313,7 @@ static bool read_block(struct turns *it, const struct json *block, const char *a
     const struct json *type = json_get(block, "type");
     for (size_t i = 0; i < COUNT_OF(kinds); i++) {
         if ((kinds[i].where & place_of(it)) != 0 && json_is_string(type, kinds[i].type)) {
-            return kinds[i].read(it, block, at);
+            return kinds[i].read(it, block, at) && keep_mark(it, block);
         }
     }
     if (anthropic_is_tool_change(block)) {
@@ -308,7 +321,7 @@ static bool read_block(struct turns *it, const struct json *block, const char *a
     }
     if (is_vendors(json_string(type))) {
         openai_ignore(it->ignored, at, json_string(type));
-        return true;
+        return keep_mark(it, block);
     }
     (void)snprintf(param, sizeof(param), "%.64s.type", at);
     return openai_fail(it->error, 400, "invalid_value", param,
@@ -454,7 +467,7 @@ static bool read_system(struct turns *it, const struct json *system)
             return openai_wrong_type(it->error, at, "a text block", openai_kind_name(block));
         }
         openai_ignore_others(it->ignored, at, block, known, COUNT_OF(known));
-        if (!add_instructions(it, member(it, block, "text", JSON_STRING, at))) {
+        if (!add_instructions(it, member(it, block, "text", JSON_STRING, at)) || !keep_mark(it, block)) {
             return false;
         }
     }

@@ -13,16 +13,11 @@ static openai_field_write write_stops, write_thinking, write_output_config, writ
 
 static const struct openai_translated fields[] = {
     {"messages", openai_pass_over}, /* with the system's: anthropic_messages */
-    {"system", openai_pass_over},
-    {"max_tokens", write_limit},
-    {"stop_sequences", write_stops},
-    {"thinking", write_thinking},
-    {"tools", anthropic_write_tools},
-    {"tool_choice", anthropic_write_tool_choice},
-    {"output_config", write_output_config},
-    {"output_format", write_output_format},
+    {"system", openai_pass_over},           {"max_tokens", write_limit},
+    {"stop_sequences", write_stops},        {"thinking", write_thinking},
+    {"tools", anthropic_write_tools},       {"tool_choice", anthropic_write_tool_choice},
+    {"output_config", write_output_config}, {"output_format", write_output_format},
     {"service_tier", write_tier},
-    {"cache_control", openai_pass_over}, /* prefixes are kept without being asked for */
 };
 
 /* A chat's own names for the above, and what only a chat has. */

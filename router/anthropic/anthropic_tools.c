@@ -65,6 +65,7 @@ static void add_function(struct json *tools, const struct json *tool, const stru
     struct json *made = json_new_object(), *function = json_new_object(), *schema = NULL;
     struct error why = {0};
     json_push(tools, made);
+    openai_copy_mark(made, tool);
     openai_put(made, "type", json_new_text(BYTES_LITERAL("function")));
     openai_put(made, "function", function);
     share_member(function, "name", tool, "name");

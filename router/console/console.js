@@ -280,7 +280,7 @@ function modelPage(fleet, model) {
     stats(["Replicas", model.base ? "–" : `${model.ready}/${model.wanted}`, model.base ? "those of its base" : `${percent(model.kv_permille / 1000)} of KV cache in use`],
       ["Tokens per second", short(model.tokens_per_s), `${plural(model.requests, "open request")}`],
       ...latencyStats(model.minute, `target ${millis(model.ttft_ms)}`),
-      ["Price per million", price(model.price_output), `output · input ${price(model.price_input)}`]),
+      ["Price per million", price(model.price_output), `output · input ${price(model.price_input)}${model.price_pinned ? ` · pinned ${price(model.price_pinned)}/h` : ""}`]),
     h(".commands", [resize(fleet, model), `shoal model set ${name} --ttft ${model.ttft_ms}ms`, `shoal price set ${name} --output PRICE`, `shoal deploy ${name} --path MODEL --canary 10%`].map(command)),
     latencyCharts(fleet, isCurrent),
     decisions(fleet, model.name),
@@ -418,10 +418,11 @@ function costChart(titles, groups, otherwise) {
 
 function usageCard(title, field, groups, next) {
   const total = sum(groups, ([, rows]) => cost(rows));
+  const pins = groups.some(([, rows]) => rows.some((row) => row.pinned_token_hours));
   return card(title, groups.length > PAGE_ROWS && command(`shoal cost --by ${field}`), !groups.length ? empty("No usage in this time.")
-    : table([capital(field), "#Requests", "#Input tokens", "#Cached", "#Output tokens", "#Cost", "Share", ...(next ? ["Change it"] : [])],
+    : table([capital(field), "#Requests", "#Input tokens", "#Cached", "#Output tokens", ...(pins ? ["#Pinned token-hours"] : []), "#Cost", "Share", ...(next ? ["Change it"] : [])],
       groups.slice(0, PAGE_ROWS).map(([name, rows]) => [h("span.name", name || "(others)"),
-        ...["requests", "input_tokens", "cached_tokens", "output_tokens"].map((column) => short(sum(rows, (row) => row[column]))),
+        ...["requests", "input_tokens", "cached_tokens", "output_tokens", ...(pins ? ["pinned_token_hours"] : [])].map((column) => short(sum(rows, (row) => row[column]))),
         money(cost(rows)), total > 0 && meter(cost(rows) / total, percent(cost(rows) / total)), ...(next ? [name && command(next(word(name)))] : [])])));
 }
 

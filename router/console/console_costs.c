@@ -25,6 +25,7 @@ static void add(struct proto_usage_row *sum, const struct proto_usage_row *row)
     sum->input_tokens += row->input_tokens;
     sum->cached_tokens += row->cached_tokens;
     sum->output_tokens += row->output_tokens;
+    sum->pinned_token_hours += row->pinned_token_hours;
     sum->amount += row->amount;
     sum->node_us += row->node_us;
 }

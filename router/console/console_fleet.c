@@ -122,6 +122,7 @@ static void write_model(const struct proto_view_model *model, const struct model
     write_count(out, "ttft_ms", settings_ttft_ms(model));
     write_count(out, "price_input", model->price_input);
     write_count(out, "price_output", model->price_output);
+    write_count(out, "price_pinned", model->price_pinned);
     write_count(out, "placed", sums->placed);
     write_count(out, "ready", sums->ready);
     write_count(out, "requests", sums->requests);

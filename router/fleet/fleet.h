@@ -181,6 +181,7 @@ struct fleet_need {
     double late_s;            /* a replica of another region will do, if those of this one take longer; 0: never */
     uint64_t features;        /* that the replica must have */
     const uint8_t *cache_key; /* 32 bytes */
+    bool pins;                /* its prompt has marks: sched/pins */
     const uint8_t *adapter;   /* its digest; NULL: none */
     uint64_t adapter_bytes;
     const uint64_t *not_links; /* that refused it */

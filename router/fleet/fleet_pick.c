@@ -254,6 +254,9 @@ static void rate(const struct fleet *fleet, const struct fleet_need *need, const
         }
     }
     match_prefixes(need, options, count, candidates);
+    if (need->pins) {
+        route_prefer_pins(candidates, count);
+    }
     for (size_t i = 0; i < count; i++) {
         route_look_ahead(&candidates[i], &options[i].replica->load, need->ids_count);
     }

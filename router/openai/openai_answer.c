@@ -46,12 +46,17 @@ static void write_usage(struct buf *out, const struct openai_usage *usage)
 {
     buf_printf(out,
                "{\"prompt_tokens\":%" PRIu64 ",\"completion_tokens\":%" PRIu64 ",\"total_tokens\":%" PRIu64
-               ",\"prompt_tokens_details\":{\"cached_tokens\":%" PRIu64 ",\"audio_tokens\":0}"
-               ",\"completion_tokens_details\":{\"reasoning_tokens\":%" PRIu64 ",\"audio_tokens\":0,"
-               "\"accepted_prediction_tokens\":%" PRIu64 ",\"rejected_prediction_tokens\":%" PRIu64,
+               ",\"prompt_tokens_details\":{\"cached_tokens\":%" PRIu64,
                usage->prompt_tokens, usage->completion_tokens, usage->prompt_tokens + usage->completion_tokens,
-               usage->cached_tokens, usage->reasoning_tokens, usage->drafts.predicted_accepted,
-               usage->drafts.predicted_rejected);
+               usage->cached_tokens);
+    if (usage->written_tokens > 0) {
+        buf_printf(out, ",\"cache_write_tokens\":%" PRIu64, usage->written_tokens);
+    }
+    buf_printf(out,
+               ",\"audio_tokens\":0},\"completion_tokens_details\":{\"reasoning_tokens\":%" PRIu64
+               ",\"audio_tokens\":0,"
+               "\"accepted_prediction_tokens\":%" PRIu64 ",\"rejected_prediction_tokens\":%" PRIu64,
+               usage->reasoning_tokens, usage->drafts.predicted_accepted, usage->drafts.predicted_rejected);
     if (usage->drafts.accepted + usage->drafts.rejected > 0) {
         buf_printf(out, ",\"accepted_draft_tokens\":%" PRIu64 ",\"rejected_draft_tokens\":%" PRIu64,
                    usage->drafts.accepted, usage->drafts.rejected);

@@ -21,7 +21,9 @@
 struct openai_usage {
     uint64_t prompt_tokens;
     uint64_t completion_tokens;
-    uint64_t cached_tokens; /* of the prompt */
+    uint64_t cached_tokens;       /* of the prompt */
+    uint64_t written_tokens;      /* of the rest, those that were pinned, */
+    uint64_t written_long_tokens; /* and of these, for longer than five minutes */
     uint64_t reasoning_tokens;
     struct proto_draft_verdicts drafts;
 };

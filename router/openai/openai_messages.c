@@ -54,7 +54,7 @@ static bool add_part(const struct json *part, const char *at, const struct json 
         return openai_fail(error, 400, "invalid_value", param, "Invalid value: '%.64s'. Supported values are: 'text'.",
                            json_text(type) != NULL ? json_text(type) : "(none)");
     }
-    const char *const known[] = {"type", json_text(type)}; /* the member with the text is named after the type */
+    const char *const known[] = {"type", json_text(type), OPENAI_MARK_NAMES}; /* the text is named after the type */
     const struct json *value = json_get(part, known[1]);
     if (json_kind(value) != JSON_STRING) {
         (void)format_into(param, sizeof(param), "%s.%s", at, known[1]);
@@ -139,8 +139,8 @@ static bool get_string(const struct json *object, const char *name, const char *
 static bool add_call(const struct json *call, const char *at, struct json *list, struct openai_ignored *ignored,
                      struct openai_error *error)
 {
-    static const char *const known[] = {"id", "type", "function", "index"}, *const known_inside[] = {"name",
-                                                                                                     "arguments"};
+    static const char *const known[] = {"id", "type", "function", "index", OPENAI_MARK_NAMES};
+    static const char *const known_inside[] = {"name", "arguments"};
     char param[OPENAI_PARAM_MAX];
     struct bytes checked;
     if (json_kind(call) != JSON_OBJECT) {
@@ -270,7 +270,7 @@ static bool add_others(const struct json *message, enum message_role role, const
     const struct json *value;
     while (json_next(message, &iterator, &key, &value)) {
         if (bytes_equal(key, BYTES_LITERAL("role")) || bytes_equal(key, BYTES_LITERAL("content")) ||
-            json_kind(value) == JSON_NULL) {
+            openai_is_mark(key) || json_kind(value) == JSON_NULL) {
             continue;
         }
         char param[OPENAI_PARAM_MAX];

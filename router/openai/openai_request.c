@@ -121,7 +121,9 @@ static const struct field {
     {"metadata", FOR_ALL, ignored},
     {"safety_identifier", FOR_ALL, ignored},
     {"prompt_cache_key", FOR_BOTH, ignored},
-    {"prompt_cache_retention", FOR_BOTH, ignored},
+    {"prompt_cache_retention", FOR_BOTH, ignored}, /* all three by openai_marks_read */
+    {"prompt_cache_options", FOR_ALL, ignored},
+    {"cache_control", FOR_ALL, ignored},
 };
 
 static int place_of(const struct openai_request *request)
@@ -263,6 +265,7 @@ static bool check_whole(struct openai_request *request, struct openai_error *err
         !check_choices(request, error)) {
         return false;
     }
+    openai_marks_read(request);
     const struct json *options = json_get(request->root, "stream_options");
     if (json_kind(options) != JSON_NULL && !request->stream) {
         return openai_fail(error, 400, NULL, "stream_options",

@@ -18,6 +18,7 @@
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_format.h"
 #include "router/openai/openai_ignored.h"
+#include "router/openai/openai_pins.h"
 #include "router/openai/openai_sampling.h"
 #include "router/openai/openai_tools.h"
 #include "sched/fair.h"
@@ -77,6 +78,7 @@ struct openai_request {
     struct json *context;      /* chat: what the template sees: {"messages": [...], "tools", chat_template_kwargs...} */
     struct openai_tools tools; /* chat */
     struct openai_format format;
+    struct openai_marks marks;     /* of the prefixes to pin */
     struct openai_ignored ignored; /* members that nobody knows */
     bool add_generation_prompt;    /* chat: the template opens the answer; true by default */
     bool continue_final_message;   /* chat: the answer goes on with the last message */

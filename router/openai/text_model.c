@@ -1,6 +1,8 @@
 /* text_model: see text_model.h. */
 #include "router/openai/text_model.h"
 
+#include <string.h>
+
 #include "base/check.h"
 #include "base/mem.h"
 #include "router/openai/openai_truncate.h"
@@ -169,6 +171,26 @@ static bool encode_chat(const struct text_model *text, const struct openai_reque
     }
     template_result_free(&result);
     return ok;
+}
+
+void text_model_encode_before(const struct text_model *text, const struct openai_request *request, struct bytes probe,
+                              int64_t wall_s, struct ids *out)
+{
+    struct template_result result = {0};
+    struct error why = {0};
+    const uint8_t *found = render(text, request, wall_s, &result, &why) == STATUS_OK && result.text.length > 0
+                               ? memmem(result.text.data, result.text.length, probe.data, probe.length)
+                               : NULL;
+    const size_t length = found != NULL ? (size_t)(found - result.text.data) : 0;
+    size_t count = 0;
+    for (; count < result.spans_count && result.spans[count].begin < length; count++) {
+        result.spans[count].end = MIN_OF(result.spans[count].end, length);
+    }
+    if (length > 0 &&
+        text_reuse_peek(text->reuse, bytes_of(result.text.data, length), result.spans, count, out, &why) != STATUS_OK) {
+        out->count = 0;
+    }
+    template_result_free(&result);
 }
 
 /* Makes the messages uniform, as those that came with the request are. */

@@ -54,6 +54,9 @@ void text_model_drop(struct text_model *text);               /* frees it with it
  * count as well. False: *error is the client's answer. */
 bool text_model_encode(const struct text_model *text, const struct openai_request *request, size_t prompt,
                        int64_t wall_s, struct ids *out, struct openai_error *error);
+/* The ids of a chat up to where `probe` first stands in its rendered text; none if it is not there, or on any failure. */
+void text_model_encode_before(const struct text_model *text, const struct openai_request *request, struct bytes probe,
+                              int64_t wall_s, struct ids *out);
 /* For the request that is to follow this one: `added`, a JSON array of messages, joins the request's, and the ids of
  * all are kept where few of them are new. Changes the request; fails silently, since nobody waits for it. */
 void text_model_prepare(const struct text_model *text, struct openai_request *request, struct bytes added,

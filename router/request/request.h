@@ -95,8 +95,10 @@ struct request {
     uint8_t cache_key[32];
     uint8_t blocks_key[32]; /* what engines make of it and the adapter */
     struct text_model *words;
-    struct bound bound;    /* what the answers are bound to */
-    struct ids prediction; /* what the client expects them to be; lost when another router resumes them */
+    struct bound bound;      /* what the answers are bound to */
+    struct ids prediction;   /* what the client expects them to be; lost when another router resumes them */
+    struct openai_pins pins; /* likewise lost */
+    uint32_t pins_permille;  /* of a replica's pool, that its host lets pins take */
     uint64_t arrived_us;
     uint64_t target_us; /* it is late if its first token takes longer */
     uint64_t held_us;   /* since when it waits for its model to wake; 0: it never did */

@@ -293,6 +293,7 @@ struct fleet_need stream_need(struct stream *stream)
         .features = (openai_sampling_has_rules(&stream->request->asked.sampling) ? PROTO_FEATURE_RULES : 0U) |
                     (scores_of(&stream->request->asked) > 0 ? PROTO_FEATURE_SCORES : 0U) |
                     (stream->request->adapter.path != NULL ? PROTO_FEATURE_ADAPTERS : 0U),
+        .pins = stream->request->pins.count > 0,
         .cache_key = stream->request->blocks_key,
         .adapter = stream->request->adapter.path != NULL ? stream->request->adapter.digest : NULL,
         .adapter_bytes = stream->request->adapter.bytes,
@@ -338,6 +339,9 @@ struct proto_submit stream_question(const struct stream *stream)
         .grammar_space = bound->space,
         .scores = scores_of(&request->asked),
         .scores_prompt = request->asked.echo && request->asked.scores > 0,
+        .pins = (struct proto_pin *)request->pins.list, /* the answer is the same, but a kept one would pin nothing */
+        .pins_count = request->pins.count,
+        .pins_permille = request->pins.count > 0 ? request->pins_permille : 0,
     };
 }
 

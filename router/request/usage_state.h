@@ -11,6 +11,8 @@ struct stream_usage {
     bool prompt_counted;
     bool prompt_known;      /* that answer's engine said what was cached, */
     uint64_t prompt_cached; /* and it was so much */
+    /* What its engine said with the first id. The prompt's first answer has that of the one that was counted. */
+    uint64_t pinned_tokens, pinned_token_hours;
 };
 
 #endif

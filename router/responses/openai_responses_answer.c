@@ -84,10 +84,10 @@ static void write_usage(struct buf *out, const struct openai_usage *usage)
 {
     buf_printf(out,
                "{\"input_tokens\":%" PRIu64 ",\"input_tokens_details\":{\"cached_tokens\":%" PRIu64
-               ",\"cache_write_tokens\":0},\"output_tokens\":%" PRIu64
+               ",\"cache_write_tokens\":%" PRIu64 "},\"output_tokens\":%" PRIu64
                ",\"output_tokens_details\":{\"reasoning_tokens\":%" PRIu64 "},\"total_tokens\":%" PRIu64 "}",
-               usage->prompt_tokens, usage->cached_tokens, usage->completion_tokens, usage->reasoning_tokens,
-               usage->prompt_tokens + usage->completion_tokens);
+               usage->prompt_tokens, usage->cached_tokens, usage->written_tokens, usage->completion_tokens,
+               usage->reasoning_tokens, usage->prompt_tokens + usage->completion_tokens);
 }
 
 static void write_error(struct buf *out, const struct openai_error *error)

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "router/openai/openai_pins.h"
 #include "router/openai/openai_translate.h"
 #include "router/openai/openai_values.h"
 #include "router/responses/openai_responses_offer.h"
@@ -125,12 +126,14 @@ static bool put_content(struct conversation *it, struct json *message, const cha
         }
         if (json_count(content) == 1) {
             put(message, name, text);
+            openai_copy_mark(message, json_at(content, i));
             json_free(parts);
             return true;
         }
         struct json *part = json_new_object();
         put(part, "type", json_new_text(BYTES_LITERAL("text")));
         put(part, "text", text);
+        openai_copy_mark(part, json_at(content, i));
         json_push(parts, part);
     }
     put(message, name, parts);

@@ -150,6 +150,7 @@ static bool encode_prompts(const struct job *job, struct router_encoded *out)
         buf_init(&out->tokens, OPENAI_TOKENS_BYTES_MAX);
         return openai_tokens_write(action->request, action->text, &out->prompts[0], &out->tokens, &out->error);
     }
+    openai_pins_find(action->text, action->request, action->wall_s, &out->prompts[0], &out->pins);
     text_model_predict(action->text, action->request, &out->prediction);
     return bound_make(action->text, action->request, &out->prompts[0], &out->bound, &out->error);
 }

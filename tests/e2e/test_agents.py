@@ -69,7 +69,8 @@ def test_an_agent_of_the_messages_api(fleet):
             message = stream.get_final_message()
             assert stream.response.headers["x-shoal-ignored"] == "tools[2].web_search_20250305"
         assert begun.cache_read_input_tokens == message.usage.cache_read_input_tokens  # agents reckon by what comes first
-        prompts.append((begun.input_tokens + begun.cache_read_input_tokens, begun.cache_read_input_tokens))
+        prompts.append((begun.input_tokens + begun.cache_creation_input_tokens + begun.cache_read_input_tokens,
+                        begun.cache_read_input_tokens))
         goes_on = agent.take([block.to_dict() for block in message.content], work)
     assert works == [("bash", {"command": "ls -l"}), ("str_replace_based_edit_tool", EDIT)]
     assert message.content[-1].text == SCRIPTS["E"]

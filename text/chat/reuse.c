@@ -122,9 +122,9 @@ static void put_back(struct text_reuse *reuse, size_t place, struct kept *kept)
 
 /* A conversation's next turn replaces the last one; a text that only begins like another one (the same system prompt)
  * gets a copy of what they share. */
-static struct kept *take_or_copy(struct text_reuse *reuse, size_t place, struct kept *kept, size_t held)
+static struct kept *take_or_copy(struct text_reuse *reuse, size_t place, struct kept *kept, size_t held, bool may_take)
 {
-    if (held + TURN_MARKS >= kept->marks.count)
+    if (may_take && held + TURN_MARKS >= kept->marks.count)
         return kept;
     struct kept *copy = mem_new(struct kept);
     size_t ids = kept->marks.data[held - 1].ids;
@@ -139,7 +139,7 @@ static struct kept *take_or_copy(struct text_reuse *reuse, size_t place, struct 
 
 /* Takes out the kept text of which most holds, with the number of its marks that do; NULL: none does. */
 static struct kept *take_best(struct text_reuse *reuse, struct bytes text, const struct span *spans, size_t spans_count,
-                              size_t *marks)
+                              bool may_take, size_t *marks)
 {
     struct kept *best = NULL;
     size_t best_end = 0, best_place = 0;
@@ -160,7 +160,7 @@ static struct kept *take_best(struct text_reuse *reuse, struct bytes text, const
         best_place = i;
         *marks = held;
     }
-    return best == NULL ? NULL : take_or_copy(reuse, best_place, best, *marks);
+    return best == NULL ? NULL : take_or_copy(reuse, best_place, best, *marks, may_take);
 }
 
 /* Puts a text into an empty place, or that of the least recently used one. */
@@ -291,7 +291,7 @@ enum status text_prefix_reuse(struct text_reuse *reuse, struct bytes text, const
     if (!is_kept(text))
         return tokenizer_encode(reuse->tokenizer, text, TOKENIZER_SPECIALS_SPANS, spans, spans_count, out, error);
     size_t held = 0;
-    struct kept *kept = take_best(reuse, text, spans, spans_count, &held);
+    struct kept *kept = take_best(reuse, text, spans, spans_count, true, &held);
     if (kept == NULL)
         kept = mem_new(struct kept);
     if (held > 0) {
@@ -304,11 +304,27 @@ enum status text_prefix_reuse(struct text_reuse *reuse, struct bytes text, const
                : status;
 }
 
+enum status text_reuse_peek(struct text_reuse *reuse, struct bytes text, const struct span *spans, size_t spans_count,
+                            struct ids *out, struct error *error)
+{
+    size_t held = 0;
+    struct kept *copy = is_kept(text) ? take_best(reuse, text, spans, spans_count, false, &held) : NULL;
+    if (copy == NULL)
+        return tokenizer_encode(reuse->tokenizer, text, TOKENIZER_SPECIALS_SPANS, spans, spans_count, out, error);
+    copy->ids.max = MAX_OF(out->max, copy->ids.count);
+    enum status status = tokenizer_encode_on(reuse->tokenizer, text, TOKENIZER_SPECIALS_SPANS, spans, spans_count,
+                                             &copy->marks, &copy->ids, error);
+    if (status == STATUS_OK)
+        status = append(out, &copy->ids);
+    kept_free(reuse, copy);
+    return status;
+}
+
 void text_reuse_prepare(struct text_reuse *reuse, struct bytes text, const struct span *spans, size_t spans_count,
                         size_t fresh_max)
 {
     size_t held = 0;
-    struct kept *kept = is_kept(text) ? take_best(reuse, text, spans, spans_count, &held) : NULL;
+    struct kept *kept = is_kept(text) ? take_best(reuse, text, spans, spans_count, true, &held) : NULL;
     if (kept == NULL)
         return;
     if (text.length - held_end(kept, held) <= fresh_max)

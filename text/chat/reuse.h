@@ -30,6 +30,10 @@ void text_reuse_free(struct text_reuse *reuse); /* NULL is fine */
 MUST_CHECK enum status text_prefix_reuse(struct text_reuse *reuse, struct bytes text, const struct span *spans,
                                          size_t spans_count, struct ids *out, struct error *error);
 
+/* The same, but the text is not kept: it is only a part of one. */
+MUST_CHECK enum status text_reuse_peek(struct text_reuse *reuse, struct bytes text, const struct span *spans,
+                                       size_t spans_count, struct ids *out, struct error *error);
+
 /* For a text that is to come: keeps its ids, where a kept text begins like it and no more than fresh_max bytes follow.
  */
 void text_reuse_prepare(struct text_reuse *reuse, struct bytes text, const struct span *spans, size_t spans_count,

@@ -13,22 +13,13 @@ static const uint8_t engine_salt[32] = {7}, other_salt[32] = {8};
 static const uint8_t secrets[2][32] = {{1}, {2}};
 static char node_key[CURVE_TEXT_BYTES];
 
-static struct bytes prompt_text(const struct openai_request *request, size_t prompt)
-{
-    if (request->kind == OPENAI_COMPLETION || request->kind == OPENAI_EMBEDDING) {
-        return request->prompts[prompt].text;
-    }
-    const struct json *messages = json_get(request->context, "messages");
-    return json_string(json_get(json_at(messages, json_count(messages) - 1), "content"));
-}
-
 static void encode(struct lab *lab, uint64_t number, const struct openai_request *request)
 {
     struct router_encoded encoded = {.ok = true,
                                      .prompts_count = request != NULL ? openai_request_prompts(request) : 1};
     encoded.prompts = mem_new_array(struct ids, encoded.prompts_count);
     for (size_t i = 0; i < encoded.prompts_count; i++) {
-        struct bytes text = request != NULL ? prompt_text(request, i) : BYTES_LITERAL("held");
+        struct bytes text = request != NULL ? lab_prompt_text(request, i) : BYTES_LITERAL("held");
         ids_init(&encoded.prompts[i], TEXT_MODEL_IDS_MAX);
         for (size_t j = 0; j < text.length; j++) {
             assert_int_equal(ids_push(&encoded.prompts[i], text.data[j]), STATUS_OK);
@@ -37,6 +28,9 @@ static void encode(struct lab *lab, uint64_t number, const struct openai_request
     if (request != NULL && request->wish != OPENAI_WISH_ANSWER) {
         buf_init(&encoded.tokens, OPENAI_TOKENS_BYTES_MAX);
         assert_true(openai_tokens_write(request, lab->words, &encoded.prompts[0], &encoded.tokens, &encoded.error));
+    }
+    if (request != NULL && request->kind == OPENAI_COMPLETION) {
+        openai_pins_find(lab->words, request, 0, &encoded.prompts[0], &encoded.pins);
     }
     lab_step(lab, &(struct router_event){.kind = ROUTER_ENCODED, .target = number, .encoded = &encoded});
 }
@@ -321,6 +315,7 @@ void lab_view(struct lab *lab, size_t engines, uint64_t state)
                                          .price_input = LAB_PRICE_INPUT,
                                          .price_cached = LAB_PRICE_CACHED,
                                          .price_output = LAB_PRICE_OUTPUT,
+                                         .price_pinned = LAB_PRICE_PINNED,
                                          .keep_answers_s = lab->keep_s,
                                          .rest = lab->rest,
                                          .hedges = lab->hedges},
@@ -659,6 +654,8 @@ void lab_tokens_at(struct lab *lab, size_t engine, uint64_t request, uint64_t at
         .ids_count = count,
         .cached_told = lab->cached_told,
         .waited_told = lab->waited_told,
+        .pinned_tokens = lab->pinned_tokens,
+        .pinned_token_hours = lab->pinned_token_hours,
     };
     const struct proto_tokens tokens = {.epoch = lab->engines[engine].epoch, .streams = &stream, .streams_count = 1};
     lab_frame(lab, engine, PROTO_TOKENS, &tokens);

@@ -22,7 +22,8 @@ enum {
     LAB_CONTEXT = 200,
     LAB_PRICE_INPUT = 1000,
     LAB_PRICE_CACHED = 100,
-    LAB_PRICE_OUTPUT = 7000
+    LAB_PRICE_OUTPUT = 7000,
+    LAB_PRICE_PINNED = 30
 };
 
 struct lab_submit {
@@ -92,6 +93,7 @@ struct lab {
     struct router_action held_parse;
     uint64_t cached_told; /* with tokens, and */
     uint64_t waited_told;
+    uint64_t pinned_tokens, pinned_token_hours;
     size_t records;     /* prompts that were recorded, */
     char recorded[256]; /* and the last one's tenant and members */
     size_t dropped;     /* requests that were too long for the core to free */
@@ -166,6 +168,8 @@ void lab_frame(struct lab *lab, size_t engine, enum proto_opcode opcode, const v
 /* lab_words.c: a model's texts; nobody else uses them any more when they are freed. */
 struct text_model *lab_words_new(void);
 void lab_words_free(struct text_model *words);
+/* What the lab takes for a prompt: of a chat, its last message. */
+struct bytes lab_prompt_text(const struct openai_request *request, size_t prompt);
 
 /* By the leading coordinator. */
 void lab_leader_says(struct lab *lab, const struct proto_message *message);

@@ -59,3 +59,12 @@ void lab_words_free(struct text_model *words)
     mem_free(words->desc);
     mem_free(words);
 }
+
+struct bytes lab_prompt_text(const struct openai_request *request, size_t prompt)
+{
+    if (request->kind == OPENAI_COMPLETION || request->kind == OPENAI_EMBEDDING) {
+        return request->prompts[prompt].text;
+    }
+    const struct json *messages = json_get(request->context, "messages");
+    return json_string(json_get(json_at(messages, json_count(messages) - 1), "content"));
+}

@@ -19,6 +19,7 @@ static struct book_row sum(const struct lab *lab)
             sum.cached_tokens += row->cached_tokens;
             sum.output_tokens += row->output_tokens;
             sum.amount += row->amount;
+            book_row_add(&sum, &(struct book_row){.pinned_token_hours = row->pinned_token_hours});
         }
     }
     return sum;
@@ -31,8 +32,8 @@ static void assert_used(const struct lab *lab, uint64_t requests, uint64_t input
     assert_int_equal(used.input_tokens, input);
     assert_int_equal(used.cached_tokens, cached);
     assert_int_equal(used.output_tokens, output);
-    assert_int_equal(used.amount,
-                     (input - cached) * LAB_PRICE_INPUT + cached * LAB_PRICE_CACHED + output * LAB_PRICE_OUTPUT);
+    assert_int_equal(used.amount, (input - cached) * LAB_PRICE_INPUT + cached * LAB_PRICE_CACHED +
+                                      output * LAB_PRICE_OUTPUT + (uint64_t)used.pinned_token_hours * LAB_PRICE_PINNED);
 }
 
 static void an_answer_costs_what_its_usage_says(void **state)
@@ -49,6 +50,31 @@ static void an_answer_costs_what_its_usage_says(void **state)
     lab_finished(lab, 0, request, PROTO_FINISH_STOP, 3);
     assert_true(said(lab, request, "\"prompt_tokens\":4,\"completion_tokens\":3"));
     assert_used(lab, 1, 4, 3, 3);
+    lab_free(lab);
+}
+
+static void a_pin_is_charged_once_and_only_if_an_engine_made_it(void **state)
+{
+    (void)state;
+    static const char prompt[] = "a prompt of more than two blocks", members[] = "\"prompt_cache_retention\":\"24h\"";
+    struct lab *lab = lab_new(2);
+    lab->cached_told = 1;
+    uint64_t request = lab_complete(lab, prompt, members);
+    lab_tokens(lab, lab_where(lab, request), request, 0, "$"); /* an engine that does not pin */
+    assert_int_equal(sum(lab).pinned_token_hours, 0);
+    lab->pinned_tokens = 16;
+    lab->pinned_token_hours = 16 * 24;
+    request = lab_complete(lab, prompt, members);
+    lab_tokens(lab, lab_where(lab, request), request, 0, "h");
+    lab_down(lab, lab_where(lab, request));
+    lab_pass(lab, 100000);
+    lab_tokens(lab, lab_where(lab, request), request, 0, "i$");
+    lab_finished(lab, lab_where(lab, request), request, PROTO_FINISH_STOP, 0);
+    assert_true(said(lab, request, "\"cached_tokens\":0,\"cache_write_tokens\":16,"));
+    request = lab_complete(lab, prompt, ""); /* no engine can charge for what was not asked for */
+    lab_tokens(lab, lab_where(lab, request), request, 0, "h");
+    assert_int_equal(sum(lab).pinned_token_hours, 16 * 24);
+    assert_used(lab, 3, 3 * strlen(prompt), 0, 5);
     lab_free(lab);
 }
 
@@ -295,6 +321,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_answer_costs_what_its_usage_says),
+        cmocka_unit_test(a_pin_is_charged_once_and_only_if_an_engine_made_it),
         cmocka_unit_test(an_answer_that_was_kept_costs_a_cached_prompt),
         cmocka_unit_test(only_the_end_tells_of_a_stop_token_that_was_not_sent),
         cmocka_unit_test(a_resumed_stream_pays_for_new_positions_only),

@@ -34,6 +34,26 @@ static void whoever_has_less_queued_wins(void **state)
     assert_int_equal(pick(&a, &b, &need_2000), 0);
 }
 
+static size_t pick_for_pin(bool pins, uint32_t holders_streams)
+{
+    struct route_candidate both[] = {idle("m/0"), idle("m/1")};
+    both[0].others_tokens = both[1].others_tokens = both[1].cached_tokens = 1984;
+    both[0].last.pull_token_s = 1e-5;
+    both[1].queued_tokens = 1000;
+    both[1].streams = holders_streams;
+    if (pins)
+        route_prefer_pins(both, 2);
+    return route_pick(both, 2, &need_2000);
+}
+
+static void a_pinned_prompt_waits_for_its_holder_unless_that_is_far_busier(void **state)
+{
+    (void)state;
+    assert_int_equal(pick_for_pin(false, 1), 0);
+    assert_int_equal(pick_for_pin(true, 1), 1);
+    assert_int_equal(pick_for_pin(true, 5), 0);
+}
+
 static size_t pick_for_adapter(uint32_t holders_streams, uint32_t batch_streams)
 {
     struct route_candidate both[] = {idle("m/0"), idle("m/1")};
@@ -359,6 +379,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(whoever_has_less_queued_wins),
+        cmocka_unit_test(a_pinned_prompt_waits_for_its_holder_unless_that_is_far_busier),
         cmocka_unit_test(an_adapter_stays_where_it_is_until_that_replica_is_crowded),
         cmocka_unit_test(whoever_is_faster_wins),
         cmocka_unit_test(what_a_stream_costs_the_fleet_counts_twice),

@@ -285,7 +285,7 @@ static void what_nobody_knows_is_passed_over_by_name(void **state)
                      "\"cache_control\":{}}],\"annotations\":[]}]}"));
     openai_ignored_write(&request.ignored, &names);
     assert_string_equal(buf_text(&names), "num_ctx, a%0D%0Ab%3A%20c, stream_options.continuous_usage_stats, "
-                                          "messages[0].content[0].cache_control, messages[0].id");
+                                          "messages[0].id, messages[0].content[0].cache_control");
     assert_true(request.include_usage);
     assert_context("{\"messages\":[{\"role\":\"user\",\"content\":[{\"type\":\"text\",\"text\":\"hi\"}]}]}");
     openai_request_free(&request);
