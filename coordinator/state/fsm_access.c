@@ -283,32 +283,30 @@ void fsm_apply_key_revoke(struct fsm *fsm, const struct proto_cmd_key_revoke *co
     }
 }
 
-void fsm_apply_key_tier(struct fsm *fsm, const struct proto_cmd_key_tier *command, struct fsm_outcome *outcome)
+/* In every hash of a key. tier, scope: NULL leaves it as it is. */
+static void change_key(struct fsm *fsm, struct bytes named, const uint64_t *tier, const uint64_t *scope,
+                       struct fsm_outcome *outcome)
 {
     char id[FSM_NAME_MAX + 1];
-    FSM_SET(id, command->id);
+    FSM_SET(id, named);
     const struct fsm_key *key = fsm_keys_of_id(&fsm->keys, id, 0);
     if (key == NULL) {
         fsm_refuse(outcome, STATUS_NOT_FOUND, "no such key");
     }
     for (size_t i = 1; key != NULL; key = fsm_keys_of_id(&fsm->keys, id, i++)) {
         struct fsm_key changed = *key;
-        changed.tier = command->tier;
+        changed.tier = tier != NULL ? *tier : key->tier;
+        changed.scope = scope != NULL ? *scope : key->scope;
         put_key(fsm, &changed);
     }
 }
 
+void fsm_apply_key_tier(struct fsm *fsm, const struct proto_cmd_key_tier *command, struct fsm_outcome *outcome)
+{
+    change_key(fsm, command->id, &command->tier, NULL, outcome);
+}
+
 void fsm_apply_key_scope(struct fsm *fsm, const struct proto_cmd_key_scope *command, struct fsm_outcome *outcome)
 {
-    char id[FSM_NAME_MAX + 1];
-    FSM_SET(id, command->id);
-    const struct fsm_key *key = fsm_keys_of_id(&fsm->keys, id, 0);
-    if (key == NULL) {
-        fsm_refuse(outcome, STATUS_NOT_FOUND, "no such key");
-    }
-    for (size_t i = 1; key != NULL; key = fsm_keys_of_id(&fsm->keys, id, i++)) {
-        struct fsm_key changed = *key;
-        changed.scope = command->scope;
-        put_key(fsm, &changed);
-    }
+    change_key(fsm, command->id, NULL, &command->scope, outcome);
 }
