@@ -355,7 +355,7 @@ static void on_console_ask(struct shell *shell, uint64_t channel, const struct p
 
 static void on_members_ask(struct shell *shell, uint64_t channel, const struct proto_members_ask *ask)
 {
-    if (!shell->leading) {
+    if (!shell->leading || shell->fsm.coordinators_count == 0) { /* a new cluster's log names them in a moment */
         shell_answer_not_leader(shell, channel);
         return;
     }
