@@ -28,7 +28,7 @@ enum { SERVICE_STATUS_MAX = 160 };
 /* `more` is a literal that ends the help. */
 #define SERVICE_METRICS_ENTRY(type, more) \
     SERVICE_TEXT_ENTRY(type, metrics, "HOST:PORT", \
-        "Serve /metrics (for Prometheus), /health and /ready here, without authentication; " more)
+        "Serve /metrics (for Prometheus), /health and other probes here, without authentication; " more)
 /* The last rows. The levels are in the order of enum log_level. */
 #define SERVICE_LAST_ENTRIES(type) \
     {"log-level", 0, OPTS_CHOICE, offsetof(type, log_level), "info", 0, 0, "debug|info|warn|error", "LEVEL", \

@@ -214,12 +214,6 @@ static void print_metrics(void *context, struct buf *out)
     router_print_metrics(shell->router, loop_now_us(&shell->loop), out);
 }
 
-static const char *lacks_for_probe(void *context)
-{
-    const struct shell *shell = context;
-    return shell->leaving ? "stopping" : router_view_index(shell->router) == 0 ? "no view of the cluster" : NULL;
-}
-
 /* What status shows. All interfaces are nowhere that a client could dial: the host's name is, as a rule. */
 static void set_address(struct shell *shell)
 {
@@ -256,7 +250,6 @@ static enum status listen_to_clients(struct shell *shell, struct error *error)
                                          .state = shell->options.state,
                                          .context = shell,
                                          .print = print_metrics,
-                                         .lacks = lacks_for_probe,
                                          .is_refused = &shell->refused};
     const enum status status = http_listen(shell->http, error);
     if (status == STATUS_OK) {

@@ -121,7 +121,7 @@ def test_a_router_that_stays_away_is_removed_and_its_accounts_stay(cluster, tmp_
         assert join(token, tmp_path, "r2").returncode == 0
         router.start().hear("READY=1", 60)
         assert members(cluster)["router/r2"]["ephemeral"] and not members(cluster)["router/r1"]["ephemeral"]
-        assert (probe(router, "/ready"), probe(router, "/member")) == (200, 200)
+        assert probe(router, "/member") == 200
         run(client, requests_of(client, 1, max_tokens=4))
         router.process.send_signal(signal.SIGSTOP)
         try:
