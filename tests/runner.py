@@ -271,13 +271,14 @@ EXCERPTS = {
                                                  "tests/fleet/test_engine_role.py")),
     "fleet-releases": Part([RELEASE, "root of hosts", "older releases"],
                            lambda results, _: fleet(results, "tests/fleet/test_older_programs.py", "tests/fleet/test_package.py")),
+    "fleet-kubernetes": Part([RELEASE, "root of Debian 13"], lambda results, _: fleet(results, "tests/fleet/test_kubernetes.py")),
     "fleet-upgrade": Part([RELEASE, "root of hosts", "release 0.2.0"], lambda results, _: fleet(results, "tests/fleet/test_upgrade.py")),
     "debian13-quickstart": Part(["root of Debian 13"], lambda results, _: fresh_system(results, "debian", "13", "--quickstart")),
 }
 QUICK = "unit,e2e"
 # CI runs one of these for each commit, in turn. None may take more than 8 minutes on two cores, with what it must build.
 SLICES = ["long-e2e", "fleet-site", "asan-e2e:1/3", "simulations", "fleet-upgrade", "tsan", "asan-e2e:2/3", "fuzz", "fleet-units",
-          "debian13-quickstart", "asan-e2e:3/3", "fleet-releases", "tidy"]
+          "debian13-quickstart", "asan-e2e:3/3", "fleet-releases", "tidy", "fleet-kubernetes"]
 
 
 def parse_parts(text: str) -> list[tuple[str, Part, Shard]]:

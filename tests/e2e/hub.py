@@ -148,7 +148,7 @@ class Server(ThreadingHTTPServer):
     daemon_threads = True
 
     def __init__(self, hub: Hub, name: str, tls: ssl.SSLContext | None = None) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
+        super().__init__((hub.address, 0), Handler)
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_side=True)
         self.hub, self.name = hub, name
@@ -156,11 +156,12 @@ class Server(ThreadingHTTPServer):
 
     @property
     def url(self) -> str:
-        return f"http://127.0.0.1:{self.server_address[1]}"
+        return f"http://{self.hub.address}:{self.server_address[1]}"
 
 
 class Hub:
-    def __init__(self) -> None:
+    def __init__(self, address: str = "127.0.0.1") -> None:
+        self.address = address
         self.lock = threading.Lock()
         self.repos: dict[str, dict[str, bytes]] = {}
         self.blobs: dict[str, bytes] = {}

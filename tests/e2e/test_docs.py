@@ -34,6 +34,7 @@ ELSEWHERE = {
     "chaos/lab": "test_lab does, where there are namespaces",
     "chaos/fleet": "tests/fleet does, on hosts that boot",
     "cpack --config": "tests/fleet does, on hosts that boot",
+    "kubectl ": "tests/fleet/test_kubernetes.py does, with a real API server",
     "ansible-": "tests/fleet does",
     "ssh h1": "tests/fleet does",
     "# inventory.yml": "tests/fleet has such a file",

@@ -1,0 +1,107 @@
+# Routers. Each pod joins under its own name, and the leader removes it some time after it is gone.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: shoal-router
+spec:
+  replicas: 2
+  minReadySeconds: 5
+  strategy:
+    rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
+  selector:
+    matchLabels: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: router}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: router}
+      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "7492"}
+    spec:
+      terminationGracePeriodSeconds: 140 # more than --leave-s and --drain-s together
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch # otherwise each mount makes the key files group-readable, which shoal rejects
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: router}
+      containers:
+        - name: router
+          image: shoal
+          command:
+            - sh
+            - -ec
+            - |
+              trap 'exit 143' TERM
+              shoal join --if-needed --name "$POD_NAME" --out /var/lib/shoal/keys - </etc/shoal/token
+              exec shoal-router "$@"
+            - sh
+          args:
+            - --identity=/var/lib/shoal/keys/router.key
+            - --members=/var/lib/shoal/keys/members.json
+            - --state=/var/lib/shoal/router
+            - --listen=0.0.0.0:8000
+            - --advertise=http://$(POD_IP):8000
+            - --metrics=0.0.0.0:7492
+            - --leave-s=10 # until every node has taken the pod out of the Service
+            - --drain-s=120
+            - --batches-mib=0 # batches need a volume that all routers share
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+          ports:
+            - {name: http, containerPort: 8000}
+            - {name: metrics, containerPort: 7492}
+          startupProbe:
+            httpGet: {path: /health, port: metrics}
+            periodSeconds: 1
+            failureThreshold: 120
+          livenessProbe: # one that was removed while it was cut off joins again by restarting
+            httpGet: {path: /member, port: metrics}
+            timeoutSeconds: 5
+          readinessProbe:
+            httpGet: {path: /ready, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          resources:
+            requests: {cpu: "1", memory: 1Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: state, mountPath: /var/lib/shoal}
+            - {name: token, mountPath: /etc/shoal, readOnly: true}
+      volumes:
+        - {name: state, emptyDir: {}}
+        - name: token
+          secret:
+            secretName: shoal-tokens
+            items: [{key: router, path: token}]
+---
+# The API: http://shoal:8000/v1
+apiVersion: v1
+kind: Service
+metadata:
+  name: shoal
+spec:
+  selector: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: router}
+  ports:
+    - {name: http, port: 8000, targetPort: http}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: shoal-router
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: router}

@@ -1,0 +1,17 @@
+# An overlay to copy: it names your image and your models. See docs/guides/kubernetes.md.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: shoal
+resources:
+  - namespace.yaml
+  - ../base
+components:
+  - ../components/apply
+  # - ../components/gpu
+  # - ../components/keda
+images:
+  - {name: shoal, newName: registry.example/shoal, newTag: 0.3.0}
+  - {name: shoal-gpu, newName: registry.example/shoal-gpu, newTag: 0.3.0}
+configMapGenerator:
+  - name: shoal-fleet
+    files: [fleet.yaml]
