@@ -77,7 +77,7 @@ LIMITS = {
         "OPENAI_DOCUMENTS_MAX": "Documents to rerank",
         "OPENAI_OTHER_MODELS_MAX": "Fallback `models`",
         "PINS_MARKS_MAX": "Pinned prefixes of one prompt",
-        "PINS_TTL_S_MAX": "Time of a pin",
+        "PINS_TTL_S_MAX": "Seconds that a pin lasts",
         "PINS_TENANTS_MAX": "Tenants with pins on one replica",
         "OPENAI_STOPS_MAX": "Stop strings",
         "OPENAI_STOP_BYTES_MAX": "Size of a stop string",

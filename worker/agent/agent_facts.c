@@ -38,6 +38,16 @@ bool agent_is_loading(const struct agent *agent)
     return i < agent->engines_count;
 }
 
+static void tell_dropped_pins(const struct agent_engine *engine, const char *stage, const char *reason, uint64_t blocks,
+                              struct metrics *out)
+{
+    const struct metrics_label labels[] = {{"replica", engine->job.replica}, {"stage", stage}, {"reason", reason}};
+    metric_add(metrics_series(out, METRIC_COUNTER, "shoal_engine_pins_dropped_total",
+                              "KV blocks of pins that were evicted for streams, displaced by other tenants, or refused",
+                              labels, COUNT_OF(labels)),
+               (double)blocks);
+}
+
 static void tell_engine(const struct agent_engine *engine, struct metrics *out)
 {
     char stage[24];
@@ -64,19 +74,9 @@ static void tell_engine(const struct agent_engine *engine, struct metrics *out)
     metric_add(metrics_series(out, METRIC_COUNTER, "shoal_engine_tier_fetched_total",
                               "KV blocks restored from the offload tier instead of recomputed", labels, 2),
                (double)report->tier_blocks_fetched);
-    const struct {
-        const char *reason;
-        uint64_t blocks;
-    } dropped[] = {
-        {"evicted", report->pins_evicted}, {"displaced", report->pins_displaced}, {"refused", report->pins_refused}};
-    for (size_t i = 0; i < COUNT_OF(dropped); i++) {
-        const struct metrics_label with_reason[] = {labels[0], labels[1], {"reason", dropped[i].reason}};
-        metric_add(
-            metrics_series(out, METRIC_COUNTER, "shoal_engine_pins_dropped_total",
-                           "KV blocks that lost their pin early, to streams or other tenants, or were refused one",
-                           with_reason, 3),
-            (double)dropped[i].blocks);
-    }
+    tell_dropped_pins(engine, stage, "evicted", report->pins_evicted, out);
+    tell_dropped_pins(engine, stage, "displaced", report->pins_displaced, out);
+    tell_dropped_pins(engine, stage, "refused", report->pins_refused, out);
     agent_paths_tell(&engine->paths, engine->job.replica, stage, out);
 }
 

@@ -33,6 +33,7 @@ static struct proto_usage_row row(const char *tenant, const char *key, const cha
                                     .requests = 1,
                                     .input_tokens = tokens,
                                     .output_tokens = 2 * tokens,
+                                    .pinned_token_hours = 5 * tokens,
                                     .amount = 3 * tokens};
 }
 
@@ -55,6 +56,7 @@ static uint64_t sum_of(const struct fsm *fsm)
     for (size_t i = 0; i < fsm->usage_count; i++) {
         sum += fsm->usage[i]->input_tokens;
         assert_int_equal(fsm->usage[i]->amount, 3 * fsm->usage[i]->input_tokens);
+        assert_int_equal(fsm->usage[i]->pinned_token_hours, 5 * fsm->usage[i]->input_tokens);
     }
     return sum;
 }
