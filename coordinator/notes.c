@@ -364,11 +364,16 @@ static void add_access(struct note *note, uint64_t role, uint64_t access)
 }
 
 /* Names the journals whose leases stay held, for `shoal budget release`. */
-static void describe_expiry(struct note *note, const struct fsm *fsm, struct bytes key)
+static void describe_expiry(struct note *note, const struct fsm *fsm, const struct proto_cmd_member_expire *command)
 {
+    const struct bytes key = command->key;
     const struct fsm_member *member = key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(fsm, key.data) : NULL;
     begin(note, "member.expire", "", bytes_of_text(member != NULL ? member->name : ""));
-    add_number(note, "silent_s", member != NULL ? member->ephemeral_s : 0);
+    if (command->has_left) {
+        add_text(note, "reason", BYTES_LITERAL("stopped"));
+    } else {
+        add_number(note, "silent_s", member != NULL ? member->ephemeral_s : 0);
+    }
     for (size_t i = 0; member != NULL && member->role == PROTO_MEMBER_ROUTER && i < fsm->ledgers.count; i++) {
         const struct fsm_ledger *ledger = FSM_AT(fsm->ledgers, fsm_ledger, i);
         if (strcmp(ledger->router, fsm_member_name(member)) == 0 && fsm_ledger_holds(fsm, ledger)) {
@@ -432,7 +437,7 @@ static void describe_member(struct note *note, const struct fsm *fsm, const stru
         break;
     }
     case PROTO_CMD_MEMBER_EXPIRE:
-        describe_expiry(note, fsm, any->cmd_member_expire.key);
+        describe_expiry(note, fsm, &any->cmd_member_expire);
         break;
     case PROTO_CMD_TOKEN_PUT:
         describe_token_put(note, &any->cmd_token_put);

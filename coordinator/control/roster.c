@@ -71,6 +71,7 @@ static void remember_heard(struct roster *roster, const struct roster *before)
         const struct roster_member *known = roster_find(before, roster->list[i].key);
         roster->list[i].heard_us = known != NULL ? known->heard_us : 0;
         roster->list[i].listed_us = known != NULL ? known->listed_us : 0;
+        roster->list[i].is_leaving = known != NULL && known->is_leaving;
     }
 }
 
@@ -147,6 +148,14 @@ void roster_hear(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], 
     }
 }
 
+void roster_hear_leaving(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], bool is_leaving)
+{
+    const struct roster_member *member = roster_find(roster, key);
+    if (member != NULL) {
+        roster->list[member - roster->list].is_leaving = is_leaving;
+    }
+}
+
 void roster_slept(struct roster *roster, uint64_t slept_us)
 {
     for (size_t i = 0; i < roster->count; i++) {
@@ -193,7 +202,8 @@ const struct roster_member *roster_expired(struct roster *roster, const struct f
         const struct roster_member *former = member->is_rotated ? roster_find(roster, member->former_key) : NULL;
         const uint64_t heard_us = MAX_OF(member->heard_us, former != NULL ? former->heard_us : 0);
         const uint64_t known_us = MAX_OF(member->listed_us, since_us);
-        if (expired == NULL && now_us >= MAX_OF(heard_us, known_us) + member->ephemeral_s * 1000000) {
+        const uint64_t silence_us = member->is_leaving ? ROSTER_LEFT_US : member->ephemeral_s * 1000000;
+        if (expired == NULL && now_us >= MAX_OF(heard_us, known_us) + silence_us) {
             expired = member;
         }
     }

@@ -10,7 +10,7 @@
 
 #include "coordinator/state/fsm.h"
 
-enum { ROSTER_SILENT_US = 5000000 };
+enum { ROSTER_SILENT_US = 5000000, ROSTER_LEFT_US = 2000000 };
 
 struct roster_member {
     enum proto_member_role role;
@@ -23,6 +23,7 @@ struct roster_member {
     uint8_t former_key[FSM_CURVE_KEY_BYTES];
     uint64_t heard_us; /* its program spoke with this key; 0: it did not */
     uint64_t ephemeral_s;
+    bool is_leaving;    /* a router said so last */
     uint64_t listed_us; /* when roster_expired first saw it: silence counts from then on */
 };
 
@@ -43,12 +44,13 @@ void roster_follow(struct roster *roster, const struct fsm *fsm);
 void roster_warn(const struct roster *roster, char *out, size_t out_size);
 /* Its program spoke. */
 void roster_hear(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], uint64_t now_us);
+void roster_hear_leaving(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], bool is_leaving);
 /* We stood still for so long, and nobody was silent. */
 void roster_slept(struct roster *roster, uint64_t slept_us);
 /* A former key that nobody needs any more; NULL: there is none. since_us: we can judge silence from then on. */
 const struct roster_member *roster_settled(const struct roster *roster, uint64_t since_us, uint64_t now_us);
 /* An ephemeral member that has been silent for its time; NULL: there is none. A node that sleeps or is in maintenance is not
- * silent. since_us: as above. */
+ * silent. A router that was leaving has only ROSTER_LEFT_US, since commands wait for every router. since_us: as above. */
 const struct roster_member *roster_expired(struct roster *roster, const struct fsm *fsm, uint64_t since_us,
                                            uint64_t now_us);
 const struct roster_member *roster_find(const struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES]);

@@ -204,7 +204,8 @@ static void expire_member(struct shell *shell)
                   log_quoted(member->name), ledger->name);
         }
     }
-    const struct proto_cmd_member_expire command = {.key = bytes_of(member->key, sizeof(member->key))};
+    const struct proto_cmd_member_expire command = {.key = bytes_of(member->key, sizeof(member->key)),
+                                                    .has_left = member->is_leaving};
     propose_upkeep(shell, PROTO_CMD_MEMBER_EXPIRE, &command);
 }
 

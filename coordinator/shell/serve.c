@@ -244,6 +244,7 @@ static void on_view_ask(struct shell *shell, const struct member *from, uint64_t
         return;
     }
     shell_hear_incarnation(shell, ask->incarnation);
+    roster_hear_leaving(&shell->roster, from->public_key, ask->is_leaving && shell->leading);
     const uint64_t view_index = ask->incarnation == fsm->incarnation ? ask->index : 0; /* another history's numbers */
     if (control_router_report(&shell->control, &ask->router, view_index, now_us) != STATUS_OK) {
         LOG_W("shell", "router_not_listed", "reason=limit_or_name");

@@ -289,6 +289,7 @@ void links_ask_coordinators(struct shell *shell)
                    .warning = bytes_of_text(warning)},
         .sequence = now_us,
         .wants_routers = router_wants_routers(shell->router),
+        .is_leaving = shell->leaving && !shell->succeeded,
     };
     struct proto_model_traffic traffic[CAPACITY_MODELS];
     router_report_traffic(shell->router, traffic, &ask.router);

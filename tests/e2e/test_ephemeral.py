@@ -11,7 +11,7 @@ import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
 from tests.e2e.fleet import free_port
-from tests.e2e.services import Service
+from tests.e2e.services import Host, Service
 from tests.e2e.streams import requests_of, run, until
 
 
@@ -137,3 +137,30 @@ def test_a_router_that_stays_away_is_removed_and_its_accounts_stay(cluster, tmp_
         wait_for("its probe to pass", lambda: probe(router, "/member") == 200)
     finally:
         router.stop()
+
+
+def test_a_router_that_stops_holds_up_no_command(cluster, tmp_path):
+    assert join(create(cluster, "--role", "router", "--ephemeral", "1h"), tmp_path, "r3").returncode == 0
+    router = Service(tmp_path, "r3", identity=tmp_path / "router.key", listen=f"127.0.0.1:{free_port()}", leave_s=1)
+    try:
+        router.start().hear("READY=1", 60)
+    finally:
+        router.stop()
+    wait_for("its removal", lambda: [name for name in members(cluster) if name.startswith("router/")] == ["router/r1"], every=0.3)
+    assert ("member.expire", "router/r3", "reason=stopped") in audit(cluster)
+    cluster.shoal("key create", "--tenant", "default", "--timeout", 60)  # waits for every router
+
+
+@pytest.mark.parametrize("is_interrupted", [True, pytest.param(False, marks=pytest.mark.long)])
+def test_a_drain_without_a_leader_ends(tmp_path, is_interrupted):
+    worker = Host(tmp_path).worker
+    try:
+        worker.start("--on-term", "drain").hear("STATUS=waiting for the leader")
+        worker.process.send_signal(signal.SIGTERM)
+        worker.hear("STOPPING=1")
+        if is_interrupted:
+            worker.process.send_signal(signal.SIGINT)
+        assert worker.process.wait(60) == 0
+        assert ("why=no_leader_drains" in worker.log.read_text()) != is_interrupted
+    finally:
+        worker.stop()

@@ -22,7 +22,6 @@ class Image:
     root: Path
     environment: dict = field(default_factory=lambda: {"PATH": PATH})
     user: str = "0:0"
-    command: str = ""
 
 
 def output(*words):
@@ -65,6 +64,5 @@ def build(dockerfile, context, root):
             image.user = rest
         else:
             assert instruction == "CMD", f"{instruction} is not followed here"
-            image.command = rest
     (root / "etc/resolv.conf").write_text("nameserver 127.0.0.1\n")  # nobody: containers have /etc/hosts
     return image

@@ -212,6 +212,8 @@ def test_no_request_fails_while_every_pod_is_replaced(site):
         assert ("event=drain_over why=drained" in pod.log.read_text()) == pod.name.startswith("shoal-worker")
         assert "usage_undelivered" not in pod.log.read_text()
     assert {name: row["state"] for name, row in site.rows("node").items()} == {"shoal-worker-0": "up", "shoal-worker-1": "up"}
+    site.wait("the former routers' removal", lambda: sum(one["role"] == "router" for one in site.shoal("member ls")) == 2)
+    site.shoal("key create --tenant default")  # waits for every router
 
 
 def test_an_eviction_moves_the_replica_and_the_budget_refuses_a_second(site):
@@ -239,3 +241,9 @@ def test_bootstrap_replaces_a_coordinator_that_lost_its_volume_and_renews_the_to
     assert key() != former and not tokens & {one["id"] for one in site.shoal("token ls")}
     site.sh(steps("kubectl -n shoal delete job"))  # a new pod joins with a new token
     assert site.complete()
+
+
+def test_bootstrap_adds_coordinators(site):
+    site.sh("kubectl -n shoal scale statefulset/shoal-coordinator --replicas 5; packaging/kubernetes/bootstrap --namespace shoal")
+    site.wait("five voters", lambda: site.sh("kubectl -n shoal exec shoal-coordinator-4 -- shoal coordinator ls --timeout 60").count("votes") == 5)
+    site.wait("five ready coordinators", lambda: len(site.addresses("shoal-coordinator")) == 5)

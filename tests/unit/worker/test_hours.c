@@ -229,12 +229,29 @@ static void no_clock_makes_or_loses_time(void **state)
     assert_int_equal(sum_us, 2 * SECOND + 2 * HOURS_ROWS_MAX * HOUR_US);
 }
 
+static void an_agent_that_exits_tells_the_rest(void **state)
+{
+    (void)state;
+    struct world world;
+    begin(&world, HOUR * HOUR_US);
+    for (unsigned i = 0; i < 1000; i++) {
+        pass(&world, SECOND);
+        (void)tell(&world, true, true);
+    }
+    assert_true(world.hours_us[0] < 1000 * SECOND);
+    hours_hurry(&world.hours);
+    assert_true(hours_are_hurrying(&world.hours));
+    assert_true(tell(&world, true, true));
+    assert_false(hours_are_hurrying(&world.hours));
+    assert_int_equal(world.hours_us[0], 1000 * SECOND);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_moment_counts_once),     cmocka_unit_test(engines_share_the_time),
         cmocka_unit_test(what_is_lost_is_told_again),   cmocka_unit_test(an_agents_successor_goes_on),
-        cmocka_unit_test(no_clock_makes_or_loses_time),
+        cmocka_unit_test(no_clock_makes_or_loses_time), cmocka_unit_test(an_agent_that_exits_tells_the_rest),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

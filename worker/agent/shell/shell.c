@@ -129,7 +129,7 @@ static void on_stop(struct loop_signals *signals, int number)
     if (shell->options.on_term == SHELL_TERM_DRAIN && shell->drain_end_us == 0) {
         shell->drain_heard_us = loop_now_us(&shell->loop);
         shell->drain_end_us = shell->drain_heard_us + (uint64_t)shell->options.drain_s * 1000000;
-    } else if (!shell->stopping) { /* a second signal cuts a drain short */
+    } else if (!shell->stopping) { /* SIGINT after SIGTERM cuts a drain short */
         stop_engines(shell);
     }
 }

@@ -192,9 +192,10 @@ static void test_an_expired_member_may_come_back_and_a_removed_one_may_not(void 
     assert_int_equal(put_model(&fsm, "m", "/m", 1), STATUS_OK);
     assert_int_equal(place(&fsm, "m/1", "m", "n1", 0), STATUS_OK);
     restart(&fsm);
-    assert_int_equal(apply(&fsm, PROTO_CMD_MEMBER_EXPIRE, &(struct proto_cmd_member_expire){key_of(101)}),
+    assert_int_equal(apply(&fsm, PROTO_CMD_MEMBER_EXPIRE, &(struct proto_cmd_member_expire){.key = key_of(101)}),
                      STATUS_NOT_FOUND);
-    assert_int_equal(apply(&fsm, PROTO_CMD_MEMBER_EXPIRE, &(struct proto_cmd_member_expire){key_of(100)}), STATUS_OK);
+    assert_int_equal(apply(&fsm, PROTO_CMD_MEMBER_EXPIRE, &(struct proto_cmd_member_expire){.key = key_of(100)}),
+                     STATUS_OK);
     assert_null(fsm_member_of_key(&fsm, key_of(100).data));
     assert_null(fsm_node(&fsm, "n1"));
     assert_int_equal(fsm_replica(&fsm, "m/1")->state, PROTO_REPLICA_LOST);
