@@ -203,6 +203,17 @@ def test_an_engine_that_cannot_start_says_what_to_do(started, library, tmp_path,
 
 
 @pytest.mark.long
+def test_an_engine_that_hangs_in_the_library_is_restarted(cluster, tmp_path):
+    add(cluster, TINY.write(tmp_path, hangs=True), "--stall-s", 2)
+    assert_vectors(cluster, "m")
+    with pytest.raises(openai.APIError):
+        cluster.client.embeddings.create(model="m", input="z", timeout=1)
+    wait_for("the agent's verdict", lambda: ": hung" in cluster.shoal("logs").stdout)
+    wait_for("another engine", lambda: cluster.metric("shoal_replicas_serving") == 3)
+    assert_vectors(cluster, "m")
+
+
+@pytest.mark.long
 def test_an_agent_finds_the_library_of_a_virtual_environment(tmp_path, library, monkeypatch):
     """It leaves no telemetry, which would keep an identifier in the home."""
     for name in ("home", "venv/bin", "venv/lib/python3.11/site-packages"):

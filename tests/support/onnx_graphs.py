@@ -14,7 +14,7 @@ from tokenizers import Tokenizer
 
 TOKENIZERS = Path(__file__).parents[1] / "unit/worker/encoders"
 VOCAB, HIDDEN, CONTEXT = 57, 12, 48
-F32, I32, I64, F16 = 1, 6, 7, 10
+F32, I32, I64, BOOL, F16 = 1, 6, 7, 9, 10
 INPUTS = ("input_ids", "attention_mask", "token_type_ids", "position_ids")
 
 
@@ -42,6 +42,15 @@ def port(name, kind, *sizes):
     return message((1, name), (2, message((1, message((1, kind), (2, shape))))))
 
 
+def endless_loop():
+    """Nodes that make `counted`, a zero: at once, or never if the ids have one that is larger than 29 (the letter z)."""
+    body = message((1, node("Identity", "goes", "goes_on")), (1, node("Identity", "kept_in", "kept_out")), (2, "body"),
+                   (11, port("turn", I64)), (11, port("goes", BOOL)), (11, port("kept_in", I64)),
+                   (12, port("goes_on", BOOL)), (12, port("kept_out", I64)))
+    loop = message((1, ""), (1, "hangs"), (1, "zero"), (2, "counted"), (4, "Loop"), (5, message((1, "body"), (6, body), (20, 5))))
+    return [node("ReduceMax", "input_ids", "largest", keepdims=0), node("Greater", "largest y", "hangs"), loop]
+
+
 class TinyGraph:
     def __init__(self, seed=1, ranks=False):
         random = np.random.default_rng(seed)
@@ -64,20 +73,23 @@ class TinyGraph:
     def score(self, query, document):
         return (self.rows(query, document)[0] @ self.weights["head"]).item()
 
-    def graph(self, integers=I64, floats=F32, sizes=("batch", "tokens"), more_inputs=(), output=None, data=None):
+    def graph(self, integers=I64, floats=F32, sizes=("batch", "tokens"), more_inputs=(), output=None, data=None, hangs=False):
         """`data`: the name of a file that has the bytes of the first weights."""
-        nodes = [node("Gather", "words input_ids", "a"), node("Gather", "types token_type_ids", "b"),
-                 node("Gather", "places position_ids", "c"), node("Sum", "a b c", "x"),
-                 node("Cast", "attention_mask", "flat", to=F32), node("Unsqueeze", "flat two", "mask"),
-                 node("Mul", "x mask", "kept"), node("ReduceSum", "kept one", "sum"), node("ReduceSum", "mask one", "count"),
-                 node("Div", "sum count", "mean"), node("Add", "x mean", "mixed"), node("Tanh", "mixed", "rows"),
-                 node("Gather", "rows zero", "first", axis=1), node("MatMul", "first head", "score")]
+        nodes = endless_loop() if hangs else [node("Identity", "zero", "counted")]
+        nodes += [node("Cast", "input_ids", "wide", to=I64), node("Add", "wide counted", "ids"), node("Gather", "words ids", "a")]
+        nodes += [node("Gather", "types token_type_ids", "b"),
+                  node("Gather", "places position_ids", "c"), node("Sum", "a b c", "x"),
+                  node("Cast", "attention_mask", "flat", to=F32), node("Unsqueeze", "flat two", "mask"),
+                  node("Mul", "x mask", "kept"), node("ReduceSum", "kept one", "sum"), node("ReduceSum", "mask one", "count"),
+                  node("Div", "sum count", "mean"), node("Add", "x mean", "mixed"), node("Tanh", "mixed", "rows"),
+                  node("Gather", "rows zero", "first", axis=1), node("MatMul", "first head", "score")]
         output = output or ("logits" if self.ranks else "last_hidden_state")
         source, shape = {"logits": ("score", (sizes[0], 1)), "sentence_embedding": ("first", (sizes[0], HIDDEN))}.get(
             output, ("rows", (*sizes, HIDDEN)))
         nodes.append(node("Cast", source, output, to=floats))
         tensors = []
-        for name, array in {**self.weights, "zero": np.int64(0), "one": np.int64([1]), "two": np.int64([2])}.items():
+        constants = {"zero": np.int64(0), "one": np.int64([1]), "two": np.int64([2]), "y": np.int64(29)}
+        for name, array in {**self.weights, **constants}.items():
             place = ([(13, message((1, "location"), (2, data))), (14, 1)] if data and name == "words"
                      else [(9, array.tobytes())])
             tensors.append(message(*((1, size) for size in array.shape), (2, F32 if name in self.weights else I64),

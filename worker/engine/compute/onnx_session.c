@@ -92,9 +92,12 @@ static bool ok(const struct onnx_session *session, failure failed, struct error 
 {
     if (failed == NULL)
         return true;
-    const char *text = session->api.failure_text(failed), *cause = strstr(text, " failed:");
-    if (strncmp(text, "Load model from ", 16) == 0 && cause != NULL) /* a long path would leave no room */
-        text = cause + strlen(" failed:");
+    static const char *const preambles[] = {".onnx failed:", " FAIL : ", ".so with error: "}; /* end long paths */
+    const char *text = session->api.failure_text(failed);
+    for (size_t i = 0; i < COUNT_OF(preambles); i++) {
+        const char *found = strstr(text, preambles[i]);
+        text = found != NULL ? found + strlen(preambles[i]) : text;
+    }
     char line[280];
     (void)format_into(line, sizeof line, "%s", text + strspn(text, " "));
     for (char *at = line; *at != '\0'; at++)
