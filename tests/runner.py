@@ -95,6 +95,10 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "root of Debian 13": lambda _: [["sh", "-c", "tests/debian 13 --prepare || true"]],
     "root of Ubuntu": lambda _: [["sh", "-c", "tests/debian 24.04 --prepare || true"]],
     "ONNX Runtime": lambda _: [["sh", "-c", "tools/fetch-test-tool onnxruntime || true"]],
+    "retrieval": lambda _: [["sh", "-c", f"{command} || true"] for command in (
+        "tools/fetch-test-tool pgvector", "build/release/bin/shoal pull sentence-transformers/all-MiniLM-L6-v2",
+        "build/release/bin/shoal pull cross-encoder/ms-marco-MiniLM-L6-v2",
+        "build/release/bin/shoal pull --engine onnx Xenova/all-MiniLM-L6-v2")],
     "real servers": lambda _: [["sh", "-c", "tools/fetch-engine llama.cpp; tools/fetch-engine vllm || true"]],
 }
 
@@ -246,7 +250,7 @@ RELEASE, ASAN = "release build", "asan build"
 PARTS = {
     "unit": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-LE", "long")),
     "e2e": Part([RELEASE, "ONNX Runtime"], lambda results, shard: e2e(results, shard, "release", "-m", "not long")),
-    "long-e2e": Part([RELEASE, "ONNX Runtime"], long_e2e),
+    "long-e2e": Part([RELEASE, "ONNX Runtime", "retrieval"], long_e2e),
     "fleet": Part([RELEASE, "root of hosts", "older releases"],
                   lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
     "engines": Part([RELEASE, "real servers"], lambda results, _: engines(results, "tests/engines")),
