@@ -10,12 +10,12 @@ PostgreSQL's usual variables, such as PGHOST and PGDATABASE, name the database.
 
 import sys
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 
 import openai
 import psycopg
 
-Database = psycopg.Connection[tuple[Any, ...]]
+Database: TypeAlias = psycopg.Connection[tuple[Any, ...]]
 BATCH = 64  # paragraphs in one request
 CANDIDATES = 20  # that the vectors find
 PASSAGES = 3  # that the reranker keeps

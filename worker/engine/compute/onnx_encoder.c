@@ -164,7 +164,7 @@ enum status onnx_encoder_run(struct onnx_encoder *encoder, const struct encoder_
     CHECK(count <= ENCODER_TEXTS_MAX);
     for (size_t i = 0; i < count; i++)
         sorted[i] = &texts[i];
-    qsort((void *)sorted, count, sizeof *sorted, longer_first);
+    qsort((void *)sorted, count, sizeof(void *), longer_first);
     for (size_t done = 0; done < count;) {
         const struct rectangle rectangle = next_rectangle(encoder, sorted + done, count - done);
         const enum status status = run_rectangle(encoder, &rectangle, error);
