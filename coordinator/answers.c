@@ -439,7 +439,12 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
                                   .incarnation = fsm->incarnation,
                                   .index = fsm->index,
                                   .view_index = fsm->view_index,
+                                  .tells_level = true,
+                                  .level = fsm->level,
                                   .is_settled = control_is_settled(control, fsm)};
+    if (leader->level_held_by != NULL) {
+        answer.level_held_by = bytes_of_text(leader->level_held_by);
+    }
     size_t rows_max =
         fsm->coordinators_count + control->routers.count + fsm->nodes.count + fsm->replicas.count + FSM_STAGES_MAX;
     char lacks_spare[PLACE_REASON_MAX + 1];

@@ -24,6 +24,7 @@ struct answer_leader {
     const bool *coordinator_up;
     const struct roster *roster; /* NULL: which routers there should be isn't told */
     const struct peers *peers;   /* NULL: nor are the coordinators' disks and warnings */
+    const char *level_held_by;   /* who keeps the format level from rising; NULL: nobody */
 };
 MUST_CHECK enum status answer_status(const struct fsm *fsm, const struct control *control,
                                      const struct answer_leader *leader, uint64_t request, uint64_t now_us,

@@ -113,6 +113,55 @@ static void write_if_any(struct buf *out, const char *name, struct bytes text)
     }
 }
 
+static void write_level(struct buf *out, const struct proto_status *status)
+{
+    if (status->tells_level) {
+        buf_printf(out, ", \"format_level\": %" PRIu64, status->level);
+        write_if_any(out, "format_level_held_by", status->level_held_by);
+    }
+}
+
+static void write_row(struct buf *out, const struct proto_status_row *row)
+{
+    const struct {
+        const char *name;
+        struct bytes text;
+    } fields[] = {{"role", row->role},   {"name", row->name},     {"address", row->address}, {"state", row->state},
+                  {"model", row->model}, {"reason", row->reason}, {"detail", row->detail}};
+    buf_append_u8(out, '{');
+    for (size_t j = 0; j < COUNT_OF(fields); j++) {
+        buf_printf(out, "%s\"%s\": ", j > 0 ? ", " : "", fields[j].name);
+        json_write_string(out, fields[j].text);
+    }
+    write_if_any(out, "node", row->node);
+    if (bytes_equal(row->role, bytes_of_text("router"))) {
+        buf_printf(out, ", \"view_index\": %" PRIu64, row->view_index);
+        node_view_write_labels(out, row->labels, row->labels_count);
+    }
+    if (row->is_outdated || row->on_trial) {
+        buf_printf(out, ", \"rollout\": \"%s\"", row->on_trial ? "trial" : row->is_retired ? "retired" : "old");
+    }
+    if (row->disk.size_bytes > 0) {
+        buf_printf(out, ", \"disk_bytes\": %" PRIu64 ", \"disk_free_bytes\": %" PRIu64, row->disk.size_bytes,
+                   row->disk.free_bytes);
+    }
+    if (row->files_bytes > 0) {
+        buf_printf(out, ", \"files_done\": %" PRIu64 ", \"files_bytes\": %" PRIu64, row->files_done, row->files_bytes);
+    }
+    write_if_any(out, "files_from", row->files_from);
+    write_if_any(out, "fabric", row->fabric);
+    write_if_any(out, "kernels", row->kernels);
+    if (row->has_load && bytes_equal(row->role, bytes_of_text("replica"))) {
+        buf_append_text(out, ", \"tokens_per_s\": ");
+        json_write_number(out, row->tokens_per_s);
+    }
+    if (row->has_load) {
+        buf_printf(out, ", \"requests\": %" PRIu64 ", \"kv_percent\": ", row->requests);
+        json_write_number(out, (double)row->kv_permille / 10);
+    }
+    buf_append_u8(out, '}');
+}
+
 void show_status_json(const struct proto_status *status, FILE *to)
 {
     struct buf out;
@@ -124,6 +173,7 @@ void show_status_json(const struct proto_status *status, FILE *to)
                ", \"settled\": %s, \"lacks_spare\": ",
                status->term, status->incarnation, status->index, status->is_settled ? "true" : "false");
     json_write_string(&out, status->lacks_spare);
+    write_level(&out, status);
     write_withdrawals(&out, status);
     buf_append_text(&out, ", \"rollouts\": [");
     for (size_t i = 0; i < status->rollouts_count; i++) {
@@ -142,45 +192,8 @@ void show_status_json(const struct proto_status *status, FILE *to)
     }
     buf_append_text(&out, "], \"rows\": [");
     for (size_t i = 0; i < status->rows_count; i++) {
-        const struct proto_status_row *row = &status->rows[i];
-        const struct {
-            const char *name;
-            struct bytes text;
-        } fields[] = {{"role", row->role},   {"name", row->name},     {"address", row->address}, {"state", row->state},
-                      {"model", row->model}, {"reason", row->reason}, {"detail", row->detail}};
-        buf_append_text(&out, i > 0 ? ",\n  {" : "\n  {");
-        for (size_t j = 0; j < COUNT_OF(fields); j++) {
-            buf_printf(&out, "%s\"%s\": ", j > 0 ? ", " : "", fields[j].name);
-            json_write_string(&out, fields[j].text);
-        }
-        write_if_any(&out, "node", row->node);
-        if (bytes_equal(row->role, bytes_of_text("router"))) {
-            buf_printf(&out, ", \"view_index\": %" PRIu64, row->view_index);
-            node_view_write_labels(&out, row->labels, row->labels_count);
-        }
-        if (row->is_outdated || row->on_trial) {
-            buf_printf(&out, ", \"rollout\": \"%s\"", row->on_trial ? "trial" : row->is_retired ? "retired" : "old");
-        }
-        if (row->disk.size_bytes > 0) {
-            buf_printf(&out, ", \"disk_bytes\": %" PRIu64 ", \"disk_free_bytes\": %" PRIu64, row->disk.size_bytes,
-                       row->disk.free_bytes);
-        }
-        if (row->files_bytes > 0) {
-            buf_printf(&out, ", \"files_done\": %" PRIu64 ", \"files_bytes\": %" PRIu64, row->files_done,
-                       row->files_bytes);
-        }
-        write_if_any(&out, "files_from", row->files_from);
-        write_if_any(&out, "fabric", row->fabric);
-        write_if_any(&out, "kernels", row->kernels);
-        if (row->has_load && bytes_equal(row->role, bytes_of_text("replica"))) {
-            buf_append_text(&out, ", \"tokens_per_s\": ");
-            json_write_number(&out, row->tokens_per_s);
-        }
-        if (row->has_load) {
-            buf_printf(&out, ", \"requests\": %" PRIu64 ", \"kv_percent\": ", row->requests);
-            json_write_number(&out, (double)row->kv_permille / 10);
-        }
-        buf_append_u8(&out, '}');
+        buf_append_text(&out, i > 0 ? ",\n  " : "\n  ");
+        write_row(&out, &status->rows[i]);
     }
     buf_append_text(&out, "]}\n");
     fwrite(out.data, 1, out.length, to);

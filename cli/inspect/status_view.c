@@ -206,6 +206,16 @@ static void show_awaited(const struct proto_status *status, FILE *to)
     }
 }
 
+static void show_level(const struct proto_status *status, FILE *to)
+{
+    if (status->level_held_by.length > 0) {
+        char reason[TEXT_BYTES];
+        copy(reason, status->level_held_by);
+        fprintf(to, "\nThe upgrade is not finished, so the format level stays at %" PRIu64 ":\n  %s\n", status->level,
+                reason);
+    }
+}
+
 static void show_withdrawals(const struct proto_status *status, const struct status_look *look, FILE *to)
 {
     for (size_t i = 0; i < status->withdrawals_count; i++) {
@@ -391,6 +401,7 @@ void status_view(const struct proto_status *status, const struct status_look *lo
     show_whether_to_wait(status, to);
     show_lack_of_spare(status, to);
     show_awaited(status, to);
+    show_level(status, to);
     show_restings(status, look, to);
     show_scalings(status, look, to);
     show_adapters(status, look, to);

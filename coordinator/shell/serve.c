@@ -8,6 +8,7 @@
 #include "coordinator/answers.h"
 #include "coordinator/control/contact.h"
 #include "coordinator/control/control_rest.h"
+#include "coordinator/control/upkeep.h"
 #include "coordinator/shell/shell.h"
 #include "coordinator/state/fsm_table.h"
 
@@ -289,11 +290,14 @@ static void on_status_ask(struct shell *shell, uint64_t channel, const struct pr
             }
         }
     }
+    struct upkeep_obstacle obstacle;
+    (void)upkeep_level(&shell->fsm, &shell->control, &shell->reports, &shell->roster, now_us, &obstacle);
     struct answer_leader leader = {.name = shell->self->name,
                                    .term = replog_term(shell->replog),
                                    .coordinator_up = up,
                                    .roster = &shell->roster,
-                                   .peers = &shell->reports};
+                                   .peers = &shell->reports,
+                                   .level_held_by = obstacle.may_pass ? NULL : obstacle.text};
     struct buf frame;
     struct error error;
     buf_init(&frame, PROTO_FRAME_BYTES_MAX);

@@ -6,7 +6,6 @@ Its supervisor is the former one all the time, and starts again whatever ends fr
 
 import json
 import os
-import re
 import shutil
 import signal
 import subprocess
@@ -63,10 +62,8 @@ class Mixed(Cluster):
         return len(rows) == len(COORDINATORS) and all(row["state"] != "silent" for row in rows)
 
     def await_present_level(self):
-        """The former release may have logged a rise of its own. A rise is logged when it is proposed, so a command follows it."""
-        wait_for("level 2", lambda: any(re.search(r"event=level_rises from=\d to=2", path.read_text())
-                                        for path in self.folder.glob("logs/c*.log")), 60)
-        self.shoal("tenant add", "after-the-rise")
+        wait_for("level 2", lambda: self.status()["format_level"] == 2, 60)
+        assert "format level" not in self.shoal("status").stdout
 
     def new_routers(self, load):
         for name, url in zip(ROUTERS, self.urls(), strict=True):
@@ -184,6 +181,8 @@ def test_changes_roll_once_the_last_old_member_has_gone(tmp_path, slow_model):  
         replace("shoal-coordinator", COORDINATORS)
         replace("shoal-router", ROUTERS)
         assert "Warning" in change(900) and set(cluster.rows("replica")) == {"tiny/1", "tiny/2"}
+        wait_for("the old node to be named", lambda: "node n1 is too old" in cluster.shoal("status").stdout)
+        assert cluster.status()["format_level"] == 1
         replace("shoal-worker", NODES, signal.SIGKILL)
         cluster.await_present_level()
         cluster.lay("shoal-engine")  # the old replicas' engines are still the former release's
