@@ -71,7 +71,7 @@ def of_debian13(status, *options, **files):
     with pretending(lambda *_: status) as root:
         for name, text in files.items():
             (root / "build/debian13" / name.replace("_", ".")).write_text(text)
-        runner.debian13(results, *options)
+        runner.fresh_system(results, "debian", "13", *options)
     return counts(results)
 
 
@@ -158,7 +158,7 @@ class Choosing(unittest.TestCase):
                 shards[name.split(":")[0]].add(shard)
         for name, taken in shards.items():
             self.assertEqual(sorted(item for shard in taken for item in shard.of("abcdefghijkl")), list("abcdefghijkl"), name)
-        self.assertEqual(set(runner.PARTS) - set(shards), {"fleet", "debian13", "engines", "rdma"})  # too long for CI
+        self.assertEqual(set(runner.PARTS) - set(shards), {"fleet", "debian13", "ubuntu", "engines", "rdma"})  # too long for CI
 
     def test_paths_choose_the_tests_that_mirror_them(self):
         def chosen(*paths):
