@@ -80,6 +80,11 @@ def linter(*words: str) -> list[str]:
     return [sys.executable, "tests/lint/new_code.py", *words]
 
 
+def fetch(*tools: str) -> list[list[str]]:
+    """Ahead of their tests, which run without a network."""
+    return [["sh", "-c", f"tools/fetch-test-tool {tool} || true"] for tool in tools]
+
+
 JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "release build": lambda _: build("release"),
     "asan build": lambda _: build("asan"),
@@ -94,7 +99,8 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "release 0.2.0": lambda _: [["sh", "-c", "tests/older 0.2.0 || true"]],
     "root of Debian 13": lambda _: [["sh", "-c", "tests/debian 13 --prepare || true"]],
     "root of Ubuntu": lambda _: [["sh", "-c", "tests/debian 24.04 --prepare || true"]],
-    "ONNX Runtime": lambda _: [["sh", "-c", "tools/fetch-test-tool onnxruntime || true"]],
+    "ONNX Runtime": lambda _: fetch("onnxruntime"),
+    "clients and proxies": lambda _: fetch("nginx", "haproxy", "xds-protos", "tritonclient", "kserve", "litellm", "k6", "locust"),
     "retrieval": lambda _: [["sh", "-c", f"{command} || true"] for command in (
         "tools/fetch-test-tool pgvector", "build/release/bin/shoal pull sentence-transformers/all-MiniLM-L6-v2",
         "build/release/bin/shoal pull cross-encoder/ms-marco-MiniLM-L6-v2",
@@ -250,7 +256,7 @@ RELEASE, ASAN = "release build", "asan build"
 PARTS = {
     "unit": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-LE", "long")),
     "e2e": Part([RELEASE, "ONNX Runtime"], lambda results, shard: e2e(results, shard, "release", "-m", "not long")),
-    "long-e2e": Part([RELEASE, "ONNX Runtime", "retrieval"], long_e2e),
+    "long-e2e": Part([RELEASE, "ONNX Runtime", "clients and proxies", "retrieval"], long_e2e),
     "fleet": Part([RELEASE, "root of hosts", "older releases"],
                   lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
     "engines": Part([RELEASE, "real servers"], lambda results, _: engines(results, "tests/engines")),
