@@ -22,7 +22,7 @@ CALL = re.compile(r"metrics_(counter|gauge|histogram|series)\([^,]+,\s*(?:METRIC
                   rf'\s*[^,]+,\s*(?:{TEXT}|[^,"]+),\s*(?:"(\w+)")?')
 # These are printed without the registry, so no call names their labels.
 PRINTED_LABELS = {"shoal_replica_": ("replica",), "shoal_tokens_total": ("tenant", "model", "type"),
-                  "shoal_cost_total": ("tenant", "model"), "shoal_pinned_token_hours_total": ("tenant", "model"),
+                  "shoal_cost_total": ("tenant", "model"), "shoal_pinned_token_seconds_total": ("tenant", "model"),
                   "shoal_version_requests_total": ("model", "version"),
                   "shoal_version_signals_total": ("model", "version", "signal")}
 

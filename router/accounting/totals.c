@@ -107,12 +107,12 @@ void totals_print(const struct totals *totals, struct buf *out)
             print_tokens(out, total, "output", total->output);
         }
     }
-    buf_append_text(out, "# HELP shoal_pinned_token_hours_total time that tenants added to pinned prompts\n"
-                         "# TYPE shoal_pinned_token_hours_total counter\n");
+    buf_append_text(out, "# HELP shoal_pinned_token_seconds_total pinned tokens times the seconds that were charged\n"
+                         "# TYPE shoal_pinned_token_seconds_total counter\n");
     for (size_t i = 0; i <= TOTALS_MAX; i++) {
         if (is_shown(totals, i)) {
-            print_head(out, "shoal_pinned_token_hours_total", &totals->list[i]);
-            buf_printf(out, "} %" PRIu64 "\n", totals->list[i].pinned_hours);
+            print_head(out, "shoal_pinned_token_seconds_total", &totals->list[i]);
+            buf_printf(out, "} %" PRIu64 "\n", totals->list[i].pinned_hours * 3600);
         }
     }
     buf_append_text(out, "# HELP shoal_cost_total cost of these tokens, in the currency of the prices\n"

@@ -88,6 +88,7 @@ def test_pinned_prompts_outlast_a_flood_and_are_charged_once(cluster):
     assert pinned <= usage_of(cluster, "a", 6)["pinned_token_hours"] < 1.1 * pinned  # the renewal adds what has passed
     row = usage_of(cluster, "b", 2)
     assert row["pinned_token_hours"] == 24 * kept and Decimal(row["amount"]) == Decimal(24 * kept) / 1000
+    assert f'shoal_pinned_token_seconds_total{{tenant="b",model="{model}"}} {86400 * kept}\n' in cluster.get("/metrics")[1]
     focus = csv.DictReader(io.StringIO(cluster.shoal("cost", "-o", "focus", "--since", "1d", "--currency", "EUR").stdout))
     charge, = [line for line in focus if (line["BillingAccountId"], line["SkuId"]) == ("b", f"{model}/pinned")]
     assert (charge["PricingQuantity"], charge["PricingUnit"]) == (str(24 * kept), "Token-Hours")
