@@ -32,10 +32,10 @@ def with_tokenizer(name, folder):
     return folder
 
 
-def requests(cluster, count):
+def requests(cluster, count, max_tokens=60):
     rng = np.random.default_rng(1)
     start = rng.integers(2, 47, 40).tolist()
-    for i, request in enumerate(requests_of(cluster, count, max_tokens=60)):
+    for i, request in enumerate(requests_of(cluster, count, max_tokens=max_tokens)):
         yield {**request, "prompt": start[: 20 * (i % 3)] + rng.integers(2, 47, 1 + i % 9).tolist(), "ignore_eos": True}
 
 
@@ -48,7 +48,7 @@ def test_streams_survive_a_killed_engine(tmp_path, name):
     cluster = Cluster(tmp_path / "cluster", with_tokenizer(name, tmp_path / name), "--context", 256).up()
     try:
         cluster.ready(2)
-        undisturbed = run(cluster, requests(cluster, 40))
+        undisturbed = run(cluster, requests(cluster, 40, 200))  # these models take a millisecond for a step
         assert len(set(undisturbed.texts)) > 20
         kill_round(cluster, undisturbed, "engine")
     finally:

@@ -121,6 +121,8 @@ def test_other_engine_kinds_follow_their_load_too(tmp_path, tiny_model, kind, tw
             with Bench(cluster, "--users", 6, *lengths):
                 wait_for("a step up", lambda: scaling(cluster).get("replicas") == 2, every=0.5)
                 cluster.ready(2)
+                answered = cluster.metric("shoal_model_requests_total")
+                wait_for("answers for the six", lambda: cluster.metric("shoal_model_requests_total") >= answered + 6, every=0.5)
             wait_for("one replica", lambda: len(cluster.rows("replica")) == 1, timeout=120, every=0.5)
         wait_for("no replica", lambda: not cluster.rows("replica"), every=0.5)
         cluster.script()
