@@ -52,7 +52,7 @@ static void wrap(struct buf *message, uint8_t number)
     uint8_t inner[128];
     const size_t length = message->length;
     assert_true(length < sizeof inner);
-    memcpy(inner, message->data, length);
+    memcpy(inner, buf_text(message), length);
     buf_clear(message);
     buf_append_u8(message, (uint8_t)(number << 3 | 2));
     buf_append_u8(message, (uint8_t)length);
