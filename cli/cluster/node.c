@@ -45,12 +45,12 @@ static int node_ls(int argc, char **argv)
     return manage_run(&opts, argc, argv, &options, list_nodes);
 }
 
-/* A label that a tenant must stay within is gone only when every router knows it. */
-static enum status await_loss(struct manage *manage, const struct labels *before, const struct labels *after,
-                              struct error *error)
+/* A label that a tenant must stay within comes or goes only when every router knows it. */
+static enum status await_routers(struct manage *manage, const struct labels *before, const struct labels *after,
+                                 struct error *error)
 {
     const struct proto_wanted *wanted;
-    if (labels_have(after, before)) {
+    if (labels_have(after, before) && labels_have(before, after)) {
         return STATUS_OK;
     }
     const enum status status = manage_wanted_without_keys(manage, &wanted, error);
@@ -58,7 +58,7 @@ static enum status await_loss(struct manage *manage, const struct labels *before
         const struct bytes within = wanted->tenants[i].within;
         char label[LABEL_BYTES];
         snprintf(label, sizeof(label), "%.*s", (int)within.length, within.length > 0 ? (const char *)within.data : "");
-        if (labels_allow(before, label) && !labels_allow(after, label)) {
+        if (labels_allow(before, label) != labels_allow(after, label)) {
             return manage_tell_routers(manage, error);
         }
     }
@@ -88,7 +88,7 @@ static enum status set_labels(struct manage *manage, const struct proto_node_rep
         names[i].name = bytes_of_text(labels.list[i]);
     }
     enum status status = manage_propose(manage, PROTO_CMD_NODE_LABELS, &command, error);
-    if (status == STATUS_OK && (status = await_loss(manage, &before, &labels, error)) == STATUS_OK) {
+    if (status == STATUS_OK && (status = await_routers(manage, &before, &labels, error)) == STATUS_OK) {
         fprintf(stderr, "%s has %zu label%s\n", manage->words[0], labels.count, labels.count == 1 ? "" : "s");
     }
     return status;
