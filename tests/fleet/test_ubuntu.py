@@ -19,7 +19,9 @@ def machines(tmp_path_factory, tiny_model):  # noqa: F811
 
 def test_site_leads_from_bare_machines_to_an_answer(machines):
     assert "Ubuntu 24.04" in machines.on("h1", "cat", "/etc/os-release")
+    machines.write_inventory(GROUPS, router_labels={"region": "eu"})
     machines.play("site")
+    assert [row["labels"] for row in machines.status()["rows"] if row["role"] == "router"] == [{"region": "eu"}] * 2
     machines.make_key()
     assert [machines.ask("Once", router) for router in ROUTERS] == [8, 8]
     assert all(map(machines.has_libcurl, COORDINATORS))
