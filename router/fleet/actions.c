@@ -39,7 +39,7 @@ void router_actions_clear(struct router_actions *actions)
 
 struct bytes router_action_payload(const struct router_actions *actions, const struct router_action *action)
 {
-    return bytes_of(actions->payload.data + action->payload_begin, action->payload_length);
+    return bytes_of(buf_text(&actions->payload) + action->payload_begin, action->payload_length);
 }
 
 struct router_action *actions_open(struct router_actions *actions, enum router_action_kind kind, uint64_t target)
