@@ -393,8 +393,8 @@ static void note_return(struct control_node *heard, const struct fsm_node *known
         known->state == PROTO_NODE_DOWN && known->wish == PROTO_WISH_OPEN && known->sleep == PROTO_SLEEP_NONE;
 }
 
-/* Judges everybody that the log knows; those that went silent for good go down, once. Of a node that rests, silence means
- * nothing. One that has drained in order to exit is down once it is silent, and is no sign of a partition. */
+/* Checks the health of every node in the log, and marks a silent one as down, once. A resting node is exempt. A node that
+ * has drained before exiting is marked as down too, but does not count towards the detection of a partition. */
 static void step_health(struct control *control, const struct fsm *fsm, uint64_t now_us,
                         struct control_commands *commands)
 {
