@@ -26,6 +26,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/status.h"
+#include "grammar/options.h"
 #include "model/vocab.h"
 
 enum { GRAMMAR_SOURCE_MAX = 64 << 10, GRAMMAR_BYTES_MAX = 16 << 20, GRAMMAR_EOS_MAX = 16 };
@@ -58,17 +59,6 @@ enum grammar_kind {
     GRAMMAR_EBNF,        /* GBNF: rules, the first or `root` is the start */
     GRAMMAR_TOOLS,       /* calls of tools: grammar/schema_tools.h */
     GRAMMAR_KINDS
-};
-
-enum grammar_space {
-    GRAMMAR_SPACE_OPTIONAL, /* one space or none behind ":" and "," */
-    GRAMMAR_SPACE_COMPACT,  /* none */
-    GRAMMAR_SPACE_LINES     /* a line break and up to 16 spaces where JSON allows white space */
-};
-
-struct grammar_options {
-    enum grammar_space space;
-    bool strict; /* of JSON_SCHEMA: what can't be enforced is refused, not passed over. No other difference */
 };
 
 struct grammar;

@@ -9,7 +9,7 @@
 #define SHOAL_GRAMMAR_SCHEMA_H
 
 #include "grammar/builder.h"
-#include "grammar/grammar.h"
+#include "grammar/options.h"
 
 enum { SCHEMA_BYTES_MAX = 8 << 20, SCHEMA_NESTING_MAX = 64 };
 

@@ -7,7 +7,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "router/openai/openai_embeddings.h"
-#include "router/openai/openai_rerank.h"
+#include "router/openai/openai_ranking.h"
 #include "router/openai/openai_translate.h"
 #include "router/request/spans.h"
 #include "router/router_counts.h"

@@ -10,7 +10,6 @@
 #ifndef SHOAL_ROUTER_OPENAI_OPENAI_RERANK_H
 #define SHOAL_ROUTER_OPENAI_OPENAI_RERANK_H
 
-#include "router/openai/openai_answer.h"
 #include "router/openai/openai_request.h"
 #include "router/openai/text_model.h"
 
@@ -39,14 +38,5 @@ void openai_rerank_settle(struct openai_request *request, const struct model_des
  * the longer text loses tokens first. */
 bool openai_rerank_pair(const struct text_model *text, const struct openai_request *request, struct ids *documents,
                         struct openai_error *error);
-
-struct openai_vector {
-    const float *values;
-    size_t length;
-};
-
-/* vectors: one for each prompt. Equal scores keep the documents' order. */
-void openai_rerank_write(struct buf *out, const struct openai_request *request, const struct openai_answer *answer,
-                         const struct openai_vector *vectors, uint64_t prompt_tokens);
 
 #endif
