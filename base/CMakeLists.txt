@@ -4,8 +4,8 @@ shoal_pkg(JANSSON jansson)
 shoal_pkg(SODIUM libsodium)
 shoal_pkg(XXHASH libxxhash)
 shoal_pkg(ZLIB zlib)
-shoal_room(base LIBS Threads::Threads m ${CMAKE_DL_LIBS} PRIVATE_LIBS PkgConfig::JANSSON PkgConfig::SODIUM PkgConfig::LIBCRYPTO PkgConfig::XXHASH
-    PkgConfig::ZLIB)
+shoal_room(base FOLDERS json input os options metrics LIBS Threads::Threads m ${CMAKE_DL_LIBS}
+    PRIVATE_LIBS PkgConfig::JANSSON PkgConfig::SODIUM PkgConfig::LIBCRYPTO PkgConfig::XXHASH PkgConfig::ZLIB)
 
 include(CheckSymbolExists)
 set(CMAKE_REQUIRED_LIBRARIES PkgConfig::XXHASH)

@@ -1,7 +1,7 @@
 /* bench/report_json.c: a report as JSON; see report.h. bench/compare reads it back. What was not measured is null. */
 #include <math.h>
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/utc.h"
 #include "bench/report.h"
 

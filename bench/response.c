@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json.h"
-#include "base/terminal.h"
+#include "base/json/json.h"
+#include "base/os/terminal.h"
 
 enum { HTTP_OK = 200, HTTP_TOO_MANY = 429, HTTP_UNAVAILABLE = 503, HTTP_OVERLOADED = 529 };
 

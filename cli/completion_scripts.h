@@ -9,7 +9,7 @@
 #include <stddef.h>
 #include <stdio.h>
 
-#include "base/opts.h"
+#include "base/options/opts.h"
 
 struct completion_command {
     const char *name;       /* "status", or "model add" of the group "model" */

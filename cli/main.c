@@ -4,8 +4,8 @@
 
 #include "base/check.h"
 #include "base/log.h"
-#include "base/nearest.h"
-#include "base/terminal.h"
+#include "base/options/nearest.h"
+#include "base/os/terminal.h"
 #include "cli/common/command.h"
 #include "cli/help.h"
 

@@ -1,10 +1,11 @@
 # shoal_room(NAME sources… LIBS libs…): the static library shoal_NAME of the calling folder.
 # shoal_program(NAME sources… LIBS libs…): an executable.
-# Sources are listed by glob (CONFIGURE_DEPENDS): a room is its folder. SOURCES overrides it.
+# Sources are listed by glob (CONFIGURE_DEPENDS): a room is its folder and the subfolders in FOLDERS. SOURCES overrides it.
 function(shoal_room name)
-    cmake_parse_arguments(ARG "" "" "SOURCES;LIBS;PRIVATE_LIBS" ${ARGN})
+    cmake_parse_arguments(ARG "" "" "SOURCES;FOLDERS;LIBS;PRIVATE_LIBS" ${ARGN})
     if(NOT ARG_SOURCES)
-        file(GLOB ARG_SOURCES CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
+        list(TRANSFORM ARG_FOLDERS APPEND /*.c)
+        file(GLOB ARG_SOURCES CONFIGURE_DEPENDS *.c ${ARG_FOLDERS})
     endif()
     add_library(shoal_${name} STATIC ${ARG_SOURCES})
     target_link_libraries(shoal_${name} PUBLIC shoal_flags ${ARG_LIBS} PRIVATE ${ARG_PRIVATE_LIBS})

@@ -9,7 +9,7 @@
 #include "coordinator/control/control_power.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/settings.h"
-#include "sched/place.h"
+#include "sched/placement/place.h"
 
 enum { BUDGETS_MAX = 256 };
 

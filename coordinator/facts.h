@@ -3,7 +3,7 @@
 #ifndef SHOAL_COORDINATOR_FACTS_H
 #define SHOAL_COORDINATOR_FACTS_H
 
-#include "base/metrics.h"
+#include "base/metrics/metrics.h"
 #include "coordinator/control/scaling.h"
 #include "coordinator/state/fsm.h"
 

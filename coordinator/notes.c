@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
-#include "base/money.h"
+#include "base/input/money.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/audit.h"
 #include "proto/settings.h"

@@ -14,7 +14,7 @@
 #include <stddef.h>
 
 #include "base/bytes.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/status.h"
 
 struct checks;

@@ -5,14 +5,14 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "base/input.h"
+#include "base/input/input.h"
+#include "base/input/records.h"
+#include "base/input/tabular.h"
+#include "base/input/value.h"
 #include "base/mem.h"
-#include "base/nearest.h"
-#include "base/records.h"
-#include "base/tabular.h"
-#include "base/value.h"
+#include "base/options/nearest.h"
+#include "base/utf8.h"
 #include "eval/checks.h"
-#include "text/unicode/utf8.h"
 
 /* ---- a case's fields ---- */
 

@@ -2,8 +2,8 @@
  *
  *   {"messages": […], "max_tokens": 32, "contains": "Paris", "must": true}
  *
- * A set is JSON lines, a JSON array or CSV, in any encoding that base/input reads. The caller sends each case's request
- * to a model and brings the response back to be judged; sched/paired compares the verdicts of two models. A set does not
+ * A set is JSON lines, a JSON array or CSV, in any encoding that base/input/input reads. The caller sends each case's request
+ * to a model and brings the response back to be judged; sched/release/paired compares the verdicts of two models. A set does not
  * change once it is read, so threads may share it. Pure. */
 #ifndef SHOAL_EVAL_GOLDEN_H
 #define SHOAL_EVAL_GOLDEN_H
@@ -13,7 +13,7 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/status.h"
 
 enum { GOLDEN_BYTES_MAX = 64 << 20, GOLDEN_CASES_MAX = 100000, GOLDEN_TOKENS_DEFAULT = 256, GOLDEN_WHY_BYTES = 160 };

@@ -5,7 +5,7 @@
 #include <math.h>
 
 #include "base/check.h"
-#include "base/nearest.h"
+#include "base/options/nearest.h"
 #include "text/tokenizer/regex.h"
 
 enum { DEPTH_MAX = 256, STEPS_MAX = 1000000 };

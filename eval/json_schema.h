@@ -8,7 +8,7 @@
 
 #include <stdbool.h>
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/status.h"
 
 /* INVALID: the schema is malformed, or has a keyword that is not supported. */

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "base/module.h"
+#include "base/os/module.h"
 
 void fabric_path_fall_back(struct fabric_path *path, const char *format, ...)
 {

@@ -20,7 +20,7 @@
 #include "base/list.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/module.h"
+#include "base/os/module.h"
 #include "fabric/reader_wire.h"
 
 enum { PATIENCE_US = 30000000, PAUSE_US = 1000000, PAUSE_SHIFT_MAX = 8, STEADY_US = 60000000 };

@@ -6,13 +6,13 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "grammar/choice.h"
-#include "grammar/ebnf.h"
+#include "grammar/automaton/lock.h"
 #include "grammar/grammar.h"
-#include "grammar/lock.h"
-#include "grammar/regex.h"
-#include "grammar/schema.h"
+#include "grammar/schema/schema.h"
 #include "grammar/schema_tools.h"
+#include "grammar/syntax/choice.h"
+#include "grammar/syntax/ebnf.h"
+#include "grammar/syntax/regex.h"
 
 static const char *const kind_names[GRAMMAR_KINDS] = {
     [GRAMMAR_JSON_OBJECT] = "json_object",

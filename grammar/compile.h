@@ -2,7 +2,7 @@
 #ifndef SHOAL_GRAMMAR_COMPILE_H
 #define SHOAL_GRAMMAR_COMPILE_H
 
-#include "grammar/builder.h"
+#include "grammar/automaton/builder.h"
 #include "grammar/grammar.h"
 
 /* Root node of the outputs; 0 after a failure, which builder_status tells. */

@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/map.h"
 #include "base/mem.h"
-#include "grammar/stacks.h"
+#include "grammar/automaton/stacks.h"
 
 enum {
     SPANS_MAX = 1 << 16,

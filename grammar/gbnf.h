@@ -16,7 +16,7 @@
 
 #include "base/buf.h"
 #include "base/status.h"
-#include "grammar/machine.h"
+#include "grammar/automaton/machine.h"
 
 enum { GBNF_REPEAT_MAX = 32 }; /* xgrammar goes over the whole vocabulary for each rule of a chain */
 

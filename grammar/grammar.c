@@ -8,10 +8,10 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "grammar/builder.h"
+#include "grammar/automaton/builder.h"
+#include "grammar/automaton/lock.h"
+#include "grammar/automaton/machine.h"
 #include "grammar/gbnf.h"
-#include "grammar/lock.h"
-#include "grammar/machine.h"
 #include "grammar/mask.h"
 #include "grammar/vocab.h"
 

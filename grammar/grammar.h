@@ -26,7 +26,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/status.h"
-#include "grammar/options.h"
+#include "grammar/automaton/options.h"
 #include "model/vocab.h"
 
 enum { GRAMMAR_SOURCE_MAX = 64 << 10, GRAMMAR_BYTES_MAX = 16 << 20, GRAMMAR_EOS_MAX = 16 };

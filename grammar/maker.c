@@ -3,7 +3,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "grammar/lock.h"
+#include "grammar/automaton/lock.h"
 
 struct grammar_maker {
     const struct model_desc *desc;

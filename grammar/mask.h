@@ -9,7 +9,7 @@
 #ifndef SHOAL_GRAMMAR_MASK_H
 #define SHOAL_GRAMMAR_MASK_H
 
-#include "grammar/machine.h"
+#include "grammar/automaton/machine.h"
 #include "grammar/vocab.h"
 
 enum { MASK_BUDGET = 1 << 17, MASK_WEIGHT_LIGHT = 16 /* states up to this are free */ };

@@ -4,10 +4,10 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/mem.h"
+#include "grammar/automaton/node.h"
 #include "grammar/compile.h"
-#include "grammar/node.h"
 
 enum { TOOLS_MAX = 2048, PIECES_MAX = 32 };
 

@@ -19,11 +19,11 @@
  * "think_end" enclose thoughts that may come first, and "answer" precedes the other output; "form": "none" leaves only that.
  *
  * Arguments are an object, also where the schema doesn't say so; a tool without one takes any. strict: what its schema
- * says and can't be enforced is refused. Pure; bounded as grammar/schema is. */
+ * says and can't be enforced is refused. Pure; bounded as grammar/schema/schema is. */
 #ifndef SHOAL_GRAMMAR_SCHEMA_TOOLS_H
 #define SHOAL_GRAMMAR_SCHEMA_TOOLS_H
 
-#include "grammar/schema.h"
+#include "grammar/schema/schema.h"
 
 enum { SCHEMA_TOOLS_CALLS_MAX = 128 }; /* in one output, as text/chat/toolcall reads them */
 

@@ -12,8 +12,8 @@
 
 #include <stdatomic.h>
 
+#include "grammar/automaton/program.h"
 #include "grammar/grammar.h"
-#include "grammar/program.h"
 #include "grammar/trie.h"
 
 enum {

@@ -14,7 +14,7 @@
 
 enum { PART_ENDING = 20, PARTS_MAX = 1024 }; /* -00001-of-00003.gguf */
 
-/* What model/hf reads, and what says how an embedding model pools. */
+/* What model/formats/hf reads, and what says how an embedding model pools. */
 static const char *const known[] = {
     "config.json",
     "generation_config.json",
@@ -43,7 +43,7 @@ static const char *const known_to_others[] = {
 };
 static const char *const endings_of_others[] = {".json", ".py", ".model", ".tiktoken", ".jinja"};
 
-/* PEFT's, in the order of an adapter's digest (model/adapter.h). */
+/* PEFT's, in the order of an adapter's digest (model/formats/adapter.h). */
 static const char *const known_of_adapters[] = {"adapter_config.json", "adapter_model.safetensors"};
 
 /* By which a GGUF is chosen when nobody says which. */

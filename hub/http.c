@@ -12,8 +12,8 @@
 #include <strings.h>
 
 #include "base/check.h"
+#include "base/input/url.h"
 #include "base/mem.h"
-#include "base/url.h"
 
 enum { REDIRECTS_MAX = 10, CONNECT_S = 20 };
 

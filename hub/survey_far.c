@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/format.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/mem.h"
 #include "hub/choose.h"
 #include "hub/http.h"

@@ -1,1 +1,1 @@
-shoal_room(model LIBS shoal_base)
+shoal_room(model FOLDERS vocabulary formats LIBS shoal_base)

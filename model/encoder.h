@@ -9,7 +9,7 @@
 #ifndef SHOAL_MODEL_ENCODER_H
 #define SHOAL_MODEL_ENCODER_H
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/status.h"
 #include "model/desc.h"
 #include "model/tensors.h"

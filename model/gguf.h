@@ -67,7 +67,7 @@ bool gguf_is_array(const struct gguf_value *value, enum gguf_type element);
 /* Fills desc from the bytes of a GGUF file; they must outlive it. */
 MUST_CHECK enum status gguf_load(struct bytes file, const struct model_options *options, struct model_desc *desc,
                                  struct error *error);
-/* The tokenizer that the metadata describes (model/gguf_vocab.c). */
+/* The tokenizer that the metadata describes (model/formats/gguf_vocab.c). */
 MUST_CHECK enum status gguf_vocab_load(const struct gguf *gguf, struct model_desc *desc, struct error *error);
 
 #endif

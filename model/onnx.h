@@ -14,7 +14,7 @@
 #include <stddef.h>
 
 #include "base/buf.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/status.h"
 #include "model/desc.h"
 
@@ -33,7 +33,7 @@ MUST_CHECK enum status onnx_data_names(struct bytes graph, struct buf *names, st
 /* The same of a file. */
 MUST_CHECK enum status onnx_data_names_at(const char *path, struct buf *names, struct error *error);
 
-/* For model/hf: what config.json and tokenizer_config.json say about the model's task and limits. */
+/* For model/formats/hf: what config.json and tokenizer_config.json say about the model's task and limits. */
 MUST_CHECK enum status onnx_config(const struct json *config, const struct json *tokenizer_config,
                                    struct model_desc *desc, struct error *error);
 /* For model_open: checks that the graph at desc->path is whole, and takes its size and samples into the description. */

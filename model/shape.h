@@ -6,7 +6,7 @@
 #ifndef SHOAL_MODEL_SHAPE_H
 #define SHOAL_MODEL_SHAPE_H
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "model/gguf_write.h"
 
 /* They read the keys of desc->family, after the plain sizes and before desc_check. */

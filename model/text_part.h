@@ -8,7 +8,7 @@
 #include <stdbool.h>
 
 #include "base/bytes.h"
-#include "base/json.h"
+#include "base/json/json.h"
 
 enum { TEXT_PART_NAME_MAX = 256 };
 

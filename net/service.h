@@ -12,7 +12,7 @@
 #include <sys/socket.h>
 #include <sys/un.h>
 
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "net/loop.h"
 
 enum { SERVICE_STATUS_MAX = 160 };

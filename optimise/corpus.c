@@ -2,8 +2,8 @@
 #include "optimise/corpus.h"
 
 #include "base/check.h"
+#include "base/input/records.h"
 #include "base/mem.h"
-#include "base/records.h"
 #include "text/chat/template.h"
 
 enum { TOKENS_MIN = 4 };

@@ -8,9 +8,9 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "model/gguf_describe.h"
-#include "model/pretokenizers.h"
+#include "model/formats/gguf_describe.h"
 #include "model/roles.h"
+#include "model/vocabulary/pretokenizers.h"
 #include "optimise/job.h"
 #include "optimise/rounding.h"
 #include "text/tokenizer/regex.h"

@@ -6,7 +6,7 @@
 #define SHOAL_OPTIMISE_FORWARD_H
 
 #include "optimise/corpus.h"
-#include "worker/engine/compute/decoder.h"
+#include "worker/engine/compute/decoder/decoder.h"
 
 enum { FORWARD_LOGITS_MAX = 64 /* tokens whose logits one call returns */ };
 

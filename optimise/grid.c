@@ -6,7 +6,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/mem.h"
-#include "worker/engine/compute/cpu/half.h"
+#include "worker/engine/compute/types/half.h"
 
 enum { BLOCK = 32, TRIES = 10 /* to either side of the scale that just spans a group */ };
 

@@ -2,7 +2,7 @@
 #ifndef SHOAL_OPTIMISE_MERGE_H
 #define SHOAL_OPTIMISE_MERGE_H
 
-#include "model/adapter.h"
+#include "model/formats/adapter.h"
 
 struct merge {
     struct model_desc

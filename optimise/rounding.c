@@ -10,7 +10,7 @@
 #include "model/gguf_write.h"
 #include "model/view.h"
 #include "optimise/grid.h"
-#include "worker/engine/compute/cpu/half.h"
+#include "worker/engine/compute/types/half.h"
 
 enum { BATCH = 32 /* columns that get the earlier ones' errors in one product */ };
 

@@ -1,4 +1,4 @@
-/* student_pass: one example, forward and backward. The order of a layer is that of worker/engine/compute/layer.h.
+/* student_pass: one example, forward and backward. The order of a layer is that of worker/engine/compute/decoder/layer.h.
  *
  * Each operation stands beside its derivative. `d_x` is the loss's gradient with respect to x. What is cheap to compute
  * again (norms, the gated product, attention's probabilities) is not kept for the backward pass. */

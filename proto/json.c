@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "proto/table.h"
 
 static void write_record(struct buf *out, const struct proto_table *table, const void *object);

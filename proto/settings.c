@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/input/server_url.h"
 #include "base/mem.h"
-#include "base/server_url.h"
 #include "proto/table.h"
 
 /* A list as structs.h lays it out. */

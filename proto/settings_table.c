@@ -1,6 +1,6 @@
 /* proto/settings_table.c: the rows of settings.h, in the order of --help, `shoal export` and `shoal model show`. */
 #include "base/check.h"
-#include "base/server_url.h"
+#include "base/input/server_url.h"
 #include "proto/settings.h"
 
 /* clang-format off */

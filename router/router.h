@@ -14,10 +14,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "router/api.h"
+#include "router/core/router_events.h"
+#include "router/endpoints/api.h"
 #include "router/fleet/actions.h"
 #include "router/fleet/view.h"
-#include "router/router_events.h"
 
 struct router;
 

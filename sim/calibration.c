@@ -6,10 +6,10 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/input.h"
-#include "base/json.h"
+#include "base/input/input.h"
+#include "base/json/json.h"
 #include "base/mem.h"
-#include "sched/kv.h"
+#include "sched/engine/kv.h"
 
 enum {
     REWEIGHTINGS = 4,

@@ -81,8 +81,9 @@ struct capacity {
     double prefill_share;                           /* of the work that delays requests there */
     bool is_complete;
 
-    double whole_in_time;               /* over the whole workload with `replicas`, by sim/fluid */
-    double scaled_mean, scaled_in_time; /* under sched/scale, without spares; 0: too short or too steady to tell */
+    double whole_in_time; /* over the whole workload with `replicas`, by sim/fluid */
+    double scaled_mean,
+        scaled_in_time; /* under sched/placement/scale, without spares; 0: too short or too steady to tell */
 
     struct capacity_run runs[CAPACITY_RUNS_MAX];
     size_t runs_count;

@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "sched/scale.h"
+#include "sched/placement/scale.h"
 
 #define NOTHING         1e-9
 #define LEAVE_S         5.0

@@ -47,7 +47,7 @@ struct fluid_replica {
 
 enum fluid_policy {
     FLUID_FIXED,       /* `target` replicas */
-    FLUID_SHOAL,       /* sched/scale; it has no target */
+    FLUID_SHOAL,       /* sched/placement/scale; it has no target */
     FLUID_HPA,         /* Kubernetes' horizontal pod autoscaler, at `target` open requests a replica */
     FLUID_KNATIVE,     /* Knative's pod autoscaler, at `target` open requests a replica */
     FLUID_KNATIVE_RATE /* the same, at `target` requests a second a replica */

@@ -10,7 +10,7 @@
  *                    included, plus blocks of all that is active there; the lowest. Its routers tell each other of every
  *                    stream, which costs nothing here
  *   soonest          what is queued and what the prompt lacks, in seconds; the lowest, then by name
- *   shoal            sched/route, as shoal-router uses it
+ *   shoal            sched/routing/route, as shoal-router uses it
  *
  * A policy sees what a router would see, and nothing else. */
 #ifndef SHOAL_SIM_POLICIES_H
@@ -20,8 +20,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "sched/route.h"
-#include "sched/route_prefix.h"
+#include "sched/routing/route.h"
+#include "sched/routing/route_prefix.h"
 
 enum { SIM_REPLICAS_MAX = 256, SIM_ROUTERS_MAX = 64 };
 
@@ -71,7 +71,7 @@ struct sim_question {
 struct sim_answer {
     size_t replica;
     uint64_t cached_tokens; /* there, as far as the router knows */
-    double first_s;         /* until the first token, as sched/route predicts */
+    double first_s;         /* until the first token, as sched/routing/route predicts */
 };
 void policy_choose(enum policy policy, struct sim_router *router, const struct sim_question *question,
                    struct sim_answer *answer);

@@ -8,8 +8,8 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "sched/batch.h"
-#include "sched/hedge.h"
+#include "sched/engine/batch.h"
+#include "sched/routing/hedge.h"
 
 enum {
     SENT_BLOCKS_MAX = 1 << 23, /* of all routers on all replicas */

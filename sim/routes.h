@@ -1,6 +1,6 @@
 /* sim/routes: a trace played to a fleet that does not exist: how long requests would wait for their first token.
  *
- * Everything that decides is the product's: sched/batch in every replica, sched/route and sched/route_prefix in every
+ * Everything that decides is the product's: sched/engine/batch in every replica, sched/routing/route and sched/routing/route_prefix in every
  * router. The rest is a virtual clock and a cost model: a step takes what that says, and messages take no time. Routers
  * hear of blocks after each step, and of load when a replica becomes busy or idle, or once in report_s. One thread; the
  * same input gives the same result, always. */
@@ -44,7 +44,7 @@ struct sim_config {
     uint32_t pool_tokens; /* KV cache of a replica */
     double report_s;
     size_t pausing; /* of the replicas stand still for 2 s in each minute, one after the other; their reports go on */
-    bool hedges;    /* policy shoal: with sched/hedge */
+    bool hedges;    /* policy shoal: with sched/routing/hedge */
     const struct sim_speed *measured; /* what steps take; NULL: what the scheduler expects by `step` */
     /* Told of each request when it has ended: the times from its arrival to its first and last token, or INFINITY if it
      * was left out. False ends the simulation. May be NULL; not with hedges. */

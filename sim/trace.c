@@ -7,11 +7,11 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json.h"
+#include "base/input/records.h"
+#include "base/input/tabular.h"
+#include "base/input/value.h"
+#include "base/json/json.h"
 #include "base/mem.h"
-#include "base/records.h"
-#include "base/tabular.h"
-#include "base/value.h"
 
 enum { RECORD_BYTES_MAX = 16 << 20, FEED_BYTES = 64 << 10, PARTS_MAX = 1 << 30, LOG_HEAD_BYTES = 64 << 10 };
 

@@ -1,7 +1,7 @@
 /* sim/trace: requests as a service recorded them: when each came, how long its prompt and its answer were, and what its
  * prompt had in common with others'.
  *
- * A trace is JSON (base/records) or a table (base/tabular), with either of two sets of fields: timestamp (ms), input_length,
+ * A trace is JSON (base/input/records) or a table (base/input/tabular), with either of two sets of fields: timestamp (ms), input_length,
  * output_length and hash_ids, one for the content of each 512 tokens (Mooncake's traces); or TIMESTAMP (s), ContextTokens
  * and GeneratedTokens (Azure's), whose prompts have nothing in common. A time may also be a date, or count from 1970 in
  * ms, µs or ns. hash_lengths, if present, has the tokens of each of hash_ids. A line that is none of this is INVALID, and
@@ -46,7 +46,7 @@ struct trace_log {
     bool has_many_models; /* among those taken */
 };
 
-/* `name` is what errors call the text. The text is decoded (base/input.h). */
+/* `name` is what errors call the text. The text is decoded (base/input/input.h). */
 MUST_CHECK enum status trace_read(struct trace *trace, struct bytes text, const char *name, struct error *error);
 bool trace_is_log(struct bytes text);
 /* Takes the requests that were answered, in whole or until the client left. `model`: NULL for those of all models. */

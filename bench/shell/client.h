@@ -12,7 +12,7 @@
 #include "base/list.h"
 #include "bench/response.h"
 #include "bench/summary.h"
-#include "net/http1_client.h"
+#include "net/http/http1_client.h"
 #include "net/loop.h"
 
 struct client {

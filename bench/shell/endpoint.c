@@ -7,12 +7,12 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/input.h"
-#include "base/json.h"
+#include "base/input/input.h"
+#include "base/input/server_url.h"
+#include "base/input/url.h"
+#include "base/json/json.h"
 #include "base/mem.h"
-#include "base/server_url.h"
-#include "base/terminal.h"
-#include "base/url.h"
+#include "base/os/terminal.h"
 #include "bench/prompt.h"
 #include "bench/shell/client.h"
 

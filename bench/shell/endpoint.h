@@ -12,7 +12,7 @@
 
 #include "base/buf.h"
 #include "base/status.h"
-#include "net/http1_client.h"
+#include "net/http/http1_client.h"
 #include "sim/workload.h"
 
 /* What it points to must outlive the endpoint. */

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "bench/summary.h"
 #include "bench/units.h"
 

@@ -7,9 +7,9 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/input/value.h"
 #include "base/mem.h"
-#include "base/terminal.h"
-#include "base/value.h"
+#include "base/os/terminal.h"
 #include "bench/shell/runner.h"
 #include "cli/bench/bench_compare.h"
 #include "cli/bench/bench_view.h"

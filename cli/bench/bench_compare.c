@@ -3,7 +3,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/input.h"
+#include "base/input/input.h"
 #include "cli/bench/bench_view.h"
 #include "cli/bench/command_line.h"
 #include "cli/common/command.h"

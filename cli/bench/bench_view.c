@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/common/table.h"
 
 enum { OUTPUT_BYTES_MAX = 64 << 20 };

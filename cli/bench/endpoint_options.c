@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/input/server_url.h"
 #include "base/mem.h"
-#include "base/server_url.h"
 
 static bool is_same_server(const char *a, const char *b)
 {

@@ -2,7 +2,7 @@
 #ifndef SHOAL_CLI_BENCH_ENDPOINT_OPTIONS_H
 #define SHOAL_CLI_BENCH_ENDPOINT_OPTIONS_H
 
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "bench/shell/endpoint.h"
 #include "cli/client/home.h"
 

@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "bench/shell/runner.h"
 #include "bench/units.h"
-#include "sched/kv.h"
+#include "sched/engine/kv.h"
 
 enum {
     PROBES_MAX = 128,

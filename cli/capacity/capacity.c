@@ -9,9 +9,9 @@
 
 #include "base/check.h"
 #include "base/file.h"
+#include "base/input/value.h"
 #include "base/mem.h"
-#include "base/terminal.h"
-#include "base/value.h"
+#include "base/os/terminal.h"
 #include "cli/bench/command_line.h"
 #include "cli/bench/endpoint_options.h"
 #include "cli/capacity/calibrate.h"

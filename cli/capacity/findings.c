@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json.h"
-#include "base/terminal.h"
+#include "base/json/json.h"
+#include "base/os/terminal.h"
 #include "bench/units.h"
 #include "cli/common/table.h"
 #include "cli/common/wrap.h"

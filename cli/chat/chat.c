@@ -9,9 +9,9 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/input.h"
+#include "base/input/input.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/chat/chat.h"
 #include "cli/chat/chat_screen.h"
 #include "cli/chat/chat_terminal.h"

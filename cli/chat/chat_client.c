@@ -9,9 +9,9 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/mem.h"
-#include "base/nearest.h"
+#include "base/options/nearest.h"
 #include "cli/client/http.h"
 #include "cli/common/wrap.h"
 #include "text/chat/repetition.h"

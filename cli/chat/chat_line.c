@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/nearest.h"
-#include "base/terminal.h"
+#include "base/options/nearest.h"
+#include "base/os/terminal.h"
 
 static const struct {
     const char *name, *usage, *help;

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 
 #define DIM   "\033[2m"
 #define PLAIN "\033[22m"

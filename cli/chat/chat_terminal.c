@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/chat/chat_history.h"
 #include "cli/chat/chat_line.h"
 

@@ -19,9 +19,9 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
+#include "base/utf8.h"
 #include "cli/chat/chat_line.h"
-#include "text/unicode/utf8.h"
 
 enum { TEXT_BYTES_MAX = 4 << 20, SEARCHED_MAX = 1000, SEARCHED_CHARACTERS_MAX = 1000, PROMPT_COLUMNS = 2 };
 

@@ -7,7 +7,7 @@
 
 #include "base/clock.h"
 #include "base/file.h"
-#include "base/url.h"
+#include "base/input/url.h"
 #include "hub/http.h"
 
 enum { CONNECT_S = 5, IDLE_MS = 120000, GET_IDLE_MS = 5000, BODY_BYTES_MAX = 8 << 20, LINE_BYTES_MAX = 1024 };

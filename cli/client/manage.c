@@ -10,7 +10,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
-#include "base/nearest.h"
+#include "base/options/nearest.h"
 #include "cli/common/command.h"
 
 enum {

@@ -8,7 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "base/status.h"
 #include "cli/client/home.h"
 #include "cli/client/operator.h"

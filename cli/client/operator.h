@@ -10,7 +10,7 @@
 
 #include "base/arena.h"
 #include "base/status.h"
-#include "net/identity.h"
+#include "net/bus/identity.h"
 #include "proto/proto.h"
 
 struct operator_channel;

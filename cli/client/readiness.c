@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "sched/rollout.h"
+#include "sched/release/rollout.h"
 
 enum {
     STRAGGLERS_MAX_US = 10000000, /* what serves already doesn't wait longer for a node that doesn't come */

@@ -3,7 +3,7 @@
 #ifndef SHOAL_CLI_CLUSTER_AUDIT_JSON_H
 #define SHOAL_CLI_CLUSTER_AUDIT_JSON_H
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "proto/audit.h"
 
 void audit_json_write(const struct proto_audit_entry *entry, struct buf *out);

@@ -8,7 +8,7 @@
 #include "cli/cluster/key_file.h"
 #include "cli/common/command.h"
 #include "cli/common/json_member.h"
-#include "net/identity.h"
+#include "net/bus/identity.h"
 
 enum { OUTPUT_MAX = 4096 };
 

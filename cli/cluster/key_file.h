@@ -4,7 +4,7 @@
 
 #include <stdbool.h>
 
-#include "net/identity.h"
+#include "net/bus/identity.h"
 
 /* The pair that the file has, or a new one in a new file (*is_made). name: NULL: the file must be there. EXISTS: it is
  * somebody else's. After crypto_init. */

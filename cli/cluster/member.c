@@ -5,7 +5,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/client/manage.h"
 #include "cli/cluster/access.h"
 #include "cli/cluster/member_rotate.h"
@@ -13,7 +13,7 @@
 #include "cli/common/command.h"
 #include "cli/common/json_member.h"
 #include "cli/common/table.h"
-#include "net/identity.h"
+#include "net/bus/identity.h"
 
 enum { OUTPUT_MAX = 4 << 20, NAME_BYTES = 80 };
 

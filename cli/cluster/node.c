@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/client/manage.h"
 #include "cli/cluster/node_rest.h"
 #include "cli/cluster/node_view.h"

@@ -5,7 +5,7 @@
 
 #include "base/buf.h"
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "cli/common/amounts.h"
 #include "cli/common/json_member.h"
 #include "cli/common/money.h"

@@ -15,7 +15,7 @@
 #include "cli/common/json_member.h"
 #include "cli/common/table.h"
 #include "cli/common/times.h"
-#include "net/identity.h"
+#include "net/bus/identity.h"
 #include "proto/directory.h"
 
 enum { OUTPUT_MAX = 1 << 20, ID_BYTES = 13, ID_KEY_BYTES = 6, TEXT_BYTES = 96, TTL_MAX_S = 31536000 };

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 
 /* Where command_parse leaves the table instead of parsing, while somebody wants it. */
 static const struct opts **wanted_opts;

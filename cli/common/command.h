@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "base/status.h"
 
 enum {

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 
 static struct buf *begin_field(struct csv *csv)
 {

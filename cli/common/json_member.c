@@ -1,7 +1,7 @@
 /* cli/common/json_member.c: see json_member.h. */
 #include "cli/common/json_member.h"
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "cli/common/times.h"
 
 void json_member_text(struct buf *out, const char *key, struct bytes text)

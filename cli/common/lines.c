@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "base/records.h"
+#include "base/input/records.h"
 #include "cli/common/command.h"
 
 enum { READ_BYTES = 64 << 10 };

@@ -3,12 +3,12 @@
  * An answer is {"id": …, what the handler writes}, in the order of the lines; output is flushed whenever no whole line
  * waits any more, so a program may write one line and read its answer. A line that is no JSON object, or that the
  * handler refuses, is answered {"id", "error": "line N: …"} and makes the exit code 1 in the end. What people give
- * instead of lines is read, too: base/records. */
+ * instead of lines is read, too: base/input/records. */
 #ifndef SHOAL_CLI_COMMON_LINES_H
 #define SHOAL_CLI_COMMON_LINES_H
 
 #include "base/buf.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/status.h"
 
 enum { LINES_LINE_BYTES_MAX = 64 << 20, LINES_OUTPUT_BYTES_MAX = 512 << 20 };

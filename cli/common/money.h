@@ -1,10 +1,10 @@
-/* cli/common/money: reads prices and amounts of money as operators write them. base/money.h writes them. */
+/* cli/common/money: reads prices and amounts of money as operators write them. base/input/money.h writes them. */
 #ifndef SHOAL_CLI_COMMON_MONEY_H
 #define SHOAL_CLI_COMMON_MONEY_H
 
 #include <stdint.h>
 
-#include "base/money.h"
+#include "base/input/money.h"
 #include "base/status.h"
 
 enum {

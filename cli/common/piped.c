@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
-#include "base/input.h"
+#include "base/input/input.h"
 #include "base/mem.h"
 #include "cli/common/lines.h"
 

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "base/input.h"
+#include "base/input/input.h"
 
 static bool is_plain(const char *word)
 {

@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/fill.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 
 enum { NOTE_INDENT = 4, FIRST_COLUMN_MIN = 12, COLUMN_MIN = 8, ANY_WIDTH = 1 << 20 };
 

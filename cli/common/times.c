@@ -5,7 +5,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/value.h"
+#include "base/input/value.h"
 
 static const uint64_t LENGTH_MAX_S = 100ull * 365 * 86400;
 

@@ -9,7 +9,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 
 enum { FIRST_MS = 500, COLUMNS_MAX = 60, FEW_TOKENS = 200 };
 

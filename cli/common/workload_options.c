@@ -10,10 +10,10 @@
 
 #include "base/check.h"
 #include "base/file.h"
-#include "base/gzip.h"
-#include "base/input.h"
+#include "base/input/gzip.h"
+#include "base/input/input.h"
+#include "base/input/value.h"
 #include "base/mem.h"
-#include "base/value.h"
 #include "cli/common/lines.h"
 #include "sim/servegen.h"
 

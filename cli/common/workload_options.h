@@ -6,7 +6,7 @@
 #ifndef SHOAL_CLI_COMMON_WORKLOAD_OPTIONS_H
 #define SHOAL_CLI_COMMON_WORKLOAD_OPTIONS_H
 
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "sim/workload.h"
 
 /* NULL or 0: not given. */

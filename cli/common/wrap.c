@@ -2,9 +2,9 @@
 #include "cli/common/wrap.h"
 
 #include "base/check.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
+#include "base/utf8.h"
 #include "text/unicode/unicode.h"
-#include "text/unicode/utf8.h"
 
 enum { WORD_BYTES_MAX = 64 << 10, TAB_COLUMNS = 8 };
 

@@ -10,8 +10,8 @@
 #include "base/mem.h"
 #include "cli/client/home.h"
 #include "cli/client/operator.h"
-#include "net/bus.h"
-#include "net/identity.h"
+#include "net/bus/bus.h"
+#include "net/bus/identity.h"
 #include "net/loop.h"
 
 enum { ARENA_BYTES = 4 << 20, QUEUE_MAX = 16 };

@@ -7,7 +7,7 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/client/home.h"
 #include "cli/common/command.h"
 #include "cli/inspect/log_files.h"

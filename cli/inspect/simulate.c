@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/common/command.h"
 #include "cli/common/workload_options.h"
 #include "cli/inspect/simulate.h"

@@ -7,8 +7,8 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/terminal.h"
-#include "base/value.h"
+#include "base/input/value.h"
+#include "base/os/terminal.h"
 #include "cli/common/command.h"
 #include "cli/common/workload_options.h"
 #include "cli/inspect/simulate.h"

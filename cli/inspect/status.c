@@ -6,9 +6,9 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/client/home.h"
 #include "cli/client/operator.h"
 #include "cli/cluster/node_view.h"

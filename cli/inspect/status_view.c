@@ -7,7 +7,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/fill.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/common/disk_space.h"
 #include "cli/common/table.h"
 #include "cli/common/times.h"

@@ -4,7 +4,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/common/command.h"
 #include "cli/common/workload_options.h"
 #include "sim/profile.h"

@@ -10,7 +10,7 @@
 #include "base/crypto.h"
 #include "base/file.h"
 #include "base/mem.h"
-#include "base/nearest.h"
+#include "base/options/nearest.h"
 #include "cli/common/command.h"
 #include "cli/local/pull_watch.h"
 #include "hub/cache.h"

@@ -9,7 +9,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/common/amounts.h"
 
 enum { REDRAW_US = 100000, STILL_US = 300000, RATE_US = 3000000, WIDTH = 80 };

@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/input.h"
+#include "base/input/input.h"
 #include "base/mem.h"
 #include "cli/common/command.h"
 #include "cli/common/lines.h"

@@ -7,9 +7,9 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
+#include "base/input/value.h"
 #include "base/mem.h"
-#include "base/nearest.h"
-#include "base/value.h"
+#include "base/options/nearest.h"
 #include "cli/client/key_secret.h"
 #include "proto/allowance.h"
 

@@ -4,7 +4,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/nearest.h"
+#include "base/options/nearest.h"
 #include "cli/client/manage.h"
 #include "cli/manifest/manifest_changes.h"
 

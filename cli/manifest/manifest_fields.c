@@ -7,9 +7,9 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
-#include "base/json.h"
-#include "base/url.h"
-#include "base/value.h"
+#include "base/input/url.h"
+#include "base/input/value.h"
+#include "base/json/json.h"
 #include "cli/common/times.h"
 #include "cli/models/served.h"
 #include "hub/supply.h"

@@ -16,8 +16,8 @@
 #include "cli/manifest/manifest_yaml.h"
 #include "cli/tenants/budget_view.h"
 #include "proto/settings.h"
-#include "sched/purse.h"
-#include "sched/share.h"
+#include "sched/quota/purse.h"
+#include "sched/quota/share.h"
 
 /* MANIFEST_DEFAULTS: one thing, for all tenants and keys that say nothing else. It is there when it has something to say. So is a
  * MANIFEST_ALLOWANCE: what a tenant or a key may use of one model. */

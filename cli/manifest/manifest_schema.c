@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "cli/manifest/manifest_fields.h"
 
 enum { SCHEMA_BYTES_MAX = 1 << 20 };

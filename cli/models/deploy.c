@@ -1,17 +1,17 @@
-/* cli/models/deploy: `shoal deploy`: changes a model by a rollout (sched/rollout.h), shows it, and steers it. */
+/* cli/models/deploy: `shoal deploy`: changes a model by a rollout (sched/release/rollout.h), shows it, and steers it. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/client/readiness.h"
 #include "cli/common/command.h"
 #include "cli/models/model.h"
 #include "cli/models/rolling.h"
 #include "cli/models/rollout_view.h"
 #include "cli/models/rollout_watch.h"
-#include "sched/rollout.h"
+#include "sched/release/rollout.h"
 
 enum { OUTPUT_MAX = 64 << 20 };
 

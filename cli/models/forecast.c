@@ -15,8 +15,8 @@
 #include "proto/policy.h"
 #include "proto/settings.h"
 #include "sched/labels.h"
-#include "sched/place.h"
-#include "sched/rollout.h"
+#include "sched/placement/place.h"
+#include "sched/release/rollout.h"
 
 enum { ARENA_BYTES = 256 << 20, ACTIONS_MAX = 64, STEPS_MAX = 16384, RECORDS_MAX = 32768 };
 

@@ -1,4 +1,4 @@
-/* cli/models/forecast: where replicas will run once changes are made: what the leader's placement (sched/place) decides, run
+/* cli/models/forecast: where replicas will run once changes are made: what the leader's placement (sched/placement/place) decides, run
  * ahead until it has nothing to do; which files have to be fetched for that; and what an operator should know first. Holds as
  * long as nodes stay as they are. Pure. */
 #ifndef SHOAL_CLI_MODELS_FORECAST_H
@@ -7,7 +7,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "proto/proto.h"
-#include "sched/place.h"
+#include "sched/placement/place.h"
 
 enum { FORECAST_WARNINGS_MAX = 64 };
 

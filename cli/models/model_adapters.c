@@ -4,7 +4,7 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/mem.h"
-#include "model/adapter.h"
+#include "model/formats/adapter.h"
 #include "proto/settings.h"
 
 static char *path_of(const struct proto_view_model *model)

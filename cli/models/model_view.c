@@ -7,9 +7,9 @@
 
 #include "base/buf.h"
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/common/amounts.h"
 #include "cli/common/json_member.h"
 #include "cli/common/table.h"

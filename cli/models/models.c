@@ -5,7 +5,7 @@
 
 #include "base/buf.h"
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/mem.h"
 #include "cli/client/home.h"
 #include "cli/client/operator.h"

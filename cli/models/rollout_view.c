@@ -5,10 +5,10 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json.h"
-#include "base/terminal.h"
+#include "base/json/json.h"
+#include "base/os/terminal.h"
 #include "cli/common/json_member.h"
-#include "sched/rollout.h"
+#include "sched/release/rollout.h"
 
 enum { LINE_BYTES = 2048, DETAIL_COLUMN = 25, DETAIL_WIDTH_MIN = 12 };
 

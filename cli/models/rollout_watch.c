@@ -7,10 +7,10 @@
 
 #include "base/clock.h"
 #include "base/hash.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/client/readiness.h"
 #include "cli/models/rollout_view.h"
-#include "sched/rollout.h"
+#include "sched/release/rollout.h"
 
 enum { LOOK_MS = 200, PROGRESS_US = 10000000, LEADER_US = 60000000, LINE_BYTES = 2048 };
 

@@ -8,15 +8,15 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/input/value.h"
 #include "base/mem.h"
-#include "base/value.h"
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
 #include "cli/common/layout.h"
 #include "cli/local/pull.h"
+#include "sched/engine/pins.h"
 #include "sched/labels.h"
-#include "sched/pins.h"
-#include "sched/rollout.h"
+#include "sched/release/rollout.h"
 
 enum { COMMANDS_MAX = 4, OWN_ENTRIES_MAX = 32, HELP_BYTES = 512 };
 

@@ -7,7 +7,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "base/status.h"
 #include "proto/settings.h"
 

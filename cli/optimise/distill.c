@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/client/home.h"
 #include "cli/common/amounts.h"
 #include "cli/common/command.h"

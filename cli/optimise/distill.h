@@ -7,7 +7,7 @@
 #ifndef SHOAL_CLI_OPTIMISE_DISTILL_H
 #define SHOAL_CLI_OPTIMISE_DISTILL_H
 
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "cli/optimise/prompts.h"
 #include "optimise/teacher.h"
 #include "router/openai/text_model.h"

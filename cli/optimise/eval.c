@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/file.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/client/home.h"
 #include "cli/common/command.h"
 #include "cli/common/layout.h"

@@ -5,13 +5,13 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
+#include "base/utf8.h"
 #include "cli/common/wrap.h"
 #include "cli/optimise/eval.h"
 #include "router/openai/openai_request.h"
-#include "sched/paired.h"
+#include "sched/release/paired.h"
 #include "text/unicode/unicode.h"
-#include "text/unicode/utf8.h"
 
 enum { WIDTH_DEFAULT = 100, WIDTH_MIN = 40, WIDTH_MAX = 160, QUESTION_LINES = 2, ANSWER_LINES = 6, MUSTS_NAMED = 8 };
 

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "base/input.h"
+#include "base/input/input.h"
 #include "base/mem.h"
 #include "cli/optimise/eval.h"
 #include "cli/optimise/figures.h"

@@ -3,8 +3,8 @@
 
 #include <stdio.h>
 
-#include "base/json.h"
-#include "base/terminal.h"
+#include "base/json/json.h"
+#include "base/os/terminal.h"
 #include "cli/common/amounts.h"
 #include "cli/common/table.h"
 

@@ -5,8 +5,8 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/input/records.h"
 #include "base/mem.h"
-#include "base/records.h"
 
 /* What a chat's template reads besides the messages. */
 static const char *const CHAT_MEMBERS[] = {"tools", "chat_template_kwargs", "reasoning_effort"};

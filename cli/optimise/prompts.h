@@ -9,7 +9,7 @@
 #ifndef SHOAL_CLI_OPTIMISE_PROMPTS_H
 #define SHOAL_CLI_OPTIMISE_PROMPTS_H
 
-#include "base/json.h"
+#include "base/json/json.h"
 
 enum { PROMPTS_FILE_BYTES_MAX = 256 << 20, PROMPTS_MAX = 1000000 };
 

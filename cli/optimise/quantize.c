@@ -6,10 +6,10 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/host_memory.h"
-#include "base/input.h"
+#include "base/input/input.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/host_memory.h"
+#include "base/os/terminal.h"
 #include "cli/common/amounts.h"
 #include "cli/common/command.h"
 #include "cli/local/pull.h"

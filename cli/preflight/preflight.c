@@ -10,10 +10,10 @@
 
 #include "base/check.h"
 #include "base/file.h"
-#include "base/host_memory.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/os/host_memory.h"
+#include "base/os/terminal.h"
 #include "cli/client/home.h"
 #include "cli/common/command.h"
 #include "cli/common/table.h"

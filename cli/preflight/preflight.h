@@ -13,7 +13,7 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#include "base/gpu.h"
+#include "base/os/gpu.h"
 
 enum { PREFLIGHT_ROWS_MAX = 24, PREFLIGHT_TEXT_MAX = 200, PREFLIGHT_GPUS_MAX = 16 };
 

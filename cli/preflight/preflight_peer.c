@@ -12,7 +12,7 @@
 #include "base/mem.h"
 #include "cli/preflight/preflight_rdma.h"
 #include "net/interface.h"
-#include "net/link.h"
+#include "net/link/link.h"
 
 enum {
     KIND = LINK_KIND_USER,

@@ -7,11 +7,11 @@
 #include <stdint.h>
 
 #include "base/buf.h"
-#include "base/json.h"
-#include "base/opts.h"
+#include "base/json/json.h"
+#include "base/options/opts.h"
 #include "base/status.h"
-#include "model/adapter.h"
 #include "model/desc.h"
+#include "model/formats/adapter.h"
 #include "text/chat/stop.h"
 #include "text/chat/template.h"
 #include "text/tokenizer/detok.h"

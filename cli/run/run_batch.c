@@ -10,7 +10,7 @@
 #include "base/clock.h"
 #include "base/crypto.h"
 #include "base/mem.h"
-#include "router/api.h"
+#include "router/endpoints/api.h"
 #include "router/request/request.h"
 #include "router/request/stream.h"
 

@@ -9,7 +9,7 @@
 #ifndef SHOAL_CLI_RUN_RUN_BATCH_H
 #define SHOAL_CLI_RUN_RUN_BATCH_H
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/status.h"
 #include "cli/run/run.h"
 

@@ -11,10 +11,10 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/input/records.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "base/mem.h"
-#include "base/records.h"
 #include "cli/common/command.h"
 #include "cli/run/run.h"
 #include "cli/run/run_batch.h"

@@ -7,9 +7,9 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
-#include "base/terminal.h"
-#include "base/url.h"
-#include "base/value.h"
+#include "base/input/url.h"
+#include "base/input/value.h"
+#include "base/os/terminal.h"
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
 #include "cli/tenants/budget_view.h"

@@ -10,7 +10,7 @@
 #include "cli/common/json_member.h"
 #include "cli/common/table.h"
 #include "cli/common/times.h"
-#include "sched/purse.h"
+#include "sched/quota/purse.h"
 
 enum {
     OUTPUT_MAX = 256 << 20,

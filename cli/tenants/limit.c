@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/input/value.h"
 #include "base/mem.h"
-#include "base/value.h"
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
 #include "cli/common/json_member.h"
@@ -13,7 +13,7 @@
 #include "cli/tenants/key_list.h"
 #include "cli/tenants/owner.h"
 #include "proto/allowance.h"
-#include "sched/share.h"
+#include "sched/quota/share.h"
 
 enum { WHAT_BYTES = 400, NUMBER_BYTES = 24, OUTPUT_MAX = 64 << 20 };
 

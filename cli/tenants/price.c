@@ -5,7 +5,7 @@
 
 #include "base/buf.h"
 #include "base/check.h"
-#include "base/terminal.h"
+#include "base/os/terminal.h"
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
 #include "cli/common/json_member.h"

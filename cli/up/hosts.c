@@ -6,8 +6,8 @@
 
 #include "base/buf.h"
 #include "base/file.h"
-#include "base/input.h"
-#include "base/json.h"
+#include "base/input/input.h"
+#include "base/json/json.h"
 #include "base/mem.h"
 #include "cli/client/home.h"
 

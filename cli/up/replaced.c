@@ -7,7 +7,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "cli/client/home.h"
-#include "net/identity.h"
+#include "net/bus/identity.h"
 #include "proto/directory.h"
 
 static void read_file(const char *dir, const char *part, const uint8_t cluster_id[16], struct directory *newest)

@@ -1,7 +1,7 @@
 /* cli/up/targets: <dir>/metrics.json, which says where the programs of `shoal up` have their metrics: in the form that
  * Prometheus reads by itself (file_sd_configs), and again whenever it changes.
  *
- * Coordinators and agents take any free port, and leave the address in <dir>/NAME/metrics (net/scrape.h). */
+ * Coordinators and agents take any free port, and leave the address in <dir>/NAME/metrics (net/http/scrape.h). */
 #ifndef SHOAL_CLI_UP_TARGETS_H
 #define SHOAL_CLI_UP_TARGETS_H
 

@@ -7,9 +7,9 @@
 #include <sys/statvfs.h>
 
 #include "base/check.h"
-#include "base/gpu.h"
-#include "base/host_memory.h"
 #include "base/mem.h"
+#include "base/os/gpu.h"
+#include "base/os/host_memory.h"
 #include "cli/local/model_facts.h"
 #include "cli/up/hosts.h"
 #include "cli/up/up.h"

@@ -9,7 +9,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "cli/up/hosts.h"
-#include "net/identity.h"
+#include "net/bus/identity.h"
 
 static enum status add_member(const char *dir, enum member_role role, const char *name, struct members *members,
                               struct member **out, struct error *error)

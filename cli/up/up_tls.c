@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "cli/up/up.h"
-#include "net/tls.h"
+#include "net/tls/tls.h"
 
 enum { PATH_BYTES = 4096 };
 

@@ -6,7 +6,7 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "cli/client/http.h"
 #include "cli/client/readiness.h"
 #include "cli/up/hosts.h"

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json.h"
-#include "base/money.h"
+#include "base/input/money.h"
+#include "base/json/json.h"
 #include "coordinator/state/fsm_table.h"
 
 enum {

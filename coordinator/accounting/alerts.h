@@ -1,4 +1,4 @@
-/* coordinator/accounting/alerts: which budget's mark (sched/purse.h) the leader tells of next, and in what words.
+/* coordinator/accounting/alerts: which budget's mark (sched/quota/purse.h) the leader tells of next, and in what words.
  *
  *   untold in the log ──▶ alerts_next ──▶ the journal, then a POST ──▶ alerts_posted ──▶ cmd_budget_told
  *                              ▲  one at a time; the least tried first      │ failed: again after 1 s, 2 s, … 10 min

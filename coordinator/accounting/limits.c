@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/state/fsm_table.h"
-#include "sched/deal.h"
+#include "sched/quota/deal.h"
 
 enum { PASS_EVERY_US = 1000000, LIVES = 4 };
 

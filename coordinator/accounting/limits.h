@@ -2,7 +2,7 @@
  *
  *   limit_ask ──▶ limits_answer ──▶ limit_answer, at once
  *
- * Each limit is dealt out by itself (sched/deal.h). All this is soft state and never in the log. A new leader gives nobody
+ * Each limit is dealt out by itself (sched/quota/deal.h). All this is soft state and never in the log. A new leader gives nobody
  * more than it says it has, until it has heard every router, or the shares of those that it has not heard have run out; what
  * a router let through that is silent by then, lost in the same minute as the leader, is forgotten.
  *

@@ -12,7 +12,7 @@
  * Each answer offers a standing share, which the router may then ask for like anything else that would last for a while.
  * How many of those a router may have follows from the log's room for purses and the number of routers.
  *
- * All this is soft state, and none of it has to be right: the log checks every sum (sched/purse.h). A new leader begins
+ * All this is soft state, and none of it has to be right: the log checks every sum (sched/quota/purse.h). A new leader begins
  * with nothing, and calls no budget exhausted before everybody had time to tell it what they can give back. Pure: no
  * clock, no socket. */
 #ifndef SHOAL_COORDINATOR_ACCOUNTING_PURSES_H

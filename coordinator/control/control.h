@@ -35,9 +35,9 @@
 #include "coordinator/control/signals.h"
 #include "coordinator/state/fsm.h"
 #include "proto/proto.h"
-#include "sched/health.h"
-#include "sched/place.h"
-#include "sched/power.h"
+#include "sched/placement/health.h"
+#include "sched/placement/place.h"
+#include "sched/placement/power.h"
 
 enum { CONTROL_COMMANDS_MAX = 64, CONTROL_ENGINES_MAX = 256, CONTROL_ROUTERS_MAX = 256 };
 enum { CONTROL_LOOK_US = 250000 }; /* between placements while a replica waits for something that is not in the state */

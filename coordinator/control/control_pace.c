@@ -1,6 +1,6 @@
 /* coordinator/control/control_pace.c: what placement puts off: replicas that wait for a node that is held out or for room that
  * is kept for them, and lost ones that wait for their turn.
- * sched/place decides; this file keeps the count of those that are loading, and says when to ask again. */
+ * sched/placement/place decides; this file keeps the count of those that are loading, and says when to ask again. */
 #include "base/check.h"
 #include "coordinator/control/control.h"
 #include "coordinator/state/fsm_table.h"

@@ -1,4 +1,4 @@
-/* coordinator/control/control_place.c: the state as sched/place wants to see it, and its actions as commands.
+/* coordinator/control/control_place.c: the state as sched/placement/place wants to see it, and its actions as commands.
  *
  * Placement is asked again when the state has changed, and when something becomes true without that: a substitute is warm,
  * an engine has ended that was told to, a drain's deadline has passed, a wait is over (control_pace.c). */
@@ -14,13 +14,13 @@
 #include "coordinator/state/fsm_table.h"
 #include "proto/levels.h"
 #include "proto/settings.h"
-#include "sched/place.h"
+#include "sched/placement/place.h"
 
 enum { WARM_US = 2000000, JOIN_US = 30000000, NAMES_BYTES = 160, LIST_ID_BYTES = PROTO_FILES_ID_BYTES / 2 };
 
 _Static_assert(sizeof(struct proto_name) == sizeof(struct bytes), "a list of names is a list of texts");
 
-/* What sched/place is asked, in arrays of its own. */
+/* What sched/placement/place is asked, in arrays of its own. */
 struct question {
     struct place_input input;
     struct place_node *nodes;

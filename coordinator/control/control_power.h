@@ -1,4 +1,4 @@
-/* coordinator/control/control_power: the leader's part of switching nodes off and on (sched/power).
+/* coordinator/control/control_power: the leader's part of switching nodes off and on (sched/placement/power).
  *
  * Each step leaves in `run` what the operator's program has to do for a node. The shell runs it, and calls power_started and
  * control_power_ended. The program's name never gets here, nor into the log. */

@@ -1,4 +1,4 @@
-/* coordinator/control/control_rest.c: gives sched/rest what the log, the routers and the engines say of each model, and proposes what
+/* coordinator/control/control_rest.c: gives sched/placement/rest what the log, the routers and the engines say of each model, and proposes what
  * it decides. Placement gets each model's standing from here, and routers how long a wake will take.
  *
  * Engines count as well as routers: a router that has lost the leader still uses its models. */
@@ -9,7 +9,7 @@
 #include "base/check.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/settings.h"
-#include "sched/rest.h"
+#include "sched/placement/rest.h"
 
 enum {
     ROUTERS_HEARD_US = 2000000, /* a leader has heard the routers that are there after so long */

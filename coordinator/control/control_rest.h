@@ -1,4 +1,4 @@
-/* coordinator/control/control_rest: the leader's part of scaling to zero (sched/rest). */
+/* coordinator/control/control_rest: the leader's part of scaling to zero (sched/placement/rest). */
 #ifndef SHOAL_COORDINATOR_CONTROL_CONTROL_REST_H
 #define SHOAL_COORDINATOR_CONTROL_CONTROL_REST_H
 

@@ -1,4 +1,4 @@
-/* coordinator/control/control_rollouts.c: the leader's part in rollouts (sched/rollout.h): it judges the step in effect by what
+/* coordinator/control/control_rollouts.c: the leader's part in rollouts (sched/release/rollout.h): it judges the step in effect by what
  * routers count, proposes what follows, and tells placement how many replicas each version needs.
  *
  * Routers repeat their totals of golden runs and shadows with every report, so a new leader has them at once. It starts the test
@@ -13,7 +13,7 @@
 #include "coordinator/control/control.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/settings.h"
-#include "sched/paired.h"
+#include "sched/release/paired.h"
 
 enum { RUNNER_GONE_US = 3000000, SAID_BYTES = 481 };
 

@@ -1,4 +1,4 @@
-/* coordinator/control/control_versions.c: what a rolling change (sched/place_roll.c) needs to know beyond the log: whether a new
+/* coordinator/control/control_versions.c: what a rolling change (sched/placement/place_roll.c) needs to know beyond the log: whether a new
  * replica really serves or keeps failing, and whether any stream still needs an old one. All of it comes from the reports of
  * engines and routers, which a new leader has again within a moment. */
 #include <stdio.h>

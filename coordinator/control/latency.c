@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/format.h"
 #include "base/mem.h"
-#include "base/metrics.h"
+#include "base/metrics/metrics.h"
 #include "coordinator/state/fsm_table.h"
 
 enum {

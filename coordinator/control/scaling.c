@@ -13,7 +13,7 @@
 #include "coordinator/state/fsm_table.h"
 #include "proto/levels.h"
 #include "proto/settings.h"
-#include "sched/scale.h"
+#include "sched/placement/scale.h"
 
 enum { SAMPLE_US = 1000000, SILENT_US = 3000000, GONE_US = 30000000, SIZES_EVERY_S = 10 };
 enum { SENDERS_MAX = 2 * CONTROL_ROUTERS_MAX, HEADROOM_STEP_PERMILLE = 50, START_STEP_MS = 250 };

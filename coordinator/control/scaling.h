@@ -1,5 +1,5 @@
 /* coordinator/control/scaling: the leader's part of replicas that follow the load. Once a second it gives each model's
- * sched/scale a sample, made of routers' counts and engines' reports, and proposes a step where a model with a range needs
+ * sched/placement/scale a sample, made of routers' counts and engines' reports, and proposes a step where a model with a range needs
  * another size. Placement does the rest, as after an operator's change; a replica that is too many is drained.
  *
  * What it has observed is soft state. The log has the size, the headroom and the start-up time, so a new leader goes on

@@ -1,4 +1,4 @@
-/* coordinator/control/signals: the leader's tests (sched/gate) of live traffic, fed by the routers' signals_reports.
+/* coordinator/control/signals: the leader's tests (sched/release/sequential_test) of live traffic, fed by the routers' signals_reports.
  *
  * A comparison is a candidate against the others that share its traffic: a canary against the old version, or a model against
  * the other models of an alias. Routers say how each request ended and what its chance of going to the candidate was. A
@@ -13,7 +13,7 @@
 #include <stdint.h>
 
 #include "coordinator/state/fsm.h"
-#include "sched/gate.h"
+#include "sched/release/sequential_test.h"
 
 enum {
     SIGNALS_COMPARISONS_MAX = 8192, /* one more replaces the one that was heard of longest ago, */

@@ -8,9 +8,9 @@
 #include <time.h>
 
 #include "base/check.h"
+#include "base/input/url.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/url.h"
 #include "coordinator/shell/shell.h"
 #include "hub/http.h"
 

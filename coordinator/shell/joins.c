@@ -3,8 +3,8 @@
  * message to get another key. */
 #include <string.h>
 
-#include "base/garbage.h"
 #include "base/log.h"
+#include "base/metrics/garbage.h"
 #include "coordinator/shell/shell.h"
 
 enum { JOIN_BYTES_MAX = 512, JOIN_ARENA_BYTES = 4096, ANSWER_BYTES_MAX = 4096 };

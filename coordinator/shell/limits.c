@@ -1,8 +1,8 @@
 /* coordinator/shell/limits.c: what routers ask for their shares of limits, on its way to the core and back. */
 #include "coordinator/accounting/limits.h"
 
-#include "base/garbage.h"
 #include "base/log.h"
+#include "base/metrics/garbage.h"
 #include "coordinator/shell/shell.h"
 
 void shell_lead_limits(struct shell *shell, uint64_t term)

@@ -1,7 +1,7 @@
 /* coordinator/shell/metrics.c: the page for --metrics: this voter, its log's disk, and the cluster as it has applied it. */
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/process_facts.h"
+#include "base/metrics/process_facts.h"
 #include "coordinator/facts.h"
 #include "coordinator/shell/shell.h"
 

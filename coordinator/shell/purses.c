@@ -2,8 +2,8 @@
  * operators ask of budgets. */
 #include "coordinator/accounting/purses.h"
 
-#include "base/garbage.h"
 #include "base/log.h"
+#include "base/metrics/garbage.h"
 #include "coordinator/shell/shell.h"
 
 enum { COMMAND_BYTES_MAX = 1 << 20, ASK_ARENA_BYTES = 64 << 10, COMPLAIN_EVERY_US = 60000000 };

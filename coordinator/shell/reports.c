@@ -2,9 +2,9 @@
  * a hash of its state. A state that differs from the majority's is a bug or broken memory: it is logged as an error, and
  * replaced by theirs. */
 #include "base/clock.h"
-#include "base/garbage.h"
 #include "base/log.h"
-#include "base/process_facts.h"
+#include "base/metrics/garbage.h"
+#include "base/metrics/process_facts.h"
 #include "coordinator/shell/shell.h"
 #include "proto/levels.h"
 

@@ -3,8 +3,8 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/garbage.h"
 #include "base/log.h"
+#include "base/metrics/garbage.h"
 #include "coordinator/answers.h"
 #include "coordinator/control/contact.h"
 #include "coordinator/control/control_rest.h"

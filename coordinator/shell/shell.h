@@ -10,7 +10,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/metrics.h"
+#include "base/metrics/metrics.h"
 #include "coordinator/accounting/alerts.h"
 #include "coordinator/accounting/limits.h"
 #include "coordinator/accounting/purses.h"
@@ -24,10 +24,10 @@
 #include "coordinator/givers.h"
 #include "coordinator/shell/hasher.h"
 #include "coordinator/state/fsm.h"
-#include "net/bus.h"
-#include "net/identity.h"
+#include "net/bus/bus.h"
+#include "net/bus/identity.h"
+#include "net/http/scrape.h"
 #include "net/loop.h"
-#include "net/scrape.h"
 #include "net/service.h"
 #include "proto/directory.h"
 

@@ -1,7 +1,7 @@
 /* coordinator/shell/usage.c: routers' batches of usage on their way into the log, and answers to who asks what was used. */
 #include "coordinator/accounting/usage.h"
-#include "base/garbage.h"
 #include "base/log.h"
+#include "base/metrics/garbage.h"
 #include "coordinator/shell/shell.h"
 
 enum { COMMAND_BYTES_MAX = 256 << 10, ANSWER_BYTES_MAX = 4 << 20 };

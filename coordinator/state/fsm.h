@@ -19,9 +19,9 @@
 #include "proto/files.h"
 #include "proto/proto.h"
 #include "sched/labels.h"
-#include "sched/purse.h"
-#include "sched/rollout.h"
-#include "sched/share.h"
+#include "sched/quota/purse.h"
+#include "sched/quota/share.h"
+#include "sched/release/rollout.h"
 
 enum { FSM_NAME_MAX = 128, FSM_COORDINATORS_MAX = 16, FSM_DEVICES_MAX = 16 };
 

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/url.h"
+#include "base/input/url.h"
 #include "coordinator/state/fsm_rules.h"
 
 /* ---- marks ------------------------------------------------------------------------------------------------------- */

@@ -1,6 +1,6 @@
 /* coordinator/state/fsm_budgets.c: budgets, and what the routers' ledgers have spent and hold of them.
  *
- * The rules of a single purse are in sched/purse.h. Here is what belongs to them: the purses of a window, with the sum of
+ * The rules of a single purse are in sched/quota/purse.h. Here is what belongs to them: the purses of a window, with the sum of
  * what they hold; when a window begins and leaves; whose ledger was released. A window stays until the one after it has
  * ended, also without its budget: set again, that finds what was spent. Older ones are refused, or a late message would
  * make them anew. A window without end leaves two months after its budget has gone. */

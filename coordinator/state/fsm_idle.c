@@ -3,7 +3,7 @@
  *   model   AWAKE ──▶ RESTING ◀──▶ WAKING ──▶ AWAKE        node   NONE ──▶ ASLEEP ──▶ WAKING ◀──▶ STUCK
  *                                                                   ▲─────────┴──────────┴──────────┘ cmd_node
  *
- * The leader decides when (sched/rest, sched/power). The rules here refuse what it decided on a state that has changed since. */
+ * The leader decides when (sched/placement/rest, sched/placement/power). The rules here refuse what it decided on a state that has changed since. */
 #include "coordinator/state/fsm_rules.h"
 #include "proto/settings.h"
 

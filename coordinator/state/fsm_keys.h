@@ -13,8 +13,8 @@
 #include "base/map.h"
 #include "proto/key_pages.h"
 #include "proto/proto.h"
-#include "sched/purse.h"
-#include "sched/share.h"
+#include "sched/quota/purse.h"
+#include "sched/quota/share.h"
 
 enum { FSM_KEY_ID_MAX = 12, FSM_KEY_HASH_BYTES = 32 };
 

@@ -1,4 +1,4 @@
-/* coordinator/state/fsm_rollouts.c: rollouts (sched/rollout.h). A version that begins under a policy stays on trial
+/* coordinator/state/fsm_rollouts.c: rollouts (sched/release/rollout.h). A version that begins under a policy stays on trial
  * (fsm_versions.c) until its rollout reaches ALL, or is withdrawn. Each model keeps its last rollout, with what each verdict
  * rested on. The log has only verdicts and counts: the leader judges (control_rollouts.c). */
 #include <inttypes.h>

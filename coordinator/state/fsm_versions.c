@@ -8,7 +8,7 @@
  *
  * The model's own record is always the version that is wanted, so all that reads models needs to know nothing of this. A
  * former version is a copy of the record as it was. A replica runs one version for life. The leader decides when to promote,
- * withdraw and retire (sched/place_roll.c; for an adapter, which has no replicas, control/control_adapters.c). */
+ * withdraw and retire (sched/placement/place_roll.c; for an adapter, which has no replicas, control/control_adapters.c). */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-"""Turns a man page, as base/opts_help.c writes it, into Markdown."""
+"""Turns a man page, as base/options/opts_help.c writes it, into Markdown."""
 
 from __future__ import annotations
 

@@ -10,10 +10,10 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/crypto.h"
-#include "base/garbage.h"
 #include "base/list.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/metrics/garbage.h"
 
 enum { NICE = 10, PEERS_MAX = 16, WAIT_US = 1000000, PART_US = 60000000 };
 #define TOKEN_US UINT64_C(3600000000)

@@ -11,7 +11,7 @@
 #define SHOAL_HUB_SWARM_WIRE_H
 
 #include "hub/name.h"
-#include "net/link.h"
+#include "net/link/link.h"
 
 enum { SWARM_ASK = LINK_KIND_USER, SWARM_PART, SWARM_ABSENT, SWARM_FULL };
 

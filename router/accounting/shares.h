@@ -1,6 +1,6 @@
 /* router/accounting/shares: what this router may let through of the limits of tenants and keys, and what it has.
  *
- * The rules of one share are in sched/share.h, those of the leader in sched/deal.h; these are the router's.
+ * The rules of one share are in sched/quota/share.h, those of the leader in sched/quota/deal.h; these are the router's.
  *
  *   shares_take ── fits ──▶ TAKEN ──▶ shares_count, as ids come ──▶ shares_leave
  *      │  ▲
@@ -27,7 +27,7 @@
 #include "base/map.h"
 #include "proto/proto.h"
 #include "router/accounting/owners.h"
-#include "sched/share.h"
+#include "sched/quota/share.h"
 
 enum {
     SHARES_OWNERS_MAX = 5000,

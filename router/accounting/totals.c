@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/format.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/mem.h"
 
 static const double AMOUNTS_PER_UNIT = 1e10;

@@ -1,6 +1,6 @@
 /* router/accounting/wallet: a router's purses: what it may spend of each budget without asking, and what it has spent.
  *
- * The rules of the log are in sched/purse.h; these are the router's.
+ * The rules of the log are in sched/quota/purse.h; these are the router's.
  *
  *   wallet_reserve ──▶ wallet_spend, as ids are taken ──▶ wallet_return: what was not needed
  *      │    ▲
@@ -38,7 +38,7 @@
 #include "proto/proto.h"
 #include "router/accounting/book.h"
 #include "router/accounting/owners.h"
-#include "sched/purse.h"
+#include "sched/quota/purse.h"
 
 enum {
     WALLET_HEAD_BYTES = 64,

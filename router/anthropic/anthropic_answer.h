@@ -14,8 +14,8 @@
 #include <stddef.h>
 
 #include "base/buf.h"
-#include "router/openai/openai_answer.h"
-#include "router/openai/openai_parts.h"
+#include "router/openai/answer/openai_answer.h"
+#include "router/openai/answer/openai_parts.h"
 
 struct anthropic {
     const struct openai_request *asked;

@@ -2,7 +2,7 @@
 #ifndef SHOAL_ROUTER_ANTHROPIC_ANTHROPIC_DIALECT_H
 #define SHOAL_ROUTER_ANTHROPIC_ANTHROPIC_DIALECT_H
 
-#include "router/openai/dialect.h"
+#include "router/openai/answer/dialect.h"
 
 extern const struct dialect anthropic_dialect;
 

@@ -2,7 +2,7 @@
 #include "router/anthropic/anthropic_error.h"
 
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 
 static const char *type_of(unsigned status)
 {

@@ -7,7 +7,7 @@
 #ifndef SHOAL_ROUTER_ANTHROPIC_ANTHROPIC_MESSAGES_H
 #define SHOAL_ROUTER_ANTHROPIC_ANTHROPIC_MESSAGES_H
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_ignored.h"
 

@@ -6,7 +6,7 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
-#include "router/openai/dialect.h"
+#include "router/openai/answer/dialect.h"
 
 void anthropic_write_model(struct buf *out, const struct dialect_model *model);
 /* The page that the query asks for. False: *error says what is wrong with the query. */

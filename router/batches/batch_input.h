@@ -1,13 +1,13 @@
 /* router/batches/batch_input: reads a batch's input file piece by piece, either to check every line or to hand out the lines
- * that have no result yet. Encodings and line ends are those of base/records. Pure; one thread at a time. */
+ * that have no result yet. Encodings and line ends are those of base/input/records. Pure; one thread at a time. */
 #ifndef SHOAL_ROUTER_BATCHES_BATCH_INPUT_H
 #define SHOAL_ROUTER_BATCHES_BATCH_INPUT_H
 
+#include "base/input/records.h"
 #include "base/list.h"
 #include "base/map.h"
-#include "base/records.h"
 #include "router/batches/objects.h"
-#include "router/openai/dialect.h"
+#include "router/openai/answer/dialect.h"
 
 enum { BATCH_MODEL_BYTES = 97, BATCH_CUSTOM_ID_MAX = 512, BATCH_ERRORS_BYTES_MAX = 512 << 10 };
 

@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "base/json.h"
+#include "base/json/json.h"
 
 enum { DIGITS = 32, TIME_DIGITS = 14, ROUTER_DIGITS = 6 };
 

@@ -222,7 +222,7 @@ function modelsTable(fleet, models) {
     command(resize(fleet, model))]));
 }
 
-// The numbers of sched/rollout.h.
+// The numbers of sched/release/rollout.h.
 const PHASES = ["loading", "golden", "shadow", "canary", "all"];
 const OUTCOMES = ["waiting", "running", "passed", "skipped", "failed", "aborted"];
 

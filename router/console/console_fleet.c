@@ -7,7 +7,7 @@
 #include <strings.h>
 
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/mem.h"
 #include "proto/json.h"
 #include "proto/settings.h"

@@ -3,7 +3,7 @@
 
 #include "router/anthropic/anthropic_dialect.h"
 #include "router/kserve/kserve_dialect.h"
-#include "router/openai/openai_dialect.h"
+#include "router/openai/answer/openai_dialect.h"
 #include "router/responses/responses_dialect.h"
 
 const struct dialect *const dialects[] = {

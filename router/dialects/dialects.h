@@ -1,11 +1,11 @@
-/* router/dialects/dialects: the table of API dialects (router/openai/dialect.h). No other folder names one of them. Pure. */
+/* router/dialects/dialects: the table of API dialects (router/openai/answer/dialect.h). No other folder names one of them. Pure. */
 #ifndef SHOAL_ROUTER_DIALECTS_DIALECTS_H
 #define SHOAL_ROUTER_DIALECTS_DIALECTS_H
 
 #include <stdint.h>
 
 #include "base/bytes.h"
-#include "router/openai/dialect.h"
+#include "router/openai/answer/dialect.h"
 
 extern const struct dialect *const dialects[]; /* NULL ends it */
 

@@ -22,9 +22,9 @@
 #include "base/map.h"
 #include "proto/proto.h"
 #include "router/fleet/actions.h"
-#include "sched/residency.h"
-#include "sched/route.h"
-#include "sched/route_prefix.h"
+#include "sched/routing/residency.h"
+#include "sched/routing/route.h"
+#include "sched/routing/route_prefix.h"
 
 #define FLEET_REGION_KEY "region" /* of the label by which a replica is near */
 
@@ -74,7 +74,7 @@ struct replica {
     uint64_t queued_tokens, blocks_total, blocks_used, blocks_cached, blocks_pulled, blocks_lent;
     uint32_t adapters[64]; /* that it holds, as in load */
     uint64_t adapters_count;
-    /* Submits since the attach, and the number of the first one that must wait (sched/credits); 0: none need wait. */
+    /* Submits since the attach, and the number of the first one that must wait (sched/engine/credits); 0: none need wait. */
     uint64_t submits, submits_end;
     uint64_t heard_us;      /* the last load, or when it was given a new chance */
     uint64_t load_us;       /* the last load */
@@ -181,7 +181,7 @@ struct fleet_need {
     double late_s;            /* a replica of another region will do, if those of this one take longer; 0: never */
     uint64_t features;        /* that the replica must have */
     const uint8_t *cache_key; /* 32 bytes */
-    bool pins;                /* its prompt has marks: sched/pins */
+    bool pins;                /* its prompt has marks: sched/engine/pins */
     const uint8_t *adapter;   /* its digest; NULL: none */
     uint64_t adapter_bytes;
     const uint64_t *not_links; /* that refused it */
@@ -195,13 +195,13 @@ struct fleet_need {
 enum { FLEET_HOLDERS_MAX = 4 };
 struct fleet_choice {
     uint64_t uncached_tokens;
-    double first_s;                                 /* until its first token, as sched/route predicts, */
+    double first_s;                                 /* until its first token, as sched/routing/route predicts, */
     bool is_guess;                                  /* without knowing how long the replica's steps take */
     struct cost_model usual;                        /* … or else those of its model, on the mean */
     struct proto_holder holders[FLEET_HOLDERS_MAX]; /* names are the fleet's */
     size_t holders_count;
 };
-/* By sched/route, among those that have a place; the near ones go first if one of them can start it now, and in time.
+/* By sched/routing/route, among those that have a place; the near ones go first if one of them can start it now, and in time.
  * NULL: none has a place, or none the capacity. */
 struct replica *fleet_pick(struct fleet *fleet, const struct fleet_need *need, struct fleet_choice *choice);
 /* One more holder, known for certain; before the others. */

@@ -15,7 +15,7 @@
 #include "base/map.h"
 #include "proto/proto.h"
 #include "router/fleet/view_pages.h"
-#include "sched/residency.h"
+#include "sched/routing/residency.h"
 
 enum { VIEW_FILE_BYTES_MAX = 256 << 20 };
 

@@ -6,8 +6,8 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "router/kserve/kserve_request.h"
-#include "router/openai/openai_dialect.h"
-#include "router/openai/openai_embeddings.h"
+#include "router/openai/answer/openai_dialect.h"
+#include "router/openai/answer/openai_embeddings.h"
 #include "router/openai/openai_rerank.h"
 
 #define VERSION "1" /* of every model: clients can't choose among shoal's */

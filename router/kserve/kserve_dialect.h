@@ -3,7 +3,7 @@
 #ifndef SHOAL_ROUTER_KSERVE_KSERVE_DIALECT_H
 #define SHOAL_ROUTER_KSERVE_KSERVE_DIALECT_H
 
-#include "router/openai/dialect.h"
+#include "router/openai/answer/dialect.h"
 
 extern const struct dialect kserve_dialect;
 

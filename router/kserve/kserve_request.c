@@ -4,10 +4,10 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/input.h"
+#include "base/input/input.h"
+#include "base/utf8.h"
 #include "router/kserve/kserve_tensor.h"
 #include "router/openai/openai_values.h"
-#include "text/unicode/utf8.h"
 
 enum { ID_BYTES_MAX = 256, JSON_LENGTH_DIGITS_MAX = 10 };
 #define MAX_TOKENS_DEFAULT "20" /* as in the Open Inference Protocol */

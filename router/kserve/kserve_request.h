@@ -7,7 +7,7 @@
 #ifndef SHOAL_ROUTER_KSERVE_KSERVE_REQUEST_H
 #define SHOAL_ROUTER_KSERVE_KSERVE_REQUEST_H
 
-#include "router/openai/dialect.h"
+#include "router/openai/answer/dialect.h"
 
 /* The names of tensors. */
 #define KSERVE_PROMPT     "text_input"

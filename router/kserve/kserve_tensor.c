@@ -8,8 +8,8 @@
 
 #include "base/check.h"
 #include "base/format.h"
+#include "base/utf8.h"
 #include "router/openai/openai_request.h"
-#include "text/unicode/utf8.h"
 
 enum { ELEMENTS_MAX = OPENAI_CHOICES_MAX, RANK_MAX = 8 };
 

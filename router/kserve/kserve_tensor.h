@@ -6,7 +6,7 @@
 #define SHOAL_ROUTER_KSERVE_KSERVE_TENSOR_H
 
 #include "base/bytes.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "router/openai/openai_error.h"
 
 /* Takes the tensor's bytes, if it has any, from `binary`. `name` is for errors. The caller frees the array, which has as

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "grammar/builder.h"
+#include "grammar/automaton/builder.h"
 #include "text/chat/toolcall_grammar.h"
 
 static bool is_strict(const struct openai_tools *tools)

@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "base/format.h"
-#include "base/json.h"
+#include "base/json/json.h"
 
 enum { RETRY_S_MAX = 60 /* the official clients sleep for no longer, and would come too early */ };
 

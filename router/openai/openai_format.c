@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/input.h"
+#include "base/input/input.h"
 #include "router/openai/openai_request.h"
 #include "router/openai/openai_values.h"
 

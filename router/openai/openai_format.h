@@ -9,7 +9,7 @@
 #include <stdbool.h>
 
 #include "base/buf.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "proto/proto.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_ignored.h"

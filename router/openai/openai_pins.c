@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "base/format.h"
-#include "base/value.h"
+#include "base/input/value.h"
 #include "router/openai/openai_request.h"
 #include "router/openai/openai_translate.h"
 #include "router/openai/text_model.h"

@@ -1,4 +1,4 @@
-/* router/openai/openai_pins: the prefixes of a prompt that its client wants to stay cached (sched/pins).
+/* router/openai/openai_pins: the prefixes of a prompt that its client wants to stay cached (sched/engine/pins).
  *
  * A body marks them with cache_control or prompt_cache_breakpoint on a part, message, tool call or tool, or as a whole with
  * cache_control, prompt_cache_retention or prompt_cache_options. Other dialects put their marks into the chat's body. A mark
@@ -12,9 +12,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "proto/proto.h"
-#include "sched/pins.h"
+#include "sched/engine/pins.h"
 
 struct openai_request;
 struct text_model;

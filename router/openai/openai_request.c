@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/input.h"
+#include "base/input/input.h"
 #include "base/mem.h"
 #include "router/openai/openai_models.h"
 #include "router/openai/openai_prompts.h"

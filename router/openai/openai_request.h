@@ -14,7 +14,7 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_format.h"
 #include "router/openai/openai_ignored.h"

@@ -9,7 +9,7 @@
 #include <stddef.h>
 
 #include "base/bytes.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "router/openai/openai_error.h"
 
 enum {

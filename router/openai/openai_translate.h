@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_request.h"
 

@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "router/openai/openai_error.h"
 
 /* "an array", "a string", ... for sentences about types. */

@@ -1,4 +1,4 @@
-/* router/request/api_call: what an HTTP request means, as router/api resolves it, and the type of its handlers. */
+/* router/request/api_call: what an HTTP request means, as router/endpoints/api resolves it, and the type of its handlers. */
 #ifndef SHOAL_ROUTER_REQUEST_API_CALL_H
 #define SHOAL_ROUTER_REQUEST_API_CALL_H
 
@@ -6,7 +6,7 @@
 
 #include "base/bytes.h"
 #include "router/fleet/view.h"
-#include "router/openai/dialect.h"
+#include "router/openai/answer/dialect.h"
 
 struct router;
 struct router_event;

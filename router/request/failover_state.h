@@ -17,7 +17,7 @@ enum {
 struct stream_failover {
     bool resuming;        /* its next submission makes up for a lost or refusing replica */
     const char *left_why; /* resuming: why it left the last one */
-    bool is_retry;        /* … which was full or failed before the first token: sched/retry may hold it up */
+    bool is_retry;        /* … which was full or failed before the first token: sched/routing/retry may hold it up */
     bool harmless;        /* it has made progress on its replica */
     unsigned deaths;      /* in a row without progress */
     unsigned faults;

@@ -21,9 +21,9 @@
 
 #include "base/list.h"
 #include "router/accounting/meter.h"
+#include "router/openai/answer/dialect.h"
+#include "router/openai/answer/openai_answer.h"
 #include "router/openai/bound.h"
-#include "router/openai/dialect.h"
-#include "router/openai/openai_answer.h"
 #include "router/openai/openai_request.h"
 #include "router/openai/text_model.h"
 #include "router/request/access.h"
@@ -32,7 +32,7 @@
 #include "router/request/own_state.h"
 #include "router/request/shared_state.h"
 #include "router/request/signals_state.h"
-#include "sched/residency.h"
+#include "sched/routing/residency.h"
 
 struct stream;
 struct spans;

@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-#include "base/metrics.h"
+#include "base/metrics/metrics.h"
 
 /* A model's. */
 struct traffic {

@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "router/openai/openai_answer.h"
+#include "router/openai/answer/openai_answer.h"
 #include "router/openai/openai_translate.h"
 
 enum { TEXT_BYTES_MAX = 64 << 20 };

@@ -17,8 +17,8 @@
 #include <stdint.h>
 
 #include "base/buf.h"
+#include "router/openai/answer/openai_parts.h"
 #include "router/openai/openai_error.h"
-#include "router/openai/openai_parts.h"
 #include "router/openai/openai_request.h"
 #include "router/responses/openai_responses_offer.h"
 

@@ -6,7 +6,7 @@
 #ifndef SHOAL_ROUTER_RESPONSES_OPENAI_RESPONSES_INPUT_H
 #define SHOAL_ROUTER_RESPONSES_OPENAI_RESPONSES_INPUT_H
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_ignored.h"
 

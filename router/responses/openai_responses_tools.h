@@ -11,7 +11,7 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
-#include "base/json.h"
+#include "base/json/json.h"
 
 struct responses_tool {
     const char *type;          /* of the tool, */

@@ -2,7 +2,7 @@
 #include "router/responses/responses_dialect.h"
 
 #include "base/check.h"
-#include "router/openai/openai_dialect.h"
+#include "router/openai/answer/openai_dialect.h"
 #include "router/responses/openai_responses.h"
 #include "router/responses/openai_responses_answer.h"
 

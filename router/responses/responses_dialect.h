@@ -2,7 +2,7 @@
 #ifndef SHOAL_ROUTER_RESPONSES_RESPONSES_DIALECT_H
 #define SHOAL_ROUTER_RESPONSES_RESPONSES_DIALECT_H
 
-#include "router/openai/dialect.h"
+#include "router/openai/answer/dialect.h"
 
 extern const struct dialect responses_dialect;
 

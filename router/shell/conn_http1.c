@@ -19,8 +19,8 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "net/http1.h"
-#include "net/http2.h"
+#include "net/http/http1.h"
+#include "net/http/http2.h"
 #include "router/shell/headers.h"
 
 enum {

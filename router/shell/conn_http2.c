@@ -8,7 +8,7 @@
  * comes, so that a client that looks for an answer only when it has sent everything gets to see it.
  *
  * What came is told to the core until there is no news; then what is to be said goes out, which may be news again
- * (`turn`). What the core has to say in between goes out at once. Frames are taken from net/http2 only as the connection's
+ * (`turn`). What the core has to say in between goes out at once. Frames are taken from net/http/http2 only as the connection's
  * queue has room, so what a client doesn't read waits with its stream.
  *
  * A router that ends says GOAWAY when a connection has nothing open: the official Python client gives up the answers that
@@ -20,7 +20,7 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "net/http2.h"
+#include "net/http/http2.h"
 #include "router/shell/headers.h"
 
 enum {

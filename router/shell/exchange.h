@@ -6,7 +6,7 @@
 #define SHOAL_ROUTER_SHELL_EXCHANGE_H
 
 #include "base/buf.h"
-#include "net/http_request.h"
+#include "net/http/http_request.h"
 #include "router/openai/openai_error.h"
 #include "router/request/access.h"
 #include "router/request/bodies.h"

@@ -11,7 +11,7 @@
 
 #include "base/buf.h"
 #include "base/status.h"
-#include "net/http_request.h"
+#include "net/http/http_request.h"
 #include "router/request/access.h"
 
 /* What --cors-origin takes. */

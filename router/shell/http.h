@@ -5,8 +5,8 @@
 
 #include "base/list.h"
 #include "base/map.h"
-#include "net/http2_watch.h"
-#include "net/wire.h"
+#include "net/http/http2_watch.h"
+#include "net/tls/wire.h"
 #include "router/request/bodies.h"
 #include "router/shell/shell.h"
 

@@ -3,9 +3,9 @@
 
 #include "base/arena.h"
 #include "base/check.h"
-#include "base/garbage.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/metrics/garbage.h"
 #include "proto/capacity.h"
 #include "proto/levels.h"
 #include "router/shell/shell.h"

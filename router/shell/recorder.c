@@ -16,7 +16,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/process_facts.h"
+#include "base/metrics/process_facts.h"
 
 enum { FILES_MIN = 10, FILE_S_MAX = 3600, SWEEP_S_MAX = 60, COMPLAIN_S = 60 };
 

@@ -9,7 +9,7 @@
 #ifndef SHOAL_ROUTER_SHELL_RECORDER_H
 #define SHOAL_ROUTER_SHELL_RECORDER_H
 
-#include "base/metrics.h"
+#include "base/metrics/metrics.h"
 #include "proto/proto.h"
 
 enum {

@@ -13,7 +13,7 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/process_facts.h"
+#include "base/metrics/process_facts.h"
 #include "net/address.h"
 
 enum {

@@ -13,7 +13,7 @@
 
 #include "base/file.h"
 #include "base/mem.h"
-#include "base/process_facts.h"
+#include "base/metrics/process_facts.h"
 #include "router/batches/batch_input.h"
 #include "router/fleet/view.h"
 

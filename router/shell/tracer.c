@@ -12,10 +12,10 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/json.h"
+#include "base/input/url.h"
+#include "base/json/json.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/url.h"
 #include "hub/http.h"
 
 enum {

@@ -9,8 +9,8 @@
 #include <stddef.h>
 
 #include "base/bytes.h"
-#include "base/metrics.h"
-#include "base/opts.h"
+#include "base/metrics/metrics.h"
+#include "base/options/opts.h"
 #include "base/status.h"
 
 enum { TRACER_BYTES_MAX = 8 << 20 };

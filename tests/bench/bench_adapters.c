@@ -5,8 +5,8 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/opts.h"
-#include "model/adapter.h"
+#include "base/options/opts.h"
+#include "model/formats/adapter.h"
 #include "tests/bench/stepper.h"
 
 enum { STREAMS = 16, RUNS_MAX = 200, DEPTH_TOKENS = 64 };

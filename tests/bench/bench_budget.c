@@ -10,7 +10,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "router/accounting/wallet.h"
 
 enum { INPUT = 1000, AHEAD = 256, OUTPUT = 100, PRICE = 15000, HOUR = 24 * 40, TENANTS_MAX = WALLET_PURSES_FIRST / 3 };

@@ -18,7 +18,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "cli/client/asking.h"
-#include "net/bus.h"
+#include "net/bus/bus.h"
 #include "proto/proto.h"
 #include "tests/bench/trio.h"
 

@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "tests/bench/stepper.h"
 
 enum { TOKENS_MAX = 16, RUNS_MAX = 200, CHUNK_TOKENS = 256 };

@@ -9,10 +9,10 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
-#include "base/opts.h"
-#include "worker/engine/compute/encoder.h"
-#include "worker/engine/compute/onnx_encoder.h"
-#include "worker/engine/compute/onnx_session.h"
+#include "base/options/opts.h"
+#include "worker/engine/compute/encoder/encoder.h"
+#include "worker/engine/compute/encoder/onnx_encoder.h"
+#include "worker/engine/compute/encoder/onnx_session.h"
 #include "worker/engine/engine.h"
 
 enum { TEXTS_MAX = 4096, LINE_MAX_BYTES = 1 << 17 };

@@ -11,7 +11,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "model/view.h"
 #include "tests/bench/stepper.h"
 #include "worker/engine/threads/pool.h"

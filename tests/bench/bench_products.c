@@ -11,7 +11,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "base/rng.h"
 #include "tests/bench/stepper.h"
 #include "worker/engine/compute/cpu/cpu.h"

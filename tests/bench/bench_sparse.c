@@ -11,7 +11,7 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/mem.h"
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "tests/bench/stepper.h"
 #include "text/tokenizer/tokenizer.h"
 

@@ -9,7 +9,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "tests/bench/stepper.h"
 #include "worker/engine/threads/timeline.h"
 

@@ -13,7 +13,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/file.h"
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "model/desc.h"
 #include "text/tokenizer/tokenizer.h"
 

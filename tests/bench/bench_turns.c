@@ -13,8 +13,8 @@
 
 #include "base/check.h"
 #include "base/file.h"
-#include "base/opts.h"
-#include "router/openai/openai_answer.h"
+#include "base/options/opts.h"
+#include "router/openai/answer/openai_answer.h"
 #include "router/openai/text_model.h"
 #include "text/chat/template.h"
 

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "worker/engine/compute/decoder.h"
+#include "worker/engine/compute/decoder/decoder.h"
 
 enum { STEPPER_STREAMS_MAX = 64, STEPPER_BLOCKS_MAX = 600 /* of a stream and step */ };
 

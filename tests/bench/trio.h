@@ -3,7 +3,7 @@
 #ifndef SHOAL_TESTS_BENCH_TRIO_H
 #define SHOAL_TESTS_BENCH_TRIO_H
 
-#include "net/identity.h"
+#include "net/bus/identity.h"
 #include "net/proc.h"
 
 enum { TRIO = 3, TRIO_PATH_BYTES = 4096 };

@@ -1,9 +1,9 @@
-/* Fuzzes base/json: whatever is accepted must write itself, and what was written must read back to the same text. */
+/* Fuzzes base/json/json: whatever is accepted must write itself, and what was written must read back to the same text. */
 #include <stddef.h>
 #include <stdint.h>
 
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

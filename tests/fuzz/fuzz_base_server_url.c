@@ -1,10 +1,10 @@
-/* Fuzzes base/server_url with a URL, a newline and patterns: the pattern that a refusal advises must allow the URL. */
+/* Fuzzes base/input/server_url with a URL, a newline and patterns: the pattern that a refusal advises must allow the URL. */
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
 
 #include "base/check.h"
-#include "base/server_url.h"
+#include "base/input/server_url.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

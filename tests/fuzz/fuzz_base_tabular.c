@@ -5,10 +5,10 @@
 #include <stdint.h>
 
 #include "base/check.h"
-#include "base/gzip.h"
-#include "base/input.h"
-#include "base/tabular.h"
-#include "base/value.h"
+#include "base/input/gzip.h"
+#include "base/input/input.h"
+#include "base/input/tabular.h"
+#include "base/input/value.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -3,7 +3,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 
-#include "grammar/regex.h"
+#include "grammar/syntax/regex.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

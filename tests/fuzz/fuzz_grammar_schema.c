@@ -3,7 +3,7 @@
 #include <stdint.h>
 
 #include "base/check.h"
-#include "grammar/schema.h"
+#include "grammar/schema/schema.h"
 #include "grammar/schema_tools.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -1,10 +1,10 @@
-/* Fuzzes model/adapter: a GGUF, or PEFT's configuration, a zero, and its weights. What is accepted lies inside the bytes. */
+/* Fuzzes model/formats/adapter: a GGUF, or PEFT's configuration, a zero, and its weights. What is accepted lies inside the bytes. */
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
 
 #include "base/check.h"
-#include "model/adapter.h"
+#include "model/formats/adapter.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,9 +1,9 @@
-/* Fuzzes model/config: any JSON gives hyper-parameters that agree with each other, or a reason. */
+/* Fuzzes model/formats/config: any JSON gives hyper-parameters that agree with each other, or a reason. */
 #include <stddef.h>
 #include <stdint.h>
 
 #include "base/check.h"
-#include "model/config.h"
+#include "model/formats/config.h"
 #include "model/owner.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -1,10 +1,10 @@
-/* Fuzzes model/safetensors: whatever is accepted lies inside of the bytes. */
+/* Fuzzes model/formats/safetensors: whatever is accepted lies inside of the bytes. */
 #include <stddef.h>
 #include <stdint.h>
 
 #include "base/check.h"
-#include "model/quantized.h"
-#include "model/safetensors.h"
+#include "model/formats/quantized.h"
+#include "model/formats/safetensors.h"
 #include "model/scales.h"
 #include "model/view.h"
 

@@ -1,10 +1,10 @@
-/* Fuzzes model/sentencepiece: whatever is accepted has its ids and views within bounds. */
+/* Fuzzes model/vocabulary/sentencepiece: whatever is accepted has its ids and views within bounds. */
 #include <stddef.h>
 #include <stdint.h>
 
 #include "base/check.h"
 #include "model/owner.h"
-#include "model/sentencepiece.h"
+#include "model/vocabulary/sentencepiece.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

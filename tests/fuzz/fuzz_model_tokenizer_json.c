@@ -1,10 +1,10 @@
-/* Fuzzes model/tokenizer_json: whatever is accepted has ids within its vocabulary. */
+/* Fuzzes model/vocabulary/tokenizer_json: whatever is accepted has ids within its vocabulary. */
 #include <stddef.h>
 #include <stdint.h>
 
 #include "base/check.h"
 #include "model/owner.h"
-#include "model/tokenizer_json.h"
+#include "model/vocabulary/tokenizer_json.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

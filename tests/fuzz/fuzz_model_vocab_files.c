@@ -1,4 +1,4 @@
-/* Fuzzes model/vocab_files: the first byte's lowest bit tells vocab.json (1) from vocab.txt; behind it the files,
+/* Fuzzes model/vocabulary/vocab_files: the first byte's lowest bit tells vocab.json (1) from vocab.txt; behind it the files,
  * parted by U+0000: vocabulary, merges, tokenizer_config.json, added_tokens.json. What is composed of them is read or
  * refused by name like any tokenizer.json; where it is read, every token's bytes are there. */
 #include <stddef.h>
@@ -7,8 +7,8 @@
 
 #include "base/check.h"
 #include "model/owner.h"
-#include "model/tokenizer_json.h"
-#include "model/vocab_files.h"
+#include "model/vocabulary/tokenizer_json.h"
+#include "model/vocabulary/vocab_files.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,4 +1,4 @@
-/* Fuzzes net/http1: the pieces in which bytes come make no difference, sizes stay bounded, and what is handed out keeps
+/* Fuzzes net/http/http1: the pieces in which bytes come make no difference, sizes stay bounded, and what is handed out keeps
  * the promises that the rest of the router builds on. */
 #include <stddef.h>
 #include <stdint.h>
@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "net/http1.h"
+#include "net/http/http1.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,4 +1,4 @@
-/* Fuzzes net/http2 with what a client sends behind the preface: requests stay within their limits and are the same in
+/* Fuzzes net/http/http2 with what a client sends behind the preface: requests stay within their limits and are the same in
  * whatever pieces their bytes come, and a connection that was ended for a fault says so and nothing more. */
 #include <stddef.h>
 #include <stdint.h>
@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "net/http2.h"
+#include "net/http/http2.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "net/link_header.h"
+#include "net/link/link_header.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

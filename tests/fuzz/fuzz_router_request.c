@@ -10,7 +10,7 @@
 #include "router/dialects/dialects.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_request.h"
-#include "router/router_signals.h"
+#include "router/selection/router_signals.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t length);
 

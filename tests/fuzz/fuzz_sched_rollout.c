@@ -1,10 +1,10 @@
-/* Fuzzes sched/rollout with a policy's shadow share, a newline and its canary steps: what is accepted has rising shares. */
+/* Fuzzes sched/release/rollout with a policy's shadow share, a newline and its canary steps: what is accepted has rising shares. */
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
 
 #include "base/check.h"
-#include "sched/rollout.h"
+#include "sched/release/rollout.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/input/value.h"
 #include "base/mem.h"
-#include "base/value.h"
 #include "sim/calibration.h"
 #include "sim/servegen.h"
 #include "sim/workload.h"

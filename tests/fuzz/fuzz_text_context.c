@@ -4,8 +4,8 @@
 #include <stdint.h>
 
 #include "base/check.h"
+#include "base/utf8.h"
 #include "text/chat/template.h"
-#include "text/unicode/utf8.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

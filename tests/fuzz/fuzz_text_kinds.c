@@ -5,11 +5,11 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "model/gguf.h"
 #include "model/owner.h"
-#include "model/sentencepiece.h"
-#include "model/tokenizer_json.h"
+#include "model/vocabulary/sentencepiece.h"
+#include "model/vocabulary/tokenizer_json.h"
 #include "text/tokenizer/tokenizer.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -7,11 +7,11 @@
 
 #include "base/buf.h"
 #include "base/check.h"
+#include "base/utf8.h"
 #include "text/chat/stop.h"
 #include "text/tokenizer/detok.h"
 #include "text/tokenizer/tokenizer.h"
 #include "text/unicode/unicode.h"
-#include "text/unicode/utf8.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "tests/unit/worker/random_model.h"
 #include "tests/unit/worker/runner.h"
 

@@ -9,12 +9,12 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "base/opts.h"
+#include "base/options/opts.h"
 #include "tests/unit/worker/kernel_data.h"
 #include "worker/engine/compute/cuda/peaks.h"
-#include "worker/engine/compute/decoder.h"
+#include "worker/engine/compute/decoder/decoder.h"
+#include "worker/engine/compute/decoder/probe_device.h"
 #include "worker/engine/compute/device.h"
-#include "worker/engine/compute/probe_device.h"
 
 enum { STREAMS_MAX = 256, PROMPT_MAX = 4096, HEAD_DIM = 128, TENSORS = 16 };
 

@@ -4,6 +4,7 @@
 Folders tell core from shell. Tests, chaos and fuzz targets may include anything. Run as `includes.py [root]`; one line
 per finding, exit status 1 when there are any.
 """
+import collections
 import graphlib
 import os
 import re
@@ -59,40 +60,49 @@ ROOMS = {
 }
 # The router's API dialects besides OpenAI's. Only their table, router/dialects, may include them.
 DIALECTS = ["responses", "anthropic", "kserve"]
-# Room -> its folders, lowest first. A folder may include what its room may, and the folders before it. The room's own files
-# come last, or where the list has a ".". A folder with a row in ROOMS is a room, not a layer.
+# Folder -> its subfolders, lowest first. A subfolder may include what its room may, and those before it. The folder's own
+# files come last, or where the list has a ".". A folder with a row in ROOMS is a room, not a layer.
 LAYERS = {
+    "base": ". json input os options metrics".split(),
+    "net": ". bus tls link http".split(),
+    "model": ". vocabulary formats".split(),
+    "grammar": "automaton syntax schema".split(),
+    "sched": ". release quota engine routing placement".split(),
+    "worker/engine/compute": "types . cpu encoder decoder cuda".split(),
     "cli": "common client local chat bench capacity run optimise tenants models cluster inspect preflight manifest up".split(),
     "coordinator": "state control accounting".split(),
-    "router": ["openai", *DIALECTS, "dialects", "fleet", "accounting", "request", "batches", "console"],
+    "router": ["openai", *DIALECTS, *"""dialects fleet accounting request batches console
+        core selection admission streams calls endpoints""".split()],
+    "router/openai": ". answer".split(),
 }
-# Folder -> its modules (x.h and x.c), lowest first. A module may include only those before it.
+# Folder -> its modules (router_x.h and router_x.c), lowest first. A module may include only those before it.
 MODULES = {
-    "router": """router_events router_internal router_versions router_counts router_replies router_regions router_aliases router_signals
-        router_traffic router_models router_facts router_asks router_console
-        router_overload router_copies router_turns router_shared router_limits router_money router_usage router_hedges
-        router_ends router_followers router_queue router_moves router_answers router_prepare router_targets router_wake
-        router_gates router_parking router_tokenizers router_own router_golden router_shadows
-        router_batches router_files router_requests router_resume api router""".split(),
+    "router/core": "events internal counts replies".split(),
+    "router/selection": "versions regions aliases signals traffic".split(),
+    "router/admission": "overload shared limits money usage prepare targets wake".split(),
+    "router/streams": "copies turns hedges ends followers queue moves answers".split(),
+    "router/calls": "gates parking tokenizers own golden shadows requests resume".split(),
+    "router/endpoints": "models facts asks console batches files api".split(),
 }
+FOLDER_FILES_MAX = 48
 ANYTHING = ("tests/", "chaos/")
 
 # Third-party header (regular expression) -> where it may stand (regular expression on the path).
 THIRD_PARTY = [
-    (r"jansson\.h", r"base/json_jansson\.h"),
+    (r"jansson\.h", r"base/json/json_jansson\.h"),
     (r"sodium\.h", r"base/crypto\.c"),
     (r"curl/curl\.h", r"hub/http\.c"),
     (r"xxh(ash|_x86dispatch)\.h", r"base/hash\.c"),
-    (r"zlib\.h", r"base/gzip\.c"),
+    (r"zlib\.h", r"base/input/gzip\.c"),
     (r"yaml\.h", r"cli/manifest/manifest_yaml\.c"),
     (r"pcre2\.h", r"text/tokenizer/regex\.[ch]"),
-    (r"utf8proc\.h", r"text/unicode/unicode\.[ch]|grammar/property\.c"),
+    (r"utf8proc\.h", r"text/unicode/unicode\.[ch]|grammar/syntax/property\.c"),
     (r"msgpack(\.h|/.*)", r"proto/codec[a-z_]*\.c"),
     (r"uv\.h", r"net/.*"),
-    (r"zmq\.h", r"net/bus[a-z_]*\.[ch]"),
-    (r"http_parser\.h", r"net/http1[a-z_]*\.[ch]"),
-    (r"nghttp2/.*", r"net/http2\.c"),
-    (r"openssl/.*", r"net/tls[a-z_]*\.[ch]|base/crypto\.c"),
+    (r"zmq\.h", r"net/bus/bus[a-z_]*\.[ch]"),
+    (r"http_parser\.h", r"net/http/http1[a-z_]*\.[ch]"),
+    (r"nghttp2/.*", r"net/http/http2\.c"),
+    (r"openssl/.*", r"net/tls/tls[a-z_]*\.[ch]|base/crypto\.c"),
     (r"uc[ps]/.*", r"fabric/ucx/.*"),
     (r"raft(\.h|/.*)", r"(coordinator/consensus|sim)/.*"),
     (r"hwloc(\.h|/.*)", r"worker/agent/inventory[a-z_]*\.[ch]"),
@@ -130,11 +140,12 @@ def layer_of(room, path):
     return folder if slash else "."
 
 
-def check_layers(room, path, included):
-    """A sentence about an include within one room, or None."""
-    if room not in LAYERS:
+def check_layers(path, included):
+    """A sentence about an include within one room, or None. The deepest folder that holds both files decides."""
+    if os.path.dirname(path) == os.path.dirname(included):
         return None
-    order = LAYERS[room] + ["."]
+    room = os.path.commonpath([path, included])
+    order = LAYERS.get(room, []) + ["."]
     layer, target = layer_of(room, path), layer_of(room, included)
     for folder in (layer, target):
         if folder not in order:
@@ -150,7 +161,7 @@ def check_modules(path: str, included: str) -> tuple[str, str] | None:
     if folder not in MODULES or os.path.dirname(included) != folder:
         return None
     order = MODULES[folder]
-    module, target = (os.path.splitext(os.path.basename(name))[0] for name in (path, included))
+    module, target = (os.path.splitext(os.path.basename(name))[0].removeprefix("router_") for name in (path, included))
     for name in (module, target):
         if name not in order:
             return "include-module", f"the modules of {folder} have no entry for {name}"
@@ -186,7 +197,7 @@ def check_own(root, path, included):
     if path.startswith(ANYTHING):
         return None
     if room == target:
-        return check_dialect(path, included) or check_layers(room, path, included) or check_modules(path, included)
+        return check_dialect(path, included) or check_layers(path, included) or check_modules(path, included)
     if target in ROOMS.get(room, ()):
         return check_dialect(path, included)
     if room is None:
@@ -206,6 +217,13 @@ def check_foreign(path, included):
     return "include-unknown", f"<{included}> is in no row of the include table"
 
 
+def check_sizes(paths: list[str]) -> list[tuple[str, int, str, str]]:
+    """Findings about folders of the product that have too many C files."""
+    sizes = collections.Counter(os.path.dirname(path) for path in paths if tree.is_c(path) and not path.startswith(ANYTHING))
+    return [(folder, 1, "folder-size", f"{size} C files; {FOLDER_FILES_MAX} are the most, so give it subfolders")
+            for folder, size in sizes.items() if size > FOLDER_FILES_MAX]
+
+
 def findings(root):
     found = [("tests/lint/includes.py", 1, "include-cycle", sentence) for sentence in check_tables(ROOMS, LAYERS)]
     for path in tree.listed(root):
@@ -219,7 +237,7 @@ def findings(root):
             bad = check_own(root, path, match.group(2)) if quoted else check_foreign(path, match.group(2))
             if bad and not tree.is_allowed(lines, line, bad[0]):
                 found.append((path, line, *bad))
-    return found
+    return found + check_sizes(tree.listed(root))
 
 
 if __name__ == "__main__":

@@ -32,10 +32,13 @@ BAD = [
      ["coordinator/control/a.h"]),
     ("include-layer", "router/fleet/a.c", OPENING + '#include "router/request/a.h"\n', ["router/request/a.h"]),
     ("include-layer", "router/request/a.c", OPENING + '#include "router/api.h"\n', ["router/api.h"]),
+    ("include-layer", "router/openai/a.c", OPENING + '#include "router/openai/answer/a.h"\n', ["router/openai/answer/a.h"]),
+    ("include-layer", "proto/a.c", OPENING + '#include "proto/unlisted/a.h"\n', ["proto/unlisted/a.h"]),
+    ("folder-size", "sched/a.c", OPENING, [f"sched/a{number}.h" for number in range(includes.FOLDER_FILES_MAX)]),
     *[("include-dialect", folder + "/a.c", OPENING + '#include "router/responses/a.h"\n', ["router/responses/a.h"])
       for folder in ("router", "router/anthropic", "router/request", "router/shell", "cli")],
-    ("include-module", "router/router_ends.c", OPENING + '#include "router/router_queue.h"\n', ["router/router_queue.h"]),
-    ("include-module", "router/a.c", OPENING + '#include "router/router_queue.h"\n', ["router/router_queue.h"]),
+    ("include-module", "router/streams/router_ends.c", OPENING + '#include "router/streams/router_queue.h"\n', ["router/streams/router_queue.h"]),
+    ("include-module", "router/streams/a.c", OPENING + '#include "router/streams/router_queue.h"\n', ["router/streams/router_queue.h"]),
     ("include-third-party", "router/json.c", OPENING + "#include <jansson.h>\n", []),
     ("include-third-party", "base/hash.c", OPENING + "#include <jansson.h>\n", []),
     ("include-third-party", "coordinator/fsm.c", OPENING + "#include <raft.h>\n", []),
@@ -80,14 +83,14 @@ GOOD = [
     ("docs/a.md", "There are no keys. It is no longer used, is no larger than 1 MiB, and is not a file.\n", []),
     ("coordinator/state/a.c", OPENING + 'const char *a = "%s is no member any more";\n', []),
     ("ansible/a.yml", "# It starts anew.\n- name: Start it again\n", []),
-    ("base/json_jansson.h", OPENING + "#ifndef SHOAL_BASE_JSON_JANSSON_H\n#define SHOAL_BASE_JSON_JANSSON_H\n"
+    ("base/json/json_jansson.h", OPENING + "#ifndef SHOAL_BASE_JSON_JSON_JANSSON_H\n#define SHOAL_BASE_JSON_JSON_JANSSON_H\n"
      "#include <jansson.h>\n#endif\n", []),
     ("coordinator/consensus/io.c", OPENING + "#include <raft.h>\n", []),
     ("router/shell/main.c", OPENING + '#include "router/core.h"\n#include "net/loop.h"\n#include "base/clock.h"\n',
      ["router/core.h", "net/loop.h", "base/clock.h"]),
     ("cli/up/a.c", OPENING + '#include "cli/common/a.h"\n#include "cli/up/a.h"\n', ["cli/common/a.h", "cli/up/a.h"]),
     ("router/dialects/a.c", OPENING + '#include "router/anthropic/a.h"\n', ["router/anthropic/a.h"]),
-    ("router/router_queue.c", OPENING + '#include "router/router_ends.h"\n', ["router/router_ends.h"]),
+    ("router/streams/router_queue.c", OPENING + '#include "router/streams/router_ends.h"\n', ["router/streams/router_ends.h"]),
     ("cli/main.c", OPENING + '#include "cli/up/a.h"\n', ["cli/up/a.h"]),
     ("coordinator/shell/a.c", OPENING + '#include "coordinator/state/a.h"\n#include <time.h>\n',
      ["coordinator/state/a.h"]),
@@ -136,7 +139,7 @@ def rules_in_sources():
     for name in ("includes.py", "banned.py"):
         with open(os.path.join(folder, name), encoding="utf-8") as file:
             text += file.read()
-    return set(re.findall(r'"((?:include|banned|core|engine|machine|registry|file|function|header)-[a-z-]+|opening|'
+    return set(re.findall(r'"((?:include|banned|core|engine|machine|registry|folder|file|function|header)-[a-z-]+|opening|'
                           r'unfinished|plain-english|sleep-in-test)"', text))
 
 

@@ -2,7 +2,7 @@
  *
  * A connection delivers frames in order, or loses them. Who does not ask to be told of new connections gets no such promise:
  * its frames may come late, out of order and twice, as the messages of the replicated log must bear it. */
-#include "net/bus.h"
+#include "net/bus/bus.h"
 
 #include <string.h>
 
@@ -11,8 +11,8 @@
 #include "base/mem.h"
 #include "coordinator/consensus/rpc.h"
 #include "net/child.h"
+#include "net/http/scrape.h"
 #include "net/loop.h"
-#include "net/scrape.h"
 #include "net/service.h"
 #include "tests/sim/world.h"
 

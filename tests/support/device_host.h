@@ -10,7 +10,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#include "worker/engine/compute/cpu/half.h"
+#include "worker/engine/compute/types/half.h"
 
 #define DEVICE static inline __attribute__((always_inline, unused))
 #define BOTH   DEVICE

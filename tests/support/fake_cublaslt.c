@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "worker/engine/compute/cpu/half.h"
+#include "worker/engine/compute/types/half.h"
 
 enum mood {
     HONEST,

@@ -11,12 +11,12 @@
 
 #include "base/buf.h"
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/mem.h"
 #include "base/rng.h"
-#include "grammar/machine.h"
-#include "grammar/program.h"
-#include "grammar/schema.h"
+#include "grammar/automaton/machine.h"
+#include "grammar/automaton/program.h"
+#include "grammar/schema/schema.h"
 
 enum { LINE_MAX = 1 << 20, WALK_MAX = 4000, MACHINE_BYTES_MAX = 64 << 20 };
 

@@ -1,4 +1,4 @@
-"""Writes grammar/script_table.c from the Unicode Character Database: script_ranges.py FOLDER > grammar/script_table.c
+"""Writes grammar/syntax/script_table.c from the Unicode Character Database: script_ranges.py FOLDER > grammar/syntax/script_table.c
 
 FOLDER has Scripts.txt, ScriptExtensions.txt and PropertyValueAliases.txt (Debian's package unicode-data puts them into
 /usr/share/unicode). Take the version that the build's utf8proc has. Then format the file.
@@ -9,7 +9,7 @@ from pathlib import Path
 
 HEAD = """/* Made by tests/support/script_ranges.py from the Unicode Character Database {version} (Scripts.txt, ScriptExtensions.txt,
  * PropertyValueAliases.txt; Unicode License). Don't edit. */
-#include "grammar/script_table.h"
+#include "grammar/syntax/script_table.h"
 
 """
 

@@ -8,7 +8,7 @@
 
 #include <stdbool.h>
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "text/chat/toolcall_format.h"
 
 /* Bits, roughly from the least change to the greatest. */

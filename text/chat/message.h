@@ -8,7 +8,7 @@
 #include <stdbool.h>
 
 #include "base/buf.h"
-#include "base/json.h"
+#include "base/json/json.h"
 
 bool message_is(const struct json *message, const char *role);
 const struct json *message_calls(const struct json *message); /* NULL: it has none */

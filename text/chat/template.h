@@ -11,7 +11,7 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/status.h"
 #include "text/jinja/fault.h"
 #include "text/tokenizer/tokenizer.h"

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/mem.h"
 #include "text/chat/toolcall_head.h"
 #include "text/chat/toolcall_parts.h"

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 
 static void write_text(struct buf *out, const char *name, const char *text)
 {

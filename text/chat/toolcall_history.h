@@ -5,7 +5,7 @@
 #ifndef SHOAL_TEXT_CHAT_TOOLCALL_HISTORY_H
 #define SHOAL_TEXT_CHAT_TOOLCALL_HISTORY_H
 
-#include "base/json.h"
+#include "base/json/json.h"
 #include "text/chat/toolcall_format.h"
 
 /* A new context that shares the old one's texts; the caller frees it. NULL: the format takes the context as it is. */

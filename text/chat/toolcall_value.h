@@ -10,7 +10,7 @@
 #include <stdint.h>
 
 #include "base/buf.h"
-#include "base/json.h"
+#include "base/json/json.h"
 
 /* Bits of a set. Routers exchange them in stream records. */
 enum toolcall_type {

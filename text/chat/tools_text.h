@@ -9,7 +9,7 @@
 #include <stdbool.h>
 
 #include "base/buf.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "text/chat/toolcall_format.h"
 
 /* Which of them become words; the template writes the others itself. */

@@ -8,10 +8,10 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/utf8.h"
 #include "text/jinja/case.h"
 #include "text/jinja/eval.h"
 #include "text/unicode/unicode.h"
-#include "text/unicode/utf8.h"
 
 enum { NUMBER_MAX = 400 };
 

@@ -11,8 +11,8 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "text/unicode/unicode.h"
-#include "text/unicode/utf8.h"
 
 enum { BRACKETS_MAX = 200, NUMBER_MAX = 64 };
 

@@ -6,9 +6,9 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/utf8.h"
 #include "text/jinja/value.h"
 #include "text/unicode/unicode.h"
-#include "text/unicode/utf8.h"
 
 enum { COPY_PER_STEP = 64, NUMBER_TEXT_MAX = 40 };
 

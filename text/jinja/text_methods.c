@@ -2,10 +2,10 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/utf8.h"
 #include "text/jinja/case.h"
 #include "text/jinja/eval.h"
 #include "text/unicode/unicode.h"
-#include "text/unicode/utf8.h"
 
 static bool strip_with(struct render *render, const struct value *self, const struct args *args, bool left, bool right,
                        struct value *out)

@@ -8,7 +8,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "text/unicode/utf8.h"
+#include "base/utf8.h"
 
 enum { DICT_INDEX_MIN = 8, COPY_PER_STEP = 64 };
 

@@ -12,7 +12,7 @@
 
 #include "base/arena.h"
 #include "base/bytes.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/status.h"
 #include "text/jinja/ast.h"
 #include "text/jinja/fault.h"

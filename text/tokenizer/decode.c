@@ -5,11 +5,11 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "text/tokenizer/alphabet.h"
 #include "text/tokenizer/find.h"
 #include "text/tokenizer/matches.h"
 #include "text/tokenizer/regex.h"
-#include "text/unicode/utf8.h"
 
 /* A list of strings, one behind the other in one buffer. */
 struct strings {

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "text/unicode/utf8.h"
+#include "base/utf8.h"
 
 void detok_init(struct detok *detok, const struct tokenizer *tokenizer, bool continues)
 {

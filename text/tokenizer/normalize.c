@@ -5,12 +5,12 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "text/tokenizer/alphabet.h"
 #include "text/tokenizer/find.h"
 #include "text/tokenizer/matches.h"
 #include "text/tokenizer/precompiled.h"
 #include "text/unicode/unicode.h"
-#include "text/unicode/utf8.h"
 
 struct step {
     const struct vocab_rule *rule;

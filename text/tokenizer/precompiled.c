@@ -6,8 +6,8 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "text/unicode/unicode.h"
-#include "text/unicode/utf8.h"
 
 enum { CLUSTER_BYTES_MAX = 5 };
 

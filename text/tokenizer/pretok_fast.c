@@ -12,9 +12,9 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "text/tokenizer/regex.h"
 #include "text/unicode/unicode.h"
-#include "text/unicode/utf8.h"
 
 enum {
     LETTER = 1,  /* \p{L} */

@@ -5,9 +5,9 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "text/tokenizer/precompiled.h"
 #include "text/tokenizer/trie.h"
-#include "text/unicode/utf8.h"
 
 static const uint8_t SPACE_MARK[3] = {0xe2, 0x96, 0x81};  /* U+2581 */
 static const uint8_t REPLACEMENT[3] = {0xef, 0xbf, 0xbd}; /* U+FFFD */

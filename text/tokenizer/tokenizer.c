@@ -14,6 +14,7 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "text/tokenizer/added.h"
 #include "text/tokenizer/bpe.h"
 #include "text/tokenizer/decode.h"
@@ -26,7 +27,6 @@
 #include "text/tokenizer/tokenizer_parts.h"
 #include "text/tokenizer/words.h"
 #include "text/unicode/unicode.h"
-#include "text/unicode/utf8.h"
 
 enum { TEXT_MAX = 32 << 20, NORMALISED_MAX = TEXT_MAX * 4, SPARE_SYMBOLS_MAX = 64 << 10 };
 static const uint8_t SPACE_MARK[3] = {0xe2, 0x96, 0x81}; /* U+2581 */

@@ -2,7 +2,7 @@
  * that means).
  *
  * Built once per model from model/vocab, then immutable and shared by threads. Input is valid UTF-8 (broken bytes are
- * first replaced, see text/unicode/utf8.h). Work and memory are linear in the input (BPE with a heap per piece). */
+ * first replaced, see base/utf8.h). Work and memory are linear in the input (BPE with a heap per piece). */
 #ifndef SHOAL_TEXT_TOKENIZER_TOKENIZER_H
 #define SHOAL_TEXT_TOKENIZER_TOKENIZER_H
 

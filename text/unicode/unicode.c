@@ -10,7 +10,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "text/unicode/utf8.h"
+#include "base/utf8.h"
 
 enum { FIRST_NOT_INERT = 0x300, FIRST_COMPATIBLE = 0xa0, DECOMPOSED_MAX = 32, INSERTION_MAX = 24 };
 static const uint16_t NO_ENTRY = UINT16_MAX;

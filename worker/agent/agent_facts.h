@@ -2,7 +2,7 @@
 #ifndef SHOAL_WORKER_AGENT_AGENT_FACTS_H
 #define SHOAL_WORKER_AGENT_AGENT_FACTS_H
 
-#include "base/metrics.h"
+#include "base/metrics/metrics.h"
 #include "worker/agent/agent.h"
 
 /* Adds them to a registry that has none of them yet. */

@@ -2,7 +2,7 @@
 #ifndef SHOAL_WORKER_AGENT_AGENT_PATHS_H
 #define SHOAL_WORKER_AGENT_AGENT_PATHS_H
 
-#include "base/metrics.h"
+#include "base/metrics/metrics.h"
 #include "proto/proto.h"
 
 enum { AGENT_PATHS_MAX = 65 };

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "sched/place.h"
+#include "sched/placement/place.h"
 #include "worker/agent/agent.h"
 
 enum { LEAVING_US = 100000 }; /* between two looks whether those that leave have gone */

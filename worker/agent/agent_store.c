@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/mem.h"
 #include "worker/agent/agent.h"
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 
 enum { READING_COUNTS_US = 30000000, FAILED_AGAIN_US = 60000000, DISTURBED_AGAIN_US = 300000000 };
 

@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/host_memory.h"
-#include "base/instructions.h"
+#include "base/os/host_memory.h"
+#include "base/os/instructions.h"
 
 static uint64_t usable_cores(void)
 {

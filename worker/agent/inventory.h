@@ -12,7 +12,7 @@ struct inventory {
     uint64_t memory_bytes;
     uint64_t memory_free_bytes;
     char cpu[129];
-    char cpu_path[17]; /* the best kernels that this CPU can run: base/instructions.h */
+    char cpu_path[17]; /* the best kernels that this CPU can run: base/os/instructions.h */
 };
 
 void inventory_read(struct inventory *inventory);

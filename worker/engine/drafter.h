@@ -1,4 +1,4 @@
-/* worker/engine/drafter: a small model that proposes the next tokens of a larger one: a struct draft_model (sched/draft).
+/* worker/engine/drafter: a small model that proposes the next tokens of a larger one: a struct draft_model (sched/engine/draft).
  *
  * It has a decoder and a KV pool of its own, in the head's process, whatever the large model's ranks and stages are. The pool has
  * up to DRAFTER_SLOTS slots of up to DRAFTER_TOKENS tokens; further streams, and longer ones, get no proposals. A slot
@@ -8,7 +8,7 @@
 #ifndef SHOAL_WORKER_ENGINE_DRAFTER_H
 #define SHOAL_WORKER_ENGINE_DRAFTER_H
 
-#include "sched/draft.h"
+#include "sched/engine/draft.h"
 #include "worker/engine/engine.h"
 
 enum { DRAFTER_SLOTS = 4, DRAFTER_TOKENS = 8192 };

@@ -7,7 +7,7 @@
  * A stream's output depends on nothing but (weights, ids, sampling, seed, position): kernels sum in one order whatever
  * the batch, the chunk, the thread and the rank, and each draw's randomness is a function of seed and position.
  *
- * Requests, events, loads and pulls are sched/batch's own records; what is added here is what a scheduler need not
+ * Requests, events, loads and pulls are sched/engine/batch's own records; what is added here is what a scheduler need not
  * know: how tokens are drawn, what they are bound to, how long steps take. */
 #ifndef SHOAL_WORKER_ENGINE_ENGINE_H
 #define SHOAL_WORKER_ENGINE_ENGINE_H
@@ -17,11 +17,11 @@
 #include <stdint.h>
 
 #include "base/status.h"
-#include "sched/batch.h"
-#include "sched/pull.h"
+#include "sched/engine/batch.h"
+#include "sched/engine/pull.h"
 #include "worker/engine/adjust.h"
 #include "worker/engine/binding.h"
-#include "worker/engine/compute/decoder.h"
+#include "worker/engine/compute/decoder/decoder.h"
 
 struct engine;
 struct kvpool;
@@ -88,7 +88,7 @@ struct engine_request {
     struct binding *binding;    /* what its output is bound to; the engine's when engine_submit is OK; NULL: nothing */
     const uint32_t *prediction; /* text that the answer is expected to repeat: a source of drafts */
     uint32_t prediction_count;
-    /* The LoRA adapter to apply, by its digest (model/adapter.h). Unless the engine holds it, engine_submit reads it from
+    /* The LoRA adapter to apply, by its digest (model/formats/adapter.h). Unless the engine holds it, engine_submit reads it from
      * the path. */
     const char *adapter_path; /* NULL: none */
     uint8_t adapter[32];
@@ -141,11 +141,11 @@ bool engine_idle(const struct engine *engine);
  * takes what came; or it holds blocks for somebody to read. The pool's memory may be read and written by others in
  * between: blocks of a pull until its end, lent blocks until engine_unlend. NULL: this engine's blocks don't travel. */
 const struct kvpool *engine_pool(const struct engine *engine);
-/* How many blocks behind the stream's own hits are among the first `there` of its chain: sched/batch. 0: no pull. */
+/* How many blocks behind the stream's own hits are among the first `there` of its chain: sched/engine/batch. 0: no pull. */
 uint32_t engine_pull_missing(struct engine *engine, uint64_t handle, uint32_t there);
-/* The stream's chain, and how many of its blocks are here: sched/batch's batch_chain. */
+/* The stream's chain, and how many of its blocks are here: sched/engine/batch's batch_chain. */
 uint32_t engine_chain(struct engine *engine, uint64_t handle, const uint8_t (**hashes)[16], uint32_t *hits);
-/* How many of a chain's first `count` blocks a hit could have, with what is here and elsewhere: sched/batch. */
+/* How many of a chain's first `count` blocks a hit could have, with what is here and elsewhere: sched/engine/batch. */
 uint32_t engine_resumable(struct engine *engine, const uint8_t (*hashes)[16], uint32_t count,
                           const struct batch_elsewhere *elsewhere);
 /* Fetching that many of them is faster than computing them. */

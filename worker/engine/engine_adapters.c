@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "model/adapter.h"
+#include "model/formats/adapter.h"
 #include "worker/engine/engine_state.h"
 
 enum { LOAD_BYTES_PER_US = 100 };

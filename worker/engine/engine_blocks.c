@@ -1,4 +1,4 @@
-/* engine_blocks: KV blocks that are kept beyond a step, or travel. The batch knows which there are (sched/kv); the
+/* engine_blocks: KV blocks that are kept beyond a step, or travel. The batch knows which there are (sched/engine/kv); the
  * ranks have their bytes, and seal them with their names, so that another engine can find them in the pool's file, and
  * a sibling that it got the right ones. */
 #include <string.h>

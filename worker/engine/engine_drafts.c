@@ -1,4 +1,4 @@
-/* engine_drafts: speculative decoding in the engine. sched/draft chooses a plan's drafts, and sched/batch judges them.
+/* engine_drafts: speculative decoding in the engine. sched/engine/draft chooses a plan's drafts, and sched/engine/batch judges them.
  *
  * Each draft becomes a row of one token that follows its stream's row, so ranks, stages and devices need to know nothing of
  * drafts. Such a row has the mask and the adjustments that the stream would have after that draft.

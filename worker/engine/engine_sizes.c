@@ -7,7 +7,7 @@
 #include <sys/stat.h>
 
 #include "base/check.h"
-#include "base/host_memory.h"
+#include "base/os/host_memory.h"
 #include "worker/engine/compute/device.h"
 #include "worker/engine/crew.h"
 #include "worker/engine/engine_state.h"

@@ -4,7 +4,7 @@
 #define SHOAL_WORKER_ENGINE_ENGINE_STATE_H
 
 #include "base/map.h"
-#include "sched/draft.h"
+#include "sched/engine/draft.h"
 #include "worker/engine/drafter.h"
 #include "worker/engine/engine.h"
 #include "worker/engine/group/pipe.h"

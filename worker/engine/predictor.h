@@ -1,4 +1,4 @@
-/* worker/engine/predictor: a model's own prediction head proposes its next tokens: a struct draft_model (sched/draft).
+/* worker/engine/predictor: a model's own prediction head proposes its next tokens: a struct draft_model (sched/engine/draft).
  *
  * The head is one more layer. From the model's last hidden state at a position and the token that follows, it predicts the token
  * after that one (DeepSeek-V3, 2024). For further tokens its own hidden state stands in for the model's. It is a decoder of
@@ -9,7 +9,7 @@
 #ifndef SHOAL_WORKER_ENGINE_PREDICTOR_H
 #define SHOAL_WORKER_ENGINE_PREDICTOR_H
 
-#include "sched/draft.h"
+#include "sched/engine/draft.h"
 #include "worker/engine/engine.h"
 
 enum { PREDICTOR_SLOTS = 4, PREDICTOR_TOKENS = 8192 };

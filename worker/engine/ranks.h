@@ -7,8 +7,8 @@
 #define SHOAL_WORKER_ENGINE_RANKS_H
 
 #include "base/status.h"
-#include "model/adapter.h"
-#include "worker/engine/compute/decoder.h"
+#include "model/formats/adapter.h"
+#include "worker/engine/compute/decoder/decoder.h"
 #include "worker/engine/group/plan.h"
 
 struct ranks;

@@ -13,7 +13,7 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/status.h"
 
 #define KIND_OWN "shoal" /* what --engine calls our own engine */

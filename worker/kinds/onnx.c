@@ -1,6 +1,6 @@
 /* worker/kinds/onnx: ONNX Runtime, for embedding models and rerankers.
  *
- * It is not a server but a library, which shoal's own engine loads (worker/engine/compute/onnx_encoder). So its row says
+ * It is not a server but a library, which shoal's own engine loads (worker/engine/compute/encoder/onnx_encoder). So its row says
  * only how a node finds it, and which arguments it has. */
 #include "worker/kinds/parts.h"
 

@@ -13,15 +13,15 @@
  * A model's URL makes the node connect somewhere and send prompts there, so a node dials only what its settings name. A key is
  * the node's, too, and goes only to the addresses that it is for:
  *
- *   --engine-dial 10.0.0.0/24:8000                      a pattern of base/server_url.h
+ *   --engine-dial 10.0.0.0/24:8000                      a pattern of base/input/server_url.h
  *   --engine-key-file 10.0.0.0/24=/etc/shoal/vllm.key   the last one that matches counts
  *
  * Pure. */
 #ifndef SHOAL_WORKER_KINDS_POLICY_H
 #define SHOAL_WORKER_KINDS_POLICY_H
 
-#include "base/opts.h"
-#include "base/server_url.h"
+#include "base/input/server_url.h"
+#include "base/options/opts.h"
 #include "base/status.h"
 #include "worker/kinds/kind.h"
 

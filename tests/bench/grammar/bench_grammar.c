@@ -12,7 +12,7 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/mem.h"
 #include "grammar/grammar.h"
 #include "model/desc.h"

@@ -12,7 +12,7 @@
 #include "base/clock.h"
 #include "base/crypto.h"
 #include "base/mem.h"
-#include "net/link.h"
+#include "net/link/link.h"
 
 enum { KIND = LINK_KIND_USER, SHARED_BYTES = 64 << 20 };
 

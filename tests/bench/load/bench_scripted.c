@@ -14,7 +14,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/rng.h"
-#include "net/http1.h"
+#include "net/http/http1.h"
 #include "net/tcp.h"
 
 #define HEAD                                                                                                           \

@@ -9,9 +9,9 @@
 #include "base/check.h"
 #include "base/list.h"
 #include "base/mem.h"
-#include "net/bus.h"
-#include "net/http1.h"
-#include "net/identity.h"
+#include "net/bus/bus.h"
+#include "net/bus/identity.h"
+#include "net/http/http1.h"
 #include "net/tcp.h"
 #include "proto/proto.h"
 

@@ -1,5 +1,5 @@
 shoal_pkg(PCRE2 libpcre2-8)
-file(GLOB grammar_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
+file(GLOB_RECURSE grammar_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
 foreach(path ${grammar_tests})
     get_filename_component(name ${path} NAME_WE)
     string(REPLACE "test_" "" name ${name})

@@ -13,7 +13,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/rng.h"
-#include "grammar/builder.h"
+#include "grammar/automaton/builder.h"
 #include "grammar/grammar.h"
 
 enum { EOS = 0, OTHER_EOS = 1, CONTROL = 2, FIRST_BYTE = 3, LONGER = FIRST_BYTE + 256 };

@@ -14,7 +14,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/rng.h"
-#include "grammar/builder.h"
+#include "grammar/automaton/builder.h"
 #include "grammar/grammar.h"
 #include "tests/support/seeds.h"
 

@@ -13,12 +13,12 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/rng.h"
-#include "grammar/builder.h"
+#include "grammar/automaton/builder.h"
+#include "grammar/automaton/machine.h"
+#include "grammar/automaton/program.h"
 #include "grammar/grammar.h"
-#include "grammar/machine.h"
-#include "grammar/program.h"
-#include "grammar/regex.h"
-#include "grammar/schema.h"
+#include "grammar/schema/schema.h"
+#include "grammar/syntax/regex.h"
 
 static double cpu_seconds(void)
 {

@@ -2,7 +2,7 @@
 #include "tests/unit/model/support.h"
 
 #include "base/file.h"
-#include "model/config.h"
+#include "model/formats/config.h"
 #include "model/owner.h"
 
 static enum status read_config(const char *type, const char *class, const char *entries, struct model_desc **out,

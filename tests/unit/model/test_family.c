@@ -1,8 +1,8 @@
 /* What a family's row and a folder's config.json say together: windows, rotations, and what the file leaves out. */
 #include "tests/unit/model/support.h"
 
-#include "model/config.h"
 #include "model/family.h"
+#include "model/formats/config.h"
 #include "model/owner.h"
 
 static enum status read_text(const char *text, struct model_desc **out, struct error *error)

@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
-#include "net/bus.h"
+#include "net/bus/bus.h"
 #include "net/proc.h"
 #include "tests/unit/net/wait.h"
 

@@ -12,7 +12,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
-#include "net/bus.h"
+#include "net/bus/bus.h"
 
 enum { QUEUE_MAX = 100, SERVE_FRAME_MAX = 1 << 20, LIFE_SECONDS = 100 };
 

@@ -1,4 +1,4 @@
-/* link_end: one end of a connection for the tests of net/link: a link and what its callbacks saw. Both ends live in the
+/* link_end: one end of a connection for the tests of net/link/link: a link and what its callbacks saw. Both ends live in the
  * test's process, which turns their wheels in UNTIL. What fails, fails the test. */
 #ifndef SHOAL_TESTS_UNIT_NET_LINK_END_H
 #define SHOAL_TESTS_UNIT_NET_LINK_END_H
@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "base/clock.h"
-#include "net/link_internal.h"
+#include "net/link/link_internal.h"
 
 enum { DEADLINE_US = 20000000, KIND = LINK_KIND_USER + 1 };
 

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "model/safetensors.h"
+#include "model/formats/safetensors.h"
 #include "optimise/student.h"
 #include "tests/unit/worker/golden.h"
 #include "worker/engine/compute/cpu/cpu.h"

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "base/file.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "proto/codec_read.h"
 #include "proto/proto.h"
 #include "tests/support/shared_data.h"

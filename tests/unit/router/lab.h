@@ -7,7 +7,7 @@
 #ifndef SHOAL_TESTS_UNIT_ROUTER_LAB_H
 #define SHOAL_TESTS_UNIT_ROUTER_LAB_H
 
-#include "base/metrics.h"
+#include "base/metrics/metrics.h"
 #include "proto/proto.h"
 #include "router/router.h"
 #include "tests/unit/router/support.h"

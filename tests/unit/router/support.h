@@ -16,6 +16,6 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 
 #endif

@@ -1,6 +1,6 @@
-file(GLOB sched_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
+file(GLOB_RECURSE sched_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
 foreach(path ${sched_tests})
     get_filename_component(name ${path} NAME_WE)
-    string(REPLACE "test_" "" name ${name})
+    string(REGEX REPLACE "^test_(.*)" "\\1" name ${name})
     shoal_unit_test(sched ${name} LIBS shoal_sched)
 endforeach()

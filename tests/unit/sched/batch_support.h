@@ -7,7 +7,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
-#include "sched/batch.h"
+#include "sched/engine/batch.h"
 #include "tests/unit/sched/support.h"
 
 enum { VOCAB = 1000, DRIVER_STREAMS = 64, DRIVER_IDS = 512 };

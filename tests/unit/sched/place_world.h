@@ -1,4 +1,4 @@
-/* place_world: a little cluster of sched/place's tests. */
+/* place_world: a little cluster of sched/placement/place's tests. */
 #ifndef SHOAL_TESTS_UNIT_SCHED_PLACE_WORLD_H
 #define SHOAL_TESTS_UNIT_SCHED_PLACE_WORLD_H
 
@@ -12,7 +12,7 @@
 #include <cmocka.h>
 
 #include "base/check.h"
-#include "sched/place.h"
+#include "sched/placement/place.h"
 
 enum { NODES = 6, MODELS = 3, REPLICAS_MAX = 64, MODEL_REPLICAS_MAX = 4 };
 

@@ -6,7 +6,7 @@
 #define SHOAL_TESTS_UNIT_TEXT_GOLDEN_H
 
 #include "base/buf.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "model/desc.h"
 #include "text/tokenizer/tokenizer.h"
 

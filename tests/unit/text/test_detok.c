@@ -10,9 +10,9 @@
 
 #include "base/check.h"
 #include "base/rng.h"
+#include "base/utf8.h"
 #include "tests/unit/text/tiny.h"
 #include "text/tokenizer/detok.h"
-#include "text/unicode/utf8.h"
 
 static struct tiny tiny;
 

@@ -9,7 +9,7 @@
 
 #include "base/buf.h"
 #include "base/check.h"
-#include "model/pretokenizers.h"
+#include "model/vocabulary/pretokenizers.h"
 #include "text/tokenizer/regex.h"
 
 /* Matches and what lies between them, one rule after the other, joined by '|'. */

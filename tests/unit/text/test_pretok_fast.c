@@ -10,9 +10,9 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/rng.h"
+#include "base/utf8.h"
 #include "text/tokenizer/pretok_fast.h"
 #include "text/tokenizer/regex.h"
-#include "text/unicode/utf8.h"
 
 enum { ROUNDS = 8000, PIECES_MAX = 24 };
 

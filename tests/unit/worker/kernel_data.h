@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "base/rng.h"
 #include "worker/engine/compute/cpu/cpu.h"
-#include "worker/engine/compute/cpu/half.h"
+#include "worker/engine/compute/types/half.h"
 #include "worker/engine/compute/weights.h"
 
 enum { PATHS_MAX = INSTRUCTIONS_COUNT };

@@ -12,7 +12,7 @@
 #include "base/buf.h"
 #include "base/crypto.h"
 #include "base/file.h"
-#include "base/json.h"
+#include "base/json/json.h"
 
 enum { BATCH_BYTES_MAX = 1 << 16 };
 

@@ -9,7 +9,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "base/rng.h"
-#include "model/adapter.h"
+#include "model/formats/adapter.h"
 #include "model/roles.h"
 
 struct random_adapter {

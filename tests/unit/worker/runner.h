@@ -9,7 +9,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "worker/engine/compute/decoder.h"
+#include "worker/engine/compute/decoder/decoder.h"
 #include "worker/engine/ranks.h"
 
 enum { RUNNER_SLOTS_MAX = 64 };

@@ -14,8 +14,8 @@
 #include "tests/support/fake_cuda.h"
 #include "tests/unit/worker/random_model.h"
 #include "tests/unit/worker/runner.h"
+#include "worker/engine/compute/decoder/probe_device.h"
 #include "worker/engine/compute/device.h"
-#include "worker/engine/compute/probe_device.h"
 #include "worker/engine/engine_state.h"
 
 enum { CPU_CLASS = 1 };

@@ -9,10 +9,10 @@
 
 #include "base/arena.h"
 #include "model/encoder.h"
-#include "model/safetensors.h"
+#include "model/formats/safetensors.h"
 #include "tests/unit/worker/golden.h"
 #include "worker/engine/compute/cpu/cpu.h"
-#include "worker/engine/compute/encoder.h"
+#include "worker/engine/compute/encoder/encoder.h"
 #include "worker/engine/engine.h"
 
 enum { TEXTS = 5, TOKENS_MAX = 400, HIDDEN_MAX = 64 };

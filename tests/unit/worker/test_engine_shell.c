@@ -15,10 +15,10 @@
 
 #include "base/check.h"
 #include "base/file.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/mem.h"
-#include "net/bus.h"
-#include "net/identity.h"
+#include "net/bus/bus.h"
+#include "net/bus/identity.h"
 #include "net/proc.h"
 #include "proto/proto.h"
 #include "tests/unit/net/wait.h"

@@ -7,11 +7,11 @@
 
 #include <cmocka.h>
 
-#include "model/safetensors.h"
+#include "model/formats/safetensors.h"
 #include "tests/unit/worker/families.h"
 #include "tests/unit/worker/golden.h"
 #include "tests/unit/worker/runner.h"
-#include "worker/engine/compute/cpu/half.h"
+#include "worker/engine/compute/types/half.h"
 
 enum { LENGTH = 600, VOCAB_MAX = 64 };
 

@@ -2,7 +2,7 @@
  * stand-ins for the instructions (tests/support/standins). */
 #include <stdlib.h>
 
-#include "base/instructions.h"
+#include "base/os/instructions.h"
 #include "worker/engine/compute/cpu/cpu.h"
 
 static size_t standin_paths(const struct backend *out[], size_t out_max);

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "model/adapter.h"
+#include "model/formats/adapter.h"
 #include "tests/unit/worker/families.h"
 #include "tests/unit/worker/random_model.h"
 #include "tests/unit/worker/runner.h"

@@ -4,7 +4,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/rng.h"
-#include "sched/route_prefix.h"
+#include "sched/routing/route_prefix.h"
 #include "tests/support/seeds.h"
 #include "tests/unit/worker/kv_events.h"
 #include "worker/engine/mirror/mirror.h"

@@ -9,7 +9,7 @@
 
 #include "tests/unit/worker/golden.h"
 #include "tests/unit/worker/runner.h"
-#include "worker/engine/compute/cpu/half.h"
+#include "worker/engine/compute/types/half.h"
 #include "worker/engine/predictor.h"
 
 enum { HIDDEN = 24, VOCAB = 47, LENGTH = 200, PROMPT = 150, ANSWER = 70, STREAMS = PLAN_JOURNALS_MAX + 3 };

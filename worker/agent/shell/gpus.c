@@ -7,9 +7,9 @@
 #include <time.h>
 
 #include "base/check.h"
-#include "base/gpu.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/os/gpu.h"
 
 enum { LOOK_EVERY_S = 5, END_WITHIN_S = 1 };
 

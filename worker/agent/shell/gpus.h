@@ -5,7 +5,7 @@
 #ifndef SHOAL_WORKER_AGENT_SHELL_GPUS_H
 #define SHOAL_WORKER_AGENT_SHELL_GPUS_H
 
-#include "base/metrics.h"
+#include "base/metrics/metrics.h"
 
 enum { GPUS_MAX = 16 };
 

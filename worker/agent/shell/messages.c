@@ -4,9 +4,9 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/garbage.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/metrics/garbage.h"
 #include "proto/proto.h"
 #include "worker/agent/shell/shell.h"
 

@@ -1,6 +1,6 @@
 /* worker/agent/shell/metrics.c: the page for --metrics: the node, what its preflight found, its clock, its engines. */
 #include "base/check.h"
-#include "base/process_facts.h"
+#include "base/metrics/process_facts.h"
 #include "worker/agent/agent_facts.h"
 #include "worker/agent/shell/shell.h"
 

@@ -11,16 +11,16 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/metrics.h"
+#include "base/metrics/metrics.h"
 #include "fabric/fabric.h"
 #include "hub/swarm/give.h"
 #include "hub/swarm/take.h"
-#include "net/bus.h"
-#include "net/identity.h"
+#include "net/bus/bus.h"
+#include "net/bus/identity.h"
+#include "net/http/scrape.h"
 #include "net/loop.h"
 #include "net/port.h"
 #include "net/proc.h"
-#include "net/scrape.h"
 #include "net/service.h"
 #include "proto/directory.h"
 #include "worker/agent/agent.h"

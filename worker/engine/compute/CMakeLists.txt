@@ -1,7 +1,5 @@
 # A path's file alone is compiled with its instructions; which path runs is decided by cpuid.
-file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c ${CMAKE_CURRENT_SOURCE_DIR}/cpu/*.c
-    ${CMAKE_CURRENT_SOURCE_DIR}/types/*.c)
-shoal_room(compute SOURCES ${sources} LIBS shoal_group shoal_threads shoal_model shoal_base m ${CMAKE_DL_LIBS})
+shoal_room(compute FOLDERS types cpu encoder decoder LIBS shoal_group shoal_threads shoal_model shoal_base m ${CMAKE_DL_LIBS})
 # Kernels are optimised in every build type: they are the machine's speed, and tests run whole models on them.
 set_source_files_properties(cpu/path_c.c PROPERTIES COMPILE_OPTIONS "-O2")
 set_source_files_properties(cpu/path_avx2.c PROPERTIES COMPILE_OPTIONS "-O2;-mavx2;-mfma;-mf16c")

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/module.h"
+#include "base/os/module.h"
 
 static const char cuda_module[] = "shoal-cuda.so", cuda_fast[] = "cuda-fast";
 

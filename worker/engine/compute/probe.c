@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "base/rng.h"
 #include "model/features.h"
-#include "worker/engine/compute/cpu/half.h"
+#include "worker/engine/compute/types/half.h"
 #include "worker/engine/compute/weights.h"
 #include "worker/engine/threads/float_mode.h"
 

@@ -14,7 +14,7 @@
 #include "base/mem.h"
 #include "model/roles.h"
 #include "model/view.h"
-#include "worker/engine/compute/cpu/half.h"
+#include "worker/engine/compute/types/half.h"
 
 enum {
     SLAB_ALIGN = 64,

@@ -78,7 +78,7 @@ enum { PLAN_ADAPTERS_MAX = 64, PLAN_ADAPTER_PATH_MAX = 4096 };
 /* From this plan on, every member holds that LoRA adapter under this number. */
 struct plan_adapter {
     uint32_t number;    /* from 1 to PLAN_ADAPTERS_MAX */
-    uint8_t digest[32]; /* model/adapter.h */
+    uint8_t digest[32]; /* model/formats/adapter.h */
     const char *path;   /* "": none any more */
 };
 

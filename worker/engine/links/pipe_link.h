@@ -25,7 +25,7 @@
 #define SHOAL_WORKER_ENGINE_LINKS_PIPE_LINK_H
 
 #include "fabric/fabric.h"
-#include "net/link.h"
+#include "net/link/link.h"
 #include "worker/engine/group/pipe.h"
 
 enum { PIPE_LINK_STAGES_MAX = 32, PIPE_LINK_REPORT_MAX = 128 << 10 };

@@ -33,7 +33,7 @@
 
 #include "base/status.h"
 #include "fabric/fabric.h"
-#include "net/link.h"
+#include "net/link/link.h"
 #include "worker/engine/compute/kvpool.h"
 #include "worker/engine/engine.h"
 

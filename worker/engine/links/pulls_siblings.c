@@ -4,10 +4,10 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/crypto.h"
-#include "base/garbage.h"
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/metrics/garbage.h"
 #include "worker/engine/compute/weights.h"
 #include "worker/engine/links/pulls_internal.h"
 
@@ -168,7 +168,7 @@ bool pulls_knows(struct pulls *pulls, const char *replica, struct pull_link *lin
 /* ── the way to them ─────────────────────────────────────────────────────────────────────────────────────────── */
 
 /* Siblings are dialled before anybody needs them: the first pull should not wait for a greeting. One that has not heard
- * of us yet lets our packets fall (net/link_fence), and TCP would send the next only after a second: so first dials are
+ * of us yet lets our packets fall (net/link/link_fence), and TCP would send the next only after a second: so first dials are
  * given up early, and tried again soon. */
 static void tend_source(struct pulls *pulls, struct source *source, uint64_t now_us)
 {

@@ -7,7 +7,7 @@
  * A put is a copy on the thread that computes, before the block's memory is used again; only so many bytes are taken
  * per step (tier_step) that steps hardly notice. A get is the thread's work, as a pull is the link thread's: no step
  * waits. Each block comes with the checksums of its seal, and what does not fit them any more is not given back.
- * Whether getting is cheaper than computing is sched/pull's question, with the figures of this file.
+ * Whether getting is cheaper than computing is sched/engine/pull's question, with the figures of this file.
  *
  * The file is made with mode 0600, its whole size taken at once, and has no name from then on: it ends with the
  * process. Calls come from any thread. */

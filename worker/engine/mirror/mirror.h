@@ -17,7 +17,7 @@
 
 #include "base/bytes.h"
 #include "base/status.h"
-#include "sched/kv.h"
+#include "sched/engine/kv.h"
 
 enum {
     MIRROR_SALT_BYTES = 33,     /* hexadecimal digits and a zero */

@@ -8,9 +8,9 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/garbage.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/metrics/garbage.h"
 #include "worker/engine/links/pull_wire.h"
 #include "worker/engine/shell/shell.h"
 

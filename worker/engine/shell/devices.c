@@ -7,8 +7,8 @@
 
 #include "base/buf.h"
 #include "base/file.h"
-#include "base/gpu.h"
-#include "base/json.h"
+#include "base/json/json.h"
+#include "base/os/gpu.h"
 #include "worker/engine/compute/device.h"
 
 enum { DEVICES_MAX = 64, TEXT_MAX = 64 << 10 };

@@ -4,8 +4,8 @@
 #ifndef SHOAL_WORKER_ENGINE_SHELL_FOREIGN_REMOTE_H
 #define SHOAL_WORKER_ENGINE_SHELL_FOREIGN_REMOTE_H
 
-#include "base/server_url.h"
-#include "net/http1_client.h"
+#include "base/input/server_url.h"
+#include "net/http/http1_client.h"
 
 enum { REMOTE_ADDRESS_BYTES = 64, REMOTE_KEY_BYTES_MAX = 4096 };
 

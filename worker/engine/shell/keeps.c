@@ -1,4 +1,4 @@
-/* worker/engine/shell/keeps.c: streams for routers that come when another one is gone: what sched/keep has, joined to what
+/* worker/engine/shell/keeps.c: streams for routers that come when another one is gone: what sched/engine/keep has, joined to what
  * the engine runs.
  *
  * A stream whose router's channel has closed goes on for a while, told to nobody. Whoever asks for it by its name gets what

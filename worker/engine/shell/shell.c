@@ -10,10 +10,10 @@
 
 #include "base/check.h"
 #include "base/file.h"
-#include "base/garbage.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/metrics/garbage.h"
 #include "worker/engine/shell/foreign.h"
 #include "worker/engine/threads/timeline.h"
 

@@ -9,8 +9,8 @@
 
 #include "base/check.h"
 #include "base/file.h"
-#include "base/input.h"
-#include "base/json.h"
+#include "base/input/input.h"
+#include "base/json/json.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "worker/engine/shell/foreign.h"

@@ -3,8 +3,8 @@
 #include <inttypes.h>
 
 #include "base/check.h"
-#include "base/garbage.h"
 #include "base/log.h"
+#include "base/metrics/garbage.h"
 #include "worker/engine/shell/shell.h"
 #include "worker/engine/threads/pool.h"
 #include "worker/engine/threads/timeline.h"

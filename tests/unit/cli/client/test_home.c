@@ -18,7 +18,7 @@
 #include "base/mem.h"
 #include "cli/client/home.h"
 #include "cli/up/up_keys.h"
-#include "net/identity.h"
+#include "net/bus/identity.h"
 #include "net/proc.h"
 
 static char folder[] = "/tmp/shoal-test-home-XXXXXX";

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "cli/inspect/timeline_view.h"
 #include "worker/engine/group/group.h"
 

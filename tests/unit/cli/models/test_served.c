@@ -13,7 +13,7 @@
 #include "cli/models/served.h"
 #include "proto/table.h"
 #include "sched/labels.h"
-#include "sched/place.h"
+#include "sched/placement/place.h"
 #include "text/chat/reasoning.h"
 #include "text/chat/toolcall.h"
 #include "worker/kinds/kind.h"

@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "base/check.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "cli/tenants/cost_view.h"
 
 enum { DAY = 1796083200 }; /* 2026-12-01 */

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/crypto.h"
-#include "base/json.h"
+#include "base/json/json.h"
 #include "coordinator/accounting/alerts.h"
 #include "tests/unit/coordinator/commands.h"
 

@@ -9,7 +9,7 @@
 #include "base/rng.h"
 #include "coordinator/accounting/limits.h"
 #include "router/accounting/shares.h"
-#include "sched/deal.h"
+#include "sched/quota/deal.h"
 #include "tests/unit/coordinator/commands.h"
 
 enum {

@@ -1,6 +1,6 @@
 /* idle_cluster: little_cluster with a router and a power program, for the tests of resting models and sleeping nodes.
  *
- * The router is a model of router/router_wake: it holds requests while its view, which is up to 200 ms old, says that their
+ * The router is a model of router/admission/router_wake: it holds requests while its view, which is up to 200 ms old, says that their
  * model is not awake. An admitted request needs a ready replica until it is over; otherwise it has failed. */
 #ifndef SHOAL_TESTS_UNIT_COORDINATOR_CONTROL_IDLE_CLUSTER_H
 #define SHOAL_TESTS_UNIT_COORDINATOR_CONTROL_IDLE_CLUSTER_H

@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
-#include "sched/place.h"
+#include "sched/placement/place.h"
 #include "tests/support/seeds.h"
 #include "tests/unit/coordinator/commands.h"
 #include "tests/unit/coordinator/control/little_cluster.h"

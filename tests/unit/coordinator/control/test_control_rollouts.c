@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/metrics.h"
+#include "base/metrics/metrics.h"
 #include "coordinator/facts.h"
 #include "tests/unit/coordinator/commands.h"
 #include "tests/unit/coordinator/control/little_cluster.h"

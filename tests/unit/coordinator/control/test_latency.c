@@ -1,5 +1,5 @@
 /* The leader's series of all routers' requests. */
-#include "base/metrics.h"
+#include "base/metrics/metrics.h"
 #include "coordinator/control/latency.h"
 #include "tests/unit/coordinator/commands.h"
 

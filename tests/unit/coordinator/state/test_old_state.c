@@ -19,7 +19,7 @@
 #include "coordinator/consensus/replog.h"
 #include "coordinator/control/roster.h"
 #include "coordinator/state/fsm.h"
-#include "net/identity.h"
+#include "net/bus/identity.h"
 #include "tests/unit/coordinator/commands.h"
 #include "tests/unit/coordinator/temp_folder.h"
 

@@ -5,8 +5,8 @@
 
 #include "base/check.h"
 #include "base/rng.h"
-#include "grammar/machine.h"
-#include "grammar/program.h"
+#include "grammar/automaton/machine.h"
+#include "grammar/automaton/program.h"
 #include "grammar/schema_tools.h"
 #include "tests/unit/router/support.h"
 #include "text/chat/toolcall.h"

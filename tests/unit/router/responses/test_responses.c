@@ -1,5 +1,5 @@
 /* /v1/responses: its body as a chat's, its errors in its own words, its events in order. */
-#include "router/openai/openai_answer.h"
+#include "router/openai/answer/openai_answer.h"
 #include "router/responses/openai_responses.h"
 #include "router/responses/openai_responses_answer.h"
 #include "router/responses/responses_dialect.h"

@@ -1,6 +1,6 @@
 /* cpu: the CPU's kernel tables and which of them this machine runs.
  *
- * Several paths compute the same bits, one for each level of base/instructions.h: "c" is plain C, the reference. The best
+ * Several paths compute the same bits, one for each level of base/os/instructions.h: "c" is plain C, the reference. The best
  * that CPU and kernel allow is taken at run time, if a comparison with plain C shows no difference; SHOAL_CPU or the
  * caller may name another. */
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_CPU_CPU_H
@@ -8,7 +8,7 @@
 
 #include <stddef.h>
 
-#include "base/instructions.h"
+#include "base/os/instructions.h"
 #include "base/status.h"
 #include "worker/engine/compute/backend.h"
 

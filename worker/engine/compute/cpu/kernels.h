@@ -11,8 +11,8 @@
 
 #include "base/check.h"
 #include "worker/engine/compute/backend.h"
-#include "worker/engine/compute/cpu/half.h"
 #include "worker/engine/compute/cpu/inline.h"
+#include "worker/engine/compute/types/half.h"
 
 /* Types of memory that a panel reads; the first three are model_type's and decoder_kv_type's common ground. */
 enum panel_type { PANEL_F32, PANEL_F16, PANEL_BF16, PANEL_I8 };

@@ -10,9 +10,9 @@
 #include <string.h>
 
 #include "worker/engine/compute/backend.h"
-#include "worker/engine/compute/cpu/half.h"
 #include "worker/engine/compute/cpu/inline.h"
 #include "worker/engine/compute/cpu/wide.h"
+#include "worker/engine/compute/types/half.h"
 
 /* Tokens in a tile; what fits the registers. */
 enum { VEC_TILE_FLOAT = 6, VEC_TILE_Q4 = 6, VEC_TILE_Q8 = 4, VEC_TILE_WIDE = 6 };

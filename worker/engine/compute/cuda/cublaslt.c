@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/module.h"
+#include "base/os/module.h"
 
 #define QUOTED(number)     #number
 #define LIBRARY_OF(number) "libcublasLt.so." QUOTED(number)

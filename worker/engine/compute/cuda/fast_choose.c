@@ -13,9 +13,9 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/rng.h"
-#include "worker/engine/compute/cpu/half.h"
 #include "worker/engine/compute/cuda/fast.h"
 #include "worker/engine/compute/cuda/kernels_fast.h"
+#include "worker/engine/compute/types/half.h"
 
 enum {
     DISTINCT = 13,

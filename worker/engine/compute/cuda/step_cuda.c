@@ -9,7 +9,7 @@
 #include "base/check.h"
 #include "worker/engine/compute/cuda/device_parts.h"
 #include "worker/engine/compute/cuda/ranges.h"
-#include "worker/engine/compute/layer.h"
+#include "worker/engine/compute/decoder/layer.h"
 
 enum { ALIGN = 256 };
 static const double patience_s = 60; /* of a step: what hangs is ended by its supervisor long before */

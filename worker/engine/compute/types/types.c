@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "model/scales.h"
-#include "worker/engine/compute/cpu/half.h"
+#include "worker/engine/compute/types/half.h"
 
 enum { ROWS = 16, BLOCK = 32, EXPONENT_OF_ONE = 127 };
 

@@ -1,0 +1,13 @@
+/* url: whether a text is a web address that shoal can send something to. */
+#ifndef SHOAL_BASE_INPUT_URL_H
+#define SHOAL_BASE_INPUT_URL_H
+
+#include "base/bytes.h"
+
+/* http:// or https://, a host, and no character that an address must write otherwise. NULL: it is one; else what is wrong,
+ * to follow the text in an error. Names and passwords before the host are refused: logs name hosts. */
+const char *url_fault(struct bytes text);
+/* The length of scheme://host:port. */
+size_t url_host_length(const char *url);
+
+#endif

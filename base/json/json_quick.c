@@ -1,0 +1,327 @@
+/* json_quick: see json_quick.h. A recursive descent, at most JSON_DEPTH_MAX deep; each function returns NULL or false to
+ * give up, and frees what it has made. */
+#include "base/json/json_quick.h"
+
+#include <math.h>
+#include <stdbool.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/json/json_jansson.h"
+
+enum { INTEGER_DIGITS_MAX = 18 /* all of them fit int64_t */, NUMBER_BYTES_MAX = 64, KEY_BYTES_MAX = 256 };
+
+struct reader {
+    const uint8_t *at;
+    const uint8_t *end;
+    struct buf decoded; /* the last string, if it had escapes */
+};
+
+/* ---- text -------------------------------------------------------------------------------------------------------- */
+
+size_t json_plain_length(const uint8_t *text, size_t length)
+{
+    const uint64_t ones = 0x0101010101010101, highs = 0x8080808080808080;
+    size_t i = 0;
+    /* Eight at a time: a byte's high bit ends up set if it is one of those that aren't plain (and a borrow may set it for
+     * one behind such a byte, which does no harm). */
+    for (uint64_t eight; length - i >= sizeof eight; i += sizeof eight) {
+        memcpy(&eight, text + i, sizeof eight);
+        const uint64_t quotes = eight ^ (ones * '"'), slashes = eight ^ (ones * '\\');
+        if (((eight | (eight - ones * 0x20) | (quotes - ones) | (slashes - ones)) & highs) != 0)
+            break;
+    }
+    while (i < length && text[i] >= 0x20 && text[i] < 0x80 && text[i] != '"' && text[i] != '\\')
+        i++;
+    return i;
+}
+
+size_t json_character_length(const uint8_t *text, size_t length, size_t *broken)
+{
+    uint8_t lead = text[0];
+    *broken = 1;
+    if (lead < 0x80)
+        return 1;
+    size_t wanted = lead >= 0xc2 && lead <= 0xdf ? 2 : (lead & 0xf0) == 0xe0 ? 3 : lead >= 0xf0 && lead <= 0xf4 ? 4 : 0;
+    uint8_t low = lead == 0xe0 ? 0xa0 : lead == 0xf0 ? 0x90 : 0x80;
+    uint8_t high = lead == 0xed ? 0x9f : lead == 0xf4 ? 0x8f : 0xbf;
+    for (size_t i = 1; i < wanted; i++) {
+        if (i >= length || text[i] < low || text[i] > high)
+            return 0;
+        *broken = i + 1;
+        low = 0x80;
+        high = 0xbf;
+    }
+    return wanted;
+}
+
+/* ---- strings ----------------------------------------------------------------------------------------------------- */
+
+/* Four hexadecimal digits. */
+static bool read_unit(struct reader *reader, uint32_t *out)
+{
+    uint32_t unit = 0;
+    if (reader->end - reader->at < 4)
+        return false;
+    for (int i = 0; i < 4; i++) {
+        const uint8_t c = *reader->at++, letter = c | 0x20;
+        const bool is_digit = c >= '0' && c <= '9';
+        if (!is_digit && (letter < 'a' || letter > 'f'))
+            return false;
+        unit = unit << 4 | (uint32_t)(is_digit ? c - '0' : letter - 'a' + 10);
+    }
+    *out = unit;
+    return true;
+}
+
+/* What follows \u: a character, or the two halves of one. */
+static bool read_code_point(struct reader *reader)
+{
+    uint32_t point, low;
+    uint8_t utf8[4];
+    if (!read_unit(reader, &point) || (point >= 0xdc00 && point <= 0xdfff))
+        return false;
+    if (point >= 0xd800 && point <= 0xdbff) {
+        if (reader->end - reader->at < 2 || memcmp(reader->at, "\\u", 2) != 0)
+            return false;
+        reader->at += 2;
+        if (!read_unit(reader, &low) || low < 0xdc00 || low > 0xdfff)
+            return false;
+        point = 0x10000 + ((point - 0xd800) << 10) + (low - 0xdc00);
+    }
+    const size_t length = point < 0x80 ? 1 : point < 0x800 ? 2 : point < 0x10000 ? 3 : 4;
+    static const uint8_t leads[] = {0, 0, 0xc0, 0xe0, 0xf0};
+    for (size_t i = length; i-- > 1; point >>= 6)
+        utf8[i] = 0x80 | (uint8_t)(point & 0x3f);
+    utf8[0] = leads[length] | (uint8_t)point;
+    buf_append(&reader->decoded, utf8, length);
+    return true;
+}
+
+static bool read_escape(struct reader *reader)
+{
+    static const char letters[] = "\"\\/bfnrt", meanings[] = "\"\\/\b\f\n\r\t";
+    if (reader->at == reader->end)
+        return false;
+    const uint8_t c = *reader->at++;
+    if (c == 'u')
+        return read_code_point(reader);
+    const char *found = c != '\0' ? strchr(letters, c) : NULL;
+    if (found == NULL)
+        return false;
+    buf_append_u8(&reader->decoded, (uint8_t)meanings[found - letters]);
+    return true;
+}
+
+/* Behind the opening quote. *out points into the text or into `decoded`, and holds until the next string. */
+static bool read_text(struct reader *reader, struct bytes *out)
+{
+    const uint8_t *plain = reader->at; /* where the run that needs no change began */
+    bool has_escapes = false;
+    for (;;) {
+        reader->at += json_plain_length(reader->at, (size_t)(reader->end - reader->at));
+        if (reader->at == reader->end || *reader->at < 0x20)
+            return false;
+        const uint8_t c = *reader->at;
+        size_t broken;
+        if (c >= 0x80) {
+            const size_t length = json_character_length(reader->at, (size_t)(reader->end - reader->at), &broken);
+            if (length == 0)
+                return false;
+            reader->at += length;
+            continue;
+        }
+        const size_t run = (size_t)(reader->at++ - plain);
+        if (c == '"' && !has_escapes) {
+            *out = bytes_of(plain, run);
+            return true;
+        }
+        if (!has_escapes)
+            buf_clear(&reader->decoded);
+        has_escapes = true;
+        buf_append(&reader->decoded, plain, run);
+        if (c == '"') {
+            *out = buf_bytes(&reader->decoded);
+            return !reader->decoded.overflow;
+        }
+        if (!read_escape(reader))
+            return false;
+        plain = reader->at;
+    }
+}
+
+static json_t *read_string(struct reader *reader)
+{
+    struct bytes text;
+    return read_text(reader, &text) ? json_stringn_nocheck(text.length > 0 ? (const char *)text.data : "", text.length)
+                                    : NULL;
+}
+
+/* ---- numbers and words ------------------------------------------------------------------------------------------- */
+
+/* Steps over digits; how many? */
+static size_t skip_digits(struct reader *reader)
+{
+    const uint8_t *start = reader->at;
+    while (reader->at < reader->end && *reader->at >= '0' && *reader->at <= '9')
+        reader->at++;
+    return (size_t)(reader->at - start);
+}
+
+static bool skip(struct reader *reader, const char *any_of)
+{
+    const bool found = reader->at < reader->end && *reader->at != '\0' && strchr(any_of, *reader->at) != NULL;
+    reader->at += found;
+    return found;
+}
+
+static json_t *read_number(struct reader *reader)
+{
+    const uint8_t *start = reader->at;
+    char copy[NUMBER_BYTES_MAX];
+    bool is_real = false;
+    (void)skip(reader, "-");
+    const bool has_zero = reader->at < reader->end && *reader->at == '0';
+    const size_t digits = skip_digits(reader);
+    if (digits == 0 || (has_zero && digits > 1))
+        return NULL;
+    if (skip(reader, ".")) {
+        is_real = true;
+        if (skip_digits(reader) == 0)
+            return NULL;
+    }
+    if (skip(reader, "eE")) {
+        is_real = true;
+        (void)skip(reader, "+-");
+        if (skip_digits(reader) == 0)
+            return NULL;
+    }
+    const size_t length = (size_t)(reader->at - start);
+    if (length >= sizeof copy || (!is_real && digits > INTEGER_DIGITS_MAX))
+        return NULL;
+    memcpy(copy, start, length);
+    copy[length] = '\0';
+    if (!is_real)
+        return jansson_integer(strtoll(copy, NULL, 10));
+    const double real = strtod(copy, NULL);
+    return isfinite(real) ? json_real(real) : NULL;
+}
+
+static json_t *read_word(struct reader *reader, const char *word, json_t *value)
+{
+    const size_t length = strlen(word);
+    if ((size_t)(reader->end - reader->at) < length || memcmp(reader->at, word, length) != 0)
+        return NULL;
+    reader->at += length;
+    return value;
+}
+
+/* ---- values ------------------------------------------------------------------------------------------------------ */
+
+static json_t *read_value(struct reader *reader, size_t depth);
+
+static void skip_blanks(struct reader *reader)
+{
+    while (reader->at < reader->end &&
+           (*reader->at == ' ' || *reader->at == '\n' || *reader->at == '\r' || *reader->at == '\t'))
+        reader->at++;
+}
+
+/* Blanks, then that byte? */
+static bool comes(struct reader *reader, uint8_t wanted)
+{
+    skip_blanks(reader);
+    const bool found = reader->at < reader->end && *reader->at == wanted;
+    reader->at += found;
+    return found;
+}
+
+static json_t *give_up(json_t *container)
+{
+    json_decref(container);
+    return NULL;
+}
+
+static json_t *read_array(struct reader *reader, size_t depth)
+{
+    json_t *array = json_array();
+    if (array == NULL || comes(reader, ']'))
+        return array;
+    do {
+        if (json_array_append_new(array, read_value(reader, depth)) != 0)
+            return give_up(array);
+    } while (comes(reader, ','));
+    return comes(reader, ']') ? array : give_up(array);
+}
+
+/* False: also for a key that came before. */
+static bool read_member(struct reader *reader, size_t depth, json_t *object)
+{
+    struct bytes key;
+    char kept[KEY_BYTES_MAX];
+    if (!comes(reader, '"') || !read_text(reader, &key) || !comes(reader, ':'))
+        return false;
+    if (key.length == 0) {
+        key.data = (const uint8_t *)"";
+    } else if (key.data == reader->decoded.data) { /* which the value may need */
+        if (key.length > sizeof kept || memchr(key.data, 0, key.length) != NULL)
+            return false;
+        key.data = memcpy(kept, key.data, key.length);
+    }
+    const size_t before = json_object_size(object);
+    return json_object_setn_new_nocheck(object, (const char *)key.data, key.length, read_value(reader, depth)) == 0 &&
+           json_object_size(object) > before;
+}
+
+static json_t *read_object(struct reader *reader, size_t depth)
+{
+    json_t *object = json_object();
+    if (object == NULL || comes(reader, '}'))
+        return object;
+    do {
+        if (!read_member(reader, depth, object))
+            return give_up(object);
+    } while (comes(reader, ','));
+    return comes(reader, '}') ? object : give_up(object);
+}
+
+static json_t *read_value(struct reader *reader, size_t depth)
+{
+    skip_blanks(reader);
+    if (reader->at == reader->end)
+        return NULL;
+    switch (*reader->at) {
+    case '"':
+        reader->at++;
+        return read_string(reader);
+    case '{':
+        reader->at++;
+        return depth < JSON_DEPTH_MAX ? read_object(reader, depth + 1) : NULL;
+    case '[':
+        reader->at++;
+        return depth < JSON_DEPTH_MAX ? read_array(reader, depth + 1) : NULL;
+    case 't':
+        return read_word(reader, "true", json_true());
+    case 'f':
+        return read_word(reader, "false", json_false());
+    case 'n':
+        return read_word(reader, "null", json_null());
+    default:
+        return read_number(reader);
+    }
+}
+
+struct json *json_quick_read(struct bytes text)
+{
+    if (text.length == 0)
+        return NULL;
+    struct reader reader = {.at = text.data, .end = text.data + text.length};
+    buf_init(&reader.decoded, text.length);
+    json_t *root = read_value(&reader, 0);
+    if (root != NULL) {
+        skip_blanks(&reader);
+        root = reader.at == reader.end ? root : give_up(root);
+    }
+    buf_free(&reader.decoded);
+    return (struct json *)(void *)root;
+}

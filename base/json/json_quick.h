@@ -1,0 +1,24 @@
+/* json_quick: reads most JSON many times as fast as jansson, which looks at each byte through several calls.
+ *
+ * It makes the same tree, and gives up on whatever it isn't sure of: all that is wrong or rare, such as integers of more than
+ * 18 digits. json_parse then asks jansson, whose word decides and whose reasons users read. For json.c alone, as is what the
+ * two share about text. */
+#ifndef SHOAL_BASE_JSON_JSON_QUICK_H
+#define SHOAL_BASE_JSON_JSON_QUICK_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+
+struct json;
+
+struct json *json_quick_read(struct bytes text); /* NULL: ask jansson */
+
+/* How many bytes from the first on stand for themselves in a string: ASCII without controls, quotes and backslashes. */
+size_t json_plain_length(const uint8_t *text, size_t length);
+/* The length of the well-formed UTF-8 sequence at `text` (Unicode 15, table 3-7), or 0. On 0, *broken says how many
+ * bytes one U+FFFD replaces: the longest prefix of a well-formed sequence, at least one. */
+size_t json_character_length(const uint8_t *text, size_t length, size_t *broken);
+
+#endif

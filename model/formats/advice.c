@@ -1,0 +1,57 @@
+/* advice: see advice.h. */
+#include "model/formats/advice.h"
+
+#include <math.h>
+#include <stddef.h>
+
+#include "base/check.h"
+
+static const struct field {
+    const char *of_folder, *of_gguf;
+    size_t offset;
+    double least, most; /* as the API takes them */
+} fields[] = {
+    {"temperature", "general.sampling.temp", offsetof(struct model_sampling, temperature), 0, 2},
+    {"top_p", "general.sampling.top_p", offsetof(struct model_sampling, top_p), 1e-9, 1},
+    {"min_p", "general.sampling.min_p", offsetof(struct model_sampling, min_p), 0, 0.999999},
+    {"top_k", "general.sampling.top_k", offsetof(struct model_sampling, top_k), 0, 1 << 30},
+    {"repetition_penalty", "general.sampling.penalty_repeat", offsetof(struct model_sampling, repetition_penalty), 0.01,
+     100},
+};
+
+static void take(const struct field *field, double value, struct model_sampling *out)
+{
+    if (value >= field->least && value <= field->most)
+        *(double *)(void *)((char *)out + field->offset) = value;
+}
+
+void advice_of_folder(const struct json *generation, struct model_sampling *out)
+{
+    for (size_t i = 0; i < COUNT_OF(fields); i++)
+        take(&fields[i], json_number(json_get(generation, fields[i].of_folder), NAN), out);
+}
+
+void advice_of_gguf(const struct gguf *gguf, struct model_sampling *out)
+{
+    for (size_t i = 0; i < COUNT_OF(fields); i++) {
+        const struct gguf_value *value = gguf_get(gguf, fields[i].of_gguf);
+        uint64_t whole;
+        double number;
+        if (gguf_unsigned(value, &whole))
+            take(&fields[i], (double)whole, out);
+        else if (gguf_real(value, &number))
+            take(&fields[i], number, out);
+    }
+}
+
+void advice_to_gguf(const struct model_sampling *sampling, struct gguf_list *values)
+{
+    for (size_t i = 0; i < COUNT_OF(fields); i++) {
+        const double value = *(const double *)(const void *)((const char *)sampling + fields[i].offset);
+        const char *key = fields[i].of_gguf + strlen("general.");
+        if (value >= 0 && fields[i].offset == offsetof(struct model_sampling, top_k))
+            gguf_put_i32(values, "general", key, (int32_t)value);
+        else if (value >= 0)
+            gguf_put_f32(values, "general", key, value);
+    }
+}

@@ -1,0 +1,544 @@
+/* router_money: see router_money.h. */
+#include "router/admission/router_money.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/format.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "proto/allowance.h"
+#include "router/admission/router_shared.h"
+
+enum {
+    STEP_TOKENS = 256,
+    FIRST_TOKENS = 32768, /* that a standing share is good for; or a model's whole context, where that is longer */
+    WAIT_US = 2000000,
+    TICK_US_MAX = 100000 /* a process that stood still has not waited meanwhile: the answer may be in its socket */
+};
+
+struct money {
+    struct wallet_hold hold;
+    struct request *request;
+    uint64_t waited_us, looked_us;
+};
+
+static uint64_t price_of(uint64_t tokens, uint64_t price)
+{
+    uint64_t amount;
+    return __builtin_mul_overflow(tokens, price, &amount) ? UINT64_MAX : amount;
+}
+
+static uint64_t add(uint64_t a, uint64_t b)
+{
+    return a <= UINT64_MAX - b ? a + b : UINT64_MAX;
+}
+
+static struct wallet_sum output_sum(const struct request *request, uint64_t tokens)
+{
+    return (struct wallet_sum){.money = price_of(tokens, request->account.price_output), .tokens = tokens};
+}
+
+/* Nobody knows yet what the prefix cache will give, or what is pinned already. */
+static struct wallet_sum prompt_sum(const struct request *request, uint64_t tokens)
+{
+    const struct meter_account *account = &request->account;
+    const uint64_t for_pins = price_of(openai_pins_token_hours(&request->pins, tokens), account->price_pinned);
+    return (struct wallet_sum){.money =
+                                   add(price_of(tokens, MAX_OF(account->price_input, account->price_cached)), for_pins),
+                               .tokens = tokens};
+}
+
+static void add_sum(struct wallet_sum *to, struct wallet_sum sum)
+{
+    to->money = add(to->money, sum.money);
+    to->tokens = add(to->tokens, sum.tokens);
+}
+
+/* Of the tenant, the key, and their allowances for the model. */
+struct budgets {
+    uint32_t of[REQUEST_OWNERS];
+    struct wallet_sum grace[REQUEST_OWNERS];
+};
+
+static struct budgets budgets_of(const struct router *router, const struct request *request,
+                                 const struct view_caller *caller)
+{
+    const struct owners_allowances allowances = owners_allowances(&router->view, caller, request->model);
+    struct budgets budgets = {.of = {(uint32_t)caller->tenant->budgets, (uint32_t)caller->key->budgets},
+                              .grace = {{caller->tenant->grace_money, caller->tenant->grace_tokens},
+                                        {caller->key->grace_money, caller->key->grace_tokens}}};
+    for (size_t i = 0; i < COUNT_OF(allowances.of); i++) {
+        budgets.of[2 + i] = (uint32_t)allowances.of[i].budgets;
+        budgets.grace[2 + i] = (struct wallet_sum){allowances.of[i].grace_money, allowances.of[i].grace_tokens};
+    }
+    return budgets;
+}
+
+/* Whether there are any that the request does not have yet. */
+static bool are_new(const struct budgets *budgets, const struct request *request)
+{
+    uint32_t fresh = 0;
+    for (size_t i = 0; i < REQUEST_OWNERS; i++) {
+        fresh |= budgets->of[i] & ~(request->money != NULL ? request->money->hold.budgets[i] : 0);
+    }
+    return fresh != 0;
+}
+
+static struct money *open_money(struct request *request)
+{
+    struct money *money = request->money = mem_new(struct money);
+    money->request = request;
+    (void)snprintf(money->hold.owners[0], OWNER_NAME_BYTES, "tenant/%s", request->account.whose.tenant);
+    (void)snprintf(money->hold.owners[1], OWNER_NAME_BYTES, "key/%s", request->account.whose.key);
+    for (size_t i = 0; i < 2; i++) {
+        (void)allowance_name(bytes_of_text(money->hold.owners[i]), bytes_of_text(request->model),
+                             money->hold.owners[2 + i]);
+    }
+    return money;
+}
+
+void money_admit(const struct router *router, struct request *request, const struct view_caller *caller)
+{
+    const struct budgets budgets = budgets_of(router, request, caller);
+    if (are_new(&budgets, request)) {
+        memcpy(open_money(request)->hold.budgets, budgets.of, sizeof(budgets.of));
+        memcpy(request->money->hold.grace, budgets.grace, sizeof(budgets.grace));
+    }
+}
+
+void money_leave(struct router *router, struct request *request)
+{
+    if (request->money != NULL) {
+        wallet_leave(&router->wallet, &request->money->hold);
+    }
+}
+
+void money_free(struct router *router, struct request *request)
+{
+    money_leave(router, request);
+    mem_free(request->money);
+    request->money = NULL;
+}
+
+/* ---- reserving */
+
+static bool embeds(const struct request *request)
+{
+    return request->asked.kind == OPENAI_EMBEDDING;
+}
+
+static void begin_to_wait(const struct router *router, struct money *money)
+{
+    money->waited_us = 0;
+    money->looked_us = router->now_us;
+}
+
+static uint32_t first_step(const struct stream *stream)
+{
+    return embeds(stream->request) ? 0 : MIN_OF(stream->max_tokens, (uint32_t)STEP_TOKENS);
+}
+
+static bool reserve_first(struct router *router, struct money *money)
+{
+    const struct request *request = money->request;
+    struct wallet_sum sum = {0};
+    for (size_t i = 0; i < request->streams_count; i++) {
+        const struct stream *stream = request->streams[i];
+        if (i % request->asked.best_of == 0) { /* a prompt counts once */
+            add_sum(&sum, prompt_sum(request, stream->prompt_tokens));
+        }
+        add_sum(&sum, output_sum(request, first_step(stream)));
+    }
+    const bool has_money = wallet_reserve(&router->wallet, &money->hold, sum, router->now_us);
+    for (size_t i = 0; has_money && i < request->streams_count; i++) {
+        request->streams[i]->money.covered = first_step(request->streams[i]);
+    }
+    return has_money;
+}
+
+static uint32_t next_step(const struct stream *stream)
+{
+    const bool works = stream_on_replica(stream) || stream->state == STREAM_WAITING ||
+                       stream->state == STREAM_FOLLOWING || stream->money.is_lacking;
+    return !works || stream->money.covered >= stream->max_tokens ||
+                   stream->money.covered - stream_new_tokens(stream) > STEP_TOKENS / 2
+               ? 0
+               : MIN_OF(stream->max_tokens - stream->money.covered, (uint32_t)STEP_TOKENS);
+}
+
+/* For all answers of the request that have half a step or less. */
+static bool reserve_next(struct router *router, struct money *money)
+{
+    const struct request *request = money->request;
+    uint64_t tokens = 0;
+    for (size_t i = 0; i < request->streams_count; i++) {
+        tokens += next_step(request->streams[i]);
+    }
+    if (!wallet_reserve(&router->wallet, &money->hold, output_sum(request, tokens), router->now_us)) {
+        return false;
+    }
+    for (size_t i = 0; i < request->streams_count; i++) {
+        request->streams[i]->money.covered += next_step(request->streams[i]);
+    }
+    return true;
+}
+
+uint64_t money_room(const struct stream *stream)
+{
+    if (stream->request->money == NULL || embeds(stream->request)) {
+        return UINT64_MAX;
+    }
+    /* The last one is for a stop token, which only the end tells of. */
+    const uint64_t used = stream_new_tokens(stream) + (stream->money.covered < stream->max_tokens);
+    return stream->money.covered > used ? stream->money.covered - used : 0;
+}
+
+bool money_goes_on(struct router *router, struct stream *stream)
+{
+    struct money *money = stream->request->money;
+    if (money == NULL || embeds(stream->request)) {
+        return true;
+    }
+    if (next_step(stream) > 0) {
+        (void)reserve_next(router, money);
+    }
+    return money_room(stream) > 0 || stream_ended_by_ids(stream) != NULL;
+}
+
+void money_park(struct router *router, struct stream *stream)
+{
+    shared_leave(router, stream);
+    stream_move(stream, STREAM_PARKED, router->now_us);
+    stream->money.is_lacking = true;
+    stream->since_us = router->now_us;
+    money_rest(router, stream);
+    begin_to_wait(router, stream->request->money);
+    stream->request->money->hold.asked = 0; /* what was said so far is old */
+    router->wallet.urgent = true;
+}
+
+/* ---- budgets that come and go */
+
+/* A request that had none is covered up to here, and for a stop token that may follow. */
+static void cover_so_far(struct stream *stream)
+{
+    const uint64_t more = !stream_is_over(stream) && !embeds(stream->request);
+    stream->money.covered = stream->request->asked.only_scores
+                                ? stream->max_tokens
+                                : (uint32_t)MIN_OF(stream->usage.output_counted + more, (uint64_t)stream->max_tokens);
+}
+
+/* What the engines have been given, and was not counted yet. */
+static struct wallet_sum under_way(const struct request *request)
+{
+    struct wallet_sum sum = {0};
+    for (size_t i = 0; request->is_started && i < request->streams_count; i++) {
+        const struct stream *stream = request->streams[i];
+        if (i % request->asked.best_of == 0 && !stream->usage.prompt_counted) {
+            add_sum(&sum, prompt_sum(request, stream->prompt_tokens));
+        }
+        add_sum(&sum, output_sum(request, stream->money.covered - stream->usage.output_counted));
+    }
+    return sum;
+}
+
+/* The request pays for what it gets from here on. */
+static void widen(struct router *router, struct request *request, const struct budgets *budgets)
+{
+    struct money *money = request->money;
+    if (money == NULL) {
+        money = open_money(request);
+        for (size_t i = 0; request->is_started && i < request->streams_count; i++) {
+            cover_so_far(request->streams[i]);
+        }
+    }
+    wallet_widen(&router->wallet, &money->hold, budgets->of, under_way(request));
+    begin_to_wait(router, money);
+    if (request->is_started && !money->hold.waits && !embeds(request)) {
+        (void)reserve_next(router, money); /* before its streams have to stop for it */
+    }
+}
+
+/* The most that a request may need, of whichever model. */
+static struct wallet_sum first_request(const struct proto_view *view)
+{
+    struct wallet_sum most = {.tokens = FIRST_TOKENS};
+    for (size_t i = 0; i < view->models_count; i++) {
+        const struct proto_view_model *model = &view->models[i];
+        const uint64_t tokens = MAX_OF(model->context_tokens, (uint64_t)FIRST_TOKENS);
+        const uint64_t price = MAX_OF(MAX_OF(model->price_input, model->price_cached), model->price_output);
+        most = (struct wallet_sum){MAX_OF(most.money, price_of(tokens, price)), MAX_OF(most.tokens, tokens)};
+    }
+    return most;
+}
+
+/* Tenants first: each of them stands for many keys. */
+static void list_standing(struct router *router)
+{
+    const struct proto_view *view = &router->view.now;
+    char owner[OWNER_NAME_BYTES], id[METER_KEY_ID_BYTES];
+    bool has_room = true;
+    wallet_stand_begin(&router->wallet, first_request(view));
+    for (size_t i = 0; i < view->tenants_count && has_room; i++) {
+        const struct proto_view_tenant *tenant = &view->tenants[i];
+        if (tenant->budgets != 0) {
+            (void)snprintf(owner, sizeof(owner), "tenant/%.*s", (int)tenant->name.length,
+                           (const char *)tenant->name.data);
+            has_room = wallet_stand(&router->wallet, owner, (uint32_t)tenant->budgets);
+        }
+    }
+    for (size_t i = 0; i < view->allowances_count && has_room; i++) {
+        const struct proto_view_allowance *allowance = &view->allowances[i];
+        (void)allowance_name(allowance->owner, allowance->model, owner);
+        has_room = allowance->budgets == 0 || wallet_stand(&router->wallet, owner, (uint32_t)allowance->budgets);
+    }
+    for (size_t array = 0; array <= KEY_PAGES && has_room; array++) {
+        size_t count;
+        const struct proto_view_key *keys = view_keys(&router->view, array, &count);
+        for (size_t i = 0; i < count && has_room; i++) {
+            if (keys[i].budgets != 0 && !keys[i].replaced) {
+                meter_key_id(&keys[i], id);
+                (void)snprintf(owner, sizeof(owner), "key/%s", id);
+                has_room = wallet_stand(&router->wallet, owner, (uint32_t)keys[i].budgets);
+            }
+        }
+    }
+}
+
+void money_view_changed(struct router *router)
+{
+    list_standing(router);
+    LIST_FOR_EACH (node, &router->requests) {
+        struct request *request = LIST_ENTRY(node, struct request, node);
+        struct view_caller caller;
+        if (request->account.whose.tenant[0] == 0 || request->state == REQUEST_OVER ||
+            !view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, &caller)) {
+            continue;
+        }
+        const struct budgets budgets = budgets_of(router, request, &caller);
+        if (request->money != NULL) {
+            wallet_limit(&router->wallet, &request->money->hold, budgets.of);
+        }
+        if (are_new(&budgets, request)) {
+            widen(router, request, &budgets);
+        }
+        if (request->money != NULL) {
+            memcpy(request->money->hold.grace, budgets.grace, sizeof(budgets.grace));
+        }
+    }
+}
+
+/* ---- spending */
+
+void money_spend_prompt(struct router *router, struct request *request, uint64_t tokens, uint64_t cached,
+                        uint64_t pinned_token_hours)
+{
+    if (request->money != NULL) {
+        const struct meter_account *account = &request->account;
+        const struct wallet_sum reserved = prompt_sum(request, tokens);
+        const struct wallet_sum spent = {.money = (tokens - cached) * account->price_input +
+                                                  cached * account->price_cached +
+                                                  pinned_token_hours * account->price_pinned,
+                                         .tokens = tokens};
+        wallet_spend(&router->wallet, &request->money->hold, spent);
+        wallet_return(&router->wallet, &request->money->hold,
+                      (struct wallet_sum){.money = reserved.money - spent.money});
+    }
+}
+
+void money_spend_output(struct router *router, struct request *request, uint64_t tokens)
+{
+    if (request->money != NULL) {
+        wallet_spend(&router->wallet, &request->money->hold, output_sum(request, tokens));
+    }
+}
+
+uint64_t money_bound(const struct stream *stream, uint64_t completion_tokens)
+{
+    return stream->request->money != NULL ? MIN_OF(completion_tokens, (uint64_t)stream->money.covered)
+                                          : completion_tokens;
+}
+
+void money_rest(struct router *router, struct stream *stream)
+{
+    struct request *request = stream->request;
+    if (request->money != NULL) {
+        wallet_return(&router->wallet, &request->money->hold,
+                      output_sum(request, stream->money.covered - stream->usage.output_counted));
+        stream->money.covered = (uint32_t)stream->usage.output_counted;
+    }
+}
+
+/* ---- who waits */
+
+/* Windows end at midnight. */
+static void write_end(char *out, size_t out_size, uint64_t end_s)
+{
+    const uint64_t hour = end_s / 3600, month = purse_window(PURSE_MONTH, hour);
+    const uint64_t first_s = month > 0 ? purse_window_end_s(PURSE_MONTH, month - 1) : 0;
+    (void)snprintf(out, out_size, "%04" PRIu64 "-%02" PRIu64 "-%02" PRIu64 "T00:00:00Z", 1970 + month / 12,
+                   month % 12 + 1, (end_s - first_s) / 86400 + 1);
+}
+
+/* Of the tenant or key that it is, as clients know it. */
+static void name_budget(char *out, size_t out_size, const struct wallet_fault *fault)
+{
+    static const char *const kinds[PURSE_KINDS] = {
+        [PURSE_DAY] = "daily budget",
+        [PURSE_MONTH] = "monthly budget",
+        [PURSE_TOTAL] = "total budget",
+        [PURSE_DAY_TOKENS] = "daily token budget",
+        [PURSE_MONTH_TOKENS] = "monthly token budget",
+        [PURSE_TOTAL_TOKENS] = "total token budget",
+    };
+    if (fault->owner == NULL) {
+        (void)snprintf(out, out_size, "budget");
+        return;
+    }
+    char owner[2 * OWNER_NAME_BYTES];
+    (void)format_into(out, out_size, "%s of %s", kinds[fault->kind],
+                      owners_describe(fault->owner, owner, sizeof(owner)));
+}
+
+static void say_used_up(const struct router *router, const struct request *request, const struct wallet_fault *fault,
+                        const char *name, struct openai_error *error)
+{
+    const uint64_t end_s = purse_window_end_s(fault->kind, fault->window);
+    if (end_s == UINT64_MAX) {
+        openai_fail(error, 429, "insufficient_quota", NULL,
+                    "The %s is used up, or has too little left for this request. It does not reset automatically.",
+                    name);
+        return;
+    }
+    char end[64];
+    write_end(end, sizeof(end), end_s);
+    openai_fail(error, 429, "insufficient_quota", NULL,
+                "The %s is used up, or has too little left for this request. It resets at %s.", name, end);
+    const uint64_t now_s = (uint64_t)request->wall_s + (router->now_us - request->arrived_us) / 1000000;
+    error->retry_after_s = end_s > now_s ? (unsigned)MIN_OF(end_s - now_s, (uint64_t)UINT32_MAX) : 1;
+}
+
+static void say_why(const struct router *router, const struct request *request, enum wallet_lack lack,
+                    const struct wallet_fault *fault, struct openai_error *error)
+{
+    char name[160];
+    name_budget(name, sizeof(name), fault);
+    switch (lack) {
+    case WALLET_LACKS_ALL:
+        say_used_up(router, request, fault, name, error);
+        break;
+    case WALLET_LACKS_SOME:
+        openai_fail(error, 429, "insufficient_quota", NULL,
+                    "The rest of the %s is reserved by running requests, or leased to unreachable routers.", name);
+        error->retry_after_s = ROUTER_RETRY_AFTER_S;
+        break;
+    case WALLET_LACKS_ANSWER:
+        openai_unavailable(error, ROUTER_RETRY_AFTER_S,
+                           "This router holds too little of the budget for the request, and the coordinators' leader "
+                           "does not respond.");
+        break;
+    case WALLET_LACKS_REPORTS:
+        openai_unavailable(error, ROUTER_RETRY_AFTER_S,
+                           "The cluster was restored from a backup, and the %s is on hold until all routers have "
+                           "reported their spending. `shoal status` tells operators what to do.",
+                           name);
+        break;
+    case WALLET_LACKS_ROOM:
+        openai_unavailable(error, ROUTER_RETRY_AFTER_S, "The router can't track the %s in addition to %zu others.",
+                           name, router->wallet.purses.count);
+        break;
+    }
+    if (error->http_status == 429) {
+        error->type = "insufficient_quota"; /* as the public API has it */
+    } else {
+        error->code = "budget_unavailable";
+    }
+}
+
+/* The money is still not there. */
+static enum gate_verdict wait_or_refuse(const struct router *router, const struct money *money,
+                                        struct openai_error *error)
+{
+    struct wallet_fault fault;
+    const enum wallet_lack lack = wallet_why(&router->wallet, &money->hold, &fault);
+    if (money->waited_us < WAIT_US && lack != WALLET_LACKS_ALL && lack != WALLET_LACKS_ROOM) {
+        return GATE_WAIT;
+    }
+    say_why(router, money->request, lack, &fault, error);
+    return GATE_REFUSE;
+}
+
+enum gate_verdict money_gate(struct router *router, struct request *request, struct openai_error *error)
+{
+    if (request->money == NULL || reserve_first(router, request->money)) {
+        return GATE_PASS;
+    }
+    if (request->admission.waits) {
+        return wait_or_refuse(router, request->money, error);
+    }
+    begin_to_wait(router, request->money);
+    return GATE_WAIT;
+}
+
+enum gate_verdict money_retry(struct router *router, struct request *request)
+{
+    struct openai_error unused; /* an answer that has begun ends without an error */
+    return reserve_next(router, request->money) ? GATE_PASS : wait_or_refuse(router, request->money, &unused);
+}
+
+struct request *money_waiter(struct list *node)
+{
+    return CONTAINER_OF(LIST_ENTRY(node, struct wallet_hold, node), struct money, hold)->request;
+}
+
+void money_tick(struct router *router)
+{
+    LIST_FOR_EACH (node, &router->wallet.waiting) {
+        struct money *money = money_waiter(node)->money;
+        money->waited_us += MIN_OF(router->now_us - money->looked_us, (uint64_t)TICK_US_MAX);
+        money->looked_us = router->now_us;
+    }
+}
+
+/* ---- the leading coordinator */
+
+bool money_answered(struct router *router, const struct proto_purse_answer *answer)
+{
+    const bool was_released = router->wallet.is_released;
+    if (!bytes_equal(answer->ledger, wallet_ledger(&router->wallet))) {
+        return false; /* one that was released */
+    }
+    wallet_take(&router->wallet, answer);
+    if (router->wallet.is_released && !was_released) {
+        LOG_W("router", "ledger_released", "consequence=\"budgets will be served from a new ledger in a moment\"");
+        LIST_FOR_EACH (node, &router->requests) {
+            const struct request *request = LIST_ENTRY(node, struct request, node);
+            if (request->money != NULL) {
+                wallet_pay_ahead(&router->wallet, &request->money->hold);
+            }
+        }
+    }
+    return true;
+}
+
+void money_ask(struct router *router)
+{
+    struct proto_purse_ask ask;
+    struct error error;
+    const bool ending = router->ending && router->admit.open == 0; /* the process waits for this */
+    router->wallet.urgent = router->wallet.urgent || (ending && !router->wallet.ending);
+    router->wallet.ending = ending;
+    if (wallet_renew(&router->wallet)) {
+        LOG_I("router", "ledger_renewed", "purses=0");
+    }
+    if (!wallet_ask(&router->wallet, router->now_us, &ask)) {
+        return;
+    }
+    ask.router = bytes_of_text(router->config.name);
+    actions_open(router->actions, ROUTER_ASK_LEADER, 0);
+    CHECK(proto_encode(&router->actions->payload, PROTO_PURSE_ASK, &ask, &error) == STATUS_OK);
+    actions_close(router->actions);
+}

@@ -1,0 +1,39 @@
+/* router/admission/router_money: nothing goes to an engine, and no id is taken from one, that a budget does not cover.
+ *
+ * A request whose tenant or key has budgets reserves before it is dispatched: its prompts at full price and the first ids of
+ * each answer; then more ids whenever half of those are left. An id is paid for when it is taken, before its client gets it.
+ * Where the router's purses (router/accounting/wallet.h) have too little, the request waits at most WAIT_US for the leading
+ * coordinator: before its first dispatch for all that it needs, then it is refused; in the middle as a stream without an
+ * engine, like one whose client does not read, then the answer ends as if it had reached its max_tokens.
+ *
+ * Without budgets a request has no struct money, and all of this is one look at that. */
+#ifndef SHOAL_ROUTER_ADMISSION_ROUTER_MONEY_H
+#define SHOAL_ROUTER_ADMISSION_ROUTER_MONEY_H
+
+#include "router/core/router_internal.h"
+
+void money_admit(const struct router *router, struct request *request,
+                 const struct view_caller *caller); /* its account is there */
+void money_view_changed(struct router *router);     /* budgets may have come or gone */
+gate_check money_gate;                              /* before its streams go anywhere */
+struct request *money_waiter(struct list *node);    /* of wallet.waiting: it waits at that gate, or has started */
+/* For one that has started: its parked streams may go on, must wait, or must end. */
+enum gate_verdict money_retry(struct router *router, struct request *request);
+/* So many more ids may be taken. */
+uint64_t money_room(const struct stream *stream);
+/* Reserves what the stream needs next. False: it has no room, and must leave its engine: then money_park. */
+bool money_goes_on(struct router *router, struct stream *stream);
+void money_park(struct router *router, struct stream *stream);
+void money_spend_prompt(struct router *router, struct request *request, uint64_t tokens, uint64_t cached,
+                        uint64_t pinned_token_hours);
+void money_spend_output(struct router *router, struct request *request, uint64_t tokens);
+uint64_t money_bound(const struct stream *stream, uint64_t completion_tokens); /* no more than is covered */
+void money_rest(struct router *router, struct stream *stream);    /* no id comes for now: what is left goes back */
+void money_leave(struct router *router, struct request *request); /* it is over; may come again */
+void money_free(struct router *router, struct request *request);
+void money_tick(struct router *router); /* then those that wait are to be tried again, */
+/* and after this if it returns true. */
+bool money_answered(struct router *router, const struct proto_purse_answer *answer);
+void money_ask(struct router *router); /* after each step */
+
+#endif

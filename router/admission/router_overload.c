@@ -1,0 +1,198 @@
+/* router_overload: see router_overload.h. */
+#include "router/admission/router_overload.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "router/selection/router_traffic.h"
+
+/* Of the time that a request may wait: a prediction errs, and it would be worse to wait in vain. */
+#define WAIT_SHARE 0.75
+
+static void note(const struct router *router, struct model_words *model, size_t waiting)
+{
+    model->waiting = waiting;
+    pace_pass(&model->pace, waiting > 0 && fleet_serving(&router->fleet, model->name) > 0, router->now_us);
+}
+
+void overload_enter(struct router *router, const struct stream *stream)
+{
+    struct model_words *model = router_model(router, stream_model(stream));
+    if (model != NULL) {
+        note(router, model, model->waiting + 1);
+    }
+}
+
+void overload_placed(struct router *router, const struct stream *stream)
+{
+    struct model_words *model = router_model(router, stream_model(stream));
+    if (model != NULL && model->waiting > 0) {
+        note(router, model, model->waiting - 1);
+    }
+}
+
+void overload_left(struct router *router, const struct stream *stream)
+{
+    struct model_words *model = router_model(router, stream_model(stream));
+    if (model != NULL && stream->replica != NULL) {
+        pace_freed(&model->pace, router->now_us);
+    }
+}
+
+void overload_tick(struct router *router)
+{
+    LIST_FOR_EACH (node, &router->models) {
+        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        model->waiting = model->waiting_confined = 0;
+    }
+    LIST_FOR_EACH (node, &router->queue.streams) {
+        const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
+        struct model_words *model = router_model(router, stream_model(stream));
+        if (model != NULL) {
+            model->waiting++;
+            model->waiting_confined += stream_within(stream)[0] != '\0';
+        }
+    }
+    LIST_FOR_EACH (node, &router->models) {
+        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        note(router, model, model->waiting);
+        model->pace.taken = model->waiting > 0 ? fleet_streams(&router->fleet, model->name) : 0;
+    }
+}
+
+/* How many of the model's streams go before one of the request's. The search is as long as the way to its place will
+ * be. */
+static uint64_t count_before(const struct router *router, const struct model_words *model,
+                             const struct request *request)
+{
+    const double turn = fair_next(&model->turns[request->class], load_u64le(request->cache_key));
+    uint64_t behind = 0;
+    for (const struct list *node = router->queue.streams.prev; node != &router->queue.streams; node = node->prev) {
+        const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
+        const enum fair_class class = stream->request->class;
+        if (stream_new_tokens(stream) > 0 || stream->queue.is_lifted || class < request->class ||
+            (class == request->class && stream->queue.turn <= turn)) {
+            break;
+        }
+        behind += strcmp(stream_model(stream), model->name) == 0;
+    }
+    return model->waiting - MIN_OF(behind, (uint64_t)model->waiting);
+}
+
+/* Until the model has a place for one more, behind so many. */
+static double wait_s(const struct model_words *model, uint64_t before)
+{
+    return model->waiting > 0 ? pace_wait_s(&model->pace, before) : 0;
+}
+
+double overload_wait_s(const struct router *router, const struct model_words *model, const struct request *request)
+{
+    if (model->waiting_confined > 0 && fleet_reach(&router->fleet, model->name, request->residency.within).has_room) {
+        return 0; /* they wait for another region */
+    }
+    return model->waiting > 0 ? wait_s(model, count_before(router, model, request)) : 0;
+}
+
+enum gate_verdict overload_gate(struct router *router, struct request *request, struct openai_error *error)
+{
+    const uint64_t left_us =
+        request->until_us != 0 ? request->until_us - MIN_OF(router->now_us, request->until_us) : router->config.wait_us;
+    const double limit_s = MIN_OF(WAIT_SHARE * (double)router->config.wait_us, (double)left_us) / 1e6;
+    struct model_words *model = router_model(router, request->host);
+    if (model == NULL || request->asked.wish != OPENAI_WISH_ANSWER || wait_s(model, model->waiting) <= limit_s) {
+        return GATE_PASS;
+    }
+    const double its_s = overload_wait_s(router, model, request);
+    if (its_s <= limit_s) {
+        return GATE_PASS;
+    }
+    openai_unavailable(
+        error, pace_again_s(&model->pace, its_s - limit_s, router->now_us),
+        "The model `%s` is overloaded: the request would wait for %.0f s. Try again after the time in Retry-After.",
+        request->model, its_s);
+    error->code = "overloaded";
+    traffic_shed(router, request);
+    return GATE_REFUSE;
+}
+
+unsigned overload_again_s(struct router *router)
+{
+    struct model_words *busiest = NULL;
+    double longest_s = 0;
+    LIST_FOR_EACH (node, &router->models) {
+        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        const double its_s = wait_s(model, model->waiting);
+        if (its_s > longest_s) {
+            busiest = model;
+            longest_s = its_s;
+        }
+    }
+    const unsigned again_s = busiest != NULL ? pace_again_s(&busiest->pace, 0, router->now_us) : 0;
+    return MAX_OF(again_s, (unsigned)ROUTER_RETRY_AFTER_S);
+}
+
+/* No engine has seen any of it. */
+static bool only_waits(const struct request *request)
+{
+    for (size_t i = 0; i < request->streams_count; i++) {
+        if (request->streams[i]->attempt > 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+struct request *overload_victim(const struct router *router, enum fair_class class)
+{
+    for (const struct list *node = router->queue.streams.prev; node != &router->queue.streams; node = node->prev) {
+        const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
+        if (stream_new_tokens(stream) > 0 || stream->queue.is_lifted || stream->request->class <= class) {
+            return NULL; /* and so are all before it */
+        }
+        if (only_waits(stream->request)) {
+            return stream->request;
+        }
+    }
+    return NULL;
+}
+
+/* ---- clients that wait no longer than they say */
+
+uint64_t overload_left_ms(const struct router *router, const struct stream *stream)
+{
+    const uint64_t until_us = stream->request->until_us;
+    return until_us == 0 || stream_new_tokens(stream) > 0
+               ? 0
+               : MAX_OF((until_us - MIN_OF(router->now_us, until_us)) / 1000, (uint64_t)1);
+}
+
+void overload_say_over(struct router *router, struct openai_error *error)
+{
+    openai_fail(error, 504, "deadline_exceeded", NULL, "No replica started the response within x-request-timeout-ms.");
+    error->retry_after_s = overload_again_s(router);
+}
+
+bool overload_is_over(struct router *router, const struct stream *stream, struct openai_error *error)
+{
+    const uint64_t until_us = stream->request->until_us;
+    if (until_us == 0 || stream_new_tokens(stream) > 0 || router->now_us < until_us) {
+        return false;
+    }
+    overload_say_over(router, error);
+    return true;
+}
+
+bool overload_is_too_late(struct router *router, const struct stream *stream, const struct fleet_choice *choice,
+                          struct openai_error *error)
+{
+    const uint64_t left_ms = overload_left_ms(router, stream);
+    struct model_words *model = router_model(router, stream_model(stream));
+    if (left_ms == 0 || model == NULL || choice->is_guess || choice->first_s * 1e3 <= (double)left_ms) {
+        return false;
+    }
+    openai_unavailable(error, pace_again_s(&model->pace, choice->first_s - (double)left_ms / 1e3, router->now_us),
+                       "The response would start in %.1f s, but x-request-timeout-ms leaves %.1f s.", choice->first_s,
+                       (double)left_ms / 1e3);
+    error->code = "overloaded";
+    return true;
+}

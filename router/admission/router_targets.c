@@ -1,0 +1,213 @@
+/* router_targets: see router_targets.h. */
+#include "router/admission/router_targets.h"
+
+#include <math.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "proto/settings.h"
+#include "router/admission/router_overload.h"
+#include "router/admission/router_prepare.h"
+#include "router/openai/openai_tier.h"
+#include "router/selection/router_traffic.h"
+
+enum { BYTES_PER_TOKEN = 4 };
+
+#define ROUTE_SHARE 0.5 /* of the target, for the replica: the rest is for the queue, and for the prediction's error */
+
+/* Of the target, that a request may be predicted to take before it falls back. */
+static const double fallback_shares[FAIR_CLASSES] = {[FAIR_PRIORITY] = 0.8, [FAIR_DEFAULT] = 0.7, [FAIR_FLEX] = 0.5};
+
+/* ---- when the first token would come */
+
+struct outlook {
+    double wait_s; /* for others; infinite: the model is not served */
+    double own_s;  /* for its own prompt */
+    bool is_behind_its_tenant;
+};
+
+/* This router's streams that wait in the model's engines for their first token. */
+struct backlog {
+    double higher, own, others, all; /* of a higher tier; of the same tier, and the same tenant or another */
+    double overdue_s;                /* by how much the latest of them has outlasted its prediction */
+};
+
+static void add_backlog(const struct router *router, const struct replica *replica, const struct request *request,
+                        struct backlog *backlog)
+{
+    LIST_FOR_EACH (node, &replica->streams) {
+        const struct stream *stream = LIST_ENTRY(node, struct stream, on_replica);
+        const struct request *other = stream->request;
+        if (stream_new_tokens(stream) > 0) {
+            continue;
+        }
+        const bool is_own = memcmp(other->tenant_secret, request->tenant_secret, sizeof(other->tenant_secret)) == 0;
+        backlog->all++;
+        backlog->higher += other->class < request->class;
+        backlog->own += other->class == request->class && is_own;
+        backlog->others += other->class == request->class && !is_own;
+        if (other->class <= request->class) {
+            backlog->overdue_s =
+                fmax(backlog->overdue_s, (double)(router->now_us - stream->heard_us) / 1e6 - stream->predicted_s);
+        }
+    }
+}
+
+/* Until the replica's batch has a slot: its streams end at the pace of their decoding steps. */
+static double slot_wait_s(const struct replica *replica, const struct model_words *model)
+{
+    const struct route_report *last = &replica->load.report;
+    const uint64_t streams = MAX_OF(route_load_streams(&replica->load), (uint64_t)replica->streams_count);
+    if (replica->batch_streams == 0 || streams < replica->batch_streams) {
+        return 0;
+    }
+    const double step_s = model->cost.base_s + model->cost.token_s * (double)last->decode_streams +
+                          model->cost.kv_token_s * (double)last->decode_kv_tokens;
+    return (double)(streams + 1 - replica->batch_streams) * model->traffic.answer_tokens * step_s /
+           (double)replica->batch_streams;
+}
+
+static struct outlook look_ahead(struct router *router, const struct model_words *model, struct request *request)
+{
+    const struct traffic *traffic = &model->traffic;
+    const double uncached = 1 - traffic->recent_cached_tokens / fmax(traffic->recent_prompt_tokens, 1);
+    const struct route_need need = {.tokens = 1 + (uint64_t)(uncached * (double)request->body_bytes / BYTES_PER_TOKEN)};
+    struct outlook outlook = {.wait_s = INFINITY, .own_s = model->cost.token_s * (double)need.tokens};
+    LIST_FOR_EACH (node, &router->fleet.replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (!replica_open(replica) || replica->is_retired || strcmp(replica->model, model->name) != 0 ||
+            !replica_is_within(replica, request->residency.within)) {
+            continue;
+        }
+        struct backlog backlog = {0};
+        struct route_candidate candidate = {.queued_tokens = route_load_queued(&replica->load),
+                                            .last = replica->load.report};
+        candidate.last.cost = model->cost;
+        route_look_ahead(&candidate, &replica->load, need.tokens);
+        add_backlog(router, replica, request, &backlog);
+        /* Engines serve by tier, and tenants in turns: only so much of what waits there goes first. */
+        const double before = backlog.higher + backlog.own + fmin(backlog.others, backlog.own + 1);
+        const double work_s = model->cost.token_s > 0 ? route_predict(&candidate, &need) - outlook.own_s : 0;
+        const double wait_s = fmax(work_s, 0) + fmax(slot_wait_s(replica, model), backlog.overdue_s);
+        outlook.wait_s = fmin(outlook.wait_s, wait_s * (before + 1) / (backlog.all + 1));
+        outlook.is_behind_its_tenant |= backlog.own > 0;
+    }
+    prefix_cache_key(request->cache_key, request->tenant_secret, model->name); /* names the tenant in its queue */
+    outlook.wait_s += overload_wait_s(router, model, request);
+    return outlook;
+}
+
+/* A prompt that takes too long even on an idle replica is not blamed on the load. */
+static bool is_late(struct outlook outlook, double limit_s)
+{
+    return outlook.wait_s + (outlook.own_s < limit_s ? outlook.own_s : 0) > limit_s;
+}
+
+/* ---- fallbacks */
+
+/* It means the same to a model with another tokenizer. */
+static bool is_portable(const struct openai_request *asked)
+{
+    bool is = asked->wish == OPENAI_WISH_ANSWER && asked->kind != OPENAI_EMBEDDING && !asked->only_scores &&
+              asked->suffix.length == 0 && asked->sampling.biases_count == 0 && asked->sampling.stop_ids_count == 0;
+    for (size_t i = 0; i < asked->prompts_count && is; i++) {
+        is = asked->prompts[i].ids == NULL;
+    }
+    return is;
+}
+
+/* It won't refuse what the request's own model would have answered. A token has at least one byte. */
+static bool can_stand_in(const struct router *router, const struct request *request,
+                         const struct proto_view_model *entry, const struct model_words *fallback)
+{
+    const char *engine;
+    const struct proto_view_model *own = view_model(&router->view, bytes_of_text(request->host));
+    const uint64_t room = fleet_capacity(&router->fleet, fallback->name);
+    const uint64_t its_lacks =
+        fleet_lacks(&router->fleet, fallback->name, view_host(&router->view, entry)->version, &engine);
+    const uint64_t lacks = its_lacks & ~fleet_lacks(&router->fleet, request->host, own->version, &engine);
+    return (!settings_are_of_adapter(entry) || (its_lacks & PROTO_FEATURE_ADAPTERS) == 0) &&
+           entry->demoted_count == 0 && fallback->state == WORDS_READY &&
+           fallback->words->desc->pooling == MODEL_POOLING_NONE && prepare_field_that_needs(request, lacks) == NULL &&
+           (request->asked.tools.choice == OPENAI_CHOOSE_NONE ||
+            ((lacks & PROTO_FEATURE_GRAMMARS) == 0 && fallback->words->toolcall != TOOLCALL_NONE)) &&
+           (request->body_bytes + request->asked.max_tokens <= room ||
+            room >= MAX_OF(fleet_capacity(&router->fleet, request->host), (uint64_t)1));
+}
+
+static void fall_back(struct router *router, struct request *request, const struct proto_view_model *entry)
+{
+    const struct model_words *fallback = map_get(&router->models_by_name, entry->name);
+    const struct metrics_label labels[] = {{"model", request->model}, {"fallback", fallback->name}};
+    metric_add(metrics_series(router->config.metrics, METRIC_COUNTER, "shoal_fallbacks_total",
+                              "requests that went to the model's fallback because they would have been late", labels,
+                              2),
+               1);
+    actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
+    buf_printf(&router->actions->payload, "x-shoal-fallback-from: %.*s\r\n", (int)request->answer.model.length,
+               (const char *)request->answer.model.data);
+    actions_close(router->actions);
+    memcpy(request->admission.instead_of, request->host, sizeof(request->host));
+    request_set_model(request, entry);
+    request->answer.model = bytes_of_text(request->model);
+    request->signals.alias = 0;
+}
+
+enum gate_verdict targets_gate_fallback(struct router *router, struct request *request, struct openai_error *error)
+{
+    (void)error;
+    struct view_caller caller;
+    const struct proto_view_model *own = view_model(&router->view, bytes_of_text(request->model));
+    const struct proto_view_model *host = view_host(&router->view, own);
+    const bool has_fallback = host != NULL && own->fallback_model.length > 0 && host->rest == PROTO_REST_AWAKE;
+    const struct proto_view_model *entry = has_fallback ? view_model(&router->view, own->fallback_model) : NULL;
+    if (entry == NULL || view_host(&router->view, entry) == NULL || entry == own || !is_portable(&request->asked) ||
+        !view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, &caller) ||
+        !caller.tenant->takes_fallback || !view_key_may_use(caller.key, entry->name)) {
+        return GATE_PASS;
+    }
+    const struct model_words *fallback = map_get(&router->models_by_name, view_host(&router->view, entry)->name);
+    const double target_s =
+        (double)(caller.tenant->ttft_ms > 0 ? caller.tenant->ttft_ms : settings_ttft_ms(host)) / 1e3;
+    request->class = openai_class(&request->asked, caller.key->tier);
+    const struct outlook here = look_ahead(router, router_model(router, request->host), request);
+    const double limit_s = fallback_shares[request->class] * target_s;
+    if (!is_late(here, limit_s) || !can_stand_in(router, request, entry, fallback)) {
+        return GATE_PASS;
+    }
+    /* If both are overloaded, two long queues would make everybody late; a short one keeps the fallback's part in time. */
+    const struct outlook there = look_ahead(router, fallback, request);
+    if (isinf(here.wait_s) ? !isinf(there.wait_s) : !is_late(there, fallback_shares[FAIR_PRIORITY] * target_s)) {
+        fall_back(router, request, entry);
+    }
+    return GATE_PASS;
+}
+
+/* ---- tenants with a target of their own */
+
+enum gate_verdict targets_gate(struct router *router, struct request *request, struct openai_error *error)
+{
+    struct view_caller caller;
+    struct model_words *model = router_model(router, request->host);
+    if (model == NULL || request->asked.wish != OPENAI_WISH_ANSWER ||
+        !view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, &caller) ||
+        caller.tenant->ttft_ms == 0) {
+        return GATE_PASS;
+    }
+    const double target_s = (double)caller.tenant->ttft_ms / 1e3;
+    request->admission.tenant_ttft_us = request->target_us = 1000 * caller.tenant->ttft_ms;
+    if (request->asked.first_token_ms == 0) {
+        request->asked.first_token_ms = (uint32_t)ceil(ROUTE_SHARE * target_s * 1e3);
+    }
+    const struct outlook outlook = look_ahead(router, model, request);
+    if (request->class == FAIR_PRIORITY || !outlook.is_behind_its_tenant || !is_late(outlook, target_s)) {
+        return GATE_PASS;
+    }
+    traffic_shed(router, request);
+    openai_unavailable(
+        error, pace_again_s(&model->pace, 0, router->now_us),
+        "The model `%s` is overloaded: the response would start in %.2f s, and the tenant's target is %g s.",
+        request->model, outlook.wait_s + outlook.own_s, target_s);
+    error->code = "overloaded";
+    return GATE_REFUSE;
+}

@@ -1,0 +1,18 @@
+/* router/admission/router_targets: what follows from a request's TTFT target, which is its tenant's or else its model's.
+ *
+ *   fallback   a request that is likely to miss the target goes to the model's fallback, if its tenant accepts that and the
+ *              fallback can answer it in time. The lowest tier gives way first
+ *   shedding   a tenant with a target of its own is refused at once where its requests wait already and one more would miss it,
+ *              so that the others are in time. The priority tier never is
+ *   routing    such a tenant's streams go to the cheapest replica that meets the target with room to spare (sched/routing/route)
+ *   scaling    router_traffic counts requests as late by it, and those that fell back as their own model's, too
+ *
+ * All this is decided before the prompt is tokenized, so its length is estimated from the body's. */
+#ifndef SHOAL_ROUTER_ADMISSION_ROUTER_TARGETS_H
+#define SHOAL_ROUTER_ADMISSION_ROUTER_TARGETS_H
+
+#include "router/core/router_internal.h"
+
+gate_check targets_gate_fallback, targets_gate;
+
+#endif

@@ -1,0 +1,97 @@
+/* router_usage: see router_usage.h. */
+#include "router/admission/router_usage.h"
+
+#include "base/check.h"
+#include "base/log.h"
+#include "router/admission/router_limits.h"
+#include "router/admission/router_money.h"
+
+static uint64_t hour_of(const struct router *router, const struct request *request)
+{
+    return ((uint64_t)request->wall_s + (router->now_us - request->arrived_us) / 1000000) / 3600;
+}
+
+/* The stream has the first id of its prompt's answers, or the end of one that has none. */
+static void count_prompt(struct router *router, struct stream *stream)
+{
+    struct request *request = stream->request;
+    struct stream *first = /* asked for each token: the usual way reads no other memory */
+        stream->choice == 0 ? stream : request->streams[stream->choice - stream->choice % request->asked.best_of];
+    if (first->usage.prompt_counted || request->is_internal) {
+        return;
+    }
+    first->usage.prompt_counted = true;
+    first->usage.prompt_known = stream->cached_known;
+    first->usage.prompt_cached = MIN_OF(stream->cached_tokens, stream->prompt_tokens);
+    first->usage.pinned_tokens = stream->usage.pinned_tokens;
+    money_spend_prompt(router, request, stream->prompt_tokens, first->usage.prompt_cached,
+                       stream->usage.pinned_token_hours);
+    meter_pins(&router->meter, &request->account, hour_of(router, request), stream->usage.pinned_token_hours);
+    meter_input(&router->meter, &request->account, hour_of(router, request), stream->prompt_tokens,
+                first->usage.prompt_cached);
+}
+
+/* Of the answer, so many new ids have come altogether. What another router has counted of it is in output_counted. */
+static void count_output(struct router *router, struct stream *stream, uint64_t total)
+{
+    if (total <= stream->usage.output_counted || stream->request->is_internal) {
+        return;
+    }
+    count_prompt(router, stream);
+    if (!stream->request->asked.only_scores) {
+        const uint64_t count = total - stream->usage.output_counted;
+        stream->usage.output_counted = total;
+        money_spend_output(router, stream->request, count);
+        limits_count(router, stream->request, count);
+        meter_output(&router->meter, &stream->request->account, hour_of(router, stream->request), count);
+    }
+}
+
+void usage_ids(struct router *router, struct stream *stream)
+{
+    count_output(router, stream, stream_new_tokens(stream));
+}
+
+void usage_end(struct router *router, struct stream *stream)
+{
+    count_prompt(router, stream);
+    count_output(router, stream, stream->completion_tokens);
+}
+
+/* ---- the coordinators */
+
+static void tell_batch(struct router *router, uint64_t number)
+{
+    struct error error;
+    actions_open(router->actions, ROUTER_ASK_LEADER, 0);
+    if (book_report(router->meter.book, number, router->config.name, &router->actions->payload, &error) != STATUS_OK) {
+        LOG_E("router", "usage_unencodable", "error=%s", log_quoted(error.text));
+        router->actions->count--;
+        return;
+    }
+    actions_close(router->actions);
+}
+
+void usage_tick(struct router *router)
+{
+    const bool is_last = router->ending && router->admit.open == 0; /* the process waits for this */
+    const uint64_t number = meter_tick(&router->meter, router->now_us, is_last);
+    if (number != 0) {
+        tell_batch(router, number);
+    }
+}
+
+void usage_taken(struct router *router, const struct proto_usage_taken *taken)
+{
+    struct book *book = router->meter.book;
+    if (!bytes_equal(taken->ledger, bytes_of(book->head.id, BOOK_ID_BYTES))) {
+        return; /* an older ledger's: the shell sees to it */
+    }
+    const uint64_t had = book->head.taken;
+    if (!book_taken(book, taken->number)) {
+        LOG_E("router", "usage_ledger_set_back", "batch=%llu", (unsigned long long)taken->number);
+    }
+    if (book->head.taken != had && book_next(book) != 0) {
+        router->meter.looked_us = 0; /* what has piled up goes without a pause */
+    }
+}

@@ -1,0 +1,109 @@
+/* router_wake: see router_wake.h. */
+#include "router/admission/router_wake.h"
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "router/admission/router_overload.h"
+#include "router/core/router_counts.h"
+
+enum {
+    ASK_US = 200000,
+    ASK_US_MIN = 10000, /* however many requests arrive */
+    UNKNOWN_RETRY_S = 10,
+    NO_ROOM_RETRY_S = 30
+};
+
+static enum gate_verdict refuse(struct router *router, struct request *request, uint64_t left_us, bool lacks_room,
+                                struct openai_error *error)
+{
+    const unsigned left_s = (unsigned)((left_us + 999999) / 1000000);
+    request->signals.has_version = false; /* it says nothing of the model's quality */
+    if (lacks_room) {
+        openai_unavailable(error, NO_ROOM_RETRY_S,
+                           "The model `%s` has no replica, and the cluster has no room to start one now.",
+                           request->model);
+        return GATE_REFUSE;
+    }
+    if (left_s > 0) {
+        openai_unavailable(error, left_s, "The model `%s` is starting, and should be ready in %u s.", request->model,
+                           left_s);
+    } else {
+        openai_unavailable(error, UNKNOWN_RETRY_S, "The model `%s` is still starting.", request->model);
+    }
+    error->code = "model_waking";
+    counts_too_early(router, request->host);
+    return GATE_REFUSE;
+}
+
+enum gate_verdict wake_gate(struct router *router, struct request *request, struct openai_error *error)
+{
+    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(request->host));
+    const uint64_t now_us = router->now_us;
+    const bool is_resumed = request->record != NULL; /* another router has admitted it */
+    if (entry == NULL || entry->rest == PROTO_REST_AWAKE || is_resumed) {
+        request->target_us += request->held_us != 0 ? now_us - request->held_us : 0; /* more replicas won't help that */
+        return GATE_PASS;
+    }
+    router->wakes.any_waits = true;
+    if (request->held_us == 0) {
+        request->held_us = now_us;
+        router->wakes.ask_us = router->wakes.asked_us + ASK_US_MIN;
+        return GATE_WAIT;
+    }
+    if (request->until_us != 0 && now_us >= request->until_us) {
+        overload_say_over(router, error);
+        return GATE_REFUSE;
+    }
+    const struct model_wake *wake = &router_model(router, request->host)->wake;
+    const bool is_told = wake->told_us >= request->held_us;
+    const uint64_t ready_us = is_told ? MAX_OF(wake->ready_us, now_us) : now_us;
+    const uint64_t end_us = request->held_us + router->config.wake_us;
+    const bool lacks_room = is_told && wake->lacks_room;
+    if (lacks_room || ready_us >= (request->until_us != 0 ? MIN_OF(request->until_us, end_us) : end_us)) {
+        return refuse(router, request, ready_us - now_us, lacks_room, error);
+    }
+    return GATE_WAIT;
+}
+
+void wake_answered(struct router *router, const struct proto_wake_answer *answer)
+{
+    for (size_t i = 0; i < answer->wakes_count; i++) {
+        const struct proto_wake *wake = &answer->wakes[i];
+        struct model_words *model = map_get(&router->models_by_name, wake->model);
+        if (model != NULL) {
+            model->wake = (struct model_wake){.told_us = router->now_us,
+                                              .ready_us = wake->left_ms > 0 ? router->now_us + wake->left_ms * 1000 : 0,
+                                              .lacks_room = wake->lacks_room};
+        }
+    }
+}
+
+void wake_ask(struct router *router)
+{
+    struct wakes *wakes = &router->wakes;
+    if (!wakes->any_waits || router->now_us < wakes->ask_us) {
+        return;
+    }
+    struct proto_wake_ask ask = {.wakes = mem_new_array(struct proto_wake, router->view.now.models_count)};
+    LIST_FOR_EACH (node, &router->models) {
+        LIST_ENTRY(node, struct model_words, node)->wake.is_listed = false;
+    }
+    LIST_FOR_EACH (node, &router->requests) {
+        const struct request *request = LIST_ENTRY(node, struct request, node);
+        struct model_words *model =
+            request->held_us != 0 && !request->is_started ? router_model(router, request->host) : NULL;
+        if (model != NULL && !model->wake.is_listed) {
+            model->wake.is_listed = true;
+            ask.wakes[ask.wakes_count++].model = bytes_of_text(model->name);
+        }
+    }
+    *wakes =
+        (struct wakes){.any_waits = ask.wakes_count > 0, .asked_us = router->now_us, .ask_us = router->now_us + ASK_US};
+    if (wakes->any_waits) {
+        struct error error;
+        actions_open(router->actions, ROUTER_ASK_LEADER, 0);
+        CHECK(proto_encode(&router->actions->payload, PROTO_WAKE_ASK, &ask, &error) == STATUS_OK);
+        actions_close(router->actions);
+    }
+    mem_free(ask.wakes);
+}

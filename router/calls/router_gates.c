@@ -1,0 +1,102 @@
+/* router_gates: see router_gates.h. */
+#include "router/calls/router_gates.h"
+
+#include "router/core/router_counts.h"
+#include <string.h>
+
+#include "router/admission/router_limits.h"
+#include "router/admission/router_money.h"
+#include "router/admission/router_overload.h"
+#include "router/admission/router_prepare.h"
+#include "router/admission/router_shared.h"
+#include "router/admission/router_targets.h"
+#include "router/admission/router_wake.h"
+#include "router/request/recording.h"
+#include "router/selection/router_regions.h"
+#include "router/selection/router_traffic.h"
+#include "router/streams/router_ends.h"
+#include "router/streams/router_queue.h"
+
+static gate_check *const gates[GATE_COUNT] = {
+    [GATE_FIELDS] = prepare_gate_fields,
+    [GATE_MODEL] = prepare_gate_model,
+    [GATE_FALLBACK] = targets_gate_fallback,
+    [GATE_SETTINGS] = prepare_gate_settings,
+    [GATE_REGION_EARLY] = regions_gate,
+    [GATE_LIMITS_EARLY] = limits_gate_early,
+    [GATE_CHOICES] = prepare_gate_choices,
+    [GATE_TARGET] = targets_gate,
+    [GATE_OVERLOAD] = overload_gate,
+    [GATE_TOKENIZER] = prepare_gate_tokenizer,
+    [GATE_ENCODE] = prepare_gate_encode,
+    [GATE_FEATURES] = prepare_gate_features,
+    [GATE_LIMITS] = limits_gate,
+    [GATE_BUDGETS] = money_gate,
+    [GATE_WAKE] = wake_gate,
+    [GATE_REGION] = regions_gate,
+};
+
+static void start(struct router *router, struct request *request)
+{
+    request->is_started = true;
+    counts_admitted(router, request);
+    traffic_start(router, request);
+    recording_take(request, &router->view, router->actions);
+    shared_begin(router, request);
+    for (size_t i = 0; i < request->streams_count && request->state == REQUEST_OPEN; i++) {
+        queue_enter(router, request->streams[i]);
+    }
+}
+
+void gates_enter(struct router *router, struct request *request, enum gate first)
+{
+    struct openai_error error;
+    for (unsigned gate = first; gate < GATE_COUNT; gate++) {
+        if (request->batch_charge != NULL && (gate == GATE_FALLBACK || gate == GATE_TARGET)) {
+            continue; /* a batch's line is never late */
+        }
+        request->admission.gate = gate;
+        const enum gate_verdict verdict = gates[gate](router, request, &error);
+        request->admission.waits = verdict == GATE_WAIT;
+        if (verdict == GATE_REFUSE) {
+            ends_refuse(router, request, &error);
+        }
+        if (verdict != GATE_PASS) {
+            return;
+        }
+    }
+    start(router, request);
+}
+
+void gates_retry(struct router *router, struct request *request, enum gate gate)
+{
+    if (request->state != REQUEST_OVER && request->admission.waits && request->admission.gate == gate) {
+        gates_enter(router, request, gate);
+    }
+}
+
+void gates_retry_tokenizer(struct router *router, const char *model)
+{
+    LIST_FOR_EACH (node, &router->requests) {
+        struct request *request = LIST_ENTRY(node, struct request, node);
+        if (strcmp(request->host, model) == 0) {
+            gates_retry(router, request, GATE_TOKENIZER);
+        }
+    }
+}
+
+void gates_retry_wakes(struct router *router)
+{
+    if (router->wakes.any_waits) {
+        LIST_FOR_EACH (node, &router->requests) {
+            gates_retry(router, LIST_ENTRY(node, struct request, node), GATE_WAKE);
+        }
+    }
+}
+
+void gates_retry_limits(struct router *router)
+{
+    LIST_FOR_EACH (node, &router->shares.waiting) {
+        gates_retry(router, limits_waiter(node), GATE_LIMITS);
+    }
+}

@@ -1,0 +1,185 @@
+/* router_requests: see router_requests.h. */
+#include "router/calls/router_requests.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/format.h"
+#include "router/admission/router_overload.h"
+#include "router/admission/router_prepare.h"
+#include "router/calls/router_gates.h"
+#include "router/calls/router_own.h"
+#include "router/calls/router_parking.h"
+#include "router/calls/router_shadows.h"
+#include "router/core/router_replies.h"
+#include "router/openai/openai_tier.h"
+#include "router/openai/openai_tokens.h"
+#include "router/request/spans.h"
+#include "router/selection/router_versions.h"
+#include "router/streams/router_ends.h"
+
+static void begin_answer(struct request *request, const struct router_event *event,
+                         const struct dialect_endpoint *endpoint)
+{
+    (void)format_into(request->answer_id, sizeof(request->answer_id), "%s%016" PRIx64 "%016" PRIx64,
+                      endpoint->id_prefix, event->random[0], event->random[1]);
+    request_begin_answer(request, endpoint, event->wall_s);
+}
+
+/* The router is full: sends away a waiting request of a lower class, if there is one. */
+static bool make_room(struct router *router, enum fair_class class)
+{
+    struct request *victim = overload_victim(router, class);
+    if (victim == NULL) {
+        return false;
+    }
+    struct openai_error error;
+    openai_unavailable(&error, overload_again_s(router),
+                       "The router is full, and shed this request for one of a higher tier.");
+    error.code = "overloaded";
+    ends_refuse(router, victim, &error);
+    ends_sweep(router);
+    return true;
+}
+
+void requests_receive(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    size_t body_bytes = event->http->body.length;
+    const enum fair_class class = openai_class(&(struct openai_request){0}, call->caller.key->tier);
+    struct openai_error error;
+    uint64_t timeout_ms;
+    struct dialect_head head = {0};
+    if (!api_timeout(event->http, &timeout_ms, &error) ||
+        (call->dialect->read_head != NULL && !call->dialect->read_head(event->http, call->rest, &head, &error))) {
+        replies_refuse(router, event, call, &error);
+        return;
+    }
+    if (!admit_enter(&router->admit, body_bytes) &&
+        !(make_room(router, class) && admit_enter(&router->admit, body_bytes))) {
+        openai_unavailable(&error, overload_again_s(router), "Too many open requests.");
+        error.code = "overloaded";
+        replies_refuse(router, event, call, &error);
+        return;
+    }
+    struct request *request = request_new(event->target, event->now_us);
+    request->events.is_told = event->http->wants_event_ids;
+    request->body_bytes = body_bytes;
+    request->shared.wants_no_copy = api_has_directive(event->http->cache_control, "no-store");
+    request->shared.wants_new = api_has_directive(event->http->cache_control, "no-cache");
+    request->until_us = timeout_ms > 0 ? event->now_us + timeout_ms * 1000 : 0;
+    access_begin(&request->access, event->http, call->caller.tenant->name);
+    list_push_back(&router->requests, &request->node);
+    CHECK(map_put_u64(&router->requests_by_number, request->number, request) == STATUS_OK);
+    if (router->config.traces && request->access.trace.recorded) {
+        request->spans = spans_new(event->http->head_us, event->http->head_wall_us);
+        spans_enter(request->spans, 0, SPAN_ADMIT, NULL, router->now_us);
+    }
+    begin_answer(request, event, call->endpoint);
+    request->wall_s = (int64_t)event->wall_s;
+    request->seed = event->random[2];
+    memcpy(request->tenant_secret, call->caller.tenant->secret.data, sizeof(request->tenant_secret));
+    request->residency = view_residency(call->caller.tenant);
+    memcpy(request->key_hash, call->caller.key->hash.data, sizeof(request->key_hash));
+    struct router_action *action = prepare_open_work(router, request, ROUTER_PARSE);
+    action->endpoint = call->endpoint;
+    request->head = head;
+    action->head = &request->head;
+    action->parsed = &request->asked;
+}
+
+/* The request that was worked on; NULL: it was over before, and ends_sweep sees to it. */
+static struct request *work_done(const struct router *router, const struct router_event *event)
+{
+    struct request *request = map_get_u64(&router->requests_by_number, event->target);
+    CHECK(request != NULL && request->working);
+    request->working = false;
+    return request->state != REQUEST_OVER ? request : NULL;
+}
+
+void requests_parsed(struct router *router, const struct router_event *event)
+{
+    struct request *request = work_done(router, event);
+    if (request == NULL) {
+        return;
+    }
+    if (request->asked.kind == OPENAI_EMBEDDING) { /* some endpoints take both kinds */
+        request->answer.kind = OPENAI_EMBEDDING;
+    }
+    if (event->parsed->ok && request->is_internal) {
+        own_parsed(router, request);
+    } else if (event->parsed->ok) {
+        gates_enter(router, request, GATE_FIELDS);
+    } else {
+        ends_refuse(router, request, &event->parsed->error);
+    }
+}
+
+/* All or none: each stream is checked before the first one is sent anywhere. */
+static bool open_streams(struct router *router, struct request *request, struct ids *prompts,
+                         struct openai_error *error)
+{
+    request_open(request, prompts);
+    for (size_t i = 0; i < request->streams_count; i++) {
+        struct stream *stream = request->streams[i];
+        list_push_back(&router->streams, &stream->node);
+        CHECK(map_put_u64(&router->streams_by_number, stream->number, stream) == STATUS_OK);
+        if (!stream_fit(stream, &router->fleet, error) || !stream_begin_text(stream, error)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void requests_encoded(struct router *router, const struct router_event *event)
+{
+    struct router_encoded *encoded = event->encoded;
+    struct request *request = work_done(router, event);
+    struct openai_error error = encoded->error;
+    if (request == NULL || !encoded->ok) {
+        router_encoded_free(encoded);
+        if (request != NULL) {
+            ends_refuse(router, request, &error);
+        }
+        return;
+    }
+    if (request->asked.wish != OPENAI_WISH_ANSWER) {
+        const uint64_t capacity = fleet_capacity(&router->fleet, request->host);
+        openai_tokens_end(&request->asked, capacity != 0 ? capacity : request->words->desc->context_tokens,
+                          &encoded->tokens);
+        ends_answer(router, request, buf_bytes(&encoded->tokens));
+        router_encoded_free(encoded);
+        return;
+    }
+    request->bound = encoded->bound;
+    encoded->bound = (struct bound){0};
+    request->prediction = encoded->prediction;
+    encoded->prediction = (struct ids){0};
+    request->pins = request->is_internal ? (struct openai_pins){0} : encoded->pins;
+    prepare_name_ignored(router, request, &request->bound.loose); /* and of what its schema can't make sure of */
+    request->state = REQUEST_OPEN;
+    spans_take(request->spans, &request->asked);
+    spans_enter(request->spans, 0, SPAN_ROUTE, NULL, router->now_us);
+    const bool opened = open_streams(router, request, encoded->prompts, &error);
+    router_encoded_free(encoded);
+    if (!opened) {
+        ends_refuse(router, request, &error);
+    } else {
+        shadows_draw(router, request);
+        gates_retry(router, request, GATE_ENCODE);
+    }
+}
+
+void requests_client(struct router *router, const struct router_event *event)
+{
+    struct request *request = map_get_u64(&router->requests_by_number, event->target);
+    if (request == NULL || request->state == REQUEST_OVER) {
+        return;
+    }
+    if (event->kind == ROUTER_CLIENT_GONE) {
+        versions_left(router, request);
+        ends_abort(router, request);
+    } else {
+        parking_client(router, request, event->kind == ROUTER_CLIENT_FULL);
+    }
+}

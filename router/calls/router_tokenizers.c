@@ -1,0 +1,146 @@
+/* router_tokenizers: see router_tokenizers.h. */
+#include "router/calls/router_tokenizers.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/format.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "router/calls/router_gates.h"
+#include "router/core/router_counts.h"
+
+enum { WORDS_AGAIN_US = 10000000 };
+
+static void drop_words(struct router *router, struct model_words *model)
+{
+    router_count_chats(router, model);
+    if (router_model(router, model->name) == model) {
+        (void)map_remove(&router->models_by_name, bytes_of_text(model->name));
+    }
+    list_remove(&model->node);
+    text_model_drop(model->words);
+    mem_free(model->why);
+    mem_free(model->path);
+    mem_free(model);
+}
+
+void tokenizers_close(struct router *router)
+{
+    LIST_FOR_EACH (node, &router->models) {
+        drop_words(router, LIST_ENTRY(node, struct model_words, node));
+    }
+}
+
+static void load_words(struct router *router, struct model_words *model)
+{
+    model->number = ++router->model_last;
+    model->state = WORDS_LOADING;
+    actions_open(router->actions, ROUTER_LOAD_TEXT, model->number);
+    buf_append_text(&router->actions->payload, model->path);
+    buf_append_u8(&router->actions->payload, 0);
+    buf_append_text(&router->actions->payload, model->files);
+    buf_append_u8(&router->actions->payload, 0);
+    actions_close(router->actions);
+}
+
+/* Current versions come first: a former one with the same weights has nothing to add. */
+static void take_model(struct router *router, const struct proto_view_model *seen, bool is_former)
+{
+    char name[sizeof(((struct model_words *)NULL)->name)], files[PROTO_FILES_ID_BYTES];
+    (void)format_into(name, sizeof(name), "%.*s", (int)seen->name.length, seen->name.data);
+    struct model_words *model = router_words(router, name, seen->weights);
+    if (model != NULL && model->in_view) {
+        return;
+    }
+    proto_files_id(seen->files, files);
+    const bool has_others =
+        model != NULL && model->files[0] != '\0' && files[0] != '\0' && strcmp(model->files, files) != 0;
+    if (model != NULL && (has_others || !bytes_equal(seen->path, bytes_of_text(model->path)))) {
+        drop_words(router, model);
+        model = NULL;
+    }
+    const bool is_new = model == NULL;
+    if (is_new) {
+        model = mem_new(struct model_words);
+        memcpy(model->name, name, sizeof(name));
+        model->weights = seen->weights;
+        model->path = mem_strndup((const char *)seen->path.data, seen->path.length);
+        list_push_back(&router->models, &model->node);
+    }
+    memcpy(model->files, files, sizeof(model->files));
+    model->in_view = true;
+    if (!is_former) {
+        const struct model_words *last = router_model(router, name);
+        model->traffic = last != NULL ? last->traffic : model->traffic; /* the counts go on with other weights */
+        CHECK(map_put(&router->models_by_name, seen->name, model) == STATUS_OK);
+    }
+    if (seen->base.length > 0) {
+        model->state = WORDS_OF_BASE;
+    } else if (is_new || model->state == WORDS_OF_BASE) {
+        load_words(router, model);
+    }
+}
+
+void tokenizers_follow_view(struct router *router)
+{
+    LIST_FOR_EACH (node, &router->models) {
+        LIST_ENTRY(node, struct model_words, node)->in_view = false;
+    }
+    for (size_t i = 0; i < router->view.now.models_count; i++) {
+        take_model(router, &router->view.now.models[i], false);
+    }
+    for (size_t i = 0; i < router->view.now.formers_count; i++) {
+        take_model(router, &router->view.now.formers[i], true);
+    }
+    LIST_FOR_EACH (node, &router->models) {
+        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        if (!model->in_view) {
+            if (model->state == WORDS_LOADING) { /* requests that wait for it are refused */
+                model->state = WORDS_FAILED;
+                mem_free(model->why);
+                model->why = mem_strdup("the model was removed");
+                gates_retry_tokenizer(router, model->name);
+            }
+            if (router_model(router, model->name) == model) {
+                counts_model_gone(router, model->name);
+            }
+            drop_words(router, model);
+        }
+    }
+    LIST_FOR_EACH (node, &router->models) { /* last: a series that several share may have gone with one of them */
+        counts_model(router, LIST_ENTRY(node, struct model_words, node));
+    }
+}
+
+void tokenizers_loaded(struct router *router, const struct router_event *event)
+{
+    LIST_FOR_EACH (node, &router->models) {
+        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        if (model->number != event->target) {
+            continue;
+        }
+        mem_free(model->why);
+        model->why = event->words == NULL ? mem_strdup(event->why) : NULL;
+        model->words = event->words;
+        model->counted = (struct text_reuse_stats){0};
+        model->state = event->words != NULL ? WORDS_READY : WORDS_FAILED;
+        model->failed_us = event->now_us;
+        if (model->why != NULL) {
+            LOG_E("router", "text_failed", "model=%s error=%s", model->name, log_quoted(model->why));
+        }
+        gates_retry_tokenizer(router, model->name);
+        return;
+    }
+    text_model_drop(event->words); /* the view has moved on */
+}
+
+void tokenizers_tick(struct router *router)
+{
+    LIST_FOR_EACH (node, &router->models) {
+        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        if (model->state == WORDS_FAILED && router->now_us - model->failed_us >= WORDS_AGAIN_US) {
+            load_words(router, model);
+        }
+    }
+}

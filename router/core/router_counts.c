@@ -1,0 +1,193 @@
+/* router_counts: see router_counts.h. */
+#include "router/core/router_counts.h"
+
+#include "base/format.h"
+
+static const char *const move_reasons[] = {"disconnected", "new_incarnation", "new_epoch", "moved",     "unplaced",
+                                           "removed",      "stalled",         "silent",    "forgotten", "draining",
+                                           "refused",      "cancelled",       "fault",     "gap"};
+
+static const unsigned failures[] = {503, 529, 500, 504}; /* the most likely first; 529 is 503 in Messages */
+
+static struct metric *moves(const struct router *router, const char *why)
+{
+    return metrics_counter(router->config.metrics, "shoal_resubmissions_total",
+                           "streams resubmitted, by the reason they left their previous engine", "why", why);
+}
+
+static struct metric *requests(const struct router *router, const char *model, unsigned http_status)
+{
+    char code[8];
+    (void)format_into(code, sizeof(code), "%u", http_status);
+    const struct metrics_label labels[] = {{"model", model}, {"code", code}};
+    return metrics_series(router->config.metrics, METRIC_COUNTER, "shoal_model_requests_total",
+                          "API requests by model and HTTP status; 499: the client disconnected", labels, 2);
+}
+
+static struct metric *queued(const struct router *router, const char *model)
+{
+    return metrics_histogram(router->config.metrics, "shoal_queue_seconds",
+                             "queue time, from ready for an engine to first submission", "model", model);
+}
+
+static struct metric *first_token(const struct router *router, const char *model)
+{
+    return metrics_histogram(router->config.metrics, "shoal_model_ttft_seconds",
+                             "time to first token (TTFT), from the request's arrival", "model", model);
+}
+
+static struct metric *drafts(const struct router *router, const char *model, const char *result)
+{
+    const struct metrics_label labels[] = {{"model", model}, {"result", result}};
+    return metrics_series(router->config.metrics, METRIC_COUNTER, "shoal_draft_tokens_total",
+                          "tokens that speculative decoding guessed, by result: accepted or rejected", labels, 2);
+}
+
+static struct metric *too_early(const struct router *router, const char *model)
+{
+    return metrics_counter(router->config.metrics, "shoal_wake_refusals_total",
+                           "requests refused with Retry-After because their model was still waking", "model", model);
+}
+
+static struct metric *all_requests(const struct router *router, unsigned http_status)
+{
+    char code[8];
+    (void)format_into(code, sizeof(code), "%u", http_status);
+    return metrics_counter(router->config.metrics, "shoal_requests_total", "requests by HTTP status", "code", code);
+}
+
+/* Prometheus does not count a series' first sample as an increase, so those that alerts and bills need begin at 0. */
+void counts_begin(const struct router *router)
+{
+    (void)all_requests(router, 200);
+    for (size_t i = 0; i < COUNT_OF(failures); i++) {
+        (void)all_requests(router, failures[i]);
+        (void)requests(router, "other", failures[i]);
+    }
+    for (size_t i = 0; i < COUNT_OF(move_reasons); i++) {
+        (void)moves(router, move_reasons[i]);
+    }
+}
+
+/* Series that may never count anything take at most half of the room. */
+void counts_model(struct router *router, struct model_words *model)
+{
+    const struct proto_view *view = &router->view.now;
+    for (size_t i = 0; i < COUNT_OF(failures) && (i + 2) * view->models_count <= METRICS_SERIES_MAX / 2; i++) {
+        (void)requests(router, model->name, failures[i]);
+    }
+    struct totals *totals = &router->meter.totals;
+    const bool all_fit = view->tenants_count * view->models_count <= TOTALS_MAX / 2;
+    for (size_t i = 0; all_fit && i < view->tenants_count && totals->count < TOTALS_MAX / 2; i++) {
+        char tenant[sizeof(totals->list->tenant)];
+        const struct bytes name = view->tenants[i].name;
+        (void)format_into(tenant, sizeof(tenant), "%.*s", (int)name.length, (const char *)name.data);
+        (void)totals_of(totals, tenant, model->name);
+    }
+    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(model->name));
+    if (entry != NULL && entry->rest != PROTO_REST_AWAKE) {
+        (void)too_early(router, model->name);
+    }
+    model->served = requests(router, model->name, 200);
+    model->drafts_accepted = drafts(router, model->name, "accepted");
+    model->drafts_rejected = drafts(router, model->name, "rejected");
+    model->queued = queued(router, model->name);
+    model->first_token = first_token(router, model->name);
+}
+
+void counts_admitted(struct router *router, const struct request *request)
+{
+    if (!request->is_internal) {
+        (void)totals_of(&router->meter.totals, request->account.whose.tenant, request->account.whose.model);
+    }
+}
+
+void counts_too_early(const struct router *router, const char *model)
+{
+    metric_add(too_early(router, model), 1);
+}
+
+void counts_model_gone(struct router *router, const char *model)
+{
+    totals_hide_unused(&router->meter.totals, model);
+    metrics_remove(router->config.metrics, "model", model);
+}
+
+void counts_call(const struct router *router, const char *model, unsigned http_status)
+{
+    const struct model_words *its = router_model(router, model);
+    metric_add(its != NULL && http_status == 200 ? its->served
+                                                 : requests(router, its != NULL ? model : "other", http_status),
+               1);
+}
+
+void counts_submission(const struct router *router, const struct stream *stream)
+{
+    if (stream->attempt == 1 && request_has_client(stream->request)) {
+        const struct model_words *model = router_model(router, stream->request->model);
+        metric_observe(model != NULL ? model->queued : queued(router, "other"),
+                       (double)(router->now_us - stream->queue.queued_us) / 1e6);
+    }
+    if (stream->failover.resuming) {
+        metric_add(moves(router, stream->failover.left_why), 1);
+    }
+}
+
+void router_count(struct router *router, unsigned http_status)
+{
+    struct metric *series = http_status == 200 ? router->metrics.served : NULL;
+    if (series == NULL) {
+        series = all_requests(router, http_status);
+        router->metrics.served = http_status == 200 ? series : router->metrics.served;
+    }
+    metric_add(series, 1);
+}
+
+void router_count_chats(struct router *router, struct model_words *model)
+{
+    if (model->words == NULL) {
+        return;
+    }
+    const struct text_reuse_stats now = text_reuse_stats(model->words->reuse);
+    metric_add(router->metrics.chat_bytes, (double)(now.bytes - model->counted.bytes));
+    metric_add(router->metrics.chat_bytes_reused, (double)(now.bytes_reused - model->counted.bytes_reused));
+    model->counted = now;
+}
+
+static void count_first_token(const struct router *router, const struct stream *stream)
+{
+    const struct model_words *model = router_model(router, stream->request->model);
+    metric_observe(model != NULL ? model->first_token : first_token(router, "other"),
+                   (double)(router->now_us - stream->request->arrived_us) / 1e6);
+}
+
+void counts_ids(struct router *router, struct stream *stream, uint64_t count)
+{
+    if (count == 0) {
+        return;
+    }
+    access_first_token(&stream->request->access, router->now_us);
+    const bool is_clients = request_has_client(stream->request);
+    if (is_clients && stream->last_id_us == 0) {
+        metric_observe(router->metrics.ttft, (double)(router->now_us - stream->request->arrived_us) / 1e6);
+        count_first_token(router, stream);
+    } else if (is_clients) {
+        metric_observe_many(router->metrics.itl, (double)(router->now_us - stream->last_id_us) / 1e6 / (double)count,
+                            count);
+    }
+    stream->last_id_us = router->now_us;
+    stream->heard_us = router->now_us;
+    stream->failover.refused_count = 0;
+    stream->queue.waited_us = 0;
+}
+
+void counts_drafts(const struct router *router, struct stream *stream, const struct proto_draft_verdicts *verdicts)
+{
+    const struct model_words *model =
+        verdicts->accepted + verdicts->rejected > 0 ? router_model(router, stream->request->model) : NULL;
+    openai_drafts_add(&stream->drafts, verdicts);
+    if (model != NULL) {
+        metric_add(model->drafts_accepted, (double)verdicts->accepted);
+        metric_add(model->drafts_rejected, (double)verdicts->rejected);
+    }
+}

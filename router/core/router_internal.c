@@ -1,0 +1,38 @@
+/* router_internal: see router_internal.h. */
+#include "router/core/router_internal.h"
+
+#include <string.h>
+
+struct stream *router_stream(const struct router *router, uint64_t number)
+{
+    struct stream *stream = map_get_u64(&router->streams_by_number, number);
+    return stream != NULL && !stream_is_over(stream) ? stream : NULL;
+}
+
+/* A router that starts on a kept view has no contact before the first answer: else a restart would bring back what was
+ * revoked. */
+bool router_keys_are_stale(const struct router *router)
+{
+    const uint64_t limit_us = router->config.keys_stale_us;
+    return limit_us != 0 && (router->fresh_us == 0 || router->now_us - router->fresh_us >= limit_us);
+}
+
+struct model_words *router_words(const struct router *router, const char *name, uint64_t weights)
+{
+    struct model_words *current = router_model(router, name);
+    if (current != NULL && current->weights == weights) {
+        return current;
+    }
+    LIST_FOR_EACH (node, &router->models) {
+        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        if (model->weights == weights && strcmp(model->name, name) == 0) {
+            return model;
+        }
+    }
+    return NULL;
+}
+
+struct model_words *router_model(const struct router *router, const char *name)
+{
+    return map_get(&router->models_by_name, bytes_of_text(name));
+}

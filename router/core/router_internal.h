@@ -1,0 +1,117 @@
+/* router/core/router_internal: the state of the router's core. router.c gives each event to the module whose subject it is;
+ * together they walk the diagram in request/stream.h. All act on the step that runs.
+ *
+ * The modules of this folder stand in one order, and each calls only those before it. tests/lint/includes.py has the list. */
+#ifndef SHOAL_ROUTER_CORE_ROUTER_INTERNAL_H
+#define SHOAL_ROUTER_CORE_ROUTER_INTERNAL_H
+
+#include "proto/files.h"
+#include "router/accounting/meter.h"
+#include "router/accounting/shares.h"
+#include "router/accounting/wallet.h"
+#include "router/core/router_events.h"
+#include "router/fleet/fleet.h"
+#include "router/fleet/view.h"
+#include "router/request/api_call.h"
+#include "router/request/next_turn.h"
+#include "router/request/regions_state.h"
+#include "router/request/request.h"
+#include "router/request/stream.h"
+#include "router/request/traffic_state.h"
+#include "router/request/wake_state.h"
+#include "sched/fair.h"
+#include "sched/routing/admit.h"
+#include "sched/routing/hedge.h"
+#include "sched/routing/hot.h"
+#include "sched/routing/pace.h"
+#include "sched/routing/retry.h"
+
+enum { ROUTER_RETRY_AFTER_S = 2 };
+
+enum words_state { WORDS_LOADING, WORDS_READY, WORDS_FAILED, WORDS_OF_BASE /* an adapter has none */ };
+
+/* A model of the view, and its texts; or only the texts of former weights of one, while a version has those. */
+struct model_words {
+    struct list node;
+    uint64_t number;
+    char name[97];
+    char *path;
+    uint64_t weights;                 /* as in view_model */
+    char files[PROTO_FILES_ID_BYTES]; /* "": nobody has listed them */
+    enum words_state state;
+    struct text_model *words;
+    char *why;          /* FAILED */
+    uint64_t failed_us; /* tried again some time later */
+    bool in_view;
+    struct text_reuse_stats counted; /* by the metrics */
+    struct fair turns[FAIR_CLASSES]; /* of tenants in the queue */
+    struct fair_below below;
+    struct cost_model cost;  /* of its replicas' steps, as of the last submit; zero: not known */
+    size_t waiting;          /* there, as far as is known between two ticks */
+    size_t waiting_confined; /* of them, those that may not go everywhere; as of the last tick */
+    struct pace pace;        /* at which places become free there */
+    struct hedge hedge;
+    struct retry retry;
+    struct model_wake wake;
+    struct traffic traffic;
+    struct metric *served, *queued, *first_token;     /* its series, looked up once for each view */
+    struct metric *drafts_accepted, *drafts_rejected; /* likewise */
+};
+
+struct router_metrics {
+    struct metric *resumed, *restarted, *taken_over, *class_changed, *parked, *tokens, *cached_tokens, *open, *waiting,
+        *serving, *view_index, *contact_age, *unpaid, *kept_bytes;
+    struct metric *chat_bytes, *chat_bytes_reused, *next_turns, *ignored, *ttft, *itl;
+    struct metric *served; /* requests with status 200; NULL until the first */
+};
+
+struct router {
+    struct router_config config;
+    struct view view;
+    uint64_t fresh_us; /* a majority of the coordinators knew nothing newer then; 0: not in this process' life */
+    bool ending;       /* it was told to end: nothing new shall come */
+    bool prepares;     /* another process still is this router */
+    bool succeeded;    /* … since another process has its place */
+    bool keys_stale;   /* that is too long ago; as of the last tick, for the log */
+    struct fleet fleet;
+    struct admit admit;
+    struct list models;        /* struct model_words, and */
+    struct map models_by_name; /* those of the current weights */
+    struct list requests;      /* struct request, by arrival, and */
+    struct list over;          /* those that are OVER */
+    struct list streams;       /* of them all, by arrival */
+    struct queue queue;
+    struct map requests_by_number, streams_by_number;
+    struct hot hot; /* what prompts have in common */
+    struct next_turns next_turns;
+    struct meter meter;
+    struct wallet wallet;
+    struct shares shares;
+    struct book *own_book; /* the meter's, where the shell gave none */
+    struct shared shared;
+    struct wakes wakes;
+    struct peer_routers peers;
+    struct router_signals signals;
+    struct asks *asks;                      /* router_asks.c */
+    struct console *console;                /* router_console.c */
+    struct list golden_runs, shadow_phases; /* of rollouts: router_golden.c, router_shadows.c */
+    struct batches *batches;                /* router_batches.c */
+    bool batches_are_due;
+    struct list file_calls; /* router_files.c */
+    uint64_t model_last, own_last;
+    struct router_metrics metrics;
+    /* Of the step that runs; fleet_lost reaches them here. */
+    uint64_t now_us;
+    struct router_actions *actions;
+};
+
+/* NULL: there is none, or it is over. */
+struct stream *router_stream(const struct router *router, uint64_t number);
+/* NULL: it is not in the view. */
+struct model_words *router_model(const struct router *router, const char *name);
+/* The texts of those weights of the model; NULL: no version in the view has them. */
+struct model_words *router_words(const struct router *router, const char *name, uint64_t weights);
+/* No contact with the coordinators for too long: no key can be trusted. */
+bool router_keys_are_stale(const struct router *router);
+
+#endif

@@ -1,0 +1,692 @@
+/* router_batches: see router_batches.h. */
+#include "router/endpoints/router_batches.h"
+
+#include <inttypes.h>
+
+#include "base/format.h"
+#include "base/hash.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "router/admission/router_prepare.h"
+#include "router/batches/progress.h"
+#include "router/calls/router_own.h"
+#include "router/dialects/dialects.h"
+#include "router/selection/router_aliases.h"
+#include "router/streams/router_ends.h"
+
+enum {
+    POLL_US = 1000000,
+    FAILED_US = 10000000, /* after a failure of the folder */
+    COMMIT_US = 250000,
+    SWEEP_S = 3600,
+    NEW_KEY_S = 10, /* another router may know a key before this one */
+    RETRY_S_MAX = 60,
+    READING_MAX = 32, /* batches whose lines run at a time, */
+    TENANT_READING_MAX = 2,
+    ATTEMPTS_MAX = 256,           /* lines of each */
+    RESULTS_BYTES_MAX = 16 << 20, /* that wait for a commit */
+    UNKNOWN_SLOTS = 16            /* of an engine that does not say */
+};
+
+/* A claimed batch. */
+struct run {
+    struct list node;
+    struct store_job job;
+    struct progress progress;
+    const struct dialect_endpoint *endpoint;
+    struct batch_input *input; /* NULL: it waits for its turn */
+    struct list lines;         /* struct batch_line: read, and not started */
+    struct list attempts;
+    size_t attempts_count;
+    uint64_t newest;        /* the request that started last */
+    uint64_t paused_us;     /* no line starts before */
+    uint64_t committed_us;  /* when the last commit began, */
+    uint64_t checked_bytes; /* and how long the results were when the tenant's room was last measured */
+    uint8_t key_hash[CRYPTO_HASH_BYTES];
+    char within[LABEL_BYTES]; /* its tenant's rule, or else the one that it was created under */
+    bool is_dropped;          /* it is to be released as it is */
+};
+
+/* A line that has started. */
+struct attempt {
+    struct list node;
+    struct run *run;
+    struct batch_line *line;
+    uint64_t request;
+    struct book_row charge;
+};
+
+struct batches {
+    struct list runs; /* the one whose turn it is first */
+    size_t runs_count;
+    struct store_job poll, sweep;
+    uint64_t wall_s, poll_us, sweep_s;
+    bool is_committing;
+    uint64_t commits;
+    uint64_t lost_receipt; /* of a commit that may have happened, and was not charged */
+    struct metric *open, *completed, *failed, *retried, *store_failures;
+};
+
+static struct run *run_at(struct list *node)
+{
+    return LIST_ENTRY(node, struct run, node);
+}
+
+void batches_ask_store(struct router *router, struct store_job *job, enum store_op op)
+{
+    CHECK(!job->is_out);
+    job->op = op;
+    job->is_out = true;
+    job->wall_s = router->batches->wall_s;
+    actions_open(router->actions, ROUTER_STORE, 0)->job = job;
+}
+
+void batches_store_failed(struct router *router, const struct store_job *job)
+{
+    LOG_E("router", "batch_store_failed", "error=%s", log_quoted(job->error.text));
+    metric_add(router->batches->store_failures, 1);
+}
+
+/* By its secret, so that a new tenant does not inherit the files of a removed one of the same name. */
+void batches_tenant_folder(const struct proto_view_tenant *tenant, char out[STORE_TENANT_BYTES])
+{
+    const struct bytes parts[] = {BYTES_LITERAL("batches"), tenant->name};
+    uint8_t hash[CRYPTO_HASH_BYTES];
+    crypto_blake2b(hash, tenant->secret, parts, COUNT_OF(parts));
+    crypto_hex(out, hash, STORE_TENANT_BYTES / 2);
+}
+
+/* ---- whose it is */
+
+static bool is_runs_key(const struct run *run, const struct view_caller *caller)
+{
+    char tenant[STORE_TENANT_BYTES];
+    batches_tenant_folder(caller->tenant, tenant);
+    return strcmp(tenant, run->job.tenant) == 0;
+}
+
+/* By the key's id, which outlives rotations. False: it was revoked, or has expired. */
+static bool find_caller(const struct router *router, struct run *run, struct view_caller *caller)
+{
+    const uint64_t wall_s = router->batches->wall_s;
+    if (view_caller_by_hash(&router->view, run->key_hash, wall_s, caller) && !caller->key->replaced) {
+        return true;
+    }
+    for (size_t array = 0; array <= KEY_PAGES; array++) {
+        size_t count;
+        const struct proto_view_key *keys = view_keys(&router->view, array, &count);
+        for (size_t i = 0; i < count; i++) {
+            char id[METER_KEY_ID_BYTES];
+            meter_key_id(&keys[i], id);
+            if (!keys[i].replaced && bytes_equal(bytes_of_text(id), run->progress.record.key) &&
+                view_caller_by_hash(&router->view, keys[i].hash.data, wall_s, caller) && is_runs_key(run, caller)) {
+                memcpy(run->key_hash, keys[i].hash.data, sizeof(run->key_hash));
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Whether a key or a model that the view lacks is really gone. */
+static bool trusts_view(const struct router *router, const struct run *run)
+{
+    return router->fresh_us != 0 && router->now_us - router->fresh_us < POLL_US &&
+           router->batches->wall_s >= run->progress.record.created_s + NEW_KEY_S;
+}
+
+static const struct proto_view_model *model_for(const struct router *router, const struct view_caller *caller,
+                                                const char *name)
+{
+    return aliases_first(router, caller->key, view_residency(caller->tenant).within,
+                         name[0] != '\0' ? bytes_of_text(name) : view_only_model(&router->view, caller->key));
+}
+
+/* ---- where it may run */
+
+void batches_follow_view(struct router *router)
+{
+    const struct proto_view *view = &router->view.now;
+    for (size_t i = 0; i < view->tenants_count && router->batches->runs_count > 0; i++) {
+        char folder[STORE_TENANT_BYTES];
+        if (view->tenants[i].within.length == 0) {
+            continue;
+        }
+        batches_tenant_folder(&view->tenants[i], folder);
+        LIST_FOR_EACH (node, &router->batches->runs) {
+            if (strcmp(run_at(node)->job.tenant, folder) == 0) {
+                view_copy_label(view->tenants[i].within, run_at(node)->within);
+            }
+        }
+    }
+    LIST_FOR_EACH (node, &router->batches->runs) {
+        run_at(node)->is_dropped |= !labels_allow(&router->config.labels, run_at(node)->within);
+    }
+}
+
+static void ask_for_batches(struct router *router)
+{
+    const struct proto_view *view = &router->view.now;
+    struct store_job *poll = &router->batches->poll;
+    poll->labels = &router->config.labels;
+    for (size_t i = 0; i < view->tenants_count; i++) {
+        struct store_rule rule = {0};
+        char within[LABEL_BYTES];
+        if (view->tenants[i].within.length > 0) {
+            batches_tenant_folder(&view->tenants[i], rule.tenant);
+            rule.is_inside = labels_allow(poll->labels, view_copy_label(view->tenants[i].within, within));
+            buf_append(&poll->data, &rule, sizeof(rule));
+        }
+    }
+    batches_ask_store(router, poll, STORE_POLL);
+}
+
+/* ---- lines */
+
+static void attempt_free(struct attempt *attempt)
+{
+    list_remove(&attempt->node);
+    attempt->run->attempts_count--;
+    mem_free(attempt);
+}
+
+static void line_ended(struct router *router, struct request *request, unsigned http_status)
+{
+    struct batches *batches = router->batches;
+    struct attempt *attempt = request->watch.context;
+    struct run *run = attempt->run;
+    const struct router_action *action = own_answer_action(router, request);
+    const unsigned after_s = action != NULL ? action->retry_after_s : 1;
+    router->batches_are_due = true;
+    if (action == NULL || http_status == 503 || (http_status == 429 && after_s > 0 && after_s <= RETRY_S_MAX)) {
+        list_push_back(&run->lines, &attempt->line->node);
+        run->paused_us = router->now_us + (uint64_t)MIN_OF(MAX_OF(after_s, 1U), (unsigned)RETRY_S_MAX) * 1000000;
+        metric_add(batches->retried, 1);
+    } else {
+        const bool is_charged = http_status == 200 && attempt->charge.requests > 0;
+        const struct progress_answer answer = {.http_status = http_status,
+                                               .body = router_action_payload(router->actions, action),
+                                               .ignored = http_status == 200 ? &request->asked.ignored : NULL,
+                                               .charge = is_charged ? &attempt->charge : NULL,
+                                               .reasoning_tokens =
+                                                   is_charged ? request_usage(request).reasoning_tokens : 0};
+        progress_answer(&run->progress, attempt->line, &answer);
+        metric_add(http_status == 200 ? batches->completed : batches->failed, 1);
+        batch_line_free(attempt->line);
+    }
+    request->account.aside = NULL;
+    attempt_free(attempt);
+}
+
+static void recall_lines(struct router *router, struct run *run)
+{
+    LIST_FOR_EACH (node, &run->attempts) {
+        struct attempt *attempt = LIST_ENTRY(node, struct attempt, node);
+        struct request *request = map_get_u64(&router->requests_by_number, attempt->request);
+        request->watch = (struct request_watch){0};
+        ends_abort(router, request);
+        request->account.aside = NULL;
+        list_push_back(&run->lines, &attempt->line->node);
+        attempt_free(attempt);
+    }
+}
+
+static void start_line(struct router *router, struct run *run, struct batch_line *line,
+                       const struct view_caller *caller)
+{
+    struct attempt *attempt = mem_new(struct attempt);
+    struct request *request = own_new_request(router, line->body.length);
+    *attempt = (struct attempt){.run = run, .line = line, .request = request->number};
+    list_remove(&line->node);
+    list_push_back(&run->attempts, &attempt->node);
+    run->attempts_count++;
+    run->newest = request->number;
+    request->batch_charge = &attempt->charge;
+    request->watch = (struct request_watch){.ended = line_ended, .context = attempt};
+    request->wall_s = (int64_t)router->batches->wall_s;
+    request->seed = hash_xx64(run->job.id, strlen(run->job.id), line->index);
+    memcpy(request->tenant_secret, caller->tenant->secret.data, sizeof(request->tenant_secret));
+    request->residency = view_residency(caller->tenant);
+    memcpy(request->residency.within, run->within, sizeof(run->within));
+    memcpy(request->key_hash, run->key_hash, sizeof(request->key_hash));
+    char id[ACCESS_ID_MAX + 1];
+    progress_line_id(&run->progress, line, id, sizeof(id));
+    const struct api_http http = {.target = bytes_of_text(run->endpoint->path), .request_id = bytes_of_text(id)};
+    access_begin(&request->access, &http, caller->tenant->name);
+    (void)format_into(request->answer_id, sizeof(request->answer_id), "%s%s", run->endpoint->id_prefix,
+                      id + strlen(id) - 32);
+    request_begin_answer(request, run->endpoint, router->batches->wall_s);
+    struct router_action *action = prepare_open_work(router, request, ROUTER_PARSE);
+    action->endpoint = run->endpoint;
+    action->parsed = &request->asked;
+    buf_append_bytes(&router->actions->payload, buf_bytes(&line->body));
+    actions_close(router->actions);
+}
+
+static void refuse_lines(struct router *router, struct run *run)
+{
+    struct openai_error error;
+    struct buf body;
+    openai_fail(&error, 401, "invalid_api_key", NULL, "The API key that created the batch was revoked or has expired.");
+    buf_init(&body, 4096);
+    openai_write_error(&body, &error);
+    LIST_FOR_EACH (node, &run->lines) {
+        struct batch_line *line = LIST_ENTRY(node, struct batch_line, node);
+        progress_answer(&run->progress, line, &(struct progress_answer){.http_status = 401, .body = buf_bytes(&body)});
+        metric_add(router->batches->failed, 1);
+        batch_line_free(line);
+    }
+    buf_free(&body);
+}
+
+/* ---- idle capacity */
+
+/* Lines fill three quarters of a replica's slots, and only a quarter while it has others to serve. */
+static bool is_idle(const struct replica *replica)
+{
+    const uint64_t slots = replica->batch_streams != 0 ? replica->batch_streams : UNKNOWN_SLOTS;
+    const uint64_t streams = MAX_OF(route_load_streams(&replica->load), (uint64_t)replica->streams_count);
+    uint64_t lines = 0;
+    LIST_FOR_EACH (node, &replica->streams) {
+        lines += LIST_ENTRY(node, struct stream, on_replica)->request->batch_charge != NULL;
+    }
+    return replica_open(replica) && 4 * streams < (streams > lines ? slots : 3 * slots);
+}
+
+/* Without a replica one line goes ahead: it wakes the model, waits for it, or is told that there is none. */
+static bool has_idle_capacity(const struct router *router, const struct proto_view_model *entry, const char *within)
+{
+    const struct proto_view_model *host = view_host(&router->view, entry);
+    const struct model_words *model = host != NULL ? map_get(&router->models_by_name, host->name) : NULL;
+    if (model == NULL || !fleet_reach(&router->fleet, model->name, within).serves) {
+        return true;
+    }
+    LIST_FOR_EACH (node, &router->fleet.replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (model->waiting == 0 && replica->role != PROTO_ROLE_PREFILL && strcmp(replica->model, model->name) == 0 &&
+            replica_is_within(replica, within) && is_idle(replica)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The replicas' load does not show the run's last line yet. */
+static bool is_starting(const struct router *router, const struct run *run)
+{
+    const struct request *request = map_get_u64(&router->requests_by_number, run->newest);
+    return request != NULL && request->state != REQUEST_OVER &&
+           (!request->is_started || request->streams[request->streams_count - 1]->state == STREAM_WAITING);
+}
+
+static bool is_backed_up(const struct run *run)
+{
+    const struct progress *progress = &run->progress;
+    return progress->output_lines.length + progress->error_lines.length >= RESULTS_BYTES_MAX ||
+           progress->charges_count + ATTEMPTS_MAX >= BOOK_ROWS;
+}
+
+static bool try_line(struct router *router, struct run *run)
+{
+    struct view_caller caller;
+    if (list_empty(&run->lines) || run->is_dropped || run->progress.record.outcome != PROTO_JOB_COMPLETED ||
+        run->attempts_count == ATTEMPTS_MAX || router->now_us < run->paused_us || is_backed_up(run) ||
+        is_starting(router, run)) {
+        return false;
+    }
+    if (!find_caller(router, run, &caller)) {
+        if (trusts_view(router, run)) {
+            refuse_lines(router, run);
+        }
+        return false;
+    }
+    struct batch_line *line = LIST_ENTRY(run->lines.next, struct batch_line, node);
+    if (!has_idle_capacity(router, model_for(router, &caller, line->model), run->within) ||
+        !own_enter(router, line->body.length)) {
+        return false;
+    }
+    start_line(router, run, line, &caller);
+    return true;
+}
+
+/* ---- a batch's next step */
+
+static bool runs_lines(const struct run *run)
+{
+    return run->progress.record.state == PROTO_JOB_RUNNING && run->progress.record.outcome == PROTO_JOB_COMPLETED;
+}
+
+/* A reader may hold the longest line, so there are few. Validating and skipping are quick, and take turns of their own. */
+static bool may_read(const struct router *router, const struct run *run)
+{
+    size_t all = 0, of_tenant = 0;
+    LIST_FOR_EACH (node, &router->batches->runs) {
+        const struct run *other = run_at(node);
+        if (other->input != NULL && runs_lines(other) == runs_lines(run)) {
+            all++;
+            of_tenant += strcmp(other->job.tenant, run->job.tenant) == 0;
+        }
+    }
+    return all < READING_MAX && of_tenant < TENANT_READING_MAX;
+}
+
+static void read_more(struct router *router, struct run *run)
+{
+    if (run->input == NULL && may_read(router, run)) {
+        const bool checks = run->progress.record.state == PROTO_JOB_VALIDATING;
+        run->input = batch_input_new(run->endpoint, checks ? router->config.batch_line_bytes_max : JSON_LENGTH_MAX,
+                                     checks ? NULL : run->progress.done);
+    }
+    if (run->input != NULL && !run->input->is_over) {
+        run->job.input = run->input;
+        batches_ask_store(router, &run->job, STORE_INPUT);
+    }
+}
+
+static void end_validation(struct router *router, struct run *run)
+{
+    struct batch_input *input = run->input;
+    struct view_caller caller;
+    const bool has_key = find_caller(router, run, &caller); /* otherwise each line fails for that */
+    if (!has_key && !trusts_view(router, run)) {
+        return;
+    }
+    for (size_t i = 0; has_key && i < input->models_count; i++) {
+        const struct batch_model *model = &input->models[i];
+        struct openai_error error;
+        if (model_for(router, &caller, model->name) == NULL) {
+            openai_fail(&error, 404, "model_not_found", "model",
+                        "The model `%s` does not exist or you do not have access to it (%" PRIu64
+                        " line%s, from this one on).",
+                        model->name, model->lines, model->lines == 1 ? "" : "s");
+            if (model->name[0] == '\0') {
+                openai_missing(&error, "model");
+            }
+            batch_input_refuse(input, model->line, &error);
+        }
+    }
+    progress_validated(&run->progress, input, router->batches->wall_s);
+    batch_input_free(input);
+    run->input = NULL;
+}
+
+static void begin_commit(struct router *router, struct run *run)
+{
+    struct batches *batches = router->batches;
+    struct book_head *head = &router->meter.book->head;
+    const struct proto_kept_batch *record = &run->progress.record;
+    head->receipt = hash_xx64(head->id, sizeof(head->id), router->config.incarnation + ++batches->commits) | 1;
+    progress_commit(&run->progress, head->receipt, &run->job);
+    const uint64_t bytes = record->output_bytes + record->error_bytes;
+    run->job.checks_room = runs_lines(run) && bytes - run->checked_bytes >= router->config.batches_bytes_max / 256;
+    run->checked_bytes = run->job.checks_room ? bytes : run->checked_bytes;
+    run->committed_us = router->now_us;
+    batches->is_committing = true;
+    batches_ask_store(router, &run->job, STORE_COMMIT);
+}
+
+static void stop_if_due(struct router *router, struct run *run)
+{
+    struct progress *progress = &run->progress;
+    if (router->batches->wall_s >= progress->record.expires_s) {
+        progress_stop(progress, PROTO_JOB_EXPIRED, router->batches->wall_s);
+    }
+    if (run->is_dropped || router->ending || !runs_lines(run)) {
+        recall_lines(router, run);
+    }
+    if (progress->record.outcome != PROTO_JOB_COMPLETED) {
+        LIST_FOR_EACH (node, &run->lines) {
+            struct batch_line *line = LIST_ENTRY(node, struct batch_line, node);
+            progress_skip(progress, line);
+            metric_add(router->batches->failed, 1);
+            batch_line_free(line);
+        }
+    }
+}
+
+static void advance(struct router *router, struct run *run)
+{
+    struct progress *progress = &run->progress;
+    stop_if_due(router, run);
+    if (run->job.is_out) {
+        return;
+    }
+    if (run->is_dropped) {
+        batches_ask_store(router, &run->job, STORE_RELEASE);
+        return;
+    }
+    if (progress->record.state == PROTO_JOB_VALIDATING && run->input != NULL && run->input->is_over &&
+        progress->record.outcome == PROTO_JOB_COMPLETED) {
+        end_validation(router, run);
+    }
+    progress_advance(progress, router->batches->wall_s);
+    const bool has_lines_left = progress->record.state < PROTO_JOB_FINALIZING && !router->ending;
+    const bool is_due = !has_lines_left || is_backed_up(run) || router->now_us - run->committed_us >= COMMIT_US;
+    if (!has_lines_left && !progress->is_changed) {
+        run->is_dropped = true;
+        batches_ask_store(router, &run->job, STORE_RELEASE);
+    } else if (progress->is_changed && is_due) {
+        if (!router->batches->is_committing) {
+            begin_commit(router, run);
+        }
+    } else if (list_empty(&run->lines)) {
+        read_more(router, run);
+    }
+}
+
+/* Tenants take turns: the runs of one that was served go to the end, in their order. */
+static void pass_turn(struct batches *batches, struct run *served)
+{
+    struct list *node = batches->runs.next;
+    for (size_t i = 0; i < batches->runs_count; i++) {
+        struct run *run = run_at(node);
+        node = node->next;
+        if (strcmp(run->job.tenant, served->job.tenant) == 0) {
+            list_remove(&run->node);
+            list_push_back(&batches->runs, &run->node);
+        }
+    }
+}
+
+/* One line at a time: once it is encoded and placed, there is another step. */
+void batches_run(struct router *router)
+{
+    struct batches *batches = router->batches;
+    router->batches_are_due = false;
+    LIST_FOR_EACH (node, &batches->runs) {
+        advance(router, run_at(node));
+    }
+    for (int is_second = 0; is_second < 2 && !router_keys_are_stale(router); is_second++) {
+        LIST_FOR_EACH (node, &batches->runs) { /* a batch that has nothing running goes first */
+            if ((run_at(node)->attempts_count > 0) == is_second && try_line(router, run_at(node))) {
+                pass_turn(batches, run_at(node));
+                return;
+            }
+        }
+    }
+}
+
+/* ---- the folder's answers */
+
+static void count_charges(struct router *router, const struct proto_kept_batch *record)
+{
+    for (size_t i = 0; i < record->charges_count; i++) {
+        meter_add(&router->meter, &record->charges[i]);
+    }
+    if (router->meter.book->head.receipt == record->receipt) {
+        router->meter.book->head.receipt = 0;
+    }
+}
+
+static void run_free(struct router *router, struct run *run)
+{
+    LIST_FOR_EACH (node, &run->attempts) {
+        struct attempt *attempt = LIST_ENTRY(node, struct attempt, node);
+        batch_line_free(attempt->line);
+        attempt_free(attempt);
+    }
+    LIST_FOR_EACH (node, &run->lines) {
+        batch_line_free(LIST_ENTRY(node, struct batch_line, node));
+    }
+    batch_input_free(run->input);
+    progress_close(&run->progress);
+    store_job_free(&run->job);
+    list_remove(&run->node);
+    mem_free(run);
+    metric_set(router->batches->open, (double)--router->batches->runs_count);
+}
+
+static void take_claim(struct router *router, const struct store_found *found)
+{
+    struct batches *batches = router->batches;
+    struct run *run = mem_new(struct run);
+    const struct proto_kept_batch *record = &run->progress.record;
+    store_job_init(&run->job);
+    memcpy(run->job.tenant, found->tenant, sizeof(found->tenant));
+    memcpy(run->job.id, found->id, sizeof(found->id));
+    list_init(&run->lines);
+    list_init(&run->attempts);
+    list_push_back(&batches->runs, &run->node);
+    metric_set(batches->open, (double)++batches->runs_count);
+    run->endpoint =
+        progress_open(&run->progress, buf_bytes(&found->record)) ? dialects_find_endpoint(record->endpoint) : NULL;
+    run->is_dropped = run->endpoint == NULL;
+    view_copy_label(record->within, run->within);
+    if (record->receipt != 0 && record->receipt == batches->lost_receipt) {
+        count_charges(router, record);
+        batches->lost_receipt = 0;
+    }
+    LOG_I("router", "batch_claimed", "batch=%s done=%" PRIu64, found->id, record->completed + record->failed);
+}
+
+static void polled(struct router *router)
+{
+    struct batches *batches = router->batches;
+    LIST_FOR_EACH (node, &batches->poll.found) {
+        const struct store_found *found = LIST_ENTRY(node, struct store_found, node);
+        if (found->record.length > 0) {
+            take_claim(router, found);
+            continue;
+        }
+        LIST_FOR_EACH (other, &batches->runs) {
+            if (strcmp(run_at(other)->job.id, found->id) == 0) {
+                progress_stop(&run_at(other)->progress, PROTO_JOB_CANCELLED, found->cancelled_s);
+            }
+        }
+    }
+    batches_follow_view(router); /* it may be newer than the question */
+}
+
+static void committed(struct router *router, struct run *run)
+{
+    struct arena arena;
+    struct proto_message message;
+    const struct proto_kept_batch *record = &message.any.kept_batch;
+    router->batches->is_committing = false;
+    if (run->job.status != STATUS_OK) {
+        router->batches->lost_receipt = router->meter.book->head.receipt;
+        return;
+    }
+    arena_init(&arena, PROTO_FRAME_BYTES_MAX);
+    CHECK(proto_decode(buf_bytes(&run->job.record), &arena, &message, NULL) == STATUS_OK);
+    count_charges(router, record);
+    if (record->state == PROTO_JOB_OVER) {
+        LOG_I("router", "batch_over", "batch=%s completed=%" PRIu64 " failed=%" PRIu64, run->job.id, record->completed,
+              record->failed);
+    }
+    if (run->job.is_full) {
+        progress_stop(&run->progress, PROTO_JOB_FAILED, router->batches->wall_s);
+    }
+    run->job.is_full = false;
+    arena_free(&arena);
+}
+
+void batches_stored(struct router *router, struct store_job *job)
+{
+    struct batches *batches = router->batches;
+    router->batches_are_due = true;
+    if (job->status != STATUS_OK) {
+        batches_store_failed(router, job);
+        batches->poll_us = router->now_us + FAILED_US;
+    }
+    if (job->op == STORE_POLL) {
+        polled(router);
+    } else if (job->op == STORE_RELEASE) {
+        run_free(router, CONTAINER_OF(job, struct run, job));
+        return;
+    } else if (job->op != STORE_SWEEP) {
+        struct run *run = CONTAINER_OF(job, struct run, job);
+        run->is_dropped |= job->status != STATUS_OK;
+        if (job->op == STORE_COMMIT) {
+            committed(router, run);
+        }
+        for (struct list *node; run->input != NULL && (node = list_first(&run->input->lines)) != NULL;) {
+            list_remove(node);
+            list_push_back(&run->lines, node);
+        }
+    }
+    store_job_free(job);
+}
+
+/* ---- life */
+
+void batches_poll_soon(struct router *router)
+{
+    router->batches->poll_us = 0;
+}
+
+void batches_tick(struct router *router, uint64_t wall_s)
+{
+    struct batches *batches = router->batches;
+    batches->wall_s = wall_s;
+    router->batches_are_due = batches->runs_count > 0;
+    if (router->config.batches_bytes_max == 0 || router->ending || router->prepares || router->view.now.index == 0) {
+        return;
+    }
+    if (!batches->poll.is_out && router->now_us >= batches->poll_us) {
+        batches->poll_us = router->now_us + POLL_US;
+        ask_for_batches(router);
+    }
+    if (!batches->sweep.is_out && (batches->sweep.tenant[0] != '\0' || wall_s >= batches->sweep_s)) {
+        batches->sweep_s = wall_s + MIN_OF(router->config.batches_keep_s, (uint64_t)SWEEP_S);
+        batches_ask_store(router, &batches->sweep, STORE_SWEEP);
+    }
+}
+
+bool batches_are_idle(const struct router *router)
+{
+    return router->batches->runs_count == 0 && !router->batches->poll.is_out;
+}
+
+static struct metric *lines_metric(struct metrics *metrics, const char *result)
+{
+    return metrics_counter(metrics, "shoal_batch_lines_total",
+                           "lines of batches by result: completed, failed, or retried later", "result", result);
+}
+
+void batches_open(struct router *router)
+{
+    struct metrics *metrics = router->config.metrics;
+    struct batches *batches = router->batches = mem_new(struct batches);
+    list_init(&batches->runs);
+    store_job_init(&batches->poll);
+    store_job_init(&batches->sweep);
+    batches->lost_receipt = router->meter.book->head.receipt;
+    batches->open =
+        metrics_gauge(metrics, "shoal_batches_open", "unfinished batches that this router has claimed", NULL, NULL);
+    batches->completed = lines_metric(metrics, "completed");
+    batches->failed = lines_metric(metrics, "failed");
+    batches->retried = lines_metric(metrics, "retried");
+    batches->store_failures = metrics_counter(metrics, "shoal_batch_store_failures_total",
+                                              "failed operations on the folder of files and batches", NULL, NULL);
+}
+
+void batches_close(struct router *router)
+{
+    LIST_FOR_EACH (node, &router->batches->runs) {
+        run_free(router, run_at(node));
+    }
+    store_job_free(&router->batches->poll);
+    store_job_free(&router->batches->sweep);
+    mem_free(router->batches);
+}

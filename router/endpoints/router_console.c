@@ -1,0 +1,253 @@
+/* router_console: see router_console.h. */
+#include "router/endpoints/router_console.h"
+
+#include <inttypes.h>
+
+#include "base/check.h"
+#include "base/json/json.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "router/console/console_files.h"
+#include "router/console/console_fleet.h"
+#include "router/core/router_replies.h"
+
+enum { ARENA_BYTES = 64 << 20, BODY_BYTES_MAX = 8 << 20, FIRST_ASK_US = 500000 };
+
+/* Scripts, styles and connections only from this router, and no way from a string to markup. */
+#define POLICY                                                                                                         \
+    "Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "               \
+    "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "                                \
+    "require-trusted-types-for 'script'; trusted-types 'none'\r\n"
+
+/* The leader is asked in this order, so STATUS comes last and its age is that of all. */
+enum answer { NODES, LATENCY, CHANGES, BUDGETS, STATUS, ANSWERS };
+static const enum proto_opcode opcodes[ANSWERS] = {PROTO_NODES, PROTO_LATENCY, PROTO_CHANGES, PROTO_BUDGETS,
+                                                   PROTO_STATUS};
+
+struct report {
+    struct buf frame;
+    struct arena arena;
+    struct proto_message message;
+};
+
+struct console {
+    struct report *kept[ANSWERS]; /* NULL: none */
+    uint64_t watched_us;          /* 0: nobody watches */
+    uint64_t asked_us, answered_us;
+};
+
+void console_open(struct router *router)
+{
+    router->console = mem_new(struct console);
+}
+
+static void drop(struct report *kept)
+{
+    if (kept != NULL) {
+        buf_free(&kept->frame);
+        arena_free(&kept->arena);
+        mem_free(kept);
+    }
+}
+
+static void forget(struct console *console)
+{
+    for (size_t i = 0; i < ANSWERS; i++) {
+        drop(console->kept[i]);
+    }
+    *console = (struct console){0};
+}
+
+void console_close(struct router *router)
+{
+    forget(router->console);
+    mem_free(router->console);
+}
+
+/* ---- the leader */
+
+static const union proto_any *answer_of(const struct console *console, enum answer answer)
+{
+    static const union proto_any none;
+    return console->kept[answer] != NULL ? &console->kept[answer]->message.any : &none;
+}
+
+static void ask(struct router *router, enum proto_opcode opcode, const void *question)
+{
+    actions_open(router->actions, ROUTER_ASK_LEADER, 0);
+    CHECK(proto_encode(&router->actions->payload, opcode, question, NULL) == STATUS_OK);
+    actions_close(router->actions);
+}
+
+void console_tick(struct router *router)
+{
+    struct console *console = router->console;
+    const uint64_t pause_us = console->kept[STATUS] != NULL ? CONSOLE_ASK_US : FIRST_ASK_US;
+    if (console->watched_us == 0) {
+        return;
+    }
+    if (router->now_us - console->watched_us >= CONSOLE_WATCH_US) {
+        forget(console);
+    } else if (console->asked_us == 0 || router->now_us - console->asked_us >= pause_us) {
+        const struct proto_changes *known = &answer_of(console, CHANGES)->changes;
+        console->asked_us = router->now_us;
+        ask(router, PROTO_NODES_ASK, &(struct proto_nodes_ask){0});
+        ask(router, PROTO_LATENCY_ASK, &(struct proto_latency_ask){0});
+        ask(router, PROTO_CHANGES_ASK,
+            &(struct proto_changes_ask){.incarnation = known->incarnation, .wanted_index = known->wanted_index});
+        ask(router, PROTO_BUDGETS_ASK, &(struct proto_budgets_ask){0});
+        ask(router, PROTO_STATUS_ASK, &(struct proto_status_ask){0});
+    }
+}
+
+void console_take(struct router *router, struct bytes frame)
+{
+    struct console *console = router->console;
+    size_t at = 0;
+    while (at < ANSWERS && opcodes[at] != proto_peek_opcode(frame)) {
+        at++;
+    }
+    if (at == ANSWERS || console->watched_us == 0) {
+        return;
+    }
+    struct report *kept = mem_new(struct report);
+    struct error error;
+    buf_init(&kept->frame, PROTO_FRAME_BYTES_MAX);
+    buf_append_bytes(&kept->frame, frame);
+    arena_init(&kept->arena, ARENA_BYTES);
+    if (proto_decode(buf_bytes(&kept->frame), &kept->arena, &kept->message, &error) != STATUS_OK) {
+        LOG_W("router", "report_refused", "error=%s", log_quoted(error.text));
+        drop(kept);
+        return;
+    }
+    drop(console->kept[at]);
+    console->kept[at] = kept;
+    console->answered_us = at == STATUS ? router->now_us : console->answered_us;
+}
+
+/* ---- browsers */
+
+static void watch(struct router *router)
+{
+    router->console->watched_us = router->now_us;
+    console_tick(router);
+}
+
+static void add_headers(struct router *router, const struct router_event *event, const char *lines)
+{
+    actions_open(router->actions, ROUTER_ADD_HEADER, event->target);
+    buf_append_text(&router->actions->payload, lines);
+    actions_close(router->actions);
+}
+
+static void reply(struct router *router, const struct router_event *event, const char *type, struct buf *body)
+{
+    add_headers(router, event,
+                POLICY
+                "X-Content-Type-Options: nosniff\r\nReferrer-Policy: no-referrer\r\nCache-Control: no-store\r\n");
+    replies_ok(router, event, type, body);
+}
+
+static void reply_file(struct router *router, const struct router_event *event, const char *type, struct bytes file)
+{
+    struct buf body;
+    buf_init(&body, BODY_BYTES_MAX);
+    buf_append_bytes(&body, file);
+    reply(router, event, type, &body);
+}
+
+void console_page(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    (void)call;
+    reply_file(router, event, "text/html; charset=utf-8", console_file_html());
+}
+
+/* The page's links are relative, so that a proxy may serve it under any prefix. */
+static void redirect(struct router *router, const struct router_event *event)
+{
+    add_headers(router, event, "Location: ../ui\r\n");
+    struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, event->target);
+    action->http_status = 308;
+    action->content_type = "text/plain";
+}
+
+void console_file(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    static const struct {
+        const char *name, *type;
+        struct bytes (*content)(void);
+    } files[] = {{"console.js", "text/javascript; charset=utf-8", console_file_js},
+                 {"console.css", "text/css; charset=utf-8", console_file_css},
+                 {"console.svg", "image/svg+xml", console_file_svg}};
+    for (size_t i = 0; i < COUNT_OF(files); i++) {
+        if (bytes_equal(call->rest, bytes_of_text(files[i].name))) {
+            reply_file(router, event, files[i].type, files[i].content());
+            return;
+        }
+    }
+    if (call->rest.length == 0) {
+        redirect(router, event);
+        return;
+    }
+    struct openai_error error;
+    (void)openai_fail(&error, 404, "unknown_url", NULL, "The console has no such file; it is at /ui.");
+    replies_refuse(router, event, call, &error);
+}
+
+void console_key(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    const struct proto_view_key *key = call->caller.key;
+    char id[METER_KEY_ID_BYTES];
+    struct buf body;
+    if (key->scope == PROTO_SCOPE_VIEW) {
+        watch(router); /* the page asks for the fleet next */
+    }
+    meter_key_id(key, id);
+    buf_init(&body, BODY_BYTES_MAX);
+    buf_printf(&body, "{\"id\":\"%s\",\"scope\":\"%s\",\"now_s\":%" PRIu64 ",\"tenant\":", id,
+               key->scope == PROTO_SCOPE_VIEW ? "view" : "models", event->wall_s);
+    json_write_string(&body, key->tenant);
+    buf_append_text(&body, ",\"version\":");
+    json_write_text(&body, router->config.version);
+    buf_append_u8(&body, '}');
+    reply(router, event, "application/json", &body);
+}
+
+static bool read_query(struct bytes text, struct console_query *query, struct openai_error *error)
+{
+    if (!api_parameter(text, "list", query->list, sizeof(query->list)) ||
+        !api_parameter(text, "model", query->model, sizeof(query->model)) ||
+        !api_parameter(text, "find", query->find, sizeof(query->find))) {
+        return openai_fail(error, 400, "invalid_value", NULL,
+                           "Invalid 'list', 'model' or 'find': too long, or malformed.");
+    }
+    return api_number(text, "from", 0, &query->from, error);
+}
+
+void console_fleet(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    const struct console *console = router->console;
+    struct console_query query;
+    struct openai_error error;
+    if (!read_query(call->query, &query, &error)) {
+        replies_refuse(router, event, call, &error);
+        return;
+    }
+    watch(router);
+    const struct console_fleet fleet = {.view = &router->view,
+                                        .status = &answer_of(console, STATUS)->status,
+                                        .nodes = &answer_of(console, NODES)->nodes,
+                                        .latency = &answer_of(console, LATENCY)->latency,
+                                        .budgets = &answer_of(console, BUDGETS)->budgets,
+                                        .changes = &answer_of(console, CHANGES)->changes};
+    struct buf body;
+    buf_init(&body, BODY_BYTES_MAX);
+    buf_printf(&body, "{\"now_s\":%" PRIu64 ",\"router\":", event->wall_s);
+    json_write_text(&body, router->config.name);
+    if (console->kept[STATUS] != NULL) {
+        buf_printf(&body, ",\"age_ms\":%" PRIu64, (router->now_us - console->answered_us) / 1000);
+        console_fleet_write(&fleet, &query, &body);
+    }
+    buf_append_u8(&body, '}');
+    reply(router, event, "application/json", &body);
+}

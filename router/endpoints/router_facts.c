@@ -1,0 +1,198 @@
+/* router_facts: see router_facts.h. */
+#include "router/endpoints/router_facts.h"
+
+#include <inttypes.h>
+#include <math.h>
+#include <string.h>
+
+#include "base/format.h"
+#include "base/utf8.h"
+#include "router/core/router_counts.h"
+#include "router/core/router_replies.h"
+#include "router/endpoints/router_models.h"
+#include "router/selection/router_signals.h"
+
+void facts_health(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    if (router->view.now.index == 0) {
+        struct openai_error error;
+        openai_unavailable(&error, 1, "The router has no view of the cluster yet.");
+        replies_refuse(router, event, call, &error);
+        return;
+    }
+    struct buf body;
+    buf_init(&body, PROTO_FRAME_BYTES_MAX);
+    buf_printf(&body, "{\"status\":\"ok\",\"view_index\":%" PRIu64 ",\"replicas_serving\":%zu,\"open_requests\":%zu}",
+               router->view.now.index, fleet_serving(&router->fleet, NULL), router->admit.open);
+    replies_ok(router, event, "application/json", &body);
+}
+
+/* Whether it has a tokenizer for the model, of any of its versions. */
+static bool has_tokenizer(const struct router *router, const char *name)
+{
+    LIST_FOR_EACH (node, &router->models) {
+        const struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        if (model->state == WORDS_READY && strcmp(model->name, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void facts_warn(const struct router *router, char *out, size_t out_size)
+{
+    const struct model_words *first = NULL;
+    size_t count = 0;
+    LIST_FOR_EACH (node, &router->models) {
+        const struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        if (model->why != NULL) { /* also while it tries again */
+            first = first != NULL ? first : model;
+            count++;
+        }
+    }
+    out[0] = '\0';
+    if (first != NULL) {
+        char more[48] = "";
+        if (count > 1) {
+            (void)format_into(more, sizeof(more), " and %zu more", count - 1);
+        }
+        (void)format_into(out, out_size, "can't read the tokenizer of %s%s: %s", first->name, more, first->why);
+        while (!utf8_valid(bytes_of_text(out))) { /* it was cut within a character, or a path is not UTF-8 */
+            out[strlen(out) - 1] = '\0';
+        }
+    }
+}
+
+/* Why a balancer should send requests elsewhere; NULL: nothing speaks against this router. */
+static const char *why_not_ready(const struct router *router, const char *model)
+{
+    if (router->view.now.index == 0) {
+        return "The router has no view of the cluster yet.";
+    }
+    if (router->ending && !router->succeeded) {
+        return "The router is shutting down.";
+    }
+    if (router_keys_are_stale(router)) {
+        return "The router is out of contact with the cluster's coordinators.";
+    }
+    if (model[0] == 0) {
+        return NULL;
+    }
+    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(model));
+    const struct proto_view_model *host = view_host(&router->view, entry);
+    if (host != NULL && host != entry) {
+        entry = host;
+        model = ((const struct model_words *)map_get(&router->models_by_name, host->name))->name;
+    }
+    const bool wakes = entry != NULL && entry->rest != PROTO_REST_AWAKE; /* only if requests get here */
+    if (!wakes && fleet_serving(&router->fleet, model) == 0) {
+        return "No replica of the model is ready.";
+    }
+    return has_tokenizer(router, model) ? NULL
+                                        : "The router has not loaded the model's tokenizer; `shoal status` says why.";
+}
+
+void facts_ready(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    char model[97];
+    struct openai_error error;
+    if (!api_parameter(call->query, "model", model, sizeof(model))) {
+        openai_fail(&error, 400, "invalid_value", "model", "Invalid 'model': not a valid model name.");
+        replies_refuse(router, event, call, &error);
+        return;
+    }
+    const char *why = why_not_ready(router, model);
+    if (why != NULL) {
+        openai_unavailable(&error, 1, "%s", why);
+        replies_refuse(router, event, call, &error);
+        return;
+    }
+    struct buf body;
+    buf_init(&body, PROTO_FRAME_BYTES_MAX);
+    buf_append_text(&body, "{\"status\":\"ready\"}");
+    replies_ok(router, event, "application/json", &body);
+}
+
+void facts_for_dialect(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    const enum dialect_task task = call->endpoint->task;
+    char called[97], model[97] = "";
+    struct openai_error error;
+    if (task == DIALECT_MODEL_READY) {
+        const struct proto_view_model *entry = models_named(router, call, called, &error);
+        if (entry == NULL) {
+            replies_refuse(router, event, call, &error);
+            return;
+        }
+        (void)format_into(model, sizeof(model), "%.*s", (int)entry->name.length, (const char *)entry->name.data);
+    }
+    const char *why = task == DIALECT_READY || task == DIALECT_MODEL_READY ? why_not_ready(router, model) : NULL;
+    if (why != NULL) {
+        openai_unavailable(&error, 1, "%s", why);
+        replies_refuse(router, event, call, &error);
+        return;
+    }
+    struct buf body;
+    buf_init(&body, PROTO_FRAME_BYTES_MAX);
+    call->dialect->fact(&body, task, task == DIALECT_MODEL_READY ? called : router->config.version);
+    replies_ok(router, event, "application/json", &body);
+}
+
+void facts_version(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    (void)call;
+    struct buf body;
+    buf_init(&body, PROTO_FRAME_BYTES_MAX);
+    buf_append_text(&body, "{\"version\":");
+    json_write_text(&body, router->config.version);
+    buf_append_u8(&body, '}');
+    replies_ok(router, event, "application/json", &body);
+}
+
+/* Sets streams_begun of every replica; returns how many wait for one. */
+static size_t count_streams(struct router *router)
+{
+    size_t waiting = 0;
+    LIST_FOR_EACH (node, &router->fleet.replicas) {
+        LIST_ENTRY(node, struct replica, node)->streams_begun = 0;
+    }
+    LIST_FOR_EACH (node, &router->streams) {
+        const struct stream *stream = LIST_ENTRY(node, struct stream, node);
+        if (stream->replica != NULL && stream_new_tokens(stream) > 0) {
+            stream->replica->streams_begun++;
+        }
+        waiting += stream->state == STREAM_WAITING;
+    }
+    return waiting;
+}
+
+void facts_print_metrics(struct router *router, uint64_t now_us, struct buf *out)
+{
+    metric_set(router->metrics.open, (double)router->admit.open);
+    metric_set(router->metrics.serving, (double)fleet_serving(&router->fleet, NULL));
+    metric_set(router->metrics.view_index, (double)router->view.now.index);
+    metric_set(router->metrics.contact_age,
+               router->fresh_us != 0 ? (double)(now_us - router->fresh_us) / 1e6 : INFINITY);
+    LIST_FOR_EACH (node, &router->models) {
+        router_count_chats(router, LIST_ENTRY(node, struct model_words, node));
+    }
+    metric_set(router->metrics.waiting, (double)count_streams(router));
+    metrics_print(router->config.metrics, out);
+    totals_print(&router->meter.totals, out);
+    signals_print(router, out);
+    fleet_print(&router->fleet, out);
+}
+
+void facts_metrics(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    if (router->config.metrics_apart) {
+        struct openai_error error;
+        openai_fail(&error, 404, "unknown_url", NULL, "This router serves its metrics on a separate address.");
+        replies_refuse(router, event, call, &error);
+        return;
+    }
+    struct buf body;
+    buf_init(&body, PROTO_FRAME_BYTES_MAX);
+    facts_print_metrics(router, router->now_us, &body);
+    replies_ok(router, event, "text/plain; version=0.0.4", &body);
+}

@@ -1,0 +1,156 @@
+/* router_models: see router_models.h. */
+#include "router/endpoints/router_models.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "router/core/router_replies.h"
+#include "router/openai/openai_tokens.h"
+
+/* The longest prompt and answer together that a replica takes; 0: none has said it yet. */
+static uint64_t context_of(const struct router *router, const struct proto_view_model *model)
+{
+    char name[97];
+    const struct bytes host = model->base.length > 0 ? model->base : model->name;
+    (void)snprintf(name, sizeof(name), "%.*s", (int)host.length, (const char *)host.data);
+    return fleet_capacity(&router->fleet, name);
+}
+
+/* What a client may ask for: models by their names, and by their aliases. */
+struct offers {
+    struct dialect_model *list;
+    size_t count;
+};
+
+static struct dialect_model offer_of(const struct router *router, struct bytes name,
+                                     const struct proto_view_model *model)
+{
+    return (struct dialect_model){
+        .name = name, .root = model->name, .created_s = model->created_s, .context_tokens = context_of(router, model)};
+}
+
+static struct offers offers_for(const struct router *router, const struct proto_view_key *key)
+{
+    const struct proto_view *view = &router->view.now;
+    size_t most = 1;
+    for (size_t i = 0; i < view->models_count; i++) {
+        most += 1 + view->models[i].aliases_count;
+    }
+    struct offers offers = {mem_new_array(struct dialect_model, most), 0};
+    for (size_t i = 0; i < view->models_count; i++) {
+        const struct proto_view_model *model = &view->models[i];
+        for (size_t j = 0; j <= model->aliases_count; j++) {
+            const struct bytes name = j == 0 ? model->name : model->aliases[j - 1].name;
+            if (view_model_for(&router->view, key, name) == model) {
+                offers.list[offers.count++] = offer_of(router, name, model);
+            }
+        }
+    }
+    return offers;
+}
+
+void models_list(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    const struct offers offers = offers_for(router, call->caller.key);
+    struct openai_error error;
+    struct buf body;
+    buf_init(&body, PROTO_FRAME_BYTES_MAX);
+    if (call->dialect->models(&body, offers.list, offers.count, call->query, &error)) {
+        replies_ok(router, event, "application/json", &body);
+    } else {
+        buf_free(&body);
+        replies_refuse(router, event, call, &error);
+    }
+    mem_free(offers.list);
+}
+
+const struct proto_view_model *models_named(const struct router *router, const struct api_call *call, char name[97],
+                                            struct openai_error *error)
+{
+    const struct proto_view_model *model = NULL;
+    if (api_unescape(call->rest, name, 97)) {
+        model = view_model_for(&router->view, call->caller.key, bytes_of_text(name));
+    }
+    if (model == NULL) {
+        openai_fail(error, 404, "model_not_found", "model", "The model '%.*s' does not exist",
+                    (int)MIN_OF(call->rest.length, 96U), call->rest.data);
+    }
+    return model;
+}
+
+/* NULL: *error says why not. */
+static const struct text_model *words_of(struct router *router, const struct proto_view_model *model,
+                                         struct openai_error *error)
+{
+    char name[97];
+    const struct bytes host = model->base.length > 0 ? model->base : model->name;
+    (void)snprintf(name, sizeof(name), "%.*s", (int)host.length, (const char *)host.data);
+    const struct model_words *words = router_model(router, name);
+    if (words == NULL || words->state != WORDS_READY) {
+        openai_unavailable(error, ROUTER_RETRY_AFTER_S, "The router can't read the model's tokenizer: %.300s",
+                           words != NULL && words->state == WORDS_FAILED ? words->why : "it is still loading");
+        return NULL;
+    }
+    return words->words;
+}
+
+void models_tell(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    char name[97];
+    struct openai_error error;
+    const struct proto_view_model *model = models_named(router, call, name, &error);
+    const bool tells_kind = model != NULL && call->endpoint != NULL; /* which only the model's files have */
+    const struct text_model *words = tells_kind ? words_of(router, model, &error) : NULL;
+    if (model == NULL || (tells_kind && words == NULL)) {
+        replies_refuse(router, event, call, &error);
+        return;
+    }
+    struct dialect_model offer = offer_of(router, bytes_of_text(name), model);
+    if (words != NULL && words->desc->pooling != MODEL_POOLING_NONE) {
+        offer.vector_length = model_vector_length(words->desc);
+        offer.only_ranks = words->desc->pooling == MODEL_POOLING_SCORE;
+    }
+    struct buf body;
+    buf_init(&body, PROTO_FRAME_BYTES_MAX);
+    call->dialect->model(&body, &offer);
+    replies_ok(router, event, "application/json", &body);
+}
+
+/* The model of ?model=, or the key's only one. NULL: *error says why not. */
+static const struct text_model *find_words(struct router *router, const struct api_call *call,
+                                           struct openai_error *error)
+{
+    char name[97];
+    const bool is_name = api_parameter(call->query, "model", name, sizeof(name));
+    const struct bytes called = !is_name          ? BYTES_LITERAL("?")
+                                : name[0] != '\0' ? bytes_of_text(name)
+                                                  : view_only_model(&router->view, call->caller.key);
+    if (called.length == 0) {
+        openai_fail(error, 400, "missing_required_parameter", "model",
+                    "Name the model with ?model=NAME, or use a key for one model: shoal key create --models NAME.");
+        return NULL;
+    }
+    const struct proto_view_model *model =
+        is_name ? view_host(&router->view, view_model_for(&router->view, call->caller.key, called)) : NULL;
+    if (model == NULL) {
+        openai_fail(error, 404, "model_not_found", "model", "The model '%.*s' does not exist", (int)called.length,
+                    called.data);
+        return NULL;
+    }
+    return words_of(router, model, error);
+}
+
+void models_tokenizer(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    struct openai_error error;
+    const struct text_model *words = find_words(router, call, &error);
+    if (words == NULL) {
+        replies_refuse(router, event, call, &error);
+        return;
+    }
+    struct buf body;
+    buf_init(&body, PROTO_FRAME_BYTES_MAX);
+    openai_tokens_write_info(words, &body);
+    replies_ok(router, event, "application/json", &body);
+}

@@ -1,0 +1,121 @@
+/* openai_embeddings: see openai_embeddings.h. */
+#include "router/openai/answer/openai_embeddings.h"
+
+#include <inttypes.h>
+#include <math.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/json/json.h"
+#include "base/mem.h"
+
+enum { FLOAT_BYTES = 4, SIGNIFICANT = 9 /* digits that tell any two floats apart */ };
+
+float *openai_vector_read(struct bytes bytes, size_t *length)
+{
+    *length = bytes.length / FLOAT_BYTES;
+    if (*length == 0 || bytes.length % FLOAT_BYTES != 0)
+        return NULL;
+    float *vector = mem_new_array(float, *length);
+    for (size_t i = 0; i < *length; i++) {
+        const uint32_t bits = load_u32le(bytes.data + FLOAT_BYTES * i);
+        memcpy(&vector[i], &bits, sizeof(bits));
+        if (!isfinite(vector[i])) { /* JSON has no word for it */
+            mem_free(vector);
+            return NULL;
+        }
+    }
+    return vector;
+}
+
+/* As "%.9g" would, but for zeros at the end; that takes most of the router's time where there are many. */
+static void write_number(struct buf *out, float value)
+{
+    static const struct {
+        double from;
+        unsigned decimals;
+    } sizes[] = {{1e-1, SIGNIFICANT}, {1e-2, SIGNIFICANT + 1}, {1e-3, SIGNIFICANT + 2}, {1e-4, SIGNIFICANT + 3}};
+    const double size = fabs((double)value);
+    char text[SIGNIFICANT + 8];
+    size_t at = sizeof(text);
+    for (size_t i = 0; i < COUNT_OF(sizes) && size < 0.999999999; i++) {
+        if (size < sizes[i].from)
+            continue;
+        uint64_t digits = (uint64_t)(size * pow(10, sizes[i].decimals) + 0.5);
+        for (unsigned d = 0; d < sizes[i].decimals; d++, digits /= 10)
+            text[--at] = (char)('0' + digits % 10);
+        buf_append_text(out, value < 0 ? "-0." : "0.");
+        buf_append(out, text + at, sizeof(text) - at);
+        return;
+    }
+    buf_printf(out, "%.9g", (double)value);
+}
+
+static void write_base64(struct buf *out, const uint8_t *data, size_t length)
+{
+    char *text = mem_new_array(char, crypto_base64_bytes(length));
+    crypto_base64(text, data, length);
+    buf_append_text(out, text);
+    mem_free(text);
+}
+
+void openai_write_embeddings_begin(struct buf *out)
+{
+    buf_append_text(out, "{\"object\":\"list\",\"data\":[");
+}
+
+/* What makes the first `count` numbers of length 1. */
+static double scale_of(const float *vector, size_t count)
+{
+    double sum = 0;
+    for (size_t i = 0; i < count; i++)
+        sum += (double)vector[i] * (double)vector[i];
+    return sum > 0 ? 1 / sqrt(sum) : 0;
+}
+
+size_t openai_write_vector(struct buf *out, const float *vector, size_t length, uint32_t dimensions, bool is_binary)
+{
+    const bool cut = dimensions > 0 && dimensions < length;
+    const size_t count = cut ? dimensions : length;
+    const double scale = cut ? scale_of(vector, count) : 1;
+    uint8_t *bytes = is_binary ? mem_new_array(uint8_t, FLOAT_BYTES * count) : NULL;
+    for (size_t i = 0; i < count; i++) {
+        const float value = cut ? (float)((double)vector[i] * scale) : vector[i];
+        if (is_binary) {
+            uint32_t bits;
+            memcpy(&bits, &value, sizeof(bits));
+            store_u32le(bytes + FLOAT_BYTES * i, bits);
+            continue;
+        }
+        if (i > 0)
+            buf_append_u8(out, ',');
+        write_number(out, value);
+    }
+    if (is_binary)
+        buf_append(out, bytes, FLOAT_BYTES * count);
+    mem_free(bytes);
+    return count;
+}
+
+void openai_write_embedding(struct buf *out, size_t index, const float *vector, size_t length, uint32_t dimensions,
+                            bool base64)
+{
+    struct buf bytes;
+    buf_init(&bytes, out->max);
+    buf_printf(out, "%s{\"object\":\"embedding\",\"index\":%zu,\"embedding\":%s", index > 0 ? "," : "", index,
+               base64 ? "\"" : "[");
+    openai_write_vector(base64 ? &bytes : out, vector, length, dimensions, base64);
+    if (base64)
+        write_base64(out, bytes.data, bytes.length);
+    buf_append_text(out, base64 ? "\"}" : "]}");
+    buf_free(&bytes);
+}
+
+void openai_write_embeddings_end(struct buf *out, const struct openai_answer *answer, uint64_t prompt_tokens)
+{
+    buf_append_text(out, "],\"model\":");
+    json_write_string(out, answer->model);
+    buf_printf(out, ",\"usage\":{\"prompt_tokens\":%" PRIu64 ",\"total_tokens\":%" PRIu64 "}}", prompt_tokens,
+               prompt_tokens);
+}

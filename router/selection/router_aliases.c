@@ -1,0 +1,111 @@
+/* router_aliases: see router_aliases.h. */
+#include "router/selection/router_aliases.h"
+
+#include "base/check.h"
+#include "base/rng.h"
+#include "proto/settings.h"
+#include "router/selection/router_regions.h"
+
+enum { DEMOTED_TIMES = 100 /* less */ };
+
+static bool is_demoted(const struct proto_view_model *model, struct bytes alias)
+{
+    return settings_names_have(model->demoted, model->demoted_count, alias);
+}
+
+static void keep_highest(struct alias_parts *parts, const unsigned *ranks)
+{
+    unsigned highest = 0;
+    size_t kept = 0;
+    for (size_t i = 0; i < parts->count; i++) {
+        highest = MAX_OF(highest, ranks[i]);
+    }
+    for (size_t i = 0; i < parts->count; i++) {
+        if (ranks[i] == highest) {
+            parts->list[kept++] = parts->list[i];
+        }
+    }
+    parts->count = kept;
+}
+
+/* Where only some serve in this router's region: those, while they have room or no other has. */
+static void keep_nearest(const struct router *router, struct bytes alias, const char *within, struct alias_parts *parts)
+{
+    unsigned ranks[COUNT_OF(parts->list)];
+    size_t near_count = 0;
+    for (size_t i = 0; i < parts->count; i++) {
+        const struct model_words *model =
+            map_get(&router->models_by_name, view_host(&router->view, parts->list[i].model)->name);
+        const struct fleet_reach reach =
+            model != NULL ? fleet_reach(&router->fleet, model->name, within) : (struct fleet_reach){0};
+        const bool is_good = !is_demoted(parts->list[i].model, alias), is_near = is_good && reach.serves_near;
+        const bool has_room = is_good && (is_near ? reach.has_room_near : reach.has_room) && model->waiting == 0;
+        ranks[i] = 2U * has_room + is_near;
+        near_count += reach.serves_near;
+    }
+    if (near_count > 0 && near_count < parts->count) {
+        keep_highest(parts, ranks);
+    }
+}
+
+void aliases_parts(const struct router *router, const struct proto_view_key *key, const char *within,
+                   struct bytes alias, struct alias_parts *out)
+{
+    const struct proto_view *view = &router->view.now;
+    unsigned prospects[COUNT_OF(out->list)];
+    bool any_demoted = false;
+    out->count = out->weights = 0;
+    out->are_compared = false;
+    for (size_t i = 0; i < view->models_count && out->count < COUNT_OF(out->list); i++) {
+        const struct proto_view_model *model = &view->models[i];
+        out->are_compared |= settings_names_have(model->quality_aliases, model->quality_aliases_count, alias);
+        if (view_answers_to(key, model, alias) && view_host(&router->view, model) != NULL) {
+            prospects[out->count] = regions_prospect(router, view_host(&router->view, model), within);
+            out->list[out->count++].model = model;
+        }
+    }
+    keep_highest(out, prospects);
+    if (router->config.labels.count > 0) {
+        keep_nearest(router, alias, within, out);
+    }
+    for (size_t i = 0; i < out->count; i++) {
+        any_demoted |= is_demoted(out->list[i].model, alias);
+    }
+    for (size_t i = 0; i < out->count; i++) { /* without a demotion, routers of all releases draw alike */
+        struct alias_part *part = &out->list[i];
+        part->weight = MAX_OF(part->model->weight, (uint64_t)1) *
+                       (any_demoted && !is_demoted(part->model, alias) ? DEMOTED_TIMES : 1);
+        out->weights += part->weight;
+    }
+}
+
+const struct proto_view_model *aliases_first(const struct router *router, const struct proto_view_key *key,
+                                             const char *within, struct bytes name)
+{
+    if (within[0] != '\0' && router->view.has_shared) {
+        struct alias_parts parts;
+        aliases_parts(router, key, within, name, &parts);
+        if (parts.count > 0) {
+            return parts.list[0].model;
+        }
+    }
+    return view_model_for(&router->view, key, name);
+}
+
+const struct proto_view_model *aliases_draw(const struct router *router, const struct proto_view_key *key,
+                                            const struct request *request, struct bytes alias)
+{
+    struct alias_parts parts;
+    aliases_parts(router, key, request->residency.within, alias, &parts);
+    if (parts.count == 0) {
+        return NULL;
+    }
+    const struct bytes together = json_string(json_get(request->asked.root, "prompt_cache_key"));
+    struct rng rng;
+    rng_init(&rng, together.length > 0 ? crypto_mark(request->tenant_secret, together) : request->seed);
+    size_t i = 0;
+    for (uint64_t drawn = rng_below(&rng, parts.weights); i + 1 < parts.count && drawn >= parts.list[i].weight; i++) {
+        drawn -= parts.list[i].weight;
+    }
+    return parts.list[i].model;
+}

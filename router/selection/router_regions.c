@@ -1,0 +1,135 @@
+/* router_regions: see router_regions.h. */
+#include "router/selection/router_regions.h"
+
+#include <string.h>
+
+#include "base/format.h"
+#include "base/mem.h"
+
+enum {
+    ROUTERS_FRESH_US = 2000000,
+    NAMED_BYTES_MAX = 200, /* of an error's message */
+    OUTSIDE_RETRY_S = 10
+};
+
+/* Placement keeps to the model's `on`, which may say where it would wake. */
+static enum regions_prospect prospect_of_waking(const struct proto_view_model *host, const char *within)
+{
+    const size_t key_length = strcspn(within, "=") + 1;
+    if (host->urls_count > 0) {
+        return REGIONS_OUTSIDE;
+    }
+    for (size_t i = 0; i < host->on_count; i++) {
+        if (bytes_starts_with(host->on[i].name, bytes_of(within, key_length))) {
+            return bytes_equal(host->on[i].name, bytes_of_text(within)) ? REGIONS_COMING : REGIONS_OUTSIDE;
+        }
+    }
+    return REGIONS_MAY_WAKE;
+}
+
+enum regions_prospect regions_prospect(const struct router *router, const struct proto_view_model *host,
+                                       const char *within)
+{
+    char name[97];
+    (void)format_into(name, sizeof(name), "%.*s", (int)host->name.length, (const char *)host->name.data);
+    const struct fleet_reach reach = fleet_reach(&router->fleet, name, within);
+    if (reach.serves) {
+        return REGIONS_SERVED;
+    }
+    if (reach.is_placed || within[0] == '\0') {
+        return REGIONS_COMING;
+    }
+    return host->rest != PROTO_REST_AWAKE ? prospect_of_waking(host, within) : REGIONS_OUTSIDE;
+}
+
+void regions_say_unserved(const struct request *request, struct openai_error *error)
+{
+    const char *within = request->residency.within;
+    openai_unavailable(error, ROUTER_RETRY_AFTER_S,
+                       "This tenant's requests must stay within %s, and no replica of `%s` serves there. Try again "
+                       "later, or ask an operator to run the model on nodes with that label.",
+                       within, request->model);
+    error->code = "region_unavailable";
+}
+
+enum gate_verdict regions_gate(struct router *router, struct request *request, struct openai_error *error)
+{
+    const char *within = request->residency.within;
+    const struct proto_view_model *host =
+        within[0] != '\0' ? view_model(&router->view, bytes_of_text(request->host)) : NULL;
+    if (host == NULL || request->asked.wish != OPENAI_WISH_ANSWER ||
+        regions_prospect(router, host, within) != REGIONS_OUTSIDE) {
+        return GATE_PASS;
+    }
+    request->signals.has_version = false; /* it says nothing of the model's quality */
+    regions_say_unserved(request, error);
+    return GATE_REFUSE;
+}
+
+/* ---- routers */
+
+bool regions_admit(const struct router *router, struct bytes within, struct openai_error *error)
+{
+    char label[LABEL_BYTES], named[NAMED_BYTES_MAX] = "";
+    view_copy_label(within, label);
+    if (labels_allow(&router->config.labels, label)) {
+        return true;
+    }
+    for (size_t i = 0, used = 0; i < router->peers.count; i++) {
+        const struct peer_router *peer = &router->peers.list[i];
+        if (labels_allow(&peer->labels, label) && used + strlen(peer->address) + 5 <= sizeof(named)) {
+            (void)format_into(named + used, sizeof(named) - used, "%s%s", used > 0 ? " or " : "", peer->address);
+            used = strlen(named);
+        }
+    }
+    if (named[0] != '\0') {
+        openai_unavailable(error, OUTSIDE_RETRY_S,
+                           "This tenant's requests must stay within %s, and this router is outside. Send them to %s",
+                           label, named);
+    } else {
+        openai_unavailable(error, OUTSIDE_RETRY_S,
+                           "This tenant's requests must stay within %s, and this router is outside. It knows of none "
+                           "inside: ask an operator for a router that runs with --label %s.",
+                           label, label);
+    }
+    error->code = "outside_region";
+    return false;
+}
+
+void regions_follow_view(struct router *router)
+{
+    const struct proto_view *view = &router->view.now;
+    router->peers.are_needed = false;
+    for (size_t i = 0; i < view->tenants_count && !router->peers.are_needed; i++) {
+        char label[LABEL_BYTES];
+        router->peers.are_needed =
+            !labels_allow(&router->config.labels, view_copy_label(view->tenants[i].within, label));
+    }
+}
+
+bool regions_want_routers(const struct router *router)
+{
+    return router->peers.are_needed && router->now_us >= router->peers.fresh_until_us;
+}
+
+void regions_take_routers(struct router *router, const struct proto_view_same *told)
+{
+    mem_free(router->peers.list);
+    router->peers.list = mem_new_array(struct peer_router, told->routers_count + 1);
+    router->peers.count = told->routers_count;
+    router->peers.fresh_until_us = router->now_us + ROUTERS_FRESH_US;
+    for (size_t i = 0; i < told->routers_count; i++) {
+        const struct proto_router_report *from = &told->routers[i];
+        struct peer_router *to = &router->peers.list[i];
+        (void)format_into(to->address, sizeof(to->address), "%.*s", (int)from->address.length,
+                          from->address.length > 0 ? (const char *)from->address.data : "");
+        for (size_t j = 0; j < from->labels_count; j++) {
+            (void)labels_set(&to->labels, from->labels[j].name);
+        }
+    }
+}
+
+void regions_close(struct router *router)
+{
+    mem_free(router->peers.list);
+}

@@ -1,0 +1,204 @@
+/* router_traffic: see router_traffic.h. */
+#include "router/selection/router_traffic.h"
+
+#include "base/check.h"
+
+#define FADE           0.99 /* of the share of cached tokens, with each prompt */
+#define ANSWERS_MEMORY 32   /* that the mean length of an answer is taken over */
+
+/* NULL: the request does not count. A batch's line counts only as coming and open: it keeps a model awake, and adds no replica. */
+static struct model_words *model_of(const struct router *router, const struct request *request)
+{
+    return request->asked.wish == OPENAI_WISH_ANSWER && !request->is_internal ? router_model(router, request->host)
+                                                                              : NULL;
+}
+
+static double work_s(const struct model_words *model, uint64_t position, uint64_t count)
+{
+    return model->cost.token_s * (double)count + model->cost.kv_token_s * (double)cost_kv_tokens(position, count);
+}
+
+static double prompt_s(const struct model_words *model, const struct stream *stream, uint64_t cached_tokens)
+{
+    const uint64_t cached = MIN_OF(cached_tokens, (uint64_t)stream->prompt_tokens);
+    return work_s(model, cached, stream->prompt_tokens - cached);
+}
+
+/* Only what more replicas could have helped: not the wait at a gate, as for a rate limit or a model that wakes, and not a
+ * prompt that takes longer than the target by itself. */
+static bool is_late(const struct model_words *model, const struct stream *stream, uint64_t first_us)
+{
+    const struct request *request = stream->request;
+    const uint64_t queued_us = stream->queue.queued_us;
+    const double own_s = model->cost.base_s + prompt_s(model, stream, stream->cached_tokens);
+    return stream->choice == 0 && queued_us != 0 && first_us > queued_us + request->target_us &&
+           own_s * 1e6 < (double)request->target_us;
+}
+
+/* Where there are prefill replicas, a prompt that did not go to one is work of the others. */
+static void count_prompt(const struct router *router, struct model_words *model, const struct stream *stream)
+{
+    struct traffic *traffic = &model->traffic;
+    const uint64_t first_us = stream->request->access.first_us;
+    const bool is_decoders = !stream->copies.prefills && !stream->copies.prefilled &&
+                             fleet_has_role(&router->fleet, model->name, PROTO_ROLE_PREFILL);
+    *(is_decoders ? &traffic->decode_s : &traffic->prefill_s) += prompt_s(model, stream, stream->cached_tokens);
+    traffic->recent_prompt_tokens = FADE * traffic->recent_prompt_tokens + stream->prompt_tokens;
+    traffic->recent_cached_tokens = FADE * traffic->recent_cached_tokens + (double)stream->cached_tokens;
+    traffic->late += is_late(model, stream, first_us != 0 ? first_us : router->now_us);
+}
+
+/* Adds what engines have done for the stream since the last time. Its first token comes with its prompt. */
+static void collect(const struct router *router, struct model_words *model, struct stream *stream)
+{
+    const size_t counted = MAX_OF(stream->counted_ids, (size_t)stream->prompt_tokens + 1);
+    if (stream->attempt == 0 || (stream_new_tokens(stream) == 0 && stream->vector == NULL)) {
+        return;
+    }
+    if (stream->counted_ids == 0) {
+        count_prompt(router, model, stream);
+    }
+    stream->counted_ids = MAX_OF(stream->ids.count, counted);
+    model->traffic.decode_s += work_s(model, counted - 1, stream->counted_ids - counted);
+}
+
+/* It was refused by the model that it asked for, as far as scaling is concerned, and would have been that model's work. */
+static void count_fallback(const struct router *router, const struct request *request)
+{
+    struct model_words *model = router_model(router, request->admission.instead_of);
+    for (size_t i = 0; model != NULL && i < request->streams_count; i++) {
+        const struct stream *stream = request->streams[i];
+        model->traffic.came += i == 0;
+        model->traffic.refused += i == 0;
+        model->traffic.prefill_s += prompt_s(model, stream, stream->cached_tokens);
+        model->traffic.decode_s += work_s(model, stream->prompt_tokens, stream_new_tokens(stream));
+    }
+}
+
+static void count_for_tenant(const struct router *router, const struct request *request, unsigned http_status)
+{
+    const bool has_begun = request->access.first_us != 0, is_answered = has_begun || http_status == 200;
+    const uint64_t waited_us = (has_begun ? request->access.first_us : router->now_us) - request->arrived_us;
+    const bool is_in_time = waited_us <= request->admission.tenant_ttft_us;
+    const char *tenant = request->account.whose.tenant;
+    if (is_answered || http_status >= 500 || (http_status == 499 && !is_in_time)) {
+        metric_add(metrics_counter(router->config.metrics, "shoal_tenant_requests_total",
+                                   "requests of a tenant with a TTFT target, except those refused with 4xx", "tenant",
+                                   tenant),
+                   1);
+        metric_add(metrics_counter(router->config.metrics, "shoal_tenant_requests_in_time_total",
+                                   "those requests that got their first token within the target", "tenant", tenant),
+                   is_answered && is_in_time);
+    }
+}
+
+void traffic_start(const struct router *router, const struct request *request)
+{
+    struct model_words *model = model_of(router, request);
+    if (model != NULL) {
+        model->traffic.came++;
+    }
+}
+
+void traffic_shed(const struct router *router, const struct request *request)
+{
+    struct model_words *model = model_of(router, request);
+    if (model != NULL && request_has_client(request)) {
+        model->traffic.came++;
+        model->traffic.refused++;
+    }
+}
+
+void traffic_end(const struct router *router, const struct request *request, unsigned http_status)
+{
+    const bool is_refused = http_status == 503 || http_status == 529 || http_status == 504;
+    struct model_words *model = request->is_started ? model_of(router, request) : NULL;
+    if (request->admission.tenant_ttft_us != 0) {
+        count_for_tenant(router, request, http_status);
+    }
+    if (model == NULL) {
+        return;
+    }
+    if (request->admission.instead_of[0] != '\0') {
+        count_fallback(router, request);
+    }
+    if (http_status == 200) {
+        double *mean = &model->traffic.answer_tokens;
+        *mean += ((double)stream_new_tokens(request->streams[0]) - *mean) / (*mean > 0 ? ANSWERS_MEMORY : 1);
+    }
+    for (size_t i = 0; i < request->streams_count; i++) {
+        collect(router, model, request->streams[i]);
+    }
+    if (request->access.first_us == 0 && is_refused) {
+        model->traffic.refused++;
+    } else if (request->access.first_us == 0 && http_status == 499) {
+        model->traffic.late += is_late(model, request->streams[0], router->now_us);
+    }
+}
+
+/* Before it has a replica, nobody knows what is cached of a prompt: as much as of the last ones. */
+static double queued_s(const struct model_words *model, const struct stream *stream)
+{
+    const struct traffic *traffic = &model->traffic;
+    const double share = traffic->recent_cached_tokens / MAX_OF(traffic->recent_prompt_tokens, 1.0);
+    const uint64_t uncached = MIN_OF(stream->load_tokens, (uint64_t)stream->prompt_tokens);
+    return prompt_s(model, stream,
+                    stream->state == STREAM_SUBMITTED ? stream->prompt_tokens - uncached
+                                                      : (uint64_t)(share * stream->prompt_tokens));
+}
+
+static void report_request(const struct router *router, const struct request *request)
+{
+    struct model_words *model = request->is_started ? model_of(router, request) : NULL;
+    struct proto_model_traffic *report = model != NULL ? model->traffic.report : NULL;
+    for (size_t i = 0; report != NULL && i < request->streams_count; i++) {
+        struct stream *stream = request->streams[i];
+        report->open += i == 0;
+        if (!request_has_client(request)) {
+            break;
+        }
+        collect(router, model, stream);
+        if (stream->counted_ids == 0 && (stream->state == STREAM_WAITING || stream->state == STREAM_SUBMITTED)) {
+            report->waiting++;
+            report->queued_us += (uint64_t)(1e6 * queued_s(model, stream));
+        }
+    }
+}
+
+size_t traffic_report(const struct router *router, struct proto_model_traffic *out, size_t count_max)
+{
+    size_t count = 0;
+    LIST_FOR_EACH (node, &router->models) {
+        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        if (model->traffic.came > 0 && count < count_max && router_model(router, model->name) == model) {
+            model->traffic.report = &out[count];
+            out[count++] = (struct proto_model_traffic){.model = bytes_of_text(model->name)};
+        }
+    }
+    LIST_FOR_EACH (node, &router->requests) {
+        report_request(router, LIST_ENTRY(node, struct request, node));
+    }
+    LIST_FOR_EACH (node, &router->fleet.replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        const struct model_words *model = replica->batch_streams > 0 ? router_model(router, replica->model) : NULL;
+        if (model != NULL && model->traffic.report != NULL) {
+            model->traffic.report->batch_streams = replica->batch_streams;
+        }
+    }
+    LIST_FOR_EACH (node, &router->models) {
+        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        struct traffic *traffic = &model->traffic;
+        if (traffic->report != NULL) {
+            metric_buckets(model->first_token, traffic->ttft_counts);
+            traffic->report->ttft_counts = traffic->ttft_counts;
+            traffic->report->ttft_counts_count = METRICS_BUCKETS;
+            traffic->report->came = traffic->came;
+            traffic->report->late = traffic->late;
+            traffic->report->refused = traffic->refused;
+            traffic->report->prefill_us = (uint64_t)(1e6 * traffic->prefill_s);
+            traffic->report->decode_us = (uint64_t)(1e6 * traffic->decode_s);
+            traffic->report = NULL;
+        }
+    }
+    return count;
+}

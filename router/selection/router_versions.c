@@ -1,0 +1,280 @@
+/* router_versions: see router_versions.h. */
+#include "router/selection/router_versions.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/rng.h"
+#include "proto/settings.h"
+#include "sched/engine/keep.h"
+#include "sched/release/sequential_test.h"
+
+enum { REASON_BYTES_MAX = 300 };
+
+static const char *name_of(const struct router *router, const struct proto_view_model *version)
+{
+    const struct model_words *model = map_get(&router->models_by_name, version->name);
+    return model != NULL ? model->name : "";
+}
+
+/* Its part of the model's new requests. */
+static size_t part_of(const struct router *router, const char *model, const struct proto_view_model *version,
+                      const char *within)
+{
+    const struct model_words *words =
+        bytes_equal(version->name, bytes_of_text(model)) ? router_words(router, model, version->weights) : NULL;
+    return words != NULL && words->state == WORDS_READY ? fleet_active(&router->fleet, model, version->version, within)
+                                                        : 0;
+}
+
+const struct proto_view_model *versions_find(const struct router *router, struct bytes model, uint64_t version)
+{
+    const struct proto_view *view = &router->view.now;
+    const struct proto_view_model *current = view_model(&router->view, model);
+    for (size_t i = 0; i < view->formers_count; i++) {
+        if (view->formers[i].version == version && bytes_equal(view->formers[i].name, model)) {
+            return &view->formers[i];
+        }
+    }
+    return current != NULL && current->version == version ? current : NULL;
+}
+
+struct comparison versions_compared(const struct router *router, struct bytes model)
+{
+    const struct proto_view *view = &router->view.now;
+    for (size_t i = 0; i < view->rollouts_count; i++) {
+        const struct proto_view_model *new =
+            bytes_equal(view->rollouts[i].model, model) ? view_model(&router->view, model) : NULL;
+        const struct proto_view_model *old = new != NULL ? versions_find(router, model, new->fallback) : NULL;
+        if (old != NULL) {
+            return (struct comparison){.rollout = &view->rollouts[i], .old = old, .new = new};
+        }
+    }
+    return (struct comparison){0};
+}
+
+struct signals_canary versions_canary(const struct router *router, const char *model, uint64_t version)
+{
+    const struct comparison now = versions_compared(router, bytes_of_text(model));
+    if (now.rollout == NULL || now.rollout->canary_permille == 0) {
+        return (struct signals_canary){0};
+    }
+    return (struct signals_canary){.trial = now.rollout->trial,
+                                   .share_ppm = (uint32_t)now.rollout->canary_permille * (GATE_SHARE_ALL / 1000),
+                                   .is_candidate = version == now.new->version};
+}
+
+const struct proto_view_model *versions_host(const struct router *router, const struct proto_view_model *version)
+{
+    const struct proto_view *view = &router->view.now;
+    const struct proto_view_model *host = view_host(&router->view, version);
+    if (host == NULL || host == version) {
+        return host;
+    }
+    const struct comparison now = versions_compared(router, host->name);
+    const char *name = name_of(router, host);
+    for (size_t i = 0; now.rollout == NULL && i < view->formers_count && part_of(router, name, host, "") == 0; i++) {
+        host = part_of(router, name, &view->formers[i], "") > 0 ? &view->formers[i] : host;
+    }
+    return now.rollout != NULL ? now.old : host;
+}
+
+size_t versions_replicas(const struct router *router, const struct proto_view_model *version, const char *within)
+{
+    const struct proto_view_model *host = versions_host(router, version);
+    return host != NULL ? part_of(router, name_of(router, host), host, within) : 0;
+}
+
+struct model_words *versions_words(const struct router *router, const struct proto_view_model *version)
+{
+    const struct proto_view_model *host = versions_host(router, version);
+    return host != NULL ? router_words(router, name_of(router, host), host->weights) : NULL;
+}
+
+void versions_give(struct request *request, const struct proto_view_model *version, const struct proto_view_model *host)
+{
+    request_set_model(request, version);
+    request->version = host->version;
+    request->weights = host->weights;
+    if (settings_are_of_adapter(version)) {
+        uint8_t digest[sizeof(request->adapter.digest)];
+        proto_files_digest(version->files, digest);
+        request_set_adapter(request, version->path, digest, version->version);
+        request->adapter.bytes = proto_files_bytes(version->files);
+    }
+}
+
+/* Requests with the same prompt_cache_key draw alike. */
+static uint64_t draw_below(const struct request *request, uint64_t salt, uint64_t end)
+{
+    const struct bytes together = json_string(json_get(request->asked.root, "prompt_cache_key"));
+    struct rng rng;
+    rng_init(&rng, ~(together.length > 0 ? crypto_mark(request->tenant_secret, together) : request->seed) ^ salt);
+    return rng_below(&rng, end);
+}
+
+/* A chat is drawn once for each rollout, so it changes sides only from the old version to the new one, as the share rises. While the
+ * new version has no replica, there is no choice and nothing to count. */
+static const struct proto_view_model *draw_canary(const struct router *router, struct request *request,
+                                                  const struct comparison *now)
+{
+    const char *within = request->residency.within;
+    if (now->rollout->canary_permille == 0 || versions_replicas(router, now->new, within) == 0) {
+        return now->old;
+    }
+    if (within[0] != '\0' && versions_replicas(router, now->old, within) == 0) {
+        return now->new;
+    }
+    const bool is_new = draw_below(request, now->new->version, 1000) < now->rollout->canary_permille;
+    const struct proto_view_model *version = is_new ? now->new : now->old;
+    request->signals.canary = versions_canary(router, request->model, version->version);
+    return version;
+}
+
+static const struct proto_view_model *draw(const struct router *router, const struct request *request,
+                                           const struct proto_view_model *current)
+{
+    const struct proto_view *view = &router->view.now;
+    const char *within = request->residency.within;
+    size_t formers = 0;
+    for (size_t i = 0; i < view->formers_count; i++) {
+        formers += part_of(router, request->host, &view->formers[i], within);
+    }
+    if (formers == 0) {
+        return current;
+    }
+    uint64_t drawn = draw_below(request, 0, formers + part_of(router, request->host, current, within));
+    for (size_t i = 0; i < view->formers_count; i++) {
+        const size_t part = part_of(router, request->host, &view->formers[i], within);
+        if (drawn < part) {
+            return &view->formers[i];
+        }
+        drawn -= part;
+    }
+    return current;
+}
+
+/* Not all nodes may have the files of a version on trial. */
+static const struct proto_view_model *proven(const struct router *router, const struct proto_view_model *adapter)
+{
+    const struct proto_view_model *old =
+        adapter->on_trial ? versions_find(router, adapter->name, adapter->fallback) : NULL;
+    return old != NULL ? old : adapter;
+}
+
+const struct proto_view_model *versions_draw(const struct router *router, struct request *request,
+                                             const struct proto_view_model *current)
+{
+    const struct proto_view_model *base = view_host(&router->view, current);
+    if (base == NULL) {
+        return NULL;
+    }
+    const struct comparison now = versions_compared(router, current->name);
+    const struct proto_view_model *version = now.rollout != NULL ? draw_canary(router, request, &now)
+                                             : base != current   ? proven(router, current)
+                                                                 : draw(router, request, current);
+    const struct proto_view_model *host = version;
+    if (base != current) {
+        host = versions_compared(router, base->name).old;
+        host = host != NULL ? host : draw(router, request, base);
+    }
+    versions_give(request, version, host);
+    return host->weights == base->weights ? base : host;
+}
+
+bool versions_follow(const struct router *router, struct stream *stream)
+{
+    const struct request *request = stream->request;
+    const struct proto_view_model *current = view_model(&router->view, bytes_of_text(request->host));
+    if (current == NULL || versions_find(router, current->name, stream->version) != NULL) {
+        return true;
+    }
+    if (current->weights != request->weights) {
+        return router_words(router, request->host, request->weights) != NULL;
+    }
+    const uint64_t capacity =
+        fleet_version_capacity(&router->fleet, request->host, current->version, request->residency.within);
+    if (capacity == 0) {
+        return true; /* none of its replicas is ready yet */
+    }
+    stream->version = current->version;
+    if (stream->attempt > 0 && request->asked.kind != OPENAI_EMBEDDING) {
+        const uint64_t room = MAX_OF(capacity, (uint64_t)stream->ids.count) - stream->prompt_tokens;
+        stream->max_tokens = (uint32_t)MIN_OF((uint64_t)stream->max_tokens, room);
+    }
+    return true;
+}
+
+void versions_left(const struct router *router, const struct request *request)
+{
+    for (size_t i = 0; request->events.is_told && request->head_sent && i < request->streams_count; i++) {
+        if (request->streams[i]->replica != NULL) {
+            request->streams[i]->replica->resumable_until_us = router->now_us + KEEP_LEFT_US;
+        }
+    }
+}
+
+/* ---- the report */
+
+static bool uses(const struct request *request, uint64_t version)
+{
+    bool does = request->streams_count == 0 && request->version == version;
+    for (size_t i = 0; i < request->streams_count && !does; i++) {
+        does = !stream_is_over(request->streams[i]) && request->streams[i]->version == version;
+    }
+    return does;
+}
+
+static bool is_in_use(const struct router *router, const char *model, uint64_t version)
+{
+    LIST_FOR_EACH (node, &router->requests) {
+        const struct request *request = LIST_ENTRY(node, struct request, node);
+        if (strcmp(request->host, model) == 0 && uses(request, version)) {
+            return true;
+        }
+    }
+    LIST_FOR_EACH (node, &router->fleet.replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (router->now_us < replica->resumable_until_us && replica->version == version &&
+            strcmp(replica->model, model) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* It must not end in half a character. */
+static struct bytes reason_of(const struct model_words *words)
+{
+    struct bytes reason = bytes_of_text(words->why != NULL ? words->why : "");
+    while (reason.length > REASON_BYTES_MAX || (reason.length > 0 && reason.data[reason.length - 1] >= 0x80)) {
+        reason.length--;
+    }
+    return reason;
+}
+
+/* A router that can't read the old tokenizer either loses nothing by the change, and does not hold it up. */
+size_t versions_report(const struct router *router, struct proto_version_report *out, size_t count_max)
+{
+    const struct proto_view *view = &router->view.now;
+    size_t count = 0;
+    for (size_t i = 0; i < view->formers_count && count + 2 <= count_max; i++) {
+        const struct proto_view_model *former = &view->formers[i], *current = view_model(&router->view, former->name);
+        const char *model = name_of(router, former);
+        const struct model_words *old = router_words(router, model, former->weights),
+                                 *words = router_model(router, model);
+        if (is_in_use(router, model, former->version)) {
+            out[count++] = (struct proto_version_report){
+                .model = former->name, .version = former->version, .use = PROTO_VERSION_IN_USE};
+        }
+        if (current != NULL && old != NULL && words != NULL && old->state == WORDS_READY &&
+            words->state != WORDS_READY) {
+            out[count++] = (struct proto_version_report){.model = former->name,
+                                                         .version = current->version,
+                                                         .use = words->why != NULL ? PROTO_VERSION_UNREADABLE
+                                                                                   : PROTO_VERSION_LOADING,
+                                                         .reason = reason_of(words)};
+        }
+    }
+    return count;
+}

@@ -1,0 +1,462 @@
+/* router_ends: see router_ends.h. */
+#include "router/streams/router_ends.h"
+
+#include <inttypes.h>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "router/admission/router_limits.h"
+#include "router/admission/router_money.h"
+#include "router/admission/router_overload.h"
+#include "router/admission/router_shared.h"
+#include "router/admission/router_usage.h"
+#include "router/core/router_counts.h"
+#include "router/core/router_replies.h"
+#include "router/openai/answer/openai_embeddings.h"
+#include "router/openai/answer/openai_ranking.h"
+#include "router/openai/openai_translate.h"
+#include "router/request/spans.h"
+#include "router/selection/router_signals.h"
+#include "router/selection/router_traffic.h"
+#include "router/streams/router_hedges.h"
+#include "router/streams/router_turns.h"
+
+enum {
+    ENDING_US = 1000000, /* an engine confirms a cancel within a step; don't wait longer for a number */
+    PING_US = 10000000
+};
+
+/* ---- memory */
+
+static void forget(struct router *router, struct request *request)
+{
+    money_free(router, request);
+    limits_free(request);
+    for (size_t i = 0; i < request->streams_count; i++) {
+        (void)map_remove_u64(&router->streams_by_number, request->streams[i]->number);
+    }
+    (void)map_remove_u64(&router->requests_by_number, request->number);
+    admit_leave(&router->admit, request->body_bytes, request->admitted);
+    request_free(request);
+}
+
+/* Millions of values and ids take their time to be freed: somebody else's time. */
+static void leave_remains(struct router *router, struct request *request)
+{
+    if (request->body_bytes <= ROUTER_SHORT_BODY_BYTES || request->asked.root == NULL) {
+        return;
+    }
+    struct router_remains *remains = mem_new(struct router_remains);
+    remains->request = request->asked;
+    request->asked = (struct openai_request){0};
+    if (request->streams_count > 0) {
+        remains->ids = request->streams[0]->ids;
+        request->streams[0]->ids = (struct ids){0};
+    }
+    actions_open(router->actions, ROUTER_DROP, request->number)->remains = remains;
+}
+
+/* No engine works for the stream any more. */
+static void leave(struct router *router, struct stream *stream)
+{
+    overload_left(router, stream);
+    shared_leave(router, stream);
+    hedges_drop(router, stream);
+    stream_leave_replica(stream);
+    list_remove(&stream->queue.node);
+    stream_move(stream, STREAM_FINISHED, router->now_us);
+    fleet_release(&router->fleet, stream);
+}
+
+void ends_sweep(struct router *router)
+{
+    LIST_FOR_EACH (node, &router->over) {
+        struct request *request = LIST_ENTRY(node, struct request, node);
+        if (request->working) {
+            continue;
+        }
+        for (size_t i = 0; i < request->streams_count; i++) {
+            struct stream *stream = request->streams[i];
+            turns_charge(router, stream);
+            if (stream->state != STREAM_FINISHED) {
+                stream_cancel(stream, router->actions);
+                leave(router, stream);
+            }
+        }
+        leave_remains(router, request);
+        forget(router, request);
+    }
+}
+
+void ends_all(struct router *router)
+{
+    struct list *const lists[] = {&router->requests, &router->over};
+    for (size_t i = 0; i < COUNT_OF(lists); i++) {
+        LIST_FOR_EACH (node, lists[i]) {
+            struct request *request = LIST_ENTRY(node, struct request, node);
+            for (size_t j = 0; j < request->streams_count; j++) {
+                stream_leave_replica(request->streams[j]);
+            }
+            request->working = false;
+            forget(router, request);
+        }
+    }
+}
+
+/* ---- requests */
+
+static void tell_spans(struct router *router, const struct request *request, unsigned http_status)
+{
+    if (request->spans != NULL) {
+        const struct openai_usage usage = request_usage(request);
+        struct router_action *action = actions_open(router->actions, ROUTER_SPANS, request->number);
+        action->spans =
+            spans_write(request->spans, request, &usage, http_status, router->now_us, &router->actions->payload);
+        actions_close(router->actions);
+    }
+}
+
+/* What was to be said to the client has been said. Loops over streams may be running, so nothing is freed yet. */
+static void end(struct router *router, struct request *request, unsigned http_status)
+{
+    CHECK(request->state != REQUEST_OVER);
+    request->state = REQUEST_OVER;
+    request->gone = true;
+    list_remove(&request->node);
+    list_push_back(&router->over, &request->node);
+    if (request->watch.ended != NULL) {
+        request->watch.ended(router, request, http_status);
+        request->watch = (struct request_watch){0};
+    }
+    if (request->is_internal) {
+        return;
+    }
+    money_leave(router, request);
+    limits_leave(request);
+    if (request_has_client(request)) {
+        router_count(router, http_status);
+        counts_call(router, request->model, http_status);
+        traffic_end(router, request, http_status);
+    }
+    access_tell_request(request, http_status, router->now_us);
+    tell_spans(router, request, http_status);
+    for (size_t i = 0; i < request->streams_count; i++) {
+        metric_add(router->metrics.cached_tokens, (double)request->streams[i]->cached_tokens);
+    }
+}
+
+void ends_abort(struct router *router, struct request *request)
+{
+    signals_end(router, request, NULL);
+    end(router, request, 499);
+}
+
+void ends_refuse(struct router *router, struct request *request, const struct openai_error *why)
+{
+    struct router_actions *actions = router->actions;
+    struct openai_error renamed = *why;
+    const struct openai_error *error = &renamed;
+    const struct dialect *dialect = request->answer.dialect;
+    if (dialect->translation != NULL) {
+        openai_translate_error(dialect->translation, &renamed);
+    }
+    if (request->head_sent) {
+        actions_open(actions, ROUTER_STREAM_DATA, request->number);
+        dialect->failed(&actions->payload, &request->answer, error);
+        actions_close(actions);
+        actions_open(actions, ROUTER_STREAM_END, request->number);
+    } else {
+        replies_write_error(router, request->number, dialect, request->access.id, error);
+    }
+    const unsigned status = dialect->status(error);
+    LOG_I("router", "request_failed", "status=%u req=%s", status, log_quoted(request->access.id));
+    signals_end(router, request, why);
+    end(router, request, status);
+}
+
+void ends_answer(struct router *router, struct request *request, struct bytes json)
+{
+    struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, request->number);
+    action->http_status = 200;
+    action->content_type = "application/json";
+    buf_append_bytes(&router->actions->payload, json);
+    actions_close(router->actions);
+    end(router, request, 200);
+}
+
+void ends_fail(struct router *router, struct stream *stream, const struct openai_error *error)
+{
+    leave(router, stream);
+    ends_refuse(router, stream->request, error);
+}
+
+/* ---- answers */
+
+static struct openai_choice choice_of(struct stream *stream, size_t index)
+{
+    const bool has_scores = stream->request->asked.scores > 0;
+    return (struct openai_choice){.index = index,
+                                  .parts = &stream->parts,
+                                  .logprobs = has_scores ? &stream->logprobs : NULL,
+                                  .finish = stream->finish,
+                                  .stop = stop_matched(stream->stop),
+                                  .is_full = stream->max_tokens != stream->request->asked.max_tokens &&
+                                             !stream->money.is_lacking};
+}
+
+void ends_begin(struct router *router, struct request *request)
+{
+    if (!request->head_sent) {
+        request->head_sent = true;
+        if (request->events.is_on) {
+            actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
+            buf_printf(&router->actions->payload, "x-shoal-stream: %s\r\n", request->answer_id);
+            actions_close(router->actions);
+        }
+        actions_open(router->actions, ROUTER_STREAM_BEGIN, request->number);
+    }
+}
+
+/* Events that were written; nothing may have come of what isn't for the client, or what it has. `stream`: whose they are;
+ * NULL: they are no part of the answer. */
+static void say(struct router *router, struct request *request, const struct stream *stream)
+{
+    struct router_actions *actions = router->actions;
+    if (stream != NULL) {
+        event_ids_write(&request->events, stream->choice, stream_new_tokens(stream), &actions->payload,
+                        actions->items[actions->count - 1].payload_begin);
+    }
+    actions_close(actions);
+    if (actions->items[actions->count - 1].payload_length == 0) {
+        actions->count--;
+    } else {
+        request->said_us = router->now_us;
+    }
+}
+
+/* The heads: of the answer, and in a chat of the choice. */
+static void begin(struct router *router, struct stream *stream)
+{
+    struct request *request = stream->request;
+    ends_begin(router, request);
+    if (!stream->begun && stream->choice == 0) {
+        request->answer.begun = request_usage(request);
+    }
+    if (!stream->begun && request->answer.kind == OPENAI_CHAT) {
+        actions_open(router->actions, ROUTER_STREAM_DATA, request->number);
+        request->answer.dialect->begin(&router->actions->payload, &request->answer, stream->choice);
+        say(router, request, stream);
+    }
+    stream->begun = true;
+}
+
+static void write_parts(struct stream *stream, struct buf *events)
+{
+    const struct openai_choice choice = choice_of(stream, stream->choice);
+    for (size_t i = 0; i < stream->parts.count; i++) {
+        stream->request->answer.dialect->part(events, &stream->request->answer, &choice, &stream->parts.list[i]);
+    }
+}
+
+void ends_write(struct router *router, struct stream *stream)
+{
+    struct router_actions *actions = router->actions;
+    const bool streams = stream->request->asked.stream;
+    if (streams) {
+        begin(router, stream);
+    }
+    if (stream->parts.count > 0) {
+        if (streams) {
+            actions_open(actions, ROUTER_STREAM_DATA, stream->request->number);
+            write_parts(stream, &actions->payload);
+            say(router, stream->request, stream);
+        } else {
+            write_parts(stream, NULL);
+        }
+        if (stream->goes_on) {
+            parts_add_to(&stream->parts, &stream->said);
+        }
+        flaws_read(&stream->flaws, &stream->request->asked, &stream->parts);
+        parts_clear(&stream->parts);
+    }
+}
+
+static void prepare_next_turn(struct router *router, struct stream *stream)
+{
+    struct next_turn *turn = stream->goes_on ? next_turns_add(&router->next_turns, stream) : NULL;
+    if (turn != NULL) {
+        actions_open(router->actions, ROUTER_NEXT_TURN, turn->number)->next_turn = turn;
+    }
+}
+
+/* For an endpoint that has a writer of its own. */
+static void answer_result(struct router *router, const struct request *request, const struct dialect_result *result)
+{
+    struct router_actions *actions = router->actions;
+    struct buf body;
+    buf_init(&body, actions->payload.max);
+    actions_open(actions, ROUTER_ADD_HEADER, request->number);
+    const char *content_type = request->endpoint->write(&body, &actions->payload, &request->answer, result);
+    actions_close(actions);
+    actions->count -= actions->items[actions->count - 1].payload_length == 0;
+    struct router_action *action = actions_open(actions, ROUTER_ANSWER, request->number);
+    action->http_status = 200;
+    action->content_type = content_type;
+    buf_append_bytes(&actions->payload, buf_bytes(&body));
+    actions_close(actions);
+    buf_free(&body);
+}
+
+static void answer_whole(struct router *router, const struct request *request, const struct openai_usage *usage)
+{
+    struct stream **chosen = mem_new_array(struct stream *, request->streams_count);
+    const size_t count = request_choose(request, chosen);
+    struct openai_choice *choices = mem_new_array(struct openai_choice, count);
+    for (size_t i = 0; i < count; i++) {
+        choices[i] = choice_of(chosen[i], i);
+    }
+    if (request->endpoint->write != NULL) {
+        answer_result(router, request, &(struct dialect_result){.choices = choices, .count = count, .usage = usage});
+    } else {
+        struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, request->number);
+        action->http_status = 200;
+        action->content_type = "application/json";
+        request->answer.dialect->whole(&router->actions->payload, &request->answer, choices, count, usage);
+        actions_close(router->actions);
+    }
+    mem_free(choices);
+    mem_free(chosen);
+}
+
+static void answer_vectors(struct router *router, const struct request *request, const struct openai_usage *usage)
+{
+    struct buf *payload = &router->actions->payload;
+    struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, request->number);
+    action->http_status = 200;
+    action->content_type = "application/json";
+    openai_write_embeddings_begin(payload);
+    for (size_t i = 0; i < request->streams_count; i++) {
+        const struct stream *stream = request->streams[i];
+        openai_write_embedding(payload, i, stream->vector, stream->vector_length, request->asked.dimensions,
+                               request->asked.base64);
+    }
+    openai_write_embeddings_end(payload, &request->answer, usage->prompt_tokens);
+    actions_close(router->actions);
+}
+
+/* The caller frees the array. */
+static struct openai_vector *vectors_of(const struct request *request)
+{
+    struct openai_vector *vectors = mem_new_array(struct openai_vector, request->streams_count);
+    for (size_t i = 0; i < request->streams_count; i++) {
+        vectors[i] = (struct openai_vector){request->streams[i]->vector, request->streams[i]->vector_length};
+    }
+    return vectors;
+}
+
+static void answer_ranking(struct router *router, const struct request *request, const struct openai_usage *usage)
+{
+    struct openai_vector *vectors = vectors_of(request);
+    struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, request->number);
+    action->http_status = 200;
+    action->content_type = "application/json";
+    openai_rerank_write(&router->actions->payload, &request->asked, &request->answer, vectors, usage->prompt_tokens);
+    actions_close(router->actions);
+    mem_free(vectors);
+}
+
+/* All its streams have finished. */
+static void complete(struct router *router, struct request *request)
+{
+    for (size_t i = 0; i < request->streams_count; i++) {
+        usage_end(router, request->streams[i]);
+    }
+    const struct openai_usage usage = request_usage(request);
+    if (request->asked.stream) {
+        actions_open(router->actions, ROUTER_STREAM_DATA, request->number);
+        request->answer.dialect->end(&router->actions->payload, &request->answer, &usage);
+        say(router, request, request->streams[0]); /* the last words are the first choice's */
+        actions_open(router->actions, ROUTER_STREAM_END, request->number);
+    } else if (request->asked.rerank.is_asked) {
+        answer_ranking(router, request, &usage);
+    } else if (request->asked.kind == OPENAI_EMBEDDING && request->endpoint->write != NULL) {
+        struct openai_vector *vectors = vectors_of(request);
+        answer_result(router, request,
+                      &(struct dialect_result){.vectors = vectors, .count = request->streams_count, .usage = &usage});
+        mem_free(vectors);
+    } else if (request->asked.kind == OPENAI_EMBEDDING) {
+        answer_vectors(router, request, &usage);
+    } else {
+        answer_whole(router, request, &usage);
+    }
+    signals_end(router, request, NULL);
+    prepare_next_turn(router, request->streams[0]);
+    end(router, request, 200);
+}
+
+void ends_finish(struct router *router, struct stream *stream, const char *reason, uint64_t completion_tokens)
+{
+    struct request *request = stream->request;
+    shared_keep(router, stream, reason, completion_tokens);
+    stream_flush(stream, reason);
+    stream->finish = stream_finish_reason(stream, reason);
+    stream->completion_tokens = request->asked.only_scores ? 0 : money_bound(stream, completion_tokens);
+    if (request->asked.kind != OPENAI_EMBEDDING) { /* there all or none are answered: complete() counts them */
+        usage_end(router, stream);
+        money_rest(router, stream);
+    }
+    if (request_takes_parts(request)) {
+        ends_write(router, stream);
+    }
+    stream_find_flaws(stream);
+    if (request->asked.stream) {
+        const struct openai_choice choice = choice_of(stream, stream->choice);
+        actions_open(router->actions, ROUTER_STREAM_DATA, request->number);
+        request->answer.dialect->finish(&router->actions->payload, &request->answer, &choice);
+        say(router, request, stream);
+    }
+    leave(router, stream);
+    if (--request->streams_open == 0) {
+        complete(router, request);
+    }
+}
+
+/* Its clients, and whatever stands between, shall see that somebody works on a long prompt. As long as no engine has it,
+ * the answer may still turn out to be a refusal, and keeps its status. */
+static void ping(struct router *router, struct request *request, const struct stream *stream)
+{
+    const uint64_t since_us = router->now_us - MAX_OF(request->said_us, request->arrived_us);
+    const bool is_on_its_way = request->head_sent || shared_source(stream)->state == STREAM_SUBMITTED;
+    if (request->answer.dialect->ping == NULL || !request->asked.stream || !is_on_its_way || since_us < PING_US) {
+        return;
+    }
+    ends_begin(router, request);
+    actions_open(router->actions, ROUTER_STREAM_DATA, request->number);
+    request->answer.dialect->ping(&router->actions->payload);
+    say(router, request, NULL);
+}
+
+void ends_tick(struct router *router)
+{
+    LIST_FOR_EACH (node, &router->streams) {
+        struct stream *stream = LIST_ENTRY(node, struct stream, node);
+        struct openai_error error;
+        const uint64_t since_us = router->now_us - stream->since_us;
+        if (stream_is_over(stream)) {
+            continue;
+        }
+        if (stream->state == STREAM_ENDING && since_us >= ENDING_US) {
+            ends_finish(router, stream, "stop", stream_new_tokens(stream));
+        } else if (stream->state == STREAM_FOLLOWING && overload_is_over(router, stream, &error)) {
+            ends_fail(router, stream, &error);
+        } else if (stream->money.is_lacking) {
+            continue; /* parking_retry_budgets ends that */
+        } else if (stream->state == STREAM_PARKED && since_us >= router->config.parked_us) {
+            actions_open(router->actions, ROUTER_ABORT, stream->request->number);
+            ends_abort(router, stream->request);
+        } else if (stream->state != STREAM_PARKED) {
+            ping(router, stream->request, stream);
+        }
+    }
+}

@@ -1,0 +1,188 @@
+/* router_moves: see router_moves.h. */
+#include "router/streams/router_moves.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "router/request/spans.h"
+#include "router/selection/router_regions.h"
+#include "router/streams/router_copies.h"
+#include "router/streams/router_ends.h"
+#include "router/streams/router_hedges.h"
+#include "router/streams/router_queue.h"
+
+enum { FORGOTTEN_US = 2000000, UNCOUNTED_US = 10000000 };
+
+/* The last id is known, but not computed; before the first one of an attempt, only what the replica told of is there.
+ */
+void moves_remember_holder(struct stream *stream)
+{
+    const struct replica *replica = stream->replica;
+    stream->copies.holder_blocks =
+        stream->ids.count > stream->ids_at_submit
+            ? (stream->ids.count - 1) / PREFIX_BLOCK_TOKENS
+            : replica_blocks(replica, &stream->chain, stream->ids.data, stream->ids.count, stream->request->blocks_key);
+    snprintf(stream->copies.holder, sizeof(stream->copies.holder), "%s",
+             stream->copies.holder_blocks > 0 ? replica->name : "");
+}
+
+static void log_move(const struct stream *stream, const char *why)
+{
+    LOG_I("router", "resubmit", "why=%s replica=%s position=%zu attempt=%u req=%s", why, stream->replica->name,
+          stream->ids.count, stream->attempt, log_quoted(stream->request->access.id));
+}
+
+static void leave_for(const struct router *router, struct stream *stream, const char *why)
+{
+    spans_move(stream->request->spans, stream->choice, why, stream->ids.count, router->now_us);
+    stream->failover.resuming = true;
+    stream->failover.left_why = why;
+}
+
+void moves_submit_again(struct router *router, struct stream *stream, const char *why)
+{
+    log_move(stream, why);
+    leave_for(router, stream, why);
+    queue_enter(router, stream);
+}
+
+/* To another replica at once. False: none takes it now, and it stays where it is. */
+static bool move_on(struct router *router, struct stream *stream, const char *why)
+{
+    struct fleet_choice choice;
+    if (hedges_take_over(router, stream)) {
+        return true;
+    }
+    struct replica *to = queue_pick(router, stream, &choice);
+    if (to == NULL) {
+        return false;
+    }
+    log_move(stream, why);
+    stream_cancel(stream, router->actions);
+    leave_for(router, stream, why);
+    stream_leave_replica(stream);
+    stream_move(stream, STREAM_WAITING, router->now_us);
+    stream->queue.counted_us = router->now_us;
+    queue_submit(router, stream, to, &choice);
+    return true;
+}
+
+/* What a request can have caused. Silence is not among it: an engine reports from a thread of its own, so a silent one
+ * is stopped, cut off or starved, whatever it computes. */
+static bool why_is_death(const char *why)
+{
+    return strcmp(why, "disconnected") == 0 || strcmp(why, "stalled") == 0 || strcmp(why, "new_incarnation") == 0;
+}
+
+void moves_replica_lost(void *context, struct replica *replica, const char *why)
+{
+    struct router *router = context;
+    const bool death = why_is_death(why);
+    LIST_FOR_EACH (node, &replica->streams) {
+        struct stream *stream = LIST_ENTRY(node, struct stream, on_replica);
+        if (stream_is_over(stream)) {
+            continue;
+        }
+        stream_cancel(stream, router->actions); /* it may only be slow: what it still makes would be dropped */
+        if (stream->state == STREAM_ENDING) {
+            ends_finish(router, stream, "stop", stream_new_tokens(stream));
+            continue;
+        }
+        stream->failover.deaths += death;
+        leave_for(router, stream, why);
+        fleet_release(&router->fleet, stream);
+        queue_enter(router, stream);
+    }
+}
+
+/* Its engine may be back in a moment: only to who takes it at once. */
+static void leave_silent(struct router *router, struct stream *stream)
+{
+    const bool stalled = stream->replica->stalled; /* which the stream may have caused */
+    if (!stream_is_suspect(stream) && fleet_takes(&router->fleet, stream_model(stream), 0, stream_within(stream)) &&
+        move_on(router, stream, stalled ? "stalled" : "silent")) {
+        stream->failover.deaths += stalled;
+    }
+}
+
+/* How long nothing need be heard of a stream on a replica that says it runs none. An idle engine's first step may be long,
+ * and until it is over the load doesn't have the stream that it is about. */
+static uint64_t forgotten_after_us(const struct replica *replica)
+{
+    const uint64_t uncounted = replica->load.report.submits_end;
+    return uncounted == 0 || uncounted > replica->submits ? FORGOTTEN_US : UNCOUNTED_US;
+}
+
+static void tick_stream(struct router *router, struct stream *stream)
+{
+    struct replica *replica = stream->replica;
+    if (replica->state == REPLICA_SILENT) {
+        leave_silent(router, stream);
+        return;
+    }
+    if (router->now_us - stream->heard_us >= forgotten_after_us(replica) && replica->running == 0 &&
+        replica->load_us >= stream->heard_us + FORGOTTEN_US / 2) {
+        moves_submit_again(router, stream, "forgotten");
+    } else if (replica->state == REPLICA_SERVING && (!replica_open(replica) || replica->is_retired) &&
+               replica->alone == NULL && fleet_takes(&router->fleet, stream_model(stream), 0, stream_within(stream))) {
+        if (stream_is_suspect(stream) || copies_ahead(router, stream)) {
+            moves_remember_holder(stream); /* it lends until its streams have moved */
+            (void)move_on(router, stream, "draining");
+        }
+    } else if (stream->copies.prefills) {
+        (void)copies_ahead(router, stream);
+    }
+}
+
+void moves_tick(struct router *router)
+{
+    LIST_FOR_EACH (node, &router->fleet.replicas) {
+        struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        LIST_FOR_EACH (on_replica, &replica->streams) {
+            struct stream *stream = LIST_ENTRY(on_replica, struct stream, on_replica);
+            if (stream->state != STREAM_ENDING && !stream_is_over(stream)) {
+                tick_stream(router, stream);
+            }
+        }
+    }
+}
+
+/* It does not wait for a place inside: nothing more of it may be computed there. */
+static void leave_outside(struct router *router, struct stream *stream)
+{
+    stream_cancel(stream, router->actions);
+    if (stream->state == STREAM_ENDING) {
+        ends_finish(router, stream, "stop", stream_new_tokens(stream));
+        return;
+    }
+    moves_submit_again(router, stream, "outside");
+}
+
+void moves_follow_view(struct router *router)
+{
+    LIST_FOR_EACH (node, &router->requests) {
+        struct request *request = LIST_ENTRY(node, struct request, node);
+        struct openai_error error;
+        view_confine(&router->view, &request->residency);
+        if (!regions_admit(router, bytes_of_text(request->residency.within), &error)) {
+            request->signals.has_version = false;
+            ends_refuse(router, request, &error);
+        }
+    }
+    LIST_FOR_EACH (node, &router->streams) {
+        struct stream *stream = LIST_ENTRY(node, struct stream, node);
+        if (stream_is_over(stream) || stream_within(stream)[0] == '\0') {
+            continue;
+        }
+        hedges_confine(router, stream);
+        if (stream_is_suspect(stream)) {
+            fleet_release_outside(&router->fleet, stream, stream_within(stream));
+        }
+        if (stream->replica != NULL && !replica_is_within(stream->replica, stream_within(stream))) {
+            leave_outside(router, stream);
+        }
+    }
+}

@@ -1,0 +1,16 @@
+/* router/streams/router_moves: streams that leave their replica: because it is lost, ends, forgot them, or won't go on with them. */
+#ifndef SHOAL_ROUTER_STREAMS_ROUTER_MOVES_H
+#define SHOAL_ROUTER_STREAMS_ROUTER_MOVES_H
+
+#include "router/core/router_internal.h"
+
+void moves_submit_again(struct router *router, struct stream *stream, const char *why);
+/* The stream's replica has its blocks, for whoever goes on with it. */
+void moves_remember_holder(struct stream *stream);
+void moves_replica_lost(void *context, struct replica *replica, const char *why);
+void moves_tick(struct router *router);
+/* A tenant's rule or a node's labels may have changed: streams leave replicas outside at once, and requests end if this router is
+ * outside. So a router that reports a view keeps to it. */
+void moves_follow_view(struct router *router);
+
+#endif

@@ -1,0 +1,385 @@
+/* router_queue: see router_queue.h. */
+#include "router/streams/router_queue.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "router/admission/router_money.h"
+#include "router/admission/router_overload.h"
+#include "router/admission/router_shared.h"
+#include "router/core/router_counts.h"
+#include "router/request/record.h"
+#include "router/selection/router_regions.h"
+#include "router/selection/router_versions.h"
+#include "router/streams/router_copies.h"
+#include "router/streams/router_ends.h"
+#include "router/streams/router_followers.h"
+#include "router/streams/router_hedges.h"
+#include "router/streams/router_turns.h"
+#include "sched/routing/split.h"
+
+enum { REFUSED_AGAIN_US = 100000 /* everybody refused: ask again after this */ };
+
+static void fail_poisoned(struct router *router, struct stream *stream)
+{
+    struct openai_error error;
+    openai_fail(&error, 500, "request_quarantined", NULL,
+                "The request was running during %u engine failures, alone in the last one; it will not be retried.",
+                stream->failover.deaths);
+    LOG_E("router", "request_quarantined", "deaths=%u req=%s", stream->failover.deaths,
+          log_quoted(stream->request->access.id));
+    ends_fail(router, stream, &error);
+}
+
+void queue_enter(struct router *router, struct stream *stream)
+{
+    if (hedges_take_over(router, stream)) {
+        return;
+    }
+    stream_leave_replica(stream);
+    stream_move(stream, STREAM_WAITING, router->now_us);
+    const char *ended = stream_ended_by_ids(stream);
+    if (ended != NULL) {
+        ends_finish(router, stream, ended, stream_new_tokens(stream));
+        return;
+    }
+    if (stream->failover.deaths > STREAM_SUSPECT_DEATHS) {
+        fail_poisoned(router, stream);
+        return;
+    }
+    if (!money_goes_on(router, stream)) {
+        money_park(router, stream);
+        return;
+    }
+    if (followers_serve(router, stream)) {
+        return;
+    }
+    turns_insert(router, stream);
+    overload_enter(router, stream);
+    stream->queue.counted_us = router->now_us;
+    stream->queue.queued_us = stream->queue.queued_us != 0 ? stream->queue.queued_us : router->now_us;
+    router->queue.is_due = true;
+}
+
+/* Where replicas have roles: one that goes on with streams, or, for a prompt that would disturb those that run there,
+ * one that computes it first. Without either kind, whoever is there. */
+static struct replica *pick_by_role(struct router *router, struct stream *stream, struct fleet_need *need,
+                                    struct fleet_choice *choice, bool *prefills)
+{
+    struct fleet_choice first;
+    need->roles = 1U << PROTO_ROLE_BOTH | 1U << PROTO_ROLE_DECODE;
+    struct replica *decode = fleet_pick(&router->fleet, need, choice);
+    if (decode == NULL) {
+        need->roles = 0;
+        return fleet_pick(&router->fleet, need, choice);
+    }
+    if (stream_new_tokens(stream) > 0) {
+        return decode;
+    }
+    need->roles = 1U << PROTO_ROLE_PREFILL;
+    need->capacity_tokens = (uint64_t)stream->prompt_tokens + 1;
+    struct replica *prefill = fleet_pick(&router->fleet, need, &first);
+    const uint64_t held = choice->holders_count > 0 ? choice->holders[0].blocks * PREFIX_BLOCK_TOKENS : 0;
+    const struct split_question question = {
+        .uncached_tokens = MIN_OF(choice->uncached_tokens, need->ids_count - MIN_OF(held, need->ids_count)),
+        .new_tokens_max = stream->max_tokens,
+        .decode_streams = decode->running,
+        .decode_s = choice->first_s,
+        .prefill_s = prefill != NULL ? first.first_s : 0,
+    };
+    if (prefill == NULL || prefill->is_near != decode->is_near || !split_is_worth(&question) ||
+        memcmp(prefill->cache_salt, decode->cache_salt, sizeof(decode->cache_salt)) != 0) {
+        return decode;
+    }
+    *prefills = true;
+    stream->copies.ahead = (struct stream_ahead){.link = decode->link};
+    *choice = first;
+    return prefill;
+}
+
+static bool others_wait(const struct router *router, const char *model)
+{
+    LIST_FOR_EACH (node, &router->queue.streams) {
+        const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
+        if (!stream_is_over(stream) && !stream_is_suspect(stream) && strcmp(stream_model(stream), model) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+struct replica *queue_pick(struct router *router, struct stream *stream, struct fleet_choice *choice)
+{
+    struct fleet_need need = stream_need(stream);
+    need.leaves = need.alone == NULL ? turns_places_left(router, stream) : 0;
+    need.others_wait = need.alone != NULL && others_wait(router, stream_model(stream));
+    const uint64_t left_ms = overload_left_ms(router, stream);
+    if (left_ms > 0 && (need.first_s == 0 || need.first_s > (double)left_ms / 1e3)) {
+        need.first_s = (double)left_ms / 1e3;
+    }
+    struct replica *replica = NULL;
+    bool prefills = false;
+    if (stream->copies.holder[0] != '\0' && stream->copies.ahead.link != 0) { /* its blocks are there already */
+        need.link = stream->copies.ahead.link;
+        replica = fleet_pick(&router->fleet, &need, choice);
+        need.link = 0;
+    }
+    if (replica == NULL) {
+        replica = need.alone == NULL && fleet_has_role(&router->fleet, stream_model(stream), PROTO_ROLE_PREFILL)
+                      ? pick_by_role(router, stream, &need, choice, &prefills)
+                      : fleet_pick(&router->fleet, &need, choice);
+    }
+    if (replica == NULL) {
+        return NULL;
+    }
+    stream->copies.prefills = prefills;
+    const struct replica *holder = map_get(&router->fleet.by_name, bytes_of_text(stream->copies.holder));
+    const bool may_ask = holder != NULL ? replica_is_within(holder, need.within) : need.within[0] == '\0';
+    if (stream->copies.holder[0] != '\0' && holder != replica && may_ask) {
+        fleet_choice_add_holder(choice, stream->copies.holder, stream->copies.holder_blocks);
+    }
+    return replica;
+}
+
+static void count_submission(struct router *router, const struct stream *stream)
+{
+    counts_submission(router, stream);
+    if (stream->failover.resuming) {
+        metric_add(stream_new_tokens(stream) > 0 ? router->metrics.resumed : router->metrics.restarted, 1);
+    }
+    if (stream->class_id != stream->replica->class_id) {
+        metric_add(router->metrics.class_changed, 1);
+    }
+}
+
+/* What the model's other streams go by. */
+static void note_submission(struct router *router, const struct stream *stream, const struct fleet_choice *choice)
+{
+    struct model_words *model = router_model(router, stream_model(stream));
+    if (model == NULL) {
+        return;
+    }
+    model->cost = choice->is_guess ? model->cost : choice->usual;
+    if (stream->failover.resuming) {
+        retry_spend(&model->retry, router->now_us);
+    } else if (stream->attempt == 0) {
+        retry_count(&model->retry);
+    }
+}
+
+static void count_wait(const struct router *router, struct stream *stream)
+{
+    stream->queue.waited_us += router->now_us - stream->queue.counted_us;
+}
+
+void queue_submit(struct router *router, struct stream *stream, struct replica *replica,
+                  const struct fleet_choice *choice)
+{
+    count_wait(router, stream);
+    list_remove(&stream->queue.node);
+    overload_placed(router, stream);
+    replica->others_first -= replica->others_first > 0 && !stream_is_suspect(stream);
+    stream_enter_replica(stream, replica, choice->uncached_tokens);
+    note_submission(router, stream, choice);
+    turns_serve(router, stream, choice->uncached_tokens);
+    stream->epoch = replica->epoch;
+    stream->attempt = MAX_OF(stream->attempt, stream->hedge.attempt) + 1;
+    stream->predicted_s = choice->is_guess ? 0 : choice->first_s;
+    stream->ids_at_submit = stream->ids.count;
+    shared_placed(stream);
+    stream->heard_us = router->now_us;
+    if (stream->class_id == 0) {
+        stream->class_id = replica->class_id;
+    }
+    const bool is_untold =
+        !stream->request->head_sent && stream->request->streams_count == 1 && stream_new_tokens(stream) == 0;
+    if (stream->request->answer.fingerprint == 0 || is_untold) {
+        stream->request->answer.fingerprint = stream_fingerprint(stream);
+    }
+    if (stream->attempt == 1) {
+        hedges_count(router, stream);
+        copies_remember(router, stream);
+    }
+    access_placed(&stream->request->access, replica->name, router->now_us);
+    count_submission(router, stream);
+    stream->failover.resuming = stream->failover.is_retry = false;
+    if (!stream->copies.prefills) {
+        stream->copies.ahead = (struct stream_ahead){0};
+    }
+    struct record_note note;
+    struct proto_submit message = stream_submission(stream, choice);
+    message.deadline_ms = overload_left_ms(router, stream);
+    record_attach(stream, &message, &note);
+    replica_send(replica, &stream->request->residency, PROTO_SUBMIT, &message, router->actions);
+    buf_free(&note.record);
+    replica->submits++;
+    stream->copies.holder[0] = '\0';
+    stream_move(stream, STREAM_SUBMITTED, router->now_us);
+}
+
+/* Where it went; NULL: it waits on, or is over. Replicas that were not there when it came may hold less than it was
+ * judged by. */
+static const struct replica *place(struct router *router, struct stream *stream)
+{
+    struct fleet_choice choice;
+    struct openai_error error;
+    if (stream->attempt == 0 && stream_new_tokens(stream) == 0 && !stream_fit(stream, &router->fleet, &error)) {
+        ends_fail(router, stream, &error);
+        return NULL;
+    }
+    const struct model_words *model = stream->failover.is_retry ? router_model(router, stream_model(stream)) : NULL;
+    if (model != NULL && !retry_may(&model->retry, router->now_us)) {
+        return NULL;
+    }
+    struct replica *replica = queue_pick(router, stream, &choice);
+    if (replica != NULL && overload_is_too_late(router, stream, &choice, &error)) {
+        ends_fail(router, stream, &error);
+        return NULL;
+    }
+    if (replica != NULL) {
+        queue_submit(router, stream, replica, &choice);
+    } else if (stream->failover.refused_count > 0) {
+        stream->failover.refused_count = 0;
+        stream->queue.retry_us = router->now_us + REFUSED_AGAIN_US;
+    }
+    return replica;
+}
+
+/* One per model at a time, in the queue's order. True: others wait on. */
+static bool place_suspects(struct router *router)
+{
+    bool some_wait = false;
+    const char *model = NULL; /* the last one that was looked at, and whose turn it is there */
+    const void *turn = NULL;
+    LIST_FOR_EACH (node, &router->queue.streams) {
+        struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
+        if (stream_is_over(stream) || !stream_is_suspect(stream) || router->now_us < stream->queue.retry_us) {
+            continue;
+        }
+        if (model == NULL || strcmp(model, stream_model(stream)) != 0) {
+            model = stream_model(stream);
+            turn = fleet_suspect(&router->fleet, model);
+        }
+        if (turn == NULL || turn == stream) {
+            turn = router; /* nobody else's, now */
+            some_wait = place(router, stream) == NULL || some_wait;
+        } else {
+            some_wait = true;
+        }
+    }
+    return some_wait;
+}
+
+/* True: the turn has come to the suspects, who wait. */
+static bool place_others(struct router *router, bool suspects_wait)
+{
+    const char *full = NULL; /* the last model that has no place left: those behind need not ask */
+    LIST_FOR_EACH (node, &router->queue.streams) {
+        struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
+        if (stream_is_over(stream) || stream_is_suspect(stream) || router->now_us < stream->queue.retry_us ||
+            (full != NULL && strcmp(full, stream_model(stream)) == 0)) {
+            continue;
+        }
+        if (!fleet_takes(&router->fleet, stream_model(stream), turns_places_left(router, stream),
+                         stream_within(stream))) {
+            full = stream_within(stream)[0] == '\0' ? stream_model(stream) : full;
+            continue;
+        }
+        const struct replica *replica = place(router, stream);
+        if (suspects_wait && replica != NULL && replica->others_first == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A suspect closes its replica to the others until it is cleared; then some of them begin before the next suspect. So
+ * neither waits long, and whoever is there when an engine dies under a suspect has shown that it is harmless. */
+void queue_run(struct router *router)
+{
+    router->queue.is_due = false;
+    /* A loop, not a recursion: thousands may follow each other into the same fault. */
+    for (struct stream *next; (next = shared_next_leader(router)) != NULL;) {
+        queue_enter(router, next);
+    }
+    while (place_others(router, place_suspects(router))) {
+    }
+    (void)place_suspects(router); /* if no others are left, they need not wait for them */
+}
+
+/* Whether a request's time to wait runs. */
+struct clock {
+    const char *model, *within;
+    bool suspects, others;
+};
+
+static struct clock clock_of(const struct router *router, const char *model, const char *within)
+{
+    const bool is_served = fleet_reach(&router->fleet, model, within).serves;
+    return (struct clock){.model = model,
+                          .within = within,
+                          .suspects = !is_served, /* else they wait for their turn */
+                          .others = fleet_suspect(&router->fleet, model) == NULL || (within[0] != '\0' && !is_served)};
+}
+
+static void say_waited_in_vain(struct router *router, const struct stream *stream, struct openai_error *error)
+{
+    const bool is_served = fleet_reach(&router->fleet, stream_model(stream), stream_within(stream)).serves;
+    if (!is_served && stream_within(stream)[0] != '\0') {
+        regions_say_unserved(stream->request, error);
+        return;
+    }
+    openai_unavailable(error, overload_again_s(router), "No replica of the model could take the request in time.");
+    error->code = is_served ? "overloaded" : error->code;
+}
+
+void queue_tick(struct router *router)
+{
+    struct clock clock = {0};
+    if (router->queue.turns_are_due) {
+        turns_deal(router);
+    }
+    overload_tick(router);
+    LIST_FOR_EACH (node, &router->queue.streams) {
+        struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
+        if (stream_is_over(stream)) {
+            continue;
+        }
+        if (clock.model == NULL || strcmp(clock.model, stream_model(stream)) != 0 ||
+            strcmp(clock.within, stream_within(stream)) != 0) {
+            clock = clock_of(router, stream_model(stream), stream_within(stream));
+        }
+        if (stream_is_suspect(stream) ? clock.suspects : clock.others) {
+            count_wait(router, stream);
+        }
+        stream->queue.counted_us = router->now_us;
+        struct openai_error error;
+        if (overload_is_over(router, stream, &error)) {
+            ends_fail(router, stream, &error);
+            clock.model = NULL;
+        } else if (stream_new_tokens(stream) == 0 && (router_model(router, stream_model(stream)) == NULL ||
+                                                      router_model(router, stream->request->model) == NULL)) {
+            openai_fail(&error, 404, "model_not_found", NULL, "The model `%s` has been removed.",
+                        stream->request->model);
+            ends_fail(router, stream, &error);
+            clock.model = NULL;
+        } else if (!versions_follow(router, stream)) {
+            openai_unavailable(
+                &error, ROUTER_RETRY_AFTER_S,
+                "The weights of `%s` have changed, and no replica has those that the request began with.",
+                stream_model(stream));
+            ends_fail(router, stream, &error);
+            clock.model = NULL;
+        } else if (stream->attempt > 0 && stream_new_tokens(stream) >= stream->max_tokens) { /* by a shorter context */
+            ends_finish(router, stream, "length", stream_new_tokens(stream));
+            clock.model = NULL;
+        } else if (stream->queue.waited_us >= router->config.wait_us) {
+            say_waited_in_vain(router, stream, &error);
+            ends_fail(router, stream, &error);
+            clock.model = NULL; /* it was the stream's */
+        }
+    }
+    router->queue.is_due = true;
+}

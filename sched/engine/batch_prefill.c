@@ -1,0 +1,361 @@
+/* batch_prefill: the prompts' part of a step: who gets how much of it, and who is admitted for that.
+ *
+ * The first prompt, under way or waiting, is the most important one, and among equals the one whose turn it is. Shorter
+ * ones of its priority go before it, the shortest first, but are given no more than it is: at most half of a step, or
+ * every other step where one has no room for two blocks. So a short prompt does not wait for a long one, a long one
+ * takes at most twice its time, and prompts of one size are computed one after the other, which gives first tokens
+ * soonest. What the first one leaves of the step goes to the next in line.
+ *
+ * Between tenants turns count more than lengths, or whoever sends many short prompts would always be before the others:
+ * while it is another tenant's turn, they get a quarter of what its prompt has had.
+ *
+ * Less important prompts wait for the others; but whoever waits longest of them is raised when FAIR_HIGHER times what it
+ * takes was computed before it (sched/fair).
+ *
+ * Who is admitted holds blocks for the whole prompt, so only those are who get tokens at once; and as nobody overtakes
+ * another of its own size, at most one of each size is half computed. Chunks are whole blocks or end their prompt: a
+ * row has its price in every kernel, and a full block is findable. */
+#include <math.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "sched/engine/batch.h"
+#include "sched/engine/batch_state.h"
+
+enum { PIECE_TOKENS = 64 }; /* of a prompt, at least, when several plans share it */
+
+#define OTHERS_SHARE 0.25 /* for shorter prompts before another tenant's turn: of what that one's has had */
+
+static uint32_t left_of(const struct batch_stream *stream)
+{
+    return stream->known - stream->planned;
+}
+
+/* How many of the stream's `left` tokens from `position` on this step takes, at most `most`. */
+static uint32_t chunk_of(const struct batch *batch, const struct cost *cost, const struct batch_stream *stream,
+                         uint32_t position, uint32_t left, uint32_t most)
+{
+    if (!batch->prefill_open)
+        return 0;
+    most = MIN_OF(MIN_OF(left, most), batch->config.step_tokens_max - batch->plan.tokens);
+    if (stream->apart)
+        most = MIN_OF(most, batch->config.slots - (uint32_t)batch_next_flight(batch)->rows_count);
+    if (batch->config.plans_max > 1) { /* a prompt in one piece would keep one stage busy at a time */
+        const uint32_t piece = batch_blocks_of(left) / batch->config.plans_max * KV_BLOCK_TOKENS;
+        most = MIN_OF(most, MAX_OF(piece, (uint32_t)PIECE_TOKENS));
+    }
+    if (stream->state == BATCH_RUNNING)
+        most = batch_kinds_room(batch, stream, most);
+    uint32_t chunk =
+        cost_chunk_within(cost, batch->plan.tokens, batch->plan.kv_tokens, position, most, batch->config.step_budget_s);
+    if (!batch->prefill_begun)
+        chunk = MAX_OF(chunk, MIN_OF(most, (uint32_t)KV_BLOCK_TOKENS));
+    if (chunk == left)
+        return chunk;
+    const uint32_t end = (position + chunk) / KV_BLOCK_TOKENS * KV_BLOCK_TOKENS;
+    if (end > position)
+        return end - position;
+    return batch->prefill_begun ? 0 : chunk;
+}
+
+static void add_chunk(struct batch *batch, struct batch_stream *stream, uint32_t chunk)
+{
+    batch_add_row(batch, stream, chunk);
+    batch->prefill_begun = true;
+    if (stream->apart || batch->plan.tokens == batch->config.step_tokens_max) /* apart: there may be no row left */
+        batch->prefill_open = false;
+}
+
+void batch_verify_kept(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count)
+{
+    if (batch->config.verify == NULL)
+        return;
+    uint32_t block;
+    while ((block = kv_unverified(&batch->kv, hashes, count)) != KV_NONE) {
+        if (batch->config.verify(batch->config.verify_context, block))
+            kv_trust(&batch->kv, block);
+        else
+            kv_forget(&batch->kv, block);
+    }
+}
+
+/* The waiting stream begins to run with its hits, and blocks for all other known ids. */
+static void take_blocks(struct batch *batch, struct batch_stream *stream, const struct batch_hit *hit)
+{
+    const uint32_t blocks = batch_blocks_of(stream->known), hits = hit->blocks;
+    batch_kinds_resume(batch, stream, hit);
+    for (uint32_t i = 0; i < hits; i++)
+        stream->table[i] = kv_share(&batch->kv, stream->hashes[i]);
+    for (uint32_t i = hits; i < blocks; i++) {
+        stream->table[i] = kv_take(&batch->kv);
+        CHECK(stream->table[i] != KV_NONE);
+        if (i < stream->hashes_count)
+            kv_claim(&batch->kv, stream->table[i], stream->hashes[i]);
+    }
+    stream->table_count = blocks;
+    stream->table_sent = 0;
+    stream->reset = true;
+    stream->published = hits;
+    stream->planned = stream->computed = hits * KV_BLOCK_TOKENS;
+    stream->life = ++batch->lives;
+    stream->slot = batch->free_slots[--batch->free_slots_count];
+    if (!stream->admitted) {
+        stream->cached_tokens = MIN_OF(stream->computed, stream->prompt_tokens);
+        stream->admitted = true;
+        fair_take(batch_class(batch, stream), batch_tenant(stream),
+                  batch_seconds(batch, stream->planned, stream->known - stream->planned));
+    }
+}
+
+static void run(struct batch *batch, struct batch_stream *stream, const struct batch_hit *hit)
+{
+    take_blocks(batch, stream, hit);
+    batch_stop_waiting(batch, stream);
+    batch_unqueue(batch, stream);
+    stream->state = BATCH_RUNNING;
+    batch->running_count++;
+    batch_insert_sorted(&batch->running, stream);
+}
+
+/* Whoever computes the block that the stream waits for is as important as the stream, or less important ones would keep
+ * it waiting. */
+static void hurry(struct batch *batch, const struct batch_stream *waits, uint32_t block)
+{
+    LIST_FOR_EACH (node, &batch->running) {
+        struct batch_stream *stream = BATCH_STREAM(node);
+        if (stream->priority <= waits->priority || stream->hashes_count <= block ||
+            memcmp(stream->hashes[block], waits->hashes[block], PREFIX_HASH_BYTES) != 0)
+            continue;
+        batch_raise(batch, stream, waits);
+        return;
+    }
+}
+
+/* PASSED_BY: it waits for another's block, or is not shorter than `size`. The others let nobody behind them pass. */
+enum admission { ADMITTED, PASSED_BY, NO_MEMORY, NO_TOKENS };
+
+/* Lets the waiting stream run, if there are blocks for all of it and any of `most` tokens. */
+static enum admission admit(struct batch *batch, struct batch_stream *stream, const struct cost *cost, uint32_t size,
+                            uint32_t most)
+{
+    if (stream->awaited > 0 && kv_is_computing(&batch->kv, stream->hashes[stream->awaited - 1])) {
+        stream->seen = batch->plans;
+        return PASSED_BY;
+    }
+    const struct batch_hit hit = batch_find(batch, stream->hashes, batch_pins_hits_max(batch, stream));
+    stream->awaited = hit.computing ? hit.blocks + 1 : 0;
+    const uint32_t position = hit.blocks * KV_BLOCK_TOKENS, left = stream->known - position;
+    if (hit.computing || batch_size_of(left) >= size) {
+        batch_resize(batch, stream);
+        if (hit.computing) {
+            hurry(batch, stream, hit.blocks);
+            stream->seen = batch->plans;
+        }
+        return PASSED_BY;
+    }
+    const uint32_t blocks = batch_blocks_of(stream->known);
+    const uint32_t blocks_final = batch_blocks_of((uint64_t)stream->prompt_tokens + stream->max_tokens);
+    const uint32_t spare = blocks_final > blocks ? 1 : 0;
+    if (kv_available(&batch->kv) - hit.idle <
+            blocks - hit.blocks + spare + batch_window_growth(batch, hit.blocks, blocks + spare) ||
+        !batch_pins_admit(batch, stream, &hit))
+        return NO_MEMORY;
+    if (chunk_of(batch, cost, stream, position, left, most) == 0)
+        return NO_TOKENS;
+    run(batch, stream, &hit);
+    return ADMITTED;
+}
+
+/* The prompt that goes before all others that have nothing of this step yet. NULL: there is none. */
+static struct batch_stream *first_prompt(struct batch *batch, const struct cost *cost)
+{
+    struct batch_stream *under_way = NULL;
+    for (struct list *node = batch->running.next; node != &batch->running && under_way == NULL; node = node->next) {
+        if (batch_is_prefill(BATCH_STREAM(node)) && BATCH_STREAM(node)->seen != batch->plans)
+            under_way = BATCH_STREAM(node);
+    }
+    LIST_FOR_EACH (node, &batch->waiting) {
+        struct batch_stream *stream = BATCH_STREAM(node);
+        if (!batch->admitting || batch->free_slots_count == 0 ||
+            (under_way != NULL && batch_goes_before(under_way, stream)))
+            break;
+        if (stream->seen == batch->plans)
+            continue;
+        const enum admission admission = admit(batch, stream, cost, BATCH_SIZES, UINT32_MAX);
+        if (admission == ADMITTED)
+            return stream;
+        if (admission == NO_TOKENS)
+            return NULL;
+        batch->admitting = admission != NO_MEMORY;
+    }
+    return under_way;
+}
+
+/* Until which turn others' shorter prompts go before this one. */
+static double patience_of(const struct batch *batch, const struct batch_stream *stream)
+{
+    const uint32_t from = MIN_OF(stream->cached_tokens, stream->planned);
+    return stream->turn + OTHERS_SHARE * batch_seconds(batch, from, stream->planned - from);
+}
+
+static void bound(struct batch_bounds *bounds, uint64_t tenant, double turn)
+{
+    if (tenant == bounds->tenant) {
+        bounds->turn = MIN_OF(bounds->turn, turn);
+    } else if (turn < bounds->turn) {
+        *bounds = (struct batch_bounds){.tenant = tenant, .turn = turn, .others_turn = bounds->turn};
+    } else {
+        bounds->others_turn = MIN_OF(bounds->others_turn, turn);
+    }
+}
+
+/* Of the prompts that are as important as the first one. */
+static void find_bounds(struct batch *batch, const struct batch_stream *first)
+{
+    struct batch_bounds *bounds = &batch->bounds;
+    *bounds = (struct batch_bounds){.tenant = batch_tenant(first), .turn = INFINITY, .others_turn = INFINITY};
+    if (!fair_is_shared(batch_class(batch, first)))
+        return;
+    LIST_FOR_EACH (node, &batch->running) {
+        const struct batch_stream *stream = BATCH_STREAM(node);
+        if (batch_is_prefill(stream) && stream->priority == first->priority)
+            bound(bounds, batch_tenant(stream), patience_of(batch, stream));
+    }
+    LIST_FOR_EACH (node, &batch->waiting) {
+        const struct batch_stream *stream = BATCH_STREAM(node);
+        if (stream->priority != first->priority)
+            continue;
+        if (stream->turn >= bounds->others_turn) /* and so are all that follow */
+            break;
+        bound(bounds, batch_tenant(stream), stream->turn);
+    }
+}
+
+static bool may_overtake(const struct batch *batch, const struct batch_stream *stream)
+{
+    const struct batch_bounds *bounds = &batch->bounds;
+    return stream->turn <= (batch_tenant(stream) == bounds->tenant ? bounds->others_turn : bounds->turn);
+}
+
+/* The first waiting prompt of the least size below `size` that can be admitted. */
+static struct batch_stream *admit_shortest(struct batch *batch, uint8_t priority, const struct cost *cost,
+                                           uint32_t size)
+{
+    for (uint32_t at = 0; at < size; at++) {
+        for (struct list *list = &batch->waiting_by_size[at], *node = list->next, *next; node != list; node = next) {
+            struct batch_stream *stream = BATCH_STREAM_BY_SIZE(node);
+            next = node->next;
+            if (!batch->admitting || batch->free_slots_count == 0)
+                return NULL;
+            if (stream->priority != priority || stream->seen == batch->plans || !may_overtake(batch, stream))
+                continue;
+            const enum admission admission = admit(batch, stream, cost, size, batch->shorter_share);
+            if (admission != PASSED_BY)
+                return admission == ADMITTED ? stream : NULL;
+        }
+    }
+    return NULL;
+}
+
+/* The shortest prompt of the first one's priority that is shorter than that. NULL: there is none. */
+static struct batch_stream *shortest_prompt(struct batch *batch, const struct batch_stream *first,
+                                            const struct cost *cost)
+{
+    uint32_t size = batch_size_of(left_of(first));
+    struct batch_stream *under_way = NULL;
+    LIST_FOR_EACH (node, &batch->running) {
+        struct batch_stream *stream = BATCH_STREAM(node);
+        if (batch_is_prefill(stream) && stream->seen != batch->plans && stream->priority == first->priority &&
+            batch_size_of(left_of(stream)) < size && may_overtake(batch, stream)) {
+            under_way = stream;
+            size = batch_size_of(left_of(stream));
+        }
+    }
+    struct batch_stream *admitted = admit_shortest(batch, first->priority, cost, size);
+    return admitted != NULL ? admitted : under_way;
+}
+
+/* Half of what the step has for prompts, in whole blocks; one at least. */
+static uint32_t half_step(const struct batch *batch, const struct batch_stream *first, const struct cost *cost)
+{
+    const uint32_t fits =
+        cost_chunk_within(cost, batch->plan.tokens, batch->plan.kv_tokens, first->planned,
+                          batch->config.step_tokens_max - batch->plan.tokens, batch->config.step_budget_s);
+    return MAX_OF(fits / KV_BLOCK_TOKENS / 2, 1u) * KV_BLOCK_TOKENS;
+}
+
+static void add_shorter(struct batch *batch, const struct batch_stream *first, const struct cost *cost)
+{
+    while (batch->shorter_share > 0 && batch->prefill_open) {
+        struct batch_stream *stream = shortest_prompt(batch, first, cost);
+        const uint32_t left = stream != NULL ? left_of(stream) : 0;
+        const uint32_t chunk =
+            stream != NULL ? chunk_of(batch, cost, stream, stream->planned, left, batch->shorter_share) : 0;
+        if (chunk == 0)
+            return;
+        add_chunk(batch, stream, chunk);
+        batch->shorter_share -= chunk;
+    }
+}
+
+/* Where no slot is free, the first may be a shorter one that went before its turn: that of those who wait is still to
+ * come. */
+static void note_served(struct batch *batch, const struct batch_stream *first)
+{
+    LIST_FOR_EACH (node, &batch->waiting) {
+        const struct batch_stream *stream = BATCH_STREAM(node);
+        if (stream->priority == first->priority) {
+            fair_serve(batch_class(batch, first), MIN_OF(first->turn, stream->turn));
+            return;
+        }
+    }
+    fair_serve(batch_class(batch, first), first->turn);
+}
+
+/* The prompts that are less important than that one stand at the end of their list. */
+static struct batch_stream *oldest_below(const struct list *list, const struct batch_stream *than,
+                                         struct batch_stream *oldest)
+{
+    for (struct list *node = list->prev; node != list && BATCH_STREAM(node)->priority > than->priority;
+         node = node->prev) {
+        struct batch_stream *stream = BATCH_STREAM(node);
+        if ((stream->state == BATCH_WAITING || batch_is_prefill(stream)) &&
+            (oldest == NULL || stream->arrival < oldest->arrival))
+            oldest = stream;
+    }
+    return oldest;
+}
+
+/* `first` had `count` tokens of the step: perhaps it is time for one that is less important. */
+static void raise_below(struct batch *batch, const struct batch_stream *first, uint32_t count)
+{
+    if (!fair_pass(&batch->below, batch_seconds(batch, first->planned - count, count)))
+        return;
+    struct batch_stream *stream = oldest_below(&batch->waiting, first, oldest_below(&batch->running, first, NULL));
+    if (stream == NULL)
+        fair_has_none(&batch->below);
+    else if (fair_lifts(&batch->below, batch_seconds(batch, stream->planned, stream->known - stream->planned)))
+        batch_raise(batch, stream, first);
+}
+
+void batch_add_prompts(struct batch *batch, const struct cost *cost)
+{
+    struct batch_stream *first;
+    while (batch->prefill_open && (first = first_prompt(batch, cost)) != NULL) {
+        first->seen = batch->plans;
+        find_bounds(batch, first);
+        if (!batch->prefill_begun)
+            batch->shorter_share = MIN_OF(batch->shorter_share, half_step(batch, first, cost));
+        add_shorter(batch, first, cost);
+        const uint32_t left = left_of(first), chunk = chunk_of(batch, cost, first, first->planned, left, UINT32_MAX);
+        if (chunk > 0) {
+            add_chunk(batch, first, chunk);
+            raise_below(batch, first, chunk);
+        }
+        if (chunk == left)
+            note_served(batch, first);
+        batch->shorter_share = chunk > 0 ? batch->shorter_share + chunk : 0; /* 0: they had all of this step */
+        if (chunk < left)
+            batch->prefill_open = false;
+    }
+}

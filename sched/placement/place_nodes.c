@@ -1,0 +1,414 @@
+/* sched/placement/place_nodes.c: which node, and which of its devices, the stages of a replica get: see place.h for what is
+ * preferred. Room taken by the earlier stages of a chain counts. */
+#include <stdio.h>
+#include <string.h>
+
+#include "sched/placement/place_run.h"
+
+/* Why nodes were passed over. */
+struct place_lacks {
+    size_t usable, taken, full, unlabelled, unequipped, engaged, held;
+    uint64_t largest_free;
+    unsigned devices; /* the most that a node with enough memory has free */
+};
+
+bool place_has_labels(const struct place_node *node, const struct place_model *model)
+{
+    static const struct labels none;
+    return model->on == NULL || labels_have(node->labels != NULL ? node->labels : &none, model->on);
+}
+
+bool place_has_kind(const struct place_node *node, const struct place_model *model)
+{
+    bool has = node->is_unheard || model->kind == NULL || model->kind[0] == '\0';
+    for (size_t i = 0; !has && i < PLACE_KINDS_MAX && node->kinds[i] != NULL; i++) {
+        has = strcmp(node->kinds[i], model->kind) == 0;
+    }
+    return has;
+}
+
+/* Whether the node has the engine of the replica that is being placed, or may dial its server. */
+static bool is_equipped(const struct place_run *run, const struct place_node *node, const struct place_model *model)
+{
+    return run->server != NULL && !node->is_unheard
+               ? node->dials != NULL && server_url_matches(run->server, bytes_of_text(node->dials))
+               : place_has_kind(node, model);
+}
+
+static bool is_spread(const struct place_model *model)
+{
+    return model->spread != NULL && model->spread[0] != '\0';
+}
+
+/* How many replicas of the model, of those that stay, run on nodes with the same value as each node. */
+static void count_alike(struct place_run *run, const struct place_model *model)
+{
+    const struct place_input *input = run->input;
+    for (size_t i = 0; is_spread(model) && i < input->nodes_count; i++) {
+        const struct labels *labels = input->nodes[i].labels;
+        run->uses[i].value = labels != NULL ? labels_value(labels, model->spread) : "";
+        run->uses[i].alike = 0;
+    }
+    for (size_t i = 0; is_spread(model) && i < input->nodes_count; i++) {
+        const uint32_t stay = run->uses[i].mark == run->mark ? run->uses[i].stay : 0;
+        for (size_t j = 0; stay > 0 && j < input->nodes_count; j++) {
+            run->uses[j].alike += strcmp(run->uses[i].value, run->uses[j].value) == 0 ? stay : 0;
+        }
+    }
+}
+
+uint64_t place_free_bytes(const struct place_run *run, size_t node)
+{
+    uint64_t total = run->input->nodes[node].memory_bytes, used = run->uses[node].bytes;
+    return total > used ? total - used : 0;
+}
+
+uint32_t place_copies_max(const struct place_node *node)
+{
+    return node->copies > 0 ? node->copies : node->devices_count > 0 ? PLACE_NODE_REPLICAS_MAX : 1;
+}
+
+/* Replicas of the model that is being placed. */
+static uint32_t copies_on(const struct place_run *run, size_t node)
+{
+    return run->uses[node].mark == run->mark ? run->uses[node].copies : 0;
+}
+
+/* Those that nobody has and whose memory holds a rank. */
+static uint64_t free_devices(const struct place_run *run, size_t node, const struct place_model *model)
+{
+    const struct place_node *of = &run->input->nodes[node];
+    const uint64_t rank_bytes = (place_stage_bytes(model) + place_ranks(model) - 1) / place_ranks(model);
+    uint64_t free = 0;
+    for (uint32_t i = 0; i < of->devices_count; i++) {
+        const bool holds = of->device_bytes[i] > 0 && of->device_bytes[i] >= rank_bytes;
+        free |= holds && (run->uses[node].devices >> i & 1) == 0 ? (uint64_t)1 << i : 0;
+    }
+    return free;
+}
+
+uint64_t place_pick_devices(const struct place_run *run, size_t node, const struct place_model *model)
+{
+    const uint32_t count = run->input->nodes[node].devices_count, ranks = place_ranks(model);
+    const uint64_t free = free_devices(run, node, model);
+    if ((uint32_t)__builtin_popcountll(free) < ranks) {
+        return 0;
+    }
+    const uint64_t row = ((uint64_t)1 << ranks) - 1;
+    for (uint32_t step = ranks; step > 0; step = step > 1 ? 1 : 0) { /* whole pairs and fours are broken last */
+        for (uint32_t first = 0; first + ranks <= count; first += step) {
+            if ((free >> first & row) == row) {
+                return row << first;
+            }
+        }
+    }
+    uint64_t picked = free;
+    while ((uint32_t)__builtin_popcountll(picked) > ranks) {
+        picked &= ~((uint64_t)1 << (63 - __builtin_clzll(picked)));
+    }
+    return picked;
+}
+
+static enum place_files files_on(const struct place_model *model, size_t node)
+{
+    return model->files != NULL ? (enum place_files)model->files[node] : PLACE_FILES_THERE;
+}
+
+static bool has_cores(const struct place_run *run, const struct place_model *model, size_t node)
+{
+    return run->input->nodes[node].cores >= run->uses[node].cores + place_ranks(model);
+}
+
+static enum place_sleep sleep_of(const struct place_run *run, size_t node)
+{
+    return run->uses[node].is_woken ? PLACE_WAKING : run->input->nodes[node].sleep;
+}
+
+static double free_share(const struct place_run *run, size_t node)
+{
+    const uint64_t total = run->input->nodes[node].memory_bytes;
+    return total > 0 ? (double)place_free_bytes(run, node) / (double)total : 0;
+}
+
+/* Whether a stage on `a` keeps less powered on than one on `b`. */
+static bool is_cheaper(const struct place_run *run, const struct place_model *model, size_t a, size_t b)
+{
+    const struct place_node *nodes = run->input->nodes;
+    const enum place_files files_a = files_on(model, a), files_b = files_on(model, b);
+    if (files_a != files_b && MAX_OF(files_a, files_b) >= PLACE_FILES_LACK_ROOM) {
+        return files_a < files_b;
+    }
+    if (sleep_of(run, a) != sleep_of(run, b)) {
+        return sleep_of(run, a) < sleep_of(run, b);
+    }
+    if (nodes[a].has_auto_power != nodes[b].has_auto_power) {
+        return !nodes[a].has_auto_power;
+    }
+    if ((run->uses[a].slots > 0) != (run->uses[b].slots > 0)) {
+        return run->uses[a].slots > 0;
+    }
+    if (nodes[a].price_hour != nodes[b].price_hour) {
+        return nodes[a].price_hour < nodes[b].price_hour;
+    }
+    if (files_a != files_b) {
+        return files_a < files_b;
+    }
+    const double share_a = free_share(run, a), share_b = free_share(run, b);
+    return share_a < share_b || (share_a == share_b && strcmp(nodes[a].name, nodes[b].name) < 0);
+}
+
+int place_compare_savings(const struct place_run *run, const struct place_seen *a, const struct place_seen *b)
+{
+    const struct place_node *of_a = place_find_node(run, a->replica->nodes[0]);
+    const struct place_node *of_b = place_find_node(run, b->replica->nodes[0]);
+    if (!of_a->has_auto_power || !of_b->has_auto_power) {
+        return of_a->has_auto_power - of_b->has_auto_power;
+    }
+    if (of_a->price_hour != of_b->price_hour) {
+        return of_a->price_hour > of_b->price_hour ? 1 : -1;
+    }
+    return (int)run->uses[place_position(run, of_b)].placed - (int)run->uses[place_position(run, of_a)].placed;
+}
+
+/* Whether `a` is the better node for a stage; see place.h. */
+static bool is_better(const struct place_run *run, const struct place_model *model, size_t a, size_t b)
+{
+    const struct place_node *nodes = run->input->nodes;
+    const struct place_use *use_a = &run->uses[a], *use_b = &run->uses[b];
+    if (nodes[a].held != nodes[b].held) {
+        return !nodes[a].held;
+    }
+    if (sleep_of(run, a) != sleep_of(run, b)) {
+        return is_cheaper(run, model, a, b);
+    }
+    if (use_a->in_chain != use_b->in_chain) {
+        return !use_a->in_chain;
+    }
+    if (is_spread(model) && use_a->alike != use_b->alike) {
+        return use_a->alike < use_b->alike;
+    }
+    const bool cores_differ = place_ranks(model) > 1 && has_cores(run, model, a) != has_cores(run, model, b);
+    if ((nodes[a].has_auto_power || nodes[b].has_auto_power) && !cores_differ) {
+        return is_cheaper(run, model, a, b);
+    }
+    if (copies_on(run, a) != copies_on(run, b)) {
+        return copies_on(run, a) < copies_on(run, b);
+    }
+    if (cores_differ) {
+        return has_cores(run, model, a);
+    }
+    if (files_on(model, a) != files_on(model, b)) {
+        return files_on(model, a) < files_on(model, b);
+    }
+    const double share_a = free_share(run, a), share_b = free_share(run, b);
+    return share_a > share_b || (share_a == share_b && strcmp(nodes[a].name, nodes[b].name) < 0);
+}
+
+/* Another replica of the model beside those that the node has. On a CPU it needs cores of its own. */
+static bool may_run_another(const struct place_run *run, const struct place_model *model, size_t node)
+{
+    const struct place_node *of = &run->input->nodes[node];
+    const uint32_t copies = copies_on(run, node);
+    return copies == 0 || run->server != NULL ||
+           (copies < place_copies_max(of) && (of->devices_count > 0 || has_cores(run, model, node)));
+}
+
+/* Whether the node can take a stage, and with which devices; if not, `lacks` counts why. */
+static bool judge_node(const struct place_run *run, const struct place_model *model, uint32_t i, uint64_t *devices,
+                       struct place_lacks *lacks)
+{
+    const struct place_node *node = &run->input->nodes[i];
+    if (!node->usable || node->down) {
+        return false;
+    }
+    if (!place_has_labels(node, model)) {
+        lacks->unlabelled++;
+        return false;
+    }
+    if (!is_equipped(run, node, model)) {
+        lacks->unequipped++;
+        return false;
+    }
+    lacks->usable++;
+    if (!may_run_another(run, model, i)) {
+        lacks->taken++;
+        return false;
+    }
+    if (run->uses[i].slots >= PLACE_NODE_REPLICAS_MAX) {
+        lacks->full++;
+        return false;
+    }
+    const uint64_t free_bytes = place_free_bytes(run, i);
+    lacks->largest_free = MAX_OF(lacks->largest_free, free_bytes);
+    if (free_bytes < place_stage_bytes(model)) {
+        return false;
+    }
+    const bool needs_devices = node->devices_count > 0 && run->server == NULL;
+    *devices = needs_devices ? place_pick_devices(run, i, model) : 0;
+    if (needs_devices && *devices == 0) {
+        lacks->devices = MAX_OF(lacks->devices, (unsigned)__builtin_popcountll(free_devices(run, i, model)));
+        lacks->engaged++;
+        return false;
+    }
+    if (node->held && place_count_of(run, model)->work > 0) {
+        lacks->held++;
+        return false;
+    }
+    return true;
+}
+
+bool place_fits(const struct place_run *run, const struct place_model *model, uint32_t node)
+{
+    struct place_lacks lacks = {0};
+    uint64_t devices;
+    return judge_node(run, model, node, &devices, &lacks);
+}
+
+/* The best node for one stage. False: there is none. */
+static bool choose_node(const struct place_run *run, const struct place_model *model, struct place_spot *out,
+                        struct place_lacks *lacks)
+{
+    bool found = false;
+    *lacks = (struct place_lacks){0};
+    for (uint32_t i = 0; i < run->input->nodes_count; i++) {
+        uint64_t devices;
+        if (judge_node(run, model, i, &devices, lacks) && (!found || is_better(run, model, i, out->node))) {
+            *out = (struct place_spot){.node = i, .devices = devices};
+            found = true;
+        }
+    }
+    return found;
+}
+
+static void say_labels(const struct place_model *model, size_t nodes, char *reason)
+{
+    size_t used = (size_t)snprintf(reason, PLACE_REASON_MAX + 1, "none of the %zu usable nodes is labelled", nodes);
+    for (size_t i = 0; i < model->on->count && used < PLACE_REASON_MAX; i++) {
+        used +=
+            (size_t)snprintf(reason + used, PLACE_REASON_MAX + 1 - used, "%s %s", i > 0 ? "," : "", model->on->list[i]);
+    }
+}
+
+/* Rounded up, so that what lacks a little does not seem to fit. */
+static unsigned long long mib_up(uint64_t bytes)
+{
+    return (bytes + (1 << 20) - 1) >> 20;
+}
+
+static void say_why(const struct place_run *run, const struct place_model *model, uint32_t stage,
+                    const struct place_lacks *lacks, char *reason)
+{
+    char which[32] = "";
+    if (place_stages(model) > 1) {
+        snprintf(which, sizeof(which), "stage %u ", stage);
+    }
+    if (lacks->held > 0) {
+        snprintf(reason, PLACE_REASON_MAX + 1, "%swaits for a node that keeps going down and is held out", which);
+    } else if (lacks->usable == 0 && lacks->unequipped > 0 && run->server != NULL) {
+        snprintf(reason, PLACE_REASON_MAX + 1, "no %snode may dial %s; give an agent, or `shoal up`, --engine-dial %s",
+                 lacks->unlabelled > 0 ? "matching " : "", run->server->authority, run->server->authority);
+    } else if (lacks->usable == lacks->taken && lacks->unequipped > 0) {
+        snprintf(reason, PLACE_REASON_MAX + 1,
+                 "no %snode has the engine %s; install it on a node's PATH, or give the agent --engine-path %s=PROGRAM",
+                 lacks->taken > 0        ? "further "
+                 : lacks->unlabelled > 0 ? "matching "
+                                         : "",
+                 model->kind, model->kind);
+    } else if (lacks->usable == 0 && lacks->unlabelled > 0) {
+        say_labels(model, lacks->unlabelled, reason);
+    } else if (lacks->usable == 0) {
+        snprintf(reason, PLACE_REASON_MAX + 1, "no node is up and fit for work");
+    } else if (lacks->taken == lacks->usable) {
+        snprintf(reason, PLACE_REASON_MAX + 1,
+                 "each of the %zu usable nodes runs one replica of it, or as many as its --copies and cores allow; add "
+                 "a node",
+                 lacks->usable);
+    } else if (lacks->taken + lacks->full == lacks->usable) {
+        snprintf(reason, PLACE_REASON_MAX + 1, "every free node runs %d replicas already; add a node",
+                 PLACE_NODE_REPLICAS_MAX);
+    } else if (lacks->engaged > 0) {
+        const uint64_t rank_bytes = (place_stage_bytes(model) + place_ranks(model) - 1) / place_ranks(model);
+        snprintf(reason, PLACE_REASON_MAX + 1,
+                 "%sneeds %u free device%s of %llu MiB, but no node has more than %u; add a node", which,
+                 place_ranks(model), place_ranks(model) > 1 ? "s" : "", mib_up(rank_bytes), lacks->devices);
+    } else {
+        snprintf(
+            reason, PLACE_REASON_MAX + 1,
+            "%sneeds %llu MiB, but no free node has more than %llu MiB left; a node with more memory, a smaller KV "
+            "pool or a shorter context would help",
+            which, mib_up(place_stage_bytes(model)), (unsigned long long)(lacks->largest_free >> 20));
+    }
+}
+
+void place_take_room(struct place_run *run, const struct place_spot *spot, const struct place_model *model)
+{
+    struct place_use *use = &run->uses[spot->node];
+    use->bytes += place_stage_bytes(model);
+    use->cores += place_ranks(model);
+    use->devices |= spot->devices;
+    use->slots++;
+}
+
+void place_give_room(struct place_run *run, const struct place_spot *spot, const struct place_model *model)
+{
+    struct place_use *use = &run->uses[spot->node];
+    use->bytes -= place_stage_bytes(model);
+    use->cores -= place_ranks(model);
+    use->devices &= ~spot->devices;
+    use->slots--;
+}
+
+void place_mark_node(struct place_run *run, uint32_t node, bool stays)
+{
+    struct place_use *use = &run->uses[node];
+    if (use->mark != run->mark) {
+        use->mark = run->mark;
+        use->copies = use->stay = 0;
+    }
+    use->copies++;
+    use->stay += stays;
+}
+
+/* Stages of one node become neighbours: the residual stream then leaves a node as rarely as it can. */
+static void group_spots(struct place_spot *spots, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t to = i + 1;
+        for (uint32_t j = i + 1; j < count; j++) {
+            if (spots[j].node == spots[i].node) {
+                const struct place_spot moved = spots[to];
+                spots[to++] = spots[j];
+                spots[j] = moved;
+            }
+        }
+        i = to - 1;
+    }
+}
+
+bool place_choose(struct place_run *run, const struct place_model *model, struct place_spot spots[PLACE_STAGES_MAX],
+                  char *reason)
+{
+    const uint32_t stages = MIN_OF(place_stages(model), (uint32_t)PLACE_STAGES_MAX);
+    uint32_t placed = 0;
+    count_alike(run, model);
+    run->lacks_held = false;
+    while (placed < stages) {
+        struct place_lacks lacks;
+        if (!choose_node(run, model, &spots[placed], &lacks) &&
+            !(place_yield_clear(run, model) && choose_node(run, model, &spots[placed], &lacks))) {
+            say_why(run, model, placed, &lacks, reason);
+            run->lacks_held = lacks.held > 0;
+            break;
+        }
+        run->uses[spots[placed].node].in_chain = true;
+        place_take_room(run, &spots[placed++], model);
+    }
+    for (uint32_t i = 0; i < placed; i++) {
+        run->uses[spots[i].node].in_chain = false;
+        if (placed < stages) {
+            place_give_room(run, &spots[i], model);
+        }
+    }
+    group_spots(spots, placed);
+    return placed == stages;
+}

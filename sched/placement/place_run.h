@@ -1,0 +1,194 @@
+/* sched/placement/place_run: what the parts of sched/placement/place share: one call's look at nodes, models and replicas, and what is taken of
+ * each node so far. place.c decides what becomes of replicas, place_nodes.c which node a stage gets, place_spare.c whether
+ * the loss of a node could be borne, place_roll.c how one version replaces another, place_yield.c who comes first and who
+ * gives way. Only they include this. */
+#ifndef SHOAL_SCHED_PLACEMENT_PLACE_RUN_H
+#define SHOAL_SCHED_PLACEMENT_PLACE_RUN_H
+
+#include "base/check.h"
+#include "base/map.h"
+#include "sched/placement/place.h"
+
+/* What placed stages take of a node, this call's included. */
+struct place_use {
+    uint64_t bytes;
+    uint64_t cores;
+    uint64_t devices; /* a bit for each */
+    size_t slots;
+    uint32_t placed;       /* stages that it had before this call */
+    bool is_woken;         /* by this call */
+    bool in_chain;         /* the chain that is being placed has a stage here */
+    uint32_t mark;         /* that of the run: the next two are of the model that is being placed */
+    uint32_t copies, stay; /* replicas of it that run here, and those of them that go on to */
+    const char *value;     /* of the label that it is spread by */
+    uint32_t alike;        /* replicas of it on nodes with that value */
+};
+
+enum place_fate {
+    FATE_STAYS,
+    FATE_GOES, /* a node of it drains, or lacks a label */
+    FATE_LEAVES,
+    FATE_REMOVED
+};
+
+/* Why a replica is wanted; the higher one gets room first. */
+enum place_claim { CLAIM_NONE /* its model rests */, CLAIM_FURTHER, CLAIM_FIRST, CLAIM_MINIMUM };
+
+/* What a replica's names mean, and what becomes of it. */
+struct place_seen {
+    const struct place_replica *replica;
+    const struct place_model *model;     /* NULL: it is gone */
+    const struct place_seen *substitute; /* NULL: none yet */
+    const struct place_seen *before;     /* whose substitute it is; NULL: nobody's */
+    uint32_t next;                       /* of the model's that hold, as an index + 1; 0: there is none */
+    uint32_t number;
+    enum place_fate fate;
+    bool holds;
+    bool was_tried;                 /* this call has looked for another place for it */
+    bool is_coming;                 /* and has found one that is not free yet */
+    bool is_released;               /* its room counts as free while a place for another replica is looked for */
+    const struct place_model *heir; /* the model that waits for its room; NULL: none */
+    enum place_claim heir_claim;
+    uint64_t heir_us; /* until that one will have had its turn */
+};
+
+/* A model's replicas. */
+struct place_count {
+    uint32_t held; /* the first one that holds, as `next` */
+    uint32_t wanted;
+    bool rolls; /* it is taking the place of former versions */
+    uint32_t stay;
+    uint32_t serve; /* and are not told to end */
+    uint32_t go;    /* and have no substitute */
+    uint32_t run;   /* have a place, by this call or before */
+    uint32_t work;  /* … where they stay, and serve or are going to */
+    uint32_t keep;  /* … where they stay */
+    /* How far this call has come with those that run nowhere: */
+    uint32_t number, left, missing; /* the next one's; wanted ones from there on; those without a name yet */
+    uint32_t unplaced;              /* so far */
+    bool lacks_room;                /* one of them, even if others gave way */
+    bool has_yielded;               /* the counts are outdated: the next call goes on */
+};
+
+/* Where a stage goes. */
+struct place_spot {
+    uint32_t node;
+    uint64_t devices;
+};
+
+struct place_spare;
+struct place_yield;
+
+struct place_run {
+    const struct place_input *input;
+    struct map nodes, models, replicas; /* by name, to the input's, and to `seen` */
+    struct place_use *uses;             /* per node */
+    struct place_seen *seen;            /* per replica */
+    struct place_count *counts;         /* per model */
+    struct place_action *actions;
+    size_t actions_count;
+    size_t actions_max;
+    size_t records, stages; /* that the state has, with this call's; what goes away makes room in the next one */
+    const struct server_url *server; /* of the replica that is being placed; NULL: it is not attached */
+    size_t recoveries;               /* with this call's */
+    bool lacks_held;                 /* the last place_choose failed, and a node that is held out has room */
+    uint32_t mark;                   /* place_use.mark of nodes that run the model that is being placed */
+    struct place_spare *spare;       /* NULL: no model keeps room */
+    struct place_yield *yield;       /* NULL: all models are equal, and nothing gives way */
+    enum place_claim claim;          /* of the replica that is being placed; none: nothing gives way to it */
+};
+
+static inline const struct place_node *place_find_node(const struct place_run *run, const char *name)
+{
+    return map_get(&run->nodes, bytes_of_text(name));
+}
+
+static inline uint32_t place_position(const struct place_run *run, const struct place_node *node)
+{
+    return (uint32_t)(node - run->input->nodes);
+}
+
+static inline struct place_count *place_count_of(const struct place_run *run, const struct place_model *model)
+{
+    return &run->counts[model - run->input->models];
+}
+
+static inline uint32_t place_stages(const struct place_model *model)
+{
+    return MAX_OF(model->stages, 1u);
+}
+
+static inline uint32_t place_ranks(const struct place_model *model)
+{
+    return MAX_OF(model->ranks, 1u);
+}
+
+static inline uint64_t place_stage_bytes(const struct place_model *model)
+{
+    return model->memory_bytes / place_stages(model) + (model->memory_bytes % place_stages(model) != 0);
+}
+
+static inline struct bytes place_url(const struct place_replica *replica)
+{
+    return bytes_of_text(replica->url != NULL ? replica->url : "");
+}
+
+/* place.c */
+/* NULL: there is no room for further actions. */
+struct place_action *place_add_action(struct place_run *run, enum place_kind kind, const struct place_replica *replica);
+void place_dismiss(struct place_run *run, struct place_seen *seen);
+/* Whether the replica, which has no place, would find one if those of its model's former versions were gone: all of them, or
+ * only those that don't serve. */
+bool place_would_fit(const struct place_input *input, const struct place_replica *replica, bool takes_serving,
+                     struct place_spot spots[PLACE_STAGES_MAX], char *reason);
+
+/* place_roll.c */
+void place_roll_count(struct place_run *run); /* what each version wants */
+void place_roll_step(struct place_run *run);  /* after all other actions */
+
+/* place_nodes.c */
+bool place_has_labels(const struct place_node *node, const struct place_model *model);
+bool place_has_kind(const struct place_node *node, const struct place_model *model);
+uint64_t place_free_bytes(const struct place_run *run, size_t node);
+/* Replicas of one model that the node may run. */
+uint32_t place_copies_max(const struct place_node *node);
+/* Devices for a stage's ranks among those that nobody has: neighbours where there are any. 0: there are too few. */
+uint64_t place_pick_devices(const struct place_run *run, size_t node, const struct place_model *model);
+void place_take_room(struct place_run *run, const struct place_spot *spot, const struct place_model *model);
+void place_give_room(struct place_run *run, const struct place_spot *spot, const struct place_model *model);
+/* Another replica of the model that is being placed runs there. */
+void place_mark_node(struct place_run *run, uint32_t node, bool stays);
+/* Whether the node, as it is now, has room for a stage. */
+bool place_fits(const struct place_run *run, const struct place_model *model, uint32_t node);
+/* Above 0: removing `a` does more towards switching a node off than removing `b`. */
+int place_compare_savings(const struct place_run *run, const struct place_seen *a, const struct place_seen *b);
+/* Places for all stages, whose room is then taken; false with the reason, and nothing taken. */
+bool place_choose(struct place_run *run, const struct place_model *model, struct place_spot spots[PLACE_STAGES_MAX],
+                  char *reason);
+
+/* place_yield.c */
+void place_yield_open(struct place_run *run);
+void place_yield_close(struct place_run *run);
+/* The model that is granted room at this position, among those with the same claim. */
+const struct place_model *place_model_at(const struct place_run *run, size_t position);
+/* Of the replica that the model would have in addition to `others`. */
+enum place_claim place_claim_of(const struct place_model *model, uint32_t others);
+/* Releases the room of replicas that give way to run->claim, so that one node fits a stage. False: none would. */
+bool place_yield_clear(struct place_run *run, const struct place_model *model);
+/* After that, one of these: no place was found, and all keep their room; */
+void place_yield_cancel(struct place_run *run);
+/* or these spots were taken: replicas give way, and nodes are woken. Returns how long until the spots are free, with the
+ * reason; until then they are kept from others. 0: they are free. */
+uint64_t place_yield_commit(struct place_run *run, const struct place_model *model, const char *replica,
+                            const struct place_spot *spots, char *reason);
+
+/* place_spare.c */
+void place_spare_open(struct place_run *run); /* once all that holds has its room */
+void place_spare_close(struct place_run *run);
+/* Counts a replica that was just placed. False, and it does not count: what another node runs would lose the room that is
+ * kept for it, which `may_take` allows; `reason` says so. */
+bool place_spare_take(struct place_run *run, const struct place_model *model, const struct place_spot *spots,
+                      bool may_take, char *reason);
+void place_spare_tell(const struct place_run *run, char why[PLACE_REASON_MAX + 1]);
+
+#endif

@@ -1,0 +1,91 @@
+/* sched/placement/rest.c: see rest.h. */
+#include "sched/placement/rest.h"
+
+#include "base/check.h"
+
+static uint64_t left_of(uint64_t length_us, uint64_t since_us, uint64_t now_us)
+{
+    return length_us - MIN_OF(length_us, now_us - since_us);
+}
+
+static uint64_t since(uint64_t since_us, bool holds, uint64_t now_us)
+{
+    return !holds ? 0 : since_us != 0 ? since_us : now_us;
+}
+
+static uint64_t turn_us(const struct rest_facts *facts)
+{
+    return MAX_OF(REST_TURN_STARTS * facts->start_us, (uint64_t)REST_TURN_MIN_US);
+}
+
+/* A replica is on its way, and does not seem to hang. */
+static bool is_starting(const struct rest_clocks *clocks, const struct rest_facts *facts, uint64_t now_us)
+{
+    return clocks->loading_us != 0 && now_us - clocks->loading_us < turn_us(facts) + REST_PATIENCE_US;
+}
+
+void rest_used(struct rest_clocks *clocks, bool waits, uint64_t now_us)
+{
+    clocks->used_us = now_us;
+    clocks->is_asked = clocks->is_asked || (waits && clocks->state == REST_RESTING);
+}
+
+static void advance(struct rest_clocks *clocks, const struct rest_facts *facts, uint64_t now_us)
+{
+    const bool is_new = !clocks->has_begun || clocks->state != facts->state;
+    if (is_new) {
+        clocks->has_begun = true;
+        clocks->state = facts->state;
+        clocks->state_us = now_us;
+    }
+    clocks->is_asked = clocks->is_asked && facts->state == REST_RESTING;
+    clocks->serving_us = since(clocks->serving_us, facts->serving > 0, now_us);
+    clocks->loading_us = since(clocks->loading_us, facts->serving == 0 && facts->loading > 0, now_us);
+    /* Time in which nobody could have used it, or nobody would know, is not idle time. */
+    if (is_new || !facts->is_watched || facts->is_changing || clocks->serving_us == now_us) {
+        clocks->used_us = now_us;
+    }
+}
+
+enum rest_state rest_step(struct rest_clocks *clocks, const struct rest_facts *facts, uint64_t now_us)
+{
+    advance(clocks, facts, now_us);
+    if (facts->state == REST_RESTING) {
+        /* Room that it has given up is another's, and a replica that is leaving would be in the way of its successor. */
+        const bool must_wait = facts->leaving > 0 || (facts->has_given_way && facts->serving + facts->loading > 0);
+        return (clocks->is_asked || !facts->may_rest) && !must_wait ? REST_WAKING : REST_RESTING;
+    }
+    if (facts->state == REST_WAKING && facts->serving > 0) {
+        return REST_AWAKE;
+    }
+    /* Clients that were told to come back must find a waking model awake, however short its idle time is. */
+    const uint64_t idle_us = facts->state == REST_WAKING ? facts->idle_us + REST_PATIENCE_US : facts->idle_us;
+    const bool is_idle = now_us - clocks->used_us >= idle_us && !is_starting(clocks, facts, now_us);
+    return facts->may_rest && is_idle ? REST_RESTING : facts->state;
+}
+
+bool rest_is_over(const struct rest_clocks *clocks, const struct rest_facts *facts, uint64_t now_us)
+{
+    return facts->state == REST_RESTING &&
+           (facts->is_finished || facts->serving == 0 || now_us - clocks->state_us >= REST_FINISH_MAX_US);
+}
+
+void rest_stand(const struct rest_clocks *clocks, const struct rest_facts *facts, uint64_t now_us,
+                struct place_standing *standing)
+{
+    standing->rests = facts->state == REST_RESTING;
+    standing->unused_us = facts->may_rest && facts->state != REST_WAKING ? now_us - clocks->used_us : 0;
+    standing->turn_us = facts->start_us + turn_us(facts);
+    standing->stays_us = facts->serving > 0 ? left_of(turn_us(facts), clocks->serving_us, now_us)
+                         : is_starting(clocks, facts, now_us)
+                             ? left_of(facts->start_us, clocks->loading_us, now_us) + turn_us(facts)
+                             : 0;
+}
+
+uint64_t rest_left_us(const struct rest_clocks *clocks, const struct rest_facts *facts,
+                      const struct place_outlook *outlook, uint64_t now_us)
+{
+    return clocks->loading_us != 0 ? left_of(facts->start_us, clocks->loading_us, now_us)
+           : outlook->wait_us > 0  ? outlook->wait_us + facts->start_us
+                                   : 0;
+}

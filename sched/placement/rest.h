@@ -1,0 +1,61 @@
+/* sched/placement/rest: when a model is scaled to zero, and when it is woken. Pure.
+ *
+ *   AWAKE ── unused for its idle time, or told to ──▶ RESTING ── a request ──▶ WAKING ── a replica serves ──▶ AWAKE
+ *
+ * Routers admit no request to a model that is not awake. A resting model keeps its replicas until the requests that were admitted
+ * before are over, so none fails. A model that has got its first replica keeps it for a *turn* of five start-up times against
+ * others of its priority (sched/placement/place): models that take turns in one memory spend five sixths of the time serving.
+ *
+ * The state is in the log. The clocks are a leader's own, and a new leader starts them again: that only ever puts off a rest. */
+#ifndef SHOAL_SCHED_PLACEMENT_REST_H
+#define SHOAL_SCHED_PLACEMENT_REST_H
+
+#include "sched/placement/place.h"
+
+enum {
+    REST_TURN_STARTS = 5,
+    REST_TURN_MIN_US = 2000000,     /* routers have found a new replica by then */
+    REST_FINISH_MAX_US = 300000000, /* for a resting model's last requests */
+    REST_PATIENCE_US = 600000000    /* with a start that gets nowhere */
+};
+
+enum rest_state { REST_AWAKE, REST_RESTING, REST_WAKING };
+
+/* One model, as it is now. */
+struct rest_facts {
+    enum rest_state state;
+    bool may_rest;    /* its range begins at 0 */
+    bool is_changing; /* to a new version */
+    bool has_given_way;
+    bool is_watched;  /* routers report: without requests it is really unused */
+    bool is_finished; /* of a resting one: every router knows, and has no admitted request left */
+    uint64_t idle_us;
+    uint64_t start_us;                  /* from placing a replica until it serves; 0: not known */
+    uint32_t serving, loading, leaving; /* its replicas */
+};
+
+/* Zeroed at first. */
+struct rest_clocks {
+    bool has_begun;
+    bool is_asked; /* a request waits for it to be woken */
+    enum rest_state state;
+    uint64_t state_us, used_us;
+    uint64_t loading_us, serving_us; /* since when without a pause; 0: it does not */
+};
+
+/* It has a request now; `waits`: one that routers hold until it is awake. */
+void rest_used(struct rest_clocks *clocks, bool waits, uint64_t now_us);
+/* Advances the clocks, and returns the state that the model should have. */
+enum rest_state rest_step(struct rest_clocks *clocks, const struct rest_facts *facts, uint64_t now_us);
+
+/* After rest_step: */
+/* Whether it rests and its replicas can leave. */
+bool rest_is_over(const struct rest_clocks *clocks, const struct rest_facts *facts, uint64_t now_us);
+/* Fills in `rests`, and the times. */
+void rest_stand(const struct rest_clocks *clocks, const struct rest_facts *facts, uint64_t now_us,
+                struct place_standing *standing);
+/* Until a replica of a waking model serves, with placement's outlook for it. 0: not known. */
+uint64_t rest_left_us(const struct rest_clocks *clocks, const struct rest_facts *facts,
+                      const struct place_outlook *outlook, uint64_t now_us);
+
+#endif

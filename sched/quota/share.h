@@ -1,0 +1,45 @@
+/* sched/quota/share: a router's share of a limit per minute, or of answers under way at once.
+ *
+ * A share is a number of permits. Whoever uses one has it for a minute (or until its answer is over), then it is free
+ * again. Only free ones go from a router to another, by way of the leader (sched/quota/deal.h). So no permit is used twice within
+ * a minute, wherever it is, and all routers together never let through more than the limit in any minute.
+ *
+ *   free ──share_use──▶ used ──a minute later, or share_return──▶ free
+ *
+ * What is counted without having been asked for, such as the tokens of an answer, may exceed the share: then nothing is
+ * free until enough is forgotten. A minute is counted in slots of a second, so it lasts up to a second longer. Pure. */
+#ifndef SHOAL_SCHED_QUOTA_SHARE_H
+#define SHOAL_SCHED_QUOTA_SHARE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* As limit_kind in proto/messages.def. */
+enum limit_kind { LIMIT_REQUESTS, LIMIT_TOKENS, LIMIT_STREAMS, LIMIT_KINDS };
+
+enum {
+    SHARE_SLOT_US = 1000000,
+    SHARE_SLOTS = 61,
+    SHARE_MINUTE_US = SHARE_SLOTS * SHARE_SLOT_US, /* after this, a use is forgotten in any case */
+    SHARE_HOLDS_US = 5000000 /* by the router's clock, from the question on whose answer gave it */
+};
+
+struct share {
+    uint64_t held;               /* all permits */
+    uint64_t used;               /* of these, or more */
+    uint64_t slot;               /* of the newest use, in seconds */
+    uint64_t slots[SHARE_SLOTS]; /* what was used in each; nothing for answers under way */
+};
+
+/* Forgets what was used a minute ago. Before everything else. */
+void share_pass(struct share *share, uint64_t now_us);
+uint64_t share_free(const struct share *share);
+/* For a minute from `now_us` on; share_pass saw that time. */
+void share_use(struct share *share, uint64_t amount, uint64_t now_us);
+/* Until they are given back. */
+void share_take(struct share *share, uint64_t amount);
+void share_return(struct share *share, uint64_t amount);
+/* How long until so much of what is used is forgotten; UINT64_MAX: it never is, as there is less. */
+uint64_t share_until_us(const struct share *share, uint64_t amount, uint64_t now_us);
+
+#endif

@@ -1,0 +1,41 @@
+/* pace: see pace.h. */
+#include "sched/routing/pace.h"
+
+#include <math.h>
+
+#include "base/check.h"
+
+void pace_pass(struct pace *pace, bool somebody_waits, uint64_t now_us)
+{
+    pace->open_s += pace->somebody_waits ? (double)(now_us - pace->at_us) / 1e6 : 0;
+    pace->somebody_waits = somebody_waits;
+    pace->at_us = now_us;
+}
+
+void pace_freed(struct pace *pace, uint64_t now_us)
+{
+    if (!pace->somebody_waits) {
+        return;
+    }
+    pace_pass(pace, true, now_us);
+    pace->count = MIN_OF(pace->count + 1, (uint32_t)PACE_MEMORY);
+    pace->gap_s += (pace->open_s - pace->gap_s) / pace->count;
+    pace->open_s = 0;
+}
+
+double pace_wait_s(const struct pace *pace, uint64_t before)
+{
+    const uint64_t most = MAX_OF(pace->count + pace->taken, (uint64_t)PACE_LEAST);
+    const double gap_s =
+        pace->count < PACE_LEAST ? (pace->gap_s * pace->count + pace->open_s) / (double)most : pace->gap_s;
+    return gap_s * (double)(before + 1);
+}
+
+unsigned pace_again_s(struct pace *pace, double excess_s, uint64_t now_us)
+{
+    const double last_us = (double)now_us + 1e6 * PACE_AGAIN_S_MAX;
+    const double next_us = (double)pace->taken_us + 1e6 * pace_wait_s(pace, 0);
+    const double wanted_us = MIN_OF(MAX_OF((double)now_us + 1e6 * excess_s, next_us), last_us);
+    pace->taken_us = (uint64_t)wanted_us;
+    return (unsigned)MAX_OF(ceil((wanted_us - (double)now_us) / 1e6), 1.0);
+}

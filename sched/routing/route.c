@@ -1,0 +1,249 @@
+/* route: see route.h. A choice narrows the candidates down: who fits, who is of the best kind, whose score is within a
+ * tie of the lowest, who has room in its batch, who alone has the most of the prompt, whom the hash names. */
+#include "sched/routing/route.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+
+/* How much later, shorter prompts lengthen a wait: at most by this share for a stream that waits its turn, and by this
+ * multiple of their share for one that passes longer prompts itself. Both are fitted to traces
+ * (docs/internals/routing.md). */
+#define OVERTAKING_MAX     0.3
+#define OVERTAKING_SHORTER 6
+
+#define LOAD_BYTES_PER_S 1e8 /* of an adapter: read, verified and packed */
+
+/* A replica keeps a chat while it runs at most twice the streams of the alternative, and this many more. */
+enum { AFFINITY_STREAMS = 4 };
+
+static double token_s_of(const struct route_candidate *candidate)
+{
+    return candidate->last.cost.token_s > 0 ? candidate->last.cost.token_s : ROUTE_TOKEN_S_UNKNOWN;
+}
+
+static uint64_t uncached(const struct route_candidate *candidate, const struct route_need *need)
+{
+    const uint64_t cached = MIN_OF(candidate->cached_tokens, need->tokens);
+    const uint64_t others = MIN_OF(MAX_OF(candidate->others_tokens, cached), need->tokens);
+    const double share = candidate->last.pull_token_s / token_s_of(candidate); /* of a token's own time */
+    const uint64_t saved = share > 0 && share < 1 ? (uint64_t)((1 - share) * (double)(others - cached)) : 0;
+    return need->tokens - cached - saved;
+}
+
+/* What the stream takes from the fleet there. */
+static double expense(const struct route_candidate *candidate, const struct route_need *need)
+{
+    const double price = candidate->price > 0 ? candidate->price : 1;
+    return price * token_s_of(candidate) * (double)uncached(candidate, need);
+}
+
+void route_allow_for_others(struct route_candidate *candidates, size_t count)
+{
+    uint64_t all = 0, own = 0, least_cached = UINT64_MAX;
+    for (size_t i = 0; i < count; i++) {
+        all += MAX_OF(candidates[i].streams, candidates[i].own_streams);
+        own += candidates[i].own_streams;
+        least_cached = MIN_OF(least_cached, candidates[i].cached_tokens);
+    }
+    const double others = MIN_OF((double)(all - own) / (double)(own + 1), (double)ROUTE_OTHERS_MAX);
+    for (struct route_candidate *it = candidates; it < candidates + count; it++) {
+        const uint64_t since = it->queued_tokens - MIN_OF(it->last.queued_tokens, it->queued_tokens);
+        it->presumed_tokens = it->cached_tokens == least_cached ? (uint64_t)(others * (double)since) : 0;
+    }
+}
+
+static uint64_t queued_by_all(const struct route_candidate *candidate)
+{
+    return candidate->queued_tokens + candidate->presumed_tokens;
+}
+
+double route_score(const struct route_candidate *candidate, const struct route_need *need)
+{
+    const double wait_s = token_s_of(candidate) * (double)(queued_by_all(candidate) + uncached(candidate, need));
+    const double own_s = token_s_of(candidate) * (double)uncached(candidate, need);
+    const double dearer_s = 2 * (expense(candidate, need) - own_s);
+    return wait_s + 2 * own_s + candidate->load_s + MIN_OF(MAX_OF(dearer_s, -ROUTE_PRICE_S), ROUTE_PRICE_S);
+}
+
+void route_look_ahead(struct route_candidate *candidate, const struct route_load *load, uint64_t tokens)
+{
+    const uint64_t lacking = tokens - MIN_OF(candidate->cached_tokens, tokens);
+    candidate->longer_tokens = route_load_longer(load, lacking);
+    candidate->unseen_tokens = route_load_unseen(load);
+    candidate->overtaking = route_load_overtaking(load, lacking);
+}
+
+double route_predict(const struct route_candidate *candidate, const struct route_need *need)
+{
+    const struct route_report *last = &candidate->last;
+    const uint64_t own = uncached(candidate, need), cached = need->tokens - own;
+    const uint64_t step_tokens = MAX_OF(last->step_tokens, 1U);
+    const uint64_t queued = candidate->queued_tokens + candidate->unseen_tokens;
+    const uint64_t shorter = candidate->queued_tokens - MIN_OF(candidate->longer_tokens, candidate->queued_tokens) +
+                             candidate->unseen_tokens / 2;
+    /* It has half of each step, which the others fill, and waits for the one under way. */
+    const uint64_t shared = (2 * (shorter + own) + step_tokens - 1) / step_tokens * step_tokens + step_tokens / 2;
+    /* Either way, in its turn or as a shorter one: about as much comes meanwhile as is computed. */
+    const double in_turn = (double)queued * (1 + MIN_OF(candidate->overtaking, OVERTAKING_MAX));
+    const double as_shorter = (double)shared * (1 + OVERTAKING_SHORTER * candidate->overtaking) - (double)own;
+    const uint64_t before = (uint64_t)MIN_OF(in_turn, as_shorter);
+    const uint64_t steps = last->step_tokens > 0 ? (before + own + step_tokens - 1) / step_tokens : 1;
+    const double step_s = last->cost.base_s + token_s_of(candidate) * (double)last->decode_streams +
+                          last->cost.kv_token_s * (double)last->decode_kv_tokens;
+    const double read = (double)cost_kv_tokens(cached, own) +
+                        (double)last->queued_kv_tokens * (double)before / (double)MAX_OF(queued, 1U);
+    return (double)steps * step_s + token_s_of(candidate) * (double)(before + own) + last->cost.kv_token_s * read;
+}
+
+/* The smaller the more wanted: the stream's class, then a report that can be believed. ROUTE_NONE: it does not fit. */
+static size_t kind_of(const struct route_candidate *candidate, const struct route_need *need)
+{
+    const bool same_class = need->class_id == 0 || candidate->class_id == need->class_id;
+    return candidate->capacity_tokens < need->capacity_tokens ? ROUTE_NONE
+                                                              : (same_class ? 0U : 2U) + (candidate->stale ? 1U : 0U);
+}
+
+/* What the lowest one of is looked for: two of it may be as good as each other. */
+static double badness(const struct route_candidate *candidate, const struct route_need *need)
+{
+    if (candidate->stale) {
+        return 0;
+    }
+    if (need->first_s <= 0) {
+        return route_score(candidate, need);
+    }
+    /* Those who meet the time come before all others, by what they cost. */
+    const double first_s = route_predict(candidate, need);
+    return first_s <= need->first_s ? expense(candidate, need) + candidate->load_s - 1e9 : first_s;
+}
+
+/* What decides between equals: all that there is to do; if nothing is known of it, own streams, then what is cached. */
+static double work_s(const struct route_candidate *candidate, const struct route_need *need)
+{
+    const uint64_t own = uncached(candidate, need);
+    return candidate->stale ? (double)candidate->own_streams + (double)own / (double)(need->tokens + 1)
+                            : token_s_of(candidate) * (double)(queued_by_all(candidate) + own + candidate->streams);
+}
+
+static bool has_less_to_do(const struct route_candidate *a, const struct route_candidate *b,
+                           const struct route_need *need)
+{
+    const double work_a = work_s(a, need), work_b = work_s(b, need);
+    return work_a < work_b || (!(work_b < work_a) && need->seed == 0 && strcmp(a->name, b->name) < 0);
+}
+
+static bool is_tied(const struct route_candidate *candidate, const struct route_need *need, size_t kind, double lowest)
+{
+    return kind_of(candidate, need) == kind && badness(candidate, need) <= lowest + ROUTE_TIE_S;
+}
+
+/* In a full batch, a stream waits for another one to end. No score tells how long that takes. */
+static bool has_room(const struct route_candidate *candidate)
+{
+    return candidate->batch_streams == 0 || candidate->streams < candidate->batch_streams;
+}
+
+static bool lacks_adapter(const struct route_candidate *candidate)
+{
+    return candidate->lacks_adapter;
+}
+
+static bool lacks_prefix(const struct route_candidate *candidate)
+{
+    return candidate->cached_tokens < candidate->others_tokens;
+}
+
+static bool holders_are_enough(const struct route_candidate *candidates, size_t count,
+                               bool (*lacks)(const struct route_candidate *candidate))
+{
+    uint64_t fewest[2] = {UINT32_MAX, UINT32_MAX}; /* streams, of those with room that hold it, and that lack it */
+    for (const struct route_candidate *it = candidates; it < candidates + count; it++) {
+        fewest[lacks(it)] = has_room(it) ? MIN_OF(fewest[lacks(it)], it->streams) : fewest[lacks(it)];
+    }
+    return fewest[false] <= 2 * fewest[true] + AFFINITY_STREAMS;
+}
+
+void route_prefer_pins(struct route_candidate *candidates, size_t count)
+{
+    const bool are_enough = holders_are_enough(candidates, count, lacks_prefix);
+    for (size_t i = 0; are_enough && i < count; i++) {
+        candidates[i].others_tokens = 0;
+    }
+}
+
+void route_prefer_holders(struct route_candidate *candidates, size_t count, uint64_t adapter_bytes)
+{
+    const bool are_enough = holders_are_enough(candidates, count, lacks_adapter);
+    for (struct route_candidate *it = candidates; it < candidates + count; it++) {
+        it->load_s = it->lacks_adapter && are_enough ? 2 * ROUTE_TIE_S + (double)adapter_bytes / LOAD_BYTES_PER_S : 0;
+    }
+}
+
+/* Two of the equal ones by the hash; with seed 0 all of them take part. */
+struct draw {
+    size_t first, second;
+    uint64_t first_hash, second_hash;
+};
+
+static void draw(struct draw *drawn, const struct route_candidate *candidates, size_t i, const struct route_need *need)
+{
+    if (need->seed == 0) {
+        drawn->first = drawn->first == ROUTE_NONE || has_less_to_do(&candidates[i], &candidates[drawn->first], need)
+                           ? i
+                           : drawn->first;
+        return;
+    }
+    const uint64_t hash = hash_xx64(candidates[i].name, strlen(candidates[i].name), need->seed);
+    if (drawn->first == ROUTE_NONE || hash < drawn->first_hash) {
+        drawn->second = drawn->first;
+        drawn->second_hash = drawn->first_hash;
+        drawn->first = i;
+        drawn->first_hash = hash;
+    } else if (drawn->second == ROUTE_NONE || hash < drawn->second_hash) {
+        drawn->second = i;
+        drawn->second_hash = hash;
+    }
+}
+
+size_t route_pick(const struct route_candidate *candidates, size_t count, const struct route_need *need)
+{
+    size_t kind = ROUTE_NONE;
+    double lowest = 0;
+    for (size_t i = 0; i < count; i++) {
+        const size_t its_kind = kind_of(&candidates[i], need);
+        if (its_kind == ROUTE_NONE || its_kind > kind) {
+            continue;
+        }
+        const double its = badness(&candidates[i], need);
+        lowest = its_kind < kind ? its : MIN_OF(its, lowest);
+        kind = its_kind;
+    }
+    if (kind == ROUTE_NONE) {
+        return ROUTE_NONE;
+    }
+    struct draw drawn = {.first = ROUTE_NONE, .second = ROUTE_NONE};
+    bool one_has_room = false;
+    for (size_t i = 0; i < count; i++) {
+        one_has_room = one_has_room || (is_tied(&candidates[i], need, kind, lowest) && has_room(&candidates[i]));
+    }
+    size_t holder = ROUTE_NONE; /* the only one of the equal ones that has most_cached */
+    uint64_t most_cached = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (!is_tied(&candidates[i], need, kind, lowest) || (one_has_room && !has_room(&candidates[i]))) {
+            continue;
+        }
+        draw(&drawn, candidates, i, need);
+        if (candidates[i].cached_tokens >= most_cached) {
+            holder = candidates[i].cached_tokens > most_cached ? i : ROUTE_NONE;
+            most_cached = candidates[i].cached_tokens;
+        }
+    }
+    const bool takes_second =
+        drawn.second != ROUTE_NONE && has_less_to_do(&candidates[drawn.second], &candidates[drawn.first], need);
+    const size_t other = takes_second ? drawn.second : drawn.first;
+    return holder != ROUTE_NONE && candidates[holder].streams <= 2 * candidates[other].streams + AFFINITY_STREAMS
+               ? holder
+               : other;
+}

@@ -1,0 +1,112 @@
+/* route_load: see route_load.h. */
+#include "sched/routing/route_load.h"
+
+#include <string.h>
+
+#include "base/check.h"
+
+static uint32_t size_of(uint64_t tokens)
+{
+    return batch_size_of((uint32_t)MIN_OF(tokens, (uint64_t)UINT32_MAX));
+}
+
+static void forget_first(struct route_load *load, size_t count)
+{
+    load->sent_count -= count;
+    memmove(load->sent, load->sent + count, load->sent_count * sizeof(*load->sent));
+}
+
+void route_load_reported(struct route_load *load, const struct route_report *report)
+{
+    uint64_t known = load->report.queued_tokens;
+    size_t counted = 0;
+    while (counted < load->sent_count && load->sent[counted].submit < report->submits_end) {
+        known += load->sent[counted++].tokens;
+    }
+    if (counted > 0) {
+        memmove(load->company + 1, load->company, sizeof(load->company) - sizeof(*load->company));
+        load->company[0] = report->queued_tokens - MIN_OF(known, report->queued_tokens);
+    }
+    load->report = *report;
+    forget_first(load, counted);
+}
+
+void route_load_sent(struct route_load *load, uint64_t submit, uint64_t tokens)
+{
+    if (load->sent_count == ROUTE_SENT_MAX) {
+        load->sent[1].tokens += load->sent[0].tokens;
+        forget_first(load, 1);
+    }
+    load->sent[load->sent_count++] = (struct route_sent){.submit = submit, .tokens = tokens};
+    for (size_t i = 0; i < BATCH_SIZES; i++) {
+        load->mix[i] = load->mix[i] < 1 ? 0 : load->mix[i] * (1 - 1.0 / ROUTE_MIX_SUBMITS);
+    }
+    load->mix[size_of(tokens)] += (double)tokens;
+}
+
+void route_load_done(struct route_load *load, uint64_t submit, uint64_t tokens)
+{
+    size_t at = 0; /* the submit's own entry, or that of the later one that it was added to */
+    while (at < load->sent_count && load->sent[at].submit < submit) {
+        at++;
+    }
+    if (submit < load->report.submits_end || at == load->sent_count) {
+        return; /* the next report knows */
+    }
+    struct route_sent *sent = &load->sent[at];
+    sent->tokens -= MIN_OF(tokens, sent->tokens);
+    if (sent->tokens == 0) {
+        load->sent_count--;
+        memmove(sent, sent + 1, (load->sent_count - at) * sizeof(*sent));
+    }
+}
+
+uint64_t route_load_queued(const struct route_load *load)
+{
+    uint64_t sent = 0;
+    for (size_t i = 0; i < load->sent_count; i++) {
+        sent += load->sent[i].tokens;
+    }
+    return load->report.submits_end > 0 ? load->report.queued_tokens + sent : MAX_OF(load->report.queued_tokens, sent);
+}
+
+uint64_t route_load_longer(const struct route_load *load, uint64_t tokens)
+{
+    const uint32_t size = size_of(tokens);
+    uint64_t longer = 0;
+    for (uint32_t i = size + 1; i < BATCH_SIZES; i++) {
+        longer += load->report.queued_by_size[i];
+    }
+    for (size_t i = 0; i < load->sent_count; i++) {
+        const uint64_t its = load->sent[i].tokens;
+        longer += size_of(its) > size ? its : 0;
+    }
+    return MIN_OF(longer, route_load_queued(load));
+}
+
+double route_load_overtaking(const struct route_load *load, uint64_t tokens)
+{
+    const uint32_t size = size_of(tokens);
+    double shorter = 0, all = (double)tokens;
+    for (uint32_t i = 0; i < BATCH_SIZES; i++) {
+        shorter += i + 1 < size ? load->mix[i] : 0;
+        all += load->mix[i];
+    }
+    return shorter > 0 ? shorter / all : 0;
+}
+
+/* The median, so that a single burst does not count. About half of those tokens arrive first. More than a step's worth
+ * means long prompts, which let shorter ones pass. */
+uint64_t route_load_unseen(const struct route_load *load)
+{
+    _Static_assert(ROUTE_COMPANY_REPORTS == 3, "the median of three");
+    const uint64_t *last = load->company, low = MIN_OF(last[0], last[1]), high = MAX_OF(last[0], last[1]);
+    const uint64_t median = last[2] < low ? low : MIN_OF(last[2], high);
+    return MIN_OF(median / 2, load->report.step_tokens);
+}
+
+uint64_t route_load_streams(const struct route_load *load)
+{
+    return load->report.submits_end > 0 ? load->report.streams + load->sent_count
+                                        : MAX_OF(load->report.streams, load->sent_count);
+}

@@ -1,0 +1,63 @@
+/* sched/routing/route_load: how much a replica has to compute, as one router knows it.
+ *
+ * A report says it for everybody's streams, at the moment when the engine made it. What this router has sent since is
+ * missing there, and would be for 100 ms; so the router keeps its newest submits, and adds them until a report names a
+ * later one. Engines of release 44adf0e don't say which submits they have counted: then the router's own unfinished
+ * prompts are the least that there is. Bounded: of more than ROUTE_SENT_MAX submits the oldest count as one.
+ *
+ * For predictions it also keeps what the past says of streams that nobody has reported: how long this router's last
+ * prompts there were, and how much other routers sent at the same time as they. Pure. */
+#ifndef SHOAL_SCHED_ROUTING_ROUTE_LOAD_H
+#define SHOAL_SCHED_ROUTING_ROUTE_LOAD_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "sched/engine/batch.h"
+
+/* What an engine says of its work. */
+struct route_report {
+    uint64_t queued_tokens;               /* prompt tokens that it has yet to compute, those in its cache left out */
+    uint64_t queued_kv_tokens;            /* what attention will read for them, as sched/cost counts it */
+    uint32_t queued_by_size[BATCH_SIZES]; /* shorter prompts go first (sched/engine/batch); zeros: not told */
+    uint64_t streams;                     /* in the batch or waiting */
+    uint64_t decode_streams;              /* of them, in the batch */
+    uint64_t decode_kv_tokens;            /* what one step of these reads */
+    uint64_t step_tokens;                 /* prompt tokens that a step takes besides; 0: not told */
+    uint64_t submits_end;                 /* the first of the router's submits that is not counted above; 0: not told */
+    struct cost_model cost;
+    double pull_token_s; /* a token's time, if it is fetched from another replica; 0: not known */
+};
+
+enum { ROUTE_SENT_MAX = 64, ROUTE_MIX_SUBMITS = 32, ROUTE_COMPANY_REPORTS = 3 };
+
+struct route_load {
+    struct route_report report;
+    struct route_sent {
+        uint64_t submit; /* its number since the router attached, from 1 */
+        uint64_t tokens; /* to compute for it */
+    } sent[ROUTE_SENT_MAX];
+    size_t sent_count;
+    double mix[BATCH_SIZES]; /* tokens of about the last ROUTE_MIX_SUBMITS submits, by the size of their prompts */
+    uint64_t company[ROUTE_COMPANY_REPORTS]; /* in the last reports that counted some of them: what else was new */
+};
+
+void route_load_reported(struct route_load *load, const struct route_report *report);
+/* Submits go out in the order of their numbers. */
+void route_load_sent(struct route_load *load, uint64_t submit, uint64_t tokens);
+/* Its prompt is computed, or it has left. */
+void route_load_done(struct route_load *load, uint64_t submit, uint64_t tokens);
+/* Prompt tokens that are to be computed before those of a stream that is sent at this moment. */
+uint64_t route_load_queued(const struct route_load *load);
+/* Of these, those of prompts that lack more than `tokens`, which such a stream need not wait for. */
+uint64_t route_load_longer(const struct route_load *load, uint64_t tokens);
+/* Of the prompt tokens that will come later, the share in prompts that are two sizes shorter than such a stream's, or
+ * more: those go before it, and before its equals in the queue. 0 to 1. */
+double route_load_overtaking(const struct route_load *load, uint64_t tokens);
+/* Prompt tokens that other routers are likely to have sent since the report, and that go before this router's next. */
+uint64_t route_load_unseen(const struct route_load *load);
+/* Streams there, those under way included. */
+uint64_t route_load_streams(const struct route_load *load);
+
+#endif

@@ -1,0 +1,308 @@
+/* Batches on virtual time and a real folder: kills around a commit, idle capacity, expiry, revoked keys. */
+#include <stdlib.h>
+
+#include "base/file.h"
+#include "router/endpoints/router_batches.h"
+#include "router/shell/store.h"
+#include "tests/unit/router/lab_pair.h"
+
+#define FILE_ID "file-00000000000000000000000000000001"
+#define LINE(id)                                                                                                       \
+    "{\"custom_id\":\"" id                                                                                             \
+    "\",\"url\":\"/v1/completions\",\"body\":{\"model\":\"m\",\"prompt\":\"ab\",\"max_tokens\":1}}\n"
+
+enum { KEEP_S = 3 * BATCH_WINDOW_S };
+
+static struct lab *lab;
+static struct store_folder folder;
+static char path[64], batch_url[64];
+static uint64_t wall_s;
+
+static struct store_job *take_job(void)
+{
+    struct store_job *job = lab->jobs[0];
+    for (size_t i = 1; i < lab->jobs_count; i++) {
+        lab->jobs[i - 1] = lab->jobs[i];
+    }
+    lab->jobs_count--;
+    return job;
+}
+
+static void do_jobs(void)
+{
+    while (lab->jobs_count > 0) {
+        struct store_job *job = take_job();
+        store_folder_do(&folder, job);
+        lab_step(lab, &(struct router_event){.kind = ROUTER_STORED, .job = job});
+    }
+}
+
+static void tick(void)
+{
+    lab->now_us += 300000;
+    lab_contact(lab, 0);
+    lab_load(lab, 0, false);
+    lab_step(lab, &(struct router_event){.kind = ROUTER_TICK, .wall_s = wall_s});
+}
+
+static void pass(void)
+{
+    for (int i = 0; i < 6; i++) {
+        tick();
+        do_jobs();
+    }
+}
+
+static const char *ask(const char *method, const char *target, const char *body)
+{
+    const uint64_t request = lab_request(lab, method, target, "sk-2", body);
+    do_jobs();
+    return buf_text(&lab->clients[request].text);
+}
+
+static void begin(const char *lines)
+{
+    struct store_job job;
+    struct view_caller caller;
+    lab = lab_new(1);
+    lab->request_last = 32; /* the lab's first clients get the answers of lines */
+    wall_s = 1700000000;
+    lab->router->config.batches_bytes_max = lab->router->config.batch_line_bytes_max = 1 << 20;
+    lab->router->config.batches_keep_s = KEEP_S;
+    (void)snprintf(path, sizeof(path), "/tmp/shoal-batches-XXXXXX");
+    assert_non_null(mkdtemp(path));
+    store_folder_open(&folder, path, 1 << 20);
+    store_job_init(&job);
+    assert_true(view_caller(&lab->router->view, BYTES_LITERAL("sk-2"), wall_s, &caller));
+    batches_tenant_folder(caller.tenant, job.tenant);
+    (void)snprintf(job.id, sizeof(job.id), FILE_ID);
+    job.bytes = strlen(lines);
+    store_folder_do(&folder, &job); /* RESERVE */
+    const struct proto_kept_file file = {
+        .id = BYTES_LITERAL(FILE_ID), .bytes = job.bytes, .removed_s = wall_s + KEEP_S};
+    assert_int_equal(proto_encode(&job.record, PROTO_KEPT_FILE, &file, NULL), STATUS_OK);
+    buf_append_text(&job.data, lines);
+    job.op = STORE_WRITE;
+    store_folder_do(&folder, &job);
+    store_job_free(&job);
+    const char *batch =
+        ask("POST", "/v1/batches",
+            "{\"input_file_id\":\"" FILE_ID "\",\"endpoint\":\"/v1/completions\",\"completion_window\":\"24h\"}");
+    (void)snprintf(batch_url, sizeof(batch_url), "/v1/batches/%.38s", strstr(batch, OBJECT_BATCH));
+}
+
+static int end(void **state)
+{
+    (void)state;
+    lab_free(lab);
+    store_folder_close(&folder);
+    return file_remove_tree(path, NULL) != STATUS_OK;
+}
+
+static void expect(const char *part)
+{
+    const char *batch = ask("GET", batch_url, "");
+    if (strstr(batch, part) == NULL) {
+        fail_msg("%s lacks %s", batch, part);
+    }
+}
+
+static void answer_last(void)
+{
+    const uint64_t request = lab_last(lab, 0)->stream;
+    lab_tokens(lab, 0, request, 0, "x");
+    lab_finished(lab, 0, request, PROTO_FINISH_LENGTH, 0);
+}
+
+/* The next process has the same usage journal. */
+static void kill_router(void)
+{
+    struct router_config config = lab->router->config;
+    const uint64_t own_last = lab->router->own_last;
+    config.incarnation += 1000;
+    lab->jobs_count = 0;
+    router_free(lab->router);
+    store_folder_close(&folder);
+    store_folder_open(&folder, path, 1 << 20);
+    lab->router = router_new(&config);
+    lab->router->own_last = own_last;
+    lab_view(lab, 1, PROTO_REPLICA_READY);
+    lab_up(lab, 0);
+}
+
+static uint64_t requests_charged(void)
+{
+    uint64_t requests = 0;
+    for (size_t i = 0; i < BOOK_BATCHES; i++) {
+        for (size_t row = 0; row < lab->book->batches[i].rows_count; row++) {
+            requests += lab->book->batches[i].rows[row].requests;
+        }
+    }
+    return requests;
+}
+
+/* The commit of the only line's result is the next job. */
+static void begin_and_answer(void)
+{
+    begin(LINE("a"));
+    pass();
+    assert_int_equal(lab->engines[0].submits_count, 1);
+    answer_last();
+    assert_int_equal(lab->jobs_count, 1);
+    assert_int_equal(lab->jobs[0]->op, STORE_COMMIT);
+    assert_int_equal(requests_charged(), 0);
+}
+
+static void a_line_that_was_not_committed_runs_again_and_is_charged_once(void **state)
+{
+    (void)state;
+    begin_and_answer();
+    kill_router();
+    pass();
+    assert_int_equal(lab->engines[0].submits_count, 2);
+    answer_last();
+    pass();
+    expect("\"status\":\"completed\"");
+    assert_int_equal(requests_charged(), 1);
+}
+
+static void a_kill_between_commit_and_charge_loses_nothing(void **state)
+{
+    (void)state;
+    begin_and_answer();
+    store_folder_do(&folder, take_job());
+    kill_router();
+    pass();
+    expect("\"status\":\"completed\"");
+    assert_int_equal(lab->engines[0].submits_count, 1);
+    assert_int_equal(requests_charged(), 1);
+}
+
+static void a_kill_after_the_charge_does_not_repeat_it(void **state)
+{
+    (void)state;
+    begin_and_answer();
+    struct store_job *job = take_job();
+    store_folder_do(&folder, job);
+    lab_step(lab, &(struct router_event){.kind = ROUTER_STORED, .job = job});
+    kill_router();
+    pass();
+    expect("\"status\":\"completed\"");
+    assert_int_equal(requests_charged(), 1);
+}
+
+static void lines_wait_for_idle_capacity(void **state)
+{
+    (void)state;
+    begin(LINE("a") LINE("b"));
+    lab->engines[0].running = 8;
+    pass();
+    expect("\"status\":\"in_progress\"");
+    assert_int_equal(lab->engines[0].submits_count, 0);
+    lab->engines[0].running = 0;
+    pass();
+    assert_int_equal(lab->engines[0].submits_count, 2);
+}
+
+static void a_batch_expires_and_is_deleted_later(void **state)
+{
+    (void)state;
+    begin(LINE("a") LINE("b"));
+    pass();
+    answer_last();
+    wall_s += BATCH_WINDOW_S;
+    pass();
+    expect("\"status\":\"expired\"");
+    expect("\"completed\":1,\"failed\":1");
+    assert_int_equal(requests_charged(), 1);
+    wall_s += KEEP_S;
+    pass();
+    expect("No such batch");
+    assert_non_null(strstr(ask("GET", "/v1/files", ""), "\"data\":[]"));
+}
+
+static void a_revoked_key_runs_no_more_lines(void **state)
+{
+    (void)state;
+    begin(LINE("a"));
+    lab->revoked = true;
+    lab_view(lab, 1, PROTO_REPLICA_READY);
+    wall_s += 60;
+    pass();
+    lab->revoked = false;
+    lab_view(lab, 1, PROTO_REPLICA_READY);
+    expect("\"completed\":0,\"failed\":1");
+    assert_int_equal(lab->engines[0].submits_count, 0);
+}
+
+/* The router and the node have that label, or none. */
+static void confine(const char *within, const char *label)
+{
+    struct proto_view view = *router_view(lab->router);
+    struct proto_view_tenant tenants[] = {view.tenants[0], view.tenants[1]};
+    struct proto_name name = {bytes_of_text(label)};
+    struct proto_view_node node = {.name = BYTES_LITERAL("n"), .labels = &name, .labels_count = name.name.length > 0};
+    lab->router->config.labels = (struct labels){0};
+    assert_true(labels_set(&lab->router->config.labels, name.name));
+    tenants[1].within = bytes_of_text(within);
+    view.tenants = tenants;
+    view.nodes = &node;
+    view.nodes_count = 1;
+    lab_offer_view(lab, view);
+}
+
+static void a_router_outside_gives_up_a_batch_and_does_not_claim_it_again(void **state)
+{
+    (void)state;
+    begin(LINE("a"));
+    pass();
+    confine("region=eu", "region=us");
+    pass();
+    assert_int_equal(lab->engines[0].cancels, 1);
+    while (lab->jobs_count == 0) {
+        tick();
+    }
+    store_folder_do(&folder, lab->jobs[0]);
+    assert_true(lab->jobs[0]->op == STORE_POLL && list_empty(&lab->jobs[0]->found));
+    confine("region=eu", "region=eu");
+    pass();
+    assert_int_equal(lab->engines[0].submits_count, 2);
+    answer_last();
+    pass();
+    expect("\"status\":\"completed\"");
+}
+
+/* As on a router whose view is older than the rule. */
+static void a_batch_keeps_the_rule_that_it_was_created_under(void **state)
+{
+    (void)state;
+    begin(LINE("a"));
+    char url[96];
+    (void)snprintf(url, sizeof(url), "%s/cancel", batch_url);
+    (void)ask("POST", url, "");
+    confine("region=eu", "region=eu");
+    (void)ask("POST", "/v1/batches",
+              "{\"input_file_id\":\"" FILE_ID "\",\"endpoint\":\"/v1/completions\",\"completion_window\":\"24h\"}");
+    confine("", "");
+    pass();
+    pass();
+    assert_int_equal(lab->engines[0].submits_count, 0);
+    confine("", "region=eu");
+    pass();
+    assert_int_equal(lab->engines[0].submits_count, 1);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(a_line_that_was_not_committed_runs_again_and_is_charged_once, end),
+        cmocka_unit_test_teardown(a_kill_between_commit_and_charge_loses_nothing, end),
+        cmocka_unit_test_teardown(a_kill_after_the_charge_does_not_repeat_it, end),
+        cmocka_unit_test_teardown(lines_wait_for_idle_capacity, end),
+        cmocka_unit_test_teardown(a_batch_expires_and_is_deleted_later, end),
+        cmocka_unit_test_teardown(a_revoked_key_runs_no_more_lines, end),
+        cmocka_unit_test_teardown(a_router_outside_gives_up_a_batch_and_does_not_claim_it_again, end),
+        cmocka_unit_test_teardown(a_batch_keeps_the_rule_that_it_was_created_under, end),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
