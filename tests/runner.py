@@ -337,7 +337,7 @@ def run_parts(chosen: Sequence[tuple[str, Part, Shard]], results: Results, secon
 
 def unit_tests_of(path: Path) -> list[str]:
     """The names of the unit tests that mirror a file or folder; of the nearest folder above it, if none do."""
-    mirror = ROOT / (path if path.parts[0] == "tests" else "tests/unit" / path)
+    mirror = ROOT / (path if path.parts[0] == "tests" else Path("tests/unit", str(path).removeprefix("lib/")))
     own = mirror if mirror.name.startswith("test_") else mirror.with_name(f"test_{mirror.stem}.c")
     folder = next(place for place in (mirror, *mirror.parents) if place.is_dir())
     if folder == ROOT / "tests/unit" and mirror != folder:

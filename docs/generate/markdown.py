@@ -9,7 +9,8 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-ROOMS = ("base", "cli", "coordinator", "grammar", "hub", "model", "net", "proto", "router", "sched", "text", "worker")
+ROOMS = ("lib/base", "cli", "coordinator", "lib/grammar", "lib/hub", "lib/model", "lib/net", "proto", "router", "sched", "lib/text",
+         "worker")
 
 
 def output(*command: str | Path) -> str:

@@ -70,7 +70,7 @@ def found_in(room: str, source: str) -> dict[str, Metric]:
 def metrics() -> dict[str, Metric]:
     found: dict[str, Metric] = {}
     for path, source in sources().items():
-        room = path.split("/")[0]
+        room = path.removeprefix("lib/").split("/")[0]
         if room in SECTIONS and path.endswith(".c"):
             found |= found_in(room, source)
     return found

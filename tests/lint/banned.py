@@ -167,7 +167,7 @@ def findings(root):
         if text is None or path == "LICENSE":
             continue
         lines = text.split("\n")
-        for line, rule, sentence in check_file(path, text):
+        for line, rule, sentence in check_file(tree.as_included(path), text):
             if not tree.is_allowed(lines, line, rule, rule in WHOLE_FILE_RULES):
                 found.append((path, line, rule, sentence))
     return found

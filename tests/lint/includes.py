@@ -191,7 +191,7 @@ def check_tables(rooms, layers):
 
 def check_own(root, path, included):
     """A sentence about a quoted include, or None."""
-    if not os.path.isfile(os.path.join(root, included)):
+    if not any(os.path.isfile(os.path.join(root, folder, included)) for folder in ("", "lib")):
         return "include-path", f'"{included}" is no file from the root (write "room/file.h")'
     room, target = room_of(path), room_of(included)
     if path.startswith(ANYTHING):
@@ -234,7 +234,8 @@ def findings(root):
         for match in INCLUDE.finditer(text):
             line = text.count("\n", 0, match.start()) + 1
             quoted = match.group(1) == '"'
-            bad = check_own(root, path, match.group(2)) if quoted else check_foreign(path, match.group(2))
+            name = tree.as_included(path)
+            bad = check_own(root, name, match.group(2)) if quoted else check_foreign(name, match.group(2))
             if bad and not tree.is_allowed(lines, line, bad[0]):
                 found.append((path, line, *bad))
     return found + check_sizes(tree.listed(root))

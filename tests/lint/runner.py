@@ -164,7 +164,7 @@ class Choosing(unittest.TestCase):
         def chosen(*paths):
             return runner.parse_paths([str(runner.ROOT / path) for path in paths])
 
-        self.assertEqual(chosen("base/json/json.c", "tests/e2e/test_keys.py"), (["unit.base.json"], ["tests/e2e/test_keys.py"]))
+        self.assertEqual(chosen("lib/base/json/json.c", "tests/e2e/test_keys.py"), (["unit.base.json"], ["tests/e2e/test_keys.py"]))
         self.assertIn("unit.cli.table", chosen("cli/common")[0])
         self.assertNotIn("unit.cli.ports", chosen("cli/common")[0])
         self.assertIn("unit.cli.ports", chosen("cli")[0])

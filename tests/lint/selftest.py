@@ -17,7 +17,7 @@ HOST = "py" + "pi.org"
 # (rule, path, text, other files that must exist)
 BAD = [
     ("include-path", "base/a.c", OPENING + '#include "a.h"\n', ["base/a.h"]),
-    ("include-room", "base/a.c", OPENING + '#include "net/loop.h"\n', ["net/loop.h"]),
+    ("include-room", "lib/base/a.c", OPENING + '#include "net/loop.h"\n', ["lib/net/loop.h"]),
     ("include-room", "sched/a.c", OPENING + '#include "proto/proto.h"\n', ["proto/proto.h"]),
     ("include-room", "router/a.c", OPENING + '  #  include "net/loop.h"\n', ["net/loop.h"]),
     ("include-room", "router/shell/a.c", OPENING + '#include "worker/engine/engine.h"\n', ["worker/engine/engine.h"]),
@@ -53,7 +53,7 @@ BAD = [
     ("core-clock", "router/a.c", OPENING + "long f(void)\n{\n    return time(NULL);\n}\n", []),
     *[("core-clock", folder + "/a.c", OPENING + "long f(void)\n{\n    return time(NULL);\n}\n", [])
       for folder in ("coordinator/state", "coordinator/control", "coordinator/accounting", "router/any/depth",
-                     "text/chat", *("router/" + layer for layer in includes.LAYERS["router"]))],
+                     "lib/text/chat", *("router/" + layer for layer in includes.LAYERS["router"]))],
     ("core-socket", "coordinator/a.c", OPENING + "int f(void)\n{\n    return socket(1, 2, 3);\n}\n", []),
     ("core-thread", "worker/agent/a.c", OPENING + "void f(void)\n{\n    pthread_create(&a, 0, b, c);\n}\n", []),
     ("core-header", "sched/a.c", OPENING + "#include <pthread.h>\n", []),
@@ -120,7 +120,7 @@ def write(root, path, text):
 
 
 def header(path):
-    guard = "SHOAL_" + re.sub(r"[^A-Z0-9]", "_", path.upper())
+    guard = "SHOAL_" + re.sub(r"[^A-Z0-9]", "_", path.removeprefix("lib/").upper())
     return f"{OPENING}#ifndef {guard}\n#define {guard}\n#endif\n"
 
 

@@ -36,6 +36,11 @@ def read(root, path):
     return data.decode("utf-8", "replace")
 
 
+def as_included(path: str) -> str:
+    """lib/ is on the include path, so rules and header guards name its rooms without it."""
+    return path.removeprefix("lib/")
+
+
 def is_c(path):
     return path.endswith((".c", ".h", ".cu", ".cuh"))
 

@@ -1,4 +1,4 @@
-"""Writes grammar/syntax/script_table.c from the Unicode Character Database: script_ranges.py FOLDER > grammar/syntax/script_table.c
+"""Writes lib/grammar/syntax/script_table.c from the Unicode Character Database: script_ranges.py FOLDER > lib/grammar/syntax/script_table.c
 
 FOLDER has Scripts.txt, ScriptExtensions.txt and PropertyValueAliases.txt (Debian's package unicode-data puts them into
 /usr/share/unicode). Take the version that the build's utf8proc has. Then format the file.

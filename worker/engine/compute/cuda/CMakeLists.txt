@@ -40,7 +40,8 @@ function(cuda_module target folder)
                 ${CMAKE_C_COMPILER_LAUNCHER} ${SHOAL_NVCC} -std=c++17 -O3 --fmad=false --ftz=true -Xptxas=-v
                 "-gencode=arch=compute_80,code=[sm_${codes},compute_80]"
                 -Xcompiler=-fPIC,-fvisibility=hidden,-fno-exceptions,-fno-threadsafe-statics,-fno-strict-aliasing
-                -I${CMAKE_SOURCE_DIR} -MD -MF ${object}.d -c ${CMAKE_CURRENT_SOURCE_DIR}/kernels_${name}.cu -o ${object}
+                -I${CMAKE_SOURCE_DIR} -I${CMAKE_SOURCE_DIR}/lib
+                -MD -MF ${object}.d -c ${CMAKE_CURRENT_SOURCE_DIR}/kernels_${name}.cu -o ${object}
             DEPENDS kernels_${name}.cu DEPFILE ${object}.d COMMENT "Building CUDA object kernels_${name}.o for sm_${codes}" VERBATIM)
         list(APPEND kernels ${object})
     endforeach()
