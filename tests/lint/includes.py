@@ -67,6 +67,7 @@ LAYERS = {
     "net": ". bus tls link http".split(),
     "model": ". vocabulary formats".split(),
     "grammar": "automaton syntax schema".split(),
+    "proto": ". tool".split(),
     "sched": ". release quota engine routing placement".split(),
     "worker/engine/compute": "types . cpu encoder decoder cuda".split(),
     "cli": "common client local chat bench capacity run optimise tenants models cluster inspect preflight manifest up".split(),
