@@ -127,7 +127,7 @@ static void write_live(const char *side, const uint32_t *counts, size_t count, s
         if (i == 0) {
             buf_printf(out, ", \"%s\": {\"requests\": %u", side, counts[0]);
         } else {
-            buf_printf(out, ", \"%s\": %u", gate_signal_name((enum gate_signal)(i - 1)), counts[i]);
+            buf_printf(out, ", \"%s\": %u", quality_signal_name((enum quality_signal)(i - 1)), counts[i]);
         }
     }
     buf_append_text(out, count > 0 ? "}" : "");

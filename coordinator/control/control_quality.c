@@ -64,12 +64,13 @@ static bool judge(struct control *control, const struct fsm *fsm, const struct p
     const uint64_t day_ago_us = now_us - MIN_OF(now_us, (uint64_t)DAY_S * 1000000);
     /* On trial, most of the model's answers are still its old version's. */
     signals_restart(&control->signals, model->name, alias, model->version, model->on_trial ? UINT64_MAX : day_ago_us);
-    const struct gate_finding finding = gate_judge(signals_test(&control->signals, model->name, alias, model->version));
-    if (finding.result != GATE_WORSE || !may_be_demoted(fsm, model, alias)) {
+    const struct sequential_finding finding =
+        sequential_judge(signals_test(&control->signals, model->name, alias, model->version));
+    if (finding.result != SEQUENTIAL_WORSE || !may_be_demoted(fsm, model, alias)) {
         return false;
     }
     char counts[160];
-    gate_describe(&finding, counts, sizeof(counts));
+    sequential_describe(&finding, counts, sizeof(counts));
     (void)format_into(commands->demotion, sizeof(commands->demotion), "worse than the other models of %.*s in %s",
                       (int)alias.length, (const char *)alias.data, counts);
     return propose(model,

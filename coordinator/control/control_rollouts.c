@@ -67,7 +67,7 @@ static const struct control_rollout *report_of(const struct judge *judge, const 
 
 static void fail(struct judge *judge, const char *signal)
 {
-    judge->look.verdict = GATE_WORSE;
+    judge->look.verdict = SEQUENTIAL_WORSE;
     SAY(judge->result.signal, "%s", signal);
 }
 
@@ -178,7 +178,7 @@ static void judge_loading(struct judge *judge, const struct census *census)
         fail(judge, "loading");
         SAY(judge->result.detail, "no room beside the old version: %.360s", census->unready->reason);
     } else if (census->ready > 0 && control_routers_know(judge->control, judge->model, judge->now_us)) {
-        judge->look.verdict = GATE_GOOD;
+        judge->look.verdict = SEQUENTIAL_GOOD;
         SAY(judge->result.detail, "the first new replica is ready");
     }
 }
@@ -197,7 +197,7 @@ static void judge_adapter(struct judge *judge, const struct rollout_step *step)
         SAY(judge->waits_for, "%u of the %u nodes that run its base have the new files", reach.nodes_ready,
             reach.nodes);
     } else if (is_first && step->outcome == ROLLOUT_RUNNING && judge->look.has_replicas) {
-        judge->look.verdict = GATE_GOOD;
+        judge->look.verdict = SEQUENTIAL_GOOD;
         SAY(judge->result.detail, "the nodes have the new files");
     }
 }
@@ -205,7 +205,7 @@ static void judge_adapter(struct judge *judge, const struct rollout_step *step)
 static void judge_all(struct judge *judge, const struct census *census)
 {
     const bool is_done = !judge->model->on_trial && census->old_active == 0;
-    judge->look.verdict = is_done ? GATE_GOOD : GATE_UNDECIDED;
+    judge->look.verdict = is_done ? SEQUENTIAL_GOOD : SEQUENTIAL_UNDECIDED;
     if (is_done) {
         SAY(judge->result.detail, "the new version takes all requests");
     } else if (settings_are_of_adapter(judge->model)) {
@@ -298,7 +298,7 @@ static void judge_golden(struct judge *judge)
         fail(judge, "golden");
     } else {
         const double detectable = paired_detectable(paired_cases(&paired));
-        judge->look.verdict = GATE_GOOD;
+        judge->look.verdict = SEQUENTIAL_GOOD;
         if (detectable > 0) {
             SAY(judge->result.detail, "; the set detects a loss of %.0f points", 100 * detectable);
         } else {
@@ -314,11 +314,11 @@ static uint32_t clamped(uint64_t count)
     return (uint32_t)MIN_OF(count, (uint64_t)UINT32_MAX);
 }
 
-static const struct gate_test *take_live(struct judge *judge)
+static const struct sequential_test *take_live(struct judge *judge)
 {
-    const struct gate_test *test =
+    const struct sequential_test *test =
         signals_test(&judge->control->signals, judge->model->name, (struct bytes){0}, judge->rollout->trial);
-    for (enum gate_side side = 0; side < SIDE_COUNT; side++) {
+    for (enum sequential_side side = 0; side < SIDE_COUNT; side++) {
         judge->result.live[side][0] = clamped(test->requests[side]);
         for (size_t signal = 0; signal < SIGNAL_COUNT; signal++) {
             judge->result.live[side][1 + signal] = clamped(test->events[signal][side]);
@@ -327,14 +327,14 @@ static const struct gate_test *take_live(struct judge *judge)
     return test;
 }
 
-static bool fails_on(struct judge *judge, const struct gate_test *test)
+static bool fails_on(struct judge *judge, const struct sequential_test *test)
 {
-    const struct gate_finding finding = gate_judge(test);
-    if (finding.result == GATE_WORSE) {
-        fail(judge, gate_signal_name(finding.signal));
-        gate_describe(&finding, judge->result.detail, sizeof(judge->result.detail));
+    const struct sequential_finding finding = sequential_judge(test);
+    if (finding.result == SEQUENTIAL_WORSE) {
+        fail(judge, quality_signal_name(finding.signal));
+        sequential_describe(&finding, judge->result.detail, sizeof(judge->result.detail));
     }
-    return finding.result == GATE_WORSE;
+    return finding.result == SEQUENTIAL_WORSE;
 }
 
 static void judge_scores(struct judge *judge)
@@ -344,7 +344,7 @@ static void judge_scores(struct judge *judge)
     uint32_t limit = 0;
     SAY(judge->result.detail, "; equal first choice at %" PRIu64 " of %" PRIu64 " tokens (%.1f %%), gap %.3f",
         counts->agreed, counts->tokens, 100 * top1, gap);
-    if (judge->look.verdict != GATE_GOOD) {
+    if (judge->look.verdict != SEQUENTIAL_GOOD) {
         return;
     }
     if (rollout_read_share(bytes_of_text(judge->rollout->min_top1), &limit) == NULL && top1 * 1000 < limit) {
@@ -371,7 +371,7 @@ static void judge_shadow(struct judge *judge, uint32_t share)
             sum->gap += said->counts.gap;
         }
     }
-    const struct gate_test *test = take_live(judge);
+    const struct sequential_test *test = take_live(judge);
     sum->shadows = MIN_OF(sum->shadows, test->requests[SIDE_CANDIDATE]); /* scores and signals arrive apart */
     if (fails_on(judge, test)) {
         return;
@@ -381,7 +381,7 @@ static void judge_shadow(struct judge *judge, uint32_t share)
         SAY(judge->result.detail, ", %" PRIu64 " failed", test->events[SIGNAL_ERROR][SIDE_CANDIDATE]);
     }
     if (sum->shadows >= wanted) {
-        judge->look.verdict = GATE_GOOD;
+        judge->look.verdict = SEQUENTIAL_GOOD;
     } else {
         lack_requests(judge, sum->shadows * ROLLOUT_SHARE_ALL / share,
                       (wanted - sum->shadows) * ROLLOUT_SHARE_ALL / share, UINT64_MAX);
@@ -391,9 +391,9 @@ static void judge_shadow(struct judge *judge, uint32_t share)
     } else if (sum->shadows > 0) {
         SAY(judge->result.detail, "; answered unseen, since tokens could not be compared");
     }
-    if (judge->look.verdict == GATE_GOOD && sum->tokens == 0 &&
+    if (judge->look.verdict == SEQUENTIAL_GOOD && sum->tokens == 0 &&
         (rollout->min_top1[0] != '\0' || rollout->max_gap[0] != '\0')) {
-        judge->look.verdict = GATE_UNDECIDED;
+        judge->look.verdict = SEQUENTIAL_UNDECIDED;
         judge->is_held = true;
         SAY(judge->waits_for, "min_top1 and max_gap need equal vocabularies and engines that score prompts: "
                               "`shoal deploy promote --step` goes on without them");
@@ -402,21 +402,22 @@ static void judge_shadow(struct judge *judge, uint32_t share)
 
 static uint32_t ppm_of(uint32_t share)
 {
-    return share * (GATE_SHARE_ALL / ROLLOUT_SHARE_ALL);
+    return share * (SEQUENTIAL_SHARE_ALL / ROLLOUT_SHARE_ALL);
 }
 
 /* Evidence against the version adds up over the steps. Each step must show by itself that the version is good at its load. */
 static void judge_canary(struct judge *judge, uint32_t share)
 {
     const struct fsm_rollout *rollout = judge->rollout;
-    const struct gate_test *test = take_live(judge);
-    struct gate_test all = *test;
+    const struct sequential_test *test = take_live(judge);
+    struct sequential_test all = *test;
     for (size_t i = 0; i < rollout->state.at; i++) {
-        for (enum gate_side side = 0; rollout->state.steps[i].phase == ROLLOUT_CANARY && side < SIDE_COUNT; side++) {
+        for (enum sequential_side side = 0; rollout->state.steps[i].phase == ROLLOUT_CANARY && side < SIDE_COUNT;
+             side++) {
             const uint32_t *counts = rollout->results[i].live[side];
-            gate_count_requests(&all, side, counts[0]);
-            for (enum gate_signal signal = 0; signal < SIGNAL_COUNT; signal++) {
-                gate_count_events(&all, side, ppm_of(rollout->state.steps[i].share), signal, counts[1 + signal]);
+            sequential_count_requests(&all, side, counts[0]);
+            for (enum quality_signal signal = 0; signal < SIGNAL_COUNT; signal++) {
+                sequential_count_events(&all, side, ppm_of(rollout->state.steps[i].share), signal, counts[1 + signal]);
             }
         }
     }
@@ -424,22 +425,22 @@ static void judge_canary(struct judge *judge, uint32_t share)
         return;
     }
     const uint64_t ends_s = rollout->began_s[rollout->state.at] + rollout->step_s;
-    const struct gate_finding finding = gate_judge(test);
-    if (finding.result != GATE_GOOD && finding.events[SIDE_CANDIDATE] > 0) {
-        gate_describe(&finding, judge->result.detail, sizeof(judge->result.detail));
+    const struct sequential_finding finding = sequential_judge(test);
+    if (finding.result != SEQUENTIAL_GOOD && finding.events[SIDE_CANDIDATE] > 0) {
+        sequential_describe(&finding, judge->result.detail, sizeof(judge->result.detail));
     } else {
         SAY(judge->result.detail,
             "%" PRIu64 " requests on the new version, %" PRIu64 " on the old one; no signal is worse",
             test->requests[SIDE_CANDIDATE], test->requests[SIDE_OTHERS]);
     }
-    if (finding.result != GATE_GOOD) {
+    if (finding.result != SEQUENTIAL_GOOD) {
         lack_requests(judge, test->requests[SIDE_CANDIDATE] + test->requests[SIDE_OTHERS],
-                      MAX_OF(gate_missing(test, ppm_of(share)), (uint64_t)1),
-                      gate_missing(&(struct gate_test){0}, ppm_of(share)));
+                      MAX_OF(sequential_missing(test, ppm_of(share)), (uint64_t)1),
+                      sequential_missing(&(struct sequential_test){0}, ppm_of(share)));
     } else if (judge->control->time_s < ends_s) {
         SAY(judge->waits_for, "%" PRIu64 " s of the step's time are left", ends_s - judge->control->time_s);
     } else {
-        judge->look.verdict = GATE_GOOD;
+        judge->look.verdict = SEQUENTIAL_GOOD;
     }
 }
 

@@ -25,7 +25,7 @@ struct sender {
 struct comparison {
     struct heard head;
     uint64_t serial, begun_us;
-    struct gate_test test;
+    struct sequential_test test;
 };
 
 void signals_free(struct signals *signals)
@@ -90,14 +90,14 @@ static void take_row(struct signals *signals, const struct proto_signals_row *ro
         comparison->serial = ++signals->begun;
         comparison->begun_us = now_us;
     }
-    const enum gate_side side = row->is_candidate ? SIDE_CANDIDATE : SIDE_OTHERS;
+    const enum sequential_side side = row->is_candidate ? SIDE_CANDIDATE : SIDE_OTHERS;
     if (row->signals != 1U << SIGNAL_FEEDBACK) { /* that comes after its request was counted */
-        gate_count_requests(&comparison->test, side, count_once(signals, comparison, row, SIGNAL_COUNT));
+        sequential_count_requests(&comparison->test, side, count_once(signals, comparison, row, SIGNAL_COUNT));
     }
-    for (enum gate_signal signal = 0; signal < SIGNAL_COUNT; signal++) {
+    for (enum quality_signal signal = 0; signal < SIGNAL_COUNT; signal++) {
         if ((row->signals >> signal & 1) != 0) {
-            gate_count_events(&comparison->test, side, (uint32_t)row->share_ppm, signal,
-                              count_once(signals, comparison, row, signal));
+            sequential_count_events(&comparison->test, side, (uint32_t)row->share_ppm, signal,
+                                    count_once(signals, comparison, row, signal));
         }
     }
 }
@@ -114,10 +114,10 @@ void signals_take(struct signals *signals, const struct proto_signals_report *re
     sender->number = MAX_OF(sender->number, report->number);
 }
 
-const struct gate_test *signals_test(const struct signals *signals, struct bytes model, struct bytes alias,
-                                     uint64_t trial)
+const struct sequential_test *signals_test(const struct signals *signals, struct bytes model, struct bytes alias,
+                                           uint64_t trial)
 {
-    static const struct gate_test empty;
+    static const struct sequential_test empty;
     char name[FSM_NAME_MAX + 1];
     name_comparison(model, alias, trial, name);
     const struct comparison *comparison = fsm_table_find(&signals->comparisons, name);

@@ -32,8 +32,8 @@ void signals_free(struct signals *signals); /* and it is as at first */
 void signals_take(struct signals *signals, const struct proto_signals_report *report, uint64_t now_us);
 
 /* The test of a comparison, as signals_row names it; an empty one if nothing was reported. Valid until the next change. */
-const struct gate_test *signals_test(const struct signals *signals, struct bytes model, struct bytes alias,
-                                     uint64_t trial);
+const struct sequential_test *signals_test(const struct signals *signals, struct bytes model, struct bytes alias,
+                                           uint64_t trial);
 /* Starts that test again, if it began before `before_us`. */
 void signals_restart(struct signals *signals, struct bytes model, struct bytes alias, uint64_t trial,
                      uint64_t before_us);

@@ -286,7 +286,7 @@ void shadows_draw(struct router *router, struct request *request)
     phase->count++;
     request->watch = (struct request_watch){.ended = original_ended, .context = shadow};
     /* Each version gets it once, which is a canary of one half. */
-    request->signals.canary = (struct signals_canary){.trial = phase->trial, .share_ppm = GATE_SHARE_ALL / 2};
+    request->signals.canary = (struct signals_canary){.trial = phase->trial, .share_ppm = SEQUENTIAL_SHARE_ALL / 2};
     shadow->copy.canary = request->signals.canary;
     shadow->copy.canary.is_candidate = true;
     if (shadow->is_scored) {

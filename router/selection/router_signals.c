@@ -139,9 +139,9 @@ void signals_print(const struct router *router, struct buf *out)
     buf_append_text(out, "# HELP shoal_version_signals_total those requests that had a quality signal\n"
                          "# TYPE shoal_version_signals_total counter\n");
     for (size_t at = 0; (counts = next_of(&router->signals.versions, &at)) != NULL;) {
-        for (enum gate_signal signal = 0; counts->is_used && signal < SIGNAL_COUNT; signal++) {
+        for (enum quality_signal signal = 0; counts->is_used && signal < SIGNAL_COUNT; signal++) {
             print_head(out, "shoal_version_signals_total", counts);
-            buf_printf(out, ",signal=\"%s\"} %" PRIu64 "\n", gate_signal_name(signal), counts->events[signal]);
+            buf_printf(out, ",signal=\"%s\"} %" PRIu64 "\n", quality_signal_name(signal), counts->events[signal]);
         }
     }
 }
@@ -191,7 +191,7 @@ static uint16_t find_comparisons(const struct router *router, const struct proto
                 .model = part->model->name,
                 .alias = alias,
                 .trial = part->model->version,
-                .share_ppm = (part->weight * GATE_SHARE_ALL + parts.weights - 1) / parts.weights,
+                .share_ppm = (part->weight * SEQUENTIAL_SHARE_ALL + parts.weights - 1) / parts.weights,
                 .is_candidate = part->model == model};
         }
     }

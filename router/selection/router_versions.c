@@ -60,7 +60,7 @@ struct signals_canary versions_canary(const struct router *router, const char *m
         return (struct signals_canary){0};
     }
     return (struct signals_canary){.trial = now.rollout->trial,
-                                   .share_ppm = (uint32_t)now.rollout->canary_permille * (GATE_SHARE_ALL / 1000),
+                                   .share_ppm = (uint32_t)now.rollout->canary_permille * (SEQUENTIAL_SHARE_ALL / 1000),
                                    .is_candidate = version == now.new->version};
 }
 

@@ -218,13 +218,13 @@ enum rollout_event rollout_decide(const struct rollout *rollout, const struct ro
     if (rollout_is_back(rollout) || rollout_is_done(rollout)) {
         return ROLLOUT_STAY;
     }
-    if (look->verdict == GATE_WORSE) {
+    if (look->verdict == SEQUENTIAL_WORSE) {
         return ROLLOUT_FAIL;
     }
     if (is_cleared(step)) {
         return look->has_replicas && !rollout->is_paused ? ROLLOUT_ADVANCE : ROLLOUT_STAY;
     }
-    if (look->verdict == GATE_GOOD) {
+    if (look->verdict == SEQUENTIAL_GOOD) {
         return ROLLOUT_PASS;
     }
     return step->phase == ROLLOUT_GOLDEN && look->needs_runner ? ROLLOUT_ASSIGN : ROLLOUT_STAY;

@@ -103,9 +103,9 @@ const char *rollout_outcome_name(enum rollout_outcome outcome);
 /* ---- the leader ---- */
 
 struct rollout_look {
-    enum gate_result verdict; /* of the step in effect */
-    bool has_replicas;        /* rollout_replicas of the new version serve */
-    bool needs_runner;        /* no router runs the golden set, and one could */
+    enum sequential_result verdict; /* of the step in effect */
+    bool has_replicas;              /* rollout_replicas of the new version serve */
+    bool needs_runner;              /* no router runs the golden set, and one could */
 };
 enum rollout_event rollout_decide(const struct rollout *rollout, const struct rollout_look *look);
 /* Whether a step that has seen `seen` requests in `elapsed_s`, and lacks `missing` more, has too little traffic. */

@@ -1,4 +1,4 @@
-/* gate: see gate.h. */
+/* sequential_test: see sequential_test.h. */
 #include "sched/release/sequential_test.h"
 
 #include <inttypes.h>
@@ -7,13 +7,13 @@
 #include "base/check.h"
 #include "base/format.h"
 
-#define WORSE_ODDS (SIGNAL_COUNT / GATE_FALSE_ALARMS)
+#define WORSE_ODDS (SIGNAL_COUNT / SEQUENTIAL_FALSE_ALARMS)
 #define GOOD_ODDS  40.0 /* against either alternative below: a candidate that is so bad passes in at most 5 % of runs */
 #define RATE_BAD   0.01 /* the first alternative: the candidate has this rate, */
 #define RATE_GOOD  0.001 /* and not this one */
 
 /* The first is the other alternative that GOOD rules out; WORSE takes the mean over the rest. */
-static const double ratios[GATE_RATIOS] = {2, 1.5, 2.5, 4, 8};
+static const double ratios[SEQUENTIAL_RATIOS] = {2, 1.5, 2.5, 4, 8};
 
 static const struct {
     const char *name, *words;
@@ -33,39 +33,41 @@ static double log_ratio_per_event(double ratio, double share, double on_candidat
     return on_candidate * log(ratio) - log(share * ratio + 1 - share);
 }
 
-void gate_count_requests(struct gate_test *test, enum gate_side side, uint64_t count)
+void sequential_count_requests(struct sequential_test *test, enum sequential_side side, uint64_t count)
 {
     test->requests[side] += count;
 }
 
-void gate_count_events(struct gate_test *test, enum gate_side side, uint32_t share_ppm, enum gate_signal signal,
-                       uint64_t count)
+void sequential_count_events(struct sequential_test *test, enum sequential_side side, uint32_t share_ppm,
+                             enum quality_signal signal, uint64_t count)
 {
-    CHECK(share_ppm <= GATE_SHARE_ALL && signal < SIGNAL_COUNT);
+    CHECK(share_ppm <= SEQUENTIAL_SHARE_ALL && signal < SIGNAL_COUNT);
     test->events[signal][side] += count;
-    for (size_t i = 0; i < GATE_RATIOS; i++) {
+    for (size_t i = 0; i < SEQUENTIAL_RATIOS; i++) {
         test->log_ratios[signal][i] +=
-            (double)count * log_ratio_per_event(ratios[i], (double)share_ppm / GATE_SHARE_ALL, side == SIDE_CANDIDATE);
+            (double)count *
+            log_ratio_per_event(ratios[i], (double)share_ppm / SEQUENTIAL_SHARE_ALL, side == SIDE_CANDIDATE);
     }
 }
 
-static double odds_of_worse(const struct gate_test *test, size_t signal)
+static double odds_of_worse(const struct sequential_test *test, size_t signal)
 {
     double sum = 0;
-    for (size_t i = 1; i < GATE_RATIOS; i++) {
+    for (size_t i = 1; i < SEQUENTIAL_RATIOS; i++) {
         sum += exp(fmin(test->log_ratios[signal][i], 700)); /* stays finite */
     }
-    return sum / (GATE_RATIOS - 1);
+    return sum / (SEQUENTIAL_RATIOS - 1);
 }
 
 /* Requests that were shed on one side are in no count, and make the other side's events look too many for its share. */
-static bool holds_at_counted_share(const struct gate_test *test, size_t signal)
+static bool holds_at_counted_share(const struct sequential_test *test, size_t signal)
 {
     const double requests = (double)(test->requests[SIDE_OTHERS] + test->requests[SIDE_CANDIDATE]);
     const double share = (double)test->requests[SIDE_CANDIDATE] / fmax(requests, 1);
-    struct gate_test counted = {0};
-    for (enum gate_side side = 0; side < SIDE_COUNT; side++) {
-        gate_count_events(&counted, side, (uint32_t)(share * GATE_SHARE_ALL), SIGNAL_ERROR, test->events[signal][side]);
+    struct sequential_test counted = {0};
+    for (enum sequential_side side = 0; side < SIDE_COUNT; side++) {
+        sequential_count_events(&counted, side, (uint32_t)(share * SEQUENTIAL_SHARE_ALL), SIGNAL_ERROR,
+                                test->events[signal][side]);
     }
     return odds_of_worse(&counted, SIGNAL_ERROR) >= WORSE_ODDS / 10;
 }
@@ -76,26 +78,27 @@ static double log_odds_of_rare(double events, double requests)
 }
 
 /* How much log-odds each of the two ways to GOOD still lacks. */
-static double rare_lacks(const struct gate_test *test, size_t signal)
+static double rare_lacks(const struct sequential_test *test, size_t signal)
 {
     return log(GOOD_ODDS) -
            log_odds_of_rare((double)test->events[signal][SIDE_CANDIDATE], (double)test->requests[SIDE_CANDIDATE]);
 }
 
-static double equal_lacks(const struct gate_test *test, size_t signal)
+static double equal_lacks(const struct sequential_test *test, size_t signal)
 {
     return log(GOOD_ODDS) + test->log_ratios[signal][0];
 }
 
-static struct gate_finding finding_of(const struct gate_test *test, enum gate_result result, size_t signal)
+static struct sequential_finding finding_of(const struct sequential_test *test, enum sequential_result result,
+                                            size_t signal)
 {
-    return (struct gate_finding){.result = result,
-                                 .signal = (enum gate_signal)signal,
-                                 .events = {test->events[signal][0], test->events[signal][1]},
-                                 .requests = {test->requests[0], test->requests[1]}};
+    return (struct sequential_finding){.result = result,
+                                       .signal = (enum quality_signal)signal,
+                                       .events = {test->events[signal][0], test->events[signal][1]},
+                                       .requests = {test->requests[0], test->requests[1]}};
 }
 
-struct gate_finding gate_judge(const struct gate_test *test)
+struct sequential_finding sequential_judge(const struct sequential_test *test)
 {
     size_t worst = 0, furthest = 0;
     double odds_max = 0, lacks_max = 0;
@@ -109,9 +112,9 @@ struct gate_finding gate_judge(const struct gate_test *test)
         lacks_max = fmax(lacks_max, lacks);
     }
     if (odds_max > 0) {
-        return finding_of(test, GATE_WORSE, worst);
+        return finding_of(test, SEQUENTIAL_WORSE, worst);
     }
-    return finding_of(test, lacks_max > 0 ? GATE_UNDECIDED : GATE_GOOD, furthest);
+    return finding_of(test, lacks_max > 0 ? SEQUENTIAL_UNDECIDED : SEQUENTIAL_GOOD, furthest);
 }
 
 static double requests_until(double lacks, double gain_per_request)
@@ -119,10 +122,10 @@ static double requests_until(double lacks, double gain_per_request)
     return lacks <= 0 ? 0 : gain_per_request > 0 ? lacks / gain_per_request : INFINITY;
 }
 
-uint64_t gate_missing(const struct gate_test *test, uint32_t share_ppm)
+uint64_t sequential_missing(const struct sequential_test *test, uint32_t share_ppm)
 {
-    CHECK(share_ppm > 0 && share_ppm < GATE_SHARE_ALL);
-    const double share = (double)share_ppm / GATE_SHARE_ALL;
+    CHECK(share_ppm > 0 && share_ppm < SEQUENTIAL_SHARE_ALL);
+    const double share = (double)share_ppm / SEQUENTIAL_SHARE_ALL;
     const double requests = fmax((double)(test->requests[0] + test->requests[1]), 1);
     double missing = 0;
     for (size_t signal = 0; signal < SIGNAL_COUNT; signal++) {
@@ -135,18 +138,18 @@ uint64_t gate_missing(const struct gate_test *test, uint32_t share_ppm)
     return (uint64_t)ceil(fmin(missing, 1e18));
 }
 
-const char *gate_signal_name(enum gate_signal signal)
+const char *quality_signal_name(enum quality_signal signal)
 {
     CHECK(signal < SIGNAL_COUNT);
     return signals[signal].name;
 }
 
-static double percent_of(const struct gate_finding *finding, enum gate_side side)
+static double percent_of(const struct sequential_finding *finding, enum sequential_side side)
 {
     return 100 * (double)finding->events[side] / fmax((double)finding->requests[side], 1);
 }
 
-void gate_describe(const struct gate_finding *finding, char *out, size_t out_size)
+void sequential_describe(const struct sequential_finding *finding, char *out, size_t out_size)
 {
     CHECK(finding->signal < SIGNAL_COUNT);
     (void)format_into(out, out_size,

@@ -10,7 +10,7 @@
  * and the factors of different shares multiply. Among equals L is a martingale, so it ever reaches x with a chance of at most
  * 1/x, however often one looks (Ville, 1939).
  *
- *   WORSE   for some signal the mean of L over r = 1.5, 2.5, 4, 8 reaches SIGNAL_COUNT / GATE_FALSE_ALARMS; and a tenth
+ *   WORSE   for some signal the mean of L over r = 1.5, 2.5, 4, 8 reaches SIGNAL_COUNT / SEQUENTIAL_FALSE_ALARMS; and a tenth
  *           of that with the share of the requests that were counted in place of s, in case one side has shed some
  *   GOOD    for every signal L(2) ≤ 1/40, or the candidate's rate is shown to be under 1 %; 408 clean requests do that
  *
@@ -23,7 +23,7 @@
 #include <stdint.h>
 
 /* The numbers are part of the protocol and of the log. */
-enum gate_signal {
+enum quality_signal {
     SIGNAL_ERROR,
     SIGNAL_LENGTH,
     SIGNAL_LOOP,
@@ -34,37 +34,37 @@ enum gate_signal {
     SIGNAL_COUNT
 };
 
-enum gate_side { SIDE_OTHERS, SIDE_CANDIDATE, SIDE_COUNT };
-enum gate_result { GATE_UNDECIDED, GATE_GOOD, GATE_WORSE };
-enum { GATE_RATIOS = 5, GATE_SHARE_ALL = 1000000 /* shares are in parts per million */ };
+enum sequential_side { SIDE_OTHERS, SIDE_CANDIDATE, SIDE_COUNT };
+enum sequential_result { SEQUENTIAL_UNDECIDED, SEQUENTIAL_GOOD, SEQUENTIAL_WORSE };
+enum { SEQUENTIAL_RATIOS = 5, SEQUENTIAL_SHARE_ALL = 1000000 /* shares are in parts per million */ };
 
-#define GATE_FALSE_ALARMS 0.01 /* the chance that an equal candidate is ever found WORSE, over all signals */
+#define SEQUENTIAL_FALSE_ALARMS 0.01 /* the chance that an equal candidate is ever found WORSE, over all signals */
 
 /* Zeroed at first. */
-struct gate_test {
+struct sequential_test {
     uint64_t requests[SIDE_COUNT];
     uint64_t events[SIGNAL_COUNT][SIDE_COUNT];
-    double log_ratios[SIGNAL_COUNT][GATE_RATIOS]; /* log L(r) */
+    double log_ratios[SIGNAL_COUNT][SEQUENTIAL_RATIOS]; /* log L(r) */
 };
 
 /* What a result rests on. */
-struct gate_finding {
-    enum gate_result result;
-    enum gate_signal signal; /* WORSE: the one with the most evidence; UNDECIDED: the one furthest from GOOD */
+struct sequential_finding {
+    enum sequential_result result;
+    enum quality_signal signal; /* WORSE: the one with the most evidence; UNDECIDED: the one furthest from GOOD */
     uint64_t events[SIDE_COUNT], requests[SIDE_COUNT];
 };
 
-void gate_count_requests(struct gate_test *test, enum gate_side side, uint64_t count);
+void sequential_count_requests(struct sequential_test *test, enum sequential_side side, uint64_t count);
 /* Bad events of requests that had the chance `share_ppm` of going to the candidate. */
-void gate_count_events(struct gate_test *test, enum gate_side side, uint32_t share_ppm, enum gate_signal signal,
-                       uint64_t count);
+void sequential_count_events(struct sequential_test *test, enum sequential_side side, uint32_t share_ppm,
+                             enum quality_signal signal, uint64_t count);
 
-struct gate_finding gate_judge(const struct gate_test *test);
+struct sequential_finding sequential_judge(const struct sequential_test *test);
 /* About how many more requests, of both sides together, a result of GOOD needs at this share if the sides are equal. 0: none. */
-uint64_t gate_missing(const struct gate_test *test, uint32_t share_ppm);
+uint64_t sequential_missing(const struct sequential_test *test, uint32_t share_ppm);
 
-const char *gate_signal_name(enum gate_signal signal); /* as in metrics: "invalid_json" */
+const char *quality_signal_name(enum quality_signal signal); /* as in metrics: "invalid_json" */
 /* "empty answers: 14 of 52 (26.9 %), against 3 of 470 (0.6 %)" */
-void gate_describe(const struct gate_finding *finding, char *out, size_t out_size);
+void sequential_describe(const struct sequential_finding *finding, char *out, size_t out_size);
 
 #endif

@@ -14,7 +14,7 @@ void flaws_free(struct flaws *flaws)
     buf_free(&flaws->text);
 }
 
-static void find(struct flaws *flaws, enum gate_signal signal, bool is_there)
+static void find(struct flaws *flaws, enum quality_signal signal, bool is_there)
 {
     flaws->found |= (unsigned)is_there << signal;
 }

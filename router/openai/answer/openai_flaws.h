@@ -1,4 +1,4 @@
-/* router/openai/answer/openai_flaws: what is visibly wrong with an answer, as bits of enum gate_signal.
+/* router/openai/answer/openai_flaws: what is visibly wrong with an answer, as bits of enum quality_signal.
  *
  *   length        it was cut off by max_tokens or the context, and the client did not ask for that with ignore_eos
  *   loop          its text or its reasoning ends in a loop (text/chat/repetition)

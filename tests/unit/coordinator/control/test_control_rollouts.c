@@ -76,11 +76,11 @@ static void report_traffic(void)
 /* The signals of the copies that the routers have counted, and this leader has not heard of. */
 static void report_copies(void)
 {
-    const struct gate_test *test =
+    const struct sequential_test *test =
         signals_test(&cluster.control.signals, BYTES_LITERAL("m"), (struct bytes){0}, rollout()->trial);
     struct proto_signals_row row = {.model = BYTES_LITERAL("m"),
                                     .trial = rollout()->trial,
-                                    .share_ppm = GATE_SHARE_ALL / 2,
+                                    .share_ppm = SEQUENTIAL_SHARE_ALL / 2,
                                     .is_candidate = true,
                                     .count = 2 * play.counts.shadows - test->requests[SIDE_CANDIDATE]};
     const struct proto_signals_report report = {

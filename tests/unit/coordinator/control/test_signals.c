@@ -31,7 +31,7 @@ static void a_report_and_a_chat_count_once(void **state)
     row.signals = 1U << SIGNAL_FEEDBACK;
     tell(&signals, 1, 3, row);
     tell(&signals, 2, 3, row);
-    const struct gate_test *test = signals_test(&signals, row.model, none, 7);
+    const struct sequential_test *test = signals_test(&signals, row.model, none, 7);
     assert_int_equal(test->requests[SIDE_CANDIDATE], 11);
     assert_int_equal(test->events[SIGNAL_EMPTY][SIDE_CANDIDATE], 11);
     assert_int_equal(test->events[SIGNAL_LOOP][SIDE_CANDIDATE], 1);
@@ -53,9 +53,9 @@ static double false_alarms(unsigned runs, bool have_keys)
     rng_init(&rng, 1);
     for (uint64_t run = 1; run <= runs; run++) {
         struct proto_signals_row row = {.model = BYTES_LITERAL("m"), .trial = run, .share_ppm = 100000};
-        enum gate_result result = GATE_UNDECIDED;
+        enum sequential_result result = SEQUENTIAL_UNDECIDED;
         uint64_t clean[SIDE_COUNT] = {0};
-        for (unsigned second = 1; second <= 3600 && result == GATE_UNDECIDED; second++) {
+        for (unsigned second = 1; second <= 3600 && result == SEQUENTIAL_UNDECIDED; second++) {
             row.is_candidate = rng_below(&rng, 10) == 0;
             if (rng_below(&rng, 20) != 0) {
                 clean[row.is_candidate] += have_keys ? 1 : 10;
@@ -71,9 +71,9 @@ static double false_alarms(unsigned runs, bool have_keys)
                 tell(&signals, 0, ++number,
                      (struct proto_signals_row){row.model, none, run, row.share_ppm, side, .count = clean[side]});
             }
-            result = gate_judge(signals_test(&signals, row.model, none, run)).result;
+            result = sequential_judge(signals_test(&signals, row.model, none, run)).result;
         }
-        alarms += result == GATE_WORSE;
+        alarms += result == SEQUENTIAL_WORSE;
     }
     signals_free(&signals);
     print_message("equal, chats %s: worse %.1f %%\n", have_keys ? "with keys" : "without keys", 100.0 * alarms / runs);

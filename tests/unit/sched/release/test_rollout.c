@@ -59,7 +59,7 @@ static void replicas_come_before_the_share_rises(void **state)
     assert_int_equal(rollout_replicas(&rollout, 7), 1);
     assert_null(rollout_apply(&rollout, ROLLOUT_PASS));
     assert_int_equal(rollout_replicas(&rollout, 7), 4);
-    assert_int_equal(rollout_decide(&rollout, &(struct rollout_look){.verdict = GATE_GOOD}), ROLLOUT_STAY);
+    assert_int_equal(rollout_decide(&rollout, &(struct rollout_look){.verdict = SEQUENTIAL_GOOD}), ROLLOUT_STAY);
     assert_int_equal(rollout_decide(&rollout, &(struct rollout_look){.has_replicas = true}), ROLLOUT_ADVANCE);
     assert_null(rollout_apply(&rollout, ROLLOUT_ADVANCE));
     assert_null(rollout_apply(&rollout, ROLLOUT_PASS));
@@ -79,9 +79,9 @@ static void check_step(const struct rollout *before, const struct rollout *after
 {
     const bool was_over = rollout_is_back(before) || rollout_is_done(before);
     assert_true(after->at == before->at || (after->at == before->at + 1 && look->has_replicas && !before->is_paused));
-    assert_true(was_over || look->verdict != GATE_WORSE || rollout_is_back(after));
+    assert_true(was_over || look->verdict != SEQUENTIAL_WORSE || rollout_is_back(after));
     assert_true(rollout_step(after)->outcome != ROLLOUT_PASSED || rollout_step(before)->outcome == ROLLOUT_PASSED ||
-                look->verdict == GATE_GOOD);
+                look->verdict == SEQUENTIAL_GOOD);
 }
 
 static void check_state(const struct rollout *rollout, uint32_t replicas)
@@ -109,7 +109,7 @@ static void any_events_keep_the_gates_in_order(void **state)
         for (uint64_t round = 0, rounds = rng_below(&rng, 60); round < rounds; round++) {
             const struct rollout before = rollout;
             const struct rollout_look look = {
-                .verdict = rng_below(&rng, 60) == 0 ? GATE_WORSE : (enum gate_result)rng_below(&rng, 2),
+                .verdict = rng_below(&rng, 60) == 0 ? SEQUENTIAL_WORSE : (enum sequential_result)rng_below(&rng, 2),
                 .has_replicas = rng_below(&rng, 2),
                 .needs_runner = rng_below(&rng, 2)};
             const bool is_decided = rng_below(&rng, 8) > 0;
@@ -128,7 +128,7 @@ static void any_events_keep_the_gates_in_order(void **state)
         }
         (void)rollout_apply(&rollout, ROLLOUT_RESUME);
         for (int round = 0; round < 2 * ROLLOUT_STEPS_MAX; round++) {
-            const struct rollout_look good = {.verdict = GATE_GOOD, .has_replicas = true};
+            const struct rollout_look good = {.verdict = SEQUENTIAL_GOOD, .has_replicas = true};
             (void)rollout_apply(&rollout, rollout_decide(&rollout, &good));
         }
         assert_true(rollout_is_done(&rollout) != rollout_is_back(&rollout));

@@ -13,7 +13,7 @@
 #include "base/rng.h"
 #include "sched/release/sequential_test.h"
 
-enum { SHARE = GATE_SHARE_ALL / 10, LOOK_S = 10, PER_LOOK = 100, LOOKS = 360 };
+enum { SHARE = SEQUENTIAL_SHARE_ALL / 10, LOOK_S = 10, PER_LOOK = 100, LOOKS = 360 };
 
 struct scenario {
     const char *name;
@@ -40,19 +40,19 @@ static uint64_t binomial(struct rng *rng, uint64_t count, double chance)
     return hits;
 }
 
-static void pass_look(struct gate_test *test, struct rng *rng, const struct scenario *scenario, unsigned look)
+static void pass_look(struct sequential_test *test, struct rng *rng, const struct scenario *scenario, unsigned look)
 {
     const uint64_t drawn = binomial(rng, PER_LOOK, 0.1);
     const uint64_t requests[SIDE_COUNT] = {(uint64_t)((double)(PER_LOOK - drawn) * (1 - scenario->shed)), drawn};
-    for (enum gate_side side = 0; side < SIDE_COUNT; side++) {
-        gate_count_requests(test, side, requests[side]);
-        for (enum gate_signal signal = 0; signal < scenario->signals; signal++) {
+    for (enum sequential_side side = 0; side < SIDE_COUNT; side++) {
+        sequential_count_requests(test, side, requests[side]);
+        for (enum quality_signal signal = 0; signal < scenario->signals; signal++) {
             double rate = scenario->rate;
             rate *= signal == 0 && side == SIDE_CANDIDATE ? scenario->times : 1;
             rate *= signal == 0 && scenario->has_outage && look >= 12 && look < 48 ? 10 : 1;
             const uint64_t events = binomial(rng, requests[side], rate);
             if (events > 0) {
-                gate_count_events(test, side, SHARE, signal, events);
+                sequential_count_events(test, side, SHARE, signal, events);
             }
         }
     }
@@ -65,15 +65,15 @@ static struct outcome simulate(struct scenario scenario)
     unsigned ended[LOOKS + 1] = {0};
     rng_init(&rng, 1);
     for (unsigned run = 0; run < scenario.runs; run++) {
-        struct gate_test test = {0};
-        enum gate_result result = GATE_UNDECIDED;
+        struct sequential_test test = {0};
+        enum sequential_result result = SEQUENTIAL_UNDECIDED;
         unsigned look = 0;
-        while (look < LOOKS && result != GATE_WORSE && (result != GATE_GOOD || scenario.goes_on)) {
+        while (look < LOOKS && result != SEQUENTIAL_WORSE && (result != SEQUENTIAL_GOOD || scenario.goes_on)) {
             pass_look(&test, &rng, &scenario, look++);
-            result = gate_judge(&test).result;
+            result = sequential_judge(&test).result;
         }
-        outcome.worse += result == GATE_WORSE ? 1.0 / scenario.runs : 0;
-        outcome.good += result == GATE_GOOD ? 1.0 / scenario.runs : 0;
+        outcome.worse += result == SEQUENTIAL_WORSE ? 1.0 / scenario.runs : 0;
+        outcome.good += result == SEQUENTIAL_GOOD ? 1.0 / scenario.runs : 0;
         ended[look]++;
     }
     for (unsigned look = 0, runs = 0; 2 * runs < scenario.runs; runs += ended[look++]) {
@@ -114,23 +114,23 @@ static void worse_versions_are_found_soon(void **state)
 static void it_says_how_much_traffic_is_missing(void **state)
 {
     (void)state;
-    struct gate_test test = {0};
-    assert_in_range(gate_missing(&test, SHARE), 4070, 4080);
-    gate_count_requests(&test, SIDE_CANDIDATE, 407);
-    assert_int_equal(gate_judge(&test).result, GATE_UNDECIDED);
-    assert_in_range(gate_missing(&test, SHARE), 1, 10);
-    gate_count_requests(&test, SIDE_CANDIDATE, 1);
-    assert_int_equal(gate_judge(&test).result, GATE_GOOD);
-    assert_int_equal(gate_missing(&test, SHARE), 0);
+    struct sequential_test test = {0};
+    assert_in_range(sequential_missing(&test, SHARE), 4070, 4080);
+    sequential_count_requests(&test, SIDE_CANDIDATE, 407);
+    assert_int_equal(sequential_judge(&test).result, SEQUENTIAL_UNDECIDED);
+    assert_in_range(sequential_missing(&test, SHARE), 1, 10);
+    sequential_count_requests(&test, SIDE_CANDIDATE, 1);
+    assert_int_equal(sequential_judge(&test).result, SEQUENTIAL_GOOD);
+    assert_int_equal(sequential_missing(&test, SHARE), 0);
 
-    test = (struct gate_test){0}; /* a common signal: the estimate is what equal sides then take */
+    test = (struct sequential_test){0}; /* a common signal: the estimate is what equal sides then take */
     for (uint64_t requests = 0, expected = 0;; requests += 100) {
-        for (enum gate_side side = 0; side < SIDE_COUNT; side++) {
-            gate_count_requests(&test, side, side == SIDE_CANDIDATE ? 10 : 90);
-            gate_count_events(&test, side, SHARE, SIGNAL_LENGTH, side == SIDE_CANDIDATE ? 1 : 9);
+        for (enum sequential_side side = 0; side < SIDE_COUNT; side++) {
+            sequential_count_requests(&test, side, side == SIDE_CANDIDATE ? 10 : 90);
+            sequential_count_events(&test, side, SHARE, SIGNAL_LENGTH, side == SIDE_CANDIDATE ? 1 : 9);
         }
-        expected = requests == 0 ? gate_missing(&test, SHARE) : expected;
-        if (gate_judge(&test).result == GATE_GOOD) {
+        expected = requests == 0 ? sequential_missing(&test, SHARE) : expected;
+        if (sequential_judge(&test).result == SEQUENTIAL_GOOD) {
             assert_in_range(requests, expected, expected + 100);
             break;
         }
@@ -140,16 +140,16 @@ static void it_says_how_much_traffic_is_missing(void **state)
 static void a_finding_names_its_signal_and_counts(void **state)
 {
     (void)state;
-    struct gate_test test = {0};
+    struct sequential_test test = {0};
     char text[128];
-    gate_count_requests(&test, SIDE_OTHERS, 470);
-    gate_count_requests(&test, SIDE_CANDIDATE, 52);
-    gate_count_events(&test, SIDE_OTHERS, SHARE, SIGNAL_EMPTY, 3);
-    gate_count_events(&test, SIDE_CANDIDATE, SHARE, SIGNAL_EMPTY, 14);
-    gate_count_events(&test, SIDE_OTHERS, SHARE, SIGNAL_LENGTH, 100);
-    const struct gate_finding finding = gate_judge(&test);
-    assert_int_equal(finding.result, GATE_WORSE);
-    gate_describe(&finding, text, sizeof(text));
+    sequential_count_requests(&test, SIDE_OTHERS, 470);
+    sequential_count_requests(&test, SIDE_CANDIDATE, 52);
+    sequential_count_events(&test, SIDE_OTHERS, SHARE, SIGNAL_EMPTY, 3);
+    sequential_count_events(&test, SIDE_CANDIDATE, SHARE, SIGNAL_EMPTY, 14);
+    sequential_count_events(&test, SIDE_OTHERS, SHARE, SIGNAL_LENGTH, 100);
+    const struct sequential_finding finding = sequential_judge(&test);
+    assert_int_equal(finding.result, SEQUENTIAL_WORSE);
+    sequential_describe(&finding, text, sizeof(text));
     assert_string_equal(text, "empty answers: 14 of 52 (26.9 %), against 3 of 470 (0.6 %)");
 }
 
