@@ -18,6 +18,38 @@ int bytes_compare(struct bytes a, struct bytes b)
     return (a.length > b.length) - (a.length < b.length);
 }
 
+bool bytes_ends_with(struct bytes whole, struct bytes suffix)
+{
+    return suffix.length == 0 || (whole.length >= suffix.length &&
+                                  memcmp(whole.data + whole.length - suffix.length, suffix.data, suffix.length) == 0);
+}
+
+static bool is_in(const char *set, uint8_t byte)
+{
+    while (*set != 0 && (uint8_t)*set != byte)
+        set++;
+    return *set != 0;
+}
+
+struct bytes bytes_trim_start(struct bytes text, const char *set)
+{
+    while (text.length > 0 && is_in(set, text.data[0]))
+        text = bytes_of(text.data + 1, text.length - 1);
+    return text;
+}
+
+struct bytes bytes_trim_end(struct bytes text, const char *set)
+{
+    while (text.length > 0 && is_in(set, text.data[text.length - 1]))
+        text.length--;
+    return text;
+}
+
+struct bytes bytes_trim(struct bytes text, const char *set)
+{
+    return bytes_trim_end(bytes_trim_start(text, set), set);
+}
+
 bool bytes_starts_with(struct bytes whole, struct bytes prefix)
 {
     return whole.length >= prefix.length && (prefix.length == 0 || memcmp(whole.data, prefix.data, prefix.length) == 0);

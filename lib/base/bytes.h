@@ -37,6 +37,27 @@ static inline bool bytes_equal(struct bytes a, struct bytes b)
 
 int bytes_compare(struct bytes a, struct bytes b); /* lexicographic by unsigned byte, shorter first */
 bool bytes_starts_with(struct bytes whole, struct bytes prefix);
+bool bytes_ends_with(struct bytes whole, struct bytes suffix);
+
+#define BYTES_BLANKS " \t\n\r" /* JSON's white space */
+
+static inline bool bytes_is_blank(int byte)
+{
+    return byte == ' ' || byte == '\t' || byte == '\n' || byte == '\r';
+}
+
+/* Without the bytes of `set`, such as BYTES_BLANKS, at both ends or at one. */
+struct bytes bytes_trim(struct bytes text, const char *set);
+struct bytes bytes_trim_start(struct bytes text, const char *set);
+struct bytes bytes_trim_end(struct bytes text, const char *set);
+
+/* The value of a hexadecimal digit in either case; -1 for anything else. */
+static inline int bytes_hex_digit(int byte)
+{
+    const int lower = byte | 0x20;
+    return byte >= '0' && byte <= '9' ? byte - '0' : lower >= 'a' && lower <= 'f' ? lower - 'a' + 10 : -1;
+}
+
 /* memcpy for much that is not read here soon: past the caches, where the CPU can. Fast to multiples of 64. For other
  * threads the copies are in order with what is written behind bytes_copies_end, which waits for them all. */
 void bytes_copy_past_cache(void *to, const void *from, size_t length);

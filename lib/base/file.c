@@ -1,6 +1,7 @@
 /* file: see file.h. Plain POSIX calls; EINTR is retried where it can happen. */
 #include "base/file.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
@@ -13,6 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -63,10 +65,7 @@ static int open_read(const char *path, bool regular, struct stat *info, enum sta
 static enum status expect_end(int fd, const char *path, size_t allowed, struct error *error)
 {
     char byte;
-    ssize_t got;
-    do {
-        got = read(fd, &byte, 1);
-    } while (got < 0 && errno == EINTR);
+    const int64_t got = file_read_all(fd, &byte, 1);
     if (got < 0)
         return fail(error, "read", path);
     return got == 0 ? STATUS_OK : error_set(error, STATUS_LIMIT, "%s is longer than %zu bytes", path, allowed);
@@ -113,18 +112,51 @@ enum status file_read(const char *path, size_t length_max, struct buf *out, stru
     return status;
 }
 
-static enum status write_all(int fd, struct bytes content, const char *path, struct error *error)
+bool file_write_all(int fd, struct bytes content)
 {
-    size_t written = 0;
-    while (written < content.length) {
-        ssize_t count = write(fd, content.data + written, content.length - written);
-        if (count < 0 && errno == EINTR)
-            continue;
-        if (count < 0)
-            return fail(error, "write", path);
-        written += (size_t)count;
+    for (size_t done = 0; done < content.length;) {
+        const ssize_t count = write(fd, content.data + done, content.length - done);
+        if (count < 0 && errno != EINTR)
+            return false;
+        done += count > 0 ? (size_t)count : 0;
     }
-    return STATUS_OK;
+    return true;
+}
+
+int64_t file_read_all(int fd, void *out, size_t length)
+{
+    size_t done = 0;
+    for (ssize_t count = 1; done < length && count != 0;) {
+        count = read(fd, (uint8_t *)out + done, length - done);
+        if (count < 0 && errno != EINTR)
+            return -1;
+        done += count > 0 ? (size_t)count : 0;
+    }
+    return (int64_t)done;
+}
+
+struct file_names file_list(const char *folder)
+{
+    DIR *dir = opendir(folder);
+    if (dir == NULL)
+        return (struct file_names){.failure = errno};
+    struct file_names names = {0};
+    for (const struct dirent *entry; errno = 0, (entry = readdir(dir)) != NULL;) {
+        if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
+            *ARRAY_PUSH(&names) = mem_strdup(entry->d_name);
+    }
+    names.failure = errno;
+    (void)closedir(dir);
+    if (names.count > 1)
+        qsort(names.items, names.count, sizeof(char *), array_compare_text);
+    return names;
+}
+
+void file_names_free(struct file_names *names)
+{
+    for (size_t i = 0; i < names->count; i++)
+        mem_free(names->items[i]);
+    ARRAY_FREE(names);
 }
 
 /* A rename is durable only when the folder that holds the name is. */
@@ -155,7 +187,7 @@ enum status file_write_atomic(const char *path, struct bytes content, unsigned m
         buf_free(&neighbour);
         return status;
     }
-    status = write_all(fd, content, path, error);
+    status = file_write_all(fd, content) ? STATUS_OK : fail(error, "write", path);
     if (status == STATUS_OK && fchmod(fd, mode) != 0)
         status = fail(error, "set the mode of", path);
     if (status == STATUS_OK && fsync(fd) != 0)

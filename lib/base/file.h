@@ -41,4 +41,19 @@ MUST_CHECK enum status file_lock(const char *path, int *fd, struct error *error)
 /* Replaces the calling process's limit of open files by its hard limit; returns what is in force. */
 uint64_t file_raise_open_max(void);
 
+/* These go on after a signal and after a part. file_write_all: false, and errno says why. file_read_all returns the count,
+ * which is less than `length` only at the end of the file; -1, and errno says why. */
+MUST_CHECK bool file_write_all(int fd, struct bytes content);
+MUST_CHECK int64_t file_read_all(int fd, void *out, size_t length);
+
+struct file_names {
+    char **items;
+    size_t count, capacity;
+    int failure; /* errno if the folder could not be read to its end, otherwise 0 */
+};
+
+/* The names in a folder, without "." and "..", sorted by strcmp. One that can't be opened has none. */
+struct file_names file_list(const char *folder);
+void file_names_free(struct file_names *names);
+
 #endif

@@ -1,5 +1,7 @@
 # A test for each file of base/.
-foreach(name arena buf bytes check clock crypto file format hash host_memory input instructions json list log map mem metrics nearest opts opts_file rate records ring rng server_url status tabular terminal value)
+file(GLOB_RECURSE base_tests CONFIGURE_DEPENDS test_*.c)
+list(TRANSFORM base_tests REPLACE "^.*/test_(.*)\\.c$" "\\1")
+foreach(name ${base_tests})
     shoal_unit_test(base ${name} LIBS shoal_base)
 endforeach()
 
@@ -12,6 +14,5 @@ add_library(fake_libcuda MODULE ${CMAKE_SOURCE_DIR}/tests/support/fake_libcuda.c
 target_link_libraries(fake_libcuda PRIVATE shoal_flags)
 set_target_properties(fake_libcuda PROPERTIES OUTPUT_NAME cuda SUFFIX .so.1 C_VISIBILITY_PRESET default
     LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/stand-ins/driver)
-shoal_unit_test(base gpu LIBS shoal_base)
 add_dependencies(test_base_gpu fake_nvml)
 set_tests_properties(unit.base.gpu PROPERTIES ENVIRONMENT "LD_LIBRARY_PATH=${CMAKE_BINARY_DIR}/stand-ins")
