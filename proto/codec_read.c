@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/utf8.h"
 
 enum { SKIP_DEPTH_MAX = 10 };
 
@@ -204,28 +205,7 @@ const char *codec_type_name(enum codec_type type)
 /* Bytes that the character starting at `at` takes; 0: not one (Unicode 15, table 3-7). */
 static size_t character_bytes(const uint8_t *at, size_t left)
 {
-    uint8_t first = at[0];
-    if (first < 0x80) {
-        return first != 0;
-    }
-    size_t length = first >= 0xc2 && first <= 0xdf   ? 2
-                    : (first & 0xf0) == 0xe0         ? 3
-                    : first >= 0xf0 && first <= 0xf4 ? 4
-                                                     : 0;
-    if (length == 0 || length > left) {
-        return 0;
-    }
-    uint8_t low = first == 0xe0 ? 0xa0 : first == 0xf0 ? 0x90 : 0x80;
-    uint8_t high = first == 0xed ? 0x9f : first == 0xf4 ? 0x8f : 0xbf;
-    if (at[1] < low || at[1] > high) {
-        return 0;
-    }
-    for (size_t i = 2; i < length; i++) {
-        if ((at[i] & 0xc0) != 0x80) {
-            return 0;
-        }
-    }
-    return length;
+    return at[0] == 0 ? 0 : utf8_character_bytes(bytes_of(at, left));
 }
 
 /* Of the next eight: all are ASCII, and none is NUL. Nearly every text is such names and addresses. */

@@ -1,7 +1,6 @@
 /* cli/up/processes: see processes.h. */
 #include "cli/up/processes.h"
 
-#include <dirent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -87,16 +86,15 @@ bool process_recognise(struct bytes command, const char *dir, struct process *ou
 
 size_t processes_find(const char *dir, struct process found[PROCESSES_MAX])
 {
-    DIR *table = opendir("/proc");
-    const struct dirent *entry;
+    struct file_names names = file_list("/proc");
     size_t count = 0;
     struct buf command;
     buf_init(&command, COMMAND_MAX);
-    while (table != NULL && count < PROCESSES_MAX && (entry = readdir(table)) != NULL) {
+    for (size_t i = 0; i < names.count && count < PROCESSES_MAX; i++) {
         char path[64];
         struct error error;
         struct process *process = &found[count];
-        process->pid = (int)strtol(entry->d_name, NULL, 10);
+        process->pid = (int)strtol(names.items[i], NULL, 10);
         if (process->pid <= 0 || process->pid == getpid())
             continue;
         snprintf(path, sizeof(path), "/proc/%d/cmdline", process->pid);
@@ -108,8 +106,7 @@ size_t processes_find(const char *dir, struct process found[PROCESSES_MAX])
         count += process->start_ticks != 0;
     }
     buf_free(&command);
-    if (table != NULL)
-        (void)closedir(table);
+    file_names_free(&names);
     return count;
 }
 

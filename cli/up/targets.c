@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/file.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 
 enum { ADDRESS_FILE_MAX = 512 };
@@ -16,15 +16,24 @@ struct target {
     bool is_tls;
 };
 
-static void add(struct buf *out, const struct target *target)
+static void add(struct json_writer *json, const struct target *target)
 {
-    buf_append_text(out, out->length > 1 ? ",\n {\"targets\": [" : "{\"targets\": [");
-    json_write_text(out, target->address);
-    buf_printf(out, "], \"labels\": {\"role\": \"%s\", \"instance\": \"%s\"%s}}", target->role, target->name,
-               target->is_tls ? ", \"__scheme__\": \"https\"" : "");
+    json_break(json, json->needs_comma ? "\n " : "");
+    json_begin_object(json, NULL);
+    json_begin_array(json, "targets");
+    json_add_text(json, NULL, target->address);
+    json_end(json);
+    json_begin_object(json, "labels");
+    json_add_text(json, "role", target->role);
+    json_add_text(json, "instance", target->name);
+    if (target->is_tls) {
+        json_add_text(json, "__scheme__", "https");
+    }
+    json_end(json);
+    json_end(json);
 }
 
-static void add_told(const char *dir, const char *role, char letter, int64_t count, struct buf *out)
+static void add_told(const char *dir, const char *role, char letter, int64_t count, struct json_writer *json)
 {
     for (int64_t i = 1; i <= count; i++) {
         char name[32];
@@ -34,7 +43,7 @@ static void add_told(const char *dir, const char *role, char letter, int64_t cou
         char *path = home_path(dir, name, "metrics");
         buf_init(&address, ADDRESS_FILE_MAX);
         if (file_exists(path) && file_read(path, ADDRESS_FILE_MAX, &address, &error) == STATUS_OK) {
-            add(out, &(struct target){.role = role, .name = name, .address = buf_text(&address)});
+            add(json, &(struct target){.role = role, .name = name, .address = buf_text(&address)});
         }
         buf_free(&address);
         mem_free(path);
@@ -43,15 +52,17 @@ static void add_told(const char *dir, const char *role, char letter, int64_t cou
 
 void targets_write(const char *dir, const struct home_up *up, const struct hosts *hosts, struct buf *out)
 {
-    buf_append_u8(out, '[');
-    add_told(dir, "coordinator", 'c', up->coordinators, out);
+    struct json_writer json = json_writer_of(out, JSON_SPACED);
+    json_begin_array(&json, NULL);
+    add_told(dir, "coordinator", 'c', up->coordinators, &json);
     for (int64_t i = 1; i <= up->routers; i++) {
         char name[32], address[HOSTS_ADDRESS_MAX + 32];
         (void)snprintf(name, sizeof(name), "r%" PRId64, i);
         (void)snprintf(address, sizeof(address), "%s:%" PRId64, hosts_address(hosts, name), up->http_port + i - 1);
-        add(out,
+        add(&json,
             &(struct target){.role = "router", .name = name, .address = address, .is_tls = up->tls_cert[0] != '\0'});
     }
-    add_told(dir, "node", 'n', up->nodes, out);
-    buf_append_text(out, "]\n");
+    add_told(dir, "node", 'n', up->nodes, &json);
+    json_end(&json);
+    buf_append_u8(out, '\n');
 }

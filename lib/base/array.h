@@ -48,7 +48,7 @@ int array_compare_u64(const void *left, const void *right);
 int array_compare_double(const void *left, const void *right);
 int array_compare_text(const void *left, const void *right); /* items of `char *`, by strcmp */
 
-/* For the macros. `items` is the address of the pointer. array_grow returns the new capacity. */
+/* What the macros call. `items` is the address of the pointer. array_grow returns the new capacity. */
 size_t array_grow(void *items, size_t capacity, size_t item_bytes, size_t wanted, size_t max);
 void *array_add(void *items, size_t *count, size_t *capacity, size_t item_bytes, size_t max);
 __attribute__((returns_nonnull)) void *array_push(void *items, size_t *count, size_t *capacity, size_t item_bytes);

@@ -1,7 +1,4 @@
-/* utf8: decoding by the table of well-formed sequences (Unicode 15, table 3-7).
- *
- * What follows a lead byte is fully described by the range of the second byte; all further ones are 80..BF. The same
- * table gives the maximal ill-formed part, so validation and replacement cannot disagree. */
+/* utf8: whole texts. Validation and replacement both go through utf8_decode, so they cannot disagree. */
 #include "base/utf8.h"
 
 #include <string.h>
@@ -10,48 +7,8 @@
 
 static const uint8_t REPLACEMENT[3] = {0xef, 0xbf, 0xbd};
 
-/* Length by the lead byte, 0 when no sequence starts with it; the second byte's range in *low and *high. */
-static int lead_length(uint8_t lead, uint8_t *low, uint8_t *high)
-{
-    *low = lead == 0xe0 ? 0xa0 : lead == 0xf0 ? 0x90 : 0x80;
-    *high = lead == 0xed ? 0x9f : lead == 0xf4 ? 0x8f : 0xbf;
-    if (lead < 0x80)
-        return 1;
-    if (lead >= 0xc2 && lead <= 0xdf)
-        return 2;
-    if (lead >= 0xe0 && lead <= 0xef)
-        return 3;
-    return lead >= 0xf0 && lead <= 0xf4 ? 4 : 0;
-}
-
-int utf8_decode(struct bytes text, uint32_t *code_point)
-{
-    CHECK(text.length > 0);
-    const uint8_t *at = text.data;
-    uint8_t low, high;
-    int length = lead_length(at[0], &low, &high);
-    if (length == 0)
-        return -1;
-    if (length == 1) {
-        *code_point = at[0];
-        return 1;
-    }
-    uint32_t value = at[0] & (0x7fU >> length);
-    for (int i = 1; i < length; i++) {
-        if ((size_t)i >= text.length)
-            return 0;
-        if (at[i] < low || at[i] > high)
-            return -i;
-        value = value << 6 | (at[i] & 0x3fU);
-        low = 0x80;
-        high = 0xbf;
-    }
-    *code_point = value;
-    return length;
-}
-
-/* The length of the longest well-formed prefix. Eight ASCII bytes at a time. */
-static size_t valid_prefix(struct bytes text)
+/* Eight ASCII bytes at a time. */
+size_t utf8_valid_prefix(struct bytes text)
 {
     size_t at = 0;
     while (at < text.length) {
@@ -74,7 +31,7 @@ static size_t valid_prefix(struct bytes text)
 
 bool utf8_valid(struct bytes text)
 {
-    return valid_prefix(text) == text.length;
+    return utf8_valid_prefix(text) == text.length;
 }
 
 size_t utf8_encode(uint32_t code_point, uint8_t out[4])
@@ -96,7 +53,7 @@ size_t utf8_encode(uint32_t code_point, uint8_t out[4])
 void utf8_replace(struct bytes text, struct buf *out)
 {
     while (text.length > 0) {
-        size_t good = valid_prefix(text);
+        size_t good = utf8_valid_prefix(text);
         buf_append(out, text.data, good);
         text = bytes_of(text.data + good, text.length - good);
         if (text.length == 0)

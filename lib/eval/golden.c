@@ -4,6 +4,7 @@
 #include <ctype.h>
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/input/input.h"
 #include "base/input/records.h"
@@ -169,9 +170,7 @@ static enum status add_case(struct golden_set *set, struct json *root, size_t li
         json_free(root);
         return status;
     }
-    if ((set->count & (set->count - 1)) == 0) {
-        set->cases = mem_realloc_array(set->cases, MAX_OF(2 * set->count, (size_t)1), sizeof(item));
-    }
+    ARRAY_RESERVE(set->cases, set->capacity, set->count + 1);
     set->cases[set->count++] = item;
     return STATUS_OK;
 }

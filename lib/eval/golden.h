@@ -28,6 +28,7 @@ struct golden_case {
 struct golden_set {
     struct golden_case *cases;
     size_t count; /* at least 1 */
+    size_t capacity;
 };
 
 /* Reads and checks a whole file. An error begins with "line N: " where it is about one case. */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/map.h"
 #include "base/mem.h"
@@ -68,10 +69,7 @@ static void refer(struct writer *writer, struct name name)
     if (map_get(&writer->named, key) != NULL) {
         return;
     }
-    if (writer->named.count == writer->names_capacity) {
-        writer->names_capacity = MAX_OF(2 * writer->names_capacity, (size_t)32);
-        writer->names = mem_realloc_array(writer->names, writer->names_capacity, sizeof(*writer->names));
-    }
+    ARRAY_RESERVE(writer->names, writer->names_capacity, writer->named.count + 1);
     writer->names[writer->named.count] = name;
     CHECK(map_put(&writer->named, key, writer) == STATUS_OK);
 }
@@ -138,10 +136,7 @@ static void add_span(struct writer *writer, struct span span)
         writer->status = STATUS_LIMIT;
         return;
     }
-    if (writer->spans_count == writer->spans_capacity) {
-        writer->spans_capacity = MAX_OF(2 * writer->spans_capacity, (size_t)32);
-        writer->spans = mem_realloc_array(writer->spans, writer->spans_capacity, sizeof(*writer->spans));
-    }
+    ARRAY_RESERVE(writer->spans, writer->spans_capacity, writer->spans_count + 1);
     writer->spans[writer->spans_count++] = span;
 }
 

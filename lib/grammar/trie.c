@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -63,10 +64,7 @@ struct runs {
 
 static void runs_push(struct runs *runs, struct run run)
 {
-    if (runs->count == runs->capacity) {
-        runs->capacity = MAX_OF(runs->capacity * 2, (size_t)1024);
-        runs->all = mem_realloc_array(runs->all, runs->capacity, sizeof *runs->all);
-    }
+    ARRAY_RESERVE(runs->all, runs->capacity, runs->count + 1);
     runs->all[runs->count++] = run;
 }
 
@@ -81,8 +79,8 @@ static uint32_t new_node(struct token_tries *tries, uint8_t byte, size_t under)
 {
     CHECK(tries->count < NODES_MAX);
     if (tries->count == tries->capacity) {
-        resize(tries, MAX_OF(tries->capacity * 2, (size_t)4096));
-        tries->under = mem_realloc_array(tries->under, tries->capacity, sizeof *tries->under);
+        ARRAY_RESERVE(tries->under, tries->capacity, tries->count + 1);
+        resize(tries, tries->capacity);
     }
     tries->nodes[tries->count] = (struct token_trie_node){0};
     tries->bytes[tries->count] = byte;
@@ -93,10 +91,7 @@ static uint32_t new_node(struct token_tries *tries, uint8_t byte, size_t under)
 static size_t new_list(struct token_tries *tries, const struct token_trie_entry *entries, size_t count)
 {
     size_t list = tries->lists_count;
-    if (list + 1 + count > tries->lists_capacity) {
-        tries->lists_capacity = MAX_OF(tries->lists_capacity * 2, list + 1 + count);
-        tries->lists = mem_realloc_array(tries->lists, tries->lists_capacity, sizeof *tries->lists);
-    }
+    ARRAY_RESERVE(tries->lists, tries->lists_capacity, list + 1 + count);
     CHECK(list <= TOKEN_MASK); /* TRIE_TOKENS_MAX in each of five tries */
     tries->lists[list] = (uint32_t)count;
     for (size_t i = 0; i < count; i++)

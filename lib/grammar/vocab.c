@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 
 const unsigned slice_reach[SLICE_LEVELS] = {2, 4, 6, 9, 14, SLICE_REACH_MAX};
 
@@ -47,25 +48,6 @@ static bool copy_tokens(struct grammar_vocab *to, const struct vocab *vocab)
     return true;
 }
 
-/* Length of the character of UTF-8 at the start of `text`, 0: there is no whole one. */
-static size_t character(struct bytes text)
-{
-    uint8_t lead = text.data[0];
-    size_t length = lead < 0x80 ? 1 : lead < 0xc2 ? 0 : lead < 0xe0 ? 2 : lead < 0xf0 ? 3 : lead < 0xf5 ? 4 : 0;
-    if (length == 0 || length > text.length)
-        return 0;
-    uint8_t low = lead == 0xe0   ? 0xa0
-                  : lead == 0xf0 ? 0x90
-                                 : 0x80,
-            high = lead == 0xed   ? 0x9f
-                   : lead == 0xf4 ? 0x8f
-                                  : 0xbf;
-    for (size_t i = 1; i < length; i++, low = 0x80, high = 0xbf)
-        if (text.data[i] < low || text.data[i] > high)
-            return 0;
-    return length;
-}
-
 /* Tokens on their way into a trie. */
 struct pile {
     struct token_trie_entry *entries;
@@ -87,7 +69,7 @@ static uint32_t front_of(const struct slice *slice, struct bytes text)
 {
     size_t front = 0;
     while (front < text.length) {
-        size_t length = character(bytes_of(text.data + front, text.length - front));
+        size_t length = utf8_character_bytes(bytes_of(text.data + front, text.length - front));
         if (length == 0 || (length == 1 ? !byte_set_has(&slice->single, text.data[front]) : !slice->multi))
             break;
         front += length;

@@ -1,7 +1,6 @@
 /* cache: see cache.h. */
 #include "hub/cache.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -111,12 +110,12 @@ enum status hub_cache_link(const char *folder, const char *commit, const char *p
 
 static void list_below(const char *folder, const char *below, unsigned depth, struct hub_files *out)
 {
-    DIR *dir = opendir(folder);
-    for (struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
+    struct file_names names = file_list(folder);
+    for (size_t i = 0; i < names.count; i++) {
         struct stat info;
-        if (entry->d_name[0] == '.')
+        if (names.items[i][0] == '.')
             continue;
-        char *path = file_join(folder, entry->d_name), *name = path_of("%s%s", below, entry->d_name);
+        char *path = file_join(folder, names.items[i]), *name = path_of("%s%s", below, names.items[i]);
         if (stat(path, &info) == 0 && S_ISREG(info.st_mode)) {
             (void)hub_files_add(out, name, (uint64_t)info.st_size, "");
         } else if (depth < DEPTH_MAX && file_is_dir(path)) {
@@ -127,8 +126,7 @@ static void list_below(const char *folder, const char *below, unsigned depth, st
         mem_free(path);
         mem_free(name);
     }
-    if (dir != NULL)
-        closedir(dir);
+    file_names_free(&names);
 }
 
 void hub_cache_list(const char *snapshot, struct hub_files *out)

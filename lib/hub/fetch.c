@@ -126,15 +126,9 @@ static bool received(void *context, struct bytes data)
         return false;
     }
     hub_digest_update(&fetch->digest, data.data, data.length);
-    for (size_t at = 0; at < data.length;) {
-        const ssize_t count = write(fetch->fd, data.data + at, data.length - at);
-        if (count < 0 && errno == EINTR)
-            continue;
-        if (count < 0) {
-            fetch->status = fail(fetch, "write");
-            return false;
-        }
-        at += (size_t)count;
+    if (!file_write_all(fetch->fd, data)) {
+        fetch->status = fail(fetch, "write");
+        return false;
     }
     tell(fetch);
     return true;

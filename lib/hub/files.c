@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -28,10 +29,7 @@ bool hub_files_add(struct hub_files *files, const char *path, uint64_t size, con
 {
     if (files->count == HUB_FILES_MAX)
         return false;
-    if (files->count == files->room) {
-        files->room = MAX_OF(files->room * 2, (size_t)32);
-        files->list = mem_realloc_array(files->list, files->room, sizeof *files->list);
-    }
+    ARRAY_RESERVE(files->list, files->room, files->count + 1);
     struct hub_file *file = &files->list[files->count++];
     *file = (struct hub_file){.path = mem_strdup(path), .size = size};
     snprintf(file->digest, sizeof file->digest, "%s", digest);

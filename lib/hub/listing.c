@@ -6,6 +6,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/array.h"
 #include "base/mem.h"
 #include "hub/graphs.h"
 #include "hub/name.h"
@@ -68,7 +69,7 @@ static bool is_weights(const struct hub_listing *listing, const char *name)
 
 static void keep(struct hub_listing *listing, const struct hub_piece *piece)
 {
-    listing->list = mem_realloc_array(listing->list, listing->count + 1, sizeof *listing->list);
+    ARRAY_RESERVE(listing->list, listing->capacity, listing->count + 1);
     listing->list[listing->count++] = *piece;
     listing->bytes += piece->bytes;
 }

@@ -30,7 +30,7 @@ struct hub_piece {
 
 struct hub_listing {
     struct hub_piece *list;
-    size_t count;
+    size_t count, capacity;
     uint64_t bytes; /* of all pieces */
     bool is_file;   /* the model is the first of them; else it is their folder */
 };

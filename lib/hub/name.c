@@ -176,6 +176,7 @@ static bool take_repo(const char *text, struct hub_name *out)
     return (rest[0] == '\0' || rest[0] == '?' || rest[0] == '#') && hub_path_is_safe(out->revision);
 }
 
+/* lint: allow own-text: ignores case, and needs something before the end */
 static bool ends_with(const char *text, size_t length, const char *end)
 {
     const size_t end_length = strlen(end);

@@ -1,7 +1,6 @@
 /* shelf: see shelf.h. */
 #include "hub/shelf.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "base/arena.h"
+#include "base/array.h"
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/file.h"
@@ -85,10 +85,7 @@ static void describe(const char *path, struct hub_item *item)
 /* Takes name and path. */
 static struct hub_item *add(struct hub_shelf *shelf, char *name, char *path)
 {
-    if (shelf->count == shelf->room) {
-        shelf->room = MAX_OF(shelf->room * 2, (size_t)16);
-        shelf->list = mem_realloc_array(shelf->list, shelf->room, sizeof *shelf->list);
-    }
+    ARRAY_RESERVE(shelf->list, shelf->room, shelf->count + 1);
     struct hub_item *item = &shelf->list[shelf->count++];
     *item = (struct hub_item){.name = name, .path = path};
     return item;
@@ -218,18 +215,17 @@ static void revision_of(const char *folder, const char *commit, char out[HUB_REV
 static void add_repo(const struct hub_settings *settings, const char *repo, struct hub_shelf *shelf)
 {
     char *folder = hub_cache_repo(settings->cache, repo), *snapshots = file_join(folder, "snapshots");
-    DIR *dir = opendir(snapshots);
-    for (struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
+    struct file_names names = file_list(snapshots);
+    for (size_t i = 0; i < names.count; i++) {
         char revision[HUB_REVISION_MAX];
-        if (!hub_is_commit(entry->d_name))
+        if (!hub_is_commit(names.items[i]))
             continue;
-        char *snapshot = file_join(snapshots, entry->d_name);
-        revision_of(folder, entry->d_name, revision);
+        char *snapshot = file_join(snapshots, names.items[i]);
+        revision_of(folder, names.items[i], revision);
         add_revision(settings, repo, revision, snapshot, shelf);
         mem_free(snapshot);
     }
-    if (dir != NULL)
-        closedir(dir);
+    file_names_free(&names);
     mem_free(snapshots);
     mem_free(folder);
 }
@@ -276,13 +272,13 @@ static int by_use(const void *a, const void *b)
 void hub_shelf_read(const struct hub_settings *settings, struct hub_shelf *out)
 {
     static const char prefix[] = "models--";
-    DIR *dir = opendir(settings->cache);
+    struct file_names names = file_list(settings->cache);
     *out = (struct hub_shelf){0};
-    for (struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
+    for (size_t i = 0; i < names.count; i++) {
         char repo[HUB_REPO_MAX];
-        if (strncmp(entry->d_name, prefix, sizeof prefix - 1) != 0 || strlen(entry->d_name) >= sizeof repo)
+        if (strncmp(names.items[i], prefix, sizeof prefix - 1) != 0 || strlen(names.items[i]) >= sizeof repo)
             continue;
-        snprintf(repo, sizeof repo, "%.*s", HUB_REPO_MAX - 1, entry->d_name + sizeof prefix - 1);
+        snprintf(repo, sizeof repo, "%.*s", HUB_REPO_MAX - 1, names.items[i] + sizeof prefix - 1);
         char *between = strstr(repo, "--");
         if (between == NULL)
             continue;
@@ -290,8 +286,7 @@ void hub_shelf_read(const struct hub_settings *settings, struct hub_shelf *out)
         memmove(between + 1, between + 2, strlen(between + 2) + 1);
         add_repo(settings, repo, out);
     }
-    if (dir != NULL)
-        closedir(dir);
+    file_names_free(&names);
     add_own(settings, out);
     if (out->count > 0)
         qsort(out->list, out->count, sizeof *out->list, by_use);

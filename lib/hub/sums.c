@@ -11,6 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/clock.h"
@@ -83,7 +84,7 @@ static void shorten(struct hub_sums *sums)
 
 static void add(struct hub_sums *sums, const struct hub_sum *sum)
 {
-    sums->list = mem_realloc_array(sums->list, sums->count + 1, sizeof *sums->list);
+    ARRAY_RESERVE(sums->list, sums->capacity, sums->count + 1);
     sums->list[sums->count++] = *sum;
 }
 
@@ -154,9 +155,7 @@ static enum status digest_of(int fd, const char *file, uint64_t bytes, const str
     enum status status = STATUS_OK;
     crypto_sha256_init(&sha);
     for (uint64_t at = 0; at < bytes && status == STATUS_OK;) {
-        const ssize_t got = read(fd, block, (size_t)MIN_OF(bytes - at, (uint64_t)READ_BYTES));
-        if (got < 0 && errno == EINTR)
-            continue;
+        const int64_t got = file_read_all(fd, block, (size_t)MIN_OF(bytes - at, (uint64_t)READ_BYTES));
         if (got < 0)
             status = refused(file, error);
         if (got <= 0)

@@ -18,7 +18,7 @@ struct hub_sum;
 struct hub_sums {
     char *path; /* NULL: nothing is remembered */
     struct hub_sum *list;
-    size_t count;
+    size_t count, capacity;
 };
 
 void hub_sums_open(const char *path, struct hub_sums *out); /* NULL is fine */

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/array.h"
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/crypto.h"
@@ -24,7 +25,7 @@ enum { CONTEXT_MAX = 1 << 28 };
 struct model_owner {
     struct arena arena;
     struct file_map *maps;
-    size_t maps_count;
+    size_t maps_count, maps_capacity;
 };
 
 struct type_row {
@@ -121,7 +122,7 @@ enum status desc_map(struct model_desc *desc, const char *path, struct bytes *ou
     enum status status = file_map(path, &map, error);
     if (status != STATUS_OK)
         return status;
-    owner->maps = mem_realloc_array(owner->maps, owner->maps_count + 1, sizeof *owner->maps);
+    ARRAY_RESERVE(owner->maps, owner->maps_capacity, owner->maps_count + 1);
     owner->maps[owner->maps_count++] = map;
     *out = bytes_of(map.data, map.length);
     return STATUS_OK;

@@ -17,15 +17,9 @@ enum { DEPTH_MAX = 64, PATH_BYTES = 4200, CONTEXT_DEFAULT = 512, CONTEXT_MAX = 1
 
 /* ---- paths -------------------------------------------------------------------------------------------------- */
 
-static bool ends_with(const char *text, const char *end)
-{
-    const size_t length = strlen(text), end_length = strlen(end);
-    return length >= end_length && strcmp(text + length - end_length, end) == 0;
-}
-
 bool onnx_is_graph(const char *path)
 {
-    return ends_with(path, ".onnx");
+    return bytes_ends_with(bytes_of_text(path), BYTES_LITERAL(".onnx"));
 }
 
 /* Where the part of a path begins that ends at `end`. */
@@ -224,10 +218,11 @@ enum status onnx_config(const struct json *config, const struct json *tokenizer_
     desc->context_tokens = context_of(config, tokenizer_config);
     if (desc->hidden == 0)
         return error_set(error, STATUS_INVALID, "hidden_size is missing: set it to the length of the model's vectors");
-    if (ends_with(class, "ForSequenceClassification"))
+    if (bytes_ends_with(bytes_of_text(class), BYTES_LITERAL("ForSequenceClassification")))
         return encoder_read_reranker(config, class, desc, error);
-    const bool generates =
-        ends_with(class, "ForCausalLM") || ends_with(class, "LMHeadModel") || ends_with(class, "Generation");
+    const bool generates = bytes_ends_with(bytes_of_text(class), BYTES_LITERAL("ForCausalLM")) ||
+                           bytes_ends_with(bytes_of_text(class), BYTES_LITERAL("LMHeadModel")) ||
+                           bytes_ends_with(bytes_of_text(class), BYTES_LITERAL("Generation"));
     desc->pooling = generates ? MODEL_POOLING_NONE : MODEL_POOLING_MEAN; /* unless modules.json says otherwise */
     return STATUS_OK;
 }

@@ -51,6 +51,7 @@ void model_sample_files(const char *path, uint8_t hash[32])
         return;
     }
     struct dirent **entries = NULL;
+    /* lint: allow own-listing: the hash depends on versionsort's order */
     const int count = scandir(path, &entries, is_weights, versionsort);
     for (int i = 0; i < count; i++) {
         char *file = file_join(path, entries[i]->d_name);

@@ -1,7 +1,6 @@
 /* proc: see proc.h. */
 #include "net/proc.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -13,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/file.h"
 #include "base/mem.h"
 
 enum { CHILDREN_BYTES_MAX = 64 << 10 };
@@ -260,16 +260,13 @@ bool proc_runnable(int pid)
 {
     char path[64];
     (void)snprintf(path, sizeof(path), "/proc/%d/task", pid);
-    DIR *threads = opendir(path);
-    const struct dirent *entry;
+    struct file_names threads = file_list(path);
     bool found = false;
-    while (threads != NULL && !found && (entry = readdir(threads)) != NULL) {
-        char state = entry->d_name[0] != '.' ? thread_state(pid, entry->d_name) : 0;
+    for (size_t i = 0; i < threads.count && !found; i++) {
+        char state = thread_state(pid, threads.items[i]);
         found = state == 'R' || state == 'D';
     }
-    if (threads != NULL) {
-        (void)closedir(threads);
-    }
+    file_names_free(&threads);
     return found;
 }
 

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/file.h"
+#include "base/utf8.h"
 
 enum input_encoding input_encoding(struct bytes head, bool is_json, size_t *mark)
 {
@@ -113,51 +114,9 @@ enum status input_read(const char *path, size_t length_max, struct buf *out, str
 
 /* ---- UTF-8 -------------------------------------------------------------------------------------------------- */
 
-/* The length of the well-formed character at `at` (Unicode 15, table 3-7); 0: there is none. */
-static size_t character_length(const uint8_t *at, size_t left)
-{
-    uint8_t lead = at[0];
-    if (lead < 0x80)
-        return 1;
-    size_t length = lead >= 0xc2 && lead <= 0xdf ? 2 : (lead & 0xf0) == 0xe0 ? 3 : lead >= 0xf0 && lead <= 0xf4 ? 4 : 0;
-    if (length == 0 || length > left)
-        return 0;
-    uint8_t low = lead == 0xe0   ? 0xa0
-                  : lead == 0xf0 ? 0x90
-                                 : 0x80,
-            high = lead == 0xed   ? 0x9f
-                   : lead == 0xf4 ? 0x8f
-                                  : 0xbf;
-    for (size_t i = 1; i < length; i++, low = 0x80, high = 0xbf)
-        if (at[i] < low || at[i] > high)
-            return 0;
-    return length;
-}
-
-/* Where the first byte is that belongs to no character; the length: nowhere. */
-static size_t find_fault(struct bytes text)
-{
-    size_t at = 0;
-    while (at < text.length) {
-        /* Eight characters of ASCII at a time: tokenizers have megabytes of them. */
-        for (uint64_t eight; text.length - at >= sizeof(eight); at += sizeof(eight)) {
-            memcpy(&eight, text.data + at, sizeof(eight));
-            if ((eight & 0x8080808080808080) != 0)
-                break;
-        }
-        if (at == text.length)
-            break;
-        size_t length = character_length(text.data + at, text.length - at);
-        if (length == 0)
-            break;
-        at += length;
-    }
-    return at;
-}
-
 enum status input_check_utf8(struct bytes text, struct error *error)
 {
-    size_t fault = find_fault(text), line = 1, column = 1;
+    size_t fault = utf8_valid_prefix(text), line = 1, column = 1;
     if (fault == text.length)
         return STATUS_OK;
     for (size_t at = 0; at < fault; at++) {

@@ -15,6 +15,7 @@
 
 #include "base/check.h"
 #include "base/json/json_quick.h"
+#include "base/utf8.h"
 
 static json_t *inner(const struct json *value)
 {
@@ -311,18 +312,18 @@ void json_write_string(struct buf *out, struct bytes text)
         if (i == text.length)
             break;
         uint8_t c = text.data[i];
-        size_t broken = 1;
-        size_t length = json_character_length(text.data + i, text.length - i, &broken);
+        uint32_t ignored;
+        const int length = utf8_decode(bytes_of(text.data + i, text.length - i), &ignored);
         if (length > 1) {
             i += length;
             continue;
         }
         buf_append(out, text.data + plain, i - plain);
-        if (length == 0)
+        if (length <= 0)
             buf_append_text(out, "\xef\xbf\xbd");
         else
             write_escape(out, c);
-        i += broken;
+        i = length == 0 ? text.length : i + (size_t)abs(length);
         plain = i;
     }
     if (plain < text.length) /* empty texts may have no data to point into */

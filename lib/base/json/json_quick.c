@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/json/json_jansson.h"
+#include "base/utf8.h"
 
 enum { INTEGER_DIGITS_MAX = 18 /* all of them fit int64_t */, NUMBER_BYTES_MAX = 64, KEY_BYTES_MAX = 256 };
 
@@ -36,25 +37,6 @@ size_t json_plain_length(const uint8_t *text, size_t length)
     return i;
 }
 
-size_t json_character_length(const uint8_t *text, size_t length, size_t *broken)
-{
-    uint8_t lead = text[0];
-    *broken = 1;
-    if (lead < 0x80)
-        return 1;
-    size_t wanted = lead >= 0xc2 && lead <= 0xdf ? 2 : (lead & 0xf0) == 0xe0 ? 3 : lead >= 0xf0 && lead <= 0xf4 ? 4 : 0;
-    uint8_t low = lead == 0xe0 ? 0xa0 : lead == 0xf0 ? 0x90 : 0x80;
-    uint8_t high = lead == 0xed ? 0x9f : lead == 0xf4 ? 0x8f : 0xbf;
-    for (size_t i = 1; i < wanted; i++) {
-        if (i >= length || text[i] < low || text[i] > high)
-            return 0;
-        *broken = i + 1;
-        low = 0x80;
-        high = 0xbf;
-    }
-    return wanted;
-}
-
 /* ---- strings ----------------------------------------------------------------------------------------------------- */
 
 /* Four hexadecimal digits. */
@@ -64,11 +46,10 @@ static bool read_unit(struct reader *reader, uint32_t *out)
     if (reader->end - reader->at < 4)
         return false;
     for (int i = 0; i < 4; i++) {
-        const uint8_t c = *reader->at++, letter = c | 0x20;
-        const bool is_digit = c >= '0' && c <= '9';
-        if (!is_digit && (letter < 'a' || letter > 'f'))
+        const int digit = bytes_hex_digit(*reader->at++);
+        if (digit < 0)
             return false;
-        unit = unit << 4 | (uint32_t)(is_digit ? c - '0' : letter - 'a' + 10);
+        unit = unit << 4 | (uint32_t)digit;
     }
     *out = unit;
     return true;
@@ -123,9 +104,8 @@ static bool read_text(struct reader *reader, struct bytes *out)
         if (reader->at == reader->end || *reader->at < 0x20)
             return false;
         const uint8_t c = *reader->at;
-        size_t broken;
         if (c >= 0x80) {
-            const size_t length = json_character_length(reader->at, (size_t)(reader->end - reader->at), &broken);
+            const size_t length = utf8_character_bytes(bytes_of(reader->at, (size_t)(reader->end - reader->at)));
             if (length == 0)
                 return false;
             reader->at += length;

@@ -17,8 +17,5 @@ struct json *json_quick_read(struct bytes text); /* NULL: ask jansson */
 
 /* How many bytes from the first on stand for themselves in a string: ASCII without controls, quotes and backslashes. */
 size_t json_plain_length(const uint8_t *text, size_t length);
-/* The length of the well-formed UTF-8 sequence at `text` (Unicode 15, table 3-7), or 0. On 0, *broken says how many
- * bytes one U+FFFD replaces: the longest prefix of a well-formed sequence, at least one. */
-size_t json_character_length(const uint8_t *text, size_t length, size_t *broken);
 
 #endif

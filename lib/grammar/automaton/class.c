@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/utf8.h"
 #include "grammar/automaton/dense.h"
 #include "grammar/automaton/node.h"
 
@@ -230,20 +231,11 @@ uint32_t builder_class(struct builder *builder, const struct code_range *ranges,
 
 uint32_t builder_decode(struct bytes text, size_t *at)
 {
-    uint8_t lead = text.data[*at];
-    unsigned length = lead < 0x80 ? 1 : lead < 0xc2 ? 0 : lead < 0xe0 ? 2 : lead < 0xf0 ? 3 : lead < 0xf5 ? 4 : 0;
-    if (length == 0 || text.length - *at < length)
+    uint32_t code;
+    const int length = utf8_decode(bytes_of(text.data + *at, text.length - *at), &code);
+    if (length <= 0)
         return UINT32_MAX;
-    uint32_t code = length == 1 ? lead : lead & (0x7fu >> length);
-    for (unsigned i = 1; i < length; i++) {
-        if ((text.data[*at + i] & 0xc0) != 0x80)
-            return UINT32_MAX;
-        code = code << 6 | (text.data[*at + i] & 0x3f);
-    }
-    uint8_t again[4];
-    if (!is_scalar(code) || encode(code, again) != length)
-        return UINT32_MAX;
-    *at += length;
+    *at += (size_t)length;
     return code;
 }
 

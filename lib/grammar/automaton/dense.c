@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -137,10 +138,7 @@ static uint32_t pair_number(struct pair_table *table, uint32_t one, uint32_t oth
     for (uint32_t i; (i = table->slots[at & (table->slots_count - 1)]) != 0; at++)
         if (table->keys[i - 1] == key)
             return i - 1;
-    if (table->count == table->capacity) {
-        table->capacity = MAX_OF(table->capacity * 2, 64u);
-        table->keys = mem_realloc_array(table->keys, table->capacity, sizeof *table->keys);
-    }
+    ARRAY_RESERVE(table->keys, table->capacity, table->count + 1);
     table->keys[table->count] = key;
     table->slots[at & (table->slots_count - 1)] = table->count + 1;
     return table->count++;
@@ -189,10 +187,7 @@ static struct dense *product(struct builder *builder, const struct dense *one, c
     bool ok = true;
     for (uint32_t i = 0; i < table.count && ok; i++) {
         ok = dense_spend(builder, 1, classes);
-        if (((size_t)i + 1) * classes > next_capacity) {
-            next_capacity = MAX_OF(next_capacity * 2, ((size_t)i + 64) * classes);
-            next = mem_realloc_array(next, next_capacity, sizeof *next);
-        }
+        ARRAY_RESERVE(next, next_capacity, ((size_t)i + 1) * classes);
         for (uint32_t c = 0; c < classes && ok; c++) {
             uint32_t a = follow(one, (uint32_t)(table.keys[i] >> 32), byte_of[c]);
             uint32_t b = follow(other, (uint32_t)table.keys[i], byte_of[c]);

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -133,10 +134,7 @@ static bool first_time(struct machine *machine, struct machine_item item)
 
 static void append(struct machine_item **list, uint32_t *count, uint32_t *capacity, struct machine_item item)
 {
-    if (*count == *capacity) {
-        *capacity = MAX_OF(*capacity * 2, 64u);
-        *list = mem_realloc_array(*list, *capacity, sizeof **list);
-    }
+    ARRAY_RESERVE(*list, *capacity, *count + 1);
     (*list)[(*count)++] = item;
 }
 
@@ -294,10 +292,8 @@ static uint32_t take_number(struct machine *machine)
     if (machine->free_count > 0)
         return machine->free_list[--machine->free_count];
     if (machine->states_count == machine->states_capacity) {
-        uint32_t capacity = machine->states_capacity * 2;
-        machine->states = mem_realloc_array(machine->states, capacity, sizeof(struct machine_state *));
-        machine->free_list = mem_realloc_array(machine->free_list, capacity, sizeof(uint32_t));
-        machine->states_capacity = capacity;
+        ARRAY_RESERVE(machine->states, machine->states_capacity, machine->states_count + 1);
+        machine->free_list = mem_realloc_array(machine->free_list, machine->states_capacity, sizeof(uint32_t));
     }
     return machine->states_count++;
 }

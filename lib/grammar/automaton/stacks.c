@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -65,10 +66,8 @@ static uint32_t take_number(struct stacks *stacks)
     if (stacks->free_count > 0)
         return stacks->free_list[--stacks->free_count];
     if (stacks->count == stacks->capacity) {
-        uint32_t capacity = stacks->capacity * 2;
-        stacks->all = mem_realloc_array(stacks->all, capacity, sizeof(struct stack *));
-        stacks->free_list = mem_realloc_array(stacks->free_list, capacity, sizeof(uint32_t));
-        stacks->capacity = capacity;
+        ARRAY_RESERVE(stacks->all, stacks->capacity, stacks->count + 1);
+        stacks->free_list = mem_realloc_array(stacks->free_list, stacks->capacity, sizeof(uint32_t));
     }
     return stacks->count++;
 }

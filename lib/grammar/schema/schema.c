@@ -317,21 +317,13 @@ uint32_t schema_own(struct schema *schema, struct json *json)
 
 /* ---- references */
 
-static int hex_value(uint8_t c)
-{
-    return c >= '0' && c <= '9'   ? c - '0'
-           : c >= 'a' && c <= 'f' ? c - 'a' + 10
-           : c >= 'A' && c <= 'F' ? c - 'A' + 10
-                                  : -1;
-}
-
 /* Percent-decoding (RFC 3986), as far as it is well-formed. */
 static void decode_fragment(struct bytes text, struct buf *out)
 {
     for (size_t i = 0; i < text.length; i++) {
-        if (text.data[i] == '%' && i + 2 < text.length && hex_value(text.data[i + 1]) >= 0 &&
-            hex_value(text.data[i + 2]) >= 0) {
-            buf_append_u8(out, (uint8_t)(hex_value(text.data[i + 1]) * 16 + hex_value(text.data[i + 2])));
+        if (text.data[i] == '%' && i + 2 < text.length && bytes_hex_digit(text.data[i + 1]) >= 0 &&
+            bytes_hex_digit(text.data[i + 2]) >= 0) {
+            buf_append_u8(out, (uint8_t)(bytes_hex_digit(text.data[i + 1]) * 16 + bytes_hex_digit(text.data[i + 2])));
             i += 2;
         } else {
             buf_append_u8(out, text.data[i]);

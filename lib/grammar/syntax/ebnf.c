@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/map.h"
 #include "base/mem.h"
@@ -83,10 +84,7 @@ static void list_add(struct reader *reader, struct list *list, uint32_t node)
         fail(reader, STATUS_LIMIT, "too many items in one sequence; split the rule");
         return;
     }
-    if (list->count == list->capacity) {
-        list->capacity = MAX_OF(list->capacity * 2, (size_t)8);
-        list->nodes = mem_realloc_array(list->nodes, list->capacity, sizeof *list->nodes);
-    }
+    ARRAY_RESERVE(list->nodes, list->capacity, list->count + 1);
     list->nodes[list->count++] = node;
 }
 
@@ -133,11 +131,7 @@ static uint32_t read_hex(struct reader *reader, unsigned digits)
 {
     uint32_t code = 0;
     for (unsigned i = 0; i < digits; i++) {
-        int c = peek(reader);
-        int value = c >= '0' && c <= '9'   ? c - '0'
-                    : c >= 'a' && c <= 'f' ? c - 'a' + 10
-                    : c >= 'A' && c <= 'F' ? c - 'A' + 10
-                                           : -1;
+        int value = bytes_hex_digit(peek(reader));
         if (value < 0)
             return fail(reader, STATUS_INVALID, "an escape needs more hexadecimal digits");
         code = code << 4 | (uint32_t)value;
@@ -259,10 +253,7 @@ static uint32_t read_class(struct reader *reader)
         }
         if (range.last < range.first)
             fail(reader, STATUS_INVALID, "a range in a character class is reversed");
-        if (count == capacity) {
-            capacity = MAX_OF(capacity * 2, (size_t)8);
-            ranges = mem_realloc_array(ranges, capacity, sizeof *ranges);
-        }
+        ARRAY_RESERVE(ranges, capacity, count + 1);
         ranges[count++] = range;
     }
     reader->at += !failed(reader); /* the closing bracket */

@@ -53,21 +53,11 @@ bool pattern_take(struct pattern *pattern, const char *text)
 /* The code point at `at`; fails on broken UTF-8. */
 static uint32_t take_code(struct pattern *pattern)
 {
-    const uint8_t *text = pattern->source.data + pattern->at;
-    const size_t left = pattern->source.length - pattern->at;
-    const unsigned length = text[0] < 0x80 ? 1 : text[0] < 0xe0 ? 2 : text[0] < 0xf0 ? 3 : 4;
-    uint32_t code = length == 1 ? text[0] : text[0] & (0xff >> (length + 1));
-    bool sound = length <= left && (text[0] < 0x80 || (text[0] >= 0xc2 && text[0] < 0xf5));
-    for (unsigned i = 1; sound && i < length; i++) {
-        sound = (text[i] & 0xc0) == 0x80;
-        code = code << 6 | (text[i] & 0x3f);
-    }
-    if (!sound || code > CODE_LAST || (length == 3 && code < 0x800) || (length == 4 && code < 0x10000) ||
-        (code >= 0xd800 && code < 0xe000)) {
+    const uint32_t code = builder_decode(pattern->source, &pattern->at);
+    if (code == UINT32_MAX) {
         pattern_refuse(pattern, STATUS_INVALID, "text is not valid UTF-8");
         return 0;
     }
-    pattern->at += length;
     return code;
 }
 
@@ -127,11 +117,7 @@ static uint32_t take_hex(struct pattern *pattern, unsigned digits)
 {
     uint32_t value = 0;
     for (unsigned i = 0; i < digits; i++) {
-        const int byte = pattern_peek(pattern);
-        const int digit = byte >= '0' && byte <= '9'   ? byte - '0'
-                          : byte >= 'a' && byte <= 'f' ? byte - 'a' + 10
-                          : byte >= 'A' && byte <= 'F' ? byte - 'A' + 10
-                                                       : -1;
+        const int digit = bytes_hex_digit(pattern_peek(pattern));
         if (digit < 0) {
             pattern_refuse(pattern, STATUS_INVALID, "escape lacks hexadecimal digits");
             return 0;

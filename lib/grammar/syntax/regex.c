@@ -13,6 +13,7 @@
  * is intersected with that, or subtracted from it. */
 #include "grammar/syntax/regex.h"
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "grammar/syntax/pattern.h"
@@ -228,10 +229,7 @@ static struct piece repeated(struct parser *parser, const struct piece *piece, u
 static void keep_piece(struct parser *parser, struct piece piece)
 {
     struct pieces *pieces = &parser->pieces;
-    if (pieces->count == pieces->capacity) {
-        pieces->capacity = MAX_OF(pieces->capacity * 2, (size_t)64);
-        pieces->list = mem_realloc_array(pieces->list, pieces->capacity, sizeof(*pieces->list));
-    }
+    ARRAY_RESERVE(pieces->list, pieces->capacity, pieces->count + 1);
     pieces->list[pieces->count++] = piece;
 }
 

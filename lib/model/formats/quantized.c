@@ -90,16 +90,11 @@ enum status quantized_check(const struct json *config, struct error *error)
 
 /* ── the tensors ─────────────────────────────────────────────────────────────────────────────────────────────── */
 
-static bool ends_with(struct bytes name, const char *ending)
-{
-    const size_t length = strlen(ending);
-    return name.length >= length && memcmp(name.data + name.length - length, ending, length) == 0;
-}
-
 bool quantized_claim_bytes(struct tensors_claim *claim)
 {
     uint64_t *shape = claim->shape;
-    if (ends_with(claim->name, blocks_ending) && claim->dims >= 3 && shape[claim->dims - 1] == MXFP4_BLOCK_BYTES) {
+    if (bytes_ends_with(claim->name, bytes_of_text(blocks_ending)) && claim->dims >= 3 &&
+        shape[claim->dims - 1] == MXFP4_BLOCK_BYTES) {
         claim->type = MODEL_MXFP4_HF;
         claim->dims--;
         return !__builtin_mul_overflow(shape[claim->dims - 1], (uint64_t)MXFP4_BLOCK, &shape[claim->dims - 1]);
@@ -109,7 +104,7 @@ bool quantized_claim_bytes(struct tensors_claim *claim)
         if (__builtin_mul_overflow(shape[0], shape[claim->dims - 1], &shape[0]))
             return false;
     }
-    return ends_with(claim->name, "_scales");
+    return bytes_ends_with(claim->name, bytes_of_text("_scales"));
 }
 
 static struct tensors_entry *find_with(const struct tensors *tensors, struct bytes stem, const char *ending)
@@ -180,7 +175,7 @@ static bool scales_activations(const char *name)
     static const char *const endings[] = {"input_scale", "activation_scale", ".output_scale", ".q_scale",
                                           ".k_scale",    ".v_scale",         ".kv_scale",     ".prob_scale"};
     for (size_t i = 0; i < COUNT_OF(endings); i++) {
-        if (ends_with(bytes_of_text(name), endings[i]))
+        if (bytes_ends_with(bytes_of_text(name), bytes_of_text(endings[i])))
             return true;
     }
     return false;

@@ -6,9 +6,11 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/json/json.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 
 enum { ID_DIGITS_MAX = 7 };
 
@@ -42,24 +44,6 @@ static bool next_is(struct walk *walk, uint8_t wanted)
 
 /* ---- strings ------------------------------------------------------------------------------------------------ */
 
-/* The length of the well-formed sequence of several bytes at `at` (Unicode 15, table 3-7); 0: there is none. */
-static size_t sequence_length(const struct walk *walk, size_t at)
-{
-    uint8_t lead = walk->data[at];
-    size_t wanted = lead >= 0xc2 && lead <= 0xdf ? 2 : (lead & 0xf0) == 0xe0 ? 3 : lead >= 0xf0 && lead <= 0xf4 ? 4 : 0;
-    uint8_t low = lead == 0xe0 ? 0xa0 : lead == 0xf0 ? 0x90 : 0x80;
-    uint8_t high = lead == 0xed ? 0x9f : lead == 0xf4 ? 0x8f : 0xbf;
-    if (wanted > walk->length - at)
-        return 0;
-    for (size_t i = 1; i < wanted; i++) {
-        if (walk->data[at + i] < low || walk->data[at + i] > high)
-            return 0;
-        low = 0x80;
-        high = 0xbf;
-    }
-    return wanted;
-}
-
 /* Steps to the closing quote of a string whose first byte is at `at`. */
 static bool skip_to_quote(struct walk *walk, bool *escaped)
 {
@@ -73,7 +57,7 @@ static bool skip_to_quote(struct walk *walk, bool *escaped)
             *escaped = true;
             step = 2;
         } else if (c >= 0x80) {
-            step = sequence_length(walk, walk->at);
+            step = utf8_character_bytes(bytes_of(walk->data + walk->at, walk->length - walk->at));
         }
         if (c < 0x20 || step == 0)
             return false;
@@ -88,11 +72,7 @@ static bool hex4(struct bytes text, size_t at, uint32_t *out)
     if (text.length - at < 4)
         return false;
     for (size_t i = at; i < at + 4; i++) {
-        uint8_t c = text.data[i];
-        int digit = c >= '0' && c <= '9'   ? c - '0'
-                    : c >= 'a' && c <= 'f' ? c - 'a' + 10
-                    : c >= 'A' && c <= 'F' ? c - 'A' + 10
-                                           : -1;
+        int digit = bytes_hex_digit(text.data[i]);
         if (digit < 0)
             return false;
         *out = *out << 4 | (uint32_t)digit;
@@ -190,14 +170,6 @@ static bool take_id(struct walk *walk, uint32_t *out)
            (next_is(walk, ',') || next_is(walk, '}'));
 }
 
-static void *grown(void *list, size_t count, size_t *capacity, size_t size)
-{
-    if (count < *capacity)
-        return list;
-    *capacity = MAX_OF(*capacity * 2, (size_t)4096);
-    return mem_realloc_array(list, *capacity, size);
-}
-
 static bool read_vocab(struct walk *walk, struct vocab_text *out)
 {
     size_t capacity = 0;
@@ -206,7 +178,7 @@ static bool read_vocab(struct walk *walk, struct vocab_text *out)
     if (take(walk, '}'))
         return true;
     do {
-        out->vocab = grown(out->vocab, out->vocab_count, &capacity, sizeof *out->vocab);
+        ARRAY_RESERVE(out->vocab, capacity, out->vocab_count + 1);
         struct vocab_text_entry *entry = &out->vocab[out->vocab_count++];
         if (!take_string(walk, &entry->piece) || !take(walk, ':') || !take_id(walk, &entry->id))
             return false;
@@ -239,7 +211,7 @@ static bool read_merges(struct walk *walk, struct vocab_text *out)
     if (take(walk, ']'))
         return true;
     do {
-        out->merges = grown(out->merges, out->merges_count, &capacity, sizeof *out->merges);
+        ARRAY_RESERVE(out->merges, capacity, out->merges_count + 1);
         if (!take_merge(walk, &out->merges[out->merges_count++]))
             return false;
     } while (take(walk, ','));

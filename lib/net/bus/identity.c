@@ -7,10 +7,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/file.h"
 #include "base/input/input.h"
 #include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 
 enum { IDENTITY_FILE_MAX = 4096, MEMBERS_FILE_MAX = 1 << 20 };
@@ -113,13 +115,13 @@ enum status identity_create(const char *path, const char *name, struct identity 
     crypto_z85_encode(secret_text, identity.keys.secret_key);
     struct buf text;
     buf_init(&text, IDENTITY_FILE_MAX);
-    buf_append_text(&text, "{\"name\": ");
-    json_write_text(&text, name);
-    buf_append_text(&text, ", \"public\": ");
-    json_write_text(&text, public_text);
-    buf_append_text(&text, ", \"secret\": ");
-    json_write_text(&text, secret_text);
-    buf_append_text(&text, "}\n");
+    struct json_writer json = json_writer_of(&text, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "name", name);
+    json_add_text(&json, "public", public_text);
+    json_add_text(&json, "secret", secret_text);
+    json_end(&json);
+    buf_append_u8(&text, '\n');
     enum status status = file_write_atomic(path, buf_bytes(&text), 0600, error);
     if (status == STATUS_OK) {
         *out = identity;
@@ -226,30 +228,28 @@ enum status members_read(const char *path, struct members *out, struct error *er
     return status;
 }
 
-static void write_role(const struct members *members, enum member_role role, struct buf *out)
+static void write_role(const struct members *members, enum member_role role, struct json_writer *json)
 {
-    const char *separator = "";
-    buf_printf(out, "  \"%s\": [", role_keys[role]);
+    json_break(json, "\n  ");
+    json_begin_array(json, role_keys[role]);
     for (size_t i = 0; i < members->count; i++) {
         const struct member *member = &members->list[i];
         if (member->role != role) {
             continue;
         }
-        buf_printf(out, "%s\n    {\"name\": ", separator);
-        json_write_text(out, member->name);
+        json_break(json, "\n    ");
+        json_begin_object(json, NULL);
+        json_add_text(json, "name", member->name);
         if (role == MEMBER_COORDINATOR) {
-            buf_append_text(out, ", \"endpoint\": ");
-            json_write_text(out, member->endpoint);
-            buf_printf(out, ", \"raft_id\": %" PRIu64, member->raft_id);
+            json_add_text(json, "endpoint", member->endpoint);
+            json_add_count(json, "raft_id", member->raft_id);
         }
         char key[CURVE_TEXT_BYTES];
         crypto_z85_encode(key, member->public_key);
-        buf_append_text(out, ", \"key\": ");
-        json_write_text(out, key);
-        buf_append_u8(out, '}');
-        separator = ",";
+        json_add_text(json, "key", key);
+        json_end(json);
     }
-    buf_append_u8(out, ']');
+    json_end(json);
 }
 
 enum status members_write(const char *path, const struct members *members, struct error *error)
@@ -258,12 +258,16 @@ enum status members_write(const char *path, const struct members *members, struc
     crypto_hex(cluster_id, members->cluster_id, sizeof(members->cluster_id));
     struct buf text;
     buf_init(&text, MEMBERS_FILE_MAX);
-    buf_printf(&text, "{\n  \"cluster_id\": \"%s\"", cluster_id);
+    struct json_writer json = json_writer_of(&text, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    json_break(&json, "\n  ");
+    json_add_text(&json, "cluster_id", cluster_id);
     for (int role = 0; role < MEMBER_ROLE_COUNT; role++) {
-        buf_append_text(&text, ",\n");
-        write_role(members, (enum member_role)role, &text);
+        write_role(members, (enum member_role)role, &json);
     }
-    buf_append_text(&text, "\n}\n");
+    json_break(&json, "\n");
+    json_end(&json);
+    buf_append_u8(&text, '\n');
     enum status status = text.overflow
                              ? error_set(error, STATUS_LIMIT, "%s would exceed %d bytes", path, MEMBERS_FILE_MAX)
                              : file_write_atomic(path, buf_bytes(&text), 0644, error);
@@ -296,7 +300,7 @@ void members_add(struct members *members, enum member_role role, struct bytes na
     if (name.length == 0 || name.length > MEMBER_NAME_MAX || key.length != CURVE_KEY_BYTES) {
         return;
     }
-    members->list = mem_realloc_array(members->list, members->count + 1, sizeof(*members->list));
+    ARRAY_RESERVE(members->list, members->capacity, members->count + 1);
     struct member *member = &members->list[members->count++];
     *member = (struct member){.role = role};
     memcpy(member->name, name.data, name.length);
@@ -308,6 +312,7 @@ void members_free(struct members *members)
 {
     mem_free(members->list);
     members->list = NULL;
+    members->capacity = 0;
     members->count = 0;
 }
 

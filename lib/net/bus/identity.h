@@ -32,7 +32,7 @@ struct member {
 struct members {
     uint8_t cluster_id[16];
     struct member *list;
-    size_t count;
+    size_t count, capacity;
 };
 
 struct identity {

@@ -85,17 +85,6 @@ static size_t token_length(struct bytes text)
     return length;
 }
 
-static struct bytes trim(struct bytes text)
-{
-    while (text.length > 0 && (text.data[0] == ' ' || text.data[0] == '\t')) {
-        text = bytes_of(text.data + 1, text.length - 1);
-    }
-    while (text.length > 0 && (text.data[text.length - 1] == ' ' || text.data[text.length - 1] == '\t')) {
-        text.length--;
-    }
-    return text;
-}
-
 static bool same_word(struct bytes a, const char *b)
 {
     return a.length == strlen(b) && strncasecmp((const char *)a.data, b, a.length) == 0;
@@ -207,7 +196,7 @@ static int on_header_value(http_parser *parser, const char *at, size_t length)
 {
     struct http_request *request = &((struct http1 *)parser->data)->request;
     CHECK(request->headers_count > 0);
-    request->headers[request->headers_count - 1].value = trim(bytes_of(at, length));
+    request->headers[request->headers_count - 1].value = bytes_trim(bytes_of(at, length), " \t");
     return 0;
 }
 
@@ -400,18 +389,6 @@ static bool step_length(struct http1 *http1)
     return true;
 }
 
-static bool hex_digit(uint8_t byte, unsigned *out)
-{
-    if (byte >= '0' && byte <= '9') {
-        *out = byte - '0';
-    } else if ((byte | 0x20) >= 'a' && (byte | 0x20) <= 'f') {
-        *out = (byte | 0x20u) - 'a' + 10;
-    } else {
-        return false;
-    }
-    return true;
-}
-
 /* *( BWS ";" BWS name ... ): each begins with a name; what it says is ignored, so the rest is only held to visible
  * bytes. */
 static bool check_chunk_extensions(struct http1 *http1, struct bytes text)
@@ -439,7 +416,7 @@ static bool parse_chunk_line(struct http1 *http1, struct bytes line, uint64_t *s
     size_t digits = 0;
     unsigned digit;
     *size = 0;
-    while (digits < line.length && hex_digit(line.data[digits], &digit)) {
+    while (digits < line.length && (digit = (unsigned)bytes_hex_digit(line.data[digits])) < 16) {
         *size = *size * 16 + digit;
         if (++digits > CHUNK_DIGITS_MAX) {
             return refuse(http1, 413, "A chunk is too large.");

@@ -80,10 +80,10 @@ static void send_page(struct scrape_conn *conn, bool head_only)
     buf_free(&page);
 }
 
-/* problem: NULL, or a constant without characters that JSON escapes. */
 static void send_probe(struct scrape_conn *conn, const char *problem, bool head_only)
 {
     char body[128];
+    /* lint: allow own-json: problem is NULL, or a constant without characters that JSON escapes */
     (void)snprintf(body, sizeof(body), "{\"status\":\"%s\"}", problem != NULL ? problem : "ok");
     const struct http1_answer answer = {.status = problem != NULL ? 503 : 200,
                                         .content_type = "application/json",

@@ -240,6 +240,7 @@ static void write_message(struct buf *out, char shape, bool is_empty, size_t *ca
                           : letter == shape
                               ? "\"a\""
                               : "[{\"type\": \"text\", \"text\": \"a\"}, {\"type\": \"text\", \"text\": \"b\"}]";
+    /* lint: allow own-json: a sample made of constants */
     buf_printf(out, "{\"role\": \"%s\", \"content\": %s", role, content);
     if (letter == 'r')
         buf_printf(out, ", \"tool_call_id\": \"call_of_another_server_%zu\"", (*results)++);

@@ -54,16 +54,10 @@ enum reasoning_format reasoning_format_of(struct bytes chat_template)
     return REASONING_NONE;
 }
 
-static bool is_blank(uint8_t byte)
-{
-    return byte == ' ' || byte == '\t' || byte == '\n' || byte == '\r';
-}
-
 bool reasoning_is_open(enum reasoning_format format, struct bytes prompt)
 {
     struct bytes open = reasoning_open_tag(format);
-    while (prompt.length > 0 && is_blank(prompt.data[prompt.length - 1]))
-        prompt.length--;
+    prompt = bytes_trim_end(prompt, BYTES_BLANKS);
     return format != REASONING_NONE && prompt.length >= open.length &&
            memcmp(prompt.data + prompt.length - open.length, open.data, open.length) == 0;
 }
@@ -92,7 +86,7 @@ static void start(struct reasoning *reasoning, uint8_t byte, struct buf *content
         }
         return;
     }
-    if (reasoning->matched == 0 && is_blank(byte) && reasoning->held.length < REASONING_BLANKS_MAX) {
+    if (reasoning->matched == 0 && bytes_is_blank(byte) && reasoning->held.length < REASONING_BLANKS_MAX) {
         buf_append_u8(&reasoning->held, byte);
         return;
     }

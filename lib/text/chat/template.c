@@ -153,10 +153,7 @@ static void keep_result(const struct builder *out, size_t length, bool trusted, 
             (struct span){.begin = out->spans[i].begin, .end = MIN_OF(out->spans[i].end, length)};
 }
 
-static bool is_blank(uint8_t byte)
-{
-    return byte == ' ' || (byte >= '\t' && byte <= '\r');
-}
+static const char BLANKS[] = BYTES_BLANKS "\v\f";
 
 static uint8_t *reversed(struct render *render, struct bytes text)
 {
@@ -201,13 +198,10 @@ static bool find_end(struct render *render, const struct json *root, const struc
     if (!final_text(root, &text))
         return render_fail(render, TEMPLATE_VALUE, "continue_final_message: the last message has no text");
     struct bytes whole = bytes_of(out->data, out->length), bare = text;
-    while (bare.length > 0 && is_blank(bare.data[bare.length - 1]))
-        bare.length--;
+    bare = bytes_trim_end(bare, BLANKS);
     struct bytes left = text;
-    while (left.length > 0 && is_blank(left.data[0]))
-        left = bytes_of(left.data + 1, left.length - 1);
-    while (bare.length > 0 && is_blank(bare.data[0]))
-        bare = bytes_of(bare.data + 1, bare.length - 1);
+    left = bytes_trim_start(left, BLANKS);
+    bare = bytes_trim_start(bare, BLANKS);
     size_t at;
     if (!find_last(render, whole, bare, &at))
         return false;

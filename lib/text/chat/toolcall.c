@@ -160,7 +160,7 @@ static void outside(struct toolcall *toolcall, uint8_t byte)
         read_head(toolcall, byte);
         return;
     }
-    if (toolcall_is_blank(byte) && toolcall->held.length < TOOLCALL_BLANKS_MAX) {
+    if (bytes_is_blank(byte) && toolcall->held.length < TOOLCALL_BLANKS_MAX) {
         buf_append_u8(&toolcall->held, byte);
         toolcall->trigger = toolcall->held.length;
         return;
@@ -319,7 +319,7 @@ static void rest(struct toolcall *toolcall, uint8_t byte)
         return;
     }
     buf_append_u8(&toolcall->held, byte);
-    bool wrong = first ? !toolcall_is_blank(byte) && byte != ','
+    bool wrong = first ? !bytes_is_blank(byte) && byte != ','
                        : byte == ']' && !toolcall->at.in_string && toolcall->at.depth == 0;
     if (wrong || toolcall->held.length >= TOOLCALL_HELD_MAX) {
         give_up(toolcall);
@@ -337,7 +337,7 @@ static void close_call(struct toolcall *toolcall, uint8_t byte)
     struct buf *held = &toolcall->held;
     bool list = toolcall->in_list, llama = toolcall->syntax->bare;
     size_t matched = held->length - toolcall->trigger; /* trigger: the blanks */
-    if (toolcall_is_blank(byte) && (matched == 0 || llama) && held->length < TOOLCALL_BLANKS_MAX) {
+    if (bytes_is_blank(byte) && (matched == 0 || llama) && held->length < TOOLCALL_BLANKS_MAX) {
         buf_append_u8(held, byte);
         toolcall->trigger += matched == 0;
     } else if (list && byte == ']') {

@@ -54,12 +54,12 @@ static bool is_key_byte(uint8_t byte)
 static void take_text(struct scan *scan, const char *text)
 {
     for (bool spaced = true; *text != '\0' && scan->match == MATCH_YES; text++) {
-        if (*text == '^' || toolcall_is_blank((uint8_t)*text)) {
+        if (*text == '^' || bytes_is_blank((uint8_t)*text)) {
             spaced = true;
             continue;
         }
         if (spaced)
-            (void)take_run(scan, toolcall_is_blank);
+            (void)take_run(scan, bytes_is_blank);
         spaced = *text == '#' || *text == '>';
         if (*text == '#')
             (void)take_run(scan, is_digit);
@@ -72,7 +72,7 @@ static void take_text(struct scan *scan, const char *text)
 
 static struct bytes take_word(struct scan *scan, bool (*belongs)(uint8_t))
 {
-    (void)take_run(scan, toolcall_is_blank);
+    (void)take_run(scan, bytes_is_blank);
     const struct bytes word = take_run(scan, belongs);
     if (scan->match == MATCH_YES)
         scan->match = scan->at == scan->text.length ? MATCH_OPEN : word.length > 0 ? MATCH_YES : MATCH_NO;

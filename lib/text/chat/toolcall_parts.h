@@ -18,9 +18,4 @@ void toolcall_named_feed(struct toolcall *toolcall, uint8_t byte);
 /* The text is over. Leaves held only what toolcall_finish has to decide about. */
 void toolcall_named_finish(struct toolcall *toolcall, bool is_cut);
 
-static inline bool toolcall_is_blank(uint8_t byte)
-{
-    return byte == ' ' || byte == '\t' || byte == '\n' || byte == '\r';
-}
-
 #endif

@@ -146,20 +146,6 @@ void toolcall_escape(struct buf *out, uint8_t byte)
         buf_append_u8(out, byte);
 }
 
-static bool is_blank(uint8_t byte)
-{
-    return byte == ' ' || byte == '\t' || byte == '\n' || byte == '\r';
-}
-
-static struct bytes trimmed(struct bytes text)
-{
-    while (text.length > 0 && is_blank(text.data[0]))
-        text = bytes_of(text.data + 1, text.length - 1);
-    while (text.length > 0 && is_blank(text.data[text.length - 1]))
-        text.length--;
-    return text;
-}
-
 /* Appends the text if it is JSON of one of the types, or Python's word for such. Numbers keep their spelling. */
 static bool append_json(struct bytes text, unsigned types, struct buf *out)
 {
@@ -178,7 +164,7 @@ static bool append_json(struct bytes text, unsigned types, struct buf *out)
 
 bool toolcall_convert(struct bytes text, unsigned types, struct buf *out)
 {
-    text = trimmed(text);
+    text = bytes_trim(text, BYTES_BLANKS);
     if ((types & TOOLCALL_STRING) != 0)
         return append_json(text, types & ~(unsigned)TOOLCALL_STRING, out);
     if (append_json(text, TOOLCALL_ANY, out)) /* if it has the wrong type, the client should see that */
@@ -198,7 +184,7 @@ bool toolcall_convert(struct bytes text, unsigned types, struct buf *out)
 
 static void write_word(struct toolcall_literal *literal, bool is_key, struct buf *out)
 {
-    const struct bytes word = trimmed(bytes_of(literal->word, literal->word_length));
+    const struct bytes word = bytes_trim(bytes_of(literal->word, literal->word_length), BYTES_BLANKS);
     literal->word_length = 0;
     if (word.length == 0 || (!is_key && append_json(word, TOOLCALL_ANY, out)))
         return;
@@ -250,7 +236,7 @@ bool toolcall_literal_push(struct toolcall_literal *literal, uint8_t byte, struc
     } else if (literal->word_length == 0 && (byte == '"' || byte == '\'')) {
         literal->string = byte;
         buf_append_u8(out, '"');
-    } else if (literal->word_length > 0 || !is_blank(byte)) {
+    } else if (literal->word_length > 0 || !bytes_is_blank(byte)) {
         const bool starts_character = (byte & 0xc0) != 0x80;
         if (literal->word_length + (starts_character ? 4 : 1) > sizeof literal->word)
             toolcall_literal_flush(literal, out);

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/utf8.h"
@@ -42,10 +43,7 @@ static enum status fail(struct lexer *lexer, size_t at, const char *what)
 
 static struct token *push(struct lexer *lexer, enum token_kind kind, size_t at, struct bytes text)
 {
-    if (lexer->out->count == lexer->capacity) {
-        lexer->capacity = MAX_OF(lexer->capacity * 2, (size_t)64);
-        lexer->out->data = mem_realloc_array(lexer->out->data, lexer->capacity, sizeof *lexer->out->data);
-    }
+    ARRAY_RESERVE(lexer->out->data, lexer->capacity, lexer->out->count + 1);
     struct token *token = &lexer->out->data[lexer->out->count++];
     *token = (struct token){.kind = kind, .line = line_of(lexer, at), .text = text};
     return token;
@@ -198,10 +196,7 @@ static bool read_code(struct bytes text, size_t *at, size_t digits, unsigned bas
     for (size_t i = 0; i < digits; i++) {
         if (*at >= text.length)
             return false;
-        uint8_t c = text.data[*at];
-        unsigned digit = is_digit(c)                              ? c - 0U - '0'
-                         : (c | 0x20) >= 'a' && (c | 0x20) <= 'f' ? (c | 0x20) - 'a' + 10U
-                                                                  : 99U;
+        unsigned digit = (unsigned)bytes_hex_digit(text.data[*at]);
         if (digit >= base)
             return base == 8 && i > 0;
         *value = *value * base + digit;

@@ -4,6 +4,7 @@
  * whose children have a table. A search costs at most the longest token per place where a first byte fits. */
 #include "text/tokenizer/added.h"
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/utf8.h"
@@ -20,10 +21,7 @@ struct added_node {
 
 static uint32_t new_node(struct added *added, uint8_t byte)
 {
-    if (added->nodes_count == added->nodes_capacity) {
-        added->nodes_capacity = MAX_OF(added->nodes_capacity * 2, (size_t)64);
-        added->nodes = mem_realloc_array(added->nodes, added->nodes_capacity, sizeof *added->nodes);
-    }
+    ARRAY_RESERVE(added->nodes, added->nodes_capacity, added->nodes_count + 1);
     added->nodes[added->nodes_count] = (struct added_node){.token = NO_TOKEN, .byte = byte};
     return (uint32_t)added->nodes_count++;
 }
@@ -76,10 +74,7 @@ enum status added_put(struct added *added, struct bytes text, struct added_token
         added->tokens[added->nodes[node].token] = token;
         return STATUS_OK;
     }
-    if (added->tokens_count == added->tokens_capacity) {
-        added->tokens_capacity = MAX_OF(added->tokens_capacity * 2, (size_t)16);
-        added->tokens = mem_realloc_array(added->tokens, added->tokens_capacity, sizeof *added->tokens);
-    }
+    ARRAY_RESERVE(added->tokens, added->tokens_capacity, added->tokens_count + 1);
     added->nodes[node].token = (uint32_t)added->tokens_count;
     added->tokens[added->tokens_count++] = token;
     return STATUS_OK;

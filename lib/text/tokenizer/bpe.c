@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/mem.h"
@@ -366,10 +367,7 @@ void bpe_scratch_free(struct bpe_scratch *scratch)
 
 static void reserve_ids(struct bpe_scratch *scratch, size_t count)
 {
-    if (count <= scratch->capacity)
-        return;
-    scratch->capacity = MAX_OF(count, scratch->capacity * 2);
-    scratch->ids = mem_realloc_array(scratch->ids, scratch->capacity, sizeof *scratch->ids);
+    ARRAY_RESERVE(scratch->ids, scratch->capacity, count);
 }
 
 static bool is_control(const struct bpe *bpe, uint32_t id)

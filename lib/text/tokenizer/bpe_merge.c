@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "text/tokenizer/bpe_table.h"
@@ -102,9 +103,8 @@ static void reserve_heap(struct bpe_scratch *scratch, size_t symbols)
     size_t needed = symbols * 3 + 3;
     if (needed <= scratch->heap_capacity)
         return;
-    scratch->heap_capacity = MAX_OF(needed, scratch->heap_capacity * 2);
+    ARRAY_RESERVE(scratch->heap, scratch->heap_capacity, needed);
     scratch->symbols = mem_realloc_array(scratch->symbols, scratch->heap_capacity / 3, sizeof *scratch->symbols);
-    scratch->heap = mem_realloc_array(scratch->heap, scratch->heap_capacity, sizeof *scratch->heap);
 }
 
 /* Makes a list of symbols of scratch->ids, with the ranks of their pairs. */
@@ -183,12 +183,6 @@ static void enter_pair(struct bpe_scratch *scratch, uint32_t index)
     *word |= bit;
 }
 
-static int compare_indices(const void *a, const void *b)
-{
-    const uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
-    return (x > y) - (x < y);
-}
-
 /* The places of a rank in the text's order, in scratch->places. */
 static size_t collect_places(struct bpe_scratch *scratch, uint32_t rank)
 {
@@ -196,10 +190,7 @@ static size_t collect_places(struct bpe_scratch *scratch, uint32_t rank)
     bool sorted = true;
     for (uint32_t at = scratch->last[rank]; at != 0; at = (uint32_t)scratch->heap[at - 1])
         count++;
-    if (count > scratch->places_capacity) {
-        scratch->places_capacity = MAX_OF(count, scratch->places_capacity * 2);
-        scratch->places = mem_realloc_array(scratch->places, scratch->places_capacity, sizeof *scratch->places);
-    }
+    ARRAY_RESERVE(scratch->places, scratch->places_capacity, count);
     size_t left = count;
     for (uint32_t at = scratch->last[rank]; at != 0; at = (uint32_t)scratch->heap[at - 1]) {
         scratch->places[--left] = (uint32_t)(scratch->heap[at - 1] >> 32);
@@ -211,16 +202,13 @@ static size_t collect_places(struct bpe_scratch *scratch, uint32_t rank)
         }
     }
     if (!sorted)
-        qsort(scratch->places, count, sizeof *scratch->places, compare_indices);
+        qsort(scratch->places, count, sizeof *scratch->places, array_compare_u32);
     return count;
 }
 
 static void enter_late(struct bpe_scratch *scratch, uint64_t entry)
 {
-    if (scratch->late_count == scratch->late_capacity) {
-        scratch->late_capacity = MAX_OF(scratch->late_capacity * 2, (size_t)256);
-        scratch->late = mem_realloc_array(scratch->late, scratch->late_capacity, sizeof *scratch->late);
-    }
+    ARRAY_RESERVE(scratch->late, scratch->late_capacity, scratch->late_count + 1);
     struct heap heap = {.data = scratch->late, .count = scratch->late_count};
     heap_push(&heap, entry);
     scratch->late_count = heap.count;

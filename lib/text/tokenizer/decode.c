@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/utf8.h"
@@ -33,10 +34,7 @@ static void strings_free(struct strings *strings)
 /* Closes the string that has been appended to `text`. */
 static void end_string(struct strings *strings)
 {
-    if (strings->count == strings->capacity) {
-        strings->capacity = MAX_OF(2 * strings->capacity, (size_t)64);
-        strings->ends = mem_realloc_array(strings->ends, strings->capacity, sizeof *strings->ends);
-    }
+    ARRAY_RESERVE(strings->ends, strings->capacity, strings->count + 1);
     strings->ends[strings->count++] = strings->text.length;
 }
 
@@ -102,20 +100,12 @@ static void byte_level(const struct strings *in, struct strings *out)
     buf_free(&bytes);
 }
 
-static int hex_digit(uint8_t c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    uint8_t lower = c | 0x20;
-    return lower >= 'a' && lower <= 'f' ? lower - 'a' + 10 : -1;
-}
-
 /* <0xNN>, as Rust reads NN: in either case, or one digit behind a plus. */
 static int byte_of_token(struct bytes token)
 {
     if (token.length != 6 || memcmp(token.data, "<0x", 3) != 0 || token.data[5] != '>')
         return -1;
-    int high = token.data[3] == '+' ? 0 : hex_digit(token.data[3]), low = hex_digit(token.data[4]);
+    int high = token.data[3] == '+' ? 0 : bytes_hex_digit(token.data[3]), low = bytes_hex_digit(token.data[4]);
     return high < 0 || low < 0 ? -1 : high * 16 + low;
 }
 

@@ -44,11 +44,6 @@ static bool ahead(const struct translator *translator, const char *text)
     return bytes_starts_with(rest, bytes_of_text(text));
 }
 
-static bool is_hex(uint8_t c)
-{
-    return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f') || (c >= 'A' && c <= 'F');
-}
-
 /* ---- escapes ------------------------------------------------------------------------------------------------ */
 
 /* Classes by a letter, as items between brackets. */
@@ -81,7 +76,7 @@ static enum status numeric_escape(struct translator *translator, struct buf *out
         translator->at += length;
         return STATUS_OK;
     }
-    while (count < digits && count + 2 < left && is_hex(data[count + 2]))
+    while (count < digits && count + 2 < left && bytes_hex_digit(data[count + 2]) >= 0)
         count++;
     if (count == 0 || (data[1] == 'u' && count < 4))
         return refuse(translator, "an incomplete number");

@@ -11,6 +11,7 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/mem.h"
@@ -73,8 +74,8 @@ enum status ids_push(struct ids *ids, uint32_t id)
     if (ids->count == ids->capacity) {
         if (ids->count >= ids->max)
             return STATUS_LIMIT;
-        ids->capacity = MIN_OF(MAX_OF(ids->capacity * 2, (size_t)64), ids->max);
-        ids->data = mem_realloc_array(ids->data, ids->capacity, sizeof *ids->data);
+        ids->capacity =
+            array_grow(&ids->data, ids->capacity, sizeof *ids->data, MIN_OF(ids->count + 64, ids->max), ids->max);
     }
     ids->data[ids->count++] = id;
     return STATUS_OK;
@@ -161,7 +162,7 @@ static void add_spaces(const struct vocab_tokenizer *from, struct bytes text, bo
 static void respell(struct tokenizer *tokenizer, uint32_t id, struct bytes piece)
 {
     size_t count = tokenizer->respelled_count++;
-    tokenizer->respelled = mem_realloc_array(tokenizer->respelled, count + 1, sizeof *tokenizer->respelled);
+    ARRAY_RESERVE(tokenizer->respelled, tokenizer->respelled_capacity, count + 1);
     tokenizer->respelled[count] =
         (struct respelled){.id = id, .piece = bytes_of(mem_dup(piece.data, piece.length), piece.length)};
 }
@@ -435,10 +436,7 @@ static size_t map_spans(struct encoder *encoder, size_t at, struct bytes piece, 
         size_t begin = MAX_OF(policy->spans[i].begin, at), end = MIN_OF(policy->spans[i].end, at + piece.length);
         if (begin >= end)
             continue;
-        if (count == work->spans_capacity) {
-            work->spans_capacity = MAX_OF(work->spans_capacity * 2, (size_t)16);
-            work->spans = mem_realloc_array(work->spans, work->spans_capacity, sizeof *work->spans);
-        }
+        ARRAY_RESERVE(work->spans, work->spans_capacity, count + 1);
         struct span *span = &work->spans[count++];
         for (; walked < begin - at; walked++)
             moved += piece.data[walked] == ' ' ? growth : 0;
@@ -543,10 +541,7 @@ static void add_mark(struct encoder *encoder, const struct added_match *match)
     struct tokenizer_marks *marks = encoder->marks;
     if (marks == NULL || marks->count == TOKENIZER_MARKS_MAX)
         return;
-    if (marks->count == marks->capacity) {
-        marks->capacity = MAX_OF(marks->capacity * 2, (size_t)16);
-        marks->data = mem_realloc_array(marks->data, marks->capacity, sizeof *marks->data);
-    }
+    ARRAY_RESERVE(marks->data, marks->capacity, marks->count + 1);
     size_t seen = marks->count > 0 ? MAX_OF(marks->data[marks->count - 1].seen, match->seen) : match->seen;
     marks->data[marks->count++] =
         (struct tokenizer_mark){.end = match->end, .ids = encoder->out->count, .seen = MAX_OF(seen, match->end)};

@@ -33,7 +33,7 @@ struct tokenizer {
     struct decoders *decoders;
     struct sentencepiece *sentencepiece; /* a tokenizer.model: instead of the normalizer, and the decoder */
     struct respelled *respelled;         /* by id */
-    size_t respelled_count;
+    size_t respelled_count, respelled_capacity;
     uint32_t around[2][8]; /* ids in front of a whole text and behind */
     size_t around_count[2];
     _Atomic(struct workspace *) spare;

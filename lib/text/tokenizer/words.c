@@ -3,6 +3,7 @@
 
 #include <math.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "text/tokenizer/trie.h"
@@ -172,10 +173,7 @@ static enum status push_uncovered(const struct words *words, const struct trie *
 static enum status encode_unigram(const struct words *words, const struct trie *trie, struct words_scratch *scratch,
                                   struct bytes piece, struct ids *out, struct error *error)
 {
-    if (piece.length + 1 > scratch->capacity) {
-        scratch->capacity = MAX_OF(piece.length + 1, 2 * scratch->capacity);
-        scratch->nodes = mem_realloc_array(scratch->nodes, scratch->capacity, sizeof *scratch->nodes);
-    }
+    ARRAY_RESERVE(scratch->nodes, scratch->capacity, piece.length + 1);
     struct words_node *nodes = scratch->nodes;
     viterbi(words, trie, piece, nodes);
     /* Turn the links round: nodes[i].begin becomes where the token that starts at i ends. */

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <utf8proc.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/utf8.h"
@@ -25,10 +26,7 @@ struct points {
 
 static void points_reserve(struct points *points, size_t more)
 {
-    if (points->count + more <= points->capacity)
-        return;
-    points->capacity = MAX_OF(points->capacity * 2, points->count + more + 64);
-    points->data = mem_realloc_array(points->data, points->capacity, sizeof *points->data);
+    ARRAY_RESERVE(points->data, points->capacity, points->count + more);
 }
 
 /* Neither decomposes nor combines with anything in front of it, and is a starter: text may be cut before it. */
