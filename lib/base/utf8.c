@@ -1,4 +1,4 @@
-/* utf8: whole texts. Validation and replacement both go through utf8_decode, so they cannot disagree. */
+/* utf8: decoding, validation and replacement all go through utf8_measure, so they cannot disagree. */
 #include "base/utf8.h"
 
 #include <string.h>
@@ -6,6 +6,18 @@
 #include "base/check.h"
 
 static const uint8_t REPLACEMENT[3] = {0xef, 0xbf, 0xbd};
+
+int utf8_decode(struct bytes text, uint32_t *code_point)
+{
+    const int length = utf8_measure(text);
+    if (length <= 0)
+        return length;
+    uint32_t value = length == 1 ? text.data[0] : text.data[0] & (0x7fU >> length);
+    for (int i = 1; i < length; i++)
+        value = value << 6 | (text.data[i] & 0x3fU);
+    *code_point = value;
+    return length;
+}
 
 /* Eight ASCII bytes at a time. */
 size_t utf8_valid_prefix(struct bytes text)
@@ -20,8 +32,7 @@ size_t utf8_valid_prefix(struct bytes text)
                 continue;
             }
         }
-        uint32_t ignored;
-        int length = utf8_decode(bytes_of(text.data + at, text.length - at), &ignored);
+        int length = utf8_measure(bytes_of(text.data + at, text.length - at));
         if (length <= 0)
             break;
         at += (size_t)length;
@@ -58,8 +69,7 @@ void utf8_replace(struct bytes text, struct buf *out)
         text = bytes_of(text.data + good, text.length - good);
         if (text.length == 0)
             return;
-        uint32_t ignored;
-        int bad = utf8_decode(text, &ignored);
+        int bad = utf8_measure(text);
         CHECK(bad <= 0);
         size_t skip = bad == 0 ? text.length : (size_t)-bad; /* a cut-off sequence at the end is one U+FFFD */
         buf_append(out, REPLACEMENT, sizeof REPLACEMENT);

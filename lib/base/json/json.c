@@ -312,8 +312,7 @@ void json_write_string(struct buf *out, struct bytes text)
         if (i == text.length)
             break;
         uint8_t c = text.data[i];
-        uint32_t ignored;
-        const int length = utf8_decode(bytes_of(text.data + i, text.length - i), &ignored);
+        const int length = utf8_measure(bytes_of(text.data + i, text.length - i));
         if (length > 1) {
             i += length;
             continue;

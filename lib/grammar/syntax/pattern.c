@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "grammar/automaton/node.h"
 #include "grammar/syntax/property.h"
 
 enum { RANGES_MAX = 1600, CODE_LAST = 0x10ffff };

@@ -227,6 +227,7 @@ static void keep(struct text_reuse *reuse, struct kept *kept, struct bytes text,
         drop_oldest(reuse);
     memcpy(kept->text + same, text.data + same, text.length - same);
     kept->length = text.length;
+    /* lint: allow own-array: its exact size counts against the cache */
     kept->spans = mem_realloc_array(kept->spans, spans_count + 1, sizeof *spans);
     if (spans_count > 0)
         memcpy(kept->spans, spans, spans_count * sizeof *spans);

@@ -90,7 +90,7 @@ static enum head_is object(struct scan *scan, struct head *out)
     return is == HEAD_CALL ? expect(scan, '{', HEAD_WHOLE) : is;
 }
 
-bool toolcall_is_name_byte(uint8_t byte)
+bool toolcall_is_name_byte(int byte)
 {
     return (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z') || (byte >= '0' && byte <= '9') ||
            byte == '_' || byte == '-' || byte == '.';

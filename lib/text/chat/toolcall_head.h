@@ -20,6 +20,6 @@ struct head {
 /* The first byte that decides, decides: more bytes behind it change nothing. lists: as in the format's row. in_list: an
  * element of the array is awaited, not its bracket. */
 enum head_is toolcall_head(struct bytes text, bool lists, bool in_list, struct head *out);
-bool toolcall_is_name_byte(uint8_t byte); /* of a function's name, outside of JSON */
+bool toolcall_is_name_byte(int byte); /* of a function's name, outside of JSON */
 
 #endif

@@ -32,7 +32,7 @@ static struct scan scan_held(const struct toolcall *toolcall)
                          held->length - toolcall->trigger < TOOLCALL_HEAD_MAX ? MATCH_YES : MATCH_NO};
 }
 
-static struct bytes take_run(struct scan *scan, bool (*belongs)(uint8_t))
+static struct bytes take_run(struct scan *scan, bool (*belongs)(int))
 {
     const size_t begin = scan->at;
     while (scan->match == MATCH_YES && scan->at < scan->text.length && belongs(scan->text.data[scan->at]))
@@ -40,12 +40,12 @@ static struct bytes take_run(struct scan *scan, bool (*belongs)(uint8_t))
     return scan->at > begin ? bytes_of(scan->text.data + begin, scan->at - begin) : (struct bytes){0};
 }
 
-static bool is_digit(uint8_t byte)
+static bool is_digit(int byte)
 {
     return byte >= '0' && byte <= '9';
 }
 
-static bool is_key_byte(uint8_t byte)
+static bool is_key_byte(int byte)
 {
     return byte >= ' ' && byte != '<' && byte != '>' && byte != '"';
 }
@@ -70,7 +70,7 @@ static void take_text(struct scan *scan, const char *text)
     }
 }
 
-static struct bytes take_word(struct scan *scan, bool (*belongs)(uint8_t))
+static struct bytes take_word(struct scan *scan, bool (*belongs)(int))
 {
     (void)take_run(scan, bytes_is_blank);
     const struct bytes word = take_run(scan, belongs);

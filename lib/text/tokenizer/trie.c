@@ -142,6 +142,7 @@ static uint32_t find_base(struct trie *trie, struct room *rooms, const struct ed
     }
     if (low == BLOCK) {
         CHECK(blocks < UINT32_MAX / BLOCK - 1);
+        /* lint: allow own-array: the finished trie has no use for a capacity */
         if ((blocks & (blocks - 1)) == 0) /* room doubles */
             trie->units = mem_realloc_array(trie->units, (size_t)blocks * 2 * BLOCK, sizeof *trie->units);
         memset(trie->units + trie->units_count, 0, BLOCK * sizeof *trie->units);
