@@ -4,6 +4,7 @@
 
 #include "base/buf.h"
 #include "base/check.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "cli/client/home.h"
 #include "cli/common/command.h"
@@ -48,9 +49,17 @@ static enum status find_client(const char *dir, struct home_client *client, stru
         status = STATUS_NOT_FOUND;
     }
     if (status == STATUS_NOT_FOUND && home_check_exists(dir, NULL) == STATUS_OK) {
-        char *up = home_command(dir, "up");
-        status = error_set(error, status, "the cluster in %s has no API key yet: `%s` creates one", dir, up);
+        char *up = home_command(dir, "up"), *create = home_command(dir, "key create"),
+             *own = home_path(dir, "up.json", NULL);
+        status = file_exists(own)
+                     ? error_set(error, status, "the cluster in %s has no API key yet: `%s` creates one", dir, up)
+                     : error_set(error, status,
+                                 "%s holds an operator's keys, but no API key: create one with `%s`, and set "
+                                 "OPENAI_BASE_URL to a router's address",
+                                 dir, create);
         mem_free(up);
+        mem_free(create);
+        mem_free(own);
     }
     return status;
 }

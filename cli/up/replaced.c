@@ -20,12 +20,23 @@ static void read_file(const char *dir, const char *part, const uint8_t cluster_i
     mem_free(path);
 }
 
-bool replaced_coordinator(const char *dir, const char *name)
+void replaced_read_known(const char *dir, const uint8_t cluster_id[16], struct directory *newest)
 {
     static const struct {
         char letter;
         int count;
     } programs[] = {{'c', HOME_COORDINATORS_MAX}, {'n', HOME_NODES_MAX}};
+    for (size_t i = 0; i < COUNT_OF(programs); i++) {
+        for (int number = 1; number <= programs[i].count; number++) {
+            char part[8];
+            snprintf(part, sizeof(part), "%c%d", programs[i].letter, number % 100);
+            read_file(dir, part, cluster_id, newest);
+        }
+    }
+}
+
+bool replaced_coordinator(const char *dir, const char *name)
+{
     struct members members;
     struct error error;
     struct directory newest = {0};
@@ -36,13 +47,7 @@ bool replaced_coordinator(const char *dir, const char *name)
         return false;
     }
     read_file(dir, "keys", members.cluster_id, &newest);
-    for (size_t i = 0; i < COUNT_OF(programs); i++) {
-        for (int number = 1; number <= programs[i].count; number++) {
-            char part[8];
-            snprintf(part, sizeof(part), "%c%d", programs[i].letter, number % 100);
-            read_file(dir, part, members.cluster_id, &newest);
-        }
-    }
+    replaced_read_known(dir, members.cluster_id, &newest);
     const struct member *own = members_by_name(&members, MEMBER_COORDINATOR, name);
     const bool is_replaced = own != NULL && newest.index > 0 && directory_find(&newest, own->public_key) == NULL;
     members_free(&members);

@@ -5,6 +5,10 @@
 
 #include <stdbool.h>
 
+#include "proto/directory.h"
+
+/* Takes what the folder's own coordinators and agents have heard, where it is newer. */
+void replaced_read_known(const char *dir, const uint8_t cluster_id[16], struct directory *newest);
 /* `name`: c1. False where nobody knows. */
 bool replaced_coordinator(const char *dir, const char *name);
 

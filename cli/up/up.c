@@ -209,8 +209,8 @@ static enum status start_again(struct up *up, struct error *error)
 
 static enum status bring_up(struct up *up, struct error *error)
 {
-    enum status status = prepare(up, error);
-    if (status == STATUS_OK) {
+    enum status status = up_check_folder(up->dir, error);
+    if (status == STATUS_OK && (status = prepare(up, error)) == STATUS_OK) {
         status = start(up, error);
     }
     for (unsigned i = 1; status == STATUS_BUSY && !up->runs && i < TRIES; i++) {
@@ -309,7 +309,7 @@ int command_up(int argc, char **argv)
         status = bring_up(&up, &error);
     }
     exit_code = status == STATUS_OK ? EXIT_OK : command_fail("up", status, &error);
-    if (status != STATUS_OK && !up.runs && home_supervisor(up.dir) != 0) {
+    if (status != STATUS_OK && up.asked.coordinators > 0 && !up.runs && home_supervisor(up.dir) != 0) {
         say_what_stays(&up);
     }
     if (up.channel != NULL) {

@@ -50,6 +50,9 @@ bool up_is_late(const struct up *up);
 /* For one question: at the very deadline, too, there is time for an answer, which then says what is missing. */
 uint64_t up_ms_left(const struct up *up);
 
+/* up_folder.c: CONFLICT: the folder holds the keys of a cluster that `up` did not create there. */
+MUST_CHECK enum status up_check_folder(const char *dir, struct error *error);
+
 /* up_shape.c: what up.json says (or the defaults), with this call's options on top. CONFLICT: it can't change while the
  * cluster runs. */
 MUST_CHECK enum status up_take_shape(struct up *up, struct error *error);
@@ -65,7 +68,8 @@ MUST_CHECK enum status up_take_certificate(struct up *up, struct error *error);
 bool up_is_other_certificate(const struct up *up); /* than the one that the cluster has */
 const char *up_scheme(const struct up *up);        /* "http" or "https" */
 
-/* up_ports.c: ports are kept over restarts; one that somebody else took meanwhile is replaced by the next free one. */
+/* up_ports.c: ports are kept over restarts; a router's that somebody else took meanwhile is replaced by the next
+ * free one. EXISTS: a coordinator's was taken, whose address is in the log. */
 MUST_CHECK enum status up_take_ports(struct up *up, struct error *error);
 /* BUSY, with its name: a router, or a coordinator where they count, ended since another program has its port. */
 MUST_CHECK enum status up_check_ports(const struct up *up, bool coordinators, struct error *error);

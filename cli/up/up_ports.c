@@ -1,6 +1,8 @@
 /* cli/up/up_ports: where the cluster's routers and coordinators listen. See up.h. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
 
 #include "base/buf.h"
 #include "base/check.h"
@@ -11,6 +13,65 @@
 
 enum { HTTP_PORT_FIRST = 8000, COORDINATOR_PORT_FIRST = 7401, CHILDREN_FILE_MAX = 64 << 10 };
 
+/* Where the search for free ports begins; 0: at the usual ones. */
+static enum status read_first_port(int64_t *out, struct error *error)
+{
+    const char *text = getenv("SHOAL_FIRST_PORT");
+    char *end = NULL;
+    *out = text != NULL && text[0] != '\0' ? strtoll(text, &end, 10) : 0;
+    if (end != NULL && (*end != '\0' || *out < 1024 || *out > 65000)) {
+        return error_set(error, STATUS_INVALID, "SHOAL_FIRST_PORT must be a port from 1024 to 65000");
+    }
+    return STATUS_OK;
+}
+
+/* A coordinator can't move, and a stopped cluster's ports look free. So ~/.cache/shoal/ports/PORT links to the folder that
+ * has the port, and new clusters avoid it for as long as that folder's up.json names it. */
+static char *reservation_path(int64_t port)
+{
+    char name[32];
+    (void)snprintf(name, sizeof(name), "ports/%" PRId64, port);
+    return home_cache(name);
+}
+
+static bool is_reserved(int64_t port)
+{
+    char *path = reservation_path(port);
+    struct home_up *other = mem_new(struct home_up);
+    struct error error;
+    bool is_named = false;
+    const int64_t count = home_up_read(path, other, &error) == STATUS_OK ? other->coordinators : 0;
+    for (int64_t i = 0; i < count; i++) {
+        is_named |= other->coordinator_ports[i] == port;
+    }
+    mem_free(other);
+    mem_free(path);
+    return is_named;
+}
+
+/* False if the cache can't be written, which is no reason not to start. */
+static bool reserve(int64_t port, const char *dir)
+{
+    char *folder = home_cache("ports"), *path = reservation_path(port);
+    struct error error;
+    (void)unlink(path);
+    const bool is_done = file_make_dirs(folder, 0755, &error) == STATUS_OK && symlink(dir, path) == 0;
+    mem_free(folder);
+    mem_free(path);
+    return is_done;
+}
+
+/* A reserved one will do if no other is free before `end`. */
+static int64_t find_unreserved(struct ports *ports, int64_t first, int64_t end)
+{
+    for (int64_t port = first; port < end; port++) {
+        if (!is_reserved(port) && ports_take(ports, port) == PORT_FREE) {
+            return port;
+        }
+    }
+    return ports_find(ports, first, 1);
+}
+
 /* Whether the port is free, or in use by this cluster's own process of that name (whose supervisor may be gone). */
 static bool is_ours(struct up *up, int64_t port, char letter, int64_t number)
 {
@@ -20,12 +81,12 @@ static bool is_ours(struct up *up, int64_t port, char letter, int64_t number)
 }
 
 /* Routers listen on ports one behind the other. */
-static enum status take_http_ports(struct up *up, struct error *error)
+static enum status take_http_ports(struct up *up, int64_t otherwise, struct error *error)
 {
     struct home_up *asked = &up->asked;
     const int64_t first = up->options->port != 0  ? up->options->port
                           : asked->http_port != 0 ? asked->http_port
-                                                  : HTTP_PORT_FIRST;
+                                                  : otherwise;
     const int64_t last = first + asked->routers - 1;
     bool keep = first == asked->http_port;
     for (int64_t i = 0; keep && i < asked->routers; i++) {
@@ -81,18 +142,25 @@ enum status up_take_ports(struct up *up, struct error *error)
         return STATUS_OK; /* they are ours, in use */
     }
     ports_release(&up->ports);
-    enum status status = take_http_ports(up, error);
-    int64_t next = COORDINATOR_PORT_FIRST;
+    int64_t first;
+    enum status status = read_first_port(&first, error);
+    if (status == STATUS_OK) {
+        status = take_http_ports(up, first != 0 ? first : HTTP_PORT_FIRST, error);
+    }
+    int64_t next = first != 0 ? first + PORTS_TRIED : COORDINATOR_PORT_FIRST;
+    const int64_t end = next + PORTS_TRIED;
     for (int64_t i = 0; status == STATUS_OK && i < asked->coordinators; i++) {
         int64_t *port = &asked->coordinator_ports[i];
         if (!is_ours(up, *port, 'c', i + 1)) {
             if (*port != 0 && are_ports_fixed(up)) {
                 return port_is_taken(*port, i + 1, error);
             }
-            *port = ports_find(&up->ports, next, 1);
+            *port = find_unreserved(&up->ports, next, end);
         }
         if (*port == 0) {
             status = error_set(error, STATUS_UNREACHABLE, "no free port from %" PRId64 " up on 127.0.0.1", next);
+        } else {
+            (void)reserve(*port, up->dir);
         }
         next = *port + 1;
     }

@@ -107,6 +107,40 @@ def test_a_coordinators_port_that_was_taken_while_it_was_down_is_named(place, ti
     cluster.up()
 
 
+def test_a_new_cluster_leaves_a_stopped_one_its_coordinators_port(place, tiny_model, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    stopped, new = (place(name, tiny_model, "--nodes", 1, "--coordinators", 1) for name in ("stopped", "new"))
+    stopped.up().down()
+    new.up()
+    assert stopped.up().get("/v1/models")[0] == new.get("/v1/models")[0] == 200
+
+
+def test_a_folder_with_another_clusters_keys_is_left_alone(place, tiny_model):
+    real = place("real", tiny_model, "--nodes", 1, "--coordinators", 1).up()
+    joined, copied, rejoined, taken_over = (place(name, tiny_model, "--nodes", 1, "--coordinators", 1) for name in "abcd")
+    token = real.shoal("token create", "--role", "operator", "--name", "dave").stdout.strip()
+    subprocess.run([BIN / "shoal", "join", token], env={**os.environ, "SHOAL_DIR": str(joined.folder)}, check=True)
+    shutil.copytree(real.folder / "keys", copied.folder / "keys")
+    rejoined.up().down()
+    shutil.copytree(rejoined.folder / "keys", taken_over.folder / "keys")
+    shutil.copytree(joined.folder / "keys", rejoined.folder / "keys", dirs_exist_ok=True)
+    # As `up` of 0.3.0 left a joined folder: local members under the real cluster's ID, and the real coordinators' addresses.
+    own, theirs = (json.loads((one.folder / "keys/members.json").read_text()) for one in (taken_over, real))
+    (taken_over.folder / "keys/members.json").write_text(json.dumps({**own, "cluster_id": theirs["cluster_id"]}))
+    shutil.copy(rejoined.folder / "up.json", taken_over.folder)
+    shutil.copy(real.folder / "c1/coordinators", taken_over.folder / "keys")
+
+    def files(cluster):
+        return {path: path.is_file() and path.read_bytes() for path in cluster.folder.rglob("*")}
+
+    for cluster in (joined, copied, rejoined, taken_over):
+        before = files(cluster)
+        assert "holds the keys of another cluster" in refused(cluster)
+        assert files(cluster) == before
+    assert "shoal key create" in joined.shoal("env", check=False).stderr
+    assert real.model_name in joined.shoal("model ls").stdout
+
+
 def test_every_router_gets_a_port(place, tiny_model):
     """The first port is free, the second is not."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
