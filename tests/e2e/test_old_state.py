@@ -15,6 +15,7 @@ import yaml
 
 from tests.e2e.cluster import ROOT, Cluster, wait_for
 from tests.releases import COMMITS
+from tests.releases.make import write_models
 
 KEPT = ROOT / "tests/releases"
 WITH_BACKUPS = [release for release in COMMITS if release != "0.1.0"]  # which had no backups, fleet files or usage
@@ -74,6 +75,12 @@ def check_all_is_there(cluster, release):
     keys = known(release)["keys"]
     assert {key: status_with(cluster, key) for key in keys} == keys
     check_fleet_file(cluster, KEPT / release / "fleet.yaml")
+    if batches := known(release).get("batches"):  # since 0.3.0, like the audit log
+        cluster.shoal("audit", "--verify")
+        cluster.api_key = batches["key"]
+        for path, then in batches["answers"].items():
+            now = cluster.get(path)[1]
+            assert now == then if path.endswith("/content") else has(json.loads(now), json.loads(then)), now
 
 
 def check_fleet_file(cluster, file):
@@ -130,6 +137,7 @@ def test_an_older_releases_fleet_file_furnishes_a_new_cluster(tmp_path, another_
     (tmp_path / "source").mkdir()
     for folder in (tmp_path, tmp_path / "source"):  # `apply` looks at a new model's files
         shutil.copy(another_model, folder / "tiny.gguf")
+    write_models(tmp_path)
     file = tmp_path / "fleet.yaml"
     file.write_text((KEPT / release / "fleet.yaml").read_text().replace("/tmp/shoal-fixture", str(tmp_path)))
     cluster = Cluster(tmp_path / "state", another_model, "--nodes", 1, "--coordinators", 1).up()

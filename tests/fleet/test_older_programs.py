@@ -278,7 +278,7 @@ def test_nodes_of_the_last_release_give_and_take_files(nodes, source):  # noqa: 
     assert "event=not_encrypted node=n2" in nodes.workers["n3"].log.read_text()
 
 
-@pytest.mark.parametrize("release", COMMITS)
+@pytest.mark.parametrize("release", ["0.1.0", "0.2.0"])  # from before regions
 def test_an_older_router_rejects_a_tenant_that_must_stay_in_a_region(tmp_path, release, slow_model):  # noqa: F811
     """It can't keep the rule. Here it starts from the view that a newer one has saved."""
     cluster = Cluster(tmp_path / "state", slow_model, "--coordinators", 1, "--nodes", 1).up()

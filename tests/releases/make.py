@@ -1,6 +1,6 @@
-"""Has a release write its folder in tests/releases (README.md says what is in it):
+"""Has the last release write its folder in tests/releases (README.md says what is in it):
 
-    .venv/bin/python -m tests.releases.make 0.2.0
+    .venv/bin/python -m tests.releases.make 0.3.0
 
 It works in /tmp/shoal-fixture, so that no other path of this machine gets into the files.
 """
@@ -16,14 +16,19 @@ import urllib.request
 from datetime import date, timedelta
 from pathlib import Path
 
+import openai
+
 from tests.e2e.cluster import ROOT, Cluster, wait_for
+from tests.support.tiny_adapter import TinyAdapter
+from tests.support.tiny_model import TinyModel
 
 WORK = Path("/tmp/shoal-fixture")
 MODEL = WORK / "tiny.gguf"
 PORT = 17401  # the log keeps a coordinator's address for good, so it must be one that other tests' clusters never take
+KEEP_S = 10 * 365 * 86400  # of files and batches, which would otherwise be gone in 30 days
 ALERT_URL = "http://127.0.0.1:1/alerts"  # no budget comes near an alert
 QUESTIONS = ["model ls", "tenant ls", "key ls", "price ls", "budget show", "limit show", "node ls", "member ls", "coordinator ls",
-             "history --last 256",
+             "history --last 256", "audit",
              f"cost --by hour,tenant,key,model --since {date.today() - timedelta(1)} --until {date.today() + timedelta(2)}"]
 PASSING = {"ready", "state", "endpoint", "cores", "memory_bytes", "held", "left", "routers", "awaited", "renews", "total"}
 
@@ -57,9 +62,13 @@ def fill(cluster, name):
     say(cluster, f"model add /models/{name}/tiny.gguf --name {model} --from {WORK}/source --alias {name}-alias --alias shared "
                  "--weight 9 --replicas 3 --on gpu=h100 --on zone=b --spread rack --keep-room on --layout tp=2,pp=2 "
                  "--roles prefill=1,decode=2 --pool-tokens 4096 --context 128 --kv-type int8 --client-specials tokens "
-                 "--tool-calls hermes --reasoning think --keep-answers-s 600 --hedge on --detach")
-    say(cluster, f"price set {model} --input 0.25 --cached 0.0125 --output 1.5")
-    say(cluster, f"node set n1 --price 2.10 --label {name}=yes --copies 2")
+                 "--tool-calls hermes --reasoning think --keep-answers-s 600 --hedge on --ttft 3s --shrink-after 7m --idle 1h "
+                 "--priority 2 --stall-s 40 --speculation off --adapter-mib 64 --route-by-quality shared --fallback tiny "
+                 "--pin-share 10% --shadow 5% --canary 10%,50% --shadow-requests 20 --min-top1 90% --max-gap 0.2 --step-time 1m --detach")
+    say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-foreign --from {WORK}/source --on gpu=h100 --engine vllm "
+                 "--engine-arg=--max-num-seqs=64 --memory-mib 4096 --replicas 1..3 --detach")
+    say(cluster, f"price set {model} --input 0.25 --cached 0.0125 --output 1.5 --pinned 0.5 --batch-discount 50%")
+    say(cluster, f"node set n1 --price 2.10 --label {name}=yes --label region=eu --copies 2")
     say(cluster, f"tenant add {name}")
     plain, bound, rotated, revoked = (json.loads(say(cluster, f"key create --tenant {name} -o json --label {options}")) for options in (
         "plain", f"bound --models tiny,{model} --expires 36500d --tier priority", "rotated --tier flex", "revoked"))
@@ -70,13 +79,50 @@ def fill(cluster, name):
                      f"--tokens-day {scale}M --tokens-total {scale}00M --alert-url {ALERT_URL}/{scale} --yes")
         say(cluster, f"limit set {owner} --requests {scale}00/min --tokens {scale}00k/min --streams {scale}")
     say(cluster, f"token create --role node --name {name}-node --ttl 7d")
+    say(cluster, "token create --role router --uses 5 --ephemeral 10m --ttl 7d")
+    say(cluster, f"tenant set {name} --ttft 4s --fallback on")
+    say(cluster, f"budget set --tenant {name} --model tiny --total 700 --grace 2 --yes")
+    say(cluster, f"limit set --tenant {name} --model tiny --streams 3")
+    say(cluster, f"key create --tenant {name} --label console --scope view")
+    say(cluster, f"tenant add {name}-clinic")
+    say(cluster, f"tenant set {name}-clinic --within region=eu --record 1d")
     public = subprocess.run([cluster.bin / "shoal", "identity", WORK / f"{name}.key", "--name", name], check=True, text=True,
                             capture_output=True).stdout.split()[1]
-    say(cluster, f"member add --role operator --name {name} --key={public}")
+    say(cluster, f"member add --role operator --name {name} --access read --key={public}")
     keys = [plain["key"], bound["key"], rotated["key"], successor]
     tokens = sum(use(cluster, key)["completion_tokens"] for key in keys)
     wait_for("the usage to be counted", lambda: counted(cluster, name) == tokens)
     return {**dict.fromkeys(keys, 200), revoked["key"]: 401}
+
+
+def write_models(folder):
+    for name, seed in (("first", 4), ("second", 5)):
+        TinyModel(seed).write(folder / f"{name}.gguf")
+    TinyAdapter(TinyModel(4)).write(folder / "lora")
+
+
+def begin_rollout(cluster, name):
+    """A model with an adapter, whose second version serves while the third is its canary."""
+    say(cluster, f"model add {WORK}/first.gguf --name {name}-rolling --replicas 1")
+    say(cluster, f"model add {WORK}/lora --name {name}-adapter --base {name}-rolling")
+    say(cluster, f"model set {name}-rolling --context 128")
+    say(cluster, f"deploy {name}-rolling --path {WORK}/second.gguf --canary 10%,50% --detach")
+    wait_for("the canary", lambda: json.loads(say(cluster, f"deploy status {name}-rolling -o json"))["phase"] == "canary")
+
+
+def run_batch(cluster):
+    """What the API then answers, by path."""
+    say(cluster, "tenant add batches")
+    reader = copy.copy(cluster)
+    reader.api_key = say(cluster, "key create --tenant batches")
+    client = openai.OpenAI(base_url=cluster.url, api_key=reader.api_key, max_retries=0)
+    lines = [json.dumps({"custom_id": str(count), "method": "POST", "url": "/v1/completions",
+                         "body": {"model": "tiny", "prompt": "Fish", "max_tokens": count, "ignore_eos": True}}) for count in (3, 4)]
+    file = client.files.create(file=("lines.jsonl", "\n".join(lines).encode()), purpose="batch")
+    batch = client.batches.create(input_file_id=file.id, endpoint="/v1/completions", completion_window="24h", metadata={"job": "night"})
+    wait_for("the batch", lambda: client.batches.retrieve(batch.id).status == "completed" and counted(cluster, "batches") == 7)
+    paths = ["/v1/files", "/v1/batches", *(f"/v1/files/{one.id}/content" for one in client.files.list())]
+    return {"key": reader.api_key, "answers": {path: reader.get(path)[1] for path in paths}}
 
 
 def counted(cluster, tenant):
@@ -113,10 +159,13 @@ def leave_usage_in_the_ledger(cluster, key):
 def write(cluster, out):
     cluster.folder.mkdir(mode=0o700)
     (cluster.folder / "up.json").write_text(json.dumps({"coordinators": 1, "nodes": 1, "routers": 1, "coordinator_ports": [PORT]}))
+    keep = ["sh", "-c", f'exec "$@" --batches-keep-s {KEEP_S}', "sh"]
+    (cluster.folder / "hosts.json").write_text(json.dumps({"r1": {"address": "127.0.0.1", "enter": keep}}))
     cluster.up()
     say(cluster, "price set tiny --input 100 --cached 10 --output 400")
     say(cluster, f"budget set --alert-url {ALERT_URL} --yes")
     keys = fill(cluster, "early")
+    begin_rollout(cluster, "early")
     cluster.down()
     os.environ["SHOAL_CLOCK_AHEAD_S"] = "3700"
     cluster.up()
@@ -125,15 +174,20 @@ def write(cluster, out):
     take_snapshot(cluster)
     cluster.up()
     keys |= fill(cluster, "late")
+    begin_rollout(cluster, "late")
+    batches = run_batch(cluster)
     say(cluster, "tenant add unreported")
     unreported = say(cluster, "key create --tenant unreported")
     answers = {question: lasting(json.loads(say(cluster, f"{question} -o json"))) for question in QUESTIONS}
+    for question in ("deploy status early-rolling", "deploy status late-rolling"):
+        rollout = json.loads(say(cluster, f"{question} -o json"))
+        answers[question] = {key: rollout[key] for key in ("index", "phase", "share")}
     (out / "fleet.yaml").write_text(cluster.shoal("export").stdout)
     public = subprocess.run([cluster.bin / "shoal", "identity", out / "backup.key", "--name", "backup"], check=True, text=True,
                             capture_output=True).stdout.split()[1]
     cluster.shoal("backup", out / "state.backup", f"--for={public}")
     ledger = leave_usage_in_the_ledger(cluster, unreported)
-    (out / "known.json").write_text(json.dumps({"keys": keys, "ledger": ledger, "answers": answers}) + "\n")
+    (out / "known.json").write_text(json.dumps({"keys": keys, "ledger": ledger, "answers": answers, "batches": batches}) + "\n")
 
 
 def main(release):
@@ -142,8 +196,9 @@ def main(release):
     (WORK / "source").mkdir(parents=True)
     subprocess.run([sys.executable, ROOT / "tests/support/tiny_model.py", MODEL, "--type", "Q8_0", "--seed", "3"], check=True)
     shutil.copy(MODEL, WORK / "source")
+    write_models(WORK)
     os.environ["SHOAL_BOOT_ID"] = "0" * 31 + "1"  # ledgers name the machine's
-    cluster = Cluster(WORK / "state", MODEL, "--nodes", 1, "--coordinators", 1)
+    cluster = Cluster(WORK / "state", MODEL, "--nodes", 1, "--coordinators", 1, "--router-label", "region=eu")
     cluster.bin = Path(subprocess.run([ROOT / "tests/older", release], check=True, text=True, stdout=subprocess.PIPE).stdout.strip()) / "bin"
     try:
         write(cluster, out)

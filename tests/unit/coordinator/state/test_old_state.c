@@ -203,6 +203,21 @@ static void check_0_2_0(struct fsm *fsm, const char *folder)
     assert_true(fsm->ledgers.count > 0 && fsm->purses_count > 0 && fsm->usage_count > 0);
 }
 
+static void check_0_3_0(struct fsm *fsm, const char *folder)
+{
+    (void)folder;
+    assert_int_equal(fsm->level, 2);
+    assert_int_equal(fsm->models.count, 9);
+    assert_non_null(fsm_model(fsm, "early-adapter"));
+    assert_non_null(fsm_model(fsm, "late-adapter"));
+    assert_int_equal(fsm->formers.count, 2);
+    assert_int_equal(fsm->rollouts.count, 2);
+    assert_int_equal(fsm->tenants.count, 7);
+    assert_int_equal(fsm->budgets.count, 26);
+    assert_int_equal(fsm->tokens.count, 4);
+    assert_true(fsm->audit.count >= fsm->history_count && fsm->history_count > 61);
+}
+
 static void copy_by_snapshot(const struct fsm *fsm, struct fsm *out)
 {
     struct buf snapshot;
@@ -252,11 +267,18 @@ static void test_the_log_of_0_2_0_opens(void **state)
     open_release("tests/releases/0.2.0/state.tar.xz", check_0_2_0);
 }
 
+static void test_the_log_of_0_3_0_opens(void **state)
+{
+    (void)state;
+    open_release("tests/releases/0.3.0/state.tar.xz", check_0_3_0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_log_of_0_1_0_opens),
         cmocka_unit_test(test_the_log_of_0_2_0_opens),
+        cmocka_unit_test(test_the_log_of_0_3_0_opens),
     };
     log_init(LOG_ERROR, "test");
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
