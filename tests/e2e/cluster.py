@@ -16,6 +16,9 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("SHOAL_BIN", ROOT / "build/release/bin"))
 PATIENCE = float(os.environ.get("SHOAL_TEST_PATIENCE", "1"))  # builds with sanitizers are several times as slow
+# Each of pytest's workers has its own ports, for where they share a network: the first half for `shoal up`, the rest for free_port.
+PORTS = 900
+FIRST_PORT = 20000 + PORTS * int(os.environ.get("PYTEST_XDIST_WORKER", "gw12").removeprefix("gw"))
 
 
 class NotYet(AssertionError):

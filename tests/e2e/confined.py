@@ -16,6 +16,15 @@ def need_root():
         pytest.skip("needs root")
 
 
+def with_private_disk(disk, file):
+    """The words that show a command a copy of the file in the folder `disk`, where no other process sees it."""
+    words = ["unshare", *([] if os.geteuid() == 0 else ["--map-root-user"]), "--mount", "sh", "-c",
+             'mount -t tmpfs disk "$0" && cp "$1" "$0" && shift && exec "$@"', disk, file]
+    if subprocess.run([*words[:-1], os.devnull, "true"], capture_output=True, check=False).returncode != 0:
+        pytest.skip("mount namespaces are not allowed here")
+    return words
+
+
 def memory_group():
     """(This process's own memory cgroup, the name of its limit), of either version."""
     lines = [line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()]

@@ -1,16 +1,40 @@
 """Models for the end-to-end tests: a tiny one from a seed, and the real demo model where it was fetched."""
 
 import os
+import random
 import subprocess
 import sys
+import urllib.request
 from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import ROOT, Cluster
+from tests.e2e.cluster import FIRST_PORT, ROOT, Cluster
 
 os.environ["HF_ENDPOINT"] = "http://127.0.0.1:1"  # no test asks the real hub for a model that it misspells
 os.environ["OPENBLAS_NUM_THREADS"] = "1"  # numpy's threads spin while they wait, on cores that other tests need
+os.environ["SHOAL_FIRST_PORT"] = str(FIRST_PORT)
+SEED = os.environ.get("SHOAL_SEED", "1")
+
+
+class FreshOpener:
+    """Since Python 3.13, an opener keeps the certificates that were trusted when it was made. Tests change SSL_CERT_FILE."""
+
+    def __init__(self):
+        self.plain = urllib.request.build_opener()
+
+    def open(self, request, *more):
+        is_tls = getattr(request, "full_url", request).startswith("https:")
+        return (urllib.request.build_opener() if is_tls else self.plain).open(request, *more)
+
+
+urllib.request.install_opener(FreshOpener())
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    """A test draws the same numbers from `random`, whichever tests ran before it."""
+    random.seed(f"{SEED} {item.nodeid}")
 
 
 def pytest_collection_modifyitems(items):
@@ -25,6 +49,7 @@ def pytest_runtest_makereport(item, call):
     """A failure shows what the test's clusters logged last: the folders are gone when somebody reads of it."""
     report = yield
     if report.failed:
+        report.sections.append(("seed", f"SHOAL_SEED={SEED}"))
         for name, cluster in getattr(item, "funcargs", {}).items():
             if isinstance(cluster, Cluster):
                 report.sections.append((f"what {name} logged last", cluster.history()))

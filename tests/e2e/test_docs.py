@@ -175,7 +175,8 @@ def home(tmp_path_factory, demo_model):
     subprocess.run([sys.executable, ROOT / "tests/support/tiny_model.py", hub / "snapshots" / ("c" * 40)], check=True,
                    stdout=subprocess.DEVNULL)
     kept = {name: value for name, value in os.environ.items() if not name.startswith(("XDG_", "SHOAL_", "HF_"))}
-    environment = {**kept, "HOME": str(home), "PATH": f"{BIN}:{os.environ['PATH']}", "HF_HUB_OFFLINE": "1"}
+    environment = {**kept, "HOME": str(home), "PATH": f"{BIN}:{os.environ['PATH']}", "HF_HUB_OFFLINE": "1",
+                   "SHOAL_FIRST_PORT": os.environ["SHOAL_FIRST_PORT"]}
     yield home, environment
     run("shoal down", home, environment)
 

@@ -107,9 +107,10 @@ def test_another_users_process_holds_nothing_up(tmp_path):
     """One of ours and one of root's, in the guise of engines: ours ends, and root's is named."""
     need_root()
     guise = ["sh", "-c", "read end", "shoal-engine", "--identity", f"{tmp_path}/keys/n1.key"]
-    with subprocess.Popen(guise, stdin=subprocess.PIPE) as foreign, \
+    with open(BIN / "shoal", "rb") as program, subprocess.Popen(guise, stdin=subprocess.PIPE) as foreign, \
             subprocess.Popen(guise, stdin=subprocess.PIPE, user=NOBODY, group=NOBODY) as ours:
         done = subprocess.run([BIN / "shoal", "down", "--dir", tmp_path], capture_output=True, text=True, timeout=30,
-                              user=NOBODY, group=NOBODY, check=False)
+                              executable=f"/proc/self/fd/{program.fileno()}",  # that user may not reach the clone
+                              pass_fds=[program.fileno()], user=NOBODY, group=NOBODY, check=False)
         assert done.returncode == 1 and f"process {foreign.pid}) belongs to another user" in done.stderr
         assert ours.wait(timeout=60) == -signal.SIGTERM and foreign.poll() is None

@@ -13,6 +13,7 @@ import urllib.request
 import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
+from tests.e2e.confined import with_private_disk
 from tests.e2e.conftest import make_model
 from tests.e2e.terminal import Terminal
 from tests.e2e.test_changing_models import await_one_version, settings
@@ -241,7 +242,7 @@ def test_routers_fetch_a_set_that_only_the_operator_has(nodes, tiny_model, other
     disk.mkdir()
     golden.write_text("prompt,max_tokens,contains,must\nfish,2,no model says this,true\n")
     operator.shoal("model add", tiny_model, *TIMEOUT)
-    operator.within = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs disk "$0" && cp "$1" "$0" && shift && exec "$@"', disk, golden]
+    operator.within = with_private_disk(disk, golden)
     operator.shoal("deploy", "tiny", "--path", other_weights, "--golden", disk / "set.csv", "--detach")
     operator.within = []
     failed = operator.shoal("deploy status", "tiny", "--watch", check=False)

@@ -11,6 +11,7 @@ import pytest
 
 from tests.e2e.capture import Capture
 from tests.e2e.cluster import ROOT, Cluster, wait_for
+from tests.e2e.confined import with_private_disk
 from tests.e2e.fleet import free_port
 from tests.e2e.services import Host, Service
 from tests.e2e.source import Source
@@ -150,9 +151,7 @@ def laptop(nodes, source, tmp_path):
     """The operator's machine, which alone has /…/disk/far.gguf: a file system that no other process sees."""
     disk = tmp_path / "disk"
     disk.mkdir()
-    nodes.operator.within = ["unshare", "--mount", "sh", "-c",
-                             'mount -t tmpfs disk "$0" && cp "$1" "$0" && shift && exec "$@"', disk,
-                             source.folder / "far.gguf"]
+    nodes.operator.within = with_private_disk(disk, source.folder / "far.gguf")
     return disk / "far.gguf"
 
 

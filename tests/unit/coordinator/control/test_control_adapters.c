@@ -116,7 +116,7 @@ static void a_version_that_a_node_cannot_get_is_withdrawn(void **state)
     hear(0, NULL);
     hear(1, "the disk is full");
     step();
-    assert_string_equal(adapter()->spec->files.data, LIST("1"));
+    assert_string_equal((const char *)adapter()->spec->files.data, LIST("1"));
     assert_non_null(strstr((const char *)adapter()->spec->withdrawn_reason.data, "lacks its files: the disk is full"));
 }
 

@@ -149,7 +149,7 @@ static void the_worse_model_of_an_alias_is_demoted_for_a_day(void **state)
     assert_false(is_demoted(&world, "a"));
     put(&world, "b", "/b", true); /* for the whole alias */
     assert_true(is_demoted(&world, "a"));
-    assert_string_equal(fsm_model(&world.fsm, "a")->spec->demoted_reason.data,
+    assert_string_equal((const char *)fsm_model(&world.fsm, "a")->spec->demoted_reason.data,
                         "worse than the other models of best in empty answers: 40 of 100 (40.0 %), against 0 of 100 "
                         "(0.0 %)");
     fail_often(&world, "b");
