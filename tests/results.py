@@ -3,9 +3,13 @@
 A passed CTest that printed "SKIP name: reason" counts as passed, and its inner skip as skipped. With CI=true a skip is a
 failure unless tests/skips.txt names it.
 """
+import contextlib
+import json
 import os
 import re
-from dataclasses import dataclass, field
+import time
+from collections.abc import Iterator
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -23,13 +27,15 @@ class Results:
     passed: list[str] = field(default_factory=list)
     failed: list[str] = field(default_factory=list)  # each with its reason
     skipped: dict[str, str] = field(default_factory=dict)  # the reasons, by name
-    seconds: dict[str, float] = field(default_factory=dict)
+    seconds: dict[str, float] = field(default_factory=dict)  # of each test
+    elapsed: float = 0
 
     def add(self, others: "Results") -> None:
         self.passed += others.passed
         self.failed += others.failed
         self.skipped.update(others.skipped)
         self.seconds.update(others.seconds)
+        self.elapsed += others.elapsed
 
     def fail(self, name: str, why: str) -> None:
         self.failed.append(f"{name}: {why}" if why else name)
@@ -80,22 +86,65 @@ class Results:
             bare = BUILD_PREFIX.sub("", name)
             excuse = reasons.get(bare) or reasons.get(bare.split("::")[0] + "::*")
             if excuse or os.environ.get("CI") != "true":
-                print(f"skipped {name}: {reason}" + (f" (tests/skips.txt: {excuse})" if excuse else ""))
                 continue
             self.fail(name, f"skipped, and tests/skips.txt does not name it: {reason}")
             del self.skipped[name]
             if name in self.passed:
                 self.passed.remove(name)
 
-    def report(self, part_seconds: dict[str, float]) -> int:
+    def print_skips(self) -> None:
+        """Each reason once, with its tests. Several tests of one file are counted."""
+        by_reason: dict[str, dict[str, list[str]]] = {}
+        for name, reason in sorted(self.skipped.items()):
+            by_reason.setdefault(reason, {}).setdefault(name.split("::")[0], []).append(name)
+        for reason, files in by_reason.items():
+            names = [tests[0] if len(tests) == 1 else f"{file} ({len(tests)} tests)" for file, tests in files.items()]
+            print(f"skipped {', '.join(names)}: {reason}")
+
+
+def minutes(seconds: float) -> str:
+    return f"{int(seconds // 60):4}:{int(seconds % 60):02}"
+
+
+class Run:
+    """The results of each part that has ended. With a journal, a later run of the same `source` takes them over."""
+
+    def __init__(self, journal: Path | None = None, source: str = "") -> None:
+        self.journal, self.source = journal, source
+        self.parts: dict[str, Results] = {}
+        if journal and journal.exists() and (saved := json.loads(journal.read_text()))["source"] == source:
+            self.parts = {name: Results(**fields) for name, fields in saved["parts"].items()}
+
+    @contextlib.contextmanager
+    def part(self, name: str) -> Iterator[Results]:
+        """One that is interrupted is not recorded."""
+        results, started = Results(), time.monotonic()
+        yield results
+        results.elapsed = time.monotonic() - started
+        results.judge_skips(SKIPS.read_text())
+        self.parts[name] = results
+        if self.journal:
+            draft = self.journal.with_suffix(".new")
+            draft.write_text(json.dumps({"source": self.source, "parts": {key: asdict(part) for key, part in self.parts.items()}}))
+            draft.replace(self.journal)
+
+    def total(self) -> Results:
+        total = Results()
+        for results in self.parts.values():
+            total.add(results)
+        return total
+
+    def report(self) -> int:
         """Prints the end of a run, and returns its exit status."""
-        self.judge_skips(SKIPS.read_text())
-        slowest = sorted(self.seconds.items(), key=lambda item: -item[1])[:10]
-        for title, rows in (("slowest tests", slowest), ("parts", [*part_seconds.items(), ("total", sum(part_seconds.values()))])):
-            print(f"== {title}")
-            for name, seconds in rows:
-                print(f"{int(seconds // 60):4}:{int(seconds % 60):02}  {name}")
-        for failed in self.failed:
-            print(f"FAILED {failed}")
-        print(f"{len(self.passed)} passed, {len(self.failed)} failed, {len(self.skipped)} skipped", flush=True)
-        return 1 if self.failed or not self.passed else 0
+        total = self.total()
+        print("== slowest tests")
+        for name, seconds in sorted(total.seconds.items(), key=lambda item: -item[1])[:10]:
+            print(f"{minutes(seconds)}  {name}")
+        print("== parts\n   time  passed  failed  skipped  part")
+        for name, part in [*self.parts.items(), ("total", total)]:
+            print(f"{minutes(part.elapsed)}{len(part.passed):8}{len(part.failed):8}{len(part.skipped):9}  {name}")
+        total.print_skips()
+        for failed, name in sorted((failed, name) for name, part in self.parts.items() for failed in part.failed):
+            print(f"FAILED {failed} [{name}]")
+        print(f"{len(total.passed)} passed, {len(total.failed)} failed, {len(total.skipped)} skipped", flush=True)
+        return 1 if total.failed or not total.passed else 0

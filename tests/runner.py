@@ -3,25 +3,27 @@
 A part is a row of PARTS: the jobs that it needs first, and how it runs. Parts run one after the other on the terminal.
 Jobs (builds, clang-tidy, root file systems) never look at a clock, so they run ahead on a second thread, at idle
 priority, while the tests wait for their clusters. No test runs there: every test has a time limit of minutes, and idle
-priority would make that limit meaningless. A failed job counts as one failure, and only the parts that need it are left out.
+priority would make that limit meaningless. A failed job fails the parts that need it, and the others still run.
 """
 import argparse
 import contextlib
+import hashlib
 import os
+import random
 import re
 import shlex
 import shutil
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO
 
-from results import Results
+from releases import LAST
+from results import Results, Run
 
 ROOT = Path(__file__).resolve().parents[1]
 CORES = len(os.sched_getaffinity(0))
@@ -39,13 +41,19 @@ TESTS_OF = {"ansible": "tests/lint", "packaging": "tests/lint", "docs": "tests/e
 
 @dataclass(frozen=True)
 class Shard:
-    """Every `count`th test or file, from the `number`th on."""
+    """Every `count`th test or file, from the `number`th on. A seed shuffles them."""
 
     number: int = 1
     count: int = 1
+    seed: int | None = None
 
     def of(self, items: Sequence[str]) -> Sequence[str]:
-        return items[self.number - 1::self.count]
+        chosen = items[self.number - 1::self.count]
+        return chosen if self.seed is None else random.Random(self.seed).sample(chosen, len(chosen))
+
+    def environment(self) -> dict[str, str]:
+        """For pytest. Unit tests keep their own ranges of seeds."""
+        return {} if self.seed is None else {"SHOAL_SEED": str(self.seed)}
 
 
 def run(command: Sequence[str], log: IO[str] | None = None, environment: dict[str, str] | None = None) -> int:
@@ -61,14 +69,15 @@ def run(command: Sequence[str], log: IO[str] | None = None, environment: dict[st
 
 
 def output_of(*command: str) -> str:
-    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout
+    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, errors="replace", check=False).stdout
 
 
 # ---- jobs: each is a list of commands, which stops at the first that fails
 
 def configure(preset: str) -> list[str]:
     """With tests: tools/quickstart may have configured this folder without them."""
-    return ["cmake", "--preset", preset, "--log-level=WARNING", "-DSHOAL_TESTS=ON"]
+    strict = ["-DSHOAL_WERROR=ON"] if os.environ.get("CI") == "true" else []
+    return ["cmake", "--preset", preset, "--log-level=WARNING", "-DSHOAL_TESTS=ON", *strict]
 
 
 def build(preset: str, *targets: str) -> list[list[str]]:
@@ -96,7 +105,7 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     # The tests that need the following say what is wrong with them.
     "root of hosts": lambda _: [["sh", "-c", "chaos/fleet prepare || true"]],
     "older releases": lambda _: [["sh", "-c", "tests/older || true"]],
-    "release 0.2.0": lambda _: [["sh", "-c", "tests/older 0.2.0 || true"]],
+    "last release": lambda _: [["sh", "-c", f"tests/older {LAST} || true"]],
     "root of Debian 13": lambda _: [["sh", "-c", "tests/debian 13 --prepare || true"]],
     "root of Ubuntu": lambda _: [["sh", "-c", "tests/debian 24.04 --prepare || true"]],
     "ONNX Runtime": lambda _: fetch("onnxruntime"),
@@ -112,8 +121,8 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
 class Jobs:
     """Runs jobs in the order in which they were started, on one thread."""
 
-    def __init__(self, results: Results) -> None:
-        self.results, self.thread = results, ThreadPoolExecutor(1)
+    def __init__(self) -> None:
+        self.thread = ThreadPoolExecutor(1)
         self.started: dict[str, Future[int]] = {}
         self.went_well: dict[str, bool] = {}
 
@@ -129,7 +138,7 @@ class Jobs:
         if name not in self.started and name not in self.went_well:
             self.started[name] = self.thread.submit(self._work, name, shard, True)
 
-    def finish(self, name: str, shard: Shard) -> bool:
+    def finish(self, name: str, shard: Shard, results: Results) -> bool:
         """Waits for a job and shows its output, or runs it now if it was never started. Counts it only once."""
         if name in self.went_well:
             return self.went_well[name]
@@ -141,7 +150,7 @@ class Jobs:
             print(f"== {name}", flush=True)
             status = self._work(name, shard, False)
         if status != 0:
-            self.results.fail(name, f"exited with status {status}; see above")
+            results.fail(name, f"exited with status {status}; see above")
         self.went_well[name] = status == 0
         return status == 0
 
@@ -162,19 +171,18 @@ def ctest(results: Results, shard: Shard, preset: str, *selection: str) -> None:
     status = run(["ctest", "--test-dir", f"build/{preset}", "--output-on-failure", "--no-tests=error", "--progress",
                   "--test-output-size-passed", CTEST_OUTPUT_BYTES, "--test-output-size-failed", CTEST_OUTPUT_BYTES,
                   "--timeout", "300", "-j", str(CORES), "--output-junit", str(junit),
-                  "-I", f"{shard.number},,{shard.count}", *selection])
+                  "-I", f"{shard.number},,{shard.count}", *([] if shard.seed is None else ["--schedule-random"]), *selection])
     results.read_junit(junit, prefix_of(preset), status)
 
 
 def workers(count: int) -> list[str]:
-    """pytest's options for several files at once, each worker with its own network; none where that can't be had."""
-    isolated = str(ROOT / "tests/isolated")
-    if count > 1 and subprocess.run([isolated, "true"], check=False).returncode == 0:
-        return ["--dist", "loadfile", "--no-loadscope-reorder",
-                "--tx", f"{count}*popen//python={shlex.join([isolated, sys.executable])}"]
-    if count > 1:
-        print("tests/isolated does not work here, so the tests run one at a time and take longer", flush=True)
-    return []
+    """pytest's options for several files at once. Each worker has its own ports and, where that is allowed, its own network."""
+    if count == 1:
+        return []
+    isolated = [str(ROOT / "tests/isolated")]
+    if subprocess.run([*isolated, "true"], capture_output=True, check=False).returncode != 0:
+        isolated = []
+    return ["--dist", "loadfile", "--no-loadscope-reorder", "--tx", f"{count}*popen//python={shlex.join([*isolated, sys.executable])}"]
 
 
 def pytest(results: Results, preset: str, words: Sequence[str], environment: dict[str, str] | None = None,
@@ -192,7 +200,7 @@ def files_of(folder: str) -> list[str]:
 
 
 def e2e(results: Results, shard: Shard, preset: str, *words: str, environment: dict[str, str] | None = None) -> None:
-    pytest(results, preset, [*words, *workers(E2E_WORKERS), *shard.of(files_of("tests/e2e"))], environment)
+    pytest(results, preset, [*words, *workers(E2E_WORKERS), *shard.of(files_of("tests/e2e"))], shard.environment() | (environment or {}))
 
 
 def long_e2e(results: Results, shard: Shard) -> None:
@@ -239,11 +247,12 @@ def fresh_system(results: Results, name: str, release: str, *options: str) -> No
         results.skipped[system] = (folder / "skipped").read_text().strip()
     elif (folder / "ctest.xml").exists():
         results.passed.append(f"{system}:quickstart")
-        results.read_junit(folder / "ctest.xml", f"{system}:", status)
+        results.read_junit(folder / "ctest.xml", f"{system}:", 0)
+        results.read_junit(folder / "pytest.xml", f"{system}:", 0 if results.failed else status)
     elif status == 0 and options:
         results.passed.append(f"{system}:quickstart")
     else:
-        results.fail(f"{system}:quickstart", "it failed, or the unit tests could not be built; see above")
+        results.fail(f"{system}:quickstart", "it failed, or the tests could not be built; see above")
 
 
 @dataclass(frozen=True)
@@ -252,6 +261,7 @@ class Part:
     work: Callable[[Results, Shard], None]
 
 
+Chosen = list[tuple[str, Part, Shard]]  # with their names
 RELEASE, ASAN = "release build", "asan build"
 PARTS = {
     "unit": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-LE", "long")),
@@ -282,16 +292,16 @@ EXCERPTS = {
     "fleet-releases": Part([RELEASE, "root of hosts", "older releases"],
                            lambda results, _: fleet(results, "tests/fleet/test_older_programs.py", "tests/fleet/test_package.py")),
     "fleet-kubernetes": Part([RELEASE, "root of Debian 13"], lambda results, _: fleet(results, "tests/fleet/test_kubernetes.py")),
-    "fleet-upgrade": Part([RELEASE, "root of hosts", "release 0.2.0"], lambda results, _: fleet(results, "tests/fleet/test_upgrade.py")),
+    "fleet-upgrade": Part([RELEASE, "root of hosts", "last release"], lambda results, _: fleet(results, "tests/fleet/test_upgrade.py")),
     "debian13-quickstart": Part(["root of Debian 13"], lambda results, _: fresh_system(results, "debian", "13", "--quickstart")),
 }
-QUICK = "unit,e2e"
-# CI runs one of these for each commit, in turn. None may take more than 8 minutes on two cores, with what it must build.
+QUICK, ALL = "unit,e2e", ",".join(PARTS)
+# CI runs one of these for each commit, by its hash. None may take more than 8 minutes on two cores, with what it must build.
 SLICES = ["long-e2e", "fleet-site", "asan-e2e:1/3", "simulations", "fleet-upgrade", "tsan", "asan-e2e:2/3", "fuzz", "fleet-units",
           "debian13-quickstart", "asan-e2e:3/3", "fleet-releases", "tidy", "fleet-kubernetes"]
 
 
-def parse_parts(text: str) -> list[tuple[str, Part, Shard]]:
+def parse_parts(text: str) -> Chosen:
     """"unit,asan-e2e:1/3" as its parts, in the order of the table. ValueError says what is wrong with it."""
     known, chosen = PARTS | EXCERPTS, {}
     for word in text.split(","):
@@ -304,29 +314,41 @@ def parse_parts(text: str) -> list[tuple[str, Part, Shard]]:
     return [chosen[name] for name in known if name in chosen]
 
 
-def parts_of_ci(commits: int) -> str:
-    return f"{QUICK},lint,asan-unit,{SLICES[commits % len(SLICES)]}"
+def parts_of_ci(commit: str) -> str:
+    return f"{QUICK},lint,asan-unit,{SLICES[int(commit or '0', 16) % len(SLICES)]}"
 
 
-@contextlib.contextmanager
-def timed(seconds: dict[str, float], name: str) -> Iterator[None]:
-    started = time.monotonic()
-    yield
-    seconds[name] = seconds.get(name, 0) + time.monotonic() - started
+def repeated(chosen: Chosen, count: int) -> Chosen:
+    """Each run has the next seed, from SHOAL_SEED or a random one on."""
+    first = int(os.environ.get("SHOAL_SEED") or random.randrange(1, 1_000_000))
+    return [(f"{name}, seed {seed}", part, replace(shard, seed=seed))
+            for seed in range(first, first + count) for name, part, shard in chosen]
 
 
-def run_parts(chosen: Sequence[tuple[str, Part, Shard]], results: Results, seconds: dict[str, float]) -> None:
-    jobs = Jobs(results)
-    first, shard = chosen[0][1].jobs[0], chosen[0][2]
-    with timed(seconds, first):  # on the terminal: there is nothing to do beside it
-        jobs.finish(first, shard)
-    for _, part, shard in chosen:
-        for job in part.jobs:
-            jobs.start(job, shard)
+def source_digest() -> str:
+    """Of the commit, and of whatever differs from it."""
+    new = output_of("git", "ls-files", "-z", "--others", "--exclude-standard").split("\0")[:-1]
+    texts = [output_of("git", "rev-parse", "HEAD"), output_of("git", "diff", "HEAD"), output_of("git", "hash-object", "--", *new), *new]
+    return hashlib.sha256("\0".join(texts).encode()).hexdigest()
+
+
+def run_parts(chosen: Chosen, whole: Run) -> None:
+    """Those that `whole` does not have yet."""
+    chosen = [row for row in chosen if row[0] not in whole.parts]
+    jobs = Jobs()
+    needed = [(job, shard) for _, part, shard in chosen for job in part.jobs]
+    for job, shard in needed[:1]:  # on the terminal: there is nothing to do beside it
+        with whole.part(job) as results:
+            jobs.finish(job, shard, results)
+    for job, shard in needed:
+        jobs.start(job, shard)
     try:
         for name, part, shard in chosen:
-            with timed(seconds, name):
-                if all([jobs.finish(job, shard) for job in part.jobs]):
+            with whole.part(name) as results:
+                if failed := [job for job in part.jobs if not jobs.finish(job, shard, results)]:
+                    if not results.failed:
+                        results.fail(name, f"not run, because {failed[0]} failed")
+                else:
                     print(f"== {name}", flush=True)
                     part.work(results, shard)
     finally:
@@ -366,8 +388,9 @@ def parse_paths(words: Sequence[str]) -> tuple[list[str], list[str]]:
     return names, files
 
 
-def run_paths(names: list[str], files: list[str], results: Results, seconds: dict[str, float]) -> None:
-    with timed(seconds, RELEASE):
+def build_for_paths(names: list[str], files: list[str], whole: Run) -> Chosen:
+    """Builds only what these tests need, and returns them as parts."""
+    with whole.part(RELEASE) as results:
         configuring, building = build("release")
         status = run(configuring)
         listed = re.findall(r"#\d+: (\S+)", output_of("ctest", "--test-dir", "build/release", "-N", "-LE", "long"))
@@ -376,33 +399,36 @@ def run_paths(names: list[str], files: list[str], results: Results, seconds: dic
         targets += ["e2e_programs"] if files else []
         if status != 0 or (targets and run([*building, *targets]) != 0):
             results.fail(RELEASE, "see above")
-            return
-    if tests:
-        with timed(seconds, "unit"):
-            ctest(results, Shard(), "release", "-R", f"^({'|'.join(map(re.escape, tests))})$")
-    if of_e2e := [file for file in files if file.startswith("tests/e2e")]:
-        with timed(seconds, "e2e"):
-            count = E2E_WORKERS if "tests/e2e" in of_e2e else min(E2E_WORKERS, len(of_e2e))
-            marks = [] if any("::" in file for file in of_e2e) else ["-m", "not long"]
-            pytest(results, "release", [*marks, *workers(count), *of_e2e])
-    for name, work in (("fleet", fleet), ("engines", engines)):
-        if chosen := [file for file in files if file.startswith(f"tests/{name}")]:
-            with timed(seconds, name):
-                work(results, *chosen)
+            return []
+
+    def below(folder: str) -> list[str]:
+        return [one for file in files if file.startswith(folder) for one in (files_of(file) if file == folder else [file])]
+
+    of_e2e, of_fleet, of_engines = below("tests/e2e"), below("tests/fleet"), below("tests/engines")
+    marks = [] if any("::" in file for file in of_e2e) else ["-m", "not long"]
+    rows = [("unit", tests, lambda results, shard: ctest(results, shard, "release", "-R", f"^({'|'.join(map(re.escape, tests))})$")),
+            ("e2e", of_e2e, lambda results, shard: pytest(
+                results, "release", [*marks, *workers(min(E2E_WORKERS, len(of_e2e))), *shard.of(of_e2e)], shard.environment())),
+            ("fleet", of_fleet, lambda results, shard: fleet(results, *shard.of(of_fleet))),
+            ("engines", of_engines, lambda results, shard: engines(results, *shard.of(of_engines)))]
+    return [(name, Part([], work), Shard()) for name, wanted, work in rows if wanted]
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="tools/test", add_help=False)
     what = parser.add_mutually_exclusive_group()
     what.add_argument("--only", metavar="PARTS")
-    what.add_argument("--all", dest="only", action="store_const", const=",".join(PARTS))
+    what.add_argument("--all", dest="only", action="store_const", const=ALL)
     what.add_argument("--quick", dest="only", action="store_const", const=QUICK)
     what.add_argument("--ci", action="store_true")
     what.add_argument("--debian", choices=["13"])
     what.add_argument("paths", nargs="*", default=[], metavar="PATH")
+    parser.add_argument("--repeat", type=int, metavar="N")
     options = parser.parse_args()
+    if options.repeat is not None and options.repeat < 1:
+        parser.error("--repeat needs a number of runs, 1 or more")
     if options.ci:
-        options.only = parts_of_ci(int(output_of("git", "rev-list", "--count", "HEAD") or 0))
+        options.only = parts_of_ci(output_of("git", "rev-parse", "--verify", "HEAD").strip())
     try:
         chosen = parse_parts("debian13" if options.debian else QUICK if options.only is None else options.only)
         names, files = parse_paths(options.paths)
@@ -410,12 +436,20 @@ def main() -> int:
         parser.error(str(problem))
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's `&` has it ignored, and tests would inherit that
     (ROOT / "build").mkdir(exist_ok=True)
-    results, seconds = Results(), {}
-    if options.paths:
-        run_paths(names, files, results, seconds)
-    else:
-        run_parts(chosen, results, seconds)
-    return results.report(seconds)
+    whole = Run(ROOT / "build/all.json", source_digest()) if options.only == ALL and not options.repeat else Run()
+    if whole.parts:
+        print(f"continuing after {', '.join(whole.parts)}; remove build/all.json to start over", flush=True)
+    try:
+        if options.paths:
+            chosen = build_for_paths(names, files, whole)
+        run_parts(repeated(chosen, options.repeat) if options.repeat else chosen, whole)
+    except KeyboardInterrupt:
+        whole.report()
+        print("interrupted" + ("; tools/test --all continues with the part that was running" if whole.journal else ""))
+        return 130
+    if whole.journal:
+        whole.journal.unlink(missing_ok=True)
+    return whole.report()
 
 
 if __name__ == "__main__":

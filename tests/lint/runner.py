@@ -14,7 +14,7 @@ from unittest import mock
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 import runner  # noqa: E402
-from results import Results  # noqa: E402
+from results import Results, Run  # noqa: E402
 
 CTEST = """<testsuite>
 <testcase name="unit.a.ok" classname="unit.a.ok" status="run" time="61.5"><system-out>fine</system-out></testcase>
@@ -75,12 +75,14 @@ def of_debian13(status, *options, **files):
     return counts(results)
 
 
-def of_run(parts, broken=None):
+def of_run(parts, broken=None, whole=None, interrupted=None):
     """A run in which each CTest and pytest has one test, named after its program, and a command with the word `broken`
     fails: (the tests that passed, the names of the failures, how often each preset was built)."""
-    built, results = collections.Counter(), Results()
+    built, whole = collections.Counter(), whole or Run()
 
     def run(command, log=None, environment=None):
+        if interrupted in command:
+            raise KeyboardInterrupt
         for flag in {"--output-junit", "--junit-xml"} & set(command):
             junit = Path(command[command.index(flag) + 1])
             junit.write_text(f"<testsuite><testcase name='{junit.stem}'/></testsuite>")
@@ -89,7 +91,8 @@ def of_run(parts, broken=None):
         return 1 if broken in command else 0
 
     with pretending(run):
-        runner.run_parts(runner.parse_parts(parts), results, {})
+        runner.run_parts(runner.parse_parts(parts), whole)
+    results = whole.total()
     return results.passed, [failed.split(":")[0] for failed in results.failed], dict(built)
 
 
@@ -117,8 +120,9 @@ class Counting(unittest.TestCase):
         self.assertEqual(of_debian13(1), (0, 1, 0))
         self.assertEqual(of_debian13(0), (0, 1, 0))
         self.assertEqual(of_debian13(0, "--quickstart"), (1, 0, 0))
-        self.assertEqual(of_debian13(1, ctest_xml=CTEST), (3, 1, 3))
-        self.assertEqual(of_debian13(8, ctest_xml=ONE_PASSED), (2, 1, 0))
+        self.assertEqual(of_debian13(1, ctest_xml=CTEST, pytest_xml=PYTEST), (4, 3, 4))
+        self.assertEqual(of_debian13(0, ctest_xml=ONE_PASSED), (2, 1, 0))
+        self.assertEqual(of_debian13(8, ctest_xml=ONE_PASSED, pytest_xml=ONE_PASSED), (3, 1, 0))
 
     def test_skips_need_a_reason_in_ci(self):
         self.assertEqual(judged(CTEST, "", False, ""), (2, 1, 3))
@@ -130,10 +134,14 @@ class Counting(unittest.TestCase):
 
     def test_the_report_has_times_and_totals(self):
         with mock.patch.dict(os.environ, CI=""), contextlib.redirect_stdout(io.StringIO()) as shown:
-            status = results_of(CTEST).report({"unit": 125, "e2e": 5})
+            whole = Run()
+            whole.parts = {"unit": results_of(CTEST), "e2e": Results(elapsed=5)}
+            whole.parts["unit"].elapsed = 125
+            status = whole.report()
         self.assertEqual(status, 1)
         self.assertIn("== slowest tests\n   1:01  unit.a.ok\n", shown.getvalue())
-        self.assertIn("   2:05  unit\n   0:05  e2e\n   2:10  total\n", shown.getvalue())
+        self.assertIn("   2:05       2       1        3  unit\n   0:05       0       0        0  e2e\n"
+                      "   2:10       2       1        3  total\nskipped unit.a.lost: not run\n", shown.getvalue())
         self.assertTrue(shown.getvalue().endswith("\n2 passed, 1 failed, 3 skipped\n"))
 
 
@@ -143,9 +151,23 @@ class Choosing(unittest.TestCase):
             ["ctest", "pytest", "fleet", "asan:ctest", "asan:pytest", "asan:ctest"], [], {"release": 1, "asan": 1}))
 
     def test_a_failed_job_stops_only_the_parts_that_need_it(self):
-        self.assertEqual(of_run("e2e,asan,fuzz", "build/asan"), (["pytest"], ["asan build"], {"release": 1, "asan": 1}))
-        self.assertEqual(of_run("unit,e2e", "build/release")[:2], ([], ["release build"]))
+        self.assertEqual(of_run("e2e,asan,fuzz", "build/asan"), (["pytest"], ["asan build", "asan-e2e", "fuzz"], {"release": 1, "asan": 1}))
+        self.assertEqual(of_run("unit,e2e", "build/release")[:2], ([], ["release build", "unit", "e2e"]))
         self.assertEqual(of_run("lint,unit", "mypy")[:2], (["ctest"], ["mypy"]))
+
+    def test_an_interrupted_run_continues_on_the_same_source(self):
+        with tempfile.TemporaryDirectory() as folder:
+            journal = Path(folder, "all.json")
+            self.assertRaises(KeyboardInterrupt, of_run, "unit,e2e", "ctest", Run(journal, "a"), "pytest")
+            self.assertEqual(Run(journal, "b").parts, {})
+            self.assertEqual(of_run("unit,e2e", None, Run(journal, "a"), "ctest")[:2], (["ctest", "pytest"], ["ctest.xml"]))
+
+    def test_each_repetition_has_its_seed_and_order(self):
+        with mock.patch.dict(os.environ, SHOAL_SEED="7"):
+            runs = runner.repeated(runner.parse_parts("e2e"), 3)
+        orders = {"".join(shard.of("abcdefgh")) for _, _, shard in runs * 2}
+        self.assertEqual([name for name, _, _ in runs], ["e2e, seed 7", "e2e, seed 8", "e2e, seed 9"])
+        self.assertEqual(["".join(sorted(order)) for order in orders], ["abcdefgh"] * 3)
 
     def test_unknown_parts_are_refused(self):
         for text in ("units", "", "e2e:3/2", "e2e:0/2", "e2e:1"):
@@ -153,8 +175,8 @@ class Choosing(unittest.TestCase):
 
     def test_ci_comes_to_every_shard_of_a_part(self):
         shards = collections.defaultdict(set)
-        for commits in range(len(runner.SLICES)):
-            for name, _, shard in runner.parse_parts(runner.parts_of_ci(commits)):
+        for commit in range(len(runner.SLICES)):
+            for name, _, shard in runner.parse_parts(runner.parts_of_ci(f"{commit:040x}")):
                 shards[name.split(":")[0]].add(shard)
         for name, taken in shards.items():
             self.assertEqual(sorted(item for shard in taken for item in shard.of("abcdefghijkl")), list("abcdefghijkl"), name)
