@@ -6,6 +6,7 @@ Run as `banned.py [root]`; one line per finding, exit status 1 when there are an
 """
 import re
 import sys
+from collections.abc import Iterator
 
 import tree
 from includes import room_of
@@ -34,6 +35,21 @@ CODE_RULES = [
      "{} has global state; use struct rng, or crypto_random for secrets"),
     ("sleep-in-test", call("sleep", "usleep", "nanosleep", "clock_nanosleep"), UNIT_TESTS,
      "{}: wait for a state with a deadline instead"),
+]
+
+# Small jobs that have one home. (rule, what a copy looks like in C without comments, the home, others that may do it)
+COPIES = [
+    ("own-json", r'\\": ?\\"%(\.\*)?s\\"', "base/json/writer", ()),
+    ("own-array", r"mem_realloc_array\([^,]*,[^,]*(count \+ 1\b|\* 2\b|\b2 \*)|(\* 2\b|\b2 \*|\*= 2)[^;{}]*;[^;{}]*mem_realloc_array",
+     "base/array", ()),
+    ("own-listing", r"\b(opendir|scandir)\(", "base/file", ()),
+    ("own-write", r"\bwrite\([^,;]*,[^,;]* \+ (\w+),[^,;]* - \1\)", "base/file", ()),
+    ("own-text", r"'a' \+ 10|^static (bool (ends_with\(|is_blank\((uint8_t|char|int) )|struct bytes trim(med)?\()", "base/bytes", ()),
+    ("own-utf8", r"== 0x[eE][dD]\s*\? 0x9[fF]", "base/utf8", ()),
+    ("own-events", r'"data:"', "base/input/sse", ()),
+    ("own-progress", r"\\r.*\\(033|x1b)\[2?K", "base/os/progress", ()),
+    ("own-duration", r"'h'.{1,12}\b3600\b|\{\"h\", 3600", "base/input/value", ()),
+    ("own-thread", r"\bpthread_cond_\w*wait\(", "net/background", ("worker/engine/", "coordinator/consensus/", "hub/swarm/take")),
 ]
 
 # In sched/ and in the programs' cores: no clock, no socket, no thread. That holds for every folder below these rooms,
@@ -99,6 +115,15 @@ def check_code(path, text):
             yield line_at(text, match.start(1)), "core-header", f"{match.group(1)} has no place in a core"
 
 
+def check_copies(path: str, text: str) -> Iterator[tuple[int, str, str]]:
+    if TESTS.match(path):
+        return
+    code = tree.without_comments(text)
+    for rule, pattern, home, others in COPIES:
+        for match in () if path.startswith((home, *others)) else re.finditer(pattern, code, re.M):
+            yield line_at(code, match.start()), rule, f"{home} does this job; use it"
+
+
 def check_functions(text):
     """A function's body opens and closes with a brace in the first column."""
     opened = None
@@ -156,6 +181,7 @@ def check_file(path, text):
     yield from check_english(path, text)
     if tree.is_c(path):
         yield from check_code(path, text)
+        yield from check_copies(path, text)
         yield from check_functions(text)
         yield from check_guard(path, text)
 

@@ -46,6 +46,19 @@ BAD = [
     ("include-unknown", "base/a.c", OPENING + "#include <openldap.h>\n", []),
     ("banned-function", "base/a.c", OPENING + "void f(void)\n{\n    strcpy(a, b);\n}\n", []),
     ("banned-function", "tests/unit/base/test_a.c", OPENING + "int f(void)\n{\n    return atoi (a);\n}\n", []),
+    *[(rule, "cli/a.c", f"{OPENING}{line}\n", []) for rule, line in [
+        ("own-json", r'printf("{\"name\": \"%s\"}", name);'),
+        ("own-array", "list = mem_realloc_array(list, count + 1, 8);"),
+        ("own-array", "room = MAX_OF(room * 2, 8);\nlist = mem_realloc_array(list, room, 8);"),
+        ("own-listing", "DIR *dir = opendir(path);"),
+        ("own-write", "count = write(fd, data + done, length - done);"),
+        ("own-text", "digit = c - 'a' + 10;"),
+        ("own-text", "static bool ends_with(const char *text, const char *end);"),
+        ("own-utf8", "high = lead == 0xed ? 0x9f : 0xbf;"),
+        ("own-events", 'is_data = strncmp(line, "data:", 5) == 0;'),
+        ("own-progress", r'fputs("\r\033[K", stderr);'),
+        ("own-duration", "seconds = unit == 'h' ? 3600 : 1;"),
+        ("own-thread", "pthread_cond_wait(&wake, &lock);")]],
     ("banned-assert", "base/a.c", OPENING + "void f(void)\n{\n    assert(1);\n}\n", []),
     ("banned-random", "sched/a.c", OPENING + "int f(void)\n{\n    return rand();\n}\n", []),
     ("sleep-in-test", "tests/unit/net/test_a.c", OPENING + "void f(void)\n{\n    usleep(10);\n}\n", []),
@@ -139,7 +152,7 @@ def rules_in_sources():
     for name in ("includes.py", "banned.py"):
         with open(os.path.join(folder, name), encoding="utf-8") as file:
             text += file.read()
-    return set(re.findall(r'"((?:include|banned|core|engine|machine|registry|folder|file|function|header)-[a-z-]+|opening|'
+    return set(re.findall(r'"((?:include|banned|core|engine|machine|registry|folder|file|function|header|own)-[a-z8-]+|opening|'
                           r'unfinished|plain-english|sleep-in-test)"', text))
 
 

@@ -58,6 +58,11 @@ def without_comments_and_strings(text):
     return _C_TOKEN.sub(blank, text)
 
 
+def without_comments(text: str) -> str:
+    """The same lines, with their strings."""
+    return _C_TOKEN.sub(lambda match: "\n" * match[0].count("\n") if match[0][0] == "/" else match[0], text)
+
+
 def only_strings(text):
     """The same lines, with nothing but what stands in their strings; adjacent strings read as one."""
     kept, end = [], 0
