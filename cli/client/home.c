@@ -1,7 +1,6 @@
 /* cli/client/home.c: see home.h. */
 #include "cli/client/home.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +11,7 @@
 #include "base/input/input.h"
 #include "base/json/json.h"
 #include "base/mem.h"
+#include "cli/common/json_output.h"
 #include "cli/common/quote.h"
 #include "net/proc.h"
 
@@ -130,10 +130,14 @@ static enum status read_json(const char *dir, const char *name, struct json **ou
     return status;
 }
 
-static enum status write_json(const char *dir, const char *name, const struct buf *text, struct error *error)
+/* Closes the object, and frees it. */
+static enum status write_json(const char *dir, const char *name, struct json_writer *json, struct error *error)
 {
     char *path = home_path(dir, name, NULL);
-    enum status status = file_write_atomic(path, buf_bytes(text), 0600, error);
+    json_end(json);
+    buf_append_u8(json->out, '\n');
+    enum status status = file_write_atomic(path, buf_bytes(json->out), 0600, error);
+    json_output_print(json, NULL);
     mem_free(path);
     return status;
 }
@@ -151,14 +155,13 @@ static void take_list(struct home_list *to, const struct json *list)
     }
 }
 
-static void write_list(struct buf *text, const char *key, const struct home_list *list)
+static void write_list(struct json_writer *json, const char *key, const struct home_list *list)
 {
-    buf_printf(text, ", \"%s\": [", key);
+    json_begin_array(json, key);
     for (size_t i = 0; i < list->count; i++) {
-        buf_append_text(text, i > 0 ? ", " : "");
-        json_write_text(text, list->items[i]);
+        json_add_text(json, NULL, list->items[i]);
     }
-    buf_append_u8(text, ']');
+    json_end(json);
 }
 
 enum status home_up_read(const char *dir, struct home_up *out, struct error *error)
@@ -216,51 +219,48 @@ enum status home_up_read(const char *dir, struct home_up *out, struct error *err
 
 enum status home_up_write(const char *dir, const struct home_up *up, struct error *error)
 {
-    struct buf text;
-    buf_init(&text, HOME_FILE_MAX);
-    buf_append_text(&text, "{\"model_path\": ");
-    json_write_text(&text, up->model_path);
-    buf_append_text(&text, ", \"model_name\": ");
-    json_write_text(&text, up->model_name);
-    buf_append_text(&text, ", \"kv_type\": ");
-    json_write_text(&text, up->kv_type);
-    buf_append_text(&text, ", \"engine\": ");
-    json_write_text(&text, up->engine);
-    write_list(&text, "engine_paths", &up->engine_paths);
-    write_list(&text, "engine_allows", &up->engine_allows);
-    write_list(&text, "engine_dials", &up->engine_dials);
-    write_list(&text, "engine_keys", &up->engine_keys);
-    write_list(&text, "router_labels", &up->router_labels);
-    buf_append_text(&text, ", \"tls_cert\": ");
-    json_write_text(&text, up->tls_cert);
-    buf_append_text(&text, ", \"tls_key\": ");
-    json_write_text(&text, up->tls_key);
-    buf_append_text(&text, ", \"device\": ");
-    json_write_text(&text, up->device);
-    buf_append_text(&text, ", \"fabric_devices\": ");
-    json_write_text(&text, up->fabric_devices);
-    buf_append_text(&text, ", \"tool_format\": ");
-    json_write_text(&text, up->tool_format);
-    buf_append_text(&text, ", \"reasoning_format\": ");
-    json_write_text(&text, up->reasoning_format);
-    buf_printf(&text, ", \"client_specials\": %s, \"is_logged\": %s", up->client_specials ? "true" : "false",
-               up->is_logged ? "true" : "false");
-    buf_printf(&text,
-               ",\n \"coordinators\": %" PRId64 ", \"nodes\": %" PRId64 ", \"routers\": %" PRId64
-               ", \"replicas\": %" PRId64 ",\n \"ranks\": %" PRId64 ", \"stages\": %" PRId64
-               ", \"prefill_replicas\": %" PRId64 ", \"decode_replicas\": %" PRId64 ",\n \"pool_tokens\": %" PRId64
-               ", \"context_tokens\": %" PRId64 ", \"tier_mib\": %" PRId64 ", \"devices\": %" PRId64
-               ",\n \"http_port\": %" PRId64 ", \"port_asked\": %" PRId64 ", \"coordinator_ports\": [",
-               up->coordinators, up->nodes, up->routers, up->replicas, up->ranks, up->stages, up->prefill_replicas,
-               up->decode_replicas, up->pool_tokens, up->context_tokens, up->tier_mib, up->devices, up->http_port,
-               up->port_asked);
+    struct json_writer *json = json_output_object();
+    json_add_text(json, "model_path", up->model_path);
+    json_add_text(json, "model_name", up->model_name);
+    json_add_text(json, "kv_type", up->kv_type);
+    json_add_text(json, "engine", up->engine);
+    write_list(json, "engine_paths", &up->engine_paths);
+    write_list(json, "engine_allows", &up->engine_allows);
+    write_list(json, "engine_dials", &up->engine_dials);
+    write_list(json, "engine_keys", &up->engine_keys);
+    write_list(json, "router_labels", &up->router_labels);
+    json_add_text(json, "tls_cert", up->tls_cert);
+    json_add_text(json, "tls_key", up->tls_key);
+    json_add_text(json, "device", up->device);
+    json_add_text(json, "fabric_devices", up->fabric_devices);
+    json_add_text(json, "tool_format", up->tool_format);
+    json_add_text(json, "reasoning_format", up->reasoning_format);
+    json_add_bool(json, "client_specials", up->client_specials);
+    json_add_bool(json, "is_logged", up->is_logged);
+    json_break(json, "\n ");
+    json_add_integer(json, "coordinators", up->coordinators);
+    json_add_integer(json, "nodes", up->nodes);
+    json_add_integer(json, "routers", up->routers);
+    json_add_integer(json, "replicas", up->replicas);
+    json_break(json, "\n ");
+    json_add_integer(json, "ranks", up->ranks);
+    json_add_integer(json, "stages", up->stages);
+    json_add_integer(json, "prefill_replicas", up->prefill_replicas);
+    json_add_integer(json, "decode_replicas", up->decode_replicas);
+    json_break(json, "\n ");
+    json_add_integer(json, "pool_tokens", up->pool_tokens);
+    json_add_integer(json, "context_tokens", up->context_tokens);
+    json_add_integer(json, "tier_mib", up->tier_mib);
+    json_add_integer(json, "devices", up->devices);
+    json_break(json, "\n ");
+    json_add_integer(json, "http_port", up->http_port);
+    json_add_integer(json, "port_asked", up->port_asked);
+    json_begin_array(json, "coordinator_ports");
     for (int64_t i = 0; i < up->coordinators; i++) {
-        buf_printf(&text, "%s%" PRId64, i > 0 ? ", " : "", up->coordinator_ports[i]);
+        json_add_integer(json, NULL, up->coordinator_ports[i]);
     }
-    buf_append_text(&text, "]}\n");
-    enum status status = write_json(dir, "up.json", &text, error);
-    buf_free(&text);
-    return status;
+    json_end(json);
+    return write_json(dir, "up.json", json, error);
 }
 
 enum status home_client_read(const char *dir, struct home_client *out, struct error *error)
@@ -279,18 +279,11 @@ enum status home_client_read(const char *dir, struct home_client *out, struct er
 
 enum status home_client_write(const char *dir, const struct home_client *client, struct error *error)
 {
-    struct buf text;
-    buf_init(&text, HOME_FILE_MAX);
-    buf_append_text(&text, "{\"url\": ");
-    json_write_text(&text, client->url);
-    buf_append_text(&text, ", \"api_key\": ");
-    json_write_text(&text, client->api_key);
-    buf_append_text(&text, ", \"model\": ");
-    json_write_text(&text, client->model);
-    buf_append_text(&text, "}\n");
-    enum status status = write_json(dir, "client.json", &text, error);
-    buf_free(&text);
-    return status;
+    struct json_writer *json = json_output_object();
+    json_add_text(json, "url", client->url);
+    json_add_text(json, "api_key", client->api_key);
+    json_add_text(json, "model", client->model);
+    return write_json(dir, "client.json", json, error);
 }
 
 static int read_supervisor(const char *dir, uint64_t *start_ticks)
@@ -315,12 +308,10 @@ int home_supervisor(const char *dir)
 
 enum status home_supervisor_write(const char *dir, int pid, struct error *error)
 {
-    struct buf text;
-    buf_init(&text, HOME_FILE_MAX);
-    buf_printf(&text, "{\"pid\": %d, \"start_ticks\": %" PRIu64 "}\n", pid, proc_start_ticks(pid));
-    enum status status = write_json(dir, "supervisor.json", &text, error);
-    buf_free(&text);
-    return status;
+    struct json_writer *json = json_output_object();
+    json_add_integer(json, "pid", pid);
+    json_add_count(json, "start_ticks", proc_start_ticks(pid));
+    return write_json(dir, "supervisor.json", json, error);
 }
 
 int home_child(const char *dir, const char *name)

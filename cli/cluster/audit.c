@@ -11,10 +11,11 @@
 #include "cli/client/manage.h"
 #include "cli/cluster/audit_json.h"
 #include "cli/common/command.h"
+#include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "cli/common/times.h"
 
-enum { OUTPUT_MAX = 256 << 20, WHO_MAX = 80, CELL_BYTES = 256, NOTE_BYTES = AUDIT_DETAIL_MAX + AUDIT_REASON_MAX + 16 };
+enum { WHO_MAX = 80, CELL_BYTES = 256, NOTE_BYTES = AUDIT_DETAIL_MAX + AUDIT_REASON_MAX + 16 };
 
 struct audit_options {
     struct manage_options manage; /* the first, as its rows want it */
@@ -58,10 +59,11 @@ static enum status fetch(struct manage *manage, take_entry *take, void *context,
 
 static enum status add_json(void *context, const struct proto_audit_entry *entry, struct error *error)
 {
-    struct buf *out = context;
-    buf_append_text(out, out->length > 0 ? ",\n " : "");
-    audit_json_write(entry, out);
-    return out->overflow ? error_set(error, STATUS_LIMIT, "too many entries: pass --after or --since") : STATUS_OK;
+    struct json_writer *json = context;
+    json_output_line(json);
+    audit_json_write(entry, json);
+    return json->out->overflow ? error_set(error, STATUS_LIMIT, "too many entries: pass --after or --since")
+                               : STATUS_OK;
 }
 
 static const char *text_of(struct bytes text, char *out, size_t out_size)
@@ -95,14 +97,10 @@ static enum status add_row(void *context, const struct proto_audit_entry *entry,
 
 static enum status show_json(struct manage *manage, struct error *error)
 {
-    struct buf out;
+    struct json_writer *json = json_output_list();
     uint64_t last;
-    buf_init(&out, OUTPUT_MAX);
-    const enum status status = fetch(manage, add_json, &out, &last, error);
-    if (status == STATUS_OK) {
-        printf("[%s]\n", buf_text(&out));
-    }
-    buf_free(&out);
+    const enum status status = fetch(manage, add_json, json, &last, error);
+    json_output_print(json, status == STATUS_OK ? stdout : NULL);
     return status;
 }
 
@@ -165,8 +163,11 @@ static enum status conclude(const struct verifying *verifying, uint64_t last, st
     }
     crypto_hex(hash, chain->hash, sizeof(chain->hash));
     if (verifying->options->manage.output == MANAGE_JSON) {
-        printf("{\"first\": %" PRIu64 ", \"last\": %" PRIu64 ", \"head\": \"%" PRIu64 ":%s\"}\n", chain->first,
-               chain->last, chain->last, hash);
+        struct json_writer *json = json_output_object();
+        json_add_count(json, "first", chain->first);
+        json_add_count(json, "last", chain->last);
+        json_add_printf(json, "head", "%" PRIu64 ":%s", chain->last, hash);
+        json_output_print(json, stdout);
     } else {
         fprintf(stderr, "Entries %" PRIu64 " to %" PRIu64 " are intact. Keep this head elsewhere, for --head:\n",
                 chain->first, chain->last);

@@ -1,12 +1,10 @@
 /* cli/cluster/audit_json.c: see audit_json.h. */
 #include "cli/cluster/audit_json.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "base/crypto.h"
-#include "cli/common/json_member.h"
 #include "cli/common/times.h"
 
 static const struct {
@@ -21,24 +19,25 @@ static const struct {
     {"reason", offsetof(struct proto_audit_entry, note.reason)},
 };
 
-static void write_hash(struct buf *out, const char *name, struct bytes hash)
+static void write_hash(struct json_writer *json, const char *name, struct bytes hash)
 {
     char text[2 * AUDIT_HASH_BYTES + 1];
     crypto_hex(text, hash.data, MIN_OF(hash.length, (size_t)AUDIT_HASH_BYTES));
-    buf_printf(out, ", \"%s\": \"%s\"", name, text);
+    json_add_text(json, name, text);
 }
 
-void audit_json_write(const struct proto_audit_entry *entry, struct buf *out)
+void audit_json_write(const struct proto_audit_entry *entry, struct json_writer *json)
 {
-    buf_printf(out, "{\"sequence\": %" PRIu64 ", \"index\": %" PRIu64 ", ", entry->sequence, entry->index);
-    json_member_time(out, "time", entry->wall_s);
+    json_begin_object(json, NULL);
+    json_add_count(json, "sequence", entry->sequence);
+    json_add_count(json, "index", entry->index);
+    json_add_time(json, "time", entry->wall_s);
     for (size_t i = 0; i < COUNT_OF(texts); i++) {
-        buf_append_text(out, ", ");
-        json_member_text(out, texts[i].name, *(const struct bytes *)((const char *)entry + texts[i].offset));
+        json_add_optional(json, texts[i].name, *(const struct bytes *)((const char *)entry + texts[i].offset));
     }
-    write_hash(out, "previous", entry->previous);
-    write_hash(out, "hash", entry->hash);
-    buf_append_u8(out, '}');
+    write_hash(json, "previous", entry->previous);
+    write_hash(json, "hash", entry->hash);
+    json_end(json);
 }
 
 static bool read_hash(const struct json *value, uint8_t out[AUDIT_HASH_BYTES])

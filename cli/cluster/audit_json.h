@@ -4,9 +4,10 @@
 #define SHOAL_CLI_CLUSTER_AUDIT_JSON_H
 
 #include "base/json/json.h"
+#include "base/json/writer.h"
 #include "proto/audit.h"
 
-void audit_json_write(const struct proto_audit_entry *entry, struct buf *out);
+void audit_json_write(const struct proto_audit_entry *entry, struct json_writer *json);
 
 struct audit_parsed {
     struct proto_audit_entry entry; /* points to the hashes below, and into the JSON */

@@ -7,11 +7,11 @@
 #include "base/crypto.h"
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
-#include "cli/common/json_member.h"
+#include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "net/address.h"
 
-enum { OUTPUT_MAX = 64 << 10, TEXT_BYTES = 160 };
+enum { TEXT_BYTES = 160 };
 
 struct coordinator_options {
     struct manage_options manage; /* the first, as its rows want it */
@@ -37,8 +37,7 @@ static void show(const struct proto_members *members, bool is_json)
 {
     const char *const head[] = {"NAME", "ENDPOINT", "RAFT ID", "ROLE", "STATE"};
     struct table *table = table_new(COUNT_OF(head));
-    struct buf out;
-    buf_init(&out, OUTPUT_MAX);
+    struct json_writer *json = json_output_list();
     table_add(table, head);
     for (size_t i = 0; i < members->coordinators_count; i++) {
         const struct proto_view_coordinator *one = &members->coordinators[i];
@@ -50,21 +49,20 @@ static void show(const struct proto_members *members, bool is_json)
         snprintf(raft_id, sizeof(raft_id), "%" PRIu64, one->raft_id);
         const char *const cells[] = {name, endpoint, raft_id, role_text(&seat), state_text(&seat)};
         table_add(table, cells);
-        buf_append_text(&out, i > 0 ? ",\n {" : "{");
-        json_member_text(&out, "name", one->name);
-        buf_append_text(&out, ", ");
-        json_member_text(&out, "endpoint", one->endpoint);
-        buf_append_text(&out, ", ");
-        json_member_text(&out, "key", one->key);
-        buf_printf(&out, ", \"raft_id\": %s, \"role\": \"%s\", \"state\": \"%s\"}", raft_id, role_text(&seat),
-                   state_text(&seat));
+        json_output_line(json);
+        json_begin_object(json, NULL);
+        json_add_optional(json, "name", one->name);
+        json_add_optional(json, "endpoint", one->endpoint);
+        json_add_optional(json, "key", one->key);
+        json_add_count(json, "raft_id", one->raft_id);
+        json_add_text(json, "role", role_text(&seat));
+        json_add_text(json, "state", state_text(&seat));
+        json_end(json);
     }
-    if (is_json) {
-        printf("[%s]\n", buf_text(&out));
-    } else {
+    json_output_print(json, is_json ? stdout : NULL);
+    if (!is_json) {
         table_print(table, stdout);
     }
-    buf_free(&out);
     table_free(table);
 }
 

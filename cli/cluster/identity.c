@@ -1,16 +1,13 @@
 /* cli/cluster/identity: `shoal identity`: a program's key pair, made on the host where it stays. */
 #include <stdio.h>
 
-#include "base/buf.h"
 #include "base/check.h"
 #include "base/crypto.h"
 #include "cli/client/manage.h"
 #include "cli/cluster/key_file.h"
 #include "cli/common/command.h"
-#include "cli/common/json_member.h"
+#include "cli/common/json_output.h"
 #include "net/bus/identity.h"
-
-enum { OUTPUT_MAX = 4096 };
 
 struct identity_options {
     struct manage_options manage; /* the first, as its rows want it */
@@ -25,13 +22,10 @@ static void show(const struct identity *identity, bool as_json)
         printf("%s %s\n", identity->name, key);
         return;
     }
-    struct buf out;
-    buf_init(&out, OUTPUT_MAX);
-    json_member_text(&out, "name", bytes_of_text(identity->name));
-    buf_append_text(&out, ", ");
-    json_member_text(&out, "key", bytes_of_text(key));
-    printf("{%s}\n", buf_text(&out));
-    buf_free(&out);
+    struct json_writer *json = json_output_object();
+    json_add_optional(json, "name", bytes_of_text(identity->name));
+    json_add_text(json, "key", key);
+    json_output_print(json, stdout);
 }
 
 int command_identity(int argc, char **argv)

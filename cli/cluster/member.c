@@ -11,11 +11,11 @@
 #include "cli/cluster/member_rotate.h"
 #include "cli/cluster/node_view.h"
 #include "cli/common/command.h"
-#include "cli/common/json_member.h"
+#include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "net/bus/identity.h"
 
-enum { OUTPUT_MAX = 4 << 20, NAME_BYTES = 80 };
+enum { NAME_BYTES = 80 };
 
 struct member_options {
     struct manage_options manage; /* the first, as its rows want it */
@@ -35,9 +35,7 @@ static const char *role_name(uint64_t role)
 /* ---- ls ---------------------------------------------------------------------------------------------------------- */
 
 struct list {
-    bool is_json;
-    size_t count;
-    struct buf out;
+    struct json_writer *json; /* NULL: the table is wanted */
     struct table *table;
 };
 
@@ -45,19 +43,18 @@ struct list {
 static void add_row(struct list *list, const char *role, struct bytes name, struct bytes key, struct bytes endpoint,
                     struct bytes access, bool is_rotated, bool is_ephemeral)
 {
-    if (list->is_json) {
-        buf_append_text(&list->out, list->count++ > 0 ? ",\n {" : "{");
-        json_member_text(&list->out, "role", bytes_of_text(role));
-        buf_append_text(&list->out, ", ");
-        json_member_text(&list->out, "name", name);
-        buf_append_text(&list->out, ", ");
-        json_member_text(&list->out, "key", key);
-        buf_append_text(&list->out, ", ");
-        json_member_text(&list->out, "endpoint", endpoint);
-        buf_append_text(&list->out, ", ");
-        json_member_text(&list->out, "access", access);
-        buf_printf(&list->out, ", \"rotating\": %s, \"ephemeral\": %s}", is_rotated ? "true" : "false",
-                   is_ephemeral ? "true" : "false");
+    struct json_writer *json = list->json;
+    if (json != NULL) {
+        json_output_line(json);
+        json_begin_object(json, NULL);
+        json_add_text(json, "role", role);
+        json_add_optional(json, "name", name);
+        json_add_optional(json, "key", key);
+        json_add_optional(json, "endpoint", endpoint);
+        json_add_optional(json, "access", access);
+        json_add_bool(json, "rotating", is_rotated);
+        json_add_bool(json, "ephemeral", is_ephemeral);
+        json_end(json);
         return;
     }
     char name_text[NAME_BYTES], key_text[CURVE_TEXT_BYTES], more[NAME_BYTES];
@@ -97,18 +94,17 @@ static enum status list_members(struct manage *manage, struct error *error)
     if (status != STATUS_OK) {
         return status;
     }
-    struct list list = {.is_json = manage->options->output == MANAGE_JSON, .table = table_new(3)};
+    struct list list = {.json = manage->options->output == MANAGE_JSON ? json_output_list() : NULL,
+                        .table = table_new(3)};
     const char *const head[] = {"MEMBER", "PUBLIC KEY", "ACCESS"};
-    buf_init(&list.out, OUTPUT_MAX);
     table_add(list.table, head);
     add_members(&list, members);
-    if (list.is_json) {
-        printf("[%s]\n", buf_text(&list.out));
+    if (list.json != NULL) {
+        json_output_print(list.json, stdout);
     } else {
         table_print(list.table, stdout);
     }
     table_free(list.table);
-    buf_free(&list.out);
     return STATUS_OK;
 }
 

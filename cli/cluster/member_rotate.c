@@ -21,10 +21,10 @@
 #include "cli/client/manage.h"
 #include "cli/cluster/key_file.h"
 #include "cli/common/command.h"
-#include "cli/common/json_member.h"
+#include "cli/common/json_output.h"
 #include "cli/common/times.h"
 
-enum { OUTPUT_MAX = 8192, ARRIVAL_MS = 5000 };
+enum { ARRIVAL_MS = 5000 };
 
 #define SYSTEM_FOLDER "/etc/shoal/" /* where the units' keys are */
 
@@ -163,16 +163,13 @@ static const char *unit_of(const char *path)
 
 static void show_json(const struct rotation *rotation, const char *key, const char *unit)
 {
-    struct buf out;
-    buf_init(&out, OUTPUT_MAX);
-    json_member_text(&out, "name", bytes_of_text(rotation->current.name));
-    buf_append_text(&out, ", ");
-    json_member_text(&out, "key", bytes_of_text(key));
-    buf_printf(&out, ", \"changed\": %s, \"settled\": %s, ", rotation->is_changed ? "true" : "false",
-               rotation->is_settled && !rotation->is_changed ? "true" : "false");
-    json_member_text(&out, "unit", bytes_of_text(unit != NULL ? unit : ""));
-    printf("{%s}\n", buf_text(&out));
-    buf_free(&out);
+    struct json_writer *json = json_output_object();
+    json_add_optional(json, "name", bytes_of_text(rotation->current.name));
+    json_add_text(json, "key", key);
+    json_add_bool(json, "changed", rotation->is_changed);
+    json_add_bool(json, "settled", rotation->is_settled && !rotation->is_changed);
+    json_add_text(json, "unit", unit);
+    json_output_print(json, stdout);
 }
 
 static void show(const struct rotation *rotation)

@@ -5,23 +5,12 @@
 
 #include "base/buf.h"
 #include "base/check.h"
-#include "base/json/json.h"
 #include "cli/common/amounts.h"
-#include "cli/common/json_member.h"
+#include "cli/common/json_output.h"
 #include "cli/common/money.h"
 #include "cli/common/table.h"
 
 enum { OUTPUT_MAX = 16 << 20, TEXT_BYTES = 129, NUMBER_BYTES = 24, FIXED_COLUMNS = 7, COLUMNS = 11 };
-
-/* A leader that has not heard a node yet doesn't know what it has. */
-static void write_size(struct buf *out, const char *key, uint64_t size)
-{
-    if (size > 0) {
-        buf_printf(out, ", \"%s\": %" PRIu64, key, size);
-    } else {
-        buf_printf(out, ", \"%s\": null", key);
-    }
-}
 
 /* Up to its "=". */
 static size_t label_key_length(struct bytes label)
@@ -33,54 +22,50 @@ static size_t label_key_length(struct bytes label)
     return length;
 }
 
-void node_view_write_labels(struct buf *out, const struct proto_name *labels, size_t count)
+void node_view_write_labels(struct json_writer *json, const struct proto_name *labels, size_t count)
 {
-    buf_append_text(out, ", \"labels\": {");
+    json_begin_object(json, "labels");
     for (size_t i = 0; i < count; i++) {
         const struct bytes label = labels[i].name;
         const size_t key = label_key_length(label);
-        buf_append_text(out, i > 0 ? ", " : "");
-        json_write_string(out, bytes_of(label.data, key));
-        buf_append_text(out, ": ");
-        json_write_string(out, bytes_of(label.data + key + 1, label.length - key - 1));
+        json_add_key(json, bytes_of(label.data, key));
+        json_add_bytes(json, NULL, bytes_of(label.data + key + 1, label.length - key - 1));
     }
-    buf_append_u8(out, '}');
+    json_end(json);
 }
 
-static void write_json(struct buf *out, const struct proto_node_report *node)
+static void write_json(struct json_writer *json, const struct proto_node_report *node)
 {
-    char price[MONEY_BYTES] = "";
-    if (node->price_hour > 0) {
-        (void)money_write(node->price_hour, 0, price);
-    }
-    buf_append_u8(out, '{');
-    json_member_text(out, "name", node->name);
-    buf_append_text(out, ", ");
-    json_member_text(out, "state", node->state);
-    buf_append_text(out, ", ");
-    json_member_text(out, "host", node->host);
-    write_size(out, "cores", node->inventory.cores);
-    write_size(out, "memory_bytes", node->inventory.memory_bytes);
-    buf_printf(out, ", \"replicas\": %" PRIu64 ", ", node->replicas);
-    json_member_text(out, "price", bytes_of_text(price));
-    node_view_write_labels(out, node->labels, node->labels_count);
-    buf_printf(out, ", \"copies\": %" PRIu64 ", \"devices_used\": %" PRIu64 ", \"devices\": [", node->copies,
-               node->devices_used);
+    char price[MONEY_BYTES];
+    json_begin_object(json, NULL);
+    json_add_optional(json, "name", node->name);
+    json_add_optional(json, "state", node->state);
+    json_add_optional(json, "host", node->host);
+    json_output_nonzero(json, "cores", node->inventory.cores);
+    json_output_nonzero(json, "memory_bytes", node->inventory.memory_bytes);
+    json_add_count(json, "replicas", node->replicas);
+    json_add_text(json, "price", node->price_hour > 0 ? money_write(node->price_hour, 0, price) : NULL);
+    node_view_write_labels(json, node->labels, node->labels_count);
+    json_add_count(json, "copies", node->copies);
+    json_add_count(json, "devices_used", node->devices_used);
+    json_begin_array(json, "devices");
     for (size_t i = 0; i < node->inventory.devices_count; i++) {
-        const struct proto_device *device = &node->inventory.devices[i];
-        buf_append_text(out, i > 0 ? ", {" : "{");
-        json_member_text(out, "kind", device->kind);
-        buf_printf(out, ", \"memory_bytes\": %" PRIu64 "}", device->memory_bytes);
+        json_begin_object(json, NULL);
+        json_add_optional(json, "kind", node->inventory.devices[i].kind);
+        json_add_count(json, "memory_bytes", node->inventory.devices[i].memory_bytes);
+        json_end(json);
     }
-    buf_append_text(out, "], \"engines\": [");
+    json_end(json);
+    json_begin_array(json, "engines");
     for (size_t i = 0; i < node->inventory.kinds_count; i++) {
-        buf_append_text(out, i > 0 ? ", {" : "{");
-        json_member_text(out, "kind", node->inventory.kinds[i].name);
-        buf_append_text(out, ", ");
-        json_member_text(out, "version", node->inventory.kinds[i].version);
-        buf_append_u8(out, '}');
+        json_begin_object(json, NULL);
+        json_add_optional(json, "kind", node->inventory.kinds[i].name);
+        json_add_optional(json, "version", node->inventory.kinds[i].version);
+        json_end(json);
     }
-    buf_printf(out, "], \"power\": \"%s\"}", node->power == PROTO_POWER_AUTO ? "auto" : "manual");
+    json_end(json);
+    json_add_text(json, "power", node->power == PROTO_POWER_AUTO ? "auto" : "manual");
+    json_end(json);
 }
 
 /* "vllm 0.35.0, llama.cpp 9222": the servers that it has besides shoal's own engine. */
@@ -168,14 +153,12 @@ const struct proto_node_report *node_view_find(const struct proto_nodes *nodes, 
 void node_view_list(const struct proto_nodes *nodes, bool as_json, size_t columns, FILE *to)
 {
     if (as_json) {
-        struct buf out;
-        buf_init(&out, OUTPUT_MAX);
+        struct json_writer *json = json_output_list();
         for (size_t i = 0; i < nodes->nodes_count; i++) {
-            buf_append_text(&out, i > 0 ? ",\n " : "");
-            write_json(&out, &nodes->nodes[i]);
+            json_output_line(json);
+            write_json(json, &nodes->nodes[i]);
         }
-        fprintf(to, "[%s]\n", buf_text(&out));
-        buf_free(&out);
+        json_output_print(json, to);
         return;
     }
     const char *head[COLUMNS] = {"NODE", "STATE", "HOST", "CORES", "MEMORY", "REPLICAS", "PRICE/HOUR"};

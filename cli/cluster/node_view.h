@@ -6,12 +6,13 @@
 #include <stddef.h>
 #include <stdio.h>
 
+#include "base/json/writer.h"
 #include "proto/proto.h"
 
 /* NULL: there is none of that name. */
 const struct proto_node_report *node_view_find(const struct proto_nodes *nodes, const char *name);
-/* The JSON member, behind a comma. */
-void node_view_write_labels(struct buf *out, const struct proto_name *labels, size_t count);
+/* The member "labels". */
+void node_view_write_labels(struct json_writer *json, const struct proto_name *labels, size_t count);
 /* columns: of a line of the table; 0: any. */
 void node_view_list(const struct proto_nodes *nodes, bool as_json, size_t columns, FILE *to);
 

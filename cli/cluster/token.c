@@ -12,13 +12,13 @@
 #include "cli/cluster/access.h"
 #include "cli/cluster/ticket.h"
 #include "cli/common/command.h"
-#include "cli/common/json_member.h"
+#include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "cli/common/times.h"
 #include "net/bus/identity.h"
 #include "proto/directory.h"
 
-enum { OUTPUT_MAX = 1 << 20, ID_BYTES = 13, ID_KEY_BYTES = 6, TEXT_BYTES = 96, TTL_MAX_S = 31536000 };
+enum { ID_BYTES = 13, ID_KEY_BYTES = 6, TEXT_BYTES = 96, TTL_MAX_S = 31536000 };
 enum { USES_MAX = 1000000 };
 
 #define USES_UNLIMITED UINT32_MAX
@@ -92,6 +92,7 @@ static void print_token(const struct token_options *options, const struct proto_
             is_here_only(ticket) ? " (this machine only: the coordinators listen nowhere else)" : "",
             options->uses_max != 0 ? "each" : "its");
     if (options->manage.output == MANAGE_JSON) {
+        /* lint: allow own-json: both are plain ASCII, and a writer would keep a copy of the secret */
         printf("{\"id\": \"%s\", \"token\": \"%s\"}\n", id, buf_text(&text));
     } else {
         puts(buf_text(&text));
@@ -240,43 +241,30 @@ static uint64_t uses_of(const struct proto_token *token)
     return token->uses_max != 0 ? token->uses : token->used_by.length > 0;
 }
 
-/* 0 is null. */
-static void add_count(struct buf *out, const char *name, uint64_t count)
-{
-    if (count != 0) {
-        buf_printf(out, ", \"%s\": %" PRIu64, name, count);
-    } else {
-        buf_printf(out, ", \"%s\": null", name);
-    }
-}
-
 static void show_json(const struct proto_members *members)
 {
-    struct buf out;
-    buf_init(&out, OUTPUT_MAX);
+    struct json_writer *json = json_output_list();
     for (size_t i = 0; i < members->tokens_count; i++) {
         const struct proto_token *token = &members->tokens[i];
         char id[ID_BYTES];
         crypto_hex(id, token->key.data, ID_KEY_BYTES);
-        buf_printf(&out, "%s{\"id\": \"%s\", \"role\": \"%s\", ", i > 0 ? ",\n " : "", id, role_name(token->role));
-        json_member_text(&out, "name", token->name);
-        buf_append_text(&out, ", ");
-        json_member_text(&out, "access", access_name(token->role, token->access));
-        buf_append_text(&out, ", ");
-        json_member_time(&out, "created", token->created_s);
-        buf_append_text(&out, ", ");
-        json_member_time(&out, "expires", token->expires_s);
-        buf_append_text(&out, ", ");
-        json_member_text(&out, "used_by", token->used_by);
-        buf_append_text(&out, ", ");
-        json_member_time(&out, "used", token->used_s);
-        buf_printf(&out, ", \"uses\": %" PRIu64, uses_of(token));
-        add_count(&out, "uses_max", token->uses_max == USES_UNLIMITED ? 0 : MAX_OF(token->uses_max, (uint64_t)1));
-        add_count(&out, "ephemeral_s", token->ephemeral_s);
-        buf_append_u8(&out, '}');
+        json_output_line(json);
+        json_begin_object(json, NULL);
+        json_add_text(json, "id", id);
+        json_add_text(json, "role", role_name(token->role));
+        json_add_optional(json, "name", token->name);
+        json_add_optional(json, "access", access_name(token->role, token->access));
+        json_add_time(json, "created", token->created_s);
+        json_add_time(json, "expires", token->expires_s);
+        json_add_optional(json, "used_by", token->used_by);
+        json_add_time(json, "used", token->used_s);
+        json_add_count(json, "uses", uses_of(token));
+        json_output_nonzero(json, "uses_max",
+                            token->uses_max == USES_UNLIMITED ? 0 : MAX_OF(token->uses_max, (uint64_t)1));
+        json_output_nonzero(json, "ephemeral_s", token->ephemeral_s);
+        json_end(json);
     }
-    printf("[%s]\n", buf_text(&out));
-    buf_free(&out);
+    json_output_print(json, stdout);
 }
 
 static void show_table(const struct proto_members *members)

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/os/terminal.h"
 #include "cli/common/command.h"
+#include "cli/common/json_output.h"
 #include "cli/common/workload_options.h"
 #include "cli/inspect/simulate.h"
 #include "sim/routes.h"
@@ -120,12 +121,22 @@ static void print_row(const struct simulate_options *options, const char *name, 
 
 static void print_json(const char *name, const struct sim_result *result)
 {
-    printf("{\"policy\":\"%s\",\"requests\":%zu,\"left_out\":%zu,\"first_p50_s\":%.4f,\"first_p90_s\":%.4f,"
-           "\"first_p99_s\":%.4f,\"span_s\":%.1f,\"prompt_tokens\":%" PRIu64 ",\"computed_tokens\":%" PRIu64
-           ",\"busy\":%.4f,\"price\":%.1f,\"prediction_error\":%.4f,\"hedged\":%zu}\n",
-           name, result->requests, result->left_out, result->first_p50_s, result->first_p90_s, result->first_p99_s,
-           result->span_s, result->prompt_tokens, result->computed_tokens, result->busy, result->price,
-           result->prediction_error, result->hedged);
+    struct json_writer *json = json_output_new(JSON_COMPACT);
+    json_begin_object(json, NULL);
+    json_add_text(json, "policy", name);
+    json_add_count(json, "requests", result->requests);
+    json_add_count(json, "left_out", result->left_out);
+    json_add_fixed(json, "first_p50_s", result->first_p50_s, 4);
+    json_add_fixed(json, "first_p90_s", result->first_p90_s, 4);
+    json_add_fixed(json, "first_p99_s", result->first_p99_s, 4);
+    json_add_fixed(json, "span_s", result->span_s, 1);
+    json_add_count(json, "prompt_tokens", result->prompt_tokens);
+    json_add_count(json, "computed_tokens", result->computed_tokens);
+    json_add_fixed(json, "busy", result->busy, 4);
+    json_add_fixed(json, "price", result->price, 1);
+    json_add_fixed(json, "prediction_error", result->prediction_error, 4);
+    json_add_count(json, "hedged", result->hedged);
+    json_output_print(json, stdout);
     (void)fflush(stdout);
 }
 

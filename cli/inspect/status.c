@@ -6,15 +6,14 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/json/json.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
 #include "cli/client/home.h"
 #include "cli/client/operator.h"
 #include "cli/cluster/node_view.h"
 #include "cli/common/command.h"
+#include "cli/common/json_output.h"
 #include "cli/common/table.h"
-#include "cli/common/times.h"
 #include "cli/inspect/show.h"
 #include "cli/inspect/status_adapters.h"
 #include "cli/inspect/status_rest.h"
@@ -78,126 +77,101 @@ void show_status_wide(const struct proto_status *status, FILE *to)
     table_free(table);
 }
 
-static void write_demotions(struct buf *out, const struct proto_status *status)
+static void write_demotions(struct json_writer *json, const struct proto_status *status)
 {
-    buf_append_text(out, ", \"demoted\": [");
+    json_begin_array(json, "demoted");
     for (size_t i = 0; i < status->demotions_count; i++) {
-        char until[TIMES_BYTES];
-        buf_append_text(out, i > 0 ? ", {\"model\": " : "{\"model\": ");
-        json_write_string(out, status->demotions[i].model);
-        buf_printf(out, ", \"until\": \"%s\", \"reason\": ", times_write(status->demotions[i].until_s, until));
-        json_write_string(out, status->demotions[i].reason);
-        buf_append_u8(out, '}');
+        json_begin_object(json, NULL);
+        json_add_bytes(json, "model", status->demotions[i].model);
+        json_add_time(json, "until", status->demotions[i].until_s);
+        json_add_bytes(json, "reason", status->demotions[i].reason);
+        json_end(json);
     }
-    buf_append_u8(out, ']');
+    json_end(json);
 }
 
-static void write_withdrawals(struct buf *out, const struct proto_status *status)
+static void write_withdrawals(struct json_writer *json, const struct proto_status *status)
 {
-    buf_append_text(out, ", \"withdrawn\": [");
+    json_begin_array(json, "withdrawn");
     for (size_t i = 0; i < status->withdrawals_count; i++) {
-        buf_append_text(out, i > 0 ? ", {\"model\": " : "{\"model\": ");
-        json_write_string(out, status->withdrawals[i].model);
-        buf_printf(out, ", \"index\": %" PRIu64 ", \"reason\": ", status->withdrawals[i].version);
-        json_write_string(out, status->withdrawals[i].reason);
-        buf_append_u8(out, '}');
+        json_begin_object(json, NULL);
+        json_add_bytes(json, "model", status->withdrawals[i].model);
+        json_add_count(json, "index", status->withdrawals[i].version);
+        json_add_bytes(json, "reason", status->withdrawals[i].reason);
+        json_end(json);
     }
-    buf_append_u8(out, ']');
+    json_end(json);
 }
 
-static void write_if_any(struct buf *out, const char *name, struct bytes text)
+static void write_row(struct json_writer *json, const struct proto_status_row *row)
 {
-    if (text.length > 0) {
-        buf_printf(out, ", \"%s\": ", name);
-        json_write_string(out, text);
-    }
-}
-
-static void write_level(struct buf *out, const struct proto_status *status)
-{
-    if (status->tells_level) {
-        buf_printf(out, ", \"format_level\": %" PRIu64, status->level);
-        write_if_any(out, "format_level_held_by", status->level_held_by);
-    }
-}
-
-static void write_row(struct buf *out, const struct proto_status_row *row)
-{
-    const struct {
-        const char *name;
-        struct bytes text;
-    } fields[] = {{"role", row->role},   {"name", row->name},     {"address", row->address}, {"state", row->state},
-                  {"model", row->model}, {"reason", row->reason}, {"detail", row->detail}};
-    buf_append_u8(out, '{');
-    for (size_t j = 0; j < COUNT_OF(fields); j++) {
-        buf_printf(out, "%s\"%s\": ", j > 0 ? ", " : "", fields[j].name);
-        json_write_string(out, fields[j].text);
-    }
-    write_if_any(out, "node", row->node);
+    json_begin_object(json, NULL);
+    json_add_bytes(json, "role", row->role);
+    json_add_bytes(json, "name", row->name);
+    json_add_bytes(json, "address", row->address);
+    json_add_bytes(json, "state", row->state);
+    json_add_bytes(json, "model", row->model);
+    json_add_bytes(json, "reason", row->reason);
+    json_add_bytes(json, "detail", row->detail);
+    json_output_if_any(json, "node", row->node);
     if (bytes_equal(row->role, bytes_of_text("router"))) {
-        buf_printf(out, ", \"view_index\": %" PRIu64, row->view_index);
-        node_view_write_labels(out, row->labels, row->labels_count);
+        json_add_count(json, "view_index", row->view_index);
+        node_view_write_labels(json, row->labels, row->labels_count);
     }
     if (row->is_outdated || row->on_trial) {
-        buf_printf(out, ", \"rollout\": \"%s\"", row->on_trial ? "trial" : row->is_retired ? "retired" : "old");
+        json_add_text(json, "rollout", row->on_trial ? "trial" : row->is_retired ? "retired" : "old");
     }
     if (row->disk.size_bytes > 0) {
-        buf_printf(out, ", \"disk_bytes\": %" PRIu64 ", \"disk_free_bytes\": %" PRIu64, row->disk.size_bytes,
-                   row->disk.free_bytes);
+        json_add_count(json, "disk_bytes", row->disk.size_bytes);
+        json_add_count(json, "disk_free_bytes", row->disk.free_bytes);
     }
     if (row->files_bytes > 0) {
-        buf_printf(out, ", \"files_done\": %" PRIu64 ", \"files_bytes\": %" PRIu64, row->files_done, row->files_bytes);
+        json_add_count(json, "files_done", row->files_done);
+        json_add_count(json, "files_bytes", row->files_bytes);
     }
-    write_if_any(out, "files_from", row->files_from);
-    write_if_any(out, "fabric", row->fabric);
-    write_if_any(out, "kernels", row->kernels);
+    json_output_if_any(json, "files_from", row->files_from);
+    json_output_if_any(json, "fabric", row->fabric);
+    json_output_if_any(json, "kernels", row->kernels);
     if (row->has_load && bytes_equal(row->role, bytes_of_text("replica"))) {
-        buf_append_text(out, ", \"tokens_per_s\": ");
-        json_write_number(out, row->tokens_per_s);
+        json_add_number(json, "tokens_per_s", row->tokens_per_s);
     }
     if (row->has_load) {
-        buf_printf(out, ", \"requests\": %" PRIu64 ", \"kv_percent\": ", row->requests);
-        json_write_number(out, (double)row->kv_permille / 10);
+        json_add_count(json, "requests", row->requests);
+        json_add_number(json, "kv_percent", (double)row->kv_permille / 10);
     }
-    buf_append_u8(out, '}');
+    json_end(json);
 }
 
 void show_status_json(const struct proto_status *status, FILE *to)
 {
-    struct buf out;
-    buf_init(&out, 64 << 20);
-    buf_append_text(&out, "{\"leader\": ");
-    json_write_string(&out, status->leader);
-    buf_printf(&out,
-               ", \"term\": %" PRIu64 ", \"incarnation\": %" PRIu64 ", \"index\": %" PRIu64
-               ", \"settled\": %s, \"lacks_spare\": ",
-               status->term, status->incarnation, status->index, status->is_settled ? "true" : "false");
-    json_write_string(&out, status->lacks_spare);
-    write_level(&out, status);
-    write_withdrawals(&out, status);
-    buf_append_text(&out, ", \"rollouts\": [");
+    struct json_writer *json = json_output_object();
+    json_add_bytes(json, "leader", status->leader);
+    json_add_count(json, "term", status->term);
+    json_add_count(json, "incarnation", status->incarnation);
+    json_add_count(json, "index", status->index);
+    json_add_bool(json, "settled", status->is_settled);
+    json_add_bytes(json, "lacks_spare", status->lacks_spare);
+    if (status->tells_level) {
+        json_add_count(json, "format_level", status->level);
+        json_output_if_any(json, "format_level_held_by", status->level_held_by);
+    }
+    write_withdrawals(json, status);
+    json_begin_array(json, "rollouts");
     for (size_t i = 0; i < status->rollouts_count; i++) {
-        buf_append_text(&out, i > 0 ? ", " : "");
-        rollout_view_json(&status->rollouts[i], &out);
+        rollout_view_json(&status->rollouts[i], json);
     }
-    buf_append_u8(&out, ']');
-    status_scaling_write_json(status, &out);
-    status_adapters_write_json(status, &out);
-    status_rest_write_json(status, &out);
-    write_demotions(&out, status);
-    buf_append_text(&out, ", \"awaited\": [");
-    for (size_t i = 0; i < status->awaited_count; i++) {
-        buf_append_text(&out, i > 0 ? ", " : "");
-        json_write_string(&out, status->awaited[i].name);
-    }
-    buf_append_text(&out, "], \"rows\": [");
+    json_end(json);
+    status_scaling_write_json(status, json);
+    status_adapters_write_json(status, json);
+    status_rest_write_json(status, json);
+    write_demotions(json, status);
+    json_output_names(json, "awaited", status->awaited, status->awaited_count);
+    json_begin_array(json, "rows");
     for (size_t i = 0; i < status->rows_count; i++) {
-        buf_append_text(&out, i > 0 ? ",\n  " : "\n  ");
-        write_row(&out, &status->rows[i]);
+        json_break(json, "\n  ");
+        write_row(json, &status->rows[i]);
     }
-    buf_append_text(&out, "]}\n");
-    fwrite(out.data, 1, out.length, to);
-    buf_free(&out);
+    json_output_print(json, to);
 }
 
 /* Fitted to the terminal that it will be on; nothing is cut off for programs. */

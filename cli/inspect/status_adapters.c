@@ -3,8 +3,6 @@
 
 #include <inttypes.h>
 
-#include "cli/common/json_member.h"
-
 enum { NAMED_MAX = 6 };
 
 /* Nothing unless that adapter is its base's first. */
@@ -47,20 +45,19 @@ void status_adapters_describe(const struct proto_status *status, struct buf *out
     }
 }
 
-void status_adapters_write_json(const struct proto_status *status, struct buf *out)
+void status_adapters_write_json(const struct proto_status *status, struct json_writer *json)
 {
-    buf_append_text(out, ", \"adapters\": [");
+    json_begin_array(json, "adapters");
     for (size_t i = 0; i < status->adapters_count; i++) {
         const struct proto_adapter_status *adapter = &status->adapters[i];
-        buf_append_text(out, i > 0 ? ", {" : "{");
-        json_member_text(out, "model", adapter->model);
-        buf_append_text(out, ", ");
-        json_member_text(out, "base", adapter->base);
-        buf_printf(out, ", \"nodes\": %" PRIu64 ", \"nodes_ready\": %" PRIu64 ", ", adapter->nodes,
-                   adapter->nodes_ready);
-        buf_printf(out, "\"on_trial\": %s, ", adapter->on_trial ? "true" : "false");
-        json_member_text(out, "reason", adapter->reason);
-        buf_append_u8(out, '}');
+        json_begin_object(json, NULL);
+        json_add_optional(json, "model", adapter->model);
+        json_add_optional(json, "base", adapter->base);
+        json_add_count(json, "nodes", adapter->nodes);
+        json_add_count(json, "nodes_ready", adapter->nodes_ready);
+        json_add_bool(json, "on_trial", adapter->on_trial);
+        json_add_optional(json, "reason", adapter->reason);
+        json_end(json);
     }
-    buf_append_u8(out, ']');
+    json_end(json);
 }

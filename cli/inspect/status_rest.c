@@ -1,8 +1,6 @@
 /* cli/inspect/status_rest.c: see status_rest.h. */
 #include "cli/inspect/status_rest.h"
 
-#include "cli/common/json_member.h"
-
 const struct proto_resting *status_rest_find(const struct proto_status *status, struct bytes model)
 {
     for (size_t i = 0; i < status->restings_count; i++) {
@@ -45,17 +43,19 @@ void status_rest_describe(const struct proto_resting *resting, struct buf *out)
     buf_append_u8(out, '.');
 }
 
-void status_rest_write_json(const struct proto_status *status, struct buf *out)
+void status_rest_write_json(const struct proto_status *status, struct json_writer *json)
 {
-    buf_append_text(out, ", \"resting\": [");
+    json_begin_array(json, "resting");
     for (size_t i = 0; i < status->restings_count; i++) {
         const struct proto_resting *resting = &status->restings[i];
-        buf_append_text(out, i > 0 ? ", {" : "{");
-        json_member_text(out, "model", resting->model);
-        buf_printf(out, ", \"state\": \"%s\", ", status_rest_name(resting->rest));
-        json_member_text(out, "gave_way_to", resting->gave_way_to);
-        buf_printf(out, ", \"start_s\": %.3f, \"left_s\": %.3f, \"lacks_room\": %s}", (double)resting->start_ms / 1000,
-                   (double)resting->left_ms / 1000, resting->lacks_room ? "true" : "false");
+        json_begin_object(json, NULL);
+        json_add_optional(json, "model", resting->model);
+        json_add_text(json, "state", status_rest_name(resting->rest));
+        json_add_optional(json, "gave_way_to", resting->gave_way_to);
+        json_add_fixed(json, "start_s", (double)resting->start_ms / 1000, 3);
+        json_add_fixed(json, "left_s", (double)resting->left_ms / 1000, 3);
+        json_add_bool(json, "lacks_room", resting->lacks_room);
+        json_end(json);
     }
-    buf_append_u8(out, ']');
+    json_end(json);
 }

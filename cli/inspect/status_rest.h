@@ -3,6 +3,7 @@
 #define SHOAL_CLI_INSPECT_STATUS_REST_H
 
 #include "base/buf.h"
+#include "base/json/writer.h"
 #include "proto/proto.h"
 
 /* NULL: the model is awake, and has not given way. */
@@ -11,7 +12,7 @@ const struct proto_resting *status_rest_find(const struct proto_status *status, 
 const char *status_rest_name(uint64_t rest);
 /* Appends a sentence or two. */
 void status_rest_describe(const struct proto_resting *resting, struct buf *out);
-/* Appends the member "resting", after a comma. */
-void status_rest_write_json(const struct proto_status *status, struct buf *out);
+/* Appends the member "resting". */
+void status_rest_write_json(const struct proto_status *status, struct json_writer *json);
 
 #endif

@@ -4,7 +4,6 @@
 #include <ctype.h>
 #include <inttypes.h>
 
-#include "cli/common/json_member.h"
 #include "cli/common/times.h"
 
 void status_scaling_describe(const struct proto_scaling *scaling, struct buf *out)
@@ -23,24 +22,22 @@ void status_scaling_describe(const struct proto_scaling *scaling, struct buf *ou
     }
 }
 
-void status_scaling_write_json(const struct proto_status *status, struct buf *out)
+void status_scaling_write_json(const struct proto_status *status, struct json_writer *json)
 {
-    buf_append_text(out, ", \"scaling\": [");
+    json_begin_array(json, "scaling");
     for (size_t i = 0; i < status->scalings_count; i++) {
         const struct proto_scaling *scaling = &status->scalings[i];
-        buf_append_text(out, i > 0 ? ", {" : "{");
-        json_member_text(out, "model", scaling->model);
-        buf_printf(out,
-                   ", \"replicas\": %" PRIu64 ", \"replicas_min\": %" PRIu64 ", \"replicas_max\": %" PRIu64
-                   ", \"needed\": %" PRIu64 ", \"headroom\": %.3f, ",
-                   scaling->replicas, scaling->replicas_min, scaling->replicas_max, scaling->needed,
-                   (double)scaling->headroom_permille / 1000);
-        json_member_time(out, "scaled", scaling->scaled_s);
-        buf_append_text(out, ", ");
-        json_member_text(out, "reason", scaling->scaled_reason);
-        buf_append_text(out, ", ");
-        json_member_text(out, "held", scaling->held);
-        buf_append_u8(out, '}');
+        json_begin_object(json, NULL);
+        json_add_optional(json, "model", scaling->model);
+        json_add_count(json, "replicas", scaling->replicas);
+        json_add_count(json, "replicas_min", scaling->replicas_min);
+        json_add_count(json, "replicas_max", scaling->replicas_max);
+        json_add_count(json, "needed", scaling->needed);
+        json_add_fixed(json, "headroom", (double)scaling->headroom_permille / 1000, 3);
+        json_add_time(json, "scaled", scaling->scaled_s);
+        json_add_optional(json, "reason", scaling->scaled_reason);
+        json_add_optional(json, "held", scaling->held);
+        json_end(json);
     }
-    buf_append_u8(out, ']');
+    json_end(json);
 }

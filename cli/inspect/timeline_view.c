@@ -6,11 +6,12 @@
 
 #include "base/buf.h"
 #include "base/check.h"
-#include "base/json/json.h"
+#include "cli/common/json_output.h"
 #include "worker/engine/group/group.h"
 
 struct view {
     FILE *to;
+    struct json_writer *json;
     uint64_t begin_ns;
     size_t thread;
 };
@@ -46,18 +47,33 @@ static size_t tid_of(const struct view *view)
     return view->thread + 1;
 }
 
+/* Prints the events so far, since there may be millions. */
+static struct json_writer *begin_event(const struct view *view, const char *phase, size_t thread, const char *name)
+{
+    struct json_writer *json = view->json;
+    fputs(buf_text(json->out), view->to);
+    buf_clear(json->out);
+    json_break(json, "\n");
+    json_begin_object(json, NULL);
+    json_add_text(json, "ph", phase);
+    json_add_count(json, "pid", 1);
+    json_add_count(json, "tid", thread);
+    json_add_text(json, "name", name);
+    return json;
+}
+
 static void write_slice(const struct view *view, const char *name, const struct timeline_mark *from, uint64_t end_ns)
 {
-    const uint64_t begin_ns = from->at_ns - view->begin_ns, length_ns = end_ns - from->at_ns;
-    fprintf(view->to,
-            ",\n{\"ph\":\"X\",\"pid\":1,\"tid\":%zu,\"name\":\"%s\",\"ts\":%" PRIu64 ".%03" PRIu64 ",\"dur\":%" PRIu64
-            ".%03" PRIu64,
-            tid_of(view), name, begin_ns / 1000, begin_ns % 1000, length_ns / 1000, length_ns % 1000);
-    if (is_idle(from)) {
-        fprintf(view->to, "}");
-    } else {
-        fprintf(view->to, ",\"args\":{\"step\":%" PRIu32 ",\"layer\":%u}}", from->step, from->layer);
+    struct json_writer *json = begin_event(view, "X", tid_of(view), name);
+    json_add_fixed(json, "ts", (double)(from->at_ns - view->begin_ns) / 1000, 3);
+    json_add_fixed(json, "dur", (double)(end_ns - from->at_ns) / 1000, 3);
+    if (!is_idle(from)) {
+        json_begin_object(json, "args");
+        json_add_count(json, "step", from->step);
+        json_add_count(json, "layer", from->layer);
+        json_end(json);
     }
+    json_end(json);
 }
 
 /* The first mark behind `from` that is of another plan, or of another layer. */
@@ -95,32 +111,34 @@ static size_t write_track(const struct view *view, const struct timeline_track *
     return plans;
 }
 
-static void write_name(FILE *to, const char *kind, size_t thread, const char *name)
+static void write_name(const struct view *view, const char *kind, size_t thread, const char *name)
 {
-    struct buf text;
-    buf_init(&text, 4096);
-    json_write_text(&text, name);
-    fprintf(to, "{\"ph\":\"M\",\"pid\":1,\"tid\":%zu,\"name\":\"%s\",\"args\":{\"name\":%s}}", thread, kind,
-            buf_text(&text));
-    buf_free(&text);
+    struct json_writer *json = begin_event(view, "M", thread, kind);
+    json_begin_object(json, "args");
+    json_add_text(json, "name", name);
+    json_end(json);
+    json_end(json);
 }
 
 size_t timeline_view_write(FILE *to, const char *replica, const struct timeline_track *tracks, size_t tracks_count)
 {
-    struct view view = {.to = to, .begin_ns = UINT64_MAX};
+    struct json_writer *json = json_output_new(JSON_COMPACT);
+    struct view view = {.to = to, .json = json, .begin_ns = UINT64_MAX};
     size_t plans = 0;
     for (size_t i = 0; i < tracks_count; i++) {
         view.begin_ns = tracks[i].count > 0 ? MIN_OF(view.begin_ns, tracks[i].marks[0].at_ns) : view.begin_ns;
     }
-    fprintf(to, "{\"displayTimeUnit\":\"ns\",\"traceEvents\":[\n");
-    write_name(to, "process_name", 1, replica);
+    json_begin_object(json, NULL);
+    json_add_text(json, "displayTimeUnit", "ns");
+    json_begin_array(json, "traceEvents");
+    write_name(&view, "process_name", 1, replica);
     for (view.thread = 0; view.thread < tracks_count; view.thread++) {
         char name[48];
         (void)snprintf(name, sizeof(name), "thread %zu", view.thread);
-        fprintf(to, ",\n");
-        write_name(to, "thread_name", tid_of(&view), name);
+        write_name(&view, "thread_name", tid_of(&view), name);
         plans += write_track(&view, &tracks[view.thread]);
     }
-    fprintf(to, "\n]}\n");
+    json_break(json, "\n");
+    json_output_print(json, to);
     return plans;
 }

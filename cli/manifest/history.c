@@ -3,19 +3,16 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/buf.h"
 #include "base/check.h"
 #include "base/os/terminal.h"
 #include "cli/common/amounts.h"
 #include "cli/common/command.h"
-#include "cli/common/json_member.h"
+#include "cli/common/json_output.h"
 #include "cli/common/times.h"
 #include "cli/manifest/manifest_apply.h"
 #include "cli/manifest/manifest_history.h"
 #include "cli/manifest/manifest_models.h"
 #include "cli/manifest/manifest_view.h"
-
-enum { OUTPUT_MAX = 256 << 20 };
 
 struct history_options {
     struct manage_options manage; /* the first, as its rows want it */
@@ -42,17 +39,19 @@ static void show_counts(const struct proto_kept_change *kept)
     }
 }
 
-static void write_counts(const struct proto_kept_change *kept, struct buf *out)
+static void write_counts(const struct proto_kept_change *kept, struct json_writer *json)
 {
-    buf_append_text(out, ", \"counts\": [");
+    json_begin_array(json, "counts");
     for (size_t i = 0; i < kept->counts_count; i++) {
         const struct proto_change_count *count = &kept->counts[i];
-        buf_printf(out,
-                   "%s{\"kind\": \"%s\", \"created\": %" PRIu64 ", \"changed\": %" PRIu64 ", \"removed\": %" PRIu64 "}",
-                   i > 0 ? ", " : "", manifest_fields((enum manifest_kind)count->thing)->name, count->created,
-                   count->changed, count->removed);
+        json_begin_object(json, NULL);
+        json_add_text(json, "kind", manifest_fields((enum manifest_kind)count->thing)->name);
+        json_add_count(json, "created", count->created);
+        json_add_count(json, "changed", count->changed);
+        json_add_count(json, "removed", count->removed);
+        json_end(json);
     }
-    buf_append_u8(out, ']');
+    json_end(json);
 }
 
 /* Why the cluster withdrew a model's change; empty: the event is something else. */
@@ -90,30 +89,23 @@ static void show_event(const struct manifest_event *event)
 
 static void show_json(const struct manifest_history *history, size_t count)
 {
-    struct buf out;
-    buf_init(&out, OUTPUT_MAX);
-    buf_append_u8(&out, '[');
+    struct json_writer *json = json_output_list();
     for (size_t i = 0; i < count; i++) {
         const struct proto_kept_change *kept = history->events[i].kept;
-        buf_printf(&out, "%s{\"index\": %" PRIu64 ", ", i > 0 ? ",\n " : "", kept->index);
-        json_member_time(&out, "time", kept->wall_s);
-        buf_append_text(&out, ", ");
-        json_member_text(&out, "who", kept->who);
-        buf_append_text(&out, ", ");
-        json_member_text(&out, "command", kept->command);
-        if (reason_of(&history->events[i]).length > 0) {
-            buf_append_text(&out, ", ");
-            json_member_text(&out, "reason", reason_of(&history->events[i]));
-        }
-        buf_append_text(&out, ", \"changes\": ");
-        manifest_view_changes_json(&history->events[i].changes, &out);
+        json_output_line(json);
+        json_begin_object(json, NULL);
+        json_add_count(json, "index", kept->index);
+        json_add_time(json, "time", kept->wall_s);
+        json_add_optional(json, "who", kept->who);
+        json_add_optional(json, "command", kept->command);
+        json_output_if_any(json, "reason", reason_of(&history->events[i]));
+        manifest_view_changes_json(&history->events[i].changes, json);
         if (kept->past.length == 0) {
-            write_counts(kept, &out);
+            write_counts(kept, json);
         }
-        buf_append_u8(&out, '}');
+        json_end(json);
     }
-    printf("%s]\n", buf_text(&out));
-    buf_free(&out);
+    json_output_print(json, stdout);
 }
 
 static enum status show(struct manage *manage, struct error *error)

@@ -577,6 +577,7 @@ static const struct manifest_item **write_keys(const struct manifest *manifest, 
         key_secret_id(item->record.key.hash.data, id);
         const bool has_other_id = !bytes_equal(bytes_of_text(id), item->name);
         if (has_other_id) { /* it was rotated */
+                            /* lint: allow own-json: YAML, and an id has only hexadecimal digits */
             buf_printf(out, "id: \"%s\"\n", (const char *)item->name.data);
         }
         write_fields(item, "        ", !has_other_id, out);

@@ -9,7 +9,7 @@
 #include "base/crypto.h"
 #include "base/input/url.h"
 #include "base/input/value.h"
-#include "base/json/json.h"
+#include "cli/common/json_output.h"
 #include "cli/common/times.h"
 #include "cli/models/served.h"
 #include "hub/supply.h"
@@ -181,29 +181,29 @@ void manifest_field_write(const struct setting *field, const struct manifest_rec
     }
 }
 
-void manifest_field_write_json(const struct setting *field, const struct manifest_record *record, struct buf *out)
+void manifest_field_write_json(const struct setting *field, const struct manifest_record *record, const char *key,
+                               struct json_writer *json)
 {
     struct buf text;
     size_t count;
     if (field->type == SETTING_LIST) {
         const struct proto_name *names = setting_list(field, record, &count);
-        buf_append_u8(out, '[');
-        for (size_t i = 0; i < count; i++) {
-            buf_append_text(out, i > 0 ? ", " : "");
-            json_write_string(out, names[i].name);
-        }
-        buf_append_u8(out, ']');
+        json_output_names(json, key, names, count);
         return;
     }
     if (field->type == SETTING_TEXT || field->type == SETTING_URL) {
-        json_write_string(out, setting_text(field, record));
+        json_add_bytes(json, key, setting_text(field, record));
         return;
     }
     buf_init(&text, 256); /* a word, a number, or digits in quotes */
     manifest_field_write(field, record, &text);
     const bool is_bare = field->type == SETTING_NUMBER || field->type == SETTING_HASH ||
                          bytes_equal(buf_bytes(&text), BYTES_LITERAL("null"));
-    buf_printf(out, is_bare ? "%s" : "\"%s\"", buf_text(&text));
+    if (is_bare) {
+        buf_append_bytes(json_add_raw(json, key), buf_bytes(&text));
+    } else {
+        json_add_bytes(json, key, buf_bytes(&text));
+    }
     buf_free(&text);
 }
 

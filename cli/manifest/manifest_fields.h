@@ -12,6 +12,7 @@
 
 #include "base/arena.h"
 #include "base/buf.h"
+#include "base/json/writer.h"
 #include "base/status.h"
 #include "cli/manifest/manifest_yaml.h"
 #include "cli/tenants/budget_view.h"
@@ -70,7 +71,8 @@ const char *manifest_field_warning(const struct setting *field, const struct man
 /* As YAML that manifest_field_read takes back. */
 void manifest_field_write(const struct setting *field, const struct manifest_record *record, struct buf *out);
 /* As JSON: numbers, texts, and lists of them; null where there is none. */
-void manifest_field_write_json(const struct setting *field, const struct manifest_record *record, struct buf *out);
+void manifest_field_write_json(const struct setting *field, const struct manifest_record *record, const char *key,
+                               struct json_writer *json);
 /* A YAML_NULL is the default. Texts stay in the tree's arena, as do lists. */
 MUST_CHECK enum status manifest_field_read(const struct setting *field, const struct yaml *value, struct arena *arena,
                                            struct manifest_record *record, struct error *error);

@@ -1,15 +1,13 @@
 /* cli/manifest/manifest_view.c: see manifest_view.h. */
 #include "cli/manifest/manifest_view.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json/json.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
 #include "cli/common/amounts.h"
-#include "cli/common/json_member.h"
+#include "cli/common/json_output.h"
 #include "cli/common/table.h"
 
 enum { OUTPUT_MAX = 256 << 20, NAME_BYTES = 320, KEPT_LINES_MAX = 20 /* of one kind; more are counted */ };
@@ -239,126 +237,124 @@ const char *manifest_view_removed(const struct manifest_changes *changes, char *
 
 /* ---- for programs ------------------------------------------------------------------------------------------------ */
 
-static void begin_object(const struct manifest_change *change, struct buf *out, bool is_first)
+static void begin_object(const struct manifest_change *change, struct json_writer *json)
 {
     const struct manifest_item *item = item_of(change);
-    buf_append_text(out, is_first ? "\n  {" : ",\n  {");
-    json_member_text(out, "kind", bytes_of_text(manifest_fields(item->kind)->name));
-    buf_append_text(out, ", ");
-    json_member_text(out, "name", item->name);
+    json_break(json, "\n  ");
+    json_begin_object(json, NULL);
+    json_add_text(json, "kind", manifest_fields(item->kind)->name);
+    json_add_optional(json, "name", item->name);
     if (item->kind == MANIFEST_KEY) {
-        buf_append_text(out, ", ");
-        json_member_text(out, "tenant", item->owner);
+        json_add_optional(json, "tenant", item->owner);
     }
 }
 
-static void write_change(const struct manifest_change *change, struct buf *out)
+static void write_change(const struct manifest_change *change, struct json_writer *json)
 {
     static const char *const actions[] = {
         [MANIFEST_CREATE] = "create", [MANIFEST_CHANGE] = "change", [MANIFEST_REMOVE] = "remove"};
     const struct manifest_fields *fields = manifest_fields(item_of(change)->kind);
-    buf_printf(out, ", \"action\": \"%s\", \"fields\": {", actions[change->action]);
-    bool is_any = false;
+    begin_object(change, json);
+    json_add_text(json, "action", actions[change->action]);
+    json_begin_object(json, "fields");
     for (size_t i = 0; i < fields->count && change->action != MANIFEST_REMOVE; i++) {
         char name[32];
         if ((change->fields >> i & 1) == 0) {
             continue;
         }
-        buf_printf(out, "%s\"%s\": {\"from\": ", is_any ? ", " : "", manifest_field_name(&fields->list[i], name));
-        is_any = true;
+        json_begin_object(json, manifest_field_name(&fields->list[i], name));
         if (change->present != NULL) {
-            manifest_field_write_json(&fields->list[i], &change->present->record, out);
+            manifest_field_write_json(&fields->list[i], &change->present->record, "from", json);
         } else {
-            buf_append_text(out, "null");
+            json_add_null(json, "from");
         }
-        buf_append_text(out, ", \"to\": ");
-        manifest_field_write_json(&fields->list[i], &change->record, out);
-        buf_append_u8(out, '}');
+        manifest_field_write_json(&fields->list[i], &change->record, "to", json);
+        json_end(json);
     }
-    buf_append_text(out, "}}");
+    json_end(json);
+    json_end(json);
 }
 
-static void write_kept(const struct manifest_change *change, struct buf *out)
+static void write_kept(const struct manifest_change *change, struct json_writer *json)
 {
     const struct manifest_fields *fields = manifest_fields(item_of(change)->kind);
-    bool is_any = false;
-    buf_append_text(out, ", \"fields\": [");
+    begin_object(change, json);
+    json_begin_array(json, "fields");
     for (size_t i = 0; i < fields->count; i++) {
         char name[32];
         if ((change->kept >> i & 1) != 0) {
-            buf_printf(out, "%s\"%s\"", is_any ? ", " : "", manifest_field_name(&fields->list[i], name));
-            is_any = true;
+            json_add_text(json, NULL, manifest_field_name(&fields->list[i], name));
         }
     }
-    buf_append_text(out, "]}");
+    json_end(json);
+    json_end(json);
 }
 
-static void write_forecast(const struct forecast *forecast, struct buf *out)
+static void write_forecast(const struct forecast *forecast, struct json_writer *json)
 {
-    buf_append_text(out, ",\n \"replicas\": [");
+    json_break(json, "\n ");
+    json_begin_array(json, "replicas");
     for (size_t i = 0; i < forecast->replicas_count; i++) {
         const struct forecast_replica *row = &forecast->replicas[i];
-        buf_append_text(out, i > 0 ? ",\n  {" : "\n  {");
-        json_member_text(out, "name", bytes_of_text(row->name));
-        buf_printf(out, ", \"what\": \"%s\", ", fates[row->fate]);
-        json_member_text(out, "from", bytes_of_text(row->before));
-        buf_append_text(out, ", ");
-        json_member_text(out, "to", bytes_of_text(row->after));
-        buf_append_text(out, ", ");
-        json_member_text(out, "reason", bytes_of_text(row->reason));
-        buf_printf(out, ", \"fetch_bytes\": %" PRIu64 "}", row->fetch_bytes);
+        json_break(json, "\n  ");
+        json_begin_object(json, NULL);
+        json_add_optional(json, "name", bytes_of_text(row->name));
+        json_add_text(json, "what", fates[row->fate]);
+        json_add_optional(json, "from", bytes_of_text(row->before));
+        json_add_optional(json, "to", bytes_of_text(row->after));
+        json_add_optional(json, "reason", bytes_of_text(row->reason));
+        json_add_count(json, "fetch_bytes", row->fetch_bytes);
+        json_end(json);
     }
-    buf_append_text(out, "],\n ");
-    json_member_text(out, "lacks_spare", bytes_of_text(forecast->lacks_spare));
-    buf_append_text(out, ",\n \"warnings\": [");
+    json_end(json);
+    json_break(json, "\n ");
+    json_add_optional(json, "lacks_spare", bytes_of_text(forecast->lacks_spare));
+    json_break(json, "\n ");
+    json_begin_array(json, "warnings");
     for (size_t i = 0; i < forecast->warnings_count; i++) {
-        buf_append_text(out, i > 0 ? ", " : "");
-        json_write_text(out, forecast->warnings[i]);
+        json_add_text(json, NULL, forecast->warnings[i]);
     }
-    buf_append_text(out, "],\n \"nodes\": [");
+    json_end(json);
+    json_break(json, "\n ");
+    json_begin_array(json, "nodes");
     for (size_t i = 0; i < forecast->nodes_count; i++) {
         const struct forecast_node *node = &forecast->nodes[i];
-        buf_append_text(out, i > 0 ? ",\n  {" : "\n  {");
-        json_member_text(out, "name", bytes_of_text(node->name));
-        buf_printf(out, ", \"before_bytes\": %" PRIu64 ", \"after_bytes\": %" PRIu64 ", \"memory_bytes\": %" PRIu64 "}",
-                   node->before_bytes, node->after_bytes, node->memory_bytes);
+        json_break(json, "\n  ");
+        json_begin_object(json, NULL);
+        json_add_optional(json, "name", bytes_of_text(node->name));
+        json_add_count(json, "before_bytes", node->before_bytes);
+        json_add_count(json, "after_bytes", node->after_bytes);
+        json_add_count(json, "memory_bytes", node->memory_bytes);
+        json_end(json);
     }
-    buf_append_text(out, "]}\n");
+    json_end(json);
 }
 
-void manifest_view_changes_json(const struct manifest_changes *changes, struct buf *out)
+void manifest_view_changes_json(const struct manifest_changes *changes, struct json_writer *json)
 {
-    bool is_first = true;
-    buf_append_u8(out, '[');
+    json_begin_array(json, "changes");
     for (size_t i = 0; i < changes->count; i++) {
         if (changes->list[i].action != MANIFEST_STAY) {
-            begin_object(&changes->list[i], out, is_first);
-            write_change(&changes->list[i], out);
-            is_first = false;
+            write_change(&changes->list[i], json);
         }
     }
-    buf_append_u8(out, ']');
+    json_end(json);
 }
 
 void manifest_view_json(const struct manifest_changes *changes, const struct forecast *forecast, uint64_t index,
                         FILE *to)
 {
-    struct buf out;
-    bool is_first = true;
-    buf_init(&out, OUTPUT_MAX);
-    buf_printf(&out, "{\"index\": %" PRIu64 ", \"changes\": ", index);
-    manifest_view_changes_json(changes, &out);
-    buf_append_text(&out, ",\n \"stays\": [");
+    struct json_writer *json = json_output_object();
+    json_add_count(json, "index", index);
+    manifest_view_changes_json(changes, json);
+    json_break(json, "\n ");
+    json_begin_array(json, "stays");
     for (size_t i = 0; i < changes->count; i++) {
-        const struct manifest_change *change = &changes->list[i];
-        if (is_kept(change)) {
-            begin_object(change, &out, is_first);
-            write_kept(change, &out);
-            is_first = false;
+        if (is_kept(&changes->list[i])) {
+            write_kept(&changes->list[i], json);
         }
     }
-    buf_append_u8(&out, ']');
-    write_forecast(forecast, &out);
-    fwrite(out.data, 1, out.length, to);
-    buf_free(&out);
+    json_end(json);
+    write_forecast(forecast, json);
+    json_output_print(json, to);
 }

@@ -4,13 +4,14 @@
 
 #include <stdio.h>
 
+#include "base/json/writer.h"
 #include "cli/manifest/manifest_changes.h"
 #include "cli/manifest/manifest_models.h"
 
 /* A line for each change, and one for each thing that the file does not name; many of those are only counted. */
 void manifest_view_changes(const struct manifest_changes *changes, FILE *to);
-/* The changes alone, as an array. */
-void manifest_view_changes_json(const struct manifest_changes *changes, struct buf *out);
+/* The member "changes" alone. */
+void manifest_view_changes_json(const struct manifest_changes *changes, struct json_writer *json);
 /* What becomes of replicas and nodes. columns: of a line; 0: any. */
 void manifest_view_forecast(const struct forecast *forecast, size_t columns, FILE *to);
 /* All of it as one object. */

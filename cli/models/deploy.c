@@ -7,13 +7,12 @@
 #include "base/os/terminal.h"
 #include "cli/client/readiness.h"
 #include "cli/common/command.h"
+#include "cli/common/json_output.h"
 #include "cli/models/model.h"
 #include "cli/models/rolling.h"
 #include "cli/models/rollout_view.h"
 #include "cli/models/rollout_watch.h"
 #include "sched/release/rollout.h"
-
-enum { OUTPUT_MAX = 64 << 20 };
 
 struct deploy_options {
     struct model_command model; /* the first, as its rows want it */
@@ -43,23 +42,22 @@ static enum status find(struct manage *manage, const char *name, const struct pr
 
 static void print(const struct manage *manage, const struct proto_rollout *rollouts, size_t count, bool as_list)
 {
-    struct buf json;
-    buf_init(&json, OUTPUT_MAX);
-    for (size_t i = 0; i < count; i++) {
-        if (manage->options->output == MANAGE_JSON) {
-            buf_append_text(&json, i > 0 ? ",\n " : "");
-            rollout_view_json(&rollouts[i], &json);
-        } else {
-            fputs(i > 0 ? "\n" : "", stdout);
-            rollout_view_print(&rollouts[i], terminal_columns(stdout, 0), terminal_has_colour(stdout), stdout);
-        }
-    }
     if (manage->options->output == MANAGE_JSON) {
-        printf(as_list ? "[%s]\n" : "%s\n", buf_text(&json));
-    } else if (count == 0) {
+        struct json_writer *json = as_list ? json_output_list() : json_output_new(JSON_SPACED);
+        for (size_t i = 0; i < count; i++) {
+            json_output_line(json);
+            rollout_view_json(&rollouts[i], json);
+        }
+        json_output_print(json, stdout);
+        return;
+    }
+    for (size_t i = 0; i < count; i++) {
+        fputs(i > 0 ? "\n" : "", stdout);
+        rollout_view_print(&rollouts[i], terminal_columns(stdout, 0), terminal_has_colour(stdout), stdout);
+    }
+    if (count == 0) {
         fprintf(stderr, "No model has a rollout\n");
     }
-    buf_free(&json);
 }
 
 static enum status show_one(struct manage *manage, const char *name, struct error *error)

@@ -7,11 +7,10 @@
 
 #include "base/buf.h"
 #include "base/check.h"
-#include "base/json/json.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
 #include "cli/common/amounts.h"
-#include "cli/common/json_member.h"
+#include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "cli/common/times.h"
 #include "hub/listing.h"
@@ -67,20 +66,21 @@ static uint64_t one_at_least(uint64_t number)
     return MAX_OF(number, (uint64_t)1);
 }
 
-static void write_files(struct buf *out, const struct proto_view_model *model)
+static void write_files(struct json_writer *json, const struct proto_view_model *model)
 {
     struct hub_listing listing = {0};
-    buf_append_text(out, ", \"files\": [");
+    json_begin_array(json, "files");
     if (model->files.length > 0 && hub_listing_read(model->files, false, &listing, NULL) == STATUS_OK) {
         for (size_t i = 0; i < listing.count; i++) {
-            buf_append_text(out, i > 0 ? ", {\"name\": " : "{\"name\": ");
-            json_write_text(out, listing.list[i].name);
-            buf_printf(out, ", \"bytes\": %" PRIu64 ", \"sha256\": \"%s\"}", listing.list[i].bytes,
-                       listing.list[i].digest);
+            json_begin_object(json, NULL);
+            json_add_text(json, "name", listing.list[i].name);
+            json_add_count(json, "bytes", listing.list[i].bytes);
+            json_add_text(json, "sha256", listing.list[i].digest);
+            json_end(json);
         }
         hub_listing_free(&listing);
     }
-    buf_append_u8(out, ']');
+    json_end(json);
 }
 
 /* Prices have their own command. */
@@ -90,56 +90,54 @@ static bool is_shown(const struct setting *setting)
 }
 
 /* The value alone; a list's items with commas between them. */
-static void write_value(struct buf *out, const struct setting *setting, const struct proto_view_model *model,
-                        bool as_json)
+static void write_value(struct buf *out, const struct setting *setting, const struct proto_view_model *model)
 {
     if (setting->type == SETTING_NUMBER) {
         buf_printf(out, "%" PRIu64, setting_number(setting, model));
-        return;
-    }
-    if (setting->type != SETTING_LIST) {
-        const struct bytes text = setting_text(setting, model);
-        if (as_json && text.length > 0) {
-            json_write_string(out, text);
-        } else {
-            buf_append_bytes(out, as_json ? BYTES_LITERAL("null") : text);
+    } else if (setting->type == SETTING_LIST) {
+        size_t count;
+        const struct proto_name *items = setting_list(setting, model, &count);
+        for (size_t i = 0; i < count; i++) {
+            buf_append_text(out, i > 0 ? ", " : "");
+            buf_append_bytes(out, items[i].name);
         }
-        return;
+    } else {
+        buf_append_bytes(out, setting_text(setting, model));
     }
-    size_t count;
-    const struct proto_name *items = setting_list(setting, model, &count);
-    buf_append_text(out, as_json ? "[" : "");
-    for (size_t i = 0; i < count; i++) {
-        buf_append_text(out, i > 0 ? ", " : "");
-        (as_json ? json_write_string : buf_append_bytes)(out, items[i].name);
-    }
-    buf_append_text(out, as_json ? "]" : "");
 }
 
 /* Settings have the names and values of the fleet file, so that a program can give them back. */
-static void write_json(struct buf *out, const struct proto_view_model *model, const struct model_ready *ready)
+static void write_json(struct json_writer *json, const struct proto_view_model *model, const struct model_ready *ready)
 {
-    buf_append_u8(out, '{');
-    json_member_text(out, "name", model->name);
+    json_begin_object(json, NULL);
+    json_add_optional(json, "name", model->name);
     for (size_t i = 0; i < settings_count; i++) {
         const struct setting *setting = &settings[i];
         if (!is_shown(setting)) {
             continue;
         }
-        buf_append_text(out, ", ");
         if (setting->group != NULL && !setting_continues_group(i)) {
-            buf_printf(out, "\"%s\": {", setting->group);
+            json_begin_object(json, setting->group);
         }
-        buf_printf(out, "\"%s\": ", setting->name);
-        write_value(out, setting, model, true);
-        buf_append_text(out, setting->group != NULL && !setting_continues_group(i + 1) ? "}" : "");
+        if (setting->type == SETTING_NUMBER) {
+            json_add_count(json, setting->name, setting_number(setting, model));
+        } else if (setting->type == SETTING_LIST) {
+            size_t count;
+            const struct proto_name *items = setting_list(setting, model, &count);
+            json_output_names(json, setting->name, items, count);
+        } else {
+            json_add_optional(json, setting->name, setting_text(setting, model));
+        }
+        if (setting->group != NULL && !setting_continues_group(i + 1)) {
+            json_end(json);
+        }
     }
-    write_files(out, model);
-    buf_printf(out, ", \"ready\": %" PRIu64 ", \"memory_bytes\": %" PRIu64 ", ", ready_of(ready, model),
-               model->memory_bytes);
-    buf_printf(out, "\"state\": \"%s\", ", rest_of(model));
-    json_member_time(out, "created", model->created_s);
-    buf_append_u8(out, '}');
+    write_files(json, model);
+    json_add_count(json, "ready", ready_of(ready, model));
+    json_add_count(json, "memory_bytes", model->memory_bytes);
+    json_add_text(json, "state", rest_of(model));
+    json_add_time(json, "created", model->created_s);
+    json_end(json);
 }
 
 static void copy(char *to, size_t to_size, struct bytes text)
@@ -197,15 +195,12 @@ void model_view_list(const struct proto_wanted *wanted, const struct model_ready
         show_table(wanted, ready);
         return;
     }
-    struct buf out;
-    buf_init(&out, OUTPUT_MAX);
-    buf_append_u8(&out, '[');
+    struct json_writer *json = json_output_list();
     for (size_t i = 0; i < wanted->models_count; i++) {
-        buf_append_text(&out, i > 0 ? ",\n " : "");
-        write_json(&out, &wanted->models[i], ready);
+        json_output_line(json);
+        write_json(json, &wanted->models[i], ready);
     }
-    printf("%s]\n", buf_text(&out));
-    buf_free(&out);
+    json_output_print(json, stdout);
 }
 
 static void add_line(struct table *table, const char *what, const char *value)
@@ -219,7 +214,7 @@ static void add_policy(struct table *table, size_t row, const struct proto_view_
 {
     if (!setting_equal(&settings[row], model, &(struct proto_view_model){0})) {
         buf_printf(line, "%s%s=", line->length > 0 ? " " : "", settings[row].name);
-        write_value(line, &settings[row], model, false);
+        write_value(line, &settings[row], model);
     }
     if (!setting_continues_group(row + 1)) {
         add_line(table, settings[row].group, line->length > 0 ? buf_text(line) : "-");
@@ -245,7 +240,7 @@ static void add_settings(struct table *table, const struct proto_view_model *mod
             buf_printf(&line, "%s%s=", line.length > 0 ? "," : "", setting->name);
         }
         if (setting->group != NULL || setting->type != SETTING_NUMBER || setting_number(setting, model) > 0) {
-            write_value(&line, setting, model, false);
+            write_value(&line, setting, model);
         }
         if (line.length == 0) {
             buf_append_text(&line, setting->unset != NULL ? setting->unset : "-");
@@ -299,9 +294,7 @@ void model_view_one(const struct proto_view_model *model, const struct model_rea
         show_lines(model, ready);
         return;
     }
-    struct buf out;
-    buf_init(&out, OUTPUT_MAX);
-    write_json(&out, model, ready);
-    puts(buf_text(&out));
-    buf_free(&out);
+    struct json_writer *json = json_output_new(JSON_SPACED);
+    write_json(json, model, ready);
+    json_output_print(json, stdout);
 }

@@ -3,13 +3,12 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/buf.h"
 #include "base/check.h"
-#include "base/json/json.h"
 #include "base/mem.h"
 #include "cli/client/home.h"
 #include "cli/client/operator.h"
 #include "cli/common/command.h"
+#include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "cli/local/pull.h"
 
@@ -81,17 +80,16 @@ static void show_table(const struct model_lines *lines)
 
 static void show_json(const struct model_lines *lines)
 {
-    struct buf out;
-    buf_init(&out, 1 << 20);
-    buf_append_u8(&out, '[');
+    struct json_writer *json = json_output_list();
     for (size_t i = 0; i < lines->count; i++) {
-        buf_append_text(&out, i > 0 ? ",\n {\"model\": " : "{\"model\": ");
-        json_write_string(&out, lines->list[i].name);
-        buf_printf(&out, ", \"ready\": %" PRIu64 ", \"replicas\": %" PRIu64 "}", lines->list[i].ready,
-                   lines->list[i].replicas);
+        json_output_line(json);
+        json_begin_object(json, NULL);
+        json_add_bytes(json, "model", lines->list[i].name);
+        json_add_count(json, "ready", lines->list[i].ready);
+        json_add_count(json, "replicas", lines->list[i].replicas);
+        json_end(json);
     }
-    printf("%s]\n", buf_text(&out));
-    buf_free(&out);
+    json_output_print(json, stdout);
 }
 
 static void show_names(const struct model_lines *lines)

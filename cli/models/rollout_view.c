@@ -5,9 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json/json.h"
 #include "base/os/terminal.h"
-#include "cli/common/json_member.h"
 #include "sched/release/rollout.h"
 
 enum { LINE_BYTES = 2048, DETAIL_COLUMN = 25, DETAIL_WIDTH_MIN = 12 };
@@ -121,63 +119,65 @@ void rollout_view_print(const struct proto_rollout *rollout, size_t columns, boo
 
 /* ---- JSON -------------------------------------------------------------------------------------------------------- */
 
-static void write_live(const char *side, const uint32_t *counts, size_t count, struct buf *out)
+static void write_live(const char *side, const uint32_t *counts, size_t count, struct json_writer *json)
 {
-    for (size_t i = 0; i < MIN_OF(count, (size_t)SIGNAL_COUNT + 1); i++) {
-        if (i == 0) {
-            buf_printf(out, ", \"%s\": {\"requests\": %u", side, counts[0]);
-        } else {
-            buf_printf(out, ", \"%s\": %u", quality_signal_name((enum quality_signal)(i - 1)), counts[i]);
+    if (count > 0) {
+        json_begin_object(json, side);
+        for (size_t i = 0; i < MIN_OF(count, (size_t)SIGNAL_COUNT + 1); i++) {
+            json_add_count(json, i == 0 ? "requests" : quality_signal_name((enum quality_signal)(i - 1)), counts[i]);
         }
+        json_end(json);
     }
-    buf_append_text(out, count > 0 ? "}" : "");
 }
 
-static void write_counts(const struct proto_rollout_step *step, struct buf *out)
+static void write_counts(const struct proto_rollout_step *step, struct json_writer *json)
 {
     const struct proto_rollout_counts *counts = &step->result.counts;
     if (step->phase == ROLLOUT_GOLDEN) {
-        buf_printf(out,
-                   ", \"cases\": %" PRIu64 ", \"both\": %" PRIu64 ", \"neither\": %" PRIu64 ", \"lost\": %" PRIu64
-                   ", \"gained\": %" PRIu64 ", \"musts_failed\": %" PRIu64,
-                   counts->cases, counts->both, counts->neither, counts->lost, counts->gained, counts->musts_failed);
+        json_add_count(json, "cases", counts->cases);
+        json_add_count(json, "both", counts->both);
+        json_add_count(json, "neither", counts->neither);
+        json_add_count(json, "lost", counts->lost);
+        json_add_count(json, "gained", counts->gained);
+        json_add_count(json, "musts_failed", counts->musts_failed);
     } else if (step->phase == ROLLOUT_SHADOW) {
-        buf_printf(out, ", \"copied\": %" PRIu64 ", \"shed\": %" PRIu64 ", \"tokens\": %" PRIu64, counts->shadows,
-                   counts->shed, counts->tokens);
+        json_add_count(json, "copied", counts->shadows);
+        json_add_count(json, "shed", counts->shed);
+        json_add_count(json, "tokens", counts->tokens);
     }
     if (counts->tokens > 0) {
-        buf_printf(out, ", \"top1\": %.4f, \"gap\": %.4f", (double)counts->agreed / (double)counts->tokens,
-                   counts->gap / (double)counts->tokens);
+        json_add_fixed(json, "top1", (double)counts->agreed / (double)counts->tokens, 4);
+        json_add_fixed(json, "gap", counts->gap / (double)counts->tokens, 4);
     }
-    write_live("old", step->result.old_counts, step->result.old_counts_count, out);
-    write_live("new", step->result.new_counts, step->result.new_counts_count, out);
+    write_live("old", step->result.old_counts, step->result.old_counts_count, json);
+    write_live("new", step->result.new_counts, step->result.new_counts_count, json);
 }
 
-void rollout_view_json(const struct proto_rollout *rollout, struct buf *out)
+void rollout_view_json(const struct proto_rollout *rollout, struct json_writer *json)
 {
     const struct proto_rollout_step *now = &rollout->steps[rollout->at];
     const bool answers = now->phase >= ROLLOUT_CANARY && !rollout_view_is_back(rollout);
-    buf_append_u8(out, '{');
-    json_member_text(out, "model", rollout->model);
-    buf_printf(out,
-               ", \"index\": %" PRIu64 ", \"state\": \"%s\", \"phase\": \"%s\", \"share\": %g, \"missing\": %" PRIu64
-               ", ",
-               rollout->version, rollout_view_state(rollout), rollout_phase_name((enum rollout_phase)now->phase),
-               answers ? (double)now->permille / ROLLOUT_SHARE_ALL : 0, rollout->missing);
-    json_member_text(out, "waits_for", rollout->waits_for);
-    buf_append_text(out, ", ");
-    json_member_text(out, "signal", now->result.signal);
-    buf_append_text(out, ", \"steps\": [");
+    json_begin_object(json, NULL);
+    json_add_optional(json, "model", rollout->model);
+    json_add_count(json, "index", rollout->version);
+    json_add_text(json, "state", rollout_view_state(rollout));
+    json_add_text(json, "phase", rollout_phase_name((enum rollout_phase)now->phase));
+    json_add_number(json, "share", answers ? (double)now->permille / ROLLOUT_SHARE_ALL : 0);
+    json_add_count(json, "missing", rollout->missing);
+    json_add_optional(json, "waits_for", rollout->waits_for);
+    json_add_optional(json, "signal", now->result.signal);
+    json_begin_array(json, "steps");
     for (size_t i = 0; i < rollout->steps_count; i++) {
         const struct proto_rollout_step *step = &rollout->steps[i];
-        buf_printf(out, "%s{\"phase\": \"%s\", \"share\": %g, \"outcome\": \"%s\", ", i > 0 ? ", " : "",
-                   rollout_phase_name((enum rollout_phase)step->phase), (double)step->permille / ROLLOUT_SHARE_ALL,
-                   rollout_outcome_name((enum rollout_outcome)step->outcome));
-        json_member_time(out, "began", step->began_s);
-        buf_append_text(out, ", ");
-        json_member_text(out, "detail", step->result.detail);
-        write_counts(step, out);
-        buf_append_u8(out, '}');
+        json_begin_object(json, NULL);
+        json_add_text(json, "phase", rollout_phase_name((enum rollout_phase)step->phase));
+        json_add_number(json, "share", (double)step->permille / ROLLOUT_SHARE_ALL);
+        json_add_text(json, "outcome", rollout_outcome_name((enum rollout_outcome)step->outcome));
+        json_add_time(json, "began", step->began_s);
+        json_add_optional(json, "detail", step->result.detail);
+        write_counts(step, json);
+        json_end(json);
     }
-    buf_append_text(out, "]}");
+    json_end(json);
+    json_end(json);
 }

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/buf.h"
+#include "base/json/writer.h"
 #include "proto/proto.h"
 
 /* The model's last one; NULL: it has none. */
@@ -19,6 +20,6 @@ const char *rollout_view_state(const struct proto_rollout *rollout);
 void rollout_view_step(const struct proto_rollout *rollout, size_t step, struct buf *out);
 /* A heading, and a row for each step. `columns` 0: lines may have any length. */
 void rollout_view_print(const struct proto_rollout *rollout, size_t columns, bool has_colour, FILE *to);
-void rollout_view_json(const struct proto_rollout *rollout, struct buf *out);
+void rollout_view_json(const struct proto_rollout *rollout, struct json_writer *json);
 
 #endif

@@ -5,13 +5,13 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json/json.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
 #include "cli/client/home.h"
 #include "cli/client/operator.h"
 #include "cli/common/command.h"
 #include "cli/common/disk_space.h"
+#include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "cli/preflight/preflight.h"
 
@@ -133,65 +133,47 @@ static void show_table(struct table *table, const struct proto_nodes *nodes, boo
     table_print_as(table, &look, stdout);
 }
 
-static void write_check(struct buf *out, const char *level, struct bytes name, struct bytes found, struct bytes advice)
-{
-    buf_append_text(out, "{\"result\": ");
-    json_write_text(out, level);
-    buf_append_text(out, ", \"check\": ");
-    json_write_string(out, name);
-    buf_append_text(out, ", \"found\": ");
-    json_write_string(out, found);
-    buf_append_text(out, ", \"advice\": ");
-    json_write_string(out, advice);
-    buf_append_u8(out, '}');
-}
-
-static void write_node(struct buf *out, const struct proto_node_report *node)
+static void write_node(struct json_writer *json, const struct proto_node_report *node)
 {
     static const char *const results[] = {"unknown", "examining", "ok", "fail"};
     const struct proto_inventory *inventory = &node->inventory;
-    const struct {
-        const char *key;
-        struct bytes text;
-    } texts[] = {{"{\"name\": ", node->name},
-                 {", \"host\": ", node->host},
-                 {", \"state\": ", node->state},
-                 {", \"result\": ", bytes_of_text(results[inventory->fitness])},
-                 {", \"cpu\": ", inventory->cpu},
-                 {", \"kernels\": ", inventory->cpu_path},
-                 {", \"version\": ", inventory->version}};
-    for (size_t i = 0; i < COUNT_OF(texts); i++) {
-        buf_append_text(out, texts[i].key);
-        json_write_string(out, texts[i].text);
-    }
-    buf_printf(out, ", \"cores\": %" PRIu64 ", \"memory_bytes\": %" PRIu64 ", \"memory_free_bytes\": %" PRIu64,
-               inventory->cores, inventory->memory_bytes, inventory->memory_free_bytes);
-    if (inventory->clock_known) {
-        buf_append_text(out, ", \"clock_offset_s\": ");
-        json_write_number(out, inventory->clock_offset_s);
-    }
-    buf_append_text(out, ",\n  \"checks\": [");
+    json_begin_object(json, NULL);
+    json_add_bytes(json, "name", node->name);
+    json_add_bytes(json, "host", node->host);
+    json_add_bytes(json, "state", node->state);
+    json_add_text(json, "result", results[inventory->fitness]);
+    json_add_bytes(json, "cpu", inventory->cpu);
+    json_add_bytes(json, "kernels", inventory->cpu_path);
+    json_add_bytes(json, "version", inventory->version);
+    json_add_count(json, "cores", inventory->cores);
+    json_add_count(json, "memory_bytes", inventory->memory_bytes);
+    json_add_count(json, "memory_free_bytes", inventory->memory_free_bytes);
+    if (inventory->clock_known)
+        json_add_number(json, "clock_offset_s", inventory->clock_offset_s);
+    json_break(json, "\n  ");
+    json_begin_array(json, "checks");
     for (size_t i = 0; i < inventory->checks_count; i++) {
         const struct proto_check *check = &inventory->checks[i];
-        buf_append_text(out, i > 0 ? ",\n    " : "\n    ");
-        write_check(out, preflight_level_name((enum preflight_level)check->level), check->name, check->found,
-                    check->advice);
+        json_break(json, "\n    ");
+        json_begin_object(json, NULL);
+        json_add_text(json, "result", preflight_level_name((enum preflight_level)check->level));
+        json_add_bytes(json, "check", check->name);
+        json_add_bytes(json, "found", check->found);
+        json_add_bytes(json, "advice", check->advice);
+        json_end(json);
     }
-    buf_append_text(out, "]}");
+    json_end(json);
+    json_end(json);
 }
 
 static void show_json(const struct proto_nodes *nodes)
 {
-    struct buf out;
-    buf_init(&out, 256 << 20);
-    buf_append_u8(&out, '[');
+    struct json_writer *json = json_output_list();
     for (size_t i = 0; i < nodes->nodes_count; i++) {
-        buf_append_text(&out, i > 0 ? ",\n " : "");
-        write_node(&out, &nodes->nodes[i]);
+        json_output_line(json);
+        write_node(json, &nodes->nodes[i]);
     }
-    buf_append_text(&out, "]\n");
-    fwrite(out.data, 1, out.length, stdout);
-    buf_free(&out);
+    json_output_print(json, stdout);
 }
 
 static bool any_failed(const struct proto_nodes *nodes)

@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/os/host_memory.h"
 #include "base/os/terminal.h"
@@ -30,14 +31,12 @@ struct preflight_options {
 
 enum { CACHE_MAX = 1 << 20, DISTURBED_COUNTS_S = 60 };
 
-static void write_begin(const char *boot_id, const struct preflight_row *rows, size_t count, struct buf *out)
+static void write_begin(const char *boot_id, const struct preflight_row *rows, size_t count, struct json_writer *json)
 {
-    buf_append_text(out, "{\"boot_id\": ");
-    json_write_text(out, boot_id);
-    buf_append_text(out, ", \"version\": ");
-    json_write_text(out, SHOAL_VERSION);
-    buf_append_text(out, ", \"result\": ");
-    json_write_text(out, preflight_level_name(preflight_worst(rows, count)));
+    json_begin_object(json, NULL);
+    json_add_text(json, "boot_id", boot_id);
+    json_add_text(json, "version", SHOAL_VERSION);
+    json_add_text(json, "result", preflight_level_name(preflight_worst(rows, count)));
 }
 
 struct figure {
@@ -45,29 +44,28 @@ struct figure {
     double value;
 };
 
-static void write_figures(const struct figure *figures, size_t count, struct buf *out)
+static void write_figures(const struct figure *figures, size_t count, struct json_writer *json)
 {
-    for (size_t i = 0; i < count; i++) {
-        buf_printf(out, ", \"%s\": ", figures[i].name);
-        json_write_number(out, figures[i].value);
-    }
+    for (size_t i = 0; i < count; i++)
+        json_add_number(json, figures[i].name, figures[i].value);
 }
 
-static void write_rows(const struct preflight_row *rows, size_t count, struct buf *out)
+static void write_rows(const struct preflight_row *rows, size_t count, struct json_writer *json)
 {
-    buf_append_text(out, ",\n \"rows\": [");
+    json_break(json, "\n ");
+    json_begin_array(json, "rows");
     for (size_t i = 0; i < count; i++) {
-        buf_append_text(out, i > 0 ? ",\n  {\"result\": " : "\n  {\"result\": ");
-        json_write_text(out, preflight_level_name(rows[i].level));
-        buf_append_text(out, ", \"check\": ");
-        json_write_text(out, rows[i].check);
-        buf_append_text(out, ", \"found\": ");
-        json_write_text(out, rows[i].found);
-        buf_append_text(out, ", \"advice\": ");
-        json_write_text(out, rows[i].advice);
-        buf_append_u8(out, '}');
+        json_break(json, "\n  ");
+        json_begin_object(json, NULL);
+        json_add_text(json, "result", preflight_level_name(rows[i].level));
+        json_add_text(json, "check", rows[i].check);
+        json_add_text(json, "found", rows[i].found);
+        json_add_text(json, "advice", rows[i].advice);
+        json_end(json);
     }
-    buf_append_text(out, "]}\n");
+    json_end(json);
+    json_end(json);
+    buf_append_u8(json->out, '\n');
 }
 
 static void write_json(const struct preflight_facts *facts, const struct preflight_row *rows, size_t count,
@@ -78,10 +76,11 @@ static void write_json(const struct preflight_facts *facts, const struct preflig
                                      {"fsync_median_s", facts->fsync_median_s},
                                      {"fsync_worst_s", facts->fsync_worst_s},
                                      {"memory_bytes", (double)facts->memory_bytes}};
-    write_begin(facts->boot_id, rows, count, out);
-    write_figures(figures, COUNT_OF(figures), out);
-    buf_printf(out, ", \"disturbed\": %s", preflight_is_disturbed(facts) ? "true" : "false");
-    write_rows(rows, count, out);
+    struct json_writer json = json_writer_of(out, JSON_SPACED);
+    write_begin(facts->boot_id, rows, count, &json);
+    write_figures(figures, COUNT_OF(figures), &json);
+    json_add_bool(&json, "disturbed", preflight_is_disturbed(facts));
+    write_rows(rows, count, &json);
 }
 
 static const char *member(const struct json *object, const char *key)
@@ -223,9 +222,10 @@ static int examine_links(const struct preflight_options *options)
                                      {"fabric_bytes_per_s", fabric.found.bytes_per_s}};
     struct buf text;
     buf_init(&text, CACHE_MAX);
-    write_begin("", rows, count, &text);
-    write_figures(figures, fabric.path.transport[0] != '\0' ? 4 : found.bytes_per_s > 0 ? 2 : 0, &text);
-    write_rows(rows, count, &text);
+    struct json_writer json = json_writer_of(&text, JSON_SPACED);
+    write_begin("", rows, count, &json);
+    write_figures(figures, fabric.path.transport[0] != '\0' ? 4 : found.bytes_per_s > 0 ? 2 : 0, &json);
+    write_rows(rows, count, &json);
     const enum preflight_level level = print_result(buf_bytes(&text), options->output);
     buf_free(&text);
     return level == PREFLIGHT_FAIL ? EXIT_FAILED : EXIT_OK;

@@ -4,16 +4,14 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/buf.h"
 #include "base/check.h"
 #include "base/crypto.h"
-#include "cli/common/json_member.h"
+#include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "cli/common/times.h"
 #include "sched/quota/purse.h"
 
 enum {
-    OUTPUT_MAX = 256 << 20,
     OWNER_BYTES = 81,
     LEDGER_BYTES = 16,
     NOTE_BYTES = 1000,
@@ -69,11 +67,14 @@ static uint64_t renews_s(const struct proto_budget_report *budget)
 }
 
 /* Money is text, since it is exact; tokens are numbers. */
-static void write_member(struct buf *out, const char *key, uint64_t kind, uint64_t amount)
+static void write_member(struct json_writer *json, const char *key, uint64_t kind, uint64_t amount)
 {
     char text[MONEY_BYTES];
-    const char *quote = purse_is_of_tokens((enum purse_kind)kind) ? "" : "\"";
-    buf_printf(out, ", \"%s\": %s%s%s", key, quote, budget_amount(kind, amount, text), quote);
+    if (purse_is_of_tokens((enum purse_kind)kind)) {
+        json_add_count(json, key, amount);
+    } else {
+        json_add_text(json, key, budget_amount(kind, amount, text));
+    }
 }
 
 static const char *write_ledger(struct bytes ledger, char out[2 * LEDGER_BYTES + 1])
@@ -94,44 +95,42 @@ static struct bytes alert_url(const struct proto_budgets *budgets, struct bytes 
     return url;
 }
 
-static void write_json(struct buf *out, const struct proto_budgets *budgets, const struct proto_budget_report *budget)
+static void write_json(struct json_writer *json, const struct proto_budgets *budgets,
+                       const struct proto_budget_report *budget)
 {
-    buf_append_u8(out, '{');
-    json_member_text(out, "owner", budget->owner);
-    if (budget->model.length > 0) {
-        buf_append_text(out, ", ");
-        json_member_text(out, "model", budget->model);
-    }
-    buf_printf(out, ", \"budget\": \"%s\"", budget_name(budget->kind));
-    write_member(out, "limit", budget->kind, budget->limit);
-    write_member(out, "spent", budget->kind, budget->spent);
-    write_member(out, "left", budget->kind, left_of(budget));
-    write_member(out, "held", budget->kind, budget->held);
-    write_member(out, "grace", budget->kind, budget->grace);
-    buf_append_text(out, ", ");
-    json_member_time(out, "renews", renews_s(budget));
-    buf_append_text(out, ", ");
-    json_member_text(out, "alert_url", alert_url(budgets, budget->model.length > 0 ? budget->holder : budget->owner));
-    buf_append_text(out, ", \"routers\": [");
+    char ledger[2 * LEDGER_BYTES + 1];
+    json_begin_object(json, NULL);
+    json_add_optional(json, "owner", budget->owner);
+    json_output_if_any(json, "model", budget->model);
+    json_add_text(json, "budget", budget_name(budget->kind));
+    write_member(json, "limit", budget->kind, budget->limit);
+    write_member(json, "spent", budget->kind, budget->spent);
+    write_member(json, "left", budget->kind, left_of(budget));
+    write_member(json, "held", budget->kind, budget->held);
+    write_member(json, "grace", budget->kind, budget->grace);
+    json_add_time(json, "renews", renews_s(budget));
+    json_add_optional(json, "alert_url", alert_url(budgets, budget->model.length > 0 ? budget->holder : budget->owner));
+    json_begin_array(json, "routers");
     for (size_t i = 0; i < budget->purses_count; i++) {
         const struct proto_purse_report *purse = &budget->purses[i];
-        char ledger[2 * LEDGER_BYTES + 1];
-        crypto_hex(ledger, purse->ledger.data, MIN_OF(purse->ledger.length, (size_t)LEDGER_BYTES));
-        buf_append_text(out, i > 0 ? ", {" : "{");
-        json_member_text(out, "router", purse->router);
-        buf_printf(out, ", \"ledger\": \"%s\"", ledger);
-        write_member(out, "spent", budget->kind, purse->spent);
-        write_member(out, "held", budget->kind, held_by(purse));
-        buf_printf(out, ", \"heard\": %s}", purse->silent_ms < BUDGET_SILENT_MS ? "true" : "false");
+        json_begin_object(json, NULL);
+        json_add_optional(json, "router", purse->router);
+        json_add_text(json, "ledger", write_ledger(purse->ledger, ledger));
+        write_member(json, "spent", budget->kind, purse->spent);
+        write_member(json, "held", budget->kind, held_by(purse));
+        json_add_bool(json, "heard", purse->silent_ms < BUDGET_SILENT_MS);
+        json_end(json);
     }
-    buf_append_text(out, "], \"awaited\": [");
+    json_end(json);
+    json_begin_array(json, "awaited");
     for (size_t i = 0; i < budgets->awaited_count; i++) {
-        char ledger[2 * LEDGER_BYTES + 1];
-        buf_append_text(out, i > 0 ? ", {" : "{");
-        json_member_text(out, "router", budgets->awaited[i].router);
-        buf_printf(out, ", \"ledger\": \"%s\"}", write_ledger(budgets->awaited[i].ledger, ledger));
+        json_begin_object(json, NULL);
+        json_add_optional(json, "router", budgets->awaited[i].router);
+        json_add_text(json, "ledger", write_ledger(budgets->awaited[i].ledger, ledger));
+        json_end(json);
     }
-    buf_append_text(out, "]}");
+    json_end(json);
+    json_end(json);
 }
 
 /* For the table: to four decimals, upwards, so that what little was spent is seen. */
@@ -219,14 +218,12 @@ void budget_view_list(const struct proto_budgets *budgets, bool as_json, size_t 
         list_table(budgets, columns, to);
         return;
     }
-    struct buf out;
-    buf_init(&out, OUTPUT_MAX);
+    struct json_writer *json = json_output_list();
     for (size_t i = 0; i < budgets->budgets_count; i++) {
-        buf_append_text(&out, i > 0 ? ",\n " : "");
-        write_json(&out, budgets, &budgets->budgets[i]);
+        json_output_line(json);
+        write_json(json, budgets, &budgets->budgets[i]);
     }
-    fprintf(to, "[%s]\n", buf_text(&out));
-    buf_free(&out);
+    json_output_print(json, to);
 }
 
 bool budget_held_by(const struct proto_budgets *budgets, struct bytes ledger, struct budget_held *out)

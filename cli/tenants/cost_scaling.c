@@ -8,7 +8,6 @@
 #include "base/check.h"
 #include "base/format.h"
 #include "base/mem.h"
-#include "cli/common/json_member.h"
 #include "cli/common/money.h"
 #include "cli/common/table.h"
 
@@ -86,16 +85,16 @@ void cost_scaling_print(const struct cost_scaling *scaling, size_t columns, FILE
     table_free(table);
 }
 
-void cost_scaling_write_json(const struct cost_size *size, struct buf *out)
+void cost_scaling_write_json(const struct cost_size *size, struct json_writer *json)
 {
     char saved[MONEY_BYTES];
-    buf_append_u8(out, '{');
-    json_member_text(out, "model", bytes_of_text(size->model));
-    buf_printf(out,
-               ", \"replicas_peak\": %" PRIu64 ", \"replicas_mean\": %.3f, \"replica_hours\": %.4f, "
-               "\"replica_hours_at_peak\": %.4f, \"saved_share\": %.4f, ",
-               size->peak, size->replica_s / size->seconds, size->replica_s / 3600, at_peak_s(size) / 3600,
-               saved_share(size));
-    json_member_text(out, "saved_amount", bytes_of_text(size->amount > 0 ? write_saved(size, saved) : ""));
-    buf_append_u8(out, '}');
+    json_begin_object(json, NULL);
+    json_add_optional(json, "model", bytes_of_text(size->model));
+    json_add_count(json, "replicas_peak", size->peak);
+    json_add_fixed(json, "replicas_mean", size->replica_s / size->seconds, 3);
+    json_add_fixed(json, "replica_hours", size->replica_s / 3600, 4);
+    json_add_fixed(json, "replica_hours_at_peak", at_peak_s(size) / 3600, 4);
+    json_add_fixed(json, "saved_share", saved_share(size), 4);
+    json_add_text(json, "saved_amount", size->amount > 0 ? write_saved(size, saved) : NULL);
+    json_end(json);
 }

@@ -5,7 +5,7 @@
 
 #include <stdio.h>
 
-#include "base/buf.h"
+#include "base/json/writer.h"
 #include "proto/proto.h"
 
 /* Zeroed at first. */
@@ -22,6 +22,6 @@ void cost_scaling_add(struct cost_scaling *scaling, const struct proto_usage_row
 void cost_scaling_free(struct cost_scaling *scaling);
 void cost_scaling_print(const struct cost_scaling *scaling, size_t columns, FILE *to);
 /* One model's object. */
-void cost_scaling_write_json(const struct cost_size *size, struct buf *out);
+void cost_scaling_write_json(const struct cost_size *size, struct json_writer *json);
 
 #endif

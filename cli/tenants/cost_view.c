@@ -5,10 +5,8 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json/json.h"
 #include "base/mem.h"
 #include "cli/client/key_secret.h"
-#include "cli/common/json_member.h"
 #include "cli/common/money.h"
 #include "cli/common/times.h"
 #include "cli/tenants/cost_focus.h"
@@ -228,7 +226,7 @@ static void end_table(struct cost_view *view)
 
 static void write_json_numbers(struct cost_view *view, const struct cost_numbers *sum)
 {
-    struct buf *out = &view->text.text;
+    struct json_writer *json = &view->json;
     char numbers[NUMBERS][MONEY_BYTES];
     write_numbers(view, sum, numbers);
     for (size_t i = 0; i < view->numbers_count; i++) {
@@ -236,39 +234,37 @@ static void write_json_numbers(struct cost_view *view, const struct cost_numbers
         if (number->kind == PINNED && sum->pinned_token_hours == 0 && !view->prices_pins) {
             continue;
         }
-        buf_append_text(out, i > 0 ? ", " : "");
         if (number->is_text) {
-            json_member_text(out, number->name, bytes_of_text(numbers[i]));
+            json_add_optional(json, number->name, bytes_of_text(numbers[i]));
         } else {
-            buf_printf(out, "\"%s\": %s", number->name, numbers[i]);
+            buf_append_text(json_add_raw(json, number->name), numbers[i]);
         }
     }
-    buf_append_u8(out, '}');
+    json_end(json);
 }
 
 static void begin_json(struct cost_view *view)
 {
-    struct buf *out = &view->text.text;
-    buf_append_u8(out, '{');
-    json_member_time(out, "since", view->since_s);
-    buf_append_text(out, ", ");
-    json_member_time(out, "until", view->until_s);
-    buf_append_text(out, ", \"rows\": [");
+    struct json_writer *json = &view->json;
+    *json = json_writer_of(&view->text.text, JSON_SPACED);
+    json_begin_object(json, NULL);
+    json_add_time(json, "since", view->since_s);
+    json_add_time(json, "until", view->until_s);
+    json_begin_array(json, "rows");
 }
 
 static void add_to_json(struct cost_view *view, const struct cost_row *row)
 {
-    struct buf *out = &view->text.text;
+    struct json_writer *json = &view->json;
     char room[TIMES_BYTES];
-    buf_append_text(out, view->rows > 1 ? ",\n {" : "\n {");
+    json_break(json, "\n ");
+    json_begin_object(json, NULL);
     for (size_t i = 0; i < view->by.count; i++) {
         const enum cost_column column = view->by.columns[i];
         const struct bytes text = text_of(row, column, room);
-        json_member_text(out, cost_column_name(column), text);
-        buf_append_text(out, ", ");
+        json_add_optional(json, cost_column_name(column), text);
         if (column == COST_KEY) {
-            json_member_text(out, "label", cost_labels_find(view->labels, text));
-            buf_append_text(out, ", ");
+            json_add_optional(json, "label", cost_labels_find(view->labels, text));
         }
     }
     write_json_numbers(view, &row->sum);
@@ -276,17 +272,25 @@ static void add_to_json(struct cost_view *view, const struct cost_row *row)
 
 static void end_json(struct cost_view *view)
 {
-    buf_append_text(&view->text.text, "],\n \"total\": {");
+    struct json_writer *json = &view->json;
+    json_end(json);
+    json_break(json, "\n ");
+    json_begin_object(json, "total");
     write_json_numbers(view, &view->total);
-    for (size_t i = 0; i < view->scaling.count; i++) {
-        buf_append_text(&view->text.text, i == 0 ? ",\n \"scaling\": [\n " : ",\n ");
-        cost_scaling_write_json(&view->scaling.models[i], &view->text.text);
-        buf_append_text(&view->text.text, i + 1 == view->scaling.count ? "]" : "");
-        flush_text(view);
+    if (view->scaling.count > 0) {
+        json_break(json, "\n ");
+        json_begin_array(json, "scaling");
+        for (size_t i = 0; i < view->scaling.count; i++) {
+            json_break(json, "\n ");
+            cost_scaling_write_json(&view->scaling.models[i], json);
+            flush_text(view);
+        }
+        json_end(json);
     }
-    buf_append_text(&view->text.text, ",\n ");
-    json_member_text(&view->text.text, "missing", bytes_of_text(view->missing));
-    buf_append_text(&view->text.text, "}\n");
+    json_break(json, "\n ");
+    json_add_optional(json, "missing", bytes_of_text(view->missing));
+    json_end(json);
+    buf_append_u8(json->out, '\n');
 }
 
 /* CSV. */

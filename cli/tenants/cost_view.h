@@ -10,6 +10,7 @@
 #include <stdint.h>
 #include <stdio.h>
 
+#include "base/json/writer.h"
 #include "cli/common/csv.h"
 #include "cli/common/table.h"
 #include "cli/tenants/cost_scaling.h"
@@ -45,6 +46,7 @@ struct cost_view {
     struct cost_numbers total;
     size_t rows;
     struct csv text;
+    struct json_writer json; /* into `text` */
     struct table *table;
     size_t decimals;                   /* that the table's amounts need */
     const struct cost_number *numbers; /* that rows have, the amount last */

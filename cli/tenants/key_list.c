@@ -5,11 +5,10 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json/json.h"
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
-#include "cli/common/json_member.h"
+#include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "cli/common/times.h"
 
@@ -116,36 +115,28 @@ static const char *tier_name(uint64_t tier)
 
 static void show_json(const struct key_list *list)
 {
-    struct buf out;
-    buf_init(&out, OUTPUT_MAX);
-    buf_append_u8(&out, '[');
+    struct json_writer *json = json_output_list();
     for (size_t i = 0; i < list->count; i++) {
         const struct key_item *item = &list->items[i];
         const struct proto_view_key *key = item->now;
-        buf_append_text(&out, i > 0 ? ",\n {" : "{");
-        json_member_text(&out, "id", bytes_of_text(item->id));
-        buf_append_text(&out, ", ");
-        json_member_text(&out, "tenant", key->tenant);
-        buf_append_text(&out, ", ");
-        json_member_text(&out, "label", key->label);
-        buf_append_text(&out, key->models_count > 0 ? ", \"models\": [" : ", \"models\": null");
-        for (size_t j = 0; j < key->models_count; j++) {
-            buf_append_text(&out, j > 0 ? ", " : "");
-            json_write_string(&out, key->models[j].name);
+        json_output_line(json);
+        json_begin_object(json, NULL);
+        json_add_text(json, "id", item->id);
+        json_add_optional(json, "tenant", key->tenant);
+        json_add_optional(json, "label", key->label);
+        if (key->models_count > 0) {
+            json_output_names(json, "models", key->models, key->models_count);
+        } else {
+            json_add_null(json, "models");
         }
-        buf_append_text(&out, key->models_count > 0 ? "], " : ", ");
-        json_member_time(&out, "created", key->created_s);
-        buf_append_text(&out, ", ");
-        json_member_time(&out, "expires", key->expires_s);
-        buf_append_text(&out, ", ");
-        json_member_time(&out, "former_expires", item->former != NULL ? item->former->expires_s : 0);
-        buf_append_text(&out, ", ");
-        json_member_text(&out, "tier", bytes_of_text(tier_name(key->tier)));
-        buf_append_text(&out, key->scope == PROTO_SCOPE_VIEW ? ", \"scope\": \"view\"" : ", \"scope\": \"models\"");
-        buf_append_u8(&out, '}');
+        json_add_time(json, "created", key->created_s);
+        json_add_time(json, "expires", key->expires_s);
+        json_add_time(json, "former_expires", item->former != NULL ? item->former->expires_s : 0);
+        json_add_optional(json, "tier", bytes_of_text(tier_name(key->tier)));
+        json_add_text(json, "scope", key->scope == PROTO_SCOPE_VIEW ? "view" : "models");
+        json_end(json);
     }
-    printf("%s]\n", buf_text(&out));
-    buf_free(&out);
+    json_output_print(json, stdout);
 }
 
 static const char *date(uint64_t seconds, char out[TIMES_BYTES])

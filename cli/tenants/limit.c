@@ -8,14 +8,14 @@
 #include "base/mem.h"
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
-#include "cli/common/json_member.h"
+#include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "cli/tenants/key_list.h"
 #include "cli/tenants/owner.h"
 #include "proto/allowance.h"
 #include "sched/quota/share.h"
 
-enum { WHAT_BYTES = 400, NUMBER_BYTES = 24, OUTPUT_MAX = 64 << 20 };
+enum { WHAT_BYTES = 400, NUMBER_BYTES = 24 };
 
 struct limit_options {
     struct manage_options manage; /* the first, as its rows want it */
@@ -212,26 +212,18 @@ static size_t read_rows(const struct proto_wanted *wanted, const char *owner, st
 
 static void show_json(const struct limit_row *rows, size_t count)
 {
-    struct buf out;
-    buf_init(&out, OUTPUT_MAX);
+    struct json_writer *json = json_output_list();
     for (size_t i = 0; i < count; i++) {
-        buf_append_text(&out, i > 0 ? ",\n {" : "{");
-        json_member_text(&out, "owner", bytes_of_text(rows[i].owner));
-        if (rows[i].model.length > 0) {
-            buf_append_text(&out, ", ");
-            json_member_text(&out, "model", rows[i].model);
-        }
+        json_output_line(json);
+        json_begin_object(json, NULL);
+        json_add_optional(json, "owner", bytes_of_text(rows[i].owner));
+        json_output_if_any(json, "model", rows[i].model);
         for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
-            buf_printf(&out, ", \"%s\": ", names[kind]);
-            if (rows[i].limits[kind] != 0)
-                buf_printf(&out, "%" PRIu64, rows[i].limits[kind]);
-            else
-                buf_append_text(&out, "null");
+            json_output_nonzero(json, names[kind], rows[i].limits[kind]);
         }
-        buf_append_u8(&out, '}');
+        json_end(json);
     }
-    printf("[%s]\n", buf_text(&out));
-    buf_free(&out);
+    json_output_print(json, stdout);
 }
 
 static void show_table(const struct limit_row *rows, size_t count)

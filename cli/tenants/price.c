@@ -8,7 +8,7 @@
 #include "base/os/terminal.h"
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
-#include "cli/common/json_member.h"
+#include "cli/common/json_output.h"
 #include "cli/common/money.h"
 #include "cli/common/table.h"
 #include "cli/tenants/price.h"
@@ -222,30 +222,25 @@ static int price_set(int argc, char **argv)
 
 static void show_json(const struct proto_wanted *wanted)
 {
-    struct buf out;
-    buf_init(&out, PRICES_OUTPUT_MAX);
-    buf_append_u8(&out, '[');
+    struct json_writer *json = json_output_list();
     for (size_t i = 0; i < wanted->models_count; i++) {
         const struct proto_view_model *model = &wanted->models[i];
-        char input[MONEY_BYTES], cached[MONEY_BYTES], output[MONEY_BYTES];
-        buf_append_text(&out, i > 0 ? ",\n {" : "{");
-        json_member_text(&out, "model", model->name);
+        char price[MONEY_BYTES];
+        json_output_line(json);
+        json_begin_object(json, NULL);
+        json_add_optional(json, "model", model->name);
         if (model->batch_discount != 0) {
-            buf_printf(&out, ", \"batch_discount\": %u", (unsigned)model->batch_discount);
+            json_add_count(json, "batch_discount", model->batch_discount);
         }
         if (model->price_pinned != 0) {
-            buf_printf(&out, ", \"pinned\": \"%s\"", write_price(model->price_pinned, input));
+            json_add_text(json, "pinned", write_price(model->price_pinned, price));
         }
-        if (has_price(model)) {
-            buf_printf(&out, ", \"input\": \"%s\", \"cached\": \"%s\", \"output\": \"%s\"}",
-                       write_price(model->price_input, input), write_price(model->price_cached, cached),
-                       write_price(model->price_output, output));
-        } else {
-            buf_append_text(&out, ", \"input\": null, \"cached\": null, \"output\": null}");
-        }
+        json_add_text(json, "input", has_price(model) ? write_price(model->price_input, price) : NULL);
+        json_add_text(json, "cached", has_price(model) ? write_price(model->price_cached, price) : NULL);
+        json_add_text(json, "output", has_price(model) ? write_price(model->price_output, price) : NULL);
+        json_end(json);
     }
-    printf("%s]\n", buf_text(&out));
-    buf_free(&out);
+    json_output_print(json, stdout);
 }
 
 /* The last two columns are there only if some model uses them. */

@@ -12,14 +12,14 @@
 #include "base/mem.h"
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
-#include "cli/common/json_member.h"
+#include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "cli/common/times.h"
 #include "cli/tenants/key_list.h"
 #include "cli/tenants/tenant_within.h"
 #include "sched/labels.h"
 
-enum { TENANT_NAME_MAX = 64, TTFT_S_MAX = 3600, RECORD_S_MAX = 90 * 86400, TENANTS_OUTPUT_MAX = 64 << 20 };
+enum { TENANT_NAME_MAX = 64, TTFT_S_MAX = 3600, RECORD_S_MAX = 90 * 86400 };
 
 static const struct proto_view_tenant *find_tenant(const struct proto_wanted *wanted, const char *name)
 {
@@ -208,28 +208,26 @@ static int tenant_set(int argc, char **argv)
 
 static void show_json(const struct proto_wanted *wanted, const size_t *counts)
 {
-    struct buf out;
-    buf_init(&out, TENANTS_OUTPUT_MAX);
-    buf_append_u8(&out, '[');
+    struct json_writer *json = json_output_list();
     for (size_t i = 0; i < wanted->tenants_count; i++) {
-        buf_append_text(&out, i > 0 ? ",\n {" : "{");
-        json_member_text(&out, "name", wanted->tenants[i].name);
-        buf_printf(&out, ", \"keys\": %zu, ", counts[i]);
-        json_member_time(&out, "created", wanted->tenants[i].created_s);
+        json_output_line(json);
+        json_begin_object(json, NULL);
+        json_add_optional(json, "name", wanted->tenants[i].name);
+        json_add_count(json, "keys", counts[i]);
+        json_add_time(json, "created", wanted->tenants[i].created_s);
         if (wanted->tenants[i].ttft_ms > 0) {
-            buf_printf(&out, ", \"ttft_ms\": %" PRIu64, wanted->tenants[i].ttft_ms);
+            json_add_count(json, "ttft_ms", wanted->tenants[i].ttft_ms);
         }
         if (wanted->tenants[i].record_s > 0) {
-            buf_printf(&out, ", \"record_s\": %" PRIu64, wanted->tenants[i].record_s);
+            json_add_count(json, "record_s", wanted->tenants[i].record_s);
         }
-        if (wanted->tenants[i].within.length > 0) {
-            buf_append_text(&out, ", ");
-            json_member_text(&out, "within", wanted->tenants[i].within);
+        json_output_if_any(json, "within", wanted->tenants[i].within);
+        if (wanted->tenants[i].takes_fallback) {
+            json_add_bool(json, "fallback", true);
         }
-        buf_append_text(&out, wanted->tenants[i].takes_fallback ? ", \"fallback\": true}" : "}");
+        json_end(json);
     }
-    printf("%s]\n", buf_text(&out));
-    buf_free(&out);
+    json_output_print(json, stdout);
 }
 
 /* In the largest unit that divides it; returns `out`. */

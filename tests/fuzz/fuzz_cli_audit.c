@@ -13,7 +13,8 @@ static void check_copy(const struct proto_audit_entry *entry)
     struct buf text;
     uint8_t hashes[2][AUDIT_HASH_BYTES];
     buf_init(&text, JSON_LENGTH_MAX);
-    audit_json_write(entry, &text);
+    struct json_writer json = json_writer_of(&text, JSON_SPACED);
+    audit_json_write(entry, &json);
     CHECK(json_parse(buf_bytes(&text), &copy, &(struct error){0}) == STATUS_OK);
     if (audit_json_read(copy, &again)) { /* a time may be too late to be written */
         audit_hash(entry, hashes[0]);
