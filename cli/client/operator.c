@@ -20,6 +20,7 @@
 #include "net/loop.h"
 #include "proto/directory.h"
 #include "proto/levels.h"
+#include "proto/table.h"
 
 enum {
     OPERATOR_LOOK_MS = 10,      /* between two looks at whom to ask */
@@ -74,39 +75,22 @@ static bool is_unknown(const struct proto_message *message)
            bytes_equal(status, bytes_of_text(status_name(STATUS_NOT_LEADER)));
 }
 
+/* Where a question or its answer has the number that pairs them. */
+static size_t request_offset(enum proto_opcode opcode)
+{
+    const struct proto_field *first = proto_table_of_opcode(opcode)->fields;
+    CHECK(strcmp(first->name, "request") == 0);
+    return first->offset;
+}
+
 /* Whether it belongs to the question that is open, as far as that can be seen. */
 static bool is_ours(const struct operator_channel *channel, const struct proto_message *message)
 {
-    switch (message->opcode) {
-    case PROTO_STATUS:
-        return message->any.status.request == channel->sequence;
-    case PROTO_NODES:
-        return message->any.nodes.request == channel->sequence;
-    case PROTO_WANTED:
-        return message->any.wanted.request == channel->sequence;
-    case PROTO_FLEET:
-        return message->any.fleet.request == channel->sequence;
-    case PROTO_KEYS:
-        return message->any.keys.request == channel->sequence;
-    case PROTO_USAGE:
-        return message->any.usage.request == channel->sequence;
-    case PROTO_MEMBERS:
-        return message->any.members.request == channel->sequence;
-    case PROTO_JOINED:
-        return message->any.joined.request == channel->sequence;
-    case PROTO_BACKUP:
-        return message->any.backup.request == channel->sequence;
-    case PROTO_USAGE_FILE:
-        return message->any.usage_file.request == channel->sequence;
-    case PROTO_BUDGETS:
-        return message->any.budgets.request == channel->sequence;
-    case PROTO_AUDIT:
-        return message->any.audit.request == channel->sequence;
-    case PROTO_OUTCOME:
+    if (message->opcode == PROTO_OUTCOME) {
         return message->any.outcome.client == channel->client_id && message->any.outcome.sequence == channel->sequence;
-    default:
-        return false;
     }
+    return message->opcode == channel->awaited &&
+           *(const uint64_t *)((const char *)&message->any + request_offset(message->opcode)) == channel->sequence;
 }
 
 static void take_directory(struct operator_channel *channel, const struct proto_directory *told);
@@ -432,50 +416,60 @@ static enum status ask(struct operator_channel *channel, enum proto_opcode opcod
     return STATUS_OK;
 }
 
-enum status operator_status(struct operator_channel *channel, uint64_t timeout_ms, const struct proto_status **out,
-                            struct error *error)
-{
-    const struct proto_status_ask question = {.request = ++channel->sequence};
-    const enum status status = ask(channel, PROTO_STATUS_ASK, &question, PROTO_STATUS, timeout_ms, error);
-    if (status == STATUS_OK) {
-        *out = &channel->answer.any.status;
-    }
-    return status;
-}
+static const struct {
+    enum proto_opcode opcode;
+    const char *subject; /* NULL: silence is not put down to an older release */
+} questions[] = {
+    [PROTO_STATUS] = {PROTO_STATUS_ASK, NULL},
+    [PROTO_NODES] = {PROTO_NODES_ASK, NULL},
+    [PROTO_USAGE_FILE] = {PROTO_USAGE_FILE_ASK, NULL},
+    [PROTO_USAGE] = {PROTO_USAGE_ASK, "token usage"},
+    [PROTO_BUDGETS] = {PROTO_BUDGETS_ASK, "remaining budgets"},
+    [PROTO_MEMBERS] = {PROTO_MEMBERS_ASK, "cluster members"},
+    [PROTO_BACKUP] = {PROTO_BACKUP_ASK, "their state"},
+    [PROTO_WANTED] = {PROTO_WANTED_ASK, "the desired state"},
+    [PROTO_FLEET] = {PROTO_FLEET_ASK, "the desired state"},
+    [PROTO_KEYS] = {PROTO_KEYS_ASK, "the desired state"},
+    [PROTO_AUDIT] = {PROTO_AUDIT_ASK, "the audit log"},
+};
 
-enum status operator_nodes(struct operator_channel *channel, uint64_t timeout_ms, const struct proto_nodes **out,
-                           struct error *error)
+enum status operator_ask(struct operator_channel *channel, enum proto_opcode awaited, const void *question,
+                         uint64_t timeout_ms, void *out, struct error *error)
 {
-    const struct proto_nodes_ask question = {.request = ++channel->sequence};
-    const enum status status = ask(channel, PROTO_NODES_ASK, &question, PROTO_NODES, timeout_ms, error);
-    if (status == STATUS_OK) {
-        *out = &channel->answer.any.nodes;
+    CHECK((size_t)awaited < COUNT_OF(questions) && questions[awaited].opcode != 0);
+    const enum proto_opcode opcode = questions[awaited].opcode;
+    union proto_any numbered;
+    memset(&numbered, 0, sizeof(numbered));
+    if (question != NULL) {
+        memcpy(&numbered, question, proto_table_of_opcode(opcode)->bytes);
     }
-    return status;
-}
-
-/* An older leader is silent about a question that it doesn't know, and answers others. */
-static enum status explain_silence(struct operator_channel *channel, enum status status, const char *unknown,
-                                   struct error *error)
-{
-    const struct proto_status *answer;
-    if (status != STATUS_UNREACHABLE || operator_status(channel, OPERATOR_OLD_MS, &answer, NULL) != STATUS_OK) {
+    *(uint64_t *)((char *)&numbered + request_offset(opcode)) = ++channel->sequence;
+    const enum status status = ask(channel, opcode, &numbered, awaited, timeout_ms, error);
+    if (status == STATUS_OK) {
+        const void *answer = &channel->answer.any;
+        memcpy(out, &answer, sizeof(answer));
+    }
+    /* An older leader is silent about a question that it doesn't know, and answers others. */
+    const struct proto_status *other;
+    if (status != STATUS_UNREACHABLE || questions[awaited].subject == NULL ||
+        operator_status(channel, OPERATOR_OLD_MS, &other, NULL) != STATUS_OK) {
         return status;
     }
     return error_set(error, STATUS_UNSUPPORTED,
                      "the running coordinators are from an older release, which can't report %s: restart the cluster "
                      "with this one (shoal down, then shoal up)",
-                     unknown);
+                     questions[awaited].subject);
 }
 
-enum status operator_ask_state(struct operator_channel *channel, enum proto_opcode opcode, const void *question,
-                               uint64_t *request, enum proto_opcode awaited, uint64_t timeout_ms,
-                               struct operator_answer *out, struct error *error)
+struct bytes operator_frame(const struct operator_channel *channel)
 {
-    *request = ++channel->sequence;
-    const enum status status = ask(channel, opcode, question, awaited, timeout_ms, error);
-    *out = (struct operator_answer){.message = &channel->answer, .frame = buf_bytes(&channel->frame)};
-    return explain_silence(channel, status, "the desired state", error);
+    return buf_bytes(&channel->frame);
+}
+
+enum status operator_status(struct operator_channel *channel, uint64_t timeout_ms, const struct proto_status **out,
+                            struct error *error)
+{
+    return OPERATOR_ASK(channel, NULL, timeout_ms, out, error);
 }
 
 struct arena *operator_renew_arena(struct operator_channel *channel)
@@ -483,67 +477,6 @@ struct arena *operator_renew_arena(struct operator_channel *channel)
     arena_free(&channel->gathered);
     arena_init(&channel->gathered, GATHERED_BYTES);
     return &channel->gathered;
-}
-
-enum status operator_usage(struct operator_channel *channel, const struct proto_usage_ask *asked, uint64_t timeout_ms,
-                           const struct proto_usage **out, struct error *error)
-{
-    struct proto_usage_ask question = *asked;
-    question.request = ++channel->sequence;
-    const enum status status = ask(channel, PROTO_USAGE_ASK, &question, PROTO_USAGE, timeout_ms, error);
-    if (status == STATUS_OK) {
-        *out = &channel->answer.any.usage;
-    }
-    return explain_silence(channel, status, "token usage", error);
-}
-
-enum status operator_budgets(struct operator_channel *channel, const char *owner, uint64_t timeout_ms,
-                             const struct proto_budgets **out, struct error *error)
-{
-    const struct proto_budgets_ask question = {.request = ++channel->sequence, .owner = bytes_of_text(owner)};
-    const enum status status = ask(channel, PROTO_BUDGETS_ASK, &question, PROTO_BUDGETS, timeout_ms, error);
-    if (status == STATUS_OK) {
-        *out = &channel->answer.any.budgets;
-    }
-    if (status == STATUS_OK && (*out)->next.length > 0) {
-        return operator_gather_budgets(channel, owner, buf_bytes(&channel->frame), timeout_ms, out, error);
-    }
-    return explain_silence(channel, status, "remaining budgets", error);
-}
-
-enum status operator_roster(struct operator_channel *channel, uint64_t timeout_ms, const struct proto_members **out,
-                            struct error *error)
-{
-    const struct proto_members_ask question = {.request = ++channel->sequence};
-    const enum status status = ask(channel, PROTO_MEMBERS_ASK, &question, PROTO_MEMBERS, timeout_ms, error);
-    if (status == STATUS_OK) {
-        *out = &channel->answer.any.members;
-    }
-    return explain_silence(channel, status, "cluster members", error);
-}
-
-enum status operator_backup(struct operator_channel *channel, const struct proto_backup_ask *asked, uint64_t timeout_ms,
-                            const struct proto_backup **out, struct error *error)
-{
-    struct proto_backup_ask question = *asked;
-    question.request = ++channel->sequence;
-    const enum status status = ask(channel, PROTO_BACKUP_ASK, &question, PROTO_BACKUP, timeout_ms, error);
-    if (status == STATUS_OK) {
-        *out = &channel->answer.any.backup;
-    }
-    return explain_silence(channel, status, "their state", error);
-}
-
-enum status operator_usage_file(struct operator_channel *channel, const struct proto_usage_file_ask *asked,
-                                uint64_t timeout_ms, const struct proto_usage_file **out, struct error *error)
-{
-    struct proto_usage_file_ask question = *asked;
-    question.request = ++channel->sequence;
-    const enum status status = ask(channel, PROTO_USAGE_FILE_ASK, &question, PROTO_USAGE_FILE, timeout_ms, error);
-    if (status == STATUS_OK) {
-        *out = &channel->answer.any.usage_file;
-    }
-    return status;
 }
 
 void operator_listen(struct operator_channel *channel, const struct operator_ear *ear)

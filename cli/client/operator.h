@@ -24,11 +24,23 @@ MUST_CHECK enum status operator_open_as(const struct identity *identity, struct 
 MUST_CHECK enum status operator_open_dir(const char *dir, struct operator_channel **out, struct error *error);
 void operator_close(struct operator_channel *channel);
 
-/* The answer lives in the operator until its next call. */
+/* Asks the leader. `out` is a `const struct proto_NAME **`, and its type says what is asked; the answer lives in the channel
+ * until its next call. `question` is a `struct proto_NAME_ask *`, or NULL for an empty one; the channel numbers it.
+ * UNSUPPORTED: the coordinators are from a release that can't answer it. */
+/* clang-format off */
+#define OPERATOR_ASK(channel, question, timeout_ms, out, error) \
+    operator_ask(channel, _Generic(*(out), \
+        const struct proto_status *: PROTO_STATUS, const struct proto_nodes *: PROTO_NODES, \
+        const struct proto_usage_file *: PROTO_USAGE_FILE, const struct proto_usage *: PROTO_USAGE, \
+        const struct proto_budgets *: PROTO_BUDGETS, const struct proto_members *: PROTO_MEMBERS, \
+        const struct proto_backup *: PROTO_BACKUP, const struct proto_wanted *: PROTO_WANTED, \
+        const struct proto_fleet *: PROTO_FLEET, const struct proto_keys *: PROTO_KEYS, \
+        const struct proto_audit *: PROTO_AUDIT), question, timeout_ms, (void *)(out), error)
+/* clang-format on */
+MUST_CHECK enum status operator_ask(struct operator_channel *channel, enum proto_opcode awaited, const void *question,
+                                    uint64_t timeout_ms, void *out, struct error *error);
 MUST_CHECK enum status operator_status(struct operator_channel *channel, uint64_t timeout_ms,
                                        const struct proto_status **out, struct error *error);
-MUST_CHECK enum status operator_nodes(struct operator_channel *channel, uint64_t timeout_ms,
-                                      const struct proto_nodes **out, struct error *error);
 enum operator_keys { OPERATOR_WITH_KEYS, OPERATOR_WITHOUT_KEYS /* they may be missing: there may be 100,000 */ };
 /* What operators asked for. UNSUPPORTED: the coordinators are of the release before the one that can tell. */
 MUST_CHECK enum status operator_wanted(struct operator_channel *channel, enum operator_keys keys, uint64_t timeout_ms,
@@ -36,18 +48,12 @@ MUST_CHECK enum status operator_wanted(struct operator_channel *channel, enum op
 /* The same with budgets, nodes and replicas, as the fleet's file needs it; or, instead of replicas, with its history. */
 MUST_CHECK enum status operator_fleet(struct operator_channel *channel, bool with_history, uint64_t timeout_ms,
                                       const struct proto_fleet **out, struct error *error);
-/* What was used; asked->request is the channel's to say. UNSUPPORTED: as above. */
-MUST_CHECK enum status operator_usage(struct operator_channel *channel, const struct proto_usage_ask *asked,
-                                      uint64_t timeout_ms, const struct proto_usage **out, struct error *error);
 /* Budgets, and which routers hold how much of them: those of an owner such as "tenant/search"; "": all. */
 MUST_CHECK enum status operator_budgets(struct operator_channel *channel, const char *owner, uint64_t timeout_ms,
                                         const struct proto_budgets **out, struct error *error);
 /* A page of the audit log; asked->request is the channel's to say. */
 MUST_CHECK enum status operator_audit(struct operator_channel *channel, const struct proto_audit_ask *asked,
                                       uint64_t timeout_ms, const struct proto_audit **out, struct error *error);
-/* Who belongs to the cluster. */
-MUST_CHECK enum status operator_roster(struct operator_channel *channel, uint64_t timeout_ms,
-                                       const struct proto_members **out, struct error *error);
 /* Over a channel with a join token's keys: makes who has `key` a member; endpoint: "", or where a
  * coordinator is reached. May be repeated. DENIED and EXISTS say why not. */
 MUST_CHECK enum status operator_join(struct operator_channel *channel, const char *name,
@@ -56,12 +62,6 @@ MUST_CHECK enum status operator_join(struct operator_channel *channel, const cha
 /* Until that coordinator leads. NOT_FOUND: it has no vote. */
 MUST_CHECK enum status operator_hand_on(struct operator_channel *channel, const char *to, uint64_t timeout_ms,
                                         struct error *error);
-/* A part of the leader's whole state, and of the files that belong to it; asked->request is the channel's to say. */
-MUST_CHECK enum status operator_backup(struct operator_channel *channel, const struct proto_backup_ask *asked,
-                                       uint64_t timeout_ms, const struct proto_backup **out, struct error *error);
-MUST_CHECK enum status operator_usage_file(struct operator_channel *channel, const struct proto_usage_file_ask *asked,
-                                           uint64_t timeout_ms, const struct proto_usage_file **out,
-                                           struct error *error);
 /* What coordinators ask of this machine, whenever the channel waits for something. */
 struct operator_ear {
     void *context;

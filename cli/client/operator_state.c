@@ -3,9 +3,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/mem.h"
 #include "cli/client/operator_ask.h"
 #include "proto/key_pages.h"
 #include "proto/levels.h"
@@ -78,11 +78,10 @@ static enum status gather(struct operator_channel *channel, struct bytes head, u
     out->head = arena_alloc(out->arena, sizeof(*out->head));
     enum status status = out->head != NULL ? keep(out->arena, head, out->head, error) : too_large(error);
     while (status == STATUS_OK && question.page < KEY_PAGES) {
-        struct operator_answer answer;
+        const struct proto_keys *answer;
         struct proto_message part;
-        status = operator_ask_state(channel, PROTO_KEYS_ASK, &question, &question.request, PROTO_KEYS, timeout_ms,
-                                    &answer, error);
-        if (status != STATUS_OK || (status = keep(out->arena, answer.frame, &part, error)) != STATUS_OK) {
+        status = OPERATOR_ASK(channel, &question, timeout_ms, &answer, error);
+        if (status != STATUS_OK || (status = keep(out->arena, operator_frame(channel), &part, error)) != STATUS_OK) {
             return status;
         }
         if (part.any.keys.page != question.page || part.any.keys.page_end <= question.page) {
@@ -99,16 +98,15 @@ enum status operator_wanted(struct operator_channel *channel, enum operator_keys
                             const struct proto_wanted **out, struct error *error)
 {
     struct proto_wanted_ask question = {.takes_pages = true};
-    struct operator_answer answer;
+    const struct proto_wanted *answer;
     struct gathering gathering;
-    enum status status = operator_ask_state(channel, PROTO_WANTED_ASK, &question, &question.request, PROTO_WANTED,
-                                            timeout_ms, &answer, error);
+    enum status status = OPERATOR_ASK(channel, &question, timeout_ms, &answer, error);
     if (status != STATUS_OK) {
         return status;
     }
-    if (!answer.message->any.wanted.has_pages || keys == OPERATOR_WITHOUT_KEYS) {
-        *out = &answer.message->any.wanted;
-    } else if ((status = gather(channel, answer.frame, timeout_ms, &gathering, error)) == STATUS_OK) {
+    if (!answer->has_pages || keys == OPERATOR_WITHOUT_KEYS) {
+        *out = answer;
+    } else if ((status = gather(channel, operator_frame(channel), timeout_ms, &gathering, error)) == STATUS_OK) {
         gathering.head->any.wanted.keys = gathering.keys;
         gathering.head->any.wanted.keys_count = gathering.keys_count;
         *out = &gathering.head->any.wanted;
@@ -123,16 +121,15 @@ enum status operator_fleet(struct operator_channel *channel, bool with_history, 
     const uint64_t deadline_us = clock_mono_us() + timeout_ms * 1000;
     do {
         struct proto_fleet_ask question = {.history = with_history, .takes_pages = true};
-        struct operator_answer answer;
+        const struct proto_fleet *answer;
         struct gathering gathering;
-        enum status status = operator_ask_state(channel, PROTO_FLEET_ASK, &question, &question.request, PROTO_FLEET,
-                                                timeout_ms, &answer, error);
-        if (status == STATUS_OK && !answer.message->any.fleet.has_pages) {
-            *out = &answer.message->any.fleet;
+        enum status status = OPERATOR_ASK(channel, &question, timeout_ms, &answer, error);
+        if (status == STATUS_OK && !answer->has_pages) {
+            *out = answer;
             return STATUS_OK;
         }
         if (status != STATUS_OK ||
-            (status = gather(channel, answer.frame, timeout_ms, &gathering, error)) != STATUS_OK) {
+            (status = gather(channel, operator_frame(channel), timeout_ms, &gathering, error)) != STATUS_OK) {
             return status;
         }
         struct proto_fleet *fleet = &gathering.head->any.fleet;
@@ -149,49 +146,45 @@ enum status operator_fleet(struct operator_channel *channel, bool with_history, 
                      "the desired state kept changing while its keys were read: try again, or raise --timeout");
 }
 
-enum status operator_gather_budgets(struct operator_channel *channel, const char *owner, struct bytes first,
-                                    uint64_t timeout_ms, const struct proto_budgets **out, struct error *error)
+enum status operator_budgets(struct operator_channel *channel, const char *owner, uint64_t timeout_ms,
+                             const struct proto_budgets **out, struct error *error)
 {
+    struct proto_budgets_ask question = {.owner = bytes_of_text(owner)};
+    enum status status = OPERATOR_ASK(channel, &question, timeout_ms, out, error);
+    if (status != STATUS_OK || (*out)->next.length == 0) {
+        return status;
+    }
     struct arena *arena = operator_renew_arena(channel);
     struct proto_message *page = arena_alloc(arena, sizeof(*page));
-    struct proto_budget_report *all = NULL;
-    size_t count = 0;
-    enum status status = page != NULL ? keep(arena, first, page, error) : too_large(error);
-    while (status == STATUS_OK) {
+    ARRAY(struct proto_budget_report) all = {0}; /* bounded by the arena, which holds every page */
+    status = page != NULL ? STATUS_OK : too_large(error);
+    while (status == STATUS_OK && (status = keep(arena, operator_frame(channel), page, error)) == STATUS_OK) {
         struct proto_budgets *part = &page->any.budgets;
-        all = mem_realloc_array(all, count + part->budgets_count + 1, sizeof(*all));
         for (size_t i = 0; i < part->budgets_count; i++) {
-            all[count++] = part->budgets[i];
+            *ARRAY_PUSH(&all) = part->budgets[i];
         }
         if (part->next.length == 0) {
-            part->budgets = arena_dup(arena, all, (count + 1) * sizeof(*all));
-            part->budgets_count = count;
+            part->budgets = arena_dup(arena, all.items, all.count * sizeof(*all.items));
+            part->budgets_count = all.count;
             *out = part;
             status = part->budgets != NULL ? STATUS_OK : too_large(error);
             break;
         }
-        struct proto_budgets_ask question = {.owner = bytes_of_text(owner), .after = part->next};
-        struct operator_answer answer;
-        status = operator_ask_state(channel, PROTO_BUDGETS_ASK, &question, &question.request, PROTO_BUDGETS, timeout_ms,
-                                    &answer, error);
-        status = status == STATUS_OK ? keep(arena, answer.frame, page, error) : status;
+        question.after = part->next;
+        status = OPERATOR_ASK(channel, &question, timeout_ms, out, error);
     }
-    mem_free(all);
+    ARRAY_FREE(&all);
     return status;
 }
 
 enum status operator_audit(struct operator_channel *channel, const struct proto_audit_ask *asked, uint64_t timeout_ms,
                            const struct proto_audit **out, struct error *error)
 {
-    struct proto_audit_ask question = *asked;
-    struct operator_answer answer;
-    const enum status status = operator_ask_state(channel, PROTO_AUDIT_ASK, &question, &question.request, PROTO_AUDIT,
-                                                  timeout_ms, &answer, error);
-    if (status == STATUS_UNSUPPORTED || (status == STATUS_OK && answer.message->any.audit.level < 2)) {
+    const enum status status = OPERATOR_ASK(channel, asked, timeout_ms, out, error);
+    if (status == STATUS_UNSUPPORTED || (status == STATUS_OK && (*out)->level < 2)) {
         (void)error_set(error, STATUS_UNSUPPORTED,
                         "the audit log begins once all members run shoal " PROTO_LEVEL_VERSION);
         return STATUS_UNSUPPORTED;
     }
-    *out = &answer.message->any.audit;
     return status;
 }

@@ -61,8 +61,7 @@ static enum status add_state(struct making *making, struct error *error)
     struct proto_backup_ask ask = {0};
     const struct proto_backup *part;
     do {
-        enum status status =
-            operator_backup(making->manage->channel, &ask, manage_ms_left(making->manage), &part, error);
+        enum status status = OPERATOR_ASK(making->manage->channel, &ask, manage_ms_left(making->manage), &part, error);
         if (status != STATUS_OK) {
             return status;
         }
@@ -93,8 +92,7 @@ static enum status add_file(struct making *making, const struct part *file, bool
     struct proto_usage_file_ask ask = {.number = file->number};
     while (ask.offset < file->bytes) {
         const struct proto_usage_file *found;
-        enum status status =
-            operator_usage_file(making->manage->channel, &ask, manage_ms_left(making->manage), &found, error);
+        enum status status = OPERATOR_ASK(making->manage->channel, &ask, manage_ms_left(making->manage), &found, error);
         if (status != STATUS_OK) {
             return status;
         }

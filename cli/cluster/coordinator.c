@@ -69,7 +69,7 @@ static void show(const struct proto_members *members, bool is_json)
 static enum status list(struct manage *manage, struct error *error)
 {
     const struct proto_members *members;
-    const enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    const enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &members, error);
     if (status == STATUS_OK) {
         show(members, manage->options->output == MANAGE_JSON);
     }
@@ -161,7 +161,7 @@ static int coordinator_add(int argc, char **argv)
 static enum status find(struct manage *manage, const char *name, const struct proto_members **members,
                         struct error *error)
 {
-    const enum status status = operator_roster(manage->channel, manage_ms_left(manage), members, error);
+    const enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), members, error);
     if (status != STATUS_OK) {
         return status;
     }
@@ -179,7 +179,7 @@ static enum status wait_until_gone(struct manage *manage, const char *name, stru
 {
     for (;;) {
         const struct proto_members *members;
-        const enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+        const enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &members, error);
         if (status == STATUS_OK && !members->has_leavers) {
             return STATUS_OK;
         }
@@ -255,7 +255,7 @@ static enum status transfer(struct manage *manage, struct error *error)
     char name[MEMBER_NAME_MAX + 1];
     enum status status = manage->words_count > 0
                              ? find(manage, manage->words[0], &members, error)
-                             : operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+                             : OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &members, error);
     if (status != STATUS_OK) {
         return status;
     }

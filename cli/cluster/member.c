@@ -90,7 +90,7 @@ static void add_members(struct list *list, const struct proto_members *members)
 static enum status list_members(struct manage *manage, struct error *error)
 {
     const struct proto_members *members;
-    const enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    const enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &members, error);
     if (status != STATUS_OK) {
         return status;
     }
@@ -144,7 +144,7 @@ static enum status check_access(struct manage *manage, const struct member_optio
     const struct proto_members *members;
     char name[NAME_BYTES];
     snprintf(name, sizeof(name), "operator/%s", options->name);
-    const enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    const enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &members, error);
     const struct proto_member *known = status == STATUS_OK ? find(members, name) : NULL;
     return known == NULL || known->access == (uint64_t)options->access
                ? status
@@ -250,7 +250,7 @@ static enum status say_what_goes(struct manage *manage, uint64_t role, const cha
         snprintf(out, out_size, "The key of operator %s will no longer be able to read or change anything.", name);
         return STATUS_OK;
     }
-    const enum status status = operator_nodes(manage->channel, manage_ms_left(manage), &nodes, error);
+    const enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &nodes, error);
     const struct proto_node_report *node = status == STATUS_OK ? node_view_find(nodes, name) : NULL;
     if (node != NULL && node->replicas > 0) {
         return error_set(error, STATUS_BUSY,
@@ -267,7 +267,7 @@ static enum status remove_member(struct manage *manage, struct error *error)
     const char *full_name = manage->words[0];
     const struct proto_members *members;
     char what_goes[300], name[MEMBER_NAME_MAX + 1];
-    enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &members, error);
     if (status != STATUS_OK) {
         return status;
     }
@@ -316,7 +316,7 @@ static enum status set(struct manage *manage, struct error *error)
     const struct member_options *options = (const void *)manage->options;
     const char *name = manage->words[0];
     const struct proto_members *members;
-    enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &members, error);
     if (status != STATUS_OK) {
         return status;
     }

@@ -24,7 +24,7 @@ struct node_options {
 static enum status list_nodes(struct manage *manage, struct error *error)
 {
     const struct proto_nodes *nodes;
-    const enum status status = operator_nodes(manage->channel, manage_ms_left(manage), &nodes, error);
+    const enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &nodes, error);
     if (status == STATUS_OK) {
         node_view_list(nodes, manage->options->output == MANAGE_JSON, terminal_columns(stdout, 0), stdout);
     }
@@ -138,7 +138,7 @@ static enum status set(struct manage *manage, struct error *error)
     const struct node_options *options = (const void *)manage->options;
     const char *name = manage->words[0];
     const struct proto_nodes *nodes;
-    enum status status = operator_nodes(manage->channel, manage_ms_left(manage), &nodes, error);
+    enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &nodes, error);
     if (status == STATUS_OK && node_view_find(nodes, name) == NULL) {
         return manage_unknown("node", name, nodes->nodes, sizeof(nodes->nodes[0]), nodes->nodes_count, error);
     }

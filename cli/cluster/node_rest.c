@@ -32,7 +32,7 @@ static enum status look_at(struct manage *manage, const struct proto_node_report
 {
     const struct proto_nodes *nodes;
     const char *name = manage->words[0];
-    const enum status status = operator_nodes(manage->channel, manage_ms_left(manage), &nodes, error);
+    const enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &nodes, error);
     if (status != STATUS_OK) {
         return status;
     }

@@ -116,7 +116,7 @@ static enum status create(struct manage *manage, struct error *error)
                                   .coordinators = coordinators};
     const struct proto_members *members;
     uint8_t public_key[CURVE_KEY_BYTES], secret_key[CURVE_KEY_BYTES];
-    enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &members, error);
     if (status != STATUS_OK || (status = check_free(members, role, options->name, error)) != STATUS_OK) {
         return status;
     }
@@ -298,7 +298,7 @@ static void show_table(const struct proto_members *members)
 static enum status list_tokens(struct manage *manage, struct error *error)
 {
     const struct proto_members *members;
-    const enum status status = operator_roster(manage->channel, manage_ms_left(manage), &members, error);
+    const enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &members, error);
     if (status == STATUS_OK) {
         (manage->options->output == MANAGE_JSON ? show_json : show_table)(members);
     }

@@ -40,7 +40,7 @@ static enum status find_key(struct operator_channel *asked, const char *node, ui
 {
     const struct proto_members *members;
     const struct member *listed = members_by_name(operator_members(asked), MEMBER_NODE, node);
-    const enum status status = operator_roster(asked, timeout_ms, &members, error);
+    const enum status status = OPERATOR_ASK(asked, NULL, timeout_ms, &members, error);
     for (size_t i = 0; status == STATUS_OK && i < members->members_count; i++) {
         const struct proto_member *member = &members->members[i];
         if (member->role == PROTO_MEMBER_NODE && bytes_equal(member->name, bytes_of_text(node)) &&

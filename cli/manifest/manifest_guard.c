@@ -23,7 +23,7 @@ static enum status find_spent(struct manage *manage, struct cost_sum *spent, str
     struct proto_usage_ask question = {.from_hour = cost_begin(COST_MONTH, clock_wall_us() / 1000000) / HOUR_S};
     const struct proto_usage *answer;
     do {
-        enum status status = operator_usage(manage->channel, &question, manage_ms_left(manage), &answer, error);
+        enum status status = OPERATOR_ASK(manage->channel, &question, manage_ms_left(manage), &answer, error);
         for (size_t i = 0; status == STATUS_OK && i < answer->rows_count; i++) {
             status = answer->rows[i].node.length == 0 ? cost_sum_add(spent, &answer->rows[i], error) : STATUS_OK;
         }

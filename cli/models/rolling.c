@@ -20,7 +20,7 @@ void rolling_ask_for_disks(struct manage *manage, struct forecast_disks *disks)
 {
     const struct proto_nodes *nodes;
     struct error error;
-    if (operator_nodes(manage->channel, manage_ms_left(manage), &nodes, &error) == STATUS_OK) {
+    if (OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &nodes, &error) == STATUS_OK) {
         forecast_disks_take(disks, nodes);
     }
 }

@@ -203,7 +203,7 @@ static int show(const struct doctor_options *options)
     if (status == STATUS_OK && options->output != 1) /* the JSON is an array of nodes */
         status = add_programs(channel, timeout_ms, table, &is_full, &error);
     if (status == STATUS_OK)
-        status = operator_nodes(channel, timeout_ms, &nodes, &error);
+        status = OPERATOR_ASK(channel, NULL, timeout_ms, &nodes, &error);
     if (status == STATUS_OK) {
         if (options->output == 1)
             show_json(nodes);

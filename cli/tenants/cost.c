@@ -80,7 +80,7 @@ static enum status add_up(struct manage *manage, const struct range *range, stru
     do {
         question.since_index = view->since_index;
         const enum status status =
-            operator_usage(manage->channel, &question, (uint64_t)(manage->options->timeout_s * 1000), &answer, error);
+            OPERATOR_ASK(manage->channel, &question, (uint64_t)(manage->options->timeout_s * 1000), &answer, error);
         if (status != STATUS_OK) {
             return status;
         }

@@ -50,7 +50,7 @@ void tenant_within_show(struct manage *manage, const char *label)
         }
     }
     end(&routers, label, "shoal-router ...");
-    if (operator_nodes(manage->channel, manage_ms_left(manage), &reports, &error) != STATUS_OK) {
+    if (OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &reports, &error) != STATUS_OK) {
         return;
     }
     for (size_t i = 0; i < reports->nodes_count; i++) {
