@@ -67,5 +67,5 @@ enum status piped_join(const char *command, const char *prompt, char **out, stru
 
 bool piped_is_blank(const char *prompt)
 {
-    return prompt[strspn(prompt, " \t\r\n")] == '\0';
+    return prompt[strspn(prompt, BYTES_BLANKS)] == '\0';
 }

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/fill.h"
 #include "base/mem.h"
@@ -40,11 +41,8 @@ static char *cleaned(const char *text)
 
 void table_add(struct table *table, const char *const *cells)
 {
-    if (table->rows == table->capacity) {
-        table->capacity = table->capacity == 0 ? 16 : 2 * table->capacity;
-        table->cells = mem_realloc_array(table->cells, table->capacity, sizeof(*table->cells));
-        table->notes = mem_realloc_array(table->notes, table->capacity, sizeof(*table->notes));
-    }
+    ARRAY_RESERVE(table->cells, table->capacity, table->rows + 1);
+    ARRAY_RESERVE(table->notes, table->notes_capacity, table->rows + 1);
     table->notes[table->rows] = NULL;
     for (size_t column = 0; column < table->columns; column++) {
         table->cells[table->rows][column] = cleaned(cells[column]);

@@ -10,7 +10,7 @@ enum { TABLE_COLUMNS_MAX = 12 };
 
 struct table {
     size_t columns;
-    size_t rows, capacity;
+    size_t rows, capacity, notes_capacity;
     char *(*cells)[TABLE_COLUMNS_MAX]; /* by row; owned */
     char **notes;                      /* owned; NULL: none */
     /* To be set by the owner. */

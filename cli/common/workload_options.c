@@ -1,7 +1,6 @@
 /* cli/common/workload_options.c: see workload_options.h. */
 #include "cli/common/workload_options.h"
 
-#include <dirent.h>
 #include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
@@ -78,20 +77,25 @@ static enum status read_client_file(const char *path, bool is_rates, struct serv
     return status;
 }
 
-static int is_rates_file(const struct dirent *entry)
+/* chunk-2 comes before chunk-10. */
+static int compare_numbered(const void *left, const void *right)
 {
-    const size_t length = strlen(entry->d_name), suffix = strlen(RATES_SUFFIX);
-    return length > suffix && strcmp(entry->d_name + length - suffix, RATES_SUFFIX) == 0;
+    return strverscmp(*(char *const *)left, *(char *const *)right);
 }
 
 /* has_lengths: the options have some, which then are all clients'. */
 static enum status read_clients(const char *folder, bool has_lengths, struct servegen *all, struct error *error)
 {
-    struct dirent **entries = NULL;
-    const int count = scandir(folder, &entries, is_rates_file, versionsort);
+    struct file_names names = file_list(folder);
+    size_t count = 0;
     enum status status = STATUS_OK;
-    for (int i = 0; i < count; i++) {
-        char *rates = file_join(folder, entries[i]->d_name);
+    if (names.count > 0)
+        qsort((void *)names.items, names.count, sizeof(*names.items), compare_numbered);
+    for (size_t i = 0; i < names.count; i++) {
+        if (!bytes_ends_with(bytes_of_text(names.items[i] + 1), bytes_of_text(RATES_SUFFIX)))
+            continue;
+        count++;
+        char *rates = file_join(folder, names.items[i]);
         struct buf lengths;
         buf_init(&lengths, strlen(rates) + 32);
         buf_printf(&lengths, "%.*s-dataset.json", (int)(strlen(rates) - strlen(RATES_SUFFIX)), rates);
@@ -102,15 +106,14 @@ static enum status read_clients(const char *folder, bool has_lengths, struct ser
             status = read_client_file(buf_text(&lengths), false, all, error);
         buf_free(&lengths);
         mem_free(rates);
-        free(entries[i]);
     }
-    free((void *)entries);
+    file_names_free(&names);
     if (status == STATUS_OK && all->count == 0)
         return error_set(error, STATUS_INVALID,
                          "%s: a folder must have ServeGen's chunk-N-trace.csv and chunk-N-dataset.json", folder);
-    if (status == STATUS_OK && all->count < (size_t)count)
-        fprintf(stderr, "%s: left out %zu of %d clients, which have no chunk-N-dataset.json; --lengths takes all\n",
-                folder, (size_t)count - all->count, count);
+    if (status == STATUS_OK && all->count < count)
+        fprintf(stderr, "%s: left out %zu of %zu clients, which have no chunk-N-dataset.json; --lengths takes all\n",
+                folder, count - all->count, count);
     return status;
 }
 

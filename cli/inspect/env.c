@@ -23,7 +23,7 @@ static void write_anthropic(struct buf *out, const struct home_client *client)
     static const char version[] = "/v1";
     char url[sizeof(client->url)];
     const size_t length = strlen(client->url), end = sizeof(version) - 1;
-    const bool ends_so = length > end && strcmp(client->url + length - end, version) == 0;
+    const bool ends_so = length > end && bytes_ends_with(bytes_of_text(client->url), BYTES_LITERAL(version));
     (void)snprintf(url, sizeof(url), "%.*s", (int)(ends_so ? length - end : length), client->url);
     buf_append_text(out, "export ANTHROPIC_BASE_URL=");
     quote_word(out, url);

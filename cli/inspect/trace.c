@@ -4,6 +4,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "cli/client/home.h"
@@ -48,13 +49,14 @@ static enum status fetch(struct engine_channel *channel, const struct trace_opti
 {
     const struct proto_timeline *answer = NULL;
     enum status status = STATUS_OK;
+    size_t capacity = 0;
     do {
         const struct proto_timeline_ask ask = {.thread = thread, .from = track->count};
         status = engine_channel_ask(channel, &ask, timeout_ms(options), &answer, error);
         if (status != STATUS_OK || answer->thread != thread || answer->from != track->count)
             break;
         const size_t count = answer->marks.length / MARK_BYTES;
-        track->marks = mem_realloc_array(track->marks, track->count + count, sizeof(*track->marks));
+        ARRAY_RESERVE(track->marks, capacity, track->count + count);
         for (size_t i = 0; i < count; i++) {
             const uint8_t *from = answer->marks.data + i * MARK_BYTES;
             track->marks[track->count++] = (struct timeline_mark){.at_ns = load_u64le(from),

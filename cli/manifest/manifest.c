@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/input/value.h"
@@ -29,11 +30,7 @@ void manifest_free(struct manifest *manifest)
 
 static struct manifest_item *add(struct manifest *manifest, enum manifest_kind kind, struct bytes name)
 {
-    if (manifest->count == manifest->capacity) {
-        manifest->capacity = manifest->capacity == 0 ? 16 : 2 * manifest->capacity;
-        manifest->items = mem_realloc_array(manifest->items, manifest->capacity, sizeof(*manifest->items));
-    }
-    struct manifest_item *item = &manifest->items[manifest->count++];
+    struct manifest_item *item = ARRAY_PUSH(manifest);
     *item = (struct manifest_item){.kind = kind, .name = name};
     const struct manifest_fields *fields = manifest_fields(kind);
     for (size_t i = 0; i < fields->count; i++) {

@@ -41,7 +41,7 @@ void manifest_changes_free(struct manifest_changes *changes);
 struct manifest_command {
     struct proto_cmd_apply apply; /* points to the rest of this */
     bool *begins_item;            /* for each of its changes: it is the first one of a model, tenant, key or node */
-    size_t capacity;
+    size_t capacity, begins_capacity;
     struct buf frames; /* one behind the other */
 };
 /* `state` is what `present` was taken from. To be freed also on failure. */

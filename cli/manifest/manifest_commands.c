@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/arena.h"
+#include "base/array.h"
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
@@ -36,11 +37,8 @@ static void put(struct writing *writing, enum proto_opcode opcode, const void *c
     writing->status = proto_encode(&frame, opcode, command, writing->error);
     buf_append_bytes(&writing->out->frames, buf_bytes(&frame));
     CHECK(!writing->out->frames.overflow);
-    if (apply->changes_count == writing->out->capacity) {
-        const size_t capacity = writing->out->capacity = 2 * writing->out->capacity + 16;
-        apply->changes = mem_realloc_array(apply->changes, capacity, sizeof(*apply->changes));
-        writing->out->begins_item = mem_realloc_array(writing->out->begins_item, capacity, sizeof(bool));
-    }
+    ARRAY_RESERVE(apply->changes, writing->out->capacity, apply->changes_count + 1);
+    ARRAY_RESERVE(writing->out->begins_item, writing->out->begins_capacity, apply->changes_count + 1);
     if (writing->status == STATUS_OK) { /* where it is, is known when the buffer grows no more */
         writing->out->begins_item[apply->changes_count] = writing->begins_item;
         apply->changes[apply->changes_count++].command.length = frame.length;

@@ -9,6 +9,7 @@
 
 #include "base/check.h"
 #include "base/map.h"
+#include "base/utf8.h"
 
 enum { KEYS_MAX = 1 << 20 };
 
@@ -334,18 +335,6 @@ static bool is_safe(struct bytes text)
     return safe && memchr(text.data, '\0', text.length) == NULL;
 }
 
-/* The character at `at` and its length; the text is valid UTF-8. */
-static uint32_t character(struct bytes text, size_t at, size_t *length)
-{
-    const uint8_t first = text.data[at];
-    *length = first < 0x80 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
-    uint32_t code = first < 0x80 ? first : first & (0xffu >> (*length + 1));
-    for (size_t i = 1; i < *length && at + i < text.length; i++) {
-        code = code << 6 | (text.data[at + i] & 0x3f);
-    }
-    return code;
-}
-
 /* Not printable in YAML, or a line's end to it, or a mark that editors drop. */
 static bool needs_escape(uint32_t code)
 {
@@ -361,13 +350,15 @@ void yaml_write_text(struct buf *out, struct bytes text)
     }
     buf_append_u8(out, '"');
     for (size_t at = 0, length; at < text.length; at += length) {
-        const uint32_t code = character(text, at, &length);
+        uint32_t code = 0xfffd; /* a byte that is not UTF-8 is copied */
+        const int decoded = utf8_decode(bytes_of(text.data + at, text.length - at), &code);
+        length = decoded > 0 ? (size_t)decoded : 1;
         if (needs_escape(code)) {
             buf_printf(out, "\\u%04x", code);
         } else if (code == '"' || code == '\\') {
             buf_printf(out, "\\%c", (char)code);
         } else {
-            buf_append(out, text.data + at, MIN_OF(length, text.length - at));
+            buf_append(out, text.data + at, length);
         }
     }
     buf_append_u8(out, '"');

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
@@ -89,7 +90,7 @@ enum status rolling_confirm_model(struct manage *manage, uint64_t level, const s
 
 void rolling_add(struct rolling *rolling, struct bytes model, uint64_t replicas)
 {
-    rolling->models = mem_realloc_array(rolling->models, rolling->count + 1, sizeof(*rolling->models));
+    ARRAY_RESERVE(rolling->models, rolling->capacity, rolling->count + 1);
     struct rolling_model *added = &rolling->models[rolling->count++];
     snprintf(added->name, sizeof(added->name), "%.*s", (int)model.length, (const char *)model.data);
     added->replicas = replicas;

@@ -24,7 +24,7 @@ struct rolling {
         char name[97];
         uint64_t replicas;
     } * models;
-    size_t count;
+    size_t count, capacity;
     bool only_wakes; /* no settings were changed */
 };
 

@@ -1,5 +1,4 @@
 /* cli/preflight/preflight_facts: what /proc, /sys, the limits and the disk say. See preflight.h. */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -9,6 +8,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/clock.h"
@@ -57,12 +57,10 @@ static void value_after(const char *text, const char *key, char *out, size_t out
 static unsigned numa_nodes(void)
 {
     unsigned count = 0;
-    DIR *folder = opendir("/sys/devices/system/node");
-    const struct dirent *entry;
-    while (folder != NULL && (entry = readdir(folder)) != NULL)
-        count += strncmp(entry->d_name, "node", 4) == 0 && entry->d_name[4] >= '0' && entry->d_name[4] <= '9';
-    if (folder != NULL)
-        (void)closedir(folder);
+    struct file_names names = file_list("/sys/devices/system/node");
+    for (size_t i = 0; i < names.count; i++)
+        count += strncmp(names.items[i], "node", 4) == 0 && names.items[i][4] >= '0' && names.items[i][4] <= '9';
+    file_names_free(&names);
     return MAX_OF(count, 1u);
 }
 
@@ -71,12 +69,6 @@ static void chosen(const char *text, char *out, size_t out_size)
 {
     const char *open = strchr(text, '[');
     snprintf(out, out_size, "%.*s", open != NULL ? (int)strcspn(open + 1, "]") : 0, open != NULL ? open + 1 : "");
-}
-
-static int compare_doubles(const void *a, const void *b)
-{
-    const double x = *(const double *)a, y = *(const double *)b;
-    return (x > y) - (x < y);
 }
 
 /* Appends as a coordinator's log does. */
@@ -105,7 +97,7 @@ static void disk_facts(struct preflight_facts *facts)
     if (fd < 0 || time_syncs(fd, seconds) != STATUS_OK) {
         snprintf(facts->disk_error, sizeof(facts->disk_error), "%.100s: %.50s", path, strerror(errno));
     } else {
-        qsort(seconds, SYNCS, sizeof(seconds[0]), compare_doubles);
+        qsort(seconds, SYNCS, sizeof(seconds[0]), array_compare_double);
         facts->fsync_median_s = seconds[SYNCS / 2];
         facts->fsync_worst_s = seconds[SYNCS - 1];
     }

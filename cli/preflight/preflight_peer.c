@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/crypto.h"
@@ -190,12 +191,6 @@ static bool await(struct talk *talk, uint64_t echoes)
     return talk->echoes >= echoes;
 }
 
-static int compare(const void *a, const void *b)
-{
-    const double x = *(const double *)a, y = *(const double *)b;
-    return (x > y) - (x < y);
-}
-
 static bool echo_by_link(struct talk *talk)
 {
     static const uint8_t data[PING_BYTES];
@@ -238,7 +233,7 @@ static bool measure(struct talk *talk, bool (*echo)(struct talk *), bool (*get)(
         if (i >= WARM_PINGS)
             halves[i - WARM_PINGS] = (double)(clock_mono_ns() - begin_ns) * 0.5e-9;
     }
-    qsort(halves, PINGS, sizeof(halves[0]), compare);
+    qsort(halves, PINGS, sizeof(halves[0]), array_compare_double);
     found->half_trip_s = halves[PINGS / 2];
     for (size_t i = 0; i <= GETS; i++) { /* the first one warms up */
         if (i == 1)

@@ -5,6 +5,7 @@
 #include <math.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/format.h"
 #include "base/mem.h"
@@ -21,7 +22,7 @@ void cost_scaling_add(struct cost_scaling *scaling, const struct proto_usage_row
         at++;
     }
     if (at == scaling->count || strcmp(scaling->models[at].model, sought.model) != 0) {
-        scaling->models = mem_realloc_array(scaling->models, scaling->count + 1, sizeof(sought));
+        ARRAY_RESERVE(scaling->models, scaling->capacity, scaling->count + 1);
         memmove(&scaling->models[at + 1], &scaling->models[at], (scaling->count++ - at) * sizeof(sought));
         scaling->models[at] = sought;
     }

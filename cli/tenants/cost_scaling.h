@@ -15,7 +15,7 @@ struct cost_scaling {
         uint64_t peak;
         double seconds, replica_s, amount;
     } * models; /* by name */
-    size_t count;
+    size_t count, capacity;
 };
 
 void cost_scaling_add(struct cost_scaling *scaling, const struct proto_usage_row *row); /* one with sized_s */

@@ -18,11 +18,8 @@ void opts_file_blame(const char *path, unsigned line, struct error *error)
 
 static char *trim(char *text)
 {
-    text += strspn(text, blanks);
-    char *end = text + strlen(text);
-    while (end > text && strchr(blanks, end[-1]) != NULL)
-        *--end = '\0';
-    return text;
+    text[bytes_trim_end(bytes_of_text(text), blanks).length] = '\0';
+    return text + strspn(text, blanks);
 }
 
 /* Without the quotes around it and the comment behind it. */
