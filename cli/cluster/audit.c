@@ -8,12 +8,12 @@
 #include "base/crypto.h"
 #include "base/input/input.h"
 #include "base/input/value.h"
+#include "base/utc.h"
 #include "cli/client/manage.h"
 #include "cli/cluster/audit_json.h"
 #include "cli/common/command.h"
 #include "cli/common/json_output.h"
 #include "cli/common/table.h"
-#include "cli/common/times.h"
 
 enum { WHO_MAX = 80, CELL_BYTES = 256, NOTE_BYTES = AUDIT_DETAIL_MAX + AUDIT_REASON_MAX + 16 };
 
@@ -79,7 +79,7 @@ static enum status add_row(void *context, const struct proto_audit_entry *entry,
     char texts[6][CELL_BYTES], below[NOTE_BYTES];
     snprintf(texts[0], CELL_BYTES, "%" PRIu64, entry->sequence);
     const char *const cells[] = {texts[0],
-                                 entry->wall_s != 0 ? times_write(entry->wall_s, texts[1]) : "-",
+                                 entry->wall_s != 0 ? utc_text(entry->wall_s, texts[1]) : "-",
                                  text_of(entry->who, texts[2], CELL_BYTES),
                                  text_of(note->action, texts[3], CELL_BYTES),
                                  text_of(note->target, texts[4], CELL_BYTES),
@@ -248,9 +248,9 @@ static enum status check(const struct manage *manage, struct audit_options *opti
     if (options->who != NULL && strlen(options->who) > WHO_MAX) {
         return error_set(error, STATUS_INVALID, "--who must be a name from `shoal member ls`");
     }
-    if (options->since != NULL && times_parse_length(options->since, &options->since_s)) {
+    if (options->since != NULL && value_duration(options->since, VALUE_SECOND_US, &options->since_s)) {
         options->since_s = now_s - MIN_OF(options->since_s, now_s);
-    } else if (options->since != NULL && !times_parse_point(options->since, &options->since_s)) {
+    } else if (options->since != NULL && !value_instant(options->since, &options->since_s)) {
         return error_set(error, STATUS_INVALID,
                          "--since must be a duration such as 7d, or a time such as 2027-03-01, not '%s'",
                          options->since);

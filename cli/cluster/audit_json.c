@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
-#include "cli/common/times.h"
+#include "base/input/value.h"
 
 static const struct {
     const char *name;
@@ -62,6 +62,6 @@ bool audit_json_read(const struct json *object, struct audit_parsed *out)
         }
         *(struct bytes *)((char *)&out->entry + texts[i].offset) = text;
     }
-    return sequence > 0 && index >= 0 && (time == NULL || times_parse_point(time, &out->entry.wall_s)) &&
+    return sequence > 0 && index >= 0 && (time == NULL || value_instant(time, &out->entry.wall_s)) &&
            read_hash(json_get(object, "previous"), out->previous) && read_hash(json_get(object, "hash"), out->hash);
 }

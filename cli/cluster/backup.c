@@ -11,10 +11,10 @@
 #include "base/crypto.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "base/utc.h"
 #include "cli/client/manage.h"
 #include "cli/common/amounts.h"
 #include "cli/common/command.h"
-#include "cli/common/times.h"
 #include "proto/backup.h"
 
 extern char **environ;
@@ -204,9 +204,9 @@ static enum status look_at(const char *path, const char *key_path, struct seen *
 
 static void tell(const char *path, const struct seen *seen)
 {
-    char when[TIMES_BYTES], size[32];
+    char when[UTC_BYTES], size[32];
     printf("%s is intact: index %llu from %s, %s\n", path, (unsigned long long)seen->index,
-           times_write(seen->wall_s, when), amounts_bytes(seen->state_bytes + seen->usage_bytes, size));
+           utc_text(seen->wall_s, when), amounts_bytes(seen->state_bytes + seen->usage_bytes, size));
 }
 
 int command_backup(int argc, char **argv)
@@ -342,7 +342,7 @@ static enum status restore(struct manage *manage, const char *key, struct error 
 {
     struct seen seen = {0};
     struct home_up up;
-    char when[TIMES_BYTES], what[256];
+    char when[UTC_BYTES], what[256];
     enum status status = home_check_exists(manage->dir, error);
     if (status == STATUS_OK && home_supervisor(manage->dir) != 0) {
         status = error_set(error, STATUS_BUSY, "the cluster is running: stop it with `shoal down`");
@@ -356,7 +356,7 @@ static enum status restore(struct manage *manage, const char *key, struct error 
     if (status != STATUS_OK) {
         return status;
     }
-    (void)snprintf(what, sizeof(what), "Changes made since %s will be lost.", times_write(seen.wall_s, when));
+    (void)snprintf(what, sizeof(what), "Changes made since %s will be lost.", utc_text(seen.wall_s, when));
     status = manage_confirm(manage, what, error);
     uint64_t time_s = clock_wall_us() / 1000000;
     while (is_time_taken(manage->dir, up.coordinators, time_s)) {

@@ -16,13 +16,13 @@
 #include "base/clock.h"
 #include "base/crypto.h"
 #include "base/file.h"
+#include "base/input/value.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "cli/client/manage.h"
 #include "cli/cluster/key_file.h"
 #include "cli/common/command.h"
 #include "cli/common/json_output.h"
-#include "cli/common/times.h"
 
 enum { ARRIVAL_MS = 5000 };
 
@@ -251,7 +251,7 @@ int member_rotate(int argc, char **argv)
     if (!command_parse(&opts, argc, argv, &options, &words, &words_count, &exit_code)) {
         return exit_code;
     }
-    if (options.if_older != NULL && !times_parse_length(options.if_older, &rotation.older_s)) {
+    if (options.if_older != NULL && !value_duration(options.if_older, VALUE_SECOND_US, &rotation.older_s)) {
         (void)error_set(&error, STATUS_INVALID, "--if-older must be a duration such as 90d or 12h, not '%s'",
                         options.if_older);
         (void)command_fail(argv[0], STATUS_INVALID, &error);

@@ -7,10 +7,11 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/input/value.h"
+#include "base/utc.h"
 #include "cli/client/manage.h"
 #include "cli/cluster/node_view.h"
 #include "cli/common/command.h"
-#include "cli/common/times.h"
 
 enum {
     LOOK_MS = 200,
@@ -141,13 +142,13 @@ static enum status rest(struct manage *manage, struct error *error)
 {
     const struct rest_options *options = (const void *)manage->options;
     const char *name = manage->words[0];
-    char until[TIMES_BYTES];
+    char until[UTC_BYTES];
     enum status status = wish(manage, PROTO_WISH_RESTING, error);
     if (status == STATUS_LIMIT) {
         const struct error why = *error;
         return error_set(error, status, "nothing was done: %s. Pass --accept-loss to continue anyway", why.text);
     }
-    (void)times_write(clock_wall_us() / 1000000 + options->deadline_s, until);
+    (void)utc_text(clock_wall_us() / 1000000 + options->deadline_s, until);
     if (status == STATUS_OK && !options->detach) {
         status = watch_rest(manage, error);
     }
@@ -164,7 +165,7 @@ static enum status drain(struct manage *manage, struct error *error)
 {
     const struct rest_options *options = (const void *)manage->options;
     const uint64_t begin_us = clock_mono_us();
-    char until[TIMES_BYTES];
+    char until[UTC_BYTES];
     const enum status status = wish(manage, PROTO_WISH_DRAINING, error);
     if (status == STATUS_LIMIT) {
         const struct error why = *error;
@@ -174,7 +175,7 @@ static enum status drain(struct manage *manage, struct error *error)
     if (status != STATUS_OK) {
         return status;
     }
-    (void)times_write(clock_wall_us() / 1000000 + options->deadline_s + ENGINE_END_S, until);
+    (void)utc_text(clock_wall_us() / 1000000 + options->deadline_s + ENGINE_END_S, until);
     fprintf(stderr, "%s is draining: its replicas will be gone by %s at the latest\n", manage->words[0], until);
     const enum status watched = options->detach ? STATUS_OK : watch(manage, begin_us, error);
     const struct proto_status *answer;
@@ -283,7 +284,7 @@ int node_drain(int argc, char **argv)
     if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
         return exit_code;
     }
-    if (!times_parse_length(options.deadline, &options.deadline_s) || options.deadline_s == 0 ||
+    if (!value_duration(options.deadline, VALUE_SECOND_US, &options.deadline_s) || options.deadline_s == 0 ||
         options.deadline_s > DEADLINE_MAX_S) {
         fprintf(stderr,
                 "shoal node drain: --deadline must be a duration up to 365d, such as 90s, 10m or 2h, not '%s'\n",

@@ -8,13 +8,14 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/crypto.h"
+#include "base/input/value.h"
+#include "base/utc.h"
 #include "cli/client/manage.h"
 #include "cli/cluster/access.h"
 #include "cli/cluster/ticket.h"
 #include "cli/common/command.h"
 #include "cli/common/json_output.h"
 #include "cli/common/table.h"
-#include "cli/common/times.h"
 #include "net/bus/identity.h"
 #include "proto/directory.h"
 
@@ -78,7 +79,7 @@ static bool is_here_only(const struct proto_ticket *ticket)
 static void print_token(const struct token_options *options, const struct proto_ticket *ticket,
                         const uint8_t key[CURVE_KEY_BYTES])
 {
-    char id[ID_BYTES], until[TIMES_BYTES], count[TEXT_BYTES] = "one";
+    char id[ID_BYTES], until[UTC_BYTES], count[TEXT_BYTES] = "one";
     struct buf text;
     buf_init(&text, TICKET_TEXT_MAX);
     ticket_write(ticket, &text);
@@ -88,7 +89,7 @@ static void print_token(const struct token_options *options, const struct proto_
     }
     fprintf(stderr, "token %s for %s %s%s%s%s, valid until %s%s; on %s host: shoal join TOKEN\n", id, count,
             role_name(ticket->role), options->uses_max != 0 ? "s" : "", options->name != NULL ? " " : "",
-            options->name != NULL ? options->name : "", times_write(clock_wall_us() / 1000000 + options->ttl_s, until),
+            options->name != NULL ? options->name : "", utc_text(clock_wall_us() / 1000000 + options->ttl_s, until),
             is_here_only(ticket) ? " (this machine only: the coordinators listen nowhere else)" : "",
             options->uses_max != 0 ? "each" : "its");
     if (options->manage.output == MANAGE_JSON) {
@@ -154,7 +155,7 @@ static enum status check_reuse(struct token_options *options, struct error *erro
                          USES_MAX, options->uses);
     }
     options->uses_max = is_unlimited ? USES_UNLIMITED : uses > 1 ? uses : 0;
-    if (options->ephemeral != NULL && (!times_parse_length(options->ephemeral, &options->ephemeral_s) ||
+    if (options->ephemeral != NULL && (!value_duration(options->ephemeral, VALUE_SECOND_US, &options->ephemeral_s) ||
                                        options->ephemeral_s == 0 || options->ephemeral_s > TTL_MAX_S)) {
         return error_set(error, STATUS_INVALID,
                          "--ephemeral must be a duration up to 365d, such as 15m or 1h, not '%s'", options->ephemeral);
@@ -179,7 +180,8 @@ static enum status check(struct token_options *options, struct error *error)
     if (options->access >= 0 && role_of(options) != PROTO_MEMBER_OPERATOR) {
         return error_set(error, STATUS_INVALID, "--access applies only to --role operator");
     }
-    if (!times_parse_length(options->ttl, &options->ttl_s) || options->ttl_s == 0 || options->ttl_s > TTL_MAX_S) {
+    if (!value_duration(options->ttl, VALUE_SECOND_US, &options->ttl_s) || options->ttl_s == 0 ||
+        options->ttl_s > TTL_MAX_S) {
         return error_set(error, STATUS_INVALID, "--ttl must be a duration up to 365d, such as 30m, 1h or 7d, not '%s'",
                          options->ttl);
     }
@@ -274,7 +276,7 @@ static void show_table(const struct proto_members *members)
     table_add(table, head);
     for (size_t i = 0; i < members->tokens_count; i++) {
         const struct proto_token *token = &members->tokens[i];
-        char id[ID_BYTES], role[TEXT_BYTES], expires[TIMES_BYTES], used_by[TEXT_BYTES], uses[TEXT_BYTES];
+        char id[ID_BYTES], role[TEXT_BYTES], expires[UTC_BYTES], used_by[TEXT_BYTES], uses[TEXT_BYTES];
         crypto_hex(id, token->key.data, ID_KEY_BYTES);
         const struct bytes access = access_name(token->role, token->access);
         snprintf(role, sizeof(role), "%s%s%.*s%s%.*s%s", role_name(token->role), token->name.length > 0 ? "/" : "",
@@ -287,8 +289,8 @@ static void show_table(const struct proto_members *members)
             snprintf(uses, sizeof(uses), "%" PRIu64 " of %" PRIu64, uses_of(token),
                      MAX_OF(token->uses_max, (uint64_t)1));
         }
-        const char *const cells[] = {id, role, times_write(token->expires_s, expires),
-                                     used_by[0] != '\0' ? used_by : "-", uses};
+        const char *const cells[] = {id, role, utc_text(token->expires_s, expires), used_by[0] != '\0' ? used_by : "-",
+                                     uses};
         table_add(table, cells);
     }
     table_print(table, stdout);

@@ -4,16 +4,16 @@
 #include <ctype.h>
 #include <inttypes.h>
 
-#include "cli/common/times.h"
+#include "base/utc.h"
 
 void status_scaling_describe(const struct proto_scaling *scaling, struct buf *out)
 {
-    char time[TIMES_BYTES];
+    char time[UTC_BYTES];
     buf_append_bytes(out, scaling->model);
     buf_printf(out, " scales from %" PRIu64 " to %" PRIu64 " replicas and wants %" PRIu64 ".", scaling->replicas_min,
                scaling->replicas_max, scaling->replicas);
     if (scaling->scaled_reason.length > 0) {
-        buf_printf(out, " At %s it %.*s.", times_write(scaling->scaled_s, time), (int)scaling->scaled_reason.length,
+        buf_printf(out, " At %s it %.*s.", utc_text(scaling->scaled_s, time), (int)scaling->scaled_reason.length,
                    (const char *)scaling->scaled_reason.data);
     }
     if (scaling->held.length > 0) {

@@ -8,9 +8,9 @@
 #include "base/check.h"
 #include "base/fill.h"
 #include "base/os/terminal.h"
+#include "base/utc.h"
 #include "cli/common/disk_space.h"
 #include "cli/common/table.h"
-#include "cli/common/times.h"
 #include "cli/inspect/status_adapters.h"
 #include "cli/inspect/status_rest.h"
 #include "cli/inspect/status_scaling.h"
@@ -292,10 +292,10 @@ static void show_demotions(const struct proto_status *status, const struct statu
 {
     for (size_t i = 0; i < status->demotions_count; i++) {
         const struct proto_demotion *demotion = &status->demotions[i];
-        char name[TEXT_BYTES], reason[TEXT_BYTES], until[TIMES_BYTES], text[2 * TEXT_BYTES + 128];
+        char name[TEXT_BYTES], reason[TEXT_BYTES], until[UTC_BYTES], text[2 * TEXT_BYTES + 128];
         struct fill fill = {.to = to, .width = look->columns > 0 ? look->columns : ANY_COLUMNS};
         snprintf(text, sizeof(text), "%s keeps 1 %% of its weight until %s: it is %s.", copy(name, demotion->model),
-                 times_write(demotion->until_s, until), copy(reason, demotion->reason));
+                 utc_text(demotion->until_s, until), copy(reason, demotion->reason));
         fputc('\n', to);
         fill_words(&fill, text, strlen(text));
         fputc('\n', to);

@@ -5,10 +5,10 @@
 
 #include "base/check.h"
 #include "base/os/terminal.h"
+#include "base/utc.h"
 #include "cli/common/amounts.h"
 #include "cli/common/command.h"
 #include "cli/common/json_output.h"
-#include "cli/common/times.h"
 #include "cli/manifest/manifest_apply.h"
 #include "cli/manifest/manifest_history.h"
 #include "cli/manifest/manifest_models.h"
@@ -65,10 +65,10 @@ static struct bytes reason_of(const struct manifest_event *event)
 
 static void show_event(const struct manifest_event *event)
 {
-    char time[TIMES_BYTES] = "-";
+    char time[UTC_BYTES] = "-";
     const struct proto_kept_change *kept = event->kept;
     if (kept->wall_s != 0) {
-        (void)times_write(kept->wall_s, time);
+        (void)utc_text(kept->wall_s, time);
     }
     printf("%" PRIu64 "  %s  %.*s\n", kept->index, time, kept->who.length > 0 ? (int)kept->who.length : 11,
            kept->who.length > 0 ? (const char *)kept->who.data : "the cluster");

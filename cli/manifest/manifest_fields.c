@@ -9,8 +9,8 @@
 #include "base/crypto.h"
 #include "base/input/url.h"
 #include "base/input/value.h"
+#include "base/utc.h"
 #include "cli/common/json_output.h"
-#include "cli/common/times.h"
 #include "cli/models/served.h"
 #include "hub/supply.h"
 #include "sched/labels.h"
@@ -136,7 +136,7 @@ static void write_names(const struct setting *field, const struct manifest_recor
 
 static void write_number(const struct setting *field, uint64_t number, struct buf *out)
 {
-    char time[TIMES_BYTES], money[MONEY_BYTES];
+    char time[UTC_BYTES], money[MONEY_BYTES];
     if ((field->is_plus_one || field->type == SETTING_TIME) && number == 0) {
         buf_append_text(out, "null");
         return;
@@ -145,7 +145,7 @@ static void write_number(const struct setting *field, uint64_t number, struct bu
     if (field->type == SETTING_NUMBER) {
         buf_printf(out, "%" PRIu64, value);
     } else if (field->type == SETTING_TIME) {
-        buf_append_text(out, times_write(value, time));
+        buf_append_text(out, utc_text(value, time));
     } else {
         buf_append_text(out, money_write(field->type == SETTING_PRICE ? value * MONEY_PRICED_TOKENS : value, 0, money));
     }
@@ -322,10 +322,11 @@ static enum status read_number(const struct setting *field, const struct yaml *v
                                   : "");
         }
     } else if (field->type == SETTING_TIME) {
-        if (!times_parse_point(text, &number)) {
+        if (!value_instant(text, &number)) {
             return yaml_fault(
                 value, error, "%s must be a time such as 2027-03-01 or 2027-03-01T09:30:00Z, not %s%s", field->name,
-                text, times_parse_length(text, &number) ? ": a duration would start again with each apply" : "");
+                text,
+                value_duration(text, VALUE_SECOND_US, &number) ? ": a duration would start again with each apply" : "");
         }
         number = MAX_OF(number, (uint64_t)1); /* 0 would be "never" */
     } else {

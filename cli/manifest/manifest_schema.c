@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/input/value.h"
 #include "cli/common/json_output.h"
 #include "cli/manifest/manifest_fields.h"
 
@@ -57,7 +58,10 @@ static void write_type(const struct setting *field, struct json_writer *json)
         json_add_count(json, "minimum", field->least);
         json_add_count(json, "maximum", field->most);
         json_add_printf(json, "pattern", "^[0-9][0-9_]*([.][0-9]+)?([kMB]|[eE][+]?[0-9]+)?%s$",
-                        manifest_field_is_per_minute(field) ? "(/min)?" : "");
+                        manifest_field_is_per_minute(field) ? "(/min)?"
+                        : value_unit_us(field->name) != 0   ? "$|^([0-9.]+(ms|[smhd]))+"
+                        : value_is_in_mib(field->name)      ? "$|^[0-9.]+ ?[kKmMgGtT][iI][bB]?"
+                                                            : "");
         break;
     case SETTING_MONEY:
     case SETTING_PRICE:

@@ -9,10 +9,10 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
+#include "base/utc.h"
 #include "cli/common/amounts.h"
 #include "cli/common/json_output.h"
 #include "cli/common/table.h"
-#include "cli/common/times.h"
 #include "hub/listing.h"
 #include "proto/settings.h"
 
@@ -272,7 +272,7 @@ static void add_files(struct table *table, const struct proto_view_model *model)
 
 static void show_lines(const struct proto_view_model *model, const struct model_ready *ready)
 {
-    char text[160], memory[32], created[TIMES_BYTES];
+    char text[160], memory[32], created[UTC_BYTES];
     struct table *table = table_new(2);
     copy(text, sizeof(text), model->name);
     add_line(table, "model", text);
@@ -283,7 +283,7 @@ static void show_lines(const struct proto_view_model *model, const struct model_
         add_line(table, "ready", model->rest != PROTO_REST_AWAKE ? rest_of(model) : text);
         add_line(table, "memory", describe_memory(model, memory));
     }
-    add_line(table, "created", model->created_s > 0 ? times_write(model->created_s, created) : "-");
+    add_line(table, "created", model->created_s > 0 ? utc_text(model->created_s, created) : "-");
     table_print(table, stdout);
     table_free(table);
 }

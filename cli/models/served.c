@@ -203,14 +203,13 @@ static enum status take_replicas(const struct setting *setting, const char *text
 
 static enum status take_duration(const struct setting *setting, const char *text, uint64_t *field, struct error *error)
 {
-    double seconds;
-    const uint64_t us = value_seconds(text, &seconds) ? (uint64_t)(seconds * 1e6 + 0.5) : 0;
-    if (us == 0 || us % setting->flag_unit_us != 0 || us / setting->flag_unit_us > setting->most) {
+    uint64_t units;
+    if (!value_duration(text, setting->flag_unit_us, &units) || units == 0 || units > setting->most) {
         return error_set(error, STATUS_INVALID, "--%s must be a time such as %s, from 1 to %" PRIu64 " %s, not '%s'",
                          setting->flag, isdigit((unsigned char)setting->unset[0]) ? setting->unset : "5m",
                          setting->most, setting->unit, text);
     }
-    *field = us / setting->flag_unit_us;
+    *field = units;
     return STATUS_OK;
 }
 

@@ -6,9 +6,9 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
+#include "base/utc.h"
 #include "cli/common/json_output.h"
 #include "cli/common/table.h"
-#include "cli/common/times.h"
 #include "sched/quota/purse.h"
 
 enum {
@@ -145,12 +145,12 @@ static void add_budget(struct table *table, const struct proto_budget_report *bu
     const uint64_t spent = round_up(budget->kind, budget->spent);
     const uint64_t amounts[] = {budget->limit, spent, budget->limit > spent ? budget->limit - spent : 0,
                                 round_up(budget->kind, budget->held)};
-    char owner[OWNER_BYTES], texts[COUNT_OF(amounts)][MONEY_BYTES], renews[TIMES_BYTES] = "never";
+    char owner[OWNER_BYTES], texts[COUNT_OF(amounts)][MONEY_BYTES], renews[UTC_BYTES] = "never";
     snprintf(owner, sizeof(owner), "%.*s", (int)budget->owner.length, (const char *)budget->owner.data);
     for (size_t i = 0; i < COUNT_OF(amounts); i++)
         (void)write_amount(budget->kind, amounts[i], TABLE_DECIMALS, texts[i]);
     if (renews_s(budget) != 0) {
-        (void)times_write(renews_s(budget), renews);
+        (void)utc_text(renews_s(budget), renews);
         renews[DATE_LENGTH] = '\0';
     }
     const char *const cells[] = {owner, budget_name(budget->kind), texts[0], texts[1], texts[2], texts[3], renews};

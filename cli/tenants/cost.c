@@ -5,11 +5,11 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/input/value.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
-#include "cli/common/times.h"
 #include "cli/tenants/cost_view.h"
 #include "cli/tenants/price.h"
 #include "proto/settings.h"
@@ -31,10 +31,10 @@ struct cost_options {
 static enum status read_time(const char *option, const char *text, uint64_t now_s, uint64_t *out, struct error *error)
 {
     uint64_t length_s;
-    if (text == NULL || times_parse_point(text, out)) {
+    if (text == NULL || value_instant(text, out)) {
         return STATUS_OK;
     }
-    if (!times_parse_length(text, &length_s) || length_s > now_s) {
+    if (!value_duration(text, VALUE_SECOND_US, &length_s) || length_s > now_s) {
         return error_set(error, STATUS_INVALID,
                          "%s must be a duration before now, such as 30d or 12h, or a date such as 2026-12-01, not %s",
                          option, text);

@@ -5,8 +5,8 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/utc.h"
 #include "cli/common/money.h"
-#include "cli/common/times.h"
 
 enum source {
     TEXT,    /* always the same one */
@@ -114,8 +114,8 @@ static void add_count(struct csv *csv, uint64_t count)
 
 static void add_time(struct csv *csv, uint64_t seconds)
 {
-    char text[TIMES_BYTES];
-    csv_text(csv, bytes_of_text(times_write(seconds, text)));
+    char text[UTC_BYTES];
+    csv_text(csv, bytes_of_text(utc_text(seconds, text)));
 }
 
 static void add_number(struct csv *csv, const struct cost_numbers *sum, enum source source)

@@ -6,9 +6,9 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/utc.h"
 #include "cli/client/key_secret.h"
 #include "cli/common/money.h"
-#include "cli/common/times.h"
 #include "cli/tenants/cost_focus.h"
 #include "proto/capacity.h"
 
@@ -77,9 +77,9 @@ struct bytes cost_labels_find(const struct cost_labels *labels, struct bytes id)
 }
 
 /* "2026-12-23T21:00:00Z", and no more of it than the hour, day or month. */
-static const char *write_time(enum cost_column column, uint64_t begin_s, char out[TIMES_BYTES])
+static const char *write_time(enum cost_column column, uint64_t begin_s, char out[UTC_BYTES])
 {
-    (void)times_write(begin_s, out);
+    (void)utc_text(begin_s, out);
     if (column != COST_HOUR) {
         out[column == COST_DAY ? strlen("2026-12-23") : strlen("2026-12")] = '\0';
     }
@@ -87,7 +87,7 @@ static const char *write_time(enum cost_column column, uint64_t begin_s, char ou
 }
 
 /* A row's text in a column; times are written to `room`. */
-static struct bytes text_of(const struct cost_row *row, enum cost_column column, char room[TIMES_BYTES])
+static struct bytes text_of(const struct cost_row *row, enum cost_column column, char room[UTC_BYTES])
 {
     return column < COST_TENANT ? bytes_of_text(write_time(column, row->begin_s, room)) : row->names[column];
 }
@@ -184,7 +184,7 @@ static const char *nameless(const struct cost_view *view, enum cost_column colum
 
 static void add_to_table(struct cost_view *view, const struct cost_row *row)
 {
-    char texts[COST_COLUMNS][CELL_BYTES], room[TIMES_BYTES];
+    char texts[COST_COLUMNS][CELL_BYTES], room[UTC_BYTES];
     const char *names[COST_COLUMNS];
     for (size_t i = 0; i < view->by.count; i++) {
         const enum cost_column column = view->by.columns[i];
@@ -256,7 +256,7 @@ static void begin_json(struct cost_view *view)
 static void add_to_json(struct cost_view *view, const struct cost_row *row)
 {
     struct json_writer *json = &view->json;
-    char room[TIMES_BYTES];
+    char room[UTC_BYTES];
     json_break(json, "\n ");
     json_begin_object(json, NULL);
     for (size_t i = 0; i < view->by.count; i++) {
@@ -311,7 +311,7 @@ static void begin_csv(struct cost_view *view)
 
 static void add_to_csv(struct cost_view *view, const struct cost_row *row)
 {
-    char numbers[NUMBERS][MONEY_BYTES], room[TIMES_BYTES];
+    char numbers[NUMBERS][MONEY_BYTES], room[UTC_BYTES];
     for (size_t i = 0; i < view->by.count; i++) {
         const struct bytes text = text_of(row, view->by.columns[i], room);
         csv_text(&view->text, text);

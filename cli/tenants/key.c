@@ -7,11 +7,12 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/input/value.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
+#include "base/utc.h"
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
-#include "cli/common/times.h"
 #include "cli/tenants/key_list.h"
 
 enum { LABEL_MAX = 64, KEY_MODELS_MAX = 256, NAME_BYTES = 97, KEY_TYPED_MIN = 32, KEY_TYPED_MAX = 256 };
@@ -40,7 +41,7 @@ static void print_key(const char *key, const char *id, const struct key_options 
 
 static enum status take_time(const char *option, const char *text, uint64_t *seconds, struct error *error)
 {
-    return text == NULL || times_parse_length(text, seconds)
+    return text == NULL || value_duration(text, VALUE_SECOND_US, seconds)
                ? STATUS_OK
                : error_set(error, STATUS_INVALID, "%s must be a duration with a unit, such as 90d, 24h or 30m, not %s",
                            option, text);
@@ -49,11 +50,11 @@ static enum status take_time(const char *option, const char *text, uint64_t *sec
 /* A duration from now, or a time as in the fleet file. */
 static enum status take_expiry(const char *text, uint64_t now_s, uint64_t *expires_s, struct error *error)
 {
-    if (times_parse_length(text, expires_s)) {
+    if (value_duration(text, VALUE_SECOND_US, expires_s)) {
         *expires_s += now_s;
         return STATUS_OK;
     }
-    if (!times_parse_point(text, expires_s)) {
+    if (!value_instant(text, expires_s)) {
         return error_set(error, STATUS_INVALID,
                          "--expires must be a duration with a unit, such as 90d, 24h or 30m, or a time such as "
                          "2027-03-01 or 2027-03-01T09:30:00Z, not %s",
@@ -242,7 +243,7 @@ static enum status find_key(struct manage *manage, const char *id_or_key, char i
 static enum status rotate(struct manage *manage, struct error *error)
 {
     const struct key_options *options = (const void *)manage->options;
-    char key[KEY_SECRET_BYTES], id[KEY_ID_BYTES], what[256], what_goes[320], until[TIMES_BYTES];
+    char key[KEY_SECRET_BYTES], id[KEY_ID_BYTES], what[256], what_goes[320], until[UTC_BYTES];
     uint8_t hash[CRYPTO_HASH_BYTES];
     uint64_t overlap_s = 0;
     enum status status = take_time("--overlap", options->overlap, &overlap_s, error);
@@ -264,7 +265,7 @@ static enum status rotate(struct manage *manage, struct error *error)
     status = manage_propose(manage, PROTO_CMD_KEY_ROTATE, &command, error);
     if (status == STATUS_OK) {
         fprintf(stderr, "%s is rotated; the previous key %s%s. The new one, shown once:\n", what,
-                end_s > 0 ? "is valid until " : "is no longer valid", end_s > 0 ? times_write(end_s, until) : "");
+                end_s > 0 ? "is valid until " : "is no longer valid", end_s > 0 ? utc_text(end_s, until) : "");
         print_key(key, id, options);
         status = manage_tell_routers(manage, error);
     }

@@ -8,9 +8,9 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
+#include "base/utc.h"
 #include "cli/common/json_output.h"
 #include "cli/common/table.h"
-#include "cli/common/times.h"
 
 enum { TEXT_BYTES = 512, OUTPUT_MAX = 256 << 20, DATE_LENGTH = 10, MODELS_BYTES = 256 * 100 };
 
@@ -139,12 +139,12 @@ static void show_json(const struct key_list *list)
     json_output_print(json, stdout);
 }
 
-static const char *date(uint64_t seconds, char out[TIMES_BYTES])
+static const char *date(uint64_t seconds, char out[UTC_BYTES])
 {
     if (seconds == 0) {
         return "-";
     }
-    (void)times_write(seconds, out);
+    (void)utc_text(seconds, out);
     out[DATE_LENGTH] = '\0';
     return out;
 }
@@ -152,7 +152,7 @@ static const char *date(uint64_t seconds, char out[TIMES_BYTES])
 static void add_row(struct table *table, const struct key_item *item)
 {
     const struct proto_view_key *key = item->now;
-    char tenant[TEXT_BYTES], label[TEXT_BYTES], models[MODELS_BYTES], created[TIMES_BYTES], expires[TIMES_BYTES];
+    char tenant[TEXT_BYTES], label[TEXT_BYTES], models[MODELS_BYTES], created[UTC_BYTES], expires[UTC_BYTES];
     snprintf(tenant, sizeof(tenant), "%.*s", (int)key->tenant.length, (const char *)key->tenant.data);
     snprintf(label, sizeof(label), "%.*s", (int)key->label.length, (const char *)key->label.data);
     for (size_t i = 0, used = 0; i < key->models_count && used < sizeof(models); i++) {
@@ -167,7 +167,7 @@ static void add_row(struct table *table, const struct key_item *item)
                                  date(key->expires_s, expires),
                                  key->models_count > 0 ? models : "all"};
     table_add(table, cells);
-    char until[TIMES_BYTES];
+    char until[UTC_BYTES];
     struct buf note; /* each part begins with "; " */
     buf_init(&note, OUTPUT_MAX);
     if (key->scope == PROTO_SCOPE_VIEW) {
@@ -177,7 +177,7 @@ static void add_row(struct table *table, const struct key_item *item)
         buf_printf(&note, "; tier %s", tier_name(key->tier));
     }
     if (item->former != NULL) {
-        buf_printf(&note, "; rotated; the previous key is valid until %s", times_write(item->former->expires_s, until));
+        buf_printf(&note, "; rotated; the previous key is valid until %s", utc_text(item->former->expires_s, until));
     }
     if (note.length > 0) {
         table_note(table, buf_text(&note) + strlen("; "));

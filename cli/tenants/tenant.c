@@ -10,11 +10,11 @@
 #include "base/crypto.h"
 #include "base/input/value.h"
 #include "base/mem.h"
+#include "base/utc.h"
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
 #include "cli/common/json_output.h"
 #include "cli/common/table.h"
-#include "cli/common/times.h"
 #include "cli/tenants/key_list.h"
 #include "cli/tenants/tenant_within.h"
 #include "sched/labels.h"
@@ -149,7 +149,7 @@ static enum status read_target(struct set_options *options, struct error *error)
                          options->within);
     }
     if (options->record != NULL && strcmp(options->record, "off") != 0 &&
-        (!times_parse_length(options->record, &options->record_s) || options->record_s > RECORD_S_MAX)) {
+        (!value_duration(options->record, VALUE_SECOND_US, &options->record_s) || options->record_s > RECORD_S_MAX)) {
         return error_set(error, STATUS_INVALID,
                          "--record must be how long prompts are kept, such as 7d and at most 90d, or off; not '%s'",
                          options->record);
@@ -257,7 +257,7 @@ static void show_table(const struct proto_wanted *wanted, const size_t *counts)
     for (size_t i = 0; i < wanted->tenants_count; i++) {
         const struct proto_view_tenant *tenant = &wanted->tenants[i];
         char name[TENANT_NAME_MAX + 1], keys[24], ttft[24], record[24], within[LABEL_BYTES] = "-",
-                                                                        created[TIMES_BYTES] = "-";
+                                                                        created[UTC_BYTES] = "-";
         snprintf(name, sizeof(name), "%.*s", (int)tenant->name.length, (const char *)tenant->name.data);
         snprintf(keys, sizeof(keys), "%zu", counts[i]);
         snprintf(ttft, sizeof(ttft), "%" PRIu64 "ms", tenant->ttft_ms);
@@ -266,7 +266,7 @@ static void show_table(const struct proto_wanted *wanted, const size_t *counts)
         }
         const char *const cells[] = {name,
                                      keys,
-                                     tenant->created_s != 0 ? times_write(tenant->created_s, created) : created,
+                                     tenant->created_s != 0 ? utc_text(tenant->created_s, created) : created,
                                      tenant->ttft_ms > 0 ? ttft : "-",
                                      tenant->takes_fallback ? "on" : "off",
                                      tenant->record_s > 0 ? write_retention(tenant->record_s, record) : "off",

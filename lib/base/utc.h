@@ -6,7 +6,10 @@
 
 #include "base/buf.h"
 
-/* Appends RFC 3339's form, such as 2026-12-26T20:00:00Z. Times after the year 9999 give its last second. */
-void utc_write(struct buf *out, uint64_t time_s);
+enum { UTC_BYTES = 32 };
+
+/* RFC 3339's form, such as 2026-12-26T20:00:00Z; returns `out`. Times after the year 9999 give its last second. */
+const char *utc_text(uint64_t time_s, char out[UTC_BYTES]);
+void utc_write(struct buf *out, uint64_t time_s); /* appends the same */
 
 #endif

@@ -55,6 +55,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (draw_length_parse(word, &length, &error) == STATUS_OK)
         play((struct workload_config){.rate = 1, .prompt = length, .answer = length, .turns = 2});
     CHECK(!value_seconds(word, &seconds) || seconds >= 0);
+    uint64_t whole;
+    CHECK(!value_duration(word, VALUE_SECOND_US, &whole) || whole == (uint64_t)(seconds + 0.5));
+    CHECK(!value_bytes(word, &whole) || whole > 0);
     mem_free(word);
     return 0;
 }

@@ -2,6 +2,7 @@
 #include "base/input/value.h"
 
 #include <ctype.h>
+#include <math.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -122,9 +123,50 @@ bool value_count(const char *text, uint64_t *out)
     return read_count(text, "", out);
 }
 
+bool value_bytes(const char *text, uint64_t *out)
+{
+    static const char prefixes[] = "kmgt";
+    char *end;
+    double value = strtod(text, &end);
+    if (end != text + strspn(text, "0123456789.eE"))
+        return false;
+    end += *end == ' ';
+    const char *prefix = *end != '\0' ? strchr(prefixes, tolower((unsigned char)*end)) : NULL;
+    if (prefix != NULL) {
+        const bool is_binary = *++end == 'i' || *end == 'I';
+        value = round(value * pow(is_binary ? 1024 : 1000, (double)(prefix - prefixes + 1)));
+        end += is_binary;
+    }
+    if ((*end != '\0' && strcasecmp(end, "b") != 0) || value < 1 || value > 1e18 || value != floor(value))
+        return false;
+    *out = (uint64_t)value;
+    return true;
+}
+
+bool value_is_in_mib(const char *name)
+{
+    return strstr(name, "mib") != NULL;
+}
+
+uint64_t value_unit_us(const char *name)
+{
+    const char *last = strrchr(name, strchr(name, '_') != NULL ? '_' : '-');
+    static const uint64_t units_us[] = {0, 1, 1000, VALUE_SECOND_US};
+    return last != NULL ? units_us[position_of("us|ms|s", last + 1) + 1] : 0;
+}
+
 bool value_count_of(const char *name, const char *text, uint64_t *out)
 {
-    return (strstr(name, "mib") == NULL || strpbrk(text, "kMB") == NULL) && value_count(text, out);
+    const uint64_t unit_us = value_unit_us(name), mib = 1 << 20;
+    uint64_t bytes;
+    if (!value_is_in_mib(name)) {
+        return value_count(text, out) || (unit_us != 0 && value_duration(text, unit_us, out));
+    }
+    if (strpbrk(text, "iI") != NULL && value_bytes(text, &bytes) && bytes % mib == 0) {
+        *out = bytes / mib;
+        return true;
+    }
+    return strpbrk(text, "kMB") == NULL && value_count(text, out);
 }
 
 bool value_range(const char *text, uint64_t *least, uint64_t *most)
@@ -213,6 +255,17 @@ bool value_time(const char *text, struct value_time *out)
     return true;
 }
 
+bool value_instant(const char *text, uint64_t *seconds)
+{
+    struct value_time time;
+    const bool is_iso = strspn(text, "0123456789-") == strlen("2026-12-01");
+    if (!is_iso || !value_time(text, &time) || time.has_clock != time.has_zone || time.seconds < 0) {
+        return false;
+    }
+    *seconds = (uint64_t)time.seconds;
+    return true;
+}
+
 bool value_seconds(const char *text, double *out)
 {
     static const struct {
@@ -234,5 +287,17 @@ bool value_seconds(const char *text, double *out)
     if (text[0] == '\0' || sum > 100.0 * 365 * 86400)
         return false;
     *out = sum;
+    return true;
+}
+
+bool value_duration(const char *text, uint64_t unit_us, uint64_t *out)
+{
+    const double unit_s = (double)unit_us / 1e6;
+    double seconds;
+    /* To the microsecond, since 1.1h is not exactly 3960 in binary. */
+    if (!value_seconds(text, &seconds) || fabs(remainder(seconds, unit_s)) > 0.5e-6) {
+        return false;
+    }
+    *out = (uint64_t)round(seconds / unit_s);
     return true;
 }

@@ -53,7 +53,11 @@ static enum status set_real(const struct opts_entry *entry, const char *text, do
     char *end;
     double value = strtod(text, &end);
     uint64_t count;
-    if (value_count_of(entry->name, text, &count))
+    const bool is_seconds = entry->value != NULL && strcmp(entry->value, "SECONDS") == 0;
+    const uint64_t unit_us = is_seconds ? VALUE_SECOND_US : value_unit_us(entry->name);
+    if (unit_us != 0 && value_seconds(text, &value))
+        value *= 1e6 / (double)unit_us;
+    else if (value_count_of(entry->name, text, &count))
         value = (double)count;
     else if (end == text || *end != '\0' || text[0] == ' ' || !isfinite(value))
         return error_set(error, STATUS_INVALID, "--%s needs a number, not \"%s\"", entry->name, text);

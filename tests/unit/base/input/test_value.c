@@ -127,6 +127,109 @@ static void a_range_has_two_ends_in_order(void **state)
     }
 }
 
+static void test_lengths(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *text;
+        uint64_t seconds;
+    } good[] = {{"90d", 90 * 86400},
+                {"1h30m", 5400},
+                {"0s", 0},
+                {"0", 0},
+                {"1.5h", 5400},
+                {"1.1h", 3960},
+                {"2000ms", 2},
+                {"30000.1d", 2592008640},
+                {"36500d", 36500ull * 86400}};
+    static const char *const bad[] = {"",   "90",  "d",    "1.5s", "1ms",    "-1d",
+                                      "1w", "1d ", "1d 2", "1h30", "36501d", "99999999999999999999999s"};
+    for (size_t i = 0; i < COUNT_OF(good); i++) {
+        uint64_t seconds = 1;
+        assert_true(value_duration(good[i].text, VALUE_SECOND_US, &seconds));
+        assert_int_equal(seconds, good[i].seconds);
+    }
+    for (size_t i = 0; i < COUNT_OF(bad); i++) {
+        uint64_t seconds = 1;
+        assert_false(value_duration(bad[i], VALUE_SECOND_US, &seconds));
+        assert_int_equal(seconds, 1);
+    }
+}
+
+static void test_points_are_read(void **state)
+{
+    (void)state;
+    static const char *const bad[] = {"",
+                                      "2026",
+                                      "2026-2-01",
+                                      "2026-02-30",
+                                      "2026-12-01 ",
+                                      " 2026-12-01",
+                                      "26-12-01",
+                                      "1969-12-31",
+                                      "2026-12-01T10:00:00",
+                                      "yesterday",
+                                      "2026-12-01T24:00:00Z",
+                                      "2026-12-01T10:00:00Zz",
+                                      "2026-12-01T10:00:00+01:60"};
+    uint64_t seconds;
+    assert_true(value_instant("2026-12-01", &seconds));
+    assert_int_equal(seconds, 1796083200);
+    assert_true(value_instant("2025-12-31T23:59:59Z", &seconds));
+    assert_int_equal(seconds, 1767225599);
+    assert_true(value_instant("2026-12-01 01:00:00+01:00", &seconds));
+    assert_int_equal(seconds, 1796083200);
+    for (size_t i = 0; i < COUNT_OF(bad); i++) {
+        seconds = 1;
+        assert_false(value_instant(bad[i], &seconds));
+        assert_int_equal(seconds, 1);
+    }
+}
+
+static void sizes_are_read_or_refused(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *text;
+        uint64_t bytes; /* 0: refused */
+    } cases[] = {{"100MB", 100000000},
+                 {"100m", 100000000},
+                 {"4.5 GiB", 4831838208},
+                 {"1e6", 1000000},
+                 {"512B", 512},
+                 {"", 0},
+                 {"0", 0},
+                 {"-1GB", 0},
+                 {"1.5", 0},
+                 {"1,5GB", 0},
+                 {"GB", 0},
+                 {"nan", 0},
+                 {"0x10", 0},
+                 {"4 bits", 0}};
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        uint64_t bytes = 0;
+        assert_int_equal(value_bytes(cases[i].text, &bytes), cases[i].bytes != 0);
+        assert_int_equal(bytes, cases[i].bytes);
+    }
+}
+
+static void a_setting_takes_the_units_of_its_name(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *name, *text;
+        uint64_t number; /* 0: refused */
+    } cases[] = {{"drain-s", "5m", 300},       {"drain-s", "5M", 5000000},       {"drain-s", "90", 90},
+                 {"drain-s", "1.5s", 0},       {"ttft_ms", "1.5s", 1500},        {"replicas", "5m", 0},
+                 {"tier-mib", "1.5GiB", 1536}, {"tier-mib", "1048576", 1048576}, {"tier-mib", "4GB", 0},
+                 {"tier-mib", "1KiB", 0}};
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        uint64_t number = 0;
+        assert_int_equal(value_count_of(cases[i].name, cases[i].text, &number), cases[i].number != 0);
+        assert_int_equal(number, cases[i].number);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(a_range_has_two_ends_in_order),
@@ -134,6 +237,10 @@ int main(void)
                                        cmocka_unit_test(test_units),
                                        cmocka_unit_test(test_switches),
                                        cmocka_unit_test(test_times),
-                                       cmocka_unit_test(test_seconds)};
+                                       cmocka_unit_test(test_seconds),
+                                       cmocka_unit_test(test_lengths),
+                                       cmocka_unit_test(test_points_are_read),
+                                       cmocka_unit_test(sizes_are_read_or_refused),
+                                       cmocka_unit_test(a_setting_takes_the_units_of_its_name)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -232,9 +232,22 @@ static void help_comes_from_the_table(void **state)
     free(text);
 }
 
+static void test_seconds_take_a_duration(void **state)
+{
+    (void)state;
+    struct opts_entry entry = {.name = "timeout", .kind = OPTS_REAL, .min = 0.1, .max = 600, .value = "SECONDS"};
+    double value = 0;
+    assert_true(opts_set(&entry, "1.5m", &value, NULL) == STATUS_OK && value == 90);
+    assert_true(opts_set(&entry, "2.5", &value, NULL) == STATUS_OK && value == 2.5);
+    assert_int_equal(opts_set(&entry, "1h", &value, NULL), STATUS_INVALID);
+    entry.value = "SHARE";
+    assert_int_equal(opts_set(&entry, "1s", &value, NULL), STATUS_INVALID);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_seconds_take_a_duration),
         cmocka_unit_test(defaults),
         cmocka_unit_test(every_spelling),
         cmocka_unit_test(mistakes_get_a_sentence),
