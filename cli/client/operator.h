@@ -28,13 +28,13 @@ void operator_close(struct operator_channel *channel);
  * until its next call. `question` is a `struct proto_NAME_ask *`, or NULL for an empty one; the channel numbers it.
  * UNSUPPORTED: the coordinators are from a release that can't answer it. */
 /* clang-format off */
-#define OPERATOR_ASK(channel, question, timeout_ms, out, error) \
-    operator_ask(channel, _Generic(*(out), \
-        const struct proto_status *: PROTO_STATUS, const struct proto_nodes *: PROTO_NODES, \
-        const struct proto_usage_file *: PROTO_USAGE_FILE, const struct proto_usage *: PROTO_USAGE, \
-        const struct proto_budgets *: PROTO_BUDGETS, const struct proto_members *: PROTO_MEMBERS, \
-        const struct proto_backup *: PROTO_BACKUP, const struct proto_wanted *: PROTO_WANTED, \
-        const struct proto_fleet *: PROTO_FLEET, const struct proto_keys *: PROTO_KEYS, \
+#define OPERATOR_ASK(channel, question, timeout_ms, out, error)                                                        \
+    operator_ask(channel, _Generic(*(out),                                                                             \
+        const struct proto_status *: PROTO_STATUS, const struct proto_nodes *: PROTO_NODES,                            \
+        const struct proto_usage_file *: PROTO_USAGE_FILE, const struct proto_usage *: PROTO_USAGE,                    \
+        const struct proto_budgets *: PROTO_BUDGETS, const struct proto_members *: PROTO_MEMBERS,                      \
+        const struct proto_backup *: PROTO_BACKUP, const struct proto_wanted *: PROTO_WANTED,                          \
+        const struct proto_fleet *: PROTO_FLEET, const struct proto_keys *: PROTO_KEYS,                                \
         const struct proto_audit *: PROTO_AUDIT), question, timeout_ms, (void *)(out), error)
 /* clang-format on */
 MUST_CHECK enum status operator_ask(struct operator_channel *channel, enum proto_opcode awaited, const void *question,
