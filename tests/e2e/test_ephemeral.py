@@ -56,12 +56,20 @@ def probe(service, path):
     (["--role", "node", "--uses=-1"], "--uses must be a number"),
     (["--role", "node", "--uses", "2", "--name", "n9"], "--name is for one member"),
     (["--role", "node", "--ephemeral", "soon"], "--ephemeral must be a duration"),
+    (["--role", "node", "--ttl", "1.5s"], "--ttl must be a duration"),
     (["--role", "operator", "--uses", "2"], "operators with --access operate or read"),
     (["--role", "coordinator", "--ephemeral", "1h"], "are for routers, nodes"),
 ])
 def test_tokens_that_make_no_sense_are_refused(cluster, words, said):
     done = cluster.shoal("token create", *words, check=False)
     assert done.returncode == 2 and said in done.stderr, done.stderr
+
+
+def test_durations_may_have_fractions_that_come_to_whole_seconds(cluster):
+    token = create(cluster, "--role", "node", "--ttl", "1.5h", "--ephemeral", "0.5m")
+    listed = json.loads(cluster.shoal("token ls", "-o", "json", "--timeout", "1m").stdout)
+    cluster.shoal("token remove", token["id"])
+    assert [each["ephemeral_s"] for each in listed if each["id"] == token["id"]] == [30]
 
 
 def test_one_token_admits_several(cluster, tmp_path):
