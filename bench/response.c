@@ -15,7 +15,8 @@ void response_init(struct response *response, const struct sample *sample)
 {
     *response = (struct response){.sample = *sample, .heard_us = sample->sent_us};
     response->sample.end = SAMPLE_CANCELLED;
-    buf_init(&response->pending, RESPONSE_LINE_BYTES_MAX);
+    sse_init(&response->events, RESPONSE_LINE_BYTES_MAX);
+    buf_init(&response->error_body, RESPONSE_LINE_BYTES_MAX);
 }
 
 /* The first cause stands. */
@@ -115,15 +116,8 @@ static bool is_only_text(struct bytes event)
     return is_so;
 }
 
-static void take_line(struct response *response, struct bytes line, uint64_t now_us)
+static void take_data(struct response *response, struct bytes data, uint64_t now_us)
 {
-    const struct bytes field = BYTES_LITERAL("data:");
-    if (!bytes_starts_with(line, field) || response->is_done) {
-        return;
-    }
-    const size_t begin = field.length + (line.length > field.length && line.data[field.length] == ' ');
-    const size_t end = line.length - (line.data[line.length - 1] == '\r');
-    const struct bytes data = bytes_of(line.data + begin, end - begin);
     struct json *event = NULL;
     struct error error;
     response->is_stream = true;
@@ -142,24 +136,17 @@ static void take_line(struct response *response, struct bytes line, uint64_t now
 
 void response_feed(struct response *response, unsigned status, struct bytes data, uint64_t now_us)
 {
-    struct buf *pending = &response->pending;
-    const uint8_t *end;
     response->status = status;
     response->heard_us = now_us;
-    while (status == HTTP_OK && data.length > 0 && (end = memchr(data.data, '\n', data.length)) != NULL) {
-        struct bytes line = bytes_of(data.data, (size_t)(end - data.data));
-        data = bytes_of(end + 1, data.length - line.length - 1);
-        if (pending->length > 0 || line.length > RESPONSE_LINE_BYTES_MAX) {
-            buf_append_bytes(pending, line);
-            line = buf_bytes(pending);
-        }
-        if (!pending->overflow) {
-            take_line(response, line, now_us);
-            buf_clear(pending);
-        }
+    if (status != HTTP_OK) {
+        buf_append_bytes(&response->error_body, data);
+        return;
     }
-    if (data.length > 0) {
-        buf_append_bytes(pending, data);
+    struct bytes value;
+    for (enum sse_field field; (field = sse_next(&response->events, &data, &value)) != SSE_NONE;) {
+        if (field == SSE_DATA && !response->is_done) {
+            take_data(response, value, now_us);
+        }
     }
 }
 
@@ -168,8 +155,8 @@ static void end_with_status(struct response *response)
     const unsigned status = response->status;
     struct json *root = NULL;
     struct error ignored;
-    const bool is_json = json_parse(buf_bytes(&response->pending), &root, &ignored) == STATUS_OK;
-    const char *text = buf_text(&response->pending);
+    const bool is_json = json_parse(buf_bytes(&response->error_body), &root, &ignored) == STATUS_OK;
+    const char *text = buf_text(&response->error_body);
     const char *message = is_json ? message_of(root, text) : text[0] == '<' ? "" : text;
     const bool is_refusal = status == HTTP_TOO_MANY || status == HTTP_UNAVAILABLE || status == HTTP_OVERLOADED;
     fail(response, is_refusal ? SAMPLE_REFUSED : SAMPLE_ERROR, "HTTP %u%s%s", status, message[0] != '\0' ? ": " : "",
@@ -191,7 +178,7 @@ static void end_early(struct response *response, const struct error *error)
 
 static void end_whole(struct response *response)
 {
-    if (response->pending.overflow) {
+    if (response->events.overflow) {
         fail(response, SAMPLE_ERROR, "an event is longer than %d bytes", RESPONSE_LINE_BYTES_MAX);
     } else if (!response->is_stream) {
         fail(response, SAMPLE_ERROR, "the response is not a stream of server-sent events");
@@ -225,5 +212,6 @@ void response_end(struct response *response, unsigned status, const struct error
     } else {
         end_whole(response);
     }
-    buf_free(&response->pending);
+    sse_free(&response->events);
+    buf_free(&response->error_body);
 }

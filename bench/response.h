@@ -11,6 +11,7 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "base/input/sse.h"
 #include "base/status.h"
 #include "bench/samples.h"
 
@@ -23,7 +24,8 @@ struct response {
     bool has_usage, tells_cached;
     char message[SAMPLES_MESSAGE_BYTES]; /* why it failed, safe for a terminal; "": it has not */
     /* Private: */
-    struct buf pending; /* an unfinished line, or the body of an error */
+    struct sse events;
+    struct buf error_body;
     bool is_stream, is_finished, is_done;
 };
 

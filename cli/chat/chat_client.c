@@ -30,7 +30,7 @@ void chat_init(struct chat *chat, const struct chat_options *options)
     *chat = (struct chat){.options = options};
     buf_init(&chat->messages, CHAT_BYTES_MAX);
     buf_init(&chat->answer.text, CHAT_BYTES_MAX);
-    buf_init(&chat->pending, CHAT_LINE_MAX);
+    sse_init(&chat->events, CHAT_LINE_MAX);
     buf_init(&chat->problem, CHAT_LINE_MAX);
     if (options->system != NULL)
         chat_set_system(chat, bytes_of_text(options->system));
@@ -40,7 +40,7 @@ void chat_free(struct chat *chat)
 {
     buf_free(&chat->messages);
     buf_free(&chat->answer.text);
-    buf_free(&chat->pending);
+    sse_free(&chat->events);
     buf_free(&chat->problem);
     mem_free(chat->own_certificate);
     mem_free(chat->model);
@@ -358,33 +358,22 @@ static void take_event(struct chat *chat, struct bytes data)
     json_free(root);
 }
 
-/* Of an event (WHATWG server-sent events); each has one line of data, behind its id. */
-static void take_line(struct chat *chat, struct bytes line)
-{
-    if (bytes_starts_with(line, BYTES_LITERAL("id: ")) && line.length - 4 < sizeof(chat->event_id))
-        snprintf(chat->event_id, sizeof(chat->event_id), "%.*s", (int)line.length - 4, (const char *)line.data + 4);
-    if (bytes_starts_with(line, BYTES_LITERAL("data: "))) {
-        take_event(chat, bytes_of(line.data + 6, line.length - 6));
-        memcpy(chat->last_event_id, chat->event_id, sizeof(chat->event_id));
-    }
-}
-
 static bool on_received(void *context, struct bytes data)
 {
     struct chat *chat = context;
-    buf_append_bytes(&chat->pending, data);
+    struct bytes value;
     if (!chat->is_broken)
         buf_append_bytes(&chat->problem, data);
-    while (chat->answer.end != CHAT_END_REPEATING) {
-        const uint8_t *end = chat->pending.length > 0 ? memchr(chat->pending.data, '\n', chat->pending.length) : NULL;
-        if (end == NULL)
-            break;
-        const size_t length = (size_t)(end - chat->pending.data);
-        const struct bytes line = bytes_of(chat->pending.data, length > 0 && end[-1] == '\r' ? length - 1 : length);
-        take_line(chat, line);
-        buf_consume(&chat->pending, length + 1);
+    while (data.length > 0 && chat->answer.end != CHAT_END_REPEATING) {
+        const enum sse_field field = sse_next(&chat->events, &data, &value);
+        if (field == SSE_ID && value.length < sizeof(chat->event_id))
+            snprintf(chat->event_id, sizeof(chat->event_id), "%.*s", (int)value.length, (const char *)value.data);
+        if (field == SSE_DATA) { /* it follows its id */
+            take_event(chat, value);
+            memcpy(chat->last_event_id, chat->event_id, sizeof(chat->event_id));
+        }
     }
-    return !*chat->is_interrupted && chat->answer.end != CHAT_END_REPEATING && !chat->pending.overflow;
+    return !*chat->is_interrupted && chat->answer.end != CHAT_END_REPEATING && !chat->events.overflow;
 }
 
 /* Ctrl-C ends an answer; to be stopped by Ctrl-Z for a while doesn't. */
@@ -441,7 +430,7 @@ static enum status come_back(struct chat *chat, enum status status, struct error
     for (bool tries = true; tries && may_come_back(chat) && clock_mono_us() < until_us;) {
         struct error again;
         unsigned code = 0;
-        buf_clear(&chat->pending);
+        sse_free(&chat->events);
         (void)poll(NULL, 0, COME_BACK_PAUSE_MS);
         const enum status came = send(chat, (struct bytes){0}, &code, &again);
         tries = came == STATUS_UNREACHABLE || code == 0 || code == 200 || code == 503;
@@ -485,7 +474,7 @@ static void start_answer(struct chat *chat)
     const struct buf text = chat->answer.text;
     chat->answer = (struct chat_answer){.text = text};
     buf_clear(&chat->answer.text);
-    buf_clear(&chat->pending);
+    sse_free(&chat->events);
     buf_clear(&chat->problem);
     chat->is_full = chat->is_done = chat->is_broken = false;
     chat->event_id[0] = chat->last_event_id[0] = '\0';

@@ -12,6 +12,7 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "base/input/sse.h"
 #include "base/status.h"
 #include "cli/client/home.h"
 
@@ -73,7 +74,7 @@ struct chat {
     enum status (*answer_here)(struct chat *chat, struct bytes body, struct error *error);
     void *here;
 
-    struct buf pending; /* bytes of an unfinished SSE line */
+    struct sse events;
     struct buf problem; /* an error body, when the status is not 200 */
     bool is_done, is_broken;
     char event_id[CHAT_EVENT_ID_MAX],

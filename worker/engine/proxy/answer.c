@@ -1,17 +1,17 @@
 /* worker/engine/proxy/answer.c: see answer.h. */
 #include "worker/engine/proxy/answer.h"
 
-#include <string.h>
-
 void answer_init(struct answer *answer)
 {
     *answer = (struct answer){0};
     buf_init(&answer->text, ANSWER_BYTES_MAX);
+    sse_init(&answer->events, ANSWER_BYTES_MAX);
 }
 
 void answer_free(struct answer *answer)
 {
     buf_free(&answer->text);
+    sse_free(&answer->events);
     answer_init(answer);
 }
 
@@ -29,47 +29,34 @@ static enum status parse(struct bytes text, struct json **out, struct error *err
                                                         : error_set(error, STATUS_CORRUPT, "it sent malformed JSON");
 }
 
-/* Empty: the line has none. */
-static struct bytes data_of(struct bytes line)
+static bool next_data(struct answer *answer, struct bytes *data)
 {
-    const struct bytes field = BYTES_LITERAL("data:");
-    if (!bytes_starts_with(line, field)) {
-        return (struct bytes){0};
-    }
-    const size_t from = field.length + (line.length > field.length && line.data[field.length] == ' ');
-    const struct bytes data = bytes_of(line.data + from, line.length - from - (line.data[line.length - 1] == '\r'));
-    return bytes_equal(data, BYTES_LITERAL("[DONE]")) ? (struct bytes){0} : data;
-}
-
-static enum status next_event(struct answer *answer, struct json **out, struct error *error)
-{
-    const uint8_t *text = answer->text.data;
-    for (const uint8_t *end; (end = memchr(text + answer->scanned, '\n', answer->text.length - answer->scanned));) {
-        const struct bytes line = bytes_of(text + answer->line, (size_t)(end - text) - answer->line);
-        const struct bytes data = data_of(line);
-        answer->line += line.length + 1;
-        answer->scanned = answer->line;
-        answer->skipped = data.length > 0 ? 0 : answer->skipped + line.length + 1;
-        if (data.length > 0) {
-            return parse(data, out, error);
+    while (answer->taken < answer->text.length) {
+        struct bytes rest = bytes_of(answer->text.data + answer->taken, answer->text.length - answer->taken);
+        const enum sse_field field = sse_next(&answer->events, &rest, data);
+        answer->skipped += answer->text.length - rest.length - answer->taken;
+        answer->taken = answer->text.length - rest.length;
+        if (field == SSE_DATA && data->length > 0 && !bytes_equal(*data, BYTES_LITERAL("[DONE]"))) {
+            answer->skipped = 0;
+            return true;
         }
     }
-    buf_consume(&answer->text, answer->line);
-    answer->line = 0;
-    answer->scanned = answer->text.length;
-    return STATUS_AGAIN;
+    buf_clear(&answer->text);
+    answer->taken = 0;
+    return false;
 }
 
 enum status answer_next(struct answer *answer, bool has_ended, struct json **out, struct error *error)
 {
+    struct bytes data;
+    if (answer->has_events && !answer->text.overflow && next_data(answer, &data)) {
+        return parse(data, out, error);
+    }
     if (answer->text.overflow || answer->skipped > ANSWER_BYTES_MAX) {
         return error_set(error, STATUS_CORRUPT, "it sent more than %d KiB without an event", ANSWER_BYTES_MAX >> 10);
     }
-    if (answer->text.length == 0 || (!answer->has_events && !has_ended)) {
+    if (answer->text.length == 0 || !has_ended) {
         return STATUS_AGAIN;
-    }
-    if (answer->has_events) {
-        return next_event(answer, out, error);
     }
     const enum status status = parse(buf_bytes(&answer->text), out, error);
     buf_clear(&answer->text);

@@ -9,6 +9,7 @@
 #include <stddef.h>
 
 #include "base/buf.h"
+#include "base/input/sse.h"
 #include "base/json/json.h"
 #include "base/status.h"
 
@@ -16,9 +17,9 @@ enum { ANSWER_BYTES_MAX = 1 << 20 };
 
 struct answer {
     struct buf text;
-    size_t line;    /* where the next line begins in it */
-    size_t scanned; /* that line has no end before here */
-    size_t skipped; /* bytes of lines without a value, since the last value */
+    struct sse events;
+    size_t taken;   /* bytes of the text that `events` has had */
+    size_t skipped; /* bytes since the last value */
     bool has_events;
 };
 
