@@ -199,6 +199,9 @@ static void play(struct runner *runner, const struct part *part)
     runner->stopped_us = SCHEDULE_NEVER;
     part->progress->label = config->label;
     part->progress->span_s = planned_s(config);
+    if (part->from_us == 0) {
+        progress_line_begin(&part->progress->line, PROGRESS_PLAIN_US);
+    }
     part->samples->users = config->users;
     schedule_init(&runner->schedule, config->workload, &config->play, config->users, part->from_us, part->until_us);
     runner->client = (struct client){.loop = &runner->loop,
@@ -216,7 +219,7 @@ static void play(struct runner *runner, const struct part *part)
     client_close(&runner->client);
     part->samples->resent += runner->client.resent;
     part->samples->is_interrupted = runner->is_interrupted || part->samples->count == SAMPLES_MAX;
-    progress_erase(part->progress);
+    progress_line_erase(&part->progress->line);
     CHECK(timerfd_settime(runner->alarm_fd, 0, &(struct itimerspec){0}, NULL) == 0);
     runner->part = NULL;
     loop_release(&runner->loop, &runner->loop, stop_loop); /* the next part needs the client's memory */

@@ -11,6 +11,7 @@
 #include "base/file.h"
 #include "base/input/value.h"
 #include "base/mem.h"
+#include "base/os/progress.h"
 #include "base/os/terminal.h"
 #include "cli/bench/command_line.h"
 #include "cli/bench/endpoint_options.h"
@@ -283,10 +284,10 @@ static void on_signal(int number)
 
 static bool goes_on(void *context, uint32_t replicas, double load)
 {
-    (void)context;
-    if (isatty(STDERR_FILENO))
-        fprintf(stderr, "\rSimulating %u replica%s at %.3g times the load\033[K", replicas, replicas > 1 ? "s" : "",
-                load);
+    struct progress_line *line = context;
+    if (line->is_live) /* every time, since this simulation may be the long one */
+        progress_line_show(line, "Simulating %u replica%s at %.3g times the load", replicas, replicas > 1 ? "s" : "",
+                           load);
     return !is_signalled;
 }
 
@@ -296,10 +297,13 @@ static enum status search(struct findings *findings, struct error *error)
     const struct sigaction action = {.sa_handler = on_signal, .sa_flags = (int)SA_RESETHAND};
     (void)sigaction(SIGINT, &action, NULL);
     (void)sigaction(SIGTERM, &action, NULL);
-    findings->question.goes_on = goes_on;
-    const enum status status = capacity_find(&findings->question, &findings->capacity, error);
-    if (isatty(STDERR_FILENO))
-        fputs("\r\033[K", stderr);
+    struct progress_line line = {0};
+    progress_line_begin(&line, PROGRESS_NEVER);
+    struct capacity_question question = findings->question;
+    question.goes_on = goes_on;
+    question.context = &line;
+    const enum status status = capacity_find(&question, &findings->capacity, error);
+    progress_line_erase(&line);
     findings->is_interrupted = is_signalled;
     if (status != STATUS_OK || findings->capacity.replicas > 0)
         return status;

@@ -4,10 +4,10 @@
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/check.h"
 #include "base/input/value.h"
+#include "base/os/progress.h"
 #include "base/os/terminal.h"
 #include "cli/common/command.h"
 #include "cli/common/workload_options.h"
@@ -119,18 +119,17 @@ static enum status play(const struct workload_loaded *loaded, struct fluid_load 
                         struct error *error)
 {
     const double span_s = workload_span_s(loaded->workload, &loaded->play);
-    const bool shows_progress = isatty(STDERR_FILENO);
+    struct progress_line line = {0};
+    progress_line_begin(&line, PROGRESS_NEVER);
     bool fits = span_s <= FLUID_TICKS_MAX * FLUID_TICK_S;
     workload_start(loaded->workload, &loaded->play);
     for (struct workload_request request; fits && workload_next(loaded->workload, &request);) {
         fits = fluid_load_add(load, request.at_s, request.prompt_tokens, request.shared_tokens, request.new_tokens);
-        if (++*requests % PROGRESS_REQUESTS == 0 && shows_progress) {
-            fprintf(stderr, "\rplaying the load: %.0f%%", 100 * request.at_s / span_s);
+        if (++*requests % PROGRESS_REQUESTS == 0 && line.is_live) {
+            progress_line_show(&line, "playing the load: %.0f%%", 100 * request.at_s / span_s);
         }
     }
-    if (*requests >= PROGRESS_REQUESTS && shows_progress) {
-        fputs("\r\033[K", stderr);
-    }
+    progress_line_erase(&line);
     return !fits            ? error_set(error, STATUS_LIMIT,
                                         "the load lasts more than %.0f days: choose a part with --from and --for",
                                         FLUID_TICKS_MAX * FLUID_TICK_S / 86400)

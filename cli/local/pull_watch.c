@@ -5,21 +5,21 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/os/terminal.h"
+#include "base/os/progress.h"
 #include "cli/common/amounts.h"
 
-enum { REDRAW_US = 100000, STILL_US = 300000, RATE_US = 3000000, WIDTH = 80 };
+enum { STILL_US = 300000, RATE_US = 3000000 };
 
 static volatile sig_atomic_t interrupted;
 
 static struct {
     const char *command;
-    bool quiet, live, drawn; /* on a terminal; with a line that is to be redrawn */
-    unsigned quarters;       /* that were told */
+    bool quiet;
+    struct progress_line line;
+    unsigned quarters; /* that were told */
     char file[256];
     uint64_t done, total, drawn_us;
     uint64_t since_us, since_done, next_us, next_done; /* the rate is that since then, and soon since the next */
@@ -33,17 +33,10 @@ static void on_signal(int number)
     interrupted = 1;
 }
 
-static void erase(void)
-{
-    if (shown.drawn)
-        fputs("\r\033[K", stderr);
-    shown.drawn = false;
-}
-
 static void say(void *context, const char *text)
 {
     (void)context;
-    erase();
+    progress_line_erase(&shown.line);
     fprintf(stderr, "shoal %s: %s\n", shown.command, text);
 }
 
@@ -66,21 +59,10 @@ static double rate_of(const char *file, uint64_t done, uint64_t now_us)
     return passed_us < RATE_US / 10 ? 0 : (double)(done - shown.since_done) * 1e6 / (double)passed_us;
 }
 
-static const char *time_text(double seconds, char out[32])
-{
-    if (seconds < 100)
-        snprintf(out, 32, "%.0f s left", seconds);
-    else if (seconds < 6000)
-        snprintf(out, 32, "%.0f min left", seconds / 60);
-    else
-        snprintf(out, 32, "%.1f h left", seconds / 3600);
-    return out;
-}
-
 /* " 37 % of 4.1 GB, 45 MB/s, 58 s left" */
 static void describe(uint64_t done, uint64_t total, double rate, char *out, size_t size)
 {
-    char whole[32], speed[32], left[32];
+    char whole[32], speed[32], left[PROGRESS_LEFT_BYTES];
     int used =
         total == HUB_SIZE_UNKNOWN || total == 0
             ? snprintf(out, size, "%s", amounts_bytes(done, whole))
@@ -88,16 +70,15 @@ static void describe(uint64_t done, uint64_t total, double rate, char *out, size
     if (rate >= 1)
         used += snprintf(out + used, size - (size_t)used, ", %s/s", amounts_bytes((uint64_t)rate, speed));
     if (rate >= 1 && total != HUB_SIZE_UNKNOWN && done < total)
-        snprintf(out + used, size - (size_t)used, ", %s", time_text((double)(total - done) / rate, left));
+        snprintf(out + used, size - (size_t)used, "%s", progress_time_left((double)(total - done) / rate, left));
 }
 
 /* One line over the last one. */
 static void draw(const char *text, uint64_t now_us)
 {
-    const size_t room = terminal_columns(stderr, WIDTH) - 1, taken = strlen(text) + 2, length = strlen(shown.file);
+    const size_t room = progress_line_columns(), taken = strlen(text) + 2, length = strlen(shown.file);
     const size_t kept = room > taken ? MIN_OF(length, room - taken) : 0; /* the end of a name tells more */
-    fprintf(stderr, "\r\033[K%s  %.*s", shown.file + (length - kept), (int)(room - MIN_OF(room, kept + 2)), text);
-    shown.drawn = true;
+    progress_line_show(&shown.line, "%s  %s", shown.file + (length - kept), text);
     shown.drawn_us = now_us;
 }
 
@@ -110,10 +91,10 @@ static void moved(void *context, const char *file, uint64_t done, uint64_t total
     (void)context;
     shown.done = done;
     shown.total = total;
-    if (shown.quiet || (shown.live && now_us - shown.drawn_us < REDRAW_US))
+    if (shown.quiet || (shown.line.is_live && !progress_line_take_turn(&shown.line, now_us)))
         return;
     describe(done, total, rate, text, sizeof text);
-    if (shown.live)
+    if (shown.line.is_live)
         draw(text, now_us);
     else if (quarter > shown.quarters)
         fprintf(stderr, "shoal %s: %s  %s\n", shown.command, file, text);
@@ -123,7 +104,7 @@ static void moved(void *context, const char *file, uint64_t done, uint64_t total
 /* Is asked all the time, also when nothing comes: the line must not promise what was. */
 static bool cancelled(void *context)
 {
-    if (shown.drawn && clock_mono_us() - shown.drawn_us > STILL_US) {
+    if (shown.line.is_drawn && clock_mono_us() - shown.drawn_us > STILL_US) {
         char file[sizeof shown.file];
         memcpy(file, shown.file, sizeof file);
         moved(context, file, shown.done, shown.total);
@@ -137,7 +118,7 @@ struct hub_watch pull_watch_open(const char *command, bool quiet)
     memset(&shown, 0, sizeof shown);
     shown.command = command;
     shown.quiet = quiet;
-    shown.live = isatty(STDERR_FILENO) == 1;
+    progress_line_begin(&shown.line, PROGRESS_NEVER);
     interrupted = 0;
     (void)sigaction(SIGINT, &action, &before_int);
     (void)sigaction(SIGTERM, &action, &before_term);
@@ -146,7 +127,7 @@ struct hub_watch pull_watch_open(const char *command, bool quiet)
 
 void pull_watch_close(void)
 {
-    erase();
+    progress_line_erase(&shown.line);
     (void)sigaction(SIGINT, &before_int, NULL);
     (void)sigaction(SIGTERM, &before_term, NULL);
 }

@@ -113,7 +113,7 @@ static void print_report(void *context, const struct train_report *report)
 {
     struct run *run = context;
     char step[48], training[32] = "-";
-    meter_clear(&run->meter);
+    progress_line_erase(&run->meter.line);
     if (report->step > 0) {
         (void)snprintf(training, sizeof(training), run->options->json ? "%.6g" : "%.4f", report->training_kl);
     }
@@ -253,7 +253,7 @@ static enum status use_answers(struct run *run, const struct train_config *train
         status = write_adapter(run, &training->lora, result.parameters, &bytes, error);
     }
     mem_free(result.parameters);
-    meter_clear(&run->meter);
+    progress_line_erase(&run->meter.line);
     if (status == STATUS_OK && run->options->json) {
         print_json(run, trains ? &result : NULL);
     } else if (status == STATUS_OK) {
@@ -349,7 +349,7 @@ int command_distill(int argc, char **argv)
     corpus_init(&run.data.ids);
     meter_init(&run.meter, "distill");
     const enum status status = distill(&run, &error);
-    meter_clear(&run.meter);
+    progress_line_erase(&run.meter.line);
     distill_data_free(&run.data);
     if (run.student != NULL) {
         model_close(run.student);

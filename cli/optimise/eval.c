@@ -217,7 +217,7 @@ int command_eval(int argc, char **argv)
     buf_init(&report.failures, JSON_LENGTH_MAX);
     meter_init(&report.meter, "eval");
     const enum status status = evaluate(&options, &report, &error);
-    meter_clear(&report.meter);
+    progress_line_erase(&report.meter.line);
     if (status == STATUS_OK) {
         print_verdict(&options, &report);
     }

@@ -314,7 +314,7 @@ enum status eval_golden_run(const struct eval_options *options, struct eval_side
             trial.passed[begun] += verdicts[i].passes;
         }
     }
-    meter_clear(&report->meter);
+    progress_line_erase(&report->meter.line);
     if (status == STATUS_OK) {
         for (size_t i = 0; i < set->count; i++) {
             paired_add(&trial.counts, reference_passes(&trial, i), trial.verdicts[EVAL_MODEL][i].passes,

@@ -105,7 +105,7 @@ enum status eval_text_run(const struct eval_options *options, const struct eval_
         rows[i].figures = compare_sum(tokens + begins[i], begins[i + 1] - begins[i]);
         apply_gates(options, &rows[i], report);
     }
-    meter_clear(&report->meter);
+    progress_line_erase(&report->meter.line);
     if (status == STATUS_OK && report->is_json) {
         const struct compare_figures all = compare_sum(tokens, corpus.scored);
         figures_write(&all, rows, count, reference != NULL, &report->json);

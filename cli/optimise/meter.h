@@ -5,21 +5,19 @@
 #ifndef SHOAL_CLI_OPTIMISE_METER_H
 #define SHOAL_CLI_OPTIMISE_METER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
+#include "base/os/progress.h"
 #include "optimise/progress.h"
 
 struct meter {
     struct progress progress; /* to hand to the work */
     const char *command, *phase;
-    bool is_live, is_drawn;
-    size_t first, done; /* the phase's first count, and its latest */
-    uint64_t begun_us, due_us;
+    struct progress_line line; /* erase it before anything else is printed */
+    size_t first, done;        /* the phase's first count, and its latest */
+    uint64_t begun_us;
 };
 
 void meter_init(struct meter *meter, const char *command);
-/* Erases the line, before anything else is printed. */
-void meter_clear(struct meter *meter);
 
 #endif

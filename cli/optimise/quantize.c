@@ -296,10 +296,10 @@ static enum status quantize(const struct options *options, struct quantize_confi
             sides[i].tokens_per_s = measure_speed(i == 0 ? config.output : config.desc->path, &config);
             texts.rows[i].figures = result.texts[i];
         }
-        meter_clear(&meter);
+        progress_line_erase(&meter.line);
         (options->json ? print_json : print_text)(&config, &result, &texts, sides);
     }
-    meter_clear(&meter);
+    progress_line_erase(&meter.line);
     corpus_free(&texts.calibration);
     corpus_free(&texts.held_out);
     return status;
