@@ -1,20 +1,16 @@
 /* bench/samples.c: see samples.h. */
 #include "bench/samples.h"
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
-
-enum { CAPACITY_FIRST = 1024 };
 
 struct sample *samples_add(struct samples *samples)
 {
     if (samples->count == SAMPLES_MAX) {
         return NULL;
     }
-    if (samples->count == samples->capacity) {
-        samples->capacity = MAX_OF(2 * samples->capacity, (size_t)CAPACITY_FIRST);
-        samples->list = mem_realloc_array(samples->list, samples->capacity, sizeof(struct sample));
-    }
+    ARRAY_RESERVE(samples->list, samples->capacity, samples->count + 1);
     samples->list[samples->count] = (struct sample){0};
     return &samples->list[samples->count++];
 }

@@ -4,6 +4,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -90,13 +91,6 @@ bool summary_is_miss(const struct sample *sample, const struct summary_target *t
 
 /* ---- the requests that were due in a stretch of time */
 
-static int by_value(const void *a, const void *b)
-{
-    const double x = *(const double *)a;
-    const double y = *(const double *)b;
-    return (x > y) - (x < y);
-}
-
 static double *sort_times(const struct sample *list, size_t count, enum summary_time time, size_t *found)
 {
     double *values = mem_new_array(double, count);
@@ -105,7 +99,7 @@ static double *sort_times(const struct sample *list, size_t count, enum summary_
         values[*found] = summary_time_of(&list[i], time);
         *found += !isnan(values[*found]);
     }
-    qsort(values, *found, sizeof(double), by_value);
+    qsort(values, *found, sizeof(double), array_compare_double);
     return values;
 }
 

@@ -1,6 +1,7 @@
 /* corpus: see corpus.h. */
 #include "optimise/corpus.h"
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/input/records.h"
 #include "base/mem.h"
@@ -39,9 +40,7 @@ void corpus_add(struct corpus *corpus, const uint32_t *ids, struct corpus_chunk 
     for (size_t i = 0; i < chunk.count; i++) {
         CHECK(ids_push(&corpus->ids, ids[chunk.at + i]) == STATUS_OK);
     }
-    if ((corpus->count & (corpus->count - 1)) == 0) {
-        corpus->chunks = mem_realloc_array(corpus->chunks, MAX_OF(2 * corpus->count, (size_t)1), sizeof(chunk));
-    }
+    ARRAY_RESERVE(corpus->chunks, corpus->capacity, corpus->count + 1);
     chunk.at = corpus->ids.count - chunk.count;
     corpus->chunks[corpus->count++] = chunk;
     corpus->scored += chunk.count - chunk.scored_from;

@@ -22,7 +22,7 @@ struct corpus_chunk {
 struct corpus {
     struct ids ids; /* of all chunks, one after the other */
     struct corpus_chunk *chunks;
-    size_t count;
+    size_t count, capacity;
     size_t scored;    /* tokens, in all chunks */
     uint32_t longest; /* chunk */
 };

@@ -1,6 +1,7 @@
 /* matrix: see matrix.h. */
 #include "optimise/matrix.h"
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -52,10 +53,7 @@ void matrix_scratch_free(struct matrix_scratch *scratch)
 
 static struct matrix copy_by_rows(struct matrix_scratch *scratch, struct matrix a)
 {
-    if (scratch->left_count < a.rows * a.columns) {
-        scratch->left_count = a.rows * a.columns;
-        scratch->left = mem_realloc_array(scratch->left, scratch->left_count, sizeof(float));
-    }
+    ARRAY_RESERVE(scratch->left, scratch->left_count, a.rows * a.columns);
     for (size_t i = 0; i < a.rows; i++) {
         for (size_t j = 0; j < a.columns; j++) {
             scratch->left[i * a.columns + j] = matrix_row(a, i)[j * a.column_step];

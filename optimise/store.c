@@ -1,13 +1,13 @@
 /* store: see store.h. */
 #include "optimise/store.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/mem.h"
 
 static const char SUFFIX[] = ".shoal-work", LOCK[] = "lock", KEY[] = "key";
@@ -16,20 +16,19 @@ static const char SUFFIX[] = ".shoal-work", LOCK[] = "lock", KEY[] = "key";
 static uint64_t visit_entries(const struct store *store, bool removes)
 {
     uint64_t bytes = 0;
-    DIR *folder = opendir(store->folder);
-    for (const struct dirent *entry; folder != NULL && (entry = readdir(folder)) != NULL;) {
+    struct file_names names = file_list(store->folder);
+    for (size_t i = 0; i < names.count; i++) {
         struct stat facts;
-        if (strcmp(entry->d_name, LOCK) != 0 && fstatat(dirfd(folder), entry->d_name, &facts, 0) == 0 &&
-            S_ISREG(facts.st_mode)) {
+        char *path = file_join(store->folder, names.items[i]);
+        if (strcmp(names.items[i], LOCK) != 0 && stat(path, &facts) == 0 && S_ISREG(facts.st_mode)) {
             bytes += (uint64_t)facts.st_blocks * 512;
             if (removes) {
-                (void)unlinkat(dirfd(folder), entry->d_name, 0);
+                (void)unlink(path);
             }
         }
+        mem_free(path);
     }
-    if (folder != NULL) {
-        (void)closedir(folder);
-    }
+    file_names_free(&names);
     return bytes;
 }
 

@@ -180,7 +180,9 @@ static enum status take_token(struct work *work, const struct batch_event *event
 static enum status finish(struct work *work, size_t index, struct error *error)
 {
     struct example *example = &work->examples[index];
-    example->answer = mem_realloc_array(example->answer, example->answer_count, sizeof(struct example_token));
+    struct example_token *oversized = example->answer;
+    example->answer = mem_dup(oversized, example->answer_count * sizeof(*oversized));
+    mem_free(oversized);
     work->running--;
     work->running_tokens -= example->answer_count;
     work->done++;

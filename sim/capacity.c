@@ -4,6 +4,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -409,15 +410,9 @@ static bool judge(void *context, size_t index, double first_s, double last_s)
     return judging->late <= judging->late_max;
 }
 
-static int by_value(const void *a, const void *b)
-{
-    const double x = *(const double *)a, y = *(const double *)b;
-    return (x > y) - (x < y);
-}
-
 static void take_percentiles(double *values, size_t count, double out[CAPACITY_PERCENTILES])
 {
-    qsort(values, count, sizeof(*values), by_value);
+    qsort(values, count, sizeof(*values), array_compare_double);
     for (size_t i = 0; i < CAPACITY_PERCENTILES; i++)
         out[i] = count > 0 ? values[(size_t)ceil(percentiles[i] * (double)count) - 1] : NAN;
     mem_free(values);

@@ -4,6 +4,7 @@
 #include <math.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "sched/placement/scale.h"
@@ -25,13 +26,10 @@ bool fluid_load_add(struct fluid_load *load, double at_s, uint32_t prompt_tokens
         return false;
     }
     const size_t at = (size_t)(at_s / FLUID_TICK_S);
-    if (at >= load->capacity) {
-        const size_t capacity = MAX_OF(2 * load->capacity, at + 1);
-        load->ticks = mem_realloc_array(load->ticks, capacity, sizeof(*load->ticks));
-        memset(load->ticks + load->capacity, 0, (capacity - load->capacity) * sizeof(*load->ticks));
-        load->capacity = capacity;
+    ARRAY_RESERVE(load->ticks, load->capacity, at + 1);
+    while (load->count <= at) {
+        memset(&load->ticks[load->count++], 0, sizeof(*load->ticks));
     }
-    load->count = MAX_OF(load->count, at + 1);
     const uint32_t cached = MIN_OF(cached_tokens, MAX_OF(prompt_tokens, 1U) - 1),
                    computed = MAX_OF(prompt_tokens - cached, 1U);
     struct fluid_tick *tick = &load->ticks[at];

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "sched/engine/batch.h"
@@ -426,12 +427,6 @@ static void run(struct sim *sim)
 
 /* ---- what came of it */
 
-static int by_value(const void *a, const void *b)
-{
-    const double x = *(const double *)a, y = *(const double *)b;
-    return (x > y) - (x < y);
-}
-
 static void sum_up(struct sim *sim)
 {
     struct sim_result *result = sim->result;
@@ -445,8 +440,8 @@ static void sum_up(struct sim *sim)
         errors[result->requests++] = fabs(request->expected_s - wait_s) / wait_s;
     }
     const size_t count = result->requests;
-    qsort(waits_s, count, sizeof(*waits_s), by_value);
-    qsort(errors, count, sizeof(*errors), by_value);
+    qsort(waits_s, count, sizeof(*waits_s), array_compare_double);
+    qsort(errors, count, sizeof(*errors), array_compare_double);
     if (count > 0) {
         result->first_p50_s = waits_s[count / 2];
         result->first_p90_s = waits_s[count * 9 / 10];

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/json/json.h"
 #include "base/mem.h"
@@ -51,7 +52,7 @@ enum status servegen_add(struct servegen *all, struct bytes text, const char *na
     if (all->count == SERVEGEN_CLIENTS_MAX)
         return error_set(error, STATUS_LIMIT, "%s: there may be at most %d clients", name, SERVEGEN_CLIENTS_MAX);
     char *copy = mem_strndup(text.length > 0 ? (const char *)text.data : "", text.length), *rest = copy;
-    all->clients = mem_realloc_array(all->clients, all->count + 1, sizeof(*all->clients));
+    ARRAY_RESERVE(all->clients, all->capacity, all->count + 1);
     struct servegen_client *client = &all->clients[all->count++];
     *client = (struct servegen_client){.periods = mem_new_array(struct servegen_period, count_of(copy, '\n') + 1)};
     enum status status = STATUS_OK;

@@ -41,7 +41,7 @@ struct servegen_client {
 
 struct servegen {
     struct servegen_client *clients;
-    size_t count;
+    size_t count, capacity;
 };
 
 /* Adds a client, from its chunk-N-trace.csv. */

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/input/records.h"
 #include "base/input/tabular.h"
@@ -59,10 +60,7 @@ enum status trace_add(struct trace *trace, double at_s, int64_t prompt_tokens, i
                          (long long)new_tokens);
     if (trace->count == TRACE_REQUESTS_MAX)
         return error_set(error, STATUS_LIMIT, "a trace may have at most %d requests", TRACE_REQUESTS_MAX);
-    if (trace->count == trace->capacity) {
-        trace->capacity = MAX_OF(2 * trace->capacity, (size_t)1024);
-        trace->requests = mem_realloc_array(trace->requests, trace->capacity, sizeof(*trace->requests));
-    }
+    ARRAY_RESERVE(trace->requests, trace->capacity, trace->count + 1);
     trace->requests[trace->count++] = (struct trace_request){.at_s = at_s,
                                                              .prompt_tokens = (uint32_t)prompt_tokens,
                                                              .new_tokens = (uint32_t)MAX_OF(new_tokens, 1),
@@ -74,10 +72,7 @@ enum status trace_add_part(struct trace *trace, struct trace_part part, struct e
 {
     if (trace->parts_count == PARTS_MAX)
         return error_set(error, STATUS_LIMIT, "a trace may have at most %d hash_ids", PARTS_MAX);
-    if (trace->parts_count == trace->parts_capacity) {
-        trace->parts_capacity = MAX_OF(2 * trace->parts_capacity, (size_t)1024);
-        trace->parts = mem_realloc_array(trace->parts, trace->parts_capacity, sizeof(*trace->parts));
-    }
+    ARRAY_RESERVE(trace->parts, trace->parts_capacity, trace->parts_count + 1);
     trace->parts[trace->parts_count++] = part;
     trace->requests[trace->count - 1].parts_count++;
     return STATUS_OK;
@@ -407,10 +402,8 @@ enum status trace_read(struct trace *trace, struct bytes text, const char *name,
 {
     *trace = (struct trace){0};
     struct reading reading = {.trace = trace};
-    size_t first = 0;
-    while (first < text.length && text.data[first] != 0 && strchr(" \t\r\n[", text.data[first]) != NULL)
-        first++;
-    const bool is_blank = first == text.length, is_json = !is_blank && text.data[first] == '{';
+    const struct bytes start = bytes_trim_start(text, BYTES_BLANKS "[");
+    const bool is_blank = start.length == 0, is_json = !is_blank && start.data[0] == '{';
     const enum status status = is_blank ? STATUS_CLOSED : (is_json ? read_json : read_table)(&reading, text, error);
     return finish(&reading, status, name, error);
 }

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/rng.h"
@@ -112,10 +113,7 @@ static void draw_lengths(struct workload *workload, struct workload_request *out
 
 static void push(struct workload *workload, struct arrival arrival)
 {
-    if (workload->heap_count == workload->heap_capacity) {
-        workload->heap_capacity = MAX_OF(2 * workload->heap_capacity, (size_t)64);
-        workload->heap = mem_realloc_array(workload->heap, workload->heap_capacity, sizeof(arrival));
-    }
+    ARRAY_RESERVE(workload->heap, workload->heap_capacity, workload->heap_count + 1);
     size_t at = workload->heap_count++;
     for (; at > 0 && arrival.at_s < workload->heap[(at - 1) / 2].at_s; at = (at - 1) / 2)
         workload->heap[at] = workload->heap[(at - 1) / 2];
@@ -142,10 +140,7 @@ static struct arrival pop(struct workload *workload)
 
 static void add_part(struct workload *workload, struct workload_request *request, uint64_t content, uint32_t tokens)
 {
-    if (request->parts_count == workload->parts_capacity) {
-        workload->parts_capacity = MAX_OF(2 * workload->parts_capacity, (size_t)16);
-        workload->parts = mem_realloc_array(workload->parts, workload->parts_capacity, sizeof(*workload->parts));
-    }
+    ARRAY_RESERVE(workload->parts, workload->parts_capacity, request->parts_count + 1);
     workload->parts[request->parts_count++] = (struct workload_part){mix(workload->play.seed, content), tokens};
     request->parts = workload->parts;
 }
@@ -383,16 +378,10 @@ static void start_trace(struct workload *workload)
     push_recorded(workload);
 }
 
-static int by_content(const void *a, const void *b)
-{
-    const uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
-    return (x > y) - (x < y);
-}
-
 static bool is_common(const struct workload *workload, uint32_t content)
 {
     return workload->common_count > 0 &&
-           bsearch(&content, workload->common, workload->common_count, sizeof(content), by_content) != NULL;
+           bsearch(&content, workload->common, workload->common_count, sizeof(content), array_compare_u32) != NULL;
 }
 
 /* The requests of a chat have the same first content that is not common. 0: it has none. */

@@ -83,8 +83,7 @@ static enum status find_router(struct chat *chat, struct error *error)
         snprintf(client->url, sizeof(client->url), "%s", options->url);
     if (options->key != NULL)
         snprintf(client->api_key, sizeof(client->api_key), "%s", options->key);
-    for (size_t length = strlen(client->url); length > 0 && client->url[length - 1] == '/';)
-        client->url[--length] = '\0';
+    client->url[bytes_trim_end(bytes_of_text(client->url), "/").length] = '\0';
     return status;
 }
 

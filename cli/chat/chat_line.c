@@ -27,20 +27,6 @@ static const struct {
 
 static const struct bytes quotes = {(const uint8_t *)"\"\"\"", 3};
 
-static bool is_blank(uint8_t byte)
-{
-    return byte == ' ' || byte == '\t' || byte == '\n' || byte == '\r';
-}
-
-static struct bytes trim(struct bytes text)
-{
-    while (text.length > 0 && is_blank(text.data[0]))
-        text = bytes_of(text.data + 1, text.length - 1);
-    while (text.length > 0 && is_blank(text.data[text.length - 1]))
-        text.length--;
-    return text;
-}
-
 /* Where the second """ begins; NULL: there is none, or the text doesn't begin with one. */
 static const uint8_t *second_quotes(struct bytes text)
 {
@@ -51,7 +37,7 @@ static const uint8_t *second_quotes(struct bytes text)
 
 bool chat_line_is_open(struct bytes line)
 {
-    const struct bytes text = trim(line);
+    const struct bytes text = bytes_trim(line, BYTES_BLANKS);
     return bytes_starts_with(text, quotes) && second_quotes(text) == NULL;
 }
 
@@ -61,7 +47,7 @@ static struct bytes unquote(struct bytes text)
     const uint8_t *second = second_quotes(text);
     if (second == NULL || second + quotes.length != text.data + text.length)
         return text;
-    return trim(bytes_of(text.data + quotes.length, (size_t)(second - text.data) - quotes.length));
+    return bytes_trim(bytes_of(text.data + quotes.length, (size_t)(second - text.data) - quotes.length), BYTES_BLANKS);
 }
 
 static bool is_name_character(uint8_t byte)
@@ -77,7 +63,7 @@ static size_t name_length(struct bytes text)
         return 0;
     while (length + 1 < text.length && is_name_character(text.data[length + 1]))
         length++;
-    return length + 1 == text.length || is_blank(text.data[length + 1]) ? length : 0;
+    return length + 1 == text.length || bytes_is_blank(text.data[length + 1]) ? length : 0;
 }
 
 static struct chat_line read_command(struct bytes text, size_t length)
@@ -87,7 +73,8 @@ static struct chat_line read_command(struct bytes text, size_t length)
     for (size_t i = 0; i < COUNT_OF(commands); i++) {
         if (strlen(commands[i].name) == length && strncasecmp(commands[i].name, name, length) == 0)
             return (struct chat_line){.command = commands[i].command,
-                                      .text = trim(bytes_of(name + length, text.length - 1 - length))};
+                                      .text =
+                                          bytes_trim(bytes_of(name + length, text.length - 1 - length), BYTES_BLANKS)};
         if (commands[i].usage != NULL)
             nearest_offer(&nearest, commands[i].name);
     }
@@ -96,7 +83,7 @@ static struct chat_line read_command(struct bytes text, size_t length)
 
 struct chat_line chat_line_read(struct bytes line)
 {
-    const struct bytes text = trim(line);
+    const struct bytes text = bytes_trim(line, BYTES_BLANKS);
     const size_t length = name_length(text);
     if (length > 0 && line.data[0] == '/')
         return read_command(text, length);

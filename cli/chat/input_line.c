@@ -17,6 +17,7 @@
 #include <unistd.h>
 #include <wchar.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
@@ -34,9 +35,8 @@ enum { TEXT_BYTES_MAX = 4 << 20, SEARCHED_MAX = 1000, SEARCHED_CHARACTERS_MAX = 
 struct input_line {
     EditLine *edit;
     HistoryW *history; /* for Ctrl-R alone: libedit cuts what is long, so Up and Down have texts of their own */
-    char **earlier;
-    size_t earlier_count;
-    size_t shown;       /* which of them is being edited; earlier_count: none, a new text */
+    ARRAY(char *) earlier;
+    size_t shown;       /* which of them is being edited; earlier.count: none, a new text */
     struct buf draft;   /* the new text, while another is shown */
     uint8_t read[4096]; /* bytes of the terminal that are not taken yet */
     size_t read_at, read_length;
@@ -306,7 +306,7 @@ static unsigned char on_end(EditLine *edit, wint_t key)
 static unsigned char show_earlier(struct input_line *line, size_t index)
 {
     const LineInfoW *now = el_wline(line->edit);
-    if (line->shown == line->earlier_count) {
+    if (line->shown == line->earlier.count) {
         buf_clear(&line->draft);
         append_wide(&line->draft, now->buffer, (size_t)(now->lastchar - now->buffer));
     }
@@ -314,7 +314,7 @@ static unsigned char show_earlier(struct input_line *line, size_t index)
     (void)move_to(line->edit, now->lastchar);
     el_wdeletestr(line->edit, (int)(now->lastchar - now->buffer));
     return insert(line->edit,
-                  index < line->earlier_count ? bytes_of_text(line->earlier[index]) : buf_bytes(&line->draft));
+                  index < line->earlier.count ? bytes_of_text(line->earlier.items[index]) : buf_bytes(&line->draft));
 }
 
 /* To the same column of the row above; from the first row, to the text before this one. */
@@ -341,7 +341,7 @@ static unsigned char on_down(EditLine *edit, wint_t key)
         const struct row below = row_of(now, row.end + 1);
         return move_to(edit, below.begin + MIN_OF(now->cursor - row.begin, below.end - below.begin));
     }
-    return line->shown < line->earlier_count ? show_earlier(line, line->shown + 1) : CC_ERROR;
+    return line->shown < line->earlier.count ? show_earlier(line, line->shown + 1) : CC_ERROR;
 }
 
 static const struct {
@@ -443,9 +443,9 @@ void input_line_free(struct input_line *line)
     el_end(line->edit);
     history_wend(line->history);
     (void)fclose(line->silence);
-    for (size_t i = 0; i < line->earlier_count; i++)
-        mem_free(line->earlier[i]);
-    mem_free(line->earlier);
+    for (size_t i = 0; i < line->earlier.count; i++)
+        mem_free(line->earlier.items[i]);
+    ARRAY_FREE(&line->earlier);
     buf_free(&line->draft);
     (void)tcsetattr(STDIN_FILENO, TCSADRAIN, &found);
     handle(SIGTERM, SIG_DFL, 0);
@@ -455,11 +455,10 @@ void input_line_free(struct input_line *line)
 
 void input_line_remember(struct input_line *line, const char *text)
 {
-    const size_t count = line->earlier_count, length = strlen(text);
-    if (length == 0 || (count > 0 && strcmp(line->earlier[count - 1], text) == 0))
+    const size_t count = line->earlier.count, length = strlen(text);
+    if (length == 0 || (count > 0 && strcmp(line->earlier.items[count - 1], text) == 0))
         return;
-    line->earlier = mem_realloc_array(line->earlier, count + 1, sizeof(*line->earlier));
-    line->earlier[line->earlier_count++] = mem_strdup(text);
+    *ARRAY_PUSH(&line->earlier) = mem_strdup(text);
     wchar_t wide[SEARCHED_CHARACTERS_MAX];
     HistEventW event;
     if (length < COUNT_OF(wide) && mbstowcs(wide, text, COUNT_OF(wide)) != (size_t)-1)
@@ -469,7 +468,7 @@ void input_line_remember(struct input_line *line, const char *text)
 enum input_line_end input_line_read(struct input_line *line, struct buf *text)
 {
     int count = 0;
-    line->shown = line->earlier_count;
+    line->shown = line->earlier.count;
     is_reading = 1;
     handle(SIGWINCH, on_resize, 0);
     el_resize(line->edit);

@@ -1,11 +1,11 @@
 /* distill_data: finds the prompts' files, and makes token IDs of them with the router's own code. */
-#include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "cli/client/home.h"
 #include "cli/optimise/distill.h"
@@ -30,23 +30,20 @@ static enum status read_file(struct prompts *prompts, const char *path, struct e
 /* Its *.jsonl, and those of the folders in it. A recording may expire and vanish meanwhile. */
 static enum status read_folder(struct prompts *prompts, const char *path, unsigned depth, struct error *error)
 {
-    DIR *folder = opendir(path);
-    if (folder == NULL) {
-        return error_set_errno(error, STATUS_IO, errno, "cannot read %s", path);
-    }
-    enum status status = STATUS_OK;
-    for (const struct dirent *entry; status == STATUS_OK && (entry = readdir(folder)) != NULL;) {
-        const char *extension = strrchr(entry->d_name, '.');
-        char *inner = file_join(path, entry->d_name);
-        if (file_is_dir(inner) && entry->d_name[0] != '.' && depth < FOLDERS_DEPTH_MAX) {
+    struct file_names names = file_list(path);
+    enum status status =
+        names.failure == 0 ? STATUS_OK : error_set_errno(error, STATUS_IO, names.failure, "cannot read %s", path);
+    for (size_t i = 0; i < names.count && status == STATUS_OK; i++) {
+        char *inner = file_join(path, names.items[i]);
+        if (file_is_dir(inner) && names.items[i][0] != '.' && depth < FOLDERS_DEPTH_MAX) {
             status = read_folder(prompts, inner, depth + 1, error);
-        } else if (extension != NULL && strcmp(extension, ".jsonl") == 0) {
+        } else if (bytes_ends_with(bytes_of_text(inner), BYTES_LITERAL(".jsonl"))) {
             status = read_file(prompts, inner, error);
         }
         status = status == STATUS_NOT_FOUND ? STATUS_OK : status;
         mem_free(inner);
     }
-    (void)closedir(folder);
+    file_names_free(&names);
     return status;
 }
 

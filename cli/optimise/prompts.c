@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/input/records.h"
@@ -95,12 +96,8 @@ static enum status take(struct prompts *prompts, const char *name, uint64_t numb
         status = error_set(error, STATUS_LIMIT, "there are more than %d prompts", PROMPTS_MAX);
     }
     if (status == STATUS_OK) {
-        if ((prompts->count & (prompts->count - 1)) == 0) {
-            prompts->items =
-                mem_realloc_array(prompts->items, MAX_OF(2 * prompts->count, (size_t)1), sizeof(struct prompt));
-        }
-        prompts->items[prompts->count++] = (struct prompt){
-            mem_strdup(buf_text(&line)), hash_xx64(line.data, line.length, 0), mem_strdup(buf_text(&place))};
+        *ARRAY_PUSH(prompts) = (struct prompt){mem_strdup(buf_text(&line)), hash_xx64(line.data, line.length, 0),
+                                               mem_strdup(buf_text(&place))};
     }
     buf_free(&line);
     buf_free(&place);
@@ -204,7 +201,5 @@ void prompts_free(struct prompts *prompts)
     for (size_t i = 0; i < prompts->count; i++) {
         prompts_drop(&prompts->items[i]);
     }
-    mem_free(prompts->items);
-    prompts->items = NULL;
-    prompts->count = 0;
+    ARRAY_FREE(prompts);
 }

@@ -29,7 +29,7 @@ struct prompts {
     int64_t now_s;
     const char *model; /* lines that name another are left out; NULL: none are */
     struct prompt *items;
-    size_t count;
+    size_t count, capacity;
     size_t expired, repeated, of_other_models; /* lines that were left out */
 };
 

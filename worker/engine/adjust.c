@@ -4,6 +4,7 @@
 #include <math.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/map.h"
 #include "base/mem.h"
@@ -18,6 +19,7 @@ struct adjust {
     uint32_t made;       /* new tokens so far */
     float *end_bias;     /* [ends_count]: theirs, once they may come */
     struct plan_adjust *ahead[ADJUST_AHEAD_MAX];
+    size_t ahead_capacities[ADJUST_AHEAD_MAX];
 };
 
 bool adjust_is_wanted(const struct adjust_rules *rules)
@@ -34,10 +36,7 @@ static struct plan_adjust *entry_of(struct adjust *adjust, uint32_t id)
     const uintptr_t place = (uintptr_t)map_get_u64(&adjust->places, id);
     if (place != 0)
         return &adjust->entries[place - 1];
-    if (adjust->count == adjust->capacity) {
-        adjust->capacity = MAX_OF(2 * adjust->capacity, 64u);
-        adjust->entries = mem_realloc_array(adjust->entries, adjust->capacity, sizeof *adjust->entries);
-    }
+    ARRAY_RESERVE(adjust->entries, adjust->capacity, adjust->count + 1);
     struct plan_adjust *entry = &adjust->entries[adjust->count++];
     *entry = (struct plan_adjust){.id = id, .repetition = 1.0f};
     CHECK(map_put_u64(&adjust->places, id, (void *)(uintptr_t)adjust->count) == STATUS_OK);
@@ -117,8 +116,8 @@ const struct plan_adjust *adjust_entries_ahead(struct adjust *adjust, const uint
                                                uint32_t *count)
 {
     CHECK(ids_count >= 1 && ids_count <= ADJUST_AHEAD_MAX);
-    struct plan_adjust *entries = adjust->ahead[ids_count - 1] =
-        mem_realloc_array(adjust->ahead[ids_count - 1], adjust->count + ids_count, sizeof(*entries));
+    ARRAY_RESERVE(adjust->ahead[ids_count - 1], adjust->ahead_capacities[ids_count - 1], adjust->count + ids_count);
+    struct plan_adjust *entries = adjust->ahead[ids_count - 1];
     *count = adjust->count;
     if (adjust->count > 0)
         memcpy(entries, adjust->entries, adjust->count * sizeof(*entries));

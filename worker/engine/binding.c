@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -55,10 +56,7 @@ static bool fits(const struct binding *binding, struct bytes rest)
 
 static void add_misfit(struct binding *binding, size_t *capacity, uint32_t id, size_t part)
 {
-    if (binding->misfits_count == *capacity) {
-        *capacity = MAX_OF(2 * *capacity, (size_t)64);
-        binding->misfits = mem_realloc_array(binding->misfits, *capacity, sizeof(*binding->misfits));
-    }
+    ARRAY_RESERVE(binding->misfits, *capacity, binding->misfits_count + 1);
     binding->misfits[binding->misfits_count++] = (struct misfit){.id = id, .part = (uint32_t)part};
 }
 

@@ -3,6 +3,7 @@
  * a sibling that it got the right ones. */
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "worker/engine/compute/kvpool.h"
@@ -24,15 +25,6 @@ void engine_adopt_kept(struct engine *engine, uint32_t blocks)
     mem_free(kept);
 }
 
-/* Room for a seal for each of the batch's events. */
-static void reserve_seals(struct engine *engine, size_t count)
-{
-    if (count <= engine->seals_capacity)
-        return;
-    engine->seals_capacity = 2 * count;
-    engine->seals = mem_realloc_array(engine->seals, engine->seals_capacity, sizeof(*engine->seals));
-}
-
 void engine_seal_published(struct engine *engine, bool fetched)
 {
     static const uint8_t no_parent[16];
@@ -42,7 +34,7 @@ void engine_seal_published(struct engine *engine, bool fetched)
     size_t seals = 0;
     if (count == engine->kv_events_sealed)
         return;
-    reserve_seals(engine, count);
+    ARRAY_RESERVE(engine->seals, engine->seals_capacity, count);
     for (size_t i = engine->kv_events_sealed; i < count; i++) {
         struct pipe_seal *seal = &engine->seals[seals];
         if (!events[i].stored)
@@ -62,7 +54,7 @@ void engine_tell_evicted(struct engine *engine)
 {
     size_t count, seals = 0;
     const struct kv_event *events = batch_kv_events(engine->batch, &count);
-    reserve_seals(engine, count);
+    ARRAY_RESERVE(engine->seals, engine->seals_capacity, count);
     for (size_t i = count; i > engine->kv_events_told && engine->evicted != NULL; i--) {
         const struct kv_event *event = &events[i - 1];
         if (event->stored || !engine->evicted(engine->evicted_context, event->hash, event->block))

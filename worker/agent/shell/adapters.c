@@ -4,7 +4,6 @@
  *
  * The link goes only with the files, some time after the adapter was last assigned, so streams of an old version can still fail
  * over to this node. */
-#include <dirent.h>
 #include <errno.h>
 #include <string.h>
 #include <unistd.h>
@@ -174,17 +173,15 @@ void shell_adapter_supplied(struct shell *shell, const char *files, const char *
 
 void shell_adapters_sweep(struct shell *shell)
 {
-    DIR *dir = opendir(shell->adapters.folder);
-    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
-        char *link = file_join(shell->adapters.folder, entry->d_name);
+    struct file_names names = file_list(shell->adapters.folder);
+    for (size_t i = 0; i < names.count; i++) {
+        char *link = file_join(shell->adapters.folder, names.items[i]);
         if (!file_exists(link)) {
             (void)unlink(link);
         }
         mem_free(link);
     }
-    if (dir != NULL) {
-        (void)closedir(dir);
-    }
+    file_names_free(&names);
     for (size_t i = 0; i < shell->adapters.count; i++) {
         struct shell_adapter *adapter = &shell->adapters.list[i];
         char *link = link_of(shell, adapter);

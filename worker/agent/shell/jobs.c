@@ -6,7 +6,6 @@
  * become our children, are killed here, and reaped, so that no job leaves an orphan or a zombie behind.
  *
  * The processes of another inference server have no such mark. They are found by the job's scope (scope.h). */
-#include <dirent.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -57,14 +56,13 @@ static bool runs_job(const struct buf *command, const char *job)
 
 size_t shell_job_pids(const char *job, int *pids, size_t pids_max)
 {
-    DIR *processes = opendir("/proc");
-    const struct dirent *entry;
     size_t count = 0;
-    while (processes != NULL && count < pids_max && (entry = readdir(processes)) != NULL) {
+    struct file_names names = file_list("/proc");
+    for (size_t i = 0; i < names.count && count < pids_max; i++) {
         char path[64];
         struct buf command;
         struct error error;
-        int pid = (int)strtol(entry->d_name, NULL, 10);
+        int pid = (int)strtol(names.items[i], NULL, 10);
         if (pid <= 0 || pid == getpid() || proc_start_ticks(pid) == 0) {
             continue;
         }
@@ -75,9 +73,7 @@ size_t shell_job_pids(const char *job, int *pids, size_t pids_max)
         }
         buf_free(&command);
     }
-    if (processes != NULL) {
-        (void)closedir(processes);
-    }
+    file_names_free(&names);
     return count;
 }
 

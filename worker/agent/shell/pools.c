@@ -4,7 +4,6 @@
  * (worker/engine/compute/kvpool) and names it by our descriptor, /proc/<agent>/fd/<n>, which the kernel lets the same
  * user open. It lasts as long as the replica is assigned to this node. An agent that starts anew takes the files of
  * living engines over from them. */
-#include <dirent.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -65,12 +64,11 @@ size_t shell_memory_files(int pid, const char *name, int access, int *files, siz
     char folder[32], wanted[64];
     snprintf(folder, sizeof(folder), "/proc/%d/fd", pid);
     snprintf(wanted, sizeof(wanted), "/memfd:%s", name);
-    DIR *open_files = opendir(folder);
-    const struct dirent *entry;
     size_t count = 0;
-    while (open_files != NULL && count < files_max && (entry = readdir(open_files)) != NULL) {
+    struct file_names names = file_list(folder);
+    for (size_t i = 0; i < names.count && count < files_max; i++) {
         char link[64] = {0};
-        char *path = file_join(folder, entry->d_name);
+        char *path = file_join(folder, names.items[i]);
         if (readlink(path, link, sizeof(link) - 1) > 0 && strncmp(link, wanted, strlen(wanted)) == 0) {
             int file = open(path, access | O_CLOEXEC);
             if (file > 0) {
@@ -79,9 +77,7 @@ size_t shell_memory_files(int pid, const char *name, int access, int *files, siz
         }
         mem_free(path);
     }
-    if (open_files != NULL) {
-        (void)closedir(open_files);
-    }
+    file_names_free(&names);
     return count;
 }
 

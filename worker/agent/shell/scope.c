@@ -1,7 +1,6 @@
 /* worker/agent/shell/scope.c: see scope.h. */
 #include "worker/agent/shell/scope.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -58,14 +57,12 @@ static bool tell(const char *cgroup, const char *name, int number)
 static size_t visit_session(int64_t session, bool (*visit)(int pid, const char *cgroup), const char *cgroup)
 {
     size_t count = 0;
-    DIR *processes = opendir("/proc");
-    for (const struct dirent *entry; processes != NULL && (entry = readdir(processes)) != NULL;) {
-        const int pid = (int)strtol(entry->d_name, NULL, 10);
+    struct file_names names = file_list("/proc");
+    for (size_t i = 0; i < names.count; i++) {
+        const int pid = (int)strtol(names.items[i], NULL, 10);
         count += pid > 1 && getsid(pid) == session && visit(pid, cgroup);
     }
-    if (processes != NULL) {
-        (void)closedir(processes);
-    }
+    file_names_free(&names);
     return count;
 }
 

@@ -9,7 +9,6 @@
  *
  * What no engine here has used for a while is removed, and at once where a fetch lacks the room. The files of models that
  * may rest are archived instead: they go only if that was not enough, one model at a time, the least recently used first. */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -425,18 +424,16 @@ static bool is_used(const struct shell *shell, const char *id)
 static void *remove_gone(void *context)
 {
     char *models = context;
-    DIR *dir = opendir(models);
-    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
+    struct file_names names = file_list(models);
+    for (size_t i = 0; i < names.count; i++) {
         struct error error = {0};
-        char *path = file_join(models, entry->d_name);
-        if (strncmp(entry->d_name, GONE, sizeof(GONE) - 1) == 0 && file_remove_tree(path, &error) != STATUS_OK) {
+        char *path = file_join(models, names.items[i]);
+        if (strncmp(names.items[i], GONE, sizeof(GONE) - 1) == 0 && file_remove_tree(path, &error) != STATUS_OK) {
             LOG_W("agent", "model_not_removed", "detail=%s", log_quoted(error.text));
         }
         mem_free(path);
     }
-    if (dir != NULL) {
-        (void)closedir(dir);
-    }
+    file_names_free(&names);
     mem_free(models);
     return NULL;
 }
@@ -504,26 +501,23 @@ static void sweep(struct shell *shell, bool lacks_room)
 {
     struct oldest oldest = {0};
     bool any_gone = false;
-    DIR *dir = opendir(shell->models);
     shell->models_here.bytes = 0;
-    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
+    struct file_names names = file_list(shell->models);
+    for (size_t i = 0; i < names.count; i++) {
         char id[PROTO_FILES_ID_BYTES] = "";
-        if (strlen(entry->d_name) == ID_LENGTH + sizeof(".files") - 1) {
-            memcpy(id, entry->d_name, ID_LENGTH);
+        if (strlen(names.items[i]) == ID_LENGTH + sizeof(".files") - 1) {
+            memcpy(id, names.items[i], ID_LENGTH);
         }
-        if (is_id(id) && strcmp(entry->d_name + ID_LENGTH, ".files") == 0) {
+        if (is_id(id) && strcmp(names.items[i] + ID_LENGTH, ".files") == 0) {
             look_at_list(shell, id, lacks_room ? 0 : (uint64_t)shell->options.models_keep_s, &oldest);
         }
     }
-    if (dir != NULL) {
-        rewinddir(dir);
+    file_names_free(&names);
+    names = file_list(shell->models); /* with what has just been let go */
+    for (size_t i = 0; i < names.count; i++) {
+        any_gone = any_gone || strncmp(names.items[i], GONE, sizeof(GONE) - 1) == 0;
     }
-    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
-        any_gone = any_gone || strncmp(entry->d_name, GONE, sizeof(GONE) - 1) == 0;
-    }
-    if (dir != NULL) {
-        (void)closedir(dir);
-    }
+    file_names_free(&names);
     if (lacks_room && !any_gone && oldest.id[0] != '\0') {
         let_go(shell, oldest.id);
         any_gone = true;

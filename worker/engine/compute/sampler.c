@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/rng.h"
@@ -66,21 +67,13 @@ static uint32_t id_of(uint64_t key)
     return (uint32_t)key;
 }
 
-static int compare_keys(const void *a, const void *b)
-{
-    uint64_t x, y;
-    memcpy(&x, a, sizeof x);
-    memcpy(&y, b, sizeof y);
-    return (x > y) - (x < y);
-}
-
 /* Sorts keys that stand by ascending id: so the logits' half alone is looked at, byte by byte from the lowest, and each
  * pass leaves equal ones in their order. */
 static void sort_by_logit(uint64_t *keys, uint64_t *spare, size_t count)
 {
     uint32_t places[4][256] = {0};
     if (count < RADIX_LEAST) {
-        qsort(keys, count, sizeof *keys, compare_keys);
+        qsort(keys, count, sizeof *keys, array_compare_u64);
         return;
     }
     for (size_t i = 0; i < count; i++) {
@@ -144,7 +137,7 @@ static size_t select_top(struct sampler *sampler, const float *logits, size_t k)
         sift_down(heap, count, 0);
         worst = logits[id_of(heap[0])];
     }
-    qsort(heap, count, sizeof *heap, compare_keys);
+    qsort(heap, count, sizeof *heap, array_compare_u64);
     return count;
 }
 

@@ -3,7 +3,6 @@
 #include "worker/engine/compute/weights_shared.h"
 
 #include <ctype.h>
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdatomic.h>
@@ -67,21 +66,21 @@ static bool is_whole(int file)
 
 /* ── looking ─────────────────────────────────────────────────────────────────────────────────────────────────── */
 
-static bool is_named(int folder, const char *entry, const struct name *name)
+static bool is_named(const char *path, const struct name *name)
 {
     char link[80] = {0}, wanted[80];
     (void)snprintf(wanted, sizeof wanted, "/memfd:%s (deleted)", name->text);
-    return readlinkat(folder, entry, link, sizeof link - 1) > 0 && strcmp(link, wanted) == 0;
+    return readlink(path, link, sizeof link - 1) > 0 && strcmp(link, wanted) == 0;
 }
 
 /* The file may have been closed, and its number used again, since its name was read. */
-static int open_named(int folder, const char *entry, const struct name *name, size_t bytes)
+static int open_named(const char *path, const struct name *name, size_t bytes)
 {
     struct stat info;
     char own[32];
-    const int file = openat(folder, entry, O_RDONLY | O_CLOEXEC);
+    const int file = open(path, O_RDONLY | O_CLOEXEC);
     (void)snprintf(own, sizeof own, "/proc/self/fd/%d", file);
-    if (file > 0 && is_named(AT_FDCWD, own, name) && fstat(file, &info) == 0 && info.st_uid == geteuid() &&
+    if (file > 0 && is_named(own, name) && fstat(file, &info) == 0 && info.st_uid == geteuid() &&
         (size_t)info.st_size == bytes)
         return file;
     if (file >= 0)
@@ -96,32 +95,30 @@ static int find_in(const char *process, const struct name *name, size_t bytes)
     struct stat info;
     int found = 0;
     (void)snprintf(path, sizeof path, "/proc/%s/fd", process);
-    DIR *files = stat(path, &info) == 0 && info.st_uid == geteuid() ? opendir(path) : NULL;
-    const struct dirent *entry;
-    while (files != NULL && found == 0 && (entry = readdir(files)) != NULL) {
-        const int file =
-            is_named(dirfd(files), entry->d_name, name) ? open_named(dirfd(files), entry->d_name, name, bytes) : 0;
+    if (stat(path, &info) != 0 || info.st_uid != geteuid())
+        return 0;
+    struct file_names names = file_list(path);
+    for (size_t i = 0; i < names.count && found == 0; i++) {
+        (void)snprintf(path, sizeof path, "/proc/%s/fd/%s", process, names.items[i]);
+        const int file = is_named(path, name) ? open_named(path, name, bytes) : 0;
         if (file > 0 && (is_whole(file) || flock(file, LOCK_SH | LOCK_NB) != 0))
             found = file;
         else if (file > 0)
             close(file); /* and the lock with it */
     }
-    if (files != NULL)
-        (void)closedir(files);
+    file_names_free(&names);
     return found;
 }
 
 static int find(const struct name *name, size_t bytes)
 {
-    DIR *processes = opendir("/proc");
-    const struct dirent *entry;
     int found = 0;
-    while (processes != NULL && found == 0 && (entry = readdir(processes)) != NULL) {
-        if (isdigit((unsigned char)entry->d_name[0]))
-            found = find_in(entry->d_name, name, bytes);
+    struct file_names names = file_list("/proc");
+    for (size_t i = 0; i < names.count && found == 0; i++) {
+        if (isdigit((unsigned char)names.items[i][0]))
+            found = find_in(names.items[i], name, bytes);
     }
-    if (processes != NULL)
-        (void)closedir(processes);
+    file_names_free(&names);
     return found;
 }
 

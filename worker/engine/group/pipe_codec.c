@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -152,10 +153,7 @@ static enum status read_adjusts(struct cursor *cursor, struct pipe_plan *out, st
     if (cursor->bad || row->adjusts_count > cursor_left(cursor) / ADJUST_BYTES)
         return error_set(error, STATUS_INVALID, "%u adjustments of a plan are cut short", row->adjusts_count);
     const size_t count = out->adjusts_count + row->adjusts_count;
-    if (count > out->adjusts_capacity) {
-        out->adjusts_capacity = 2 * count;
-        out->adjusts = mem_realloc_array(out->adjusts, out->adjusts_capacity, sizeof(*out->adjusts));
-    }
+    ARRAY_RESERVE(out->adjusts, out->adjusts_capacity, count);
     for (; out->adjusts_count < count; out->adjusts_count++) {
         struct plan_adjust *adjust = &out->adjusts[out->adjusts_count];
         *adjust = (struct plan_adjust){.id = cursor_u32le(cursor)};
@@ -188,10 +186,7 @@ static void read_entries(struct cursor *cursor, struct pipe_plan *out, struct pl
     for (size_t list = 0; list < COUNT_OF(lists); list++) {
         const struct bytes ids = cursor_take(cursor, 4 * (size_t)cursor_u32le(cursor));
         lists[list]->count = (uint32_t)(ids.length / 4);
-        if (out->entries_count + lists[list]->count > out->entries_capacity) {
-            out->entries_capacity = 2 * (out->entries_count + lists[list]->count);
-            out->entries = mem_realloc_array(out->entries, out->entries_capacity, sizeof(*out->entries));
-        }
+        ARRAY_RESERVE(out->entries, out->entries_capacity, out->entries_count + lists[list]->count);
         for (size_t at = 0; at < ids.length; at += 4)
             out->entries[out->entries_count++] = load_u32le(ids.data + at);
     }

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/list.h"
@@ -113,10 +114,7 @@ static struct ours *find(const struct mirror *mirror, const uint8_t hash[PREFIX_
 
 static void add_change(struct mirror *mirror, const uint8_t hash[PREFIX_HASH_BYTES], bool stored)
 {
-    if (mirror->changes_count == mirror->changes_capacity) {
-        mirror->changes_capacity = MAX_OF(2 * mirror->changes_capacity, (size_t)16);
-        mirror->changes = mem_realloc_array(mirror->changes, mirror->changes_capacity, sizeof(*mirror->changes));
-    }
+    ARRAY_RESERVE(mirror->changes, mirror->changes_capacity, mirror->changes_count + 1);
     struct kv_event *change = &mirror->changes[mirror->changes_count++];
     *change = (struct kv_event){.stored = stored, .block = KV_NONE, .parent_block = KV_NONE};
     memcpy(change->hash, hash, PREFIX_HASH_BYTES);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/log.h"
@@ -463,10 +464,7 @@ static void tell_scores(const struct plan_scores *from, struct told_scores *to)
 static struct proto_stream_tokens *add_token(struct shell_router *router, const struct shell_stream *stream,
                                              uint32_t position, const uint32_t *id, struct told_scores *scores)
 {
-    if (router->tokens_count == router->tokens_capacity) {
-        router->tokens_capacity = router->tokens_capacity == 0 ? 16 : 2 * router->tokens_capacity;
-        router->tokens = mem_realloc_array(router->tokens, router->tokens_capacity, sizeof(*router->tokens));
-    }
+    ARRAY_RESERVE(router->tokens, router->tokens_capacity, router->tokens_count + 1);
     struct proto_stream_tokens *tokens = &router->tokens[router->tokens_count++];
     *tokens = (struct proto_stream_tokens){.stream = stream->stream,
                                            .attempt = stream->attempt,

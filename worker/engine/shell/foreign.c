@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -476,8 +477,8 @@ static void add_vector(struct report *report, const struct proxy_result *result)
 {
     const size_t bytes = 4 * (size_t)result->vector_length;
     const size_t at = report->embedded_count++;
-    report->embedded = mem_realloc_array(report->embedded, at + 1, sizeof(*report->embedded));
-    report->vectors = mem_realloc_array(report->vectors, at + 1, bytes);
+    ARRAY_RESERVE(report->embedded, report->embedded_capacity, at + 1);
+    ARRAY_RESERVE(report->vectors, report->vectors_capacity, (at + 1) * bytes);
     report->embedded[at] = result->event.handle;
     for (size_t i = 0; i < result->vector_length; i++) {
         uint32_t bits;
@@ -492,7 +493,7 @@ static void add_result(struct report *report, const struct proxy_result *result)
     report->events[report->events_count++] = result->event;
     report->computed_tokens += result->computed_tokens;
     if (result->scores.count > 0) {
-        report->scores = mem_realloc_array(report->scores, report->scores_count + 1, sizeof(*report->scores));
+        ARRAY_RESERVE(report->scores, report->scores_capacity, report->scores_count + 1);
         report->scores[report->scores_count++] = (struct engine_score){
             .handle = result->event.handle, .position = result->event.position, .scores = result->scores};
     }

@@ -19,10 +19,7 @@ static enum status read_key(struct foreign_remote *remote, const char *path, str
     struct buf text;
     buf_init(&text, REMOTE_KEY_BYTES_MAX);
     enum status status = file_read(path, REMOTE_KEY_BYTES_MAX, &text, error);
-    size_t length = text.length;
-    while (length > 0 && isspace(text.data[length - 1])) {
-        length--;
-    }
+    const size_t length = bytes_trim_end(buf_bytes(&text), BYTES_BLANKS "\v\f").length;
     size_t sound = 0;
     for (; sound < length && isgraph(text.data[sound]); sound++) {
         remote->key[sound] = (char)text.data[sound];

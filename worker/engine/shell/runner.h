@@ -85,9 +85,9 @@ struct report {
     size_t events_count;
     uint64_t *begun_us;          /* [events_count]: when the engine began with the event's stream */
     struct engine_score *scores; /* STEP */
-    size_t scores_count;
+    size_t scores_count, scores_capacity;
     uint64_t *embedded; /* STEP: streams, and */
-    size_t embedded_count;
+    size_t embedded_count, embedded_capacity, vectors_capacity;
     uint8_t *vectors;           /* what they came to, as it goes on the wire */
     struct kv_event *kv_events; /* STEP */
     size_t kv_events_count;

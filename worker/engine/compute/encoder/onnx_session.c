@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/format.h"
 #include "base/mem.h"
@@ -102,8 +103,7 @@ static bool ok(const struct onnx_session *session, failure failed, struct error 
     (void)format_into(line, sizeof line, "%s", text + strspn(text, " "));
     for (char *at = line; *at != '\0'; at++)
         *at = (char)((unsigned char)*at < ' ' ? ' ' : *at);
-    for (size_t length = strlen(line); length > 0 && strchr(" .", line[length - 1]) != NULL; length--)
-        line[length - 1] = '\0';
+    line[bytes_trim_end(bytes_of_text(line), " .").length] = '\0';
     (void)error_set(error, STATUS_UNSUPPORTED, "%s", line);
     session->api.failure_free(failed);
     return false;
