@@ -3,6 +3,7 @@
 
 #include <math.h>
 
+#include "base/json/writer.h"
 #include "base/rng.h"
 #include "model/roles.h"
 
@@ -69,15 +70,16 @@ void lora_write_config(const struct lora *lora, const char *base_name, struct bu
                ",\n  \"peft_type\": \"LORA\",\n  \"task_type\": \"CAUSAL_LM\",\n  \"r\": %zu,\n  \"lora_alpha\": %zu,\n"
                "  \"lora_dropout\": 0.0,\n  \"bias\": \"none\",\n  \"inference_mode\": true,\n  \"target_modules\": ",
                lora->rank, LORA_SCALE * lora->rank);
-    const char *before = "[";
+    struct json_writer json = json_writer_of(out, JSON_SPACED);
+    json_begin_array(&json, NULL);
     for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
         if (lora_adapts(role)) {
             const char *name = strchr(model_role(role)->hf, '.') + 1;
-            buf_printf(out, "%s\"%.*s\"", before, (int)strcspn(name, "."), name);
-            before = ", ";
+            json_add_bytes(&json, NULL, bytes_of(name, strcspn(name, ".")));
         }
     }
-    buf_append_text(out, "]\n}\n");
+    json_end(&json);
+    buf_append_text(out, "\n}\n");
 }
 
 static void put_tensor(size_t layer, enum model_role role, char letter, struct matrix tensor, struct buf *header,

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/input/input.h"
 #include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "sched/engine/kv.h"
 
@@ -202,16 +203,18 @@ static const struct member {
 
 void calibration_write(const struct calibration *replica, struct buf *out)
 {
-    buf_append_text(out, "{\"model\":");
-    json_write_text(out, replica->model);
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "model", replica->model);
     for (const struct member *member = members; member < members + COUNT_OF(members); member++) {
         const void *field = (const char *)replica + member->offset;
         if (member->factor > 0)
-            buf_printf(out, ",\"%s\":%.6g", member->name, *(const double *)field * member->factor);
+            json_add_significant(&json, member->name, *(const double *)field * member->factor, 6);
         else
-            buf_printf(out, ",\"%s\":%u", member->name, *(const uint32_t *)field);
+            json_add_count(&json, member->name, *(const uint32_t *)field);
     }
-    buf_printf(out, ",\"prefix_cache\":%s}", replica->lacks_prefix_cache ? "false" : "true");
+    json_add_bool(&json, "prefix_cache", !replica->lacks_prefix_cache);
+    json_end(&json);
 }
 
 static enum status take_member(const struct member *member, const struct json *value, struct calibration *out,

@@ -11,6 +11,7 @@
 #include "base/input/server_url.h"
 #include "base/input/url.h"
 #include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
 #include "bench/prompt.h"
@@ -75,20 +76,20 @@ static void set_wording(struct endpoint *endpoint, const struct wording *wording
     struct buf *out = &endpoint->head;
     endpoint->wording = wording;
     buf_clear(out);
-    buf_append_text(out, "{\"stream\":true,\"model\":");
-    json_write_text(out, endpoint->model);
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL); /* end_body closes it */
+    json_add_bool(&json, "stream", true);
+    json_add_text(&json, "model", endpoint->model);
     for (size_t i = 0; i < COUNT_OF(members); i++) {
         if (members[i][1] != NULL && json_get(endpoint->extra, members[i][0]) == NULL) {
-            buf_printf(out, ",\"%s\":%s", members[i][0], members[i][1]);
+            buf_append_text(json_add_raw(&json, members[i][0]), members[i][1]);
         }
     }
     struct bytes key;
     const struct json *value;
     for (void *at = NULL; endpoint->extra != NULL && json_next(endpoint->extra, &at, &key, &value);) {
-        buf_append_u8(out, ',');
-        json_write_string(out, key);
-        buf_append_u8(out, ':');
-        json_write_value(out, value);
+        json_add_key(&json, key);
+        json_write_value(json_add_raw(&json, NULL), value);
     }
     buf_append_text(out,
                     endpoint->config.completes ? ",\"prompt\":\"" : ",\"messages\":[{\"role\":\"user\",\"content\":\"");

@@ -1,13 +1,12 @@
 /* cli/capacity/findings.c: see findings.h. The figures and sentences, then the table and JSON. */
 #include "cli/capacity/findings.h"
 
-#include <inttypes.h>
 #include <math.h>
 #include <stdarg.h>
 #include <string.h>
 
 #include "base/check.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/os/terminal.h"
 #include "bench/units.h"
 #include "cli/common/table.h"
@@ -333,79 +332,88 @@ void findings_print(const struct findings *findings, FILE *to)
 
 /* ---- JSON */
 
-/* `before` is what stands before the name: "," or "{". */
-static void put(struct buf *out, const char *before, const char *name, double value)
+static void put(struct json_writer *json, const char *name, double value)
 {
-    buf_printf(out, isfinite(value) ? "%s\"%s\":%.7g" : "%s\"%s\":null", before, name, value);
+    json_add_significant(json, name, value, 7);
 }
 
-static void put_percentiles(struct buf *out, const char *name, const double values_s[CAPACITY_PERCENTILES])
+static void put_percentiles(struct json_writer *json, const char *name, const double values_s[CAPACITY_PERCENTILES])
 {
-    buf_printf(out, ",\"%s\":", name);
+    json_begin_object(json, name);
     for (size_t i = 0; i < CAPACITY_PERCENTILES; i++)
-        put(out, i == 0 ? "{" : ",", percentile_names[i], 1e3 * values_s[i]);
-    buf_append_text(out, "}");
+        put(json, percentile_names[i], 1e3 * values_s[i]);
+    json_end(json);
 }
 
-static void put_run(struct buf *out, const char *before, const struct capacity_run *run)
+static void put_run(struct json_writer *json, const char *name, const struct capacity_run *run)
 {
-    buf_append_text(out, before);
-    put(out, "{", "replicas", run->replicas);
-    put(out, ",", "in_time", run->is_growing ? 0 : run->in_time);
-    put_percentiles(out, "ttft_ms", run->ttft_s);
-    put_percentiles(out, "tpot_ms", run->tpot_s);
-    buf_append_text(out, "}");
+    json_begin_object(json, name);
+    put(json, "replicas", run->replicas);
+    put(json, "in_time", run->is_growing ? 0 : run->in_time);
+    put_percentiles(json, "ttft_ms", run->ttft_s);
+    put_percentiles(json, "tpot_ms", run->tpot_s);
+    json_end(json);
 }
 
-static void put_question(const struct findings *findings, const struct findings_figures *figures, struct buf *out)
+static void put_question(const struct findings *findings, const struct findings_figures *figures,
+                         struct json_writer *json)
 {
     const struct profile *profile = &findings->load.profile;
-    put(out, ",\"target\":{", "ttft_ms", known(1e3 * findings->question.target.ttft_s));
-    put(out, ",", "tpot_ms", known(1e3 * findings->question.target.tpot_s));
-    put(out, ",", "in_time", findings->question.target.share);
-    buf_printf(out, "},\"workload\":{\"requests\":%" PRIu64, profile->requests);
-    put(out, ",", "span_s", profile->span_s);
-    put(out, ",", "rate", figures->rate);
-    put(out, ",", "peak_rate", profile_peak_rate(profile));
-    put(out, ",", "prompt_tokens", profile_mean(&profile->prompts));
-    put(out, ",", "answer_tokens", profile_mean(&profile->answers));
-    put(out, ",", "shared", profile_shared(profile));
-    put(out, "},\"window\":{", "from_s", findings->capacity.from_s);
-    put(out, ",", "length_s", findings->capacity.window_s);
-    put(out, "},\"simulated\":{", "from_s", findings->capacity.played_from_s);
-    put(out, ",", "length_s", findings->capacity.played_s);
-    put(out, ",", "requests", (double)findings->capacity.requests);
-    put(out, ",", "part", 1.0 / findings->capacity.part);
-    buf_append_text(out, "},\"calibration\":");
-    calibration_write(&findings->replica, out);
+    json_begin_object(json, "target");
+    put(json, "ttft_ms", known(1e3 * findings->question.target.ttft_s));
+    put(json, "tpot_ms", known(1e3 * findings->question.target.tpot_s));
+    put(json, "in_time", findings->question.target.share);
+    json_end(json);
+    json_begin_object(json, "workload");
+    json_add_count(json, "requests", profile->requests);
+    put(json, "span_s", profile->span_s);
+    put(json, "rate", figures->rate);
+    put(json, "peak_rate", profile_peak_rate(profile));
+    put(json, "prompt_tokens", profile_mean(&profile->prompts));
+    put(json, "answer_tokens", profile_mean(&profile->answers));
+    put(json, "shared", profile_shared(profile));
+    json_end(json);
+    json_begin_object(json, "window");
+    put(json, "from_s", findings->capacity.from_s);
+    put(json, "length_s", findings->capacity.window_s);
+    json_end(json);
+    json_begin_object(json, "simulated");
+    put(json, "from_s", findings->capacity.played_from_s);
+    put(json, "length_s", findings->capacity.played_s);
+    put(json, "requests", (double)findings->capacity.requests);
+    put(json, "part", 1.0 / findings->capacity.part);
+    json_end(json);
+    calibration_write(&findings->replica, json_add_raw(json, "calibration"));
 }
 
-static void put_details(const struct findings *findings, struct buf *out)
+static void put_details(const struct findings *findings, struct json_writer *json)
 {
     const struct findings_check *check = &findings->check;
     const struct capacity_run *runs[3];
     const size_t count = shown_runs(findings, runs);
     struct findings_lines warnings;
-    buf_append_text(out, ",\"sizes\":[");
+    json_begin_array(json, "sizes");
     for (size_t i = 0; i < count; i++)
-        put_run(out, i > 0 ? "," : "", runs[i]);
-    buf_append_text(out, check->requests > 0 ? "],\"check\":" : "],\"check\":null");
+        put_run(json, NULL, runs[i]);
+    json_end(json);
     if (check->requests > 0) {
-        put(out, "{", "requests", (double)check->requests);
-        put(out, ",", "failed", (double)check->failed);
-        put(out, ",", "seconds", check->seconds);
-        put(out, ",", "part", check->part);
-        put_run(out, ",\"predicted\":", &check->predicted);
-        put_run(out, ",\"measured\":", &check->measured);
-        buf_append_text(out, "}");
+        json_begin_object(json, "check");
+        put(json, "requests", (double)check->requests);
+        put(json, "failed", (double)check->failed);
+        put(json, "seconds", check->seconds);
+        put(json, "part", check->part);
+        put_run(json, "predicted", &check->predicted);
+        put_run(json, "measured", &check->measured);
+        json_end(json);
+    } else {
+        json_add_null(json, "check");
     }
     findings_warnings(findings, &warnings);
-    buf_append_text(out, ",\"warnings\":[");
-    for (size_t i = 0; i < warnings.count; i++) {
-        buf_append_text(out, i > 0 ? "," : "");
-        json_write_text(out, warnings.list[i].text);
-    }
-    buf_printf(out, "],\"interrupted\":%s", findings->is_interrupted ? "true" : "false");
+    json_begin_array(json, "warnings");
+    for (size_t i = 0; i < warnings.count; i++)
+        json_add_text(json, NULL, warnings.list[i].text);
+    json_end(json);
+    json_add_bool(json, "interrupted", findings->is_interrupted);
 }
 
 void findings_write_json(const struct findings *findings, struct buf *out)
@@ -413,25 +421,29 @@ void findings_write_json(const struct findings *findings, struct buf *out)
     const struct capacity *capacity = &findings->capacity;
     const struct findings_figures figures = findings_figures(findings);
     const uint32_t spare = findings->question.spare;
-    buf_append_text(out, "{\"model\":");
-    json_write_text(out, findings->replica.model);
-    put(out, ",", "replicas", figures.replicas);
-    put(out, ",", "replicas_low", known(capacity->replicas_low) + spare);
-    put(out, ",", "replicas_high", known(capacity->replicas_high) + spare);
-    put(out, ",", "spare", spare);
-    put(out, ",", "rate_max", figures.rate_max);
-    buf_printf(out, capacity->limit != CAPACITY_UNKNOWN ? ",\"limit\":\"%s\"" : ",\"limit\":null",
-               limits[capacity->limit].key);
-    put(out, ",", "prefill_share", capacity->limit != CAPACITY_UNKNOWN ? capacity->prefill_share : NAN);
-    put(out, ",\"cost\":{", "month", figures.month);
-    put(out, ",", "million_tokens", figures.million_tokens);
-    put(out, ",", "million_answer_tokens", figures.million_answer_tokens);
-    put(out, "},\"scaling\":{", "replicas_mean", figures.scaled_replicas);
-    put(out, ",", "month", figures.scaled_month);
-    put(out, ",", "saving", figures.saving);
-    put(out, ",", "in_time", isnan(figures.saving) ? NAN : capacity->scaled_in_time);
-    buf_append_text(out, "}");
-    put_question(findings, &figures, out);
-    put_details(findings, out);
-    buf_append_text(out, "}\n");
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "model", findings->replica.model);
+    put(&json, "replicas", figures.replicas);
+    put(&json, "replicas_low", known(capacity->replicas_low) + spare);
+    put(&json, "replicas_high", known(capacity->replicas_high) + spare);
+    put(&json, "spare", spare);
+    put(&json, "rate_max", figures.rate_max);
+    json_add_text(&json, "limit", capacity->limit != CAPACITY_UNKNOWN ? limits[capacity->limit].key : NULL);
+    put(&json, "prefill_share", capacity->limit != CAPACITY_UNKNOWN ? capacity->prefill_share : NAN);
+    json_begin_object(&json, "cost");
+    put(&json, "month", figures.month);
+    put(&json, "million_tokens", figures.million_tokens);
+    put(&json, "million_answer_tokens", figures.million_answer_tokens);
+    json_end(&json);
+    json_begin_object(&json, "scaling");
+    put(&json, "replicas_mean", figures.scaled_replicas);
+    put(&json, "month", figures.scaled_month);
+    put(&json, "saving", figures.saving);
+    put(&json, "in_time", isnan(figures.saving) ? NAN : capacity->scaled_in_time);
+    json_end(&json);
+    put_question(findings, &figures, &json);
+    put_details(findings, &json);
+    json_end(&json);
+    buf_append_u8(out, '\n');
 }

@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/options/nearest.h"
 #include "cli/client/http.h"
@@ -242,11 +243,19 @@ void chat_reset(struct chat *chat)
     buf_clear(&chat->messages);
 }
 
+static void write_message(struct buf *out, const char *role, struct bytes content)
+{
+    struct json_writer json = json_writer_of(out, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "role", role);
+    json_add_bytes(&json, "content", content);
+    json_end(&json);
+}
+
 static void add_message(struct buf *messages, const char *role, struct bytes content)
 {
-    buf_printf(messages, "%s{\"role\": \"%s\", \"content\": ", messages->length > 0 ? ", " : "", role);
-    json_write_string(messages, content);
-    buf_append_u8(messages, '}');
+    buf_append_text(messages, messages->length > 0 ? ", " : "");
+    write_message(messages, role, content);
 }
 
 /* The demo model's likeliest tokens soon go round in circles. This keeps it going, where larger models would only suffer:
@@ -262,30 +271,25 @@ static double frequency_penalty(const struct chat *chat)
 static void write_body(const struct chat *chat, struct buf *body)
 {
     const struct chat_options *options = chat->options;
-    struct buf system;
-    buf_init(&system, CHAT_BYTES_MAX);
-    if (chat->system != NULL)
-        add_message(&system, "system", bytes_of_text(chat->system));
-    buf_append_text(body, "{\"model\": ");
-    json_write_text(body, chat->model);
-    buf_append_text(body, ", \"stream\": true, \"temperature\": ");
-    json_write_number(body, options->temperature);
-    if (frequency_penalty(chat) != 0) {
-        buf_append_text(body, ", \"frequency_penalty\": ");
-        json_write_number(body, frequency_penalty(chat));
-    }
+    struct json_writer json = json_writer_of(body, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "model", chat->model);
+    json_add_bool(&json, "stream", true);
+    json_add_number(&json, "temperature", options->temperature);
+    if (frequency_penalty(chat) != 0)
+        json_add_number(&json, "frequency_penalty", frequency_penalty(chat));
     if (options->max_tokens > 0)
-        buf_printf(body, ", \"max_tokens\": %lld", (long long)options->max_tokens);
+        json_add_integer(&json, "max_tokens", options->max_tokens);
     if (options->seed >= 0)
-        buf_printf(body, ", \"seed\": %lld", (long long)options->seed);
+        json_add_integer(&json, "seed", options->seed);
     if (chat->is_for_people)
-        buf_append_text(body, ", \"stream_options\": {\"include_usage\": true}");
-    buf_append_text(body, ", \"messages\": [");
-    buf_append_bytes(body, buf_bytes(&system));
-    buf_append_text(body, system.length > 0 && chat->messages.length > 0 ? ", " : "");
-    buf_append_bytes(body, buf_bytes(&chat->messages));
-    buf_append_text(body, "]}");
-    buf_free(&system);
+        buf_append_text(json_add_raw(&json, "stream_options"), "{\"include_usage\": true}");
+    json_begin_array(&json, "messages");
+    if (chat->system != NULL)
+        write_message(json_add_raw(&json, NULL), "system", bytes_of_text(chat->system));
+    buf_append_bytes(json_add_raw(&json, NULL), buf_bytes(&chat->messages)); /* the question, at least */
+    json_end(&json);
+    json_end(&json);
 }
 
 void chat_write_text(const struct chat *chat, struct buf *out)

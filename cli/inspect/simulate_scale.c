@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "base/input/value.h"
+#include "base/json/writer.h"
 #include "base/os/progress.h"
 #include "base/os/terminal.h"
 #include "cli/common/command.h"
@@ -159,13 +160,24 @@ static void print_row(const struct fluid_config *config, const struct fluid_resu
 static void print_json(const struct fluid_config *config, const struct fluid_result *result, double fixed,
                        uint64_t requests)
 {
-    printf("{\"policy\":\"%s\",\"requests\":%" PRIu64
-           ",\"replicas_mean\":%.3f,\"of_fixed\":%.4f,\"replicas_peak\":%" PRIu32
-           ",\"in_time\":%.6f,\"starts_per_h\":%.2f,\"turns_per_h\":%.2f,\"target\":%.4g,\"window_s\":%.0f,\"steps_"
-           "down\":%s}\n",
-           names[config->policy], requests, result->replicas_mean, result->replicas_mean / fixed, result->replicas_peak,
-           result->in_time, result->starts_per_h, result->turns_per_h, config->target, config->window_s,
-           config->steps_down ? "true" : "false");
+    struct buf out;
+    buf_init(&out, 1 << 16);
+    struct json_writer json = json_writer_of(&out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "policy", names[config->policy]);
+    json_add_count(&json, "requests", requests);
+    json_add_fixed(&json, "replicas_mean", result->replicas_mean, 3);
+    json_add_fixed(&json, "of_fixed", result->replicas_mean / fixed, 4);
+    json_add_count(&json, "replicas_peak", result->replicas_peak);
+    json_add_fixed(&json, "in_time", result->in_time, 6);
+    json_add_fixed(&json, "starts_per_h", result->starts_per_h, 2);
+    json_add_fixed(&json, "turns_per_h", result->turns_per_h, 2);
+    json_add_significant(&json, "target", config->target, 4);
+    json_add_fixed(&json, "window_s", config->window_s, 0);
+    json_add_bool(&json, "steps_down", config->steps_down);
+    json_end(&json);
+    puts(buf_text(&out));
+    buf_free(&out);
 }
 
 static void compare(const struct scale_options *options, const struct fluid_load *load, uint64_t requests,

@@ -1,5 +1,4 @@
 /* cli/local/pull_local: the models on this disk: `shoal models --local` and `shoal rm`. */
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -7,7 +6,7 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/file.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "cli/client/home.h"
 #include "cli/client/operator.h"
@@ -41,31 +40,26 @@ static void print_table(const struct hub_shelf *shelf)
     table_free(table);
 }
 
-static void write_member(struct buf *out, const char *key, const char *text)
-{
-    buf_printf(out, "\"%s\": ", key);
-    if (text[0] != '\0')
-        json_write_text(out, text);
-    else
-        buf_append_text(out, "null");
-    buf_append_text(out, ", ");
-}
-
 static void print_json(const struct hub_shelf *shelf)
 {
     struct buf out;
     buf_init(&out, 64 << 20);
-    buf_append_u8(&out, '[');
+    struct json_writer json = json_writer_of(&out, JSON_SPACED);
+    json_begin_array(&json, NULL);
     for (size_t i = 0; i < shelf->count; i++) {
         const struct hub_item *item = &shelf->list[i];
-        buf_append_text(&out, i > 0 ? ",\n {" : "{");
-        write_member(&out, "model", item->name);
-        write_member(&out, "family", item->family);
-        write_member(&out, "type", item->type);
-        write_member(&out, "path", item->path);
-        buf_printf(&out, "\"bytes\": %" PRIu64 ", \"last_used\": %" PRId64 "}", item->bytes, item->used_s);
+        json_break(&json, i > 0 ? "\n " : "");
+        json_begin_object(&json, NULL);
+        json_add_optional(&json, "model", bytes_of_text(item->name));
+        json_add_optional(&json, "family", bytes_of_text(item->family));
+        json_add_optional(&json, "type", bytes_of_text(item->type));
+        json_add_optional(&json, "path", bytes_of_text(item->path));
+        json_add_count(&json, "bytes", item->bytes);
+        json_add_integer(&json, "last_used", item->used_s);
+        json_end(&json);
     }
-    printf("%s]\n", buf_text(&out));
+    json_end(&json);
+    puts(buf_text(&out));
     buf_free(&out);
 }
 

@@ -6,7 +6,7 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/crypto.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/os/host_memory.h"
 #include "cli/common/amounts.h"
@@ -232,35 +232,61 @@ static void print_text(const struct shown *shown)
 
 /* ── for programs ────────────────────────────────────────────────────────────────────────────────────────────── */
 
-static void write_types(const struct model_facts *facts, struct buf *out)
+static void write_sizes(const struct shown *shown, struct json_writer *json)
 {
-    bool first = true;
-    buf_append_text(out, ",\n \"types\": [");
+    const struct model_desc *desc = shown->desc;
+    json_break(json, "\n ");
+    json_add_count(json, "parameters", shown->facts.parameters);
+    json_add_count(json, "layers", desc->layers);
+    json_add_count(json, "hidden", desc->hidden);
+    json_add_count(json, "heads", desc->q_heads);
+    json_add_count(json, "kv_heads", desc->kv_heads);
+    json_add_count(json, "head_dim", desc->head_dim);
+    if (desc->experts.count > 0) {
+        json_break(json, "\n ");
+        json_add_count(json, "experts", desc->experts.count);
+        json_add_count(json, "experts_used", desc->experts.used);
+        json_add_count(json, "active_parameters", shown->facts.active_parameters);
+    }
+}
+
+static void write_types(const struct model_facts *facts, struct json_writer *json)
+{
+    json_break(json, "\n ");
+    json_begin_array(json, "types");
     for (size_t i = 0; i < MODEL_TYPE_COUNT; i++) {
         if (facts->types[i].tensors == 0)
             continue;
-        buf_printf(out, "%s{\"type\": \"%s\", \"tensors\": %" PRIu64 ", \"bytes\": %" PRIu64 "}", first ? "" : ", ",
-                   model_type_name((enum model_type)i), facts->types[i].tensors, facts->types[i].bytes);
-        first = false;
+        json_begin_object(json, NULL);
+        json_add_text(json, "type", model_type_name((enum model_type)i));
+        json_add_count(json, "tensors", facts->types[i].tensors);
+        json_add_count(json, "bytes", facts->types[i].bytes);
+        json_end(json);
     }
-    buf_append_u8(out, ']');
+    json_end(json);
 }
 
-static void write_memory(const struct shown *shown, struct buf *out)
+static void write_memory(const struct shown *shown, struct json_writer *json)
 {
-    buf_append_text(out, ",\n \"memory\": [");
+    json_break(json, "\n ");
+    json_begin_array(json, "memory");
     for (size_t k = 0; k < shown->facts.kv_count; k++) {
         const struct model_facts_kv *kv = &shown->facts.kv[k];
-        buf_printf(out,
-                   "%s\n  {\"kv_type\": \"%s\", \"token_bytes\": %" PRIu64 ", \"context_here\": %" PRIu32
-                   ", \"bytes\": {",
-                   k > 0 ? "," : "", kv->type, kv->needs.token_bytes, kv->fits ? kv->needs.context_tokens : 0);
-        for (size_t i = 0; i < shown->contexts_count; i++)
-            buf_printf(out, "%s\"%" PRIu64 "\": %" PRIu64, i > 0 ? ", " : "", shown->contexts[i],
-                       model_facts_bytes(kv, shown->contexts[i]));
-        buf_append_text(out, "}}");
+        json_break(json, "\n  ");
+        json_begin_object(json, NULL);
+        json_add_text(json, "kv_type", kv->type);
+        json_add_count(json, "token_bytes", kv->needs.token_bytes);
+        json_add_count(json, "context_here", kv->fits ? kv->needs.context_tokens : 0);
+        json_begin_object(json, "bytes");
+        for (size_t i = 0; i < shown->contexts_count; i++) {
+            char context[24];
+            snprintf(context, sizeof(context), "%" PRIu64, shown->contexts[i]);
+            json_add_count(json, context, model_facts_bytes(kv, shown->contexts[i]));
+        }
+        json_end(json);
+        json_end(json);
     }
-    buf_append_text(out, "]");
+    json_end(json);
 }
 
 static void print_json(const struct shown *shown)
@@ -268,37 +294,31 @@ static void print_json(const struct shown *shown)
     const struct model_desc *desc = shown->desc;
     struct buf out;
     buf_init(&out, 1 << 20);
-    buf_append_text(&out, "{\"model\": ");
-    json_write_text(&out, desc->id);
-    buf_append_text(&out, ", \"family\": ");
-    json_write_text(&out, desc->architecture);
-    buf_printf(&out, ", \"context\": %zu, \"vocabulary\": %zu, \"chat\": %s", desc->context_tokens, desc->vocab_size,
-               desc->chat_template != NULL ? "true" : "false");
+    struct json_writer json = json_writer_of(&out, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "model", desc->id);
+    json_add_text(&json, "family", desc->architecture);
+    json_add_count(&json, "context", desc->context_tokens);
+    json_add_count(&json, "vocabulary", desc->vocab_size);
+    json_add_bool(&json, "chat", desc->chat_template != NULL);
     if (desc->pooling == MODEL_POOLING_SCORE)
-        buf_append_text(&out, ", \"reranker\": true");
+        json_add_bool(&json, "reranker", true);
     else if (desc->pooling != MODEL_POOLING_NONE)
-        buf_printf(&out, ", \"embedding\": %zu", desc->hidden);
-    buf_append_text(&out, ",\n \"refused\": ");
-    if (runs(shown))
-        buf_append_text(&out, "null");
-    else
-        json_write_text(&out, shown->refusal.text);
+        json_add_count(&json, "embedding", desc->hidden);
+    json_break(&json, "\n ");
+    json_add_text(&json, "refused", runs(shown) ? NULL : shown->refusal.text);
     if (runs(shown)) {
-        buf_printf(&out,
-                   ",\n \"parameters\": %" PRIu64
-                   ", \"layers\": %zu, \"hidden\": %zu, \"heads\": %zu, \"kv_heads\": %zu, "
-                   "\"head_dim\": %zu",
-                   shown->facts.parameters, desc->layers, desc->hidden, desc->q_heads, desc->kv_heads, desc->head_dim);
-        if (desc->experts.count > 0)
-            buf_printf(&out, ",\n \"experts\": %zu, \"experts_used\": %zu, \"active_parameters\": %" PRIu64,
-                       desc->experts.count, desc->experts.used, shown->facts.active_parameters);
-        write_types(&shown->facts, &out);
-        write_memory(shown, &out);
+        write_sizes(shown, &json);
+        write_types(&shown->facts, &json);
+        write_memory(shown, &json);
     }
-    buf_printf(&out,
-               ",\n \"machine\": {\"memory\": %" PRIu64 ", \"available\": %" PRIu64 ", \"weights_shared\": %" PRIu64
-               "}}",
-               shown->memory.total, shown->memory.available, shown->facts.kv[0].needs.present_bytes);
+    json_break(&json, "\n ");
+    json_begin_object(&json, "machine");
+    json_add_count(&json, "memory", shown->memory.total);
+    json_add_count(&json, "available", shown->memory.available);
+    json_add_count(&json, "weights_shared", shown->facts.kv[0].needs.present_bytes);
+    json_end(&json);
+    json_end(&json);
     puts(buf_text(&out));
     buf_free(&out);
 }

@@ -1,10 +1,12 @@
 /* distill: see distill.h. The options, the order of the work, and the report. */
 #include "cli/optimise/distill.h"
 
+#include <math.h>
 #include <signal.h>
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
 #include "cli/client/home.h"
@@ -104,9 +106,20 @@ struct run {
 
 /* ---- the report ---- */
 
-static void print_figures(const char *prefix, const struct train_report *report)
+static void print_report_json(const struct train_report *report)
 {
-    printf("\"%skl\": %.6g, \"%sagreement\": %.6g", prefix, report->kl, prefix, report->agreement);
+    struct buf out;
+    buf_init(&out, JSON_LENGTH_MAX);
+    struct json_writer json = json_writer_of(&out, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    json_add_count(&json, "step", report->step);
+    json_add_count(&json, "steps", report->steps);
+    json_add_significant(&json, "training_kl", report->step > 0 ? report->training_kl : NAN, 6);
+    json_add_significant(&json, "kl", report->kl, 6);
+    json_add_significant(&json, "agreement", report->agreement, 6);
+    json_end(&json);
+    puts(buf_text(&out));
+    buf_free(&out);
 }
 
 static void print_report(void *context, const struct train_report *report)
@@ -115,13 +128,10 @@ static void print_report(void *context, const struct train_report *report)
     char step[48], training[32] = "-";
     progress_line_erase(&run->meter.line);
     if (report->step > 0) {
-        (void)snprintf(training, sizeof(training), run->options->json ? "%.6g" : "%.4f", report->training_kl);
+        (void)snprintf(training, sizeof(training), "%.4f", report->training_kl);
     }
     if (run->options->json) {
-        printf("{\"step\": %llu, \"steps\": %llu, \"training_kl\": %s, ", (unsigned long long)report->step,
-               (unsigned long long)report->steps, report->step > 0 ? training : "null");
-        print_figures("", report);
-        printf("}\n");
+        print_report_json(report);
     } else {
         if (!run->has_table) {
             printf("%13s  %11s  %11s  %9s\n", "STEP", "TRAINING KL", "HELD-OUT KL", "AGREEMENT");
@@ -137,20 +147,24 @@ static void print_report(void *context, const struct train_report *report)
 /* `result` is NULL after an export. */
 static void print_json(const struct run *run, const struct train_result *result)
 {
-    struct buf output;
-    buf_init(&output, JSON_LENGTH_MAX);
-    json_write_text(&output, run->output);
-    printf("{\"output\": %s, \"prompts\": %zu, \"held_out_prompts\": %zu", buf_text(&output), run->data.prompts.count,
-           run->data.held_out);
-    buf_free(&output);
+    struct buf out;
+    buf_init(&out, JSON_LENGTH_MAX);
+    struct json_writer json = json_writer_of(&out, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "output", run->output);
+    json_add_count(&json, "prompts", run->data.prompts.count);
+    json_add_count(&json, "held_out_prompts", run->data.held_out);
     if (result != NULL) {
-        printf(", \"held_out_tokens\": %llu, \"resumed_step\": %llu, ", (unsigned long long)result->after.tokens,
-               (unsigned long long)result->resumed_step);
-        print_figures("initial_", &result->before);
-        printf(", ");
-        print_figures("", &result->after);
+        json_add_count(&json, "held_out_tokens", result->after.tokens);
+        json_add_count(&json, "resumed_step", result->resumed_step);
+        json_add_significant(&json, "initial_kl", result->before.kl, 6);
+        json_add_significant(&json, "initial_agreement", result->before.agreement, 6);
+        json_add_significant(&json, "kl", result->after.kl, 6);
+        json_add_significant(&json, "agreement", result->after.agreement, 6);
     }
-    printf("}\n");
+    json_end(&json);
+    puts(buf_text(&out));
+    buf_free(&out);
 }
 
 static void print_text(const struct run *run, const struct train_result *result, uint64_t bytes)

@@ -153,23 +153,23 @@ static const char *settle_options(struct eval_options *options)
 
 static void print_verdict(const struct eval_options *options, struct eval_report *report)
 {
-    struct buf *json = &report->json;
-    buf_append_text(json, "\"model\": ");
-    json_write_text(json, options->sides[EVAL_MODEL].name);
+    struct json_writer *json = &report->json;
+    json_add_text(json, "model", options->sides[EVAL_MODEL].name);
     if (options->sides[EVAL_REFERENCE].name != NULL) {
-        buf_append_text(json, ", \"reference\": ");
-        json_write_text(json, options->sides[EVAL_REFERENCE].name);
+        json_add_text(json, "reference", options->sides[EVAL_REFERENCE].name);
     }
-    buf_append_text(json, ", \"failures\": [");
+    json_begin_array(json, "failures");
     for (const char *line = buf_text(&report->failures), *end; (end = strchr(line, '\n')) != NULL; line = end + 1) {
-        json_write_string(json, bytes_of(line, (size_t)(end - line)));
-        buf_append_text(json, end[1] != '\0' ? ", " : "");
+        json_add_bytes(json, NULL, bytes_of(line, (size_t)(end - line)));
         if (!report->is_json) {
             printf("FAIL: %.*s\n", (int)(end - line), line);
         }
     }
+    json_end(json);
+    json_add_bool(json, "passed", report->failures.length == 0);
+    json_end(json);
     if (report->is_json) {
-        printf("{%s], \"passed\": %s}\n", buf_text(json), report->failures.length == 0 ? "true" : "false");
+        puts(buf_text(json->out));
     } else if (report->has_gate && report->failures.length == 0) {
         puts("PASS");
     }
@@ -211,9 +211,11 @@ int command_eval(int argc, char **argv)
         terminal_say("shoal eval", misuse);
         return EXIT_USAGE;
     }
-    struct eval_report report = {.is_json = options.output == 1};
+    struct buf text;
+    buf_init(&text, SIZE_MAX / 4);
+    struct eval_report report = {.is_json = options.output == 1, .json = json_writer_of(&text, JSON_SPACED)};
     struct error error = {0};
-    buf_init(&report.json, SIZE_MAX / 4);
+    json_begin_object(&report.json, NULL);
     buf_init(&report.failures, JSON_LENGTH_MAX);
     meter_init(&report.meter, "eval");
     const enum status status = evaluate(&options, &report, &error);
@@ -224,7 +226,7 @@ int command_eval(int argc, char **argv)
     exit_code = status != STATUS_OK          ? command_fail("eval", status, &error)
                 : report.failures.length > 0 ? EXIT_FAILED
                                              : EXIT_OK;
-    buf_free(&report.json);
+    buf_free(&text);
     buf_free(&report.failures);
     return exit_code;
 }

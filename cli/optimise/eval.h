@@ -5,6 +5,7 @@
 #ifndef SHOAL_CLI_OPTIMISE_EVAL_H
 #define SHOAL_CLI_OPTIMISE_EVAL_H
 
+#include "base/json/writer.h"
 #include "cli/optimise/meter.h"
 #include "cli/run/run.h"
 #include "eval/golden.h"
@@ -28,8 +29,8 @@ struct eval_options {
 
 struct eval_report {
     bool is_json;
-    struct buf json;     /* members, each followed by a comma */
-    struct buf failures; /* a line for each gate that failed */
+    struct json_writer json; /* inside the report's object */
+    struct buf failures;     /* a line for each gate that failed */
     bool has_gate;
     struct meter meter;
 };

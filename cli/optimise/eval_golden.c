@@ -220,44 +220,49 @@ static void print_counts(const struct trial *trial)
 
 /* ---- JSON ---- */
 
-static void write_answer(const struct trial *trial, size_t side, size_t index, struct buf *out)
+static void write_answer(const struct trial *trial, size_t side, size_t index, struct json_writer *json)
 {
     const struct verdict *verdict = &trial->verdicts[side][index];
     struct buf answer;
     buf_init(&answer, JSON_LENGTH_MAX);
     golden_answer(trial->responses[side][index], &answer);
-    buf_printf(out, ", \"%s\": {\"passed\": %s, \"why\": ", side == EVAL_MODEL ? "model" : "reference",
-               verdict->passes ? "true" : "false");
-    json_write_text(out, verdict->why);
-    buf_append_text(out, ", \"answer\": ");
-    json_write_string(out, buf_bytes(&answer));
-    buf_append_u8(out, '}');
+    json_begin_object(json, side == EVAL_MODEL ? "model" : "reference");
+    json_add_bool(json, "passed", verdict->passes);
+    json_add_text(json, "why", verdict->why);
+    json_add_bytes(json, "answer", buf_bytes(&answer));
+    json_end(json);
     buf_free(&answer);
 }
 
-static void write_trial(const struct trial *trial, struct buf *out)
+static void write_trial(const struct trial *trial, struct json_writer *json)
 {
     const struct paired *counts = &trial->counts;
-    buf_printf(out, "\"golden\": {\"cases\": %zu, \"passed\": %zu, \"musts_failed\": %u, ", trial->set->count,
-               trial->passed[EVAL_MODEL], counts->musts_failed);
+    json_begin_object(json, "golden");
+    json_add_count(json, "cases", trial->set->count);
+    json_add_count(json, "passed", trial->passed[EVAL_MODEL]);
+    json_add_count(json, "musts_failed", counts->musts_failed);
     if (trial->sides_count > 1) {
         const double detectable = paired_detectable(paired_cases(counts));
-        buf_printf(out, "\"reference_passed\": %zu, \"lost\": %u, \"gained\": %u, \"p_value\": %.4g, ",
-                   trial->passed[EVAL_REFERENCE], counts->lost, counts->gained, paired_p_value(counts));
-        buf_printf(out, detectable > 0 ? "\"detectable_loss\": %.3f, " : "\"detectable_loss\": null, ", detectable);
+        json_add_count(json, "reference_passed", trial->passed[EVAL_REFERENCE]);
+        json_add_count(json, "lost", counts->lost);
+        json_add_count(json, "gained", counts->gained);
+        json_add_significant(json, "p_value", paired_p_value(counts), 4);
+        json_add_fixed(json, "detectable_loss", detectable > 0 ? detectable : NAN, 3);
     }
-    buf_append_text(out, "\"results\": [");
+    json_begin_array(json, "results");
     for (size_t i = 0; i < trial->set->count; i++) {
         const struct golden_case *item = &trial->set->cases[i];
-        buf_printf(out, "%s{\"line\": %zu, \"must\": %s, \"id\": ", i > 0 ? ", " : "", item->line,
-                   item->must ? "true" : "false");
-        json_write_value(out, json_get(item->root, "id"));
+        json_begin_object(json, NULL);
+        json_add_count(json, "line", item->line);
+        json_add_bool(json, "must", item->must);
+        json_write_value(json_add_raw(json, "id"), json_get(item->root, "id"));
         for (size_t side = 0; side < trial->sides_count; side++) {
-            write_answer(trial, side, i, out);
+            write_answer(trial, side, i, json);
         }
-        buf_append_u8(out, '}');
+        json_end(json);
     }
-    buf_append_text(out, "]}, ");
+    json_end(json);
+    json_end(json);
 }
 
 /* ---- the verdict ---- */

@@ -48,9 +48,13 @@ static enum status submit(struct run_batch *batch, const struct golden_case *ite
     struct buf line;
     struct json *root = NULL;
     buf_init(&line, JSON_LENGTH_MAX);
-    buf_append_text(&line, "{\"custom_id\":\"\",\"body\":");
-    const char *path = golden_request(item, batch->model->desc->id, batch->model->template != NULL, &line);
-    buf_printf(&line, ",\"url\":\"%s\"}", path);
+    struct json_writer json = json_writer_of(&line, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "custom_id", "");
+    const char *path =
+        golden_request(item, batch->model->desc->id, batch->model->template != NULL, json_add_raw(&json, "body"));
+    json_add_text(&json, "url", path);
+    json_end(&json);
     enum status status = json_parse(buf_bytes(&line), &root, error);
     if (status == STATUS_OK) {
         status = run_batch_take(batch, root, handle, out, error);

@@ -3,7 +3,6 @@
 
 #include <stdio.h>
 
-#include "base/json/json.h"
 #include "base/os/terminal.h"
 #include "cli/common/amounts.h"
 #include "cli/common/table.h"
@@ -38,34 +37,34 @@ void figures_print(const struct figures_row *rows, size_t count, bool has_refere
     table_free(table);
 }
 
-static void write_mean(const char *name, struct compare_mean mean, struct buf *out)
+static void write_mean(const char *key, const char *error_key, struct compare_mean mean, struct json_writer *json)
 {
-    buf_printf(out, "\"%s\": %.8g, \"%s_error\": %.4g, ", name, mean.value, name, mean.error);
+    json_add_significant(json, key, mean.value, 8);
+    json_add_significant(json, error_key, mean.error, 4);
 }
 
-static void write_members(const struct compare_figures *figures, bool has_reference, struct buf *out)
+static void write_members(const struct compare_figures *figures, bool has_reference, struct json_writer *json)
 {
-    buf_printf(out, "\"tokens\": %zu, ", figures->tokens);
-    write_mean("perplexity", figures->perplexity, out);
+    json_add_count(json, "tokens", figures->tokens);
+    write_mean("perplexity", "perplexity_error", figures->perplexity, json);
     if (has_reference) {
-        write_mean("reference_perplexity", figures->reference_perplexity, out);
-        write_mean("kl", figures->kl, out);
-        buf_printf(out, "\"kl_p99\": %.6g, ", figures->kl_p99);
-        write_mean("top1", figures->top1, out);
+        write_mean("reference_perplexity", "reference_perplexity_error", figures->reference_perplexity, json);
+        write_mean("kl", "kl_error", figures->kl, json);
+        json_add_significant(json, "kl_p99", figures->kl_p99, 6);
+        write_mean("top1", "top1_error", figures->top1, json);
     }
 }
 
 void figures_write(const struct compare_figures *all, const struct figures_row *rows, size_t count, bool has_reference,
-                   struct buf *out)
+                   struct json_writer *json)
 {
-    write_members(all, has_reference, out);
-    buf_append_text(out, "\"texts\": [");
+    write_members(all, has_reference, json);
+    json_begin_array(json, "texts");
     for (size_t i = 0; i < count; i++) {
-        buf_append_text(out, i > 0 ? ", {" : "{");
-        write_members(&rows[i].figures, has_reference, out);
-        buf_append_text(out, "\"name\": ");
-        json_write_text(out, rows[i].name);
-        buf_append_u8(out, '}');
+        json_begin_object(json, NULL);
+        write_members(&rows[i].figures, has_reference, json);
+        json_add_text(json, "name", rows[i].name);
+        json_end(json);
     }
-    buf_append_text(out, "], ");
+    json_end(json);
 }

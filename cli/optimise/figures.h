@@ -2,7 +2,7 @@
 #ifndef SHOAL_CLI_OPTIMISE_FIGURES_H
 #define SHOAL_CLI_OPTIMISE_FIGURES_H
 
-#include "base/buf.h"
+#include "base/json/writer.h"
 #include "optimise/compare.h"
 
 struct figures_row {
@@ -12,8 +12,8 @@ struct figures_row {
 
 /* One row for each text, on standard output. Without a reference there is only the perplexity. */
 void figures_print(const struct figures_row *rows, size_t count, bool has_reference);
-/* Members of a JSON object, each followed by a comma: those of all texts together, then "texts". */
+/* Members of a JSON object: those of all texts together, then "texts". */
 void figures_write(const struct compare_figures *all, const struct figures_row *rows, size_t count, bool has_reference,
-                   struct buf *out);
+                   struct json_writer *json);
 
 #endif

@@ -7,19 +7,21 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/input/records.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 
 /* What a chat's template reads besides the messages. */
 static const char *const CHAT_MEMBERS[] = {"tools", "chat_template_kwargs", "reasoning_effort"};
 
-static void write_message(const char *role, struct bytes content, struct buf *out)
+static void write_message(const char *role, struct bytes content, struct json_writer *json)
 {
-    buf_printf(out, "{\"role\":\"%s\",\"content\":", role);
-    json_write_string(out, content);
-    buf_append_u8(out, '}');
+    json_begin_object(json, NULL);
+    json_add_text(json, "role", role);
+    json_add_bytes(json, "content", content);
+    json_end(json);
 }
 
-static enum status write_messages(const struct json *body, struct buf *out, struct error *error)
+static enum status write_messages(const struct json *body, struct json_writer *json, struct error *error)
 {
     const struct json *messages = json_get(body, "messages"), *system = json_get(body, "system");
     size_t count = json_kind(messages) == JSON_ARRAY ? json_count(messages) : 0;
@@ -34,15 +36,13 @@ static enum status write_messages(const struct json *body, struct buf *out, stru
         return error_set(error, STATUS_INVALID, "\"system\" must be a string");
     }
     if (json_text(system) != NULL) {
-        write_message("system", json_string(system), out);
-        buf_append_u8(out, ',');
+        write_message("system", json_string(system), json);
     }
     for (size_t i = 0; i < count; i++) {
-        buf_append_text(out, i > 0 ? "," : "");
-        json_write_value(out, json_at(messages, i));
+        json_write_value(json_add_raw(json, NULL), json_at(messages, i));
     }
     if (messages == NULL) {
-        write_message("user", json_string(json_get(body, "prompt")), out);
+        write_message("user", json_string(json_get(body, "prompt")), json);
     }
     return STATUS_OK;
 }
@@ -55,22 +55,22 @@ static enum status write_line(const struct prompts *prompts, const struct json *
     if (!has_messages && prompt.length == 0 && text.length == 0) {
         return error_set(error, STATUS_INVALID, "expected an object with \"messages\", a \"prompt\" or a \"text\"");
     }
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
     if (!has_messages && (prompt.length == 0 || (!prompts->has_template && json_get(body, "system") == NULL))) {
-        buf_append_text(out, PROMPTS_TEXT_BEGIN);
-        json_write_string(out, prompt.length > 0 ? prompt : text);
-        buf_append_u8(out, '}');
+        json_add_bytes(&json, "text", prompt.length > 0 ? prompt : text);
+        json_end(&json);
         return STATUS_OK;
     }
-    buf_append_text(out, PROMPTS_CHAT_BEGIN "[");
-    const enum status status = write_messages(body, out, error);
-    buf_append_u8(out, ']');
+    json_begin_array(&json, "messages");
+    const enum status status = write_messages(body, &json, error);
+    json_end(&json);
     for (size_t i = 0; i < COUNT_OF(CHAT_MEMBERS); i++) {
         if (json_kind(json_get(body, CHAT_MEMBERS[i])) != JSON_NULL) {
-            buf_printf(out, ",\"%s\":", CHAT_MEMBERS[i]);
-            json_write_value(out, json_get(body, CHAT_MEMBERS[i]));
+            json_write_value(json_add_raw(&json, CHAT_MEMBERS[i]), json_get(body, CHAT_MEMBERS[i]));
         }
     }
-    buf_append_u8(out, '}');
+    json_end(&json);
     return status;
 }
 

@@ -1,12 +1,14 @@
 /* cli/optimise/quantize: `shoal quantize`: chooses the texts, has optimise/quantize make the file, and says what it cost. */
 #include "optimise/quantize.h"
 
+#include <math.h>
 #include <signal.h>
 #include <stdio.h>
 
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/input/input.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/os/host_memory.h"
 #include "base/os/terminal.h"
@@ -254,23 +256,25 @@ static void print_json(const struct quantize_config *config, const struct quanti
 {
     struct buf out;
     buf_init(&out, JSON_LENGTH_MAX);
-    buf_append_text(&out, "{\"output\": ");
-    json_write_text(&out, config->output);
-    buf_append_text(&out, ", ");
+    struct json_writer json = json_writer_of(&out, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "output", config->output);
     for (size_t i = 0; i < 2; i++) {
-        const char *prefix = i == 0 ? "" : "reference_";
-        buf_printf(&out, "\"%sbytes\": %llu, \"%stokens_per_s\": ", prefix, (unsigned long long)sides[i].bytes, prefix);
-        buf_printf(&out, sides[i].tokens_per_s > 0 ? "%.4g, " : "null, ", sides[i].tokens_per_s);
+        const double rate = sides[i].tokens_per_s;
+        json_add_count(&json, i == 0 ? "bytes" : "reference_bytes", sides[i].bytes);
+        json_add_significant(&json, i == 0 ? "tokens_per_s" : "reference_tokens_per_s", rate > 0 ? rate : NAN, 4);
     }
-    figures_write(&result->all, texts->rows, config->texts_count, true, &out);
-    const char *before = "\"matrices\": {";
+    figures_write(&result->all, texts->rows, config->texts_count, true, &json);
+    json_begin_object(&json, "matrices");
     for (enum model_type type = 0; type < MODEL_TYPE_COUNT; type++) {
         if (result->matrices[type] > 0) {
-            buf_printf(&out, "%s\"%s\": %zu", before, model_type_name(type), result->matrices[type]);
-            before = ", ";
+            json_add_count(&json, model_type_name(type), result->matrices[type]);
         }
     }
-    printf("%s}, \"resumed\": %s}\n", buf_text(&out), result->is_resumed ? "true" : "false");
+    json_end(&json);
+    json_add_bool(&json, "resumed", result->is_resumed);
+    json_end(&json);
+    puts(buf_text(&out));
     buf_free(&out);
 }
 

@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/crypto.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/endpoints/api.h"
 #include "router/request/request.h"
@@ -364,21 +365,29 @@ void run_batch_line_finish(struct run_batch_line *line, const char *reason, uint
 
 void run_batch_line_json(const struct run_batch_line *line, struct buf *out)
 {
-    buf_printf(out, "{\"id\": \"batch_req_%s\", \"custom_id\": ", line->number);
-    buf_append_bytes(out, buf_bytes(&line->custom_id));
+    struct json_writer json = json_writer_of(out, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    json_add_printf(&json, "id", "batch_req_%s", line->number);
+    buf_append_bytes(json_add_raw(&json, "custom_id"), buf_bytes(&line->custom_id));
     if (line->error != NULL) {
-        buf_printf(out, ", \"response\": null, \"error\": {\"code\": \"%s\", \"message\": ", line->error_code);
-        json_write_text(out, line->error);
-        buf_append_text(out, "}}\n");
-        return;
+        json_add_null(&json, "response");
+        json_begin_object(&json, "error");
+        json_add_text(&json, "code", line->error_code);
+        json_add_text(&json, "message", line->error);
+        json_end(&json);
+    } else {
+        json_begin_object(&json, "response");
+        json_add_count(&json, "status_code", line->http_status);
+        json_add_printf(&json, "request_id", "req_%s", line->number);
+        buf_append_bytes(json_add_raw(&json, "body"), buf_bytes(&line->body));
+        if (line->ignored.length > 0) {
+            json_begin_object(&json, "headers");
+            json_add_bytes(&json, "x-shoal-ignored", buf_bytes(&line->ignored));
+            json_end(&json);
+        }
+        json_end(&json);
+        json_add_null(&json, "error");
     }
-    buf_printf(out, ", \"response\": {\"status_code\": %u, \"request_id\": \"req_%s\", \"body\": ", line->http_status,
-               line->number);
-    buf_append_bytes(out, buf_bytes(&line->body));
-    if (line->ignored.length > 0) {
-        buf_append_text(out, ", \"headers\": {\"x-shoal-ignored\": ");
-        json_write_string(out, buf_bytes(&line->ignored));
-        buf_append_u8(out, '}');
-    }
-    buf_append_text(out, "}, \"error\": null}\n");
+    json_end(&json);
+    buf_append_u8(out, '\n');
 }

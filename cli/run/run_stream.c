@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "cli/run/run.h"
 
@@ -109,24 +110,23 @@ void run_stream_finish(struct run_stream *stream, const struct batch_event *even
 
 void run_stream_json(const struct run_stream *stream, bool with_id, struct buf *out)
 {
-    buf_append_u8(out, '{');
-    if (with_id) {
-        buf_append_text(out, "\"id\": ");
-        buf_append_bytes(out, stream->id.length > 0 ? buf_bytes(&stream->id) : BYTES_LITERAL("null"));
-        buf_append_text(out, ", ");
-    }
+    struct json_writer json = json_writer_of(out, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    if (with_id)
+        buf_append_bytes(json_add_raw(&json, "id"),
+                         stream->id.length > 0 ? buf_bytes(&stream->id) : BYTES_LITERAL("null"));
     if (stream->failure != NULL) {
-        buf_append_text(out, "\"error\": ");
-        json_write_text(out, stream->failure);
-        buf_append_text(out, "}\n");
-        return;
+        json_add_text(&json, "error", stream->failure);
+    } else {
+        json_begin_array(&json, "ids");
+        for (size_t i = 0; i < stream->ids.count; i++)
+            json_add_count(&json, NULL, stream->ids.data[i]);
+        json_end(&json);
+        json_add_bytes(&json, "text", buf_bytes(&stream->text));
+        json_add_text(&json, "finish_reason", stream->finish);
     }
-    buf_append_text(out, "\"ids\": [");
-    for (size_t i = 0; i < stream->ids.count; i++)
-        buf_printf(out, i > 0 ? ", %u" : "%u", stream->ids.data[i]);
-    buf_append_text(out, "], \"text\": ");
-    json_write_string(out, buf_bytes(&stream->text));
-    buf_printf(out, ", \"finish_reason\": \"%s\"}\n", stream->finish);
+    json_end(&json);
+    buf_append_u8(out, '\n');
 }
 
 void run_stats_add(struct run_stats *stats, const struct engine_step *step, double seconds)
