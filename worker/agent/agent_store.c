@@ -1,80 +1,88 @@
 /* worker/agent/agent_store.c: what an agent must remember over its own death, as JSON: the last assignment taken, and
  * per replica the job, the process that may still run it, and the highest epoch that this node ever ran. */
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "worker/agent/agent.h"
 
-static void save_job(struct buf *out, const char *name, const struct agent_job *job)
+static void save_job(struct json_writer *json, const char *name, const struct agent_job *job)
 {
-    buf_printf(out, "\"%s\":{\"replica\":", name);
-    json_write_text(out, job->replica);
-    buf_printf(out, ",\"epoch\":%" PRIu64 ",\"model\":", job->epoch);
-    json_write_text(out, job->model);
-    buf_append_text(out, ",\"path\":");
-    json_write_text(out, job->path);
-    buf_append_text(out, ",\"source\":");
-    json_write_text(out, job->source);
-    buf_printf(out, ",\"files\":\"%s\"", job->files);
-    buf_printf(out, ",\"pool_tokens\":%" PRIu64 ",\"context_tokens\":%" PRIu64 ",\"threads\":%" PRIu64 ",\"kv_type\":",
-               job->pool_tokens, job->context_tokens, job->threads);
-    json_write_text(out, job->kv_type);
-    buf_printf(out,
-               ",\"ranks\":%" PRIu64 ",\"stage\":%" PRIu64 ",\"stages\":%" PRIu64 ",\"device\":%" PRIu64
-               ",\"devices\":%" PRIu64,
-               job->ranks, job->stage, job->stages, job->device, job->devices);
-    buf_printf(out, ",\"never_drafts\":%s,\"draft\":", job->never_drafts ? "true" : "false");
-    json_write_text(out, job->draft);
-    buf_append_text(out, ",\"attention\":");
-    json_write_text(out, job->attention);
-    buf_printf(out, ",\"adapter_mib\":%" PRIu64, job->adapter_mib);
-    buf_append_text(out, ",\"kind\":");
-    json_write_text(out, job->kind);
-    buf_append_text(out, ",\"url\":");
-    json_write_text(out, job->url);
-    buf_append_text(out, ",\"served_name\":");
-    json_write_text(out, job->served_name);
-    buf_printf(out, ",\"shares_cache\":%s,\"stall_s\":%" PRIu64 ",\"arguments\":[",
-               job->shares_cache ? "true" : "false", job->stall_s);
+    json_begin_object(json, name);
+    json_add_text(json, "replica", job->replica);
+    json_add_count(json, "epoch", job->epoch);
+    json_add_text(json, "model", job->model);
+    json_add_text(json, "path", job->path);
+    json_add_text(json, "source", job->source);
+    json_add_text(json, "files", job->files);
+    json_add_count(json, "pool_tokens", job->pool_tokens);
+    json_add_count(json, "context_tokens", job->context_tokens);
+    json_add_count(json, "threads", job->threads);
+    json_add_text(json, "kv_type", job->kv_type);
+    json_add_count(json, "ranks", job->ranks);
+    json_add_count(json, "stage", job->stage);
+    json_add_count(json, "stages", job->stages);
+    json_add_count(json, "device", job->device);
+    json_add_count(json, "devices", job->devices);
+    json_add_bool(json, "never_drafts", job->never_drafts);
+    json_add_text(json, "draft", job->draft);
+    json_add_text(json, "attention", job->attention);
+    json_add_count(json, "adapter_mib", job->adapter_mib);
+    json_add_text(json, "kind", job->kind);
+    json_add_text(json, "url", job->url);
+    json_add_text(json, "served_name", job->served_name);
+    json_add_bool(json, "shares_cache", job->shares_cache);
+    json_add_count(json, "stall_s", job->stall_s);
+    json_begin_array(json, "arguments");
     for (size_t at = 0; at < job->arguments_bytes; at += strlen(job->arguments + at) + 1) {
-        buf_append_text(out, at > 0 ? "," : "");
-        json_write_text(out, job->arguments + at);
+        json_add_text(json, NULL, job->arguments + at);
     }
-    buf_append_u8(out, ']');
+    json_end(json);
     if (job->has_session) {
         char session[2 * AGENT_TOKEN_BYTES + 1];
         crypto_hex(session, job->session, AGENT_TOKEN_BYTES);
-        buf_printf(out, ",\"session\":\"%s\"", session);
+        json_add_text(json, "session", session);
         crypto_wipe(session, sizeof(session));
     }
-    buf_append_u8(out, '}');
+    json_end(json);
 }
 
 void agent_save(const struct agent *agent, struct buf *out)
 {
-    buf_printf(out, "{\"format\":1,\"assign_incarnation\":%" PRIu64 ",\"assign_index\":%" PRIu64 ",\"engines\":[",
-               agent->assign_incarnation, agent->assign_index);
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_count(&json, "format", 1);
+    json_add_count(&json, "assign_incarnation", agent->assign_incarnation);
+    json_add_count(&json, "assign_index", agent->assign_index);
+    json_begin_array(&json, "engines");
     for (size_t i = 0; i < agent->engines_count; i++) {
         const struct agent_engine *engine = agent->engines[i];
         char token[2 * AGENT_TOKEN_BYTES + 1];
         crypto_hex(token, engine->token, AGENT_TOKEN_BYTES);
-        buf_append_text(out, i == 0 ? "\n{" : ",\n{");
-        save_job(out, "job", &engine->job);
-        buf_append_u8(out, ',');
-        save_job(out, "running", &engine->running);
-        buf_printf(out,
-                   ",\"wanted\":%s,\"spent\":%s,\"pid\":%d,\"start_ticks\":%" PRIu64
-                   ",\"token\":\"%s\",\"epoch_highest\":%" PRIu64 ",\"needs\":[%" PRIu64 ",%" PRIu64 ",%" PRIu64 "]}",
-                   engine->wanted ? "true" : "false", engine->spent ? "true" : "false", engine->pid,
-                   engine->start_ticks, token, engine->epoch_highest, engine->needs.shared_bytes,
-                   engine->needs.pool_bytes, engine->needs.work_bytes);
+        json_break(&json, "\n");
+        json_begin_object(&json, NULL);
+        save_job(&json, "job", &engine->job);
+        save_job(&json, "running", &engine->running);
+        json_add_bool(&json, "wanted", engine->wanted);
+        json_add_bool(&json, "spent", engine->spent);
+        json_add_integer(&json, "pid", engine->pid);
+        json_add_count(&json, "start_ticks", engine->start_ticks);
+        json_add_text(&json, "token", token);
+        json_add_count(&json, "epoch_highest", engine->epoch_highest);
+        json_begin_array(&json, "needs");
+        json_add_count(&json, NULL, engine->needs.shared_bytes);
+        json_add_count(&json, NULL, engine->needs.pool_bytes);
+        json_add_count(&json, NULL, engine->needs.work_bytes);
+        json_end(&json);
+        json_end(&json);
     }
-    buf_append_text(out, "]}\n");
+    json_end(&json);
+    json_end(&json);
+    buf_append_u8(out, '\n');
 }
 
 static bool load_text(char *to, size_t to_size, const struct json *value)

@@ -40,50 +40,53 @@ static enum status read_about(const struct json *answer, struct kind_facts *fact
 
 static void write_tokenize(struct bytes text, struct buf *body)
 {
-    buf_append_text(body, "{\"add_special_tokens\":false");
-    parts_write_text(body, "prompt", text);
-    parts_write_text(body, "content", text);
-    buf_append_u8(body, '}');
+    struct json_writer json = parts_begin(body);
+    json_add_bool(&json, "add_special_tokens", false);
+    parts_write_text(&json, "prompt", text);
+    parts_write_text(&json, "content", text);
+    json_end(&json);
 }
 
-static void begin_request(const struct kind_request *request, struct buf *body)
+static struct json_writer begin_request(const struct kind_request *request, struct buf *body)
 {
-    buf_append_text(body, "{\"stream\":true");
-    parts_write_text(body, "model", bytes_of_text(request->model));
-    parts_write_number(body, "max_tokens", request->max_tokens);
-    parts_write_number(body, "seed", parts_seed_of_draws(request));
-    buf_append_text(body, ",\"prompt\":");
+    struct json_writer json = parts_begin(body);
+    json_add_bool(&json, "stream", true);
+    parts_write_text(&json, "model", bytes_of_text(request->model));
+    json_add_number(&json, "max_tokens", request->max_tokens);
+    json_add_number(&json, "seed", parts_seed_of_draws(request));
+    return json;
 }
 
 static void write_request(const struct kind_request *request, struct buf *body)
 {
-    begin_request(request, body);
-    parts_write_ids(body, request->ids, request->ids_count);
-    buf_append_text(body, ",\"return_token_ids\":true,\"skip_special_tokens\":false");
-    parts_write_text(body, "cache_salt", bytes_of_text(request->cache_salt));
-    parts_write_bool(body, "cache_prompt", request->shares_cache);
-    parts_write_number(body, "top_k", request->top_k > 0 ? (double)request->top_k : -1);
-    parts_write_number(body, "repeat_penalty", (double)request->repetition);
-    parts_write_sampling(body, request);
-    buf_append_u8(body, '}');
+    struct json_writer json = begin_request(request, body);
+    parts_write_ids(&json, "prompt", request->ids, request->ids_count);
+    json_add_bool(&json, "return_token_ids", true);
+    json_add_bool(&json, "skip_special_tokens", false);
+    parts_write_text(&json, "cache_salt", bytes_of_text(request->cache_salt));
+    json_add_bool(&json, "cache_prompt", request->shares_cache);
+    json_add_number(&json, "top_k", request->top_k > 0 ? (double)request->top_k : -1);
+    json_add_number(&json, "repeat_penalty", (double)request->repetition);
+    parts_write_sampling(&json, request);
+    json_end(&json);
 }
 
 /* Neutral values are left out: TGI refuses a top_p of 1. */
 static void write_basic_request(const struct kind_request *request, struct buf *body)
 {
-    begin_request(request, body);
-    json_write_string(body, request->text);
-    parts_write_number(body, "temperature", (double)request->temperature);
+    struct json_writer json = begin_request(request, body);
+    json_add_bytes(&json, "prompt", request->text);
+    json_add_number(&json, "temperature", (double)request->temperature);
     if (request->top_p < 1) {
-        parts_write_number(body, "top_p", (double)request->top_p);
+        json_add_number(&json, "top_p", (double)request->top_p);
     }
     if (request->presence != 0) {
-        parts_write_number(body, "presence_penalty", (double)request->presence);
+        json_add_number(&json, "presence_penalty", (double)request->presence);
     }
     if (request->frequency != 0) {
-        parts_write_number(body, "frequency_penalty", (double)request->frequency);
+        json_add_number(&json, "frequency_penalty", (double)request->frequency);
     }
-    buf_append_u8(body, '}');
+    json_end(&json);
 }
 
 static const struct kind basic = {

@@ -124,10 +124,12 @@ void kind_words_free(struct kind_words *words)
 
 void kind_write_embed(const struct kind_request *request, struct buf *body)
 {
-    buf_append_text(body, "{\"input\":");
-    parts_write_ids(body, request->ids, request->ids_count);
-    parts_write_text(body, "model", bytes_of_text(request->model));
-    buf_printf(body, ",\"encoding_format\":\"float\",\"cache_salt\":\"%s\"}", request->cache_salt);
+    struct json_writer json = parts_begin(body);
+    parts_write_ids(&json, "input", request->ids, request->ids_count);
+    parts_write_text(&json, "model", bytes_of_text(request->model));
+    json_add_text(&json, "encoding_format", "float");
+    json_add_text(&json, "cache_salt", request->cache_salt);
+    json_end(&json);
 }
 
 const struct json *kind_read_embed(const struct json *answer)
@@ -211,10 +213,10 @@ enum status kind_read_scores(const struct kind *kind, const struct kind_event *e
 
 void kind_write_adapter(const char *name, const char *path, struct buf *body)
 {
-    buf_append_text(body, "{\"lora_name\":");
-    json_write_text(body, name);
-    parts_write_text(body, "lora_path", bytes_of_text(path != NULL ? path : ""));
-    buf_append_u8(body, '}');
+    struct json_writer json = parts_begin(body);
+    json_add_text(&json, "lora_name", name);
+    parts_write_text(&json, "lora_path", bytes_of_text(path != NULL ? path : ""));
+    json_end(&json);
 }
 
 static bool says(struct bytes answer, const char *words)

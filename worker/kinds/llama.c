@@ -126,9 +126,10 @@ static enum status read_about(const struct json *answer, struct kind_facts *fact
 
 static void write_tokenize(struct bytes text, struct buf *body)
 {
-    buf_append_text(body, "{\"add_special\":false,\"content\":");
-    json_write_string(body, text);
-    buf_append_u8(body, '}');
+    struct json_writer json = parts_begin(body);
+    json_add_bool(&json, "add_special", false);
+    json_add_bytes(&json, "content", text);
+    json_end(&json);
 }
 
 static enum status read_load(struct bytes metrics, struct kind_facts *facts, struct error *error)
@@ -143,47 +144,49 @@ static enum status read_load(struct bytes metrics, struct kind_facts *facts, str
 
 /* Its defaults aren't neutral, and it applies the temperature last, so everything is said. All three penalties look at one
  * window of prompt and output: the whole text is right for repetition, but would let a long prompt dominate the others. */
-static void write_sampling(const struct kind_request *request, struct buf *body)
+static void write_sampling(const struct kind_request *request, struct json_writer *json)
 {
     const bool counts_output = request->presence != 0 || request->frequency != 0;
     const uint32_t whole_text = request->repetition != 1 ? request->ids_count + request->max_tokens : 0;
-    buf_append_text(body, ",\"samplers\":[\"penalties\",\"temperature\",\"top_k\",\"top_p\",\"min_p\"]");
-    parts_write_number(body, "seed", parts_seed_of_draws(request));
-    parts_write_number(body, "temperature", (double)request->temperature);
-    parts_write_number(body, "top_k", request->top_k);
-    parts_write_number(body, "top_p", (double)request->top_p);
-    parts_write_number(body, "min_p", (double)request->min_p);
-    parts_write_number(body, "presence_penalty", (double)request->presence);
-    parts_write_number(body, "frequency_penalty", (double)request->frequency);
-    parts_write_number(body, "repeat_penalty", (double)request->repetition);
-    parts_write_number(body, "repeat_last_n", counts_output ? PENALTY_WINDOW_TOKENS : whole_text);
-    buf_append_text(body, ",\"logit_bias\":[");
+    buf_append_text(json_add_raw(json, "samplers"), "[\"penalties\",\"temperature\",\"top_k\",\"top_p\",\"min_p\"]");
+    json_add_number(json, "seed", parts_seed_of_draws(request));
+    json_add_number(json, "temperature", (double)request->temperature);
+    json_add_number(json, "top_k", request->top_k);
+    json_add_number(json, "top_p", (double)request->top_p);
+    json_add_number(json, "min_p", (double)request->min_p);
+    json_add_number(json, "presence_penalty", (double)request->presence);
+    json_add_number(json, "frequency_penalty", (double)request->frequency);
+    json_add_number(json, "repeat_penalty", (double)request->repetition);
+    json_add_number(json, "repeat_last_n", counts_output ? PENALTY_WINDOW_TOKENS : whole_text);
+    json_begin_array(json, "logit_bias");
     for (uint32_t i = 0; i < request->biases_count; i++) {
-        buf_printf(body, "%s[%" PRIu32 ",", i > 0 ? "," : "", request->biases[i].id);
-        json_write_number(body, (double)request->biases[i].bias);
-        buf_append_u8(body, ']');
+        json_begin_array(json, NULL);
+        json_add_count(json, NULL, request->biases[i].id);
+        json_add_number(json, NULL, (double)request->biases[i].bias);
+        json_end(json);
     }
-    buf_append_u8(body, ']');
+    json_end(json);
 }
 
 static void write_request(const struct kind_request *request, struct buf *body)
 {
-    buf_append_text(body, "{\"return_tokens\":true,\"prompt\":");
-    parts_write_ids(body, request->ids, request->ids_count);
-    parts_write_bool(body, "stream", !request->unstreamed);
-    parts_write_bool(body, "return_progress", !request->unstreamed);
-    parts_write_bool(body, "cache_prompt", request->shares_cache);
-    parts_write_bool(body, "ignore_eos", request->ignore_eos);
-    parts_write_number(body, "n_predict", request->max_tokens);
-    parts_write_number(body, "n_probs", request->scores > 0 ? MAX_OF(request->scores - 1, 1U) : 0);
-    write_sampling(request, body);
-    parts_write_text(body, "grammar", request->grammar);
+    struct json_writer json = parts_begin(body);
+    json_add_bool(&json, "return_tokens", true);
+    parts_write_ids(&json, "prompt", request->ids, request->ids_count);
+    json_add_bool(&json, "stream", !request->unstreamed);
+    json_add_bool(&json, "return_progress", !request->unstreamed);
+    json_add_bool(&json, "cache_prompt", request->shares_cache);
+    json_add_bool(&json, "ignore_eos", request->ignore_eos);
+    json_add_number(&json, "n_predict", request->max_tokens);
+    json_add_number(&json, "n_probs", request->scores > 0 ? MAX_OF(request->scores - 1, 1U) : 0);
+    write_sampling(request, &json);
+    parts_write_text(&json, "grammar", request->grammar);
     /* It parses all output as a chat message, and fails the request if that isn't valid UTF-8. This parser reads nothing. */
-    buf_append_text(body, ",\"chat_parser\":");
-    json_write_text(body, "{\"parsers\":[{\"type\":\"epsilon\"}],\"rules\":{},\"root\":0}");
+    json_add_text(&json, "chat_parser", "{\"parsers\":[{\"type\":\"epsilon\"}],\"rules\":{},\"root\":0}");
     /* Else the last event repeats the prompt as text. */
-    buf_append_text(body, ",\"response_fields\":[\"tokens\",\"tokens_predicted\",\"stop\",\"stop_type\","
-                          "\"completion_probabilities\"]}");
+    buf_append_text(json_add_raw(&json, "response_fields"),
+                    "[\"tokens\",\"tokens_predicted\",\"stop\",\"stop_type\",\"completion_probabilities\"]");
+    json_end(&json);
 }
 
 static enum status read_event(const struct json *event, struct kind_event *out, struct error *error)

@@ -40,57 +40,56 @@ void parts_add_arguments(const struct kind_launch *launch, struct kind_words *ar
     }
 }
 
-void parts_write_number(struct buf *body, const char *key, double value)
+struct json_writer parts_begin(struct buf *body)
 {
-    buf_printf(body, ",\"%s\":", key);
-    json_write_number(body, value);
+    struct json_writer json = json_writer_of(body, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    return json;
 }
 
-void parts_write_bool(struct buf *body, const char *key, bool value)
-{
-    buf_printf(body, ",\"%s\":%s", key, value ? "true" : "false");
-}
-
-void parts_write_text(struct buf *body, const char *key, struct bytes value)
+void parts_write_text(struct json_writer *json, const char *key, struct bytes value)
 {
     if (value.length > 0) {
-        buf_printf(body, ",\"%s\":", key);
-        json_write_string(body, value);
+        json_add_bytes(json, key, value);
     }
 }
 
-void parts_write_sampling(struct buf *body, const struct kind_request *request)
+void parts_write_sampling(struct json_writer *json, const struct kind_request *request)
 {
-    parts_write_number(body, "temperature", (double)request->temperature);
-    parts_write_number(body, "top_p", (double)request->top_p);
-    parts_write_number(body, "min_p", (double)request->min_p);
-    parts_write_number(body, "presence_penalty", (double)request->presence);
-    parts_write_number(body, "frequency_penalty", (double)request->frequency);
-    parts_write_number(body, "repetition_penalty", (double)request->repetition);
-    parts_write_bool(body, "ignore_eos", request->ignore_eos);
-    buf_append_text(body, ",\"stop_token_ids\":");
-    parts_write_ids(body, request->stop_ids, request->stop_ids_count);
-    for (uint32_t i = 0; i < request->biases_count; i++) {
-        buf_printf(body, "%s\"%" PRIu32 "\":", i == 0 ? ",\"logit_bias\":{" : ",", request->biases[i].id);
-        json_write_number(body, (double)request->biases[i].bias);
+    json_add_number(json, "temperature", (double)request->temperature);
+    json_add_number(json, "top_p", (double)request->top_p);
+    json_add_number(json, "min_p", (double)request->min_p);
+    json_add_number(json, "presence_penalty", (double)request->presence);
+    json_add_number(json, "frequency_penalty", (double)request->frequency);
+    json_add_number(json, "repetition_penalty", (double)request->repetition);
+    json_add_bool(json, "ignore_eos", request->ignore_eos);
+    parts_write_ids(json, "stop_token_ids", request->stop_ids, request->stop_ids_count);
+    if (request->biases_count > 0) {
+        json_begin_object(json, "logit_bias");
+        for (uint32_t i = 0; i < request->biases_count; i++) {
+            char id[NUMBER_BYTES_MAX];
+            (void)snprintf(id, sizeof(id), "%" PRIu32, request->biases[i].id);
+            json_add_number(json, id, (double)request->biases[i].bias);
+        }
+        json_end(json);
     }
-    buf_append_text(body, request->biases_count > 0 ? "}" : "");
 }
 
-void parts_write_ids(struct buf *body, const uint32_t *ids, size_t count)
+void parts_write_ids(struct json_writer *json, const char *key, const uint32_t *ids, size_t count)
 {
-    buf_append_u8(body, '[');
+    json_begin_array(json, key);
     for (size_t i = 0; i < count; i++) {
-        buf_printf(body, i > 0 ? ",%" PRIu32 : "%" PRIu32, ids[i]);
+        json_add_count(json, NULL, ids[i]);
     }
-    buf_append_u8(body, ']');
+    json_end(json);
 }
 
 void parts_write_tokenize(struct bytes text, struct buf *body)
 {
-    buf_append_text(body, "{\"add_special_tokens\":false");
-    parts_write_text(body, "prompt", text);
-    buf_append_u8(body, '}');
+    struct json_writer json = parts_begin(body);
+    json_add_bool(&json, "add_special_tokens", false);
+    parts_write_text(&json, "prompt", text);
+    json_end(&json);
 }
 
 uint32_t parts_seed_of_draws(const struct kind_request *request)

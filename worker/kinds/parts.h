@@ -2,6 +2,7 @@
 #ifndef SHOAL_WORKER_KINDS_PARTS_H
 #define SHOAL_WORKER_KINDS_PARTS_H
 
+#include "base/json/writer.h"
 #include "worker/kinds/kind.h"
 
 extern const struct kind kind_completions, kind_llama, kind_onnx, kind_sglang, kind_tensorrt, kind_vllm;
@@ -14,14 +15,12 @@ void parts_add_host(const struct kind_launch *launch, const char *variable, stru
 void parts_add_kv_events(const struct kind_launch *launch, const char *member, struct kind_words *arguments);
 void parts_add_arguments(const struct kind_launch *launch, struct kind_words *arguments); /* the operator's */
 
-/* Each of these writes "key":value with a comma in front. */
-void parts_write_number(struct buf *body, const char *key, double value);
-void parts_write_bool(struct buf *body, const char *key, bool value);
-void parts_write_text(struct buf *body, const char *key, struct bytes value); /* nothing if it is empty */
-/* Likewise the sampling fields that vLLM, SGLang and TensorRT-LLM spell alike: not the seed, top_k, lengths or grammar. */
-void parts_write_sampling(struct buf *body, const struct kind_request *request);
+struct json_writer parts_begin(struct buf *body); /* a request's object, which json_end closes */
+void parts_write_text(struct json_writer *json, const char *key, struct bytes value); /* nothing if it is empty */
+void parts_write_ids(struct json_writer *json, const char *key, const uint32_t *ids, size_t count);
+/* The sampling fields that vLLM, SGLang and TensorRT-LLM spell alike: not the seed, top_k, lengths or grammar. */
+void parts_write_sampling(struct json_writer *json, const struct kind_request *request);
 
-void parts_write_ids(struct buf *body, const uint32_t *ids, size_t count); /* an array */
 void parts_write_tokenize(struct bytes text, struct buf *body);
 /* For a server whose random numbers follow the draws of one request: a resubmission must not repeat the first ones. */
 uint32_t parts_seed_of_draws(const struct kind_request *request); /* 31 bits */

@@ -83,7 +83,7 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
 /* On the command line every user of the machine could read it. */
 static void write_settings(const struct kind_launch *launch, struct buf *file)
 {
-    buf_printf(file, "api-key: \"%s\"\n", launch->key);
+    buf_printf(file, "api-key: \"%s\"\n", launch->key); /* lint: allow own-json: YAML, with a key that we drew */
 }
 
 /* It keeps a few tokens of the context back. After a failover all but the last token of a stream may be prompt. */
@@ -123,22 +123,25 @@ static enum status read_load(struct bytes text, struct kind_facts *facts, struct
 
 static void write_request(const struct kind_request *request, struct buf *body)
 {
-    buf_append_text(body, "{\"stream\":true,\"input_ids\":");
-    parts_write_ids(body, request->ids, request->ids_count);
-    parts_write_number(body, "priority", request->priority);
-    parts_write_text(body, "cache_salt", bytes_of_text(request->cache_salt));
-    parts_write_text(body, "lora_path", bytes_of_text(request->adapter != NULL ? request->adapter : ""));
+    struct json_writer json = parts_begin(body);
+    json_add_bool(&json, "stream", true);
+    parts_write_ids(&json, "input_ids", request->ids, request->ids_count);
+    json_add_number(&json, "priority", request->priority);
+    parts_write_text(&json, "cache_salt", bytes_of_text(request->cache_salt));
+    parts_write_text(&json, "lora_path", bytes_of_text(request->adapter != NULL ? request->adapter : ""));
     if (request->scores > 0) {
-        parts_write_bool(body, "return_logprob", true);
-        parts_write_number(body, "top_logprobs_num", request->scores - 1);
+        json_add_bool(&json, "return_logprob", true);
+        json_add_number(&json, "top_logprobs_num", request->scores - 1);
     }
-    buf_printf(body, ",\"sampling_params\":{\"sampling_seed\":%" PRIu64, request->seed >> 1);
-    parts_write_number(body, "max_new_tokens", request->max_tokens);
-    parts_write_number(body, "min_new_tokens", request->min_tokens);
-    parts_write_number(body, "top_k", request->top_k > 0 ? (double)request->top_k : -1);
-    parts_write_sampling(body, request);
-    parts_write_text(body, "ebnf", request->grammar);
-    buf_append_text(body, "}}");
+    json_begin_object(&json, "sampling_params");
+    json_add_count(&json, "sampling_seed", request->seed >> 1);
+    json_add_number(&json, "max_new_tokens", request->max_tokens);
+    json_add_number(&json, "min_new_tokens", request->min_tokens);
+    json_add_number(&json, "top_k", request->top_k > 0 ? (double)request->top_k : -1);
+    parts_write_sampling(&json, request);
+    parts_write_text(&json, "ebnf", request->grammar);
+    json_end(&json);
+    json_end(&json);
 }
 
 static enum status read_event(const struct json *event, struct kind_event *out, struct error *error)

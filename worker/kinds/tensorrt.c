@@ -41,29 +41,33 @@ static void write_settings(const struct kind_launch *launch, struct buf *file)
 
 static void write_tokenize(struct bytes text, struct buf *body)
 {
-    buf_append_text(body, "{\"prompt\":");
-    json_write_string(body, text);
-    buf_append_u8(body, '}');
+    struct json_writer json = parts_begin(body);
+    json_add_bytes(&json, "prompt", text);
+    json_end(&json);
 }
 
 static void write_request(const struct kind_request *request, struct buf *body)
 {
-    buf_append_text(body, "{\"stream\":true,\"detokenize\":false,\"include_stop_str_in_output\":true,\"prompt\":");
-    parts_write_ids(body, request->ids, request->ids_count);
-    parts_write_text(body, "model", bytes_of_text(request->model[0] != '\0' ? request->model : "default"));
+    struct json_writer json = parts_begin(body);
+    json_add_bool(&json, "stream", true);
+    json_add_bool(&json, "detokenize", false);
+    json_add_bool(&json, "include_stop_str_in_output", true);
+    parts_write_ids(&json, "prompt", request->ids, request->ids_count);
+    parts_write_text(&json, "model", bytes_of_text(request->model[0] != '\0' ? request->model : "default"));
     /* So that the first event tells the cached tokens. */
-    buf_append_text(body, ",\"stream_options\":{\"include_usage\":true,\"continuous_usage_stats\":true}");
-    parts_write_number(body, "seed", parts_seed_of_draws(request));
-    parts_write_number(body, "max_tokens", request->max_tokens);
-    parts_write_number(body, "min_tokens", request->min_tokens);
-    parts_write_number(body, "top_k", request->top_k);
-    parts_write_sampling(body, request);
+    buf_append_text(json_add_raw(&json, "stream_options"), "{\"include_usage\":true,\"continuous_usage_stats\":true}");
+    json_add_number(&json, "seed", parts_seed_of_draws(request));
+    json_add_number(&json, "max_tokens", request->max_tokens);
+    json_add_number(&json, "min_tokens", request->min_tokens);
+    json_add_number(&json, "top_k", request->top_k);
+    parts_write_sampling(&json, request);
     if (request->grammar.length > 0) {
-        buf_append_text(body, ",\"response_format\":{\"type\":\"ebnf\"");
-        parts_write_text(body, "ebnf", request->grammar);
-        buf_append_u8(body, '}');
+        json_begin_object(&json, "response_format");
+        json_add_text(&json, "type", "ebnf");
+        parts_write_text(&json, "ebnf", request->grammar);
+        json_end(&json);
     }
-    buf_append_u8(body, '}');
+    json_end(&json);
 }
 
 const struct kind kind_tensorrt = {

@@ -94,33 +94,36 @@ static enum status read_load(struct bytes metrics, struct kind_facts *facts, str
     return STATUS_OK;
 }
 
-static void write_sampling(const struct kind_request *request, struct buf *body)
+static void write_sampling(const struct kind_request *request, struct json_writer *json)
 {
-    buf_printf(body, "{\"detokenize\":false,\"seed\":%" PRIu64, request->seed >> 1); /* 2^63 or more ends the server */
-    parts_write_number(body, "max_tokens", request->max_tokens);
-    parts_write_number(body, "min_tokens", request->min_tokens);
-    parts_write_number(body, "top_k", request->top_k);
-    parts_write_sampling(body, request);
+    json_begin_object(json, "sampling_params");
+    json_add_bool(json, "detokenize", false);
+    json_add_count(json, "seed", request->seed >> 1); /* 2^63 or more ends the server */
+    json_add_number(json, "max_tokens", request->max_tokens);
+    json_add_number(json, "min_tokens", request->min_tokens);
+    json_add_number(json, "top_k", request->top_k);
+    parts_write_sampling(json, request);
     if (request->scores > 0) {
-        parts_write_number(body, "logprobs", request->scores - 1);
+        json_add_number(json, "logprobs", request->scores - 1);
     }
     if (request->grammar.length > 0) {
-        buf_append_text(body, ",\"structured_outputs\":{\"grammar\":");
-        json_write_string(body, request->grammar);
-        buf_append_u8(body, '}');
+        json_begin_object(json, "structured_outputs");
+        json_add_bytes(json, "grammar", request->grammar);
+        json_end(json);
     }
-    buf_append_u8(body, '}');
+    json_end(json);
 }
 
 static void write_request(const struct kind_request *request, struct buf *body)
 {
-    buf_append_text(body, "{\"stream\":true,\"token_ids\":");
-    parts_write_ids(body, request->ids, request->ids_count);
-    parts_write_text(body, "model", bytes_of_text(request->adapter != NULL ? request->adapter : request->model));
-    parts_write_number(body, "priority", request->priority);
-    buf_printf(body, ",\"cache_salt\":\"%s\",\"sampling_params\":", request->cache_salt);
-    write_sampling(request, body);
-    buf_append_u8(body, '}');
+    struct json_writer json = parts_begin(body);
+    json_add_bool(&json, "stream", true);
+    parts_write_ids(&json, "token_ids", request->ids, request->ids_count);
+    parts_write_text(&json, "model", bytes_of_text(request->adapter != NULL ? request->adapter : request->model));
+    json_add_number(&json, "priority", request->priority);
+    json_add_text(&json, "cache_salt", request->cache_salt);
+    write_sampling(request, &json);
+    json_end(&json);
 }
 
 const struct kind kind_vllm = {

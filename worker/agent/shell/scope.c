@@ -14,6 +14,7 @@
 #include "base/buf.h"
 #include "base/file.h"
 #include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "net/proc.h"
@@ -106,11 +107,14 @@ enum status scope_open(const char *job, int leader, const char *cgroups, struct 
     const bool has_cgroup = enter_cgroup(cgroups, leader, cgroup);
     LOG_I("agent", "job_scope", "pid=%d cgroup=%s", leader, log_quoted(has_cgroup ? cgroup : "none"));
     buf_init(&text, TEXT_MAX);
-    buf_printf(&text, "{\"session\": %d, \"start_ticks\": %" PRIu64 ", \"boot\": ", leader, proc_start_ticks(leader));
-    json_write_string(&text, buf_bytes(&boot));
-    buf_append_text(&text, ", \"cgroup\": ");
-    json_write_text(&text, has_cgroup ? cgroup : "");
-    buf_append_text(&text, "}\n");
+    struct json_writer json = json_writer_of(&text, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    json_add_integer(&json, "session", leader);
+    json_add_count(&json, "start_ticks", proc_start_ticks(leader));
+    json_add_bytes(&json, "boot", buf_bytes(&boot));
+    json_add_text(&json, "cgroup", has_cgroup ? cgroup : "");
+    json_end(&json);
+    buf_append_u8(&text, '\n');
     char *path = file_join(job, file_name);
     const enum status status = file_write_atomic(path, buf_bytes(&text), 0600, error);
     mem_free(path);

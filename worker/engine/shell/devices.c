@@ -1,13 +1,12 @@
 /* worker/engine/shell/devices.c: see devices.h. */
 #include "worker/engine/shell/devices.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/buf.h"
 #include "base/file.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/os/gpu.h"
 #include "worker/engine/compute/device.h"
 
@@ -68,13 +67,18 @@ int devices_write(const char *path)
     }
     struct buf text;
     buf_init(&text, TEXT_MAX);
-    buf_append_text(&text, "{\"devices\": [");
+    struct json_writer json = json_writer_of(&text, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    json_begin_array(&json, "devices");
     for (unsigned i = 0; i < count; i++) {
-        buf_append_text(&text, i > 0 ? ", {\"kind\": " : "{\"kind\": ");
-        json_write_text(&text, list[i].name);
-        buf_printf(&text, ", \"memory_bytes\": %" PRIu64 "}", list[i].memory_bytes);
+        json_begin_object(&json, NULL);
+        json_add_text(&json, "kind", list[i].name);
+        json_add_count(&json, "memory_bytes", list[i].memory_bytes);
+        json_end(&json);
     }
-    buf_append_text(&text, "]}\n");
+    json_end(&json);
+    json_end(&json);
+    buf_append_u8(&text, '\n');
     FILE *file = fopen(path, "we");
     const bool written = file != NULL && fwrite(text.data, 1, text.length, file) == text.length;
     const bool closed = file != NULL && fclose(file) == 0;

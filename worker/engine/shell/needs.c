@@ -2,12 +2,11 @@
 #include "worker/engine/shell/needs.h"
 
 #include <fcntl.h>
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/buf.h"
 #include "base/check.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/log.h"
 #include "worker/engine/replica.h"
 
@@ -40,13 +39,15 @@ int needs_write(const struct shell_options *options)
     /* A device has a copy of its own, and stages of different replicas are seldom the same slices. */
     const uint64_t shared = options->device == NULL && options->stages <= 1 ? needs.shareable_bytes : 0;
     buf_init(&text, TEXT_MAX);
-    buf_printf(&text, "{\"work_bytes\": %" PRIu64 ", \"pool_bytes\": %" PRIu64 ", \"shared_bytes\": %" PRIu64,
-               needs.fixed_bytes - MIN_OF(shared, needs.fixed_bytes), needs.pool_bytes, shared);
-    if (reckoned != STATUS_OK) {
-        buf_append_text(&text, ", \"problem\": ");
-        json_write_text(&text, error.text);
-    }
-    buf_append_text(&text, "}\n");
+    struct json_writer json = json_writer_of(&text, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    json_add_count(&json, "work_bytes", needs.fixed_bytes - MIN_OF(shared, needs.fixed_bytes));
+    json_add_count(&json, "pool_bytes", needs.pool_bytes);
+    json_add_count(&json, "shared_bytes", shared);
+    if (reckoned != STATUS_OK)
+        json_add_text(&json, "problem", error.text);
+    json_end(&json);
+    buf_append_u8(&text, '\n');
     FILE *file = fopen(options->needs, "we");
     const bool written = file != NULL && fwrite(text.data, 1, text.length, file) == text.length;
     const bool closed = file != NULL && fclose(file) == 0;

@@ -10,7 +10,7 @@
 
 #include "base/check.h"
 #include "base/file.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/metrics/garbage.h"
@@ -49,20 +49,21 @@ static void write_job_file(const struct shell *shell)
     struct buf text;
     struct error error = {0};
     buf_init(&text, 64 << 10);
-    buf_printf(&text,
-               "{\"pid\": %d, \"epoch\": %" PRIu64 ", \"incarnation\": \"%" PRIu64
-               "\", \"state\": \"%s\",\n \"replica\": ",
-               (int)getpid(), (uint64_t)shell->options.epoch, shell->incarnation, phase_names[shell->phase]);
-    json_write_text(&text, shell->options.replica);
-    buf_append_text(&text, ", \"endpoint\": ");
-    json_write_text(&text, endpoint_of(shell));
+    struct json_writer json = json_writer_of(&text, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    json_add_integer(&json, "pid", getpid());
+    json_add_count(&json, "epoch", (uint64_t)shell->options.epoch);
+    json_add_printf(&json, "incarnation", "%" PRIu64, shell->incarnation);
+    json_add_text(&json, "state", phase_names[shell->phase]);
+    json_break(&json, "\n ");
+    json_add_text(&json, "replica", shell->options.replica);
+    json_add_text(&json, "endpoint", endpoint_of(shell));
     char key[CURVE_TEXT_BYTES];
     crypto_z85_encode(key, shell->identity.keys.public_key);
-    buf_append_text(&text, ", \"key\": ");
-    json_write_text(&text, key);
-    buf_append_text(&text, ", \"reason\": ");
-    json_write_text(&text, shell->reason);
-    buf_append_text(&text, "}\n");
+    json_add_text(&json, "key", key);
+    json_add_text(&json, "reason", shell->reason);
+    json_end(&json);
+    buf_append_u8(&text, '\n');
     char *path = file_join(shell->options.job, "engine.json");
     if (file_write_atomic(path, buf_bytes(&text), 0600, &error) != STATUS_OK)
         LOG_W("engine", "job_file_unwritable", "detail=%s", log_quoted(error.text));
