@@ -4,15 +4,10 @@
 
 #include <stdint.h>
 
-#include "base/input/value.h"
-
 /* 98362432 as "98 MB"; returns `out`. */
 const char *amounts_bytes(uint64_t bytes, char out[32]);
 /* "131,072"; returns `out`. */
 enum { AMOUNTS_COUNT_BYTES = 32 };
 const char *amounts_count(uint64_t count, char out[AMOUNTS_COUNT_BYTES]);
-
-/* For cli/optimise/quantize.c. */
-#define amounts_parse_bytes value_bytes
 
 #endif

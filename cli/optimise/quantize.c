@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/input/input.h"
+#include "base/input/value.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/os/host_memory.h"
@@ -81,7 +82,7 @@ static const char *settle_options(const struct options *options, struct quantize
     if (!has_bound && (config->preset = mix_preset_named(options->type != NULL ? options->type : "Q4_K_M")) == NULL) {
         return "--type must be " MIX_PRESET_NAMES;
     }
-    if (options->max_size != NULL && !amounts_parse_bytes(options->max_size, &config->max_bytes)) {
+    if (options->max_size != NULL && !value_bytes(options->max_size, &config->max_bytes)) {
         return "--max-size must be a size such as 100MB, 4.5GiB or a number of bytes";
     }
     if (options->quick && options->text != NULL) {

@@ -47,10 +47,10 @@ static enum status take_time(const char *option, const char *text, uint64_t *sec
                            option, text);
 }
 
-/* A duration from now, or a time as in the fleet file. */
+/* A duration from now, or a time as in the fleet file. A bare 0 is refused: it might be meant as "never". */
 static enum status take_expiry(const char *text, uint64_t now_s, uint64_t *expires_s, struct error *error)
 {
-    if (value_duration(text, VALUE_SECOND_US, expires_s)) {
+    if (strcmp(text, "0") != 0 && value_duration(text, VALUE_SECOND_US, expires_s)) {
         *expires_s += now_s;
         return STATUS_OK;
     }
