@@ -1,11 +1,10 @@
-/* recorder: see recorder.h. The loop's thread only appends to a buffer; the other one does all that touches the disk. */
+/* recorder: see recorder.h. The loop's thread only queues records; the other one does all that touches the disk. */
 #include "router/shell/recorder.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -17,6 +16,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/metrics/process_facts.h"
+#include "net/background.h"
 
 enum { FILES_MIN = 10, FILE_S_MAX = 3600, SWEEP_S_MAX = 60, COMPLAIN_S = 60 };
 
@@ -27,23 +27,25 @@ struct retention {
 
 /* Of the tenants that are recorded, by name. */
 struct retentions {
-    struct retention *items; /* NULL: they are not known */
     size_t count;
+    struct retention items[];
+};
+
+struct queued_record {
+    struct list node;
+    size_t bytes;
+    char text[]; /* the tenant, a zero, the members, a zero */
 };
 
 struct recorder {
     char *folder;
     uint64_t process; /* no other one appends to its files, so only a file's last line can be torn */
     struct metric *written, *full, *failed;
-    pthread_t thread;
-    pthread_mutex_t lock;
-    pthread_cond_t changed;
-    /* Under the lock: */
-    struct buf waiting; /* records, each followed by a zero */
-    struct retentions next;
-    bool is_closing;
+    struct background *thread;
+    atomic_size_t queued_bytes;
+    _Atomic(struct retentions *) next; /* NULL: nothing new */
     /* The thread's own: */
-    struct retentions retentions;
+    struct retentions *retentions; /* NULL: they are not known */
     uint64_t sweep_s, complained_s;
 };
 
@@ -55,9 +57,9 @@ static int by_tenant(const void *a, const void *b)
 /* 0: the tenant is not recorded. */
 static uint64_t retention_of(const struct recorder *recorder, const char *tenant)
 {
-    const struct retentions *all = &recorder->retentions;
+    const struct retentions *all = recorder->retentions;
     const struct retention *found =
-        all->count > 0 ? bsearch(tenant, all->items, all->count, sizeof(*found), by_tenant) : NULL;
+        all != NULL ? bsearch(tenant, all->items, all->count, sizeof(*found), by_tenant) : NULL;
     return found != NULL ? found->seconds : 0;
 }
 
@@ -87,40 +89,36 @@ static void sweep_tenant(struct recorder *recorder, const char *tenant, uint64_t
 {
     const uint64_t retention_s = retention_of(recorder, tenant);
     char *path = file_join(recorder->folder, tenant);
-    DIR *folder = opendir(path);
-    for (const struct dirent *entry; folder != NULL && (entry = readdir(folder)) != NULL;) {
+    struct file_names names = file_list(path);
+    for (size_t i = 0; i < names.count; i++) {
         uint64_t begin_s = 0, expiry_s = 0;
-        if (!read_name(entry->d_name, &begin_s, &expiry_s)) {
+        if (!read_name(names.items[i], &begin_s, &expiry_s)) {
             continue;
         }
-        if (recorder->retentions.items != NULL) {
+        if (recorder->retentions != NULL) {
             expiry_s = retention_s > 0 ? MIN_OF(expiry_s, begin_s + retention_s) : 0;
         }
+        char *file = file_join(path, names.items[i]);
         if (expiry_s > now_s) {
             recorder->sweep_s = MIN_OF(recorder->sweep_s, expiry_s);
-        } else if (unlinkat(dirfd(folder), entry->d_name, 0) != 0 && errno != ENOENT) {
+        } else if (unlink(file) != 0 && errno != ENOENT) {
             complain(recorder, "recording_not_deleted", path, now_s);
         }
+        mem_free(file);
     }
-    if (folder != NULL) {
-        (void)closedir(folder);
-        (void)rmdir(path); /* if it is empty */
-    }
+    (void)rmdir(path); /* if it is empty */
+    file_names_free(&names);
     mem_free(path);
 }
 
 static void sweep(struct recorder *recorder, uint64_t now_s)
 {
     recorder->sweep_s = now_s + SWEEP_S_MAX; /* for a predecessor's last files, and for those that would not go */
-    DIR *folder = opendir(recorder->folder);
-    for (const struct dirent *entry; folder != NULL && (entry = readdir(folder)) != NULL;) {
-        if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0) {
-            sweep_tenant(recorder, entry->d_name, now_s);
-        }
+    struct file_names tenants = file_list(recorder->folder);
+    for (size_t i = 0; i < tenants.count; i++) {
+        sweep_tenant(recorder, tenants.items[i], now_s);
     }
-    if (folder != NULL) {
-        (void)closedir(folder);
-    }
+    file_names_free(&tenants);
 }
 
 /* ---- writing ---- */
@@ -178,49 +176,39 @@ static void write_record(struct recorder *recorder, const char *tenant, const ch
     mem_free(path);
 }
 
-/* Waits for work and takes it. False: this is the last. */
-static bool take_work(struct recorder *recorder, struct buf *records)
+static void take_retentions(struct recorder *recorder)
 {
-    const struct timespec until = {.tv_sec = (time_t)recorder->sweep_s};
-    pthread_mutex_lock(&recorder->lock);
-    if (recorder->waiting.length == 0 && recorder->next.items == NULL && !recorder->is_closing) {
-        (void)pthread_cond_timedwait(&recorder->changed, &recorder->lock, &until);
+    struct retentions *own = recorder->retentions, *next = atomic_exchange(&recorder->next, NULL);
+    if (next == NULL) {
+        return;
     }
-    *records = recorder->waiting;
-    buf_init(&recorder->waiting, RECORDER_QUEUE_BYTES_MAX);
-    if (recorder->next.items != NULL) {
-        struct retentions *own = &recorder->retentions;
-        if (own->items == NULL || own->count != recorder->next.count ||
-            memcmp(own->items, recorder->next.items, own->count * sizeof(struct retention)) != 0) {
-            recorder->sweep_s = 0;
-        }
-        mem_free(own->items);
-        *own = recorder->next;
-        recorder->next = (struct retentions){0};
+    if (own == NULL || own->count != next->count ||
+        memcmp(own->items, next->items, own->count * sizeof(struct retention)) != 0) {
+        recorder->sweep_s = 0;
     }
-    const bool goes_on = !recorder->is_closing;
-    pthread_mutex_unlock(&recorder->lock);
-    return goes_on;
+    mem_free(own);
+    recorder->retentions = next;
 }
 
-static void *run(void *context)
+static void run(void *context, struct list *job)
 {
     struct recorder *recorder = context;
-    for (bool goes_on = true; goes_on;) {
-        struct buf records;
-        goes_on = take_work(recorder, &records);
-        const uint64_t now_s = clock_wall_us() / 1000000;
-        for (const char *tenant = buf_text(&records); *tenant != '\0';) {
-            const char *members = strchr(tenant, '\0') + 1;
-            write_record(recorder, tenant, members, now_s);
-            tenant = strchr(members, '\0') + 1;
-        }
-        buf_free(&records);
-        if (recorder->sweep_s <= now_s) {
-            sweep(recorder, now_s);
-        }
+    struct queued_record *record = LIST_ENTRY(job, struct queued_record, node);
+    recorder->queued_bytes -= record->bytes;
+    take_retentions(recorder);
+    write_record(recorder, record->text, strchr(record->text, '\0') + 1, clock_wall_us() / 1000000);
+    mem_free(record);
+}
+
+static uint64_t tick(void *context)
+{
+    struct recorder *recorder = context;
+    const uint64_t now_us = clock_wall_us();
+    take_retentions(recorder);
+    if (recorder->sweep_s <= now_us / 1000000) {
+        sweep(recorder, now_us / 1000000);
     }
-    return NULL;
+    return recorder->sweep_s * 1000000 - now_us;
 }
 
 /* ---- the loop's side ---- */
@@ -239,9 +227,7 @@ struct recorder *recorder_open(const char *state, struct metrics *metrics)
     recorder->written = counter(metrics, "written");
     recorder->full = counter(metrics, "full");
     recorder->failed = counter(metrics, "failed");
-    buf_init(&recorder->waiting, RECORDER_QUEUE_BYTES_MAX);
-    CHECK(pthread_mutex_init(&recorder->lock, NULL) == 0 && pthread_cond_init(&recorder->changed, NULL) == 0);
-    CHECK(pthread_create(&recorder->thread, NULL, run, recorder) == 0);
+    recorder->thread = background_open(&(struct background_config){.context = recorder, .run = run, .tick = tick});
     return recorder;
 }
 
@@ -251,36 +237,33 @@ void recorder_follow(struct recorder *recorder, const struct proto_view *view)
     for (size_t i = 0; i < view->tenants_count; i++) {
         count += view->tenants[i].record_s > 0;
     }
-    struct retentions next = {.items = mem_new_array(struct retention, count)};
+    struct retentions *next = mem_alloc(sizeof(*next) + count * sizeof(struct retention));
     for (size_t i = 0; i < view->tenants_count; i++) {
         const struct bytes name = view->tenants[i].name;
         const bool is_folder_name = name.length > 0 && memchr(name.data, '/', name.length) == NULL &&
                                     !bytes_equal(name, BYTES_LITERAL(".")) && !bytes_equal(name, BYTES_LITERAL(".."));
         if (view->tenants[i].record_s > 0 && is_folder_name) {
-            struct retention *item = &next.items[next.count++];
+            struct retention *item = &next->items[next->count++];
             memcpy(item->tenant, name.data, MIN_OF(name.length, sizeof(item->tenant) - 1));
             item->seconds = view->tenants[i].record_s;
         }
     }
-    qsort(next.items, next.count, sizeof(struct retention), by_tenant);
-    pthread_mutex_lock(&recorder->lock);
-    mem_free(recorder->next.items);
-    recorder->next = next;
-    pthread_cond_signal(&recorder->changed);
-    pthread_mutex_unlock(&recorder->lock);
+    qsort(next->items, next->count, sizeof(struct retention), by_tenant);
+    mem_free(atomic_exchange(&recorder->next, next));
+    background_wake(recorder->thread);
 }
 
 void recorder_take(struct recorder *recorder, struct bytes record)
 {
-    pthread_mutex_lock(&recorder->lock);
-    if (recorder->waiting.length + record.length < RECORDER_QUEUE_BYTES_MAX) {
-        buf_append_bytes(&recorder->waiting, record);
-        buf_append_u8(&recorder->waiting, 0);
-    } else {
+    if (recorder->queued_bytes + record.length >= RECORDER_QUEUE_BYTES_MAX) {
         metric_add(recorder->full, 1);
+        return;
     }
-    pthread_cond_signal(&recorder->changed);
-    pthread_mutex_unlock(&recorder->lock);
+    struct queued_record *copy = mem_alloc(sizeof(*copy) + record.length + 1);
+    copy->bytes = record.length + 1;
+    memcpy(copy->text, record.data, record.length);
+    recorder->queued_bytes += copy->bytes;
+    background_add(recorder->thread, &copy->node);
 }
 
 void recorder_close(struct recorder *recorder)
@@ -288,15 +271,8 @@ void recorder_close(struct recorder *recorder)
     if (recorder == NULL) {
         return;
     }
-    pthread_mutex_lock(&recorder->lock);
-    recorder->is_closing = true;
-    pthread_cond_signal(&recorder->changed);
-    pthread_mutex_unlock(&recorder->lock);
-    CHECK(pthread_join(recorder->thread, NULL) == 0);
-    pthread_cond_destroy(&recorder->changed);
-    pthread_mutex_destroy(&recorder->lock);
-    buf_free(&recorder->waiting);
-    mem_free(recorder->retentions.items);
+    background_close(recorder->thread);
+    mem_free(recorder->retentions);
     mem_free(recorder->folder);
     mem_free(recorder);
 }

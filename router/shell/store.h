@@ -26,7 +26,7 @@ struct store;
 
 struct store *store_open(struct loop *loop, const struct store_config *config);
 void store_ask(struct store *store, struct store_job *job);
-void store_close(struct store *store); /* does the jobs that wait, without `done`; the memory goes with the loop */
+void store_close(struct store *store); /* does the jobs that wait, without `done` */
 
 /* store_folder.c: the jobs themselves. Blocking. */
 struct store_folder {

@@ -1,13 +1,10 @@
 /* tracer: see tracer.h. */
 #include "router/shell/tracer.h"
 
-#include <ctype.h>
-#include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/buf.h"
 #include "base/check.h"
@@ -17,10 +14,11 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "hub/http.h"
+#include "net/background.h"
 
 enum {
     SOON_BYTES = 256 << 10, /* so much is sent at once */
-    GATHER_S = 1,
+    GATHER_US = 1000000,
     PAUSE_S_MAX = 4,   /* 1, 2, then 4 s: so often it is tried again */
     ASKED_S_MAX = 300, /* of a Retry-After */
     HEADERS_MAX = OPTS_LIST_MAX,
@@ -31,6 +29,12 @@ enum {
     ANSWER_BYTES_MAX = 64 << 10
 };
 
+struct queued_spans {
+    struct list node;
+    size_t count, length;
+    uint8_t json[];
+};
+
 struct tracer {
     struct tracer_config config;
     char *url;
@@ -39,13 +43,13 @@ struct tracer {
     struct hub_http *http;          /* the thread's */
     bool is_down;                   /* the thread's: the last ones did not arrive */
     struct metric *sent, *full, *unreachable, *refused;
-    pthread_t thread;
-    pthread_mutex_t lock;
-    pthread_cond_t changed;
-    atomic_ullong closing_us; /* since when it is being closed; 0: it is not */
-    /* Under the lock: */
-    struct buf waiting; /* objects with commas between */
-    size_t spans;       /* in it */
+    struct background *thread;
+    atomic_size_t waiting_bytes; /* queued or gathered, each with a comma */
+    atomic_ullong closing_us;    /* since when it is being closed; 0: it is not */
+    /* The thread's: */
+    struct buf gathered; /* objects with commas between */
+    size_t spans;        /* in it */
+    uint64_t due_us;
 };
 
 /* Adds "Name: value". */
@@ -75,8 +79,9 @@ static void decode_pair(struct bytes pair, struct buf *line)
     bool is_value = false;
     for (size_t at = 0; at < pair.length; at++) {
         const uint8_t *here = pair.data + at;
-        if (is_value && *here == '%' && at + 2 < pair.length && isxdigit(here[1]) && isxdigit(here[2])) {
-            const unsigned long byte = strtoul((const char[]){(char)here[1], (char)here[2], '\0'}, NULL, 16);
+        if (is_value && *here == '%' && at + 2 < pair.length && bytes_hex_digit(here[1]) >= 0 &&
+            bytes_hex_digit(here[2]) >= 0) {
+            const int byte = 16 * bytes_hex_digit(here[1]) + bytes_hex_digit(here[2]);
             buf_append_u8(line, byte > 0 ? (uint8_t)byte : '\n'); /* a zero is refused as well */
             at += 2;
         } else if (!is_value && *here == '=') {
@@ -143,7 +148,7 @@ static char *whole_url(const char *url)
     static const char path[] = "/v1/traces";
     struct buf whole;
     const size_t length = strlen(url) - (url[strlen(url) - 1] == '/');
-    const bool has_path = length >= strlen(path) && strncmp(url + length - strlen(path), path, strlen(path)) == 0;
+    const bool has_path = bytes_ends_with(bytes_of(url, length), BYTES_LITERAL(path));
     buf_init(&whole, URL_MAX + 16);
     buf_printf(&whole, "%.*s%s", (int)(has_path ? strlen(url) : length), url, has_path ? "" : path);
     char *const text = mem_strdup(buf_text(&whole));
@@ -238,28 +243,6 @@ static enum status post(struct tracer *tracer, struct bytes body, size_t count, 
     return status;
 }
 
-/* Until so many seconds from now, or as long as `wait` says and the end is not near: under the lock. */
-static void sleep_while(struct tracer *tracer, int64_t seconds, bool (*wait)(const struct tracer *tracer))
-{
-    struct timespec until;
-    CHECK(clock_gettime(CLOCK_MONOTONIC, &until) == 0);
-    until.tv_sec += seconds;
-    for (int result = 0; result == 0 && tracer->closing_us == 0 && wait(tracer);) {
-        result = pthread_cond_timedwait(&tracer->changed, &tracer->lock, &until);
-    }
-}
-
-static bool has_little(const struct tracer *tracer)
-{
-    return tracer->waiting.length < SOON_BYTES;
-}
-
-static bool always(const struct tracer *tracer)
-{
-    (void)tracer;
-    return true;
-}
-
 /* A collector that restarts gets them all the same. */
 static void send_all(struct tracer *tracer, struct bytes spans, size_t count)
 {
@@ -273,9 +256,7 @@ static void send_all(struct tracer *tracer, struct bytes spans, size_t count)
     enum status status = post(tracer, buf_bytes(&body), count, &asked_s, &error);
     for (int64_t pause_s = 1; status == STATUS_UNREACHABLE && pause_s <= PAUSE_S_MAX && tracer->closing_us == 0;
          pause_s *= 2) {
-        pthread_mutex_lock(&tracer->lock);
-        sleep_while(tracer, MAX_OF(pause_s, asked_s), always);
-        pthread_mutex_unlock(&tracer->lock);
+        background_pause(tracer->thread, (uint64_t)MAX_OF(pause_s, asked_s) * 1000000);
         status = post(tracer, buf_bytes(&body), count, &asked_s, &error);
     }
     if (status != STATUS_OK) {
@@ -292,27 +273,32 @@ static bool must_end(void *context)
     return since_us != 0 && clock_mono_us() - since_us >= CLOSE_US;
 }
 
-static void *run(void *context)
+static void gather(void *context, struct list *job)
 {
     struct tracer *tracer = context;
-    pthread_mutex_lock(&tracer->lock);
-    while (tracer->spans > 0 || tracer->closing_us == 0) {
-        if (tracer->spans == 0) {
-            pthread_cond_wait(&tracer->changed, &tracer->lock);
-            continue;
-        }
-        sleep_while(tracer, GATHER_S, has_little);
-        struct buf taken = tracer->waiting;
-        const size_t spans = tracer->spans;
-        buf_init(&tracer->waiting, TRACER_BYTES_MAX);
-        tracer->spans = 0;
-        pthread_mutex_unlock(&tracer->lock);
-        send_all(tracer, buf_bytes(&taken), spans);
-        buf_free(&taken);
-        pthread_mutex_lock(&tracer->lock);
+    struct queued_spans *queued = LIST_ENTRY(job, struct queued_spans, node);
+    tracer->due_us = tracer->spans > 0 ? tracer->due_us : clock_mono_us() + GATHER_US;
+    buf_append_text(&tracer->gathered, tracer->spans > 0 ? "," : "");
+    buf_append(&tracer->gathered, queued->json, queued->length);
+    tracer->spans += queued->count;
+    mem_free(queued);
+}
+
+static uint64_t send_when_due(void *context)
+{
+    struct tracer *tracer = context;
+    const uint64_t now_us = clock_mono_us();
+    if (tracer->spans == 0) {
+        return BACKGROUND_NEVER;
     }
-    pthread_mutex_unlock(&tracer->lock);
-    return NULL;
+    if (now_us < tracer->due_us && tracer->gathered.length < SOON_BYTES && tracer->closing_us == 0) {
+        return tracer->due_us - now_us;
+    }
+    tracer->waiting_bytes -= tracer->gathered.length + 1;
+    send_all(tracer, buf_bytes(&tracer->gathered), tracer->spans);
+    buf_clear(&tracer->gathered);
+    tracer->spans = 0;
+    return BACKGROUND_NEVER;
 }
 
 /* ---- the loop's side --------------------------------------------------------------------------------------------- */
@@ -341,28 +327,24 @@ enum status tracer_open(const struct tracer_config *config, struct tracer **out,
     tracer->full = dropped(config->metrics, "full");
     tracer->unreachable = dropped(config->metrics, "unreachable");
     tracer->refused = dropped(config->metrics, "refused");
-    buf_init(&tracer->waiting, TRACER_BYTES_MAX);
-    pthread_condattr_t monotonic;
-    CHECK(pthread_condattr_init(&monotonic) == 0 && pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC) == 0);
-    CHECK(pthread_mutex_init(&tracer->lock, NULL) == 0 && pthread_cond_init(&tracer->changed, &monotonic) == 0);
-    CHECK(pthread_create(&tracer->thread, NULL, run, tracer) == 0);
-    pthread_condattr_destroy(&monotonic);
+    buf_init(&tracer->gathered, TRACER_BYTES_MAX);
+    tracer->thread =
+        background_open(&(struct background_config){.context = tracer, .run = gather, .tick = send_when_due});
     *out = tracer;
     return STATUS_OK;
 }
 
 void tracer_take(struct tracer *tracer, struct bytes json, size_t spans)
 {
-    pthread_mutex_lock(&tracer->lock);
-    if (tracer->waiting.length + json.length + 1 > TRACER_BYTES_MAX) {
+    if (tracer->waiting_bytes + json.length + 1 > TRACER_BYTES_MAX) {
         metric_add(tracer->full, (double)spans);
-    } else {
-        buf_append_text(&tracer->waiting, tracer->spans > 0 ? "," : "");
-        buf_append_bytes(&tracer->waiting, json);
-        tracer->spans += spans;
-        pthread_cond_signal(&tracer->changed);
+        return;
     }
-    pthread_mutex_unlock(&tracer->lock);
+    struct queued_spans *copy = mem_alloc(sizeof(*copy) + json.length);
+    *copy = (struct queued_spans){.count = spans, .length = json.length};
+    memcpy(copy->json, json.data, json.length);
+    tracer->waiting_bytes += json.length + 1;
+    background_add(tracer->thread, &copy->node);
 }
 
 void tracer_close(struct tracer *tracer)
@@ -370,15 +352,10 @@ void tracer_close(struct tracer *tracer)
     if (tracer == NULL) {
         return;
     }
-    pthread_mutex_lock(&tracer->lock);
     tracer->closing_us = clock_mono_us();
-    pthread_cond_signal(&tracer->changed);
-    pthread_mutex_unlock(&tracer->lock);
-    CHECK(pthread_join(tracer->thread, NULL) == 0);
-    pthread_cond_destroy(&tracer->changed);
-    pthread_mutex_destroy(&tracer->lock);
+    background_close(tracer->thread);
     hub_http_free(tracer->http);
-    buf_free(&tracer->waiting);
+    buf_free(&tracer->gathered);
     free_headers(tracer->headers);
     mem_free(tracer->url);
     mem_free(tracer);

@@ -40,7 +40,13 @@ static void what_is_too_much_is_dropped_and_counted(void **state)
     assert_int_equal(setenv("no_proxy", "*", 1), 0);
     struct metrics *metrics = metrics_new();
     static const struct opts_list no_headers;
-    const struct tracer_config config = {.url = "http://127.0.0.1:1",
+    const int held = socket(AF_INET, SOCK_STREAM, 0);
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    assert_int_equal(bind(held, (struct sockaddr *)&address, sizeof(address)), 0);
+    assert_int_equal(getsockname(held, (struct sockaddr *)&address, &(socklen_t){sizeof(address)}), 0);
+    char url[32];
+    (void)snprintf(url, sizeof(url), "http://127.0.0.1:%d", ntohs(address.sin_port));
+    const struct tracer_config config = {.url = url,
                                          .headers = &no_headers,
                                          .name = "r1",
                                          .version = "1",
@@ -58,6 +64,7 @@ static void what_is_too_much_is_dropped_and_counted(void **state)
     assert_true(dropped(metrics, "full") == 3);
     tracer_close(tracer);
     assert_true(dropped(metrics, "full") + dropped(metrics, "unreachable") == count);
+    (void)close(held);
     free(spans);
     metrics_free(metrics);
 }
