@@ -263,7 +263,7 @@ const char *router_lacks(const struct router *router)
         return "no coordinator in contact with the quorum responds";
     }
     LIST_FOR_EACH (node, &router->models) {
-        if (LIST_ENTRY(node, struct model_words, node)->state == WORDS_LOADING) {
+        if (LIST_ENTRY(node, struct router_model, node)->texts.state == WORDS_LOADING) {
             return "a model's tokenizer is still loading";
         }
     }

@@ -45,7 +45,7 @@ static struct wallet_sum output_sum(const struct request *request, uint64_t toke
 static struct wallet_sum prompt_sum(const struct request *request, uint64_t tokens)
 {
     const struct meter_account *account = &request->account;
-    const uint64_t for_pins = price_of(openai_pins_token_hours(&request->pins, tokens), account->price_pinned);
+    const uint64_t for_pins = price_of(openai_pins_token_hours(&request->pins.prefixes, tokens), account->price_pinned);
     return (struct wallet_sum){.money =
                                    add(price_of(tokens, MAX_OF(account->price_input, account->price_cached)), for_pins),
                                .tokens = tokens};

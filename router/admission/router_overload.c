@@ -9,7 +9,7 @@
 /* Of the time that a request may wait: a prediction errs, and it would be worse to wait in vain. */
 #define WAIT_SHARE 0.75
 
-static void note(const struct router *router, struct model_words *model, size_t waiting)
+static void note(const struct router *router, struct router_model *model, size_t waiting)
 {
     model->waiting = waiting;
     pace_pass(&model->pace, waiting > 0 && fleet_serving(&router->fleet, model->name) > 0, router->now_us);
@@ -17,7 +17,7 @@ static void note(const struct router *router, struct model_words *model, size_t 
 
 void overload_enter(struct router *router, const struct stream *stream)
 {
-    struct model_words *model = router_model(router, stream_model(stream));
+    struct router_model *model = router_model(router, stream_model(stream));
     if (model != NULL) {
         note(router, model, model->waiting + 1);
     }
@@ -25,7 +25,7 @@ void overload_enter(struct router *router, const struct stream *stream)
 
 void overload_placed(struct router *router, const struct stream *stream)
 {
-    struct model_words *model = router_model(router, stream_model(stream));
+    struct router_model *model = router_model(router, stream_model(stream));
     if (model != NULL && model->waiting > 0) {
         note(router, model, model->waiting - 1);
     }
@@ -33,7 +33,7 @@ void overload_placed(struct router *router, const struct stream *stream)
 
 void overload_left(struct router *router, const struct stream *stream)
 {
-    struct model_words *model = router_model(router, stream_model(stream));
+    struct router_model *model = router_model(router, stream_model(stream));
     if (model != NULL && stream->replica != NULL) {
         pace_freed(&model->pace, router->now_us);
     }
@@ -42,19 +42,19 @@ void overload_left(struct router *router, const struct stream *stream)
 void overload_tick(struct router *router)
 {
     LIST_FOR_EACH (node, &router->models) {
-        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        struct router_model *model = LIST_ENTRY(node, struct router_model, node);
         model->waiting = model->waiting_confined = 0;
     }
     LIST_FOR_EACH (node, &router->queue.streams) {
         const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
-        struct model_words *model = router_model(router, stream_model(stream));
+        struct router_model *model = router_model(router, stream_model(stream));
         if (model != NULL) {
             model->waiting++;
             model->waiting_confined += stream_within(stream)[0] != '\0';
         }
     }
     LIST_FOR_EACH (node, &router->models) {
-        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        struct router_model *model = LIST_ENTRY(node, struct router_model, node);
         note(router, model, model->waiting);
         model->pace.taken = model->waiting > 0 ? fleet_streams(&router->fleet, model->name) : 0;
     }
@@ -62,10 +62,10 @@ void overload_tick(struct router *router)
 
 /* How many of the model's streams go before one of the request's. The search is as long as the way to its place will
  * be. */
-static uint64_t count_before(const struct router *router, const struct model_words *model,
+static uint64_t count_before(const struct router *router, const struct router_model *model,
                              const struct request *request)
 {
-    const double turn = fair_next(&model->turns[request->class], load_u64le(request->cache_key));
+    const double turn = fair_next(&model->turns[request->class], load_u64le(request->keys.cache));
     uint64_t behind = 0;
     for (const struct list *node = router->queue.streams.prev; node != &router->queue.streams; node = node->prev) {
         const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
@@ -80,12 +80,12 @@ static uint64_t count_before(const struct router *router, const struct model_wor
 }
 
 /* Until the model has a place for one more, behind so many. */
-static double wait_s(const struct model_words *model, uint64_t before)
+static double wait_s(const struct router_model *model, uint64_t before)
 {
     return model->waiting > 0 ? pace_wait_s(&model->pace, before) : 0;
 }
 
-double overload_wait_s(const struct router *router, const struct model_words *model, const struct request *request)
+double overload_wait_s(const struct router *router, const struct router_model *model, const struct request *request)
 {
     if (model->waiting_confined > 0 && fleet_reach(&router->fleet, model->name, request->residency.within).has_room) {
         return 0; /* they wait for another region */
@@ -98,7 +98,7 @@ enum gate_verdict overload_gate(struct router *router, struct request *request, 
     const uint64_t left_us =
         request->until_us != 0 ? request->until_us - MIN_OF(router->now_us, request->until_us) : router->config.wait_us;
     const double limit_s = MIN_OF(WAIT_SHARE * (double)router->config.wait_us, (double)left_us) / 1e6;
-    struct model_words *model = router_model(router, request->host);
+    struct router_model *model = router_model(router, request->host);
     if (model == NULL || request->asked.wish != OPENAI_WISH_ANSWER || wait_s(model, model->waiting) <= limit_s) {
         return GATE_PASS;
     }
@@ -117,10 +117,10 @@ enum gate_verdict overload_gate(struct router *router, struct request *request, 
 
 unsigned overload_again_s(struct router *router)
 {
-    struct model_words *busiest = NULL;
+    struct router_model *busiest = NULL;
     double longest_s = 0;
     LIST_FOR_EACH (node, &router->models) {
-        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        struct router_model *model = LIST_ENTRY(node, struct router_model, node);
         const double its_s = wait_s(model, model->waiting);
         if (its_s > longest_s) {
             busiest = model;
@@ -186,7 +186,7 @@ bool overload_is_too_late(struct router *router, const struct stream *stream, co
                           struct openai_error *error)
 {
     const uint64_t left_ms = overload_left_ms(router, stream);
-    struct model_words *model = router_model(router, stream_model(stream));
+    struct router_model *model = router_model(router, stream_model(stream));
     if (left_ms == 0 || model == NULL || choice->is_guess || choice->first_s * 1e3 <= (double)left_ms) {
         return false;
     }

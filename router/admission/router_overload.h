@@ -13,7 +13,7 @@ void overload_placed(struct router *router, const struct stream *stream); /* it 
 void overload_left(struct router *router, const struct stream *stream);   /* it is over, and leaves that place */
 void overload_tick(struct router *router);
 /* How long the request would wait in the router for a place at that model, by its class and cache_key. */
-double overload_wait_s(const struct router *router, const struct model_words *model, const struct request *request);
+double overload_wait_s(const struct router *router, const struct router_model *model, const struct request *request);
 /* Before the request is encoded. */
 gate_check overload_gate;
 /* The router is full: the last waiting request of the lowest class, if that is below this one; else NULL. */

@@ -25,7 +25,7 @@ struct router_action *prepare_open_work(struct router *router, struct request *r
     action->body_bytes = request->body_bytes;
     action->came_us = request->arrived_us;
     action->gone = &request->gone;
-    memcpy(&action->tenant, request->tenant_secret, sizeof(action->tenant));
+    memcpy(&action->tenant, request->keys.tenant_secret, sizeof(action->tenant));
     return action;
 }
 
@@ -155,7 +155,7 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     request->shared.keep_s = entry->keep_answers_s;
     request->hedges = entry->hedges && request_has_client(request);
     request->target_us = 1000 * settings_ttft_ms(host);
-    (void)pins_read_share(host->pin_share, &request->pins_permille); /* checked when it was set */
+    (void)pins_read_share(host->pin_share, &request->pins.permille); /* checked when it was set */
     request->seed = asked->sampling.has_seed ? asked->sampling.seed : request->seed;
     request_set_keys(request);
     return GATE_PASS;
@@ -209,9 +209,9 @@ static bool check_model(const struct router *router, const struct request *reque
     struct buf names;
     buf_init(&names, 256);
     LIST_FOR_EACH (node, &router->models) {
-        const struct model_words *model = LIST_ENTRY(node, struct model_words, node);
-        if (model == router_model(router, model->name) && model->state == WORDS_READY &&
-            can_answer(model->words->desc, &request->asked) && is_known &&
+        const struct router_model *model = LIST_ENTRY(node, struct router_model, node);
+        if (model == router_model(router, model->name) && model->texts.state == WORDS_READY &&
+            can_answer(model->texts.words->desc, &request->asked) && is_known &&
             view_key_may_use(caller.key, bytes_of_text(model->name))) {
             buf_printf(&names, "%s`%s`", names.length > 0 ? ", " : "", model->name);
         }
@@ -226,27 +226,28 @@ static bool check_model(const struct router *router, const struct request *reque
 
 enum gate_verdict prepare_gate_tokenizer(struct router *router, struct request *request, struct openai_error *error)
 {
-    const struct model_words *model = router_words(router, request->host, request->weights);
+    const struct router_model *model = router_words(router, request->host, request->weights);
     if (!request->admission.waits) {
         request->state = REQUEST_ENCODING;
         spans_enter(request->spans, 0, SPAN_ENCODE, NULL, router->now_us);
     }
-    if (model == NULL || model->state == WORDS_FAILED) {
+    if (model == NULL || model->texts.state == WORDS_FAILED) {
         openai_unavailable(error, ROUTER_RETRY_AFTER_S, "The router can't read the model's tokenizer: %.300s",
-                           model != NULL ? model->why : "the model is gone");
+                           model != NULL ? model->texts.why : "the model is gone");
         return GATE_REFUSE;
     }
-    if (model->state == WORDS_LOADING) {
+    if (model->texts.state == WORDS_LOADING) {
         return GATE_WAIT;
     }
-    if (!check_model(router, request, model->words, error)) {
+    if (!check_model(router, request, model->texts.words, error)) {
         return GATE_REFUSE;
     }
-    request->words = text_model_hold(model->words);
-    request->shared.words_number = model->number;
+    request->words = text_model_hold(model->texts.words);
+    request->shared.words_number = model->texts.number;
     request->asked.context_tokens = fleet_capacity(&router->fleet, request->host);
     openai_rerank_settle(&request->asked, request->words->desc);
-    request->files_mark = model->files[0] != '\0' ? hash_xx64(model->files, strlen(model->files), 0) : 0;
+    request->files_mark =
+        model->texts.files[0] != '\0' ? hash_xx64(model->texts.files, strlen(model->texts.files), 0) : 0;
     request->files_mark ^= load_u64le(request->adapter.digest);
     request_settle_answer(request);
     openai_sampling_settle(&request->asked.sampling, &request->words->desc->sampling);

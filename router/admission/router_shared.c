@@ -69,7 +69,8 @@ static bool write_key(const struct stream *stream, uint8_t out[STREAM_SHARED_KEY
     const bool fits = proto_encode(&text, PROTO_SUBMIT, &question, &error) == STATUS_OK;
     store_u64le(words, request->shared.words_number);
     const struct bytes parts[] = {BYTES_LITERAL("kept answer"), bytes_of(words, sizeof(words)), buf_bytes(&text)};
-    crypto_blake2b(out, bytes_of(request->tenant_secret, sizeof(request->tenant_secret)), parts, COUNT_OF(parts));
+    crypto_blake2b(out, bytes_of(request->keys.tenant_secret, sizeof(request->keys.tenant_secret)), parts,
+                   COUNT_OF(parts));
     out[KEPT_KEY_BYTES] = (uint8_t)request->class; /* nobody waits behind a lower class */
     buf_free(&text);
     return fits;
@@ -193,7 +194,7 @@ void shared_keep(struct router *router, const struct stream *stream, const char 
         answer.ids_count = 0;
     }
     memcpy(answer.salt, stream->shared.salt, sizeof(answer.salt));
-    kept_put(&router->shared.kept, stream->shared.key, request->cache_key, &answer,
+    kept_put(&router->shared.kept, stream->shared.key, request->keys.cache, &answer,
              router->now_us + request->shared.keep_s * 1000000);
 }
 

@@ -41,7 +41,8 @@ static void add_backlog(const struct router *router, const struct replica *repli
         if (stream_new_tokens(stream) > 0) {
             continue;
         }
-        const bool is_own = memcmp(other->tenant_secret, request->tenant_secret, sizeof(other->tenant_secret)) == 0;
+        const bool is_own =
+            memcmp(other->keys.tenant_secret, request->keys.tenant_secret, sizeof(other->keys.tenant_secret)) == 0;
         backlog->all++;
         backlog->higher += other->class < request->class;
         backlog->own += other->class == request->class && is_own;
@@ -54,7 +55,7 @@ static void add_backlog(const struct router *router, const struct replica *repli
 }
 
 /* Until the replica's batch has a slot: its streams end at the pace of their decoding steps. */
-static double slot_wait_s(const struct replica *replica, const struct model_words *model)
+static double slot_wait_s(const struct replica *replica, const struct router_model *model)
 {
     const struct route_report *last = &replica->load.report;
     const uint64_t streams = MAX_OF(route_load_streams(&replica->load), (uint64_t)replica->streams_count);
@@ -67,7 +68,7 @@ static double slot_wait_s(const struct replica *replica, const struct model_word
            (double)replica->batch_streams;
 }
 
-static struct outlook look_ahead(struct router *router, const struct model_words *model, struct request *request)
+static struct outlook look_ahead(struct router *router, const struct router_model *model, struct request *request)
 {
     const struct traffic *traffic = &model->traffic;
     const double uncached = 1 - traffic->recent_cached_tokens / fmax(traffic->recent_prompt_tokens, 1);
@@ -92,7 +93,7 @@ static struct outlook look_ahead(struct router *router, const struct model_words
         outlook.wait_s = fmin(outlook.wait_s, wait_s * (before + 1) / (backlog.all + 1));
         outlook.is_behind_its_tenant |= backlog.own > 0;
     }
-    prefix_cache_key(request->cache_key, request->tenant_secret, model->name); /* names the tenant in its queue */
+    prefix_cache_key(request->keys.cache, request->keys.tenant_secret, model->name); /* names the tenant in its queue */
     outlook.wait_s += overload_wait_s(router, model, request);
     return outlook;
 }
@@ -118,7 +119,7 @@ static bool is_portable(const struct openai_request *asked)
 
 /* It won't refuse what the request's own model would have answered. A token has at least one byte. */
 static bool can_stand_in(const struct router *router, const struct request *request,
-                         const struct proto_view_model *entry, const struct model_words *fallback)
+                         const struct proto_view_model *entry, const struct router_model *fallback)
 {
     const char *engine;
     const struct proto_view_model *own = view_model(&router->view, bytes_of_text(request->host));
@@ -127,17 +128,18 @@ static bool can_stand_in(const struct router *router, const struct request *requ
         fleet_lacks(&router->fleet, fallback->name, view_host(&router->view, entry)->version, &engine);
     const uint64_t lacks = its_lacks & ~fleet_lacks(&router->fleet, request->host, own->version, &engine);
     return (!settings_are_of_adapter(entry) || (its_lacks & PROTO_FEATURE_ADAPTERS) == 0) &&
-           entry->demoted_count == 0 && fallback->state == WORDS_READY &&
-           fallback->words->desc->pooling == MODEL_POOLING_NONE && prepare_field_that_needs(request, lacks) == NULL &&
+           entry->demoted_count == 0 && fallback->texts.state == WORDS_READY &&
+           fallback->texts.words->desc->pooling == MODEL_POOLING_NONE &&
+           prepare_field_that_needs(request, lacks) == NULL &&
            (request->asked.tools.choice == OPENAI_CHOOSE_NONE ||
-            ((lacks & PROTO_FEATURE_GRAMMARS) == 0 && fallback->words->toolcall != TOOLCALL_NONE)) &&
+            ((lacks & PROTO_FEATURE_GRAMMARS) == 0 && fallback->texts.words->toolcall != TOOLCALL_NONE)) &&
            (request->body_bytes + request->asked.max_tokens <= room ||
             room >= MAX_OF(fleet_capacity(&router->fleet, request->host), (uint64_t)1));
 }
 
 static void fall_back(struct router *router, struct request *request, const struct proto_view_model *entry)
 {
-    const struct model_words *fallback = map_get(&router->models_by_name, entry->name);
+    const struct router_model *fallback = map_get(&router->models_by_name, entry->name);
     const struct metrics_label labels[] = {{"model", request->model}, {"fallback", fallback->name}};
     metric_add(metrics_series(router->config.metrics, METRIC_COUNTER, "shoal_fallbacks_total",
                               "requests that went to the model's fallback because they would have been late", labels,
@@ -166,7 +168,7 @@ enum gate_verdict targets_gate_fallback(struct router *router, struct request *r
         !caller.tenant->takes_fallback || !view_key_may_use(caller.key, entry->name)) {
         return GATE_PASS;
     }
-    const struct model_words *fallback = map_get(&router->models_by_name, view_host(&router->view, entry)->name);
+    const struct router_model *fallback = map_get(&router->models_by_name, view_host(&router->view, entry)->name);
     const double target_s =
         (double)(caller.tenant->ttft_ms > 0 ? caller.tenant->ttft_ms : settings_ttft_ms(host)) / 1e3;
     request->class = openai_class(&request->asked, caller.key->tier);
@@ -188,7 +190,7 @@ enum gate_verdict targets_gate_fallback(struct router *router, struct request *r
 enum gate_verdict targets_gate(struct router *router, struct request *request, struct openai_error *error)
 {
     struct view_caller caller;
-    struct model_words *model = router_model(router, request->host);
+    struct router_model *model = router_model(router, request->host);
     if (model == NULL || request->asked.wish != OPENAI_WISH_ANSWER ||
         !view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, &caller) ||
         caller.tenant->ttft_ms == 0) {

@@ -69,7 +69,7 @@ void wake_answered(struct router *router, const struct proto_wake_answer *answer
 {
     for (size_t i = 0; i < answer->wakes_count; i++) {
         const struct proto_wake *wake = &answer->wakes[i];
-        struct model_words *model = map_get(&router->models_by_name, wake->model);
+        struct router_model *model = map_get(&router->models_by_name, wake->model);
         if (model != NULL) {
             model->wake = (struct model_wake){.told_us = router->now_us,
                                               .ready_us = wake->left_ms > 0 ? router->now_us + wake->left_ms * 1000 : 0,
@@ -86,11 +86,11 @@ void wake_ask(struct router *router)
     }
     struct proto_wake_ask ask = {.wakes = mem_new_array(struct proto_wake, router->view.now.models_count)};
     LIST_FOR_EACH (node, &router->models) {
-        LIST_ENTRY(node, struct model_words, node)->wake.is_listed = false;
+        LIST_ENTRY(node, struct router_model, node)->wake.is_listed = false;
     }
     LIST_FOR_EACH (node, &router->requests) {
         const struct request *request = LIST_ENTRY(node, struct request, node);
-        struct model_words *model =
+        struct router_model *model =
             request->held_us != 0 && !request->is_started ? router_model(router, request->host) : NULL;
         if (model != NULL && !model->wake.is_listed) {
             model->wake.is_listed = true;

@@ -177,10 +177,10 @@ static void send_case(struct router *router, const struct golden_run *run, struc
     if (versions_replicas(router, version, "") == 0) {
         return;
     }
-    const struct model_words *words = versions_words(router, version);
+    const struct router_model *found = versions_words(router, version);
     struct buf body;
     buf_init(&body, GOLDEN_BYTES_MAX);
-    const char *path = golden_request(attempt->item, run->model, words->words->template != NULL, &body);
+    const char *path = golden_request(attempt->item, run->model, found->texts.words->template != NULL, &body);
     const struct own_request wanted = {.version = version,
                                        .endpoint = dialects_find_endpoint(bytes_of_text(path)),
                                        .body = buf_bytes(&body),

@@ -45,7 +45,7 @@ uint64_t own_start(struct router *router, const struct own_request *wanted)
     request->watch = wanted->watch;
     versions_give(request, wanted->version, host);
     if (wanted->tenant_secret != NULL) {
-        memcpy(request->tenant_secret, wanted->tenant_secret, sizeof(request->tenant_secret));
+        memcpy(request->keys.tenant_secret, wanted->tenant_secret, sizeof(request->keys.tenant_secret));
     }
     request_set_keys(request);
     (void)format_into(request->answer_id, sizeof(request->answer_id), "rollout-%032" PRIx64, request->number);

@@ -78,7 +78,7 @@ void requests_receive(struct router *router, const struct router_event *event, c
     begin_answer(request, event, call->endpoint);
     request->wall_s = (int64_t)event->wall_s;
     request->seed = event->random[2];
-    memcpy(request->tenant_secret, call->caller.tenant->secret.data, sizeof(request->tenant_secret));
+    memcpy(request->keys.tenant_secret, call->caller.tenant->secret.data, sizeof(request->keys.tenant_secret));
     request->residency = view_residency(call->caller.tenant);
     memcpy(request->key_hash, call->caller.key->hash.data, sizeof(request->key_hash));
     struct router_action *action = prepare_open_work(router, request, ROUTER_PARSE);
@@ -155,7 +155,7 @@ void requests_encoded(struct router *router, const struct router_event *event)
     encoded->bound = (struct bound){0};
     request->prediction = encoded->prediction;
     encoded->prediction = (struct ids){0};
-    request->pins = request->is_internal ? (struct openai_pins){0} : encoded->pins;
+    request->pins.prefixes = request->is_internal ? (struct openai_pins){0} : encoded->pins;
     prepare_name_ignored(router, request, &request->bound.loose); /* and of what its schema can't make sure of */
     request->state = REQUEST_OPEN;
     spans_take(request->spans, &request->asked);

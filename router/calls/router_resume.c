@@ -283,21 +283,21 @@ static bool restore(struct router *router, struct request *request, const struct
 static void begin(struct router *router, struct request *request)
 {
     const struct record_stream *record = &request->resume->record;
-    const struct model_words *model = router_words(router, request->host, request->weights);
+    const struct router_model *model = router_words(router, request->host, request->weights);
     struct openai_error error;
-    if (model != NULL && model->state == WORDS_LOADING && router->now_us - request->arrived_us < WORDS_US) {
+    if (model != NULL && model->texts.state == WORDS_LOADING && router->now_us - request->arrived_us < WORDS_US) {
         return; /* this router has only just begun */
     }
-    if (model == NULL || model->state != WORDS_READY) {
+    if (model == NULL || model->texts.state != WORDS_READY) {
         openai_unavailable(&error, ROUTER_RETRY_AFTER_S, "The router can't read the model's tokenizer.");
         ends_refuse(router, request, &error);
         return;
     }
-    request->words = text_model_hold(model->words);
+    request->words = text_model_hold(model->texts.words);
     request_settle_answer(request);
     open_streams(router, request, first_found(request->resume), record);
     if (request->events.choices != request->streams_count) { /* the client did not say where it was */
-        event_ids_begin(&request->events, request->answer_id, request->tenant_secret, request->streams_count);
+        event_ids_begin(&request->events, request->answer_id, request->keys.tenant_secret, request->streams_count);
     }
     for (size_t i = 0; i < request->streams_count; i++) {
         if (!stream_begin_text(request->streams[i], &error)) {
@@ -443,12 +443,12 @@ void resume_receive(struct router *router, const struct router_event *event, con
     request->state = REQUEST_SEEKING;
     request->events.is_told = true;
     request->wall_s = (int64_t)event->wall_s;
-    memcpy(request->tenant_secret, call->caller.tenant->secret.data, sizeof(request->tenant_secret));
+    memcpy(request->keys.tenant_secret, call->caller.tenant->secret.data, sizeof(request->keys.tenant_secret));
     request->residency = view_residency(call->caller.tenant);
     memcpy(request->key_hash, call->caller.key->hash.data, sizeof(request->key_hash));
     (void)snprintf(request->answer_id, sizeof(request->answer_id), "%s", id);
     request_begin_answer(request, &call->dialect->endpoints[0], event->wall_s); /* for errors */
-    event_ids_begin(&request->events, request->answer_id, request->tenant_secret, 0);
+    event_ids_begin(&request->events, request->answer_id, request->keys.tenant_secret, 0);
     resume->is_wrong =
         event->http->last_event_id.length > 0 && !event_ids_read(&request->events, event->http->last_event_id);
     for (size_t i = 0; i < EVENT_IDS_CHOICES_MAX; i++) {

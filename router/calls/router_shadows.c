@@ -229,11 +229,11 @@ static bool has_same_vocab(const struct text_model *one, const struct text_model
 static bool can_score(const struct router *router, struct shadow_phase *phase, const struct request *request,
                       const struct comparison *now)
 {
-    const struct model_words *new = versions_words(router, now->new);
+    const struct router_model *new = versions_words(router, now->new);
     const char *engine;
-    if (!phase->knows_vocab && new != NULL &&new->state == WORDS_READY) {
+    if (!phase->knows_vocab && new != NULL &&new->texts.state == WORDS_READY) {
         phase->knows_vocab = true;
-        phase->has_same_vocab = has_same_vocab(request->words, new->words);
+        phase->has_same_vocab = has_same_vocab(request->words, new->texts.words);
     }
     return new != NULL && phase->has_same_vocab && request->asked.kind != OPENAI_EMBEDDING &&
            !request->asked.only_scores && request->bound.kind == PROTO_GRAMMAR_NONE &&
@@ -280,7 +280,7 @@ void shadows_draw(struct router *router, struct request *request)
                                         .residency = request->residency,
                                         .seed = request->seed,
                                         .wall_s = request->wall_s};
-    memcpy(shadow->tenant_secret, request->tenant_secret, sizeof(shadow->tenant_secret));
+    memcpy(shadow->tenant_secret, request->keys.tenant_secret, sizeof(shadow->tenant_secret));
     buf_init(&shadow->body, BODY_BYTES_MAX);
     list_push_back(&phase->shadows, &shadow->node);
     phase->count++;

@@ -12,34 +12,34 @@
 
 enum { WORDS_AGAIN_US = 10000000 };
 
-static void drop_words(struct router *router, struct model_words *model)
+static void drop_model(struct router *router, struct router_model *model)
 {
     router_count_chats(router, model);
     if (router_model(router, model->name) == model) {
         (void)map_remove(&router->models_by_name, bytes_of_text(model->name));
     }
     list_remove(&model->node);
-    text_model_drop(model->words);
-    mem_free(model->why);
-    mem_free(model->path);
+    text_model_drop(model->texts.words);
+    mem_free(model->texts.why);
+    mem_free(model->texts.path);
     mem_free(model);
 }
 
 void tokenizers_close(struct router *router)
 {
     LIST_FOR_EACH (node, &router->models) {
-        drop_words(router, LIST_ENTRY(node, struct model_words, node));
+        drop_model(router, LIST_ENTRY(node, struct router_model, node));
     }
 }
 
-static void load_words(struct router *router, struct model_words *model)
+static void load_words(struct router *router, struct router_model *model)
 {
-    model->number = ++router->model_last;
-    model->state = WORDS_LOADING;
-    actions_open(router->actions, ROUTER_LOAD_TEXT, model->number);
-    buf_append_text(&router->actions->payload, model->path);
+    model->texts.number = ++router->model_last;
+    model->texts.state = WORDS_LOADING;
+    actions_open(router->actions, ROUTER_LOAD_TEXT, model->texts.number);
+    buf_append_text(&router->actions->payload, model->texts.path);
     buf_append_u8(&router->actions->payload, 0);
-    buf_append_text(&router->actions->payload, model->files);
+    buf_append_text(&router->actions->payload, model->texts.files);
     buf_append_u8(&router->actions->payload, 0);
     actions_close(router->actions);
 }
@@ -47,37 +47,37 @@ static void load_words(struct router *router, struct model_words *model)
 /* Current versions come first: a former one with the same weights has nothing to add. */
 static void take_model(struct router *router, const struct proto_view_model *seen, bool is_former)
 {
-    char name[sizeof(((struct model_words *)NULL)->name)], files[PROTO_FILES_ID_BYTES];
+    char name[sizeof(((struct router_model *)NULL)->name)], files[PROTO_FILES_ID_BYTES];
     (void)format_into(name, sizeof(name), "%.*s", (int)seen->name.length, seen->name.data);
-    struct model_words *model = router_words(router, name, seen->weights);
+    struct router_model *model = router_words(router, name, seen->weights);
     if (model != NULL && model->in_view) {
         return;
     }
     proto_files_id(seen->files, files);
     const bool has_others =
-        model != NULL && model->files[0] != '\0' && files[0] != '\0' && strcmp(model->files, files) != 0;
-    if (model != NULL && (has_others || !bytes_equal(seen->path, bytes_of_text(model->path)))) {
-        drop_words(router, model);
+        model != NULL && model->texts.files[0] != '\0' && files[0] != '\0' && strcmp(model->texts.files, files) != 0;
+    if (model != NULL && (has_others || !bytes_equal(seen->path, bytes_of_text(model->texts.path)))) {
+        drop_model(router, model);
         model = NULL;
     }
     const bool is_new = model == NULL;
     if (is_new) {
-        model = mem_new(struct model_words);
+        model = mem_new(struct router_model);
         memcpy(model->name, name, sizeof(name));
         model->weights = seen->weights;
-        model->path = mem_strndup((const char *)seen->path.data, seen->path.length);
+        model->texts.path = mem_strndup((const char *)seen->path.data, seen->path.length);
         list_push_back(&router->models, &model->node);
     }
-    memcpy(model->files, files, sizeof(model->files));
+    memcpy(model->texts.files, files, sizeof(model->texts.files));
     model->in_view = true;
     if (!is_former) {
-        const struct model_words *last = router_model(router, name);
+        const struct router_model *last = router_model(router, name);
         model->traffic = last != NULL ? last->traffic : model->traffic; /* the counts go on with other weights */
         CHECK(map_put(&router->models_by_name, seen->name, model) == STATUS_OK);
     }
     if (seen->base.length > 0) {
-        model->state = WORDS_OF_BASE;
-    } else if (is_new || model->state == WORDS_OF_BASE) {
+        model->texts.state = WORDS_OF_BASE;
+    } else if (is_new || model->texts.state == WORDS_OF_BASE) {
         load_words(router, model);
     }
 }
@@ -85,7 +85,7 @@ static void take_model(struct router *router, const struct proto_view_model *see
 void tokenizers_follow_view(struct router *router)
 {
     LIST_FOR_EACH (node, &router->models) {
-        LIST_ENTRY(node, struct model_words, node)->in_view = false;
+        LIST_ENTRY(node, struct router_model, node)->in_view = false;
     }
     for (size_t i = 0; i < router->view.now.models_count; i++) {
         take_model(router, &router->view.now.models[i], false);
@@ -94,40 +94,40 @@ void tokenizers_follow_view(struct router *router)
         take_model(router, &router->view.now.formers[i], true);
     }
     LIST_FOR_EACH (node, &router->models) {
-        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        struct router_model *model = LIST_ENTRY(node, struct router_model, node);
         if (!model->in_view) {
-            if (model->state == WORDS_LOADING) { /* requests that wait for it are refused */
-                model->state = WORDS_FAILED;
-                mem_free(model->why);
-                model->why = mem_strdup("the model was removed");
+            if (model->texts.state == WORDS_LOADING) { /* requests that wait for it are refused */
+                model->texts.state = WORDS_FAILED;
+                mem_free(model->texts.why);
+                model->texts.why = mem_strdup("the model was removed");
                 gates_retry_tokenizer(router, model->name);
             }
             if (router_model(router, model->name) == model) {
                 counts_model_gone(router, model->name);
             }
-            drop_words(router, model);
+            drop_model(router, model);
         }
     }
     LIST_FOR_EACH (node, &router->models) { /* last: a series that several share may have gone with one of them */
-        counts_model(router, LIST_ENTRY(node, struct model_words, node));
+        counts_model(router, LIST_ENTRY(node, struct router_model, node));
     }
 }
 
 void tokenizers_loaded(struct router *router, const struct router_event *event)
 {
     LIST_FOR_EACH (node, &router->models) {
-        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
-        if (model->number != event->target) {
+        struct router_model *model = LIST_ENTRY(node, struct router_model, node);
+        if (model->texts.number != event->target) {
             continue;
         }
-        mem_free(model->why);
-        model->why = event->words == NULL ? mem_strdup(event->why) : NULL;
-        model->words = event->words;
-        model->counted = (struct text_reuse_stats){0};
-        model->state = event->words != NULL ? WORDS_READY : WORDS_FAILED;
-        model->failed_us = event->now_us;
-        if (model->why != NULL) {
-            LOG_E("router", "text_failed", "model=%s error=%s", model->name, log_quoted(model->why));
+        mem_free(model->texts.why);
+        model->texts.why = event->words == NULL ? mem_strdup(event->why) : NULL;
+        model->texts.words = event->words;
+        model->texts.counted = (struct text_reuse_stats){0};
+        model->texts.state = event->words != NULL ? WORDS_READY : WORDS_FAILED;
+        model->texts.failed_us = event->now_us;
+        if (model->texts.why != NULL) {
+            LOG_E("router", "text_failed", "model=%s error=%s", model->name, log_quoted(model->texts.why));
         }
         gates_retry_tokenizer(router, model->name);
         return;
@@ -138,8 +138,8 @@ void tokenizers_loaded(struct router *router, const struct router_event *event)
 void tokenizers_tick(struct router *router)
 {
     LIST_FOR_EACH (node, &router->models) {
-        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
-        if (model->state == WORDS_FAILED && router->now_us - model->failed_us >= WORDS_AGAIN_US) {
+        struct router_model *model = LIST_ENTRY(node, struct router_model, node);
+        if (model->texts.state == WORDS_FAILED && router->now_us - model->texts.failed_us >= WORDS_AGAIN_US) {
             load_words(router, model);
         }
     }

@@ -1,4 +1,4 @@
-/* router/calls/router_tokenizers: a struct model_words for each model of the view, and for each former version with other weights. The
+/* router/calls/router_tokenizers: a struct router_model for each model of the view, and for each former version with other weights. The
  * shell loads their tokenizers and templates; one that fails is tried again every 10 s. */
 #ifndef SHOAL_ROUTER_CALLS_ROUTER_TOKENIZERS_H
 #define SHOAL_ROUTER_CALLS_ROUTER_TOKENIZERS_H

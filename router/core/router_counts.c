@@ -70,7 +70,7 @@ void counts_begin(const struct router *router)
 }
 
 /* Series that may never count anything take at most half of the room. */
-void counts_model(struct router *router, struct model_words *model)
+void counts_model(struct router *router, struct router_model *model)
 {
     const struct proto_view *view = &router->view.now;
     for (size_t i = 0; i < COUNT_OF(failures) && (i + 2) * view->models_count <= METRICS_SERIES_MAX / 2; i++) {
@@ -115,7 +115,7 @@ void counts_model_gone(struct router *router, const char *model)
 
 void counts_call(const struct router *router, const char *model, unsigned http_status)
 {
-    const struct model_words *its = router_model(router, model);
+    const struct router_model *its = router_model(router, model);
     metric_add(its != NULL && http_status == 200 ? its->served
                                                  : requests(router, its != NULL ? model : "other", http_status),
                1);
@@ -124,7 +124,7 @@ void counts_call(const struct router *router, const char *model, unsigned http_s
 void counts_submission(const struct router *router, const struct stream *stream)
 {
     if (stream->attempt == 1 && request_has_client(stream->request)) {
-        const struct model_words *model = router_model(router, stream->request->model);
+        const struct router_model *model = router_model(router, stream->request->model);
         metric_observe(model != NULL ? model->queued : queued(router, "other"),
                        (double)(router->now_us - stream->queue.queued_us) / 1e6);
     }
@@ -143,20 +143,20 @@ void router_count(struct router *router, unsigned http_status)
     metric_add(series, 1);
 }
 
-void router_count_chats(struct router *router, struct model_words *model)
+void router_count_chats(struct router *router, struct router_model *model)
 {
-    if (model->words == NULL) {
+    if (model->texts.words == NULL) {
         return;
     }
-    const struct text_reuse_stats now = text_reuse_stats(model->words->reuse);
-    metric_add(router->metrics.chat_bytes, (double)(now.bytes - model->counted.bytes));
-    metric_add(router->metrics.chat_bytes_reused, (double)(now.bytes_reused - model->counted.bytes_reused));
-    model->counted = now;
+    const struct text_reuse_stats now = text_reuse_stats(model->texts.words->reuse);
+    metric_add(router->metrics.chat_bytes, (double)(now.bytes - model->texts.counted.bytes));
+    metric_add(router->metrics.chat_bytes_reused, (double)(now.bytes_reused - model->texts.counted.bytes_reused));
+    model->texts.counted = now;
 }
 
 static void count_first_token(const struct router *router, const struct stream *stream)
 {
-    const struct model_words *model = router_model(router, stream->request->model);
+    const struct router_model *model = router_model(router, stream->request->model);
     metric_observe(model != NULL ? model->first_token : first_token(router, "other"),
                    (double)(router->now_us - stream->request->arrived_us) / 1e6);
 }
@@ -183,7 +183,7 @@ void counts_ids(struct router *router, struct stream *stream, uint64_t count)
 
 void counts_drafts(const struct router *router, struct stream *stream, const struct proto_draft_verdicts *verdicts)
 {
-    const struct model_words *model =
+    const struct router_model *model =
         verdicts->accepted + verdicts->rejected > 0 ? router_model(router, stream->request->model) : NULL;
     openai_drafts_add(&stream->drafts, verdicts);
     if (model != NULL) {

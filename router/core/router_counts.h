@@ -10,9 +10,9 @@
 /* Counts a request's end by its HTTP status; 499: the client went first. */
 void router_count(struct router *router, unsigned http_status);
 /* Adds what its chats were encoded with since the last time. */
-void router_count_chats(struct router *router, struct model_words *model);
+void router_count_chats(struct router *router, struct router_model *model);
 void counts_begin(const struct router *router);
-void counts_model(struct router *router, struct model_words *model);        /* it is in the view */
+void counts_model(struct router *router, struct router_model *model);       /* it is in the view */
 void counts_admitted(struct router *router, const struct request *request); /* it has passed the gates */
 void counts_model_gone(struct router *router, const char *model);
 void counts_too_early(const struct router *router, const char *model); /* refused, while the model wakes */

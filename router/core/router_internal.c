@@ -17,14 +17,14 @@ bool router_keys_are_stale(const struct router *router)
     return limit_us != 0 && (router->fresh_us == 0 || router->now_us - router->fresh_us >= limit_us);
 }
 
-struct model_words *router_words(const struct router *router, const char *name, uint64_t weights)
+struct router_model *router_words(const struct router *router, const char *name, uint64_t weights)
 {
-    struct model_words *current = router_model(router, name);
+    struct router_model *current = router_model(router, name);
     if (current != NULL && current->weights == weights) {
         return current;
     }
     LIST_FOR_EACH (node, &router->models) {
-        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        struct router_model *model = LIST_ENTRY(node, struct router_model, node);
         if (model->weights == weights && strcmp(model->name, name) == 0) {
             return model;
         }
@@ -32,7 +32,7 @@ struct model_words *router_words(const struct router *router, const char *name, 
     return NULL;
 }
 
-struct model_words *router_model(const struct router *router, const char *name)
+struct router_model *router_model(const struct router *router, const char *name)
 {
     return map_get(&router->models_by_name, bytes_of_text(name));
 }

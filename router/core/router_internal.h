@@ -5,7 +5,6 @@
 #ifndef SHOAL_ROUTER_CORE_ROUTER_INTERNAL_H
 #define SHOAL_ROUTER_CORE_ROUTER_INTERNAL_H
 
-#include "proto/files.h"
 #include "router/accounting/meter.h"
 #include "router/accounting/shares.h"
 #include "router/accounting/wallet.h"
@@ -17,6 +16,7 @@
 #include "router/request/regions_state.h"
 #include "router/request/request.h"
 #include "router/request/stream.h"
+#include "router/request/texts_state.h"
 #include "router/request/traffic_state.h"
 #include "router/request/wake_state.h"
 #include "sched/fair.h"
@@ -28,22 +28,13 @@
 
 enum { ROUTER_RETRY_AFTER_S = 2 };
 
-enum words_state { WORDS_LOADING, WORDS_READY, WORDS_FAILED, WORDS_OF_BASE /* an adapter has none */ };
-
 /* A model of the view, and its texts; or only the texts of former weights of one, while a version has those. */
-struct model_words {
+struct router_model {
     struct list node;
-    uint64_t number;
     char name[97];
-    char *path;
-    uint64_t weights;                 /* as in view_model */
-    char files[PROTO_FILES_ID_BYTES]; /* "": nobody has listed them */
-    enum words_state state;
-    struct text_model *words;
-    char *why;          /* FAILED */
-    uint64_t failed_us; /* tried again some time later */
+    uint64_t weights; /* as in view_model */
+    struct model_texts texts;
     bool in_view;
-    struct text_reuse_stats counted; /* by the metrics */
     struct fair turns[FAIR_CLASSES]; /* of tenants in the queue */
     struct fair_below below;
     struct cost_model cost;  /* of its replicas' steps, as of the last submit; zero: not known */
@@ -75,7 +66,7 @@ struct router {
     bool keys_stale;   /* that is too long ago; as of the last tick, for the log */
     struct fleet fleet;
     struct admit admit;
-    struct list models;        /* struct model_words, and */
+    struct list models;        /* struct router_model, and */
     struct map models_by_name; /* those of the current weights */
     struct list requests;      /* struct request, by arrival, and */
     struct list over;          /* those that are OVER */
@@ -108,9 +99,9 @@ struct router {
 /* NULL: there is none, or it is over. */
 struct stream *router_stream(const struct router *router, uint64_t number);
 /* NULL: it is not in the view. */
-struct model_words *router_model(const struct router *router, const char *name);
+struct router_model *router_model(const struct router *router, const char *name);
 /* The texts of those weights of the model; NULL: no version in the view has them. */
-struct model_words *router_words(const struct router *router, const char *name, uint64_t weights);
+struct router_model *router_words(const struct router *router, const char *name, uint64_t weights);
 /* No contact with the coordinators for too long: no key can be trusted. */
 bool router_keys_are_stale(const struct router *router);
 

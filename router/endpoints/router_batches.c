@@ -245,7 +245,7 @@ static void start_line(struct router *router, struct run *run, struct batch_line
     request->watch = (struct request_watch){.ended = line_ended, .context = attempt};
     request->wall_s = (int64_t)router->batches->wall_s;
     request->seed = hash_xx64(run->job.id, strlen(run->job.id), line->index);
-    memcpy(request->tenant_secret, caller->tenant->secret.data, sizeof(request->tenant_secret));
+    memcpy(request->keys.tenant_secret, caller->tenant->secret.data, sizeof(request->keys.tenant_secret));
     request->residency = view_residency(caller->tenant);
     memcpy(request->residency.within, run->within, sizeof(run->within));
     memcpy(request->key_hash, run->key_hash, sizeof(request->key_hash));
@@ -297,7 +297,7 @@ static bool is_idle(const struct replica *replica)
 static bool has_idle_capacity(const struct router *router, const struct proto_view_model *entry, const char *within)
 {
     const struct proto_view_model *host = view_host(&router->view, entry);
-    const struct model_words *model = host != NULL ? map_get(&router->models_by_name, host->name) : NULL;
+    const struct router_model *model = host != NULL ? map_get(&router->models_by_name, host->name) : NULL;
     if (model == NULL || !fleet_reach(&router->fleet, model->name, within).serves) {
         return true;
     }

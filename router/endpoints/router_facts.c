@@ -31,8 +31,8 @@ void facts_health(struct router *router, const struct router_event *event, const
 static bool has_tokenizer(const struct router *router, const char *name)
 {
     LIST_FOR_EACH (node, &router->models) {
-        const struct model_words *model = LIST_ENTRY(node, struct model_words, node);
-        if (model->state == WORDS_READY && strcmp(model->name, name) == 0) {
+        const struct router_model *model = LIST_ENTRY(node, struct router_model, node);
+        if (model->texts.state == WORDS_READY && strcmp(model->name, name) == 0) {
             return true;
         }
     }
@@ -41,11 +41,11 @@ static bool has_tokenizer(const struct router *router, const char *name)
 
 void facts_warn(const struct router *router, char *out, size_t out_size)
 {
-    const struct model_words *first = NULL;
+    const struct router_model *first = NULL;
     size_t count = 0;
     LIST_FOR_EACH (node, &router->models) {
-        const struct model_words *model = LIST_ENTRY(node, struct model_words, node);
-        if (model->why != NULL) { /* also while it tries again */
+        const struct router_model *model = LIST_ENTRY(node, struct router_model, node);
+        if (model->texts.why != NULL) { /* also while it tries again */
             first = first != NULL ? first : model;
             count++;
         }
@@ -56,7 +56,7 @@ void facts_warn(const struct router *router, char *out, size_t out_size)
         if (count > 1) {
             (void)format_into(more, sizeof(more), " and %zu more", count - 1);
         }
-        (void)format_into(out, out_size, "can't read the tokenizer of %s%s: %s", first->name, more, first->why);
+        (void)format_into(out, out_size, "can't read the tokenizer of %s%s: %s", first->name, more, first->texts.why);
         while (!utf8_valid(bytes_of_text(out))) { /* it was cut within a character, or a path is not UTF-8 */
             out[strlen(out) - 1] = '\0';
         }
@@ -82,7 +82,7 @@ static const char *why_not_ready(const struct router *router, const char *model)
     const struct proto_view_model *host = view_host(&router->view, entry);
     if (host != NULL && host != entry) {
         entry = host;
-        model = ((const struct model_words *)map_get(&router->models_by_name, host->name))->name;
+        model = ((const struct router_model *)map_get(&router->models_by_name, host->name))->name;
     }
     const bool wakes = entry != NULL && entry->rest != PROTO_REST_AWAKE; /* only if requests get here */
     if (!wakes && fleet_serving(&router->fleet, model) == 0) {
@@ -174,7 +174,7 @@ void facts_print_metrics(struct router *router, uint64_t now_us, struct buf *out
     metric_set(router->metrics.contact_age,
                router->fresh_us != 0 ? (double)(now_us - router->fresh_us) / 1e6 : INFINITY);
     LIST_FOR_EACH (node, &router->models) {
-        router_count_chats(router, LIST_ENTRY(node, struct model_words, node));
+        router_count_chats(router, LIST_ENTRY(node, struct router_model, node));
     }
     metric_set(router->metrics.waiting, (double)count_streams(router));
     metrics_print(router->config.metrics, out);

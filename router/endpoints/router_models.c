@@ -86,13 +86,14 @@ static const struct text_model *words_of(struct router *router, const struct pro
     char name[97];
     const struct bytes host = model->base.length > 0 ? model->base : model->name;
     (void)snprintf(name, sizeof(name), "%.*s", (int)host.length, (const char *)host.data);
-    const struct model_words *words = router_model(router, name);
-    if (words == NULL || words->state != WORDS_READY) {
+    const struct router_model *found = router_model(router, name);
+    if (found == NULL || found->texts.state != WORDS_READY) {
         openai_unavailable(error, ROUTER_RETRY_AFTER_S, "The router can't read the model's tokenizer: %.300s",
-                           words != NULL && words->state == WORDS_FAILED ? words->why : "it is still loading");
+                           found != NULL && found->texts.state == WORDS_FAILED ? found->texts.why
+                                                                               : "it is still loading");
         return NULL;
     }
-    return words->words;
+    return found->texts.words;
 }
 
 void models_tell(struct router *router, const struct router_event *event, const struct api_call *call)

@@ -100,7 +100,8 @@ void record_name(const struct request *request, uint64_t choice, uint8_t out[REC
     uint8_t hash[CRYPTO_HASH_BYTES], number = (uint8_t)choice;
     const struct bytes parts[] = {BYTES_LITERAL("kept stream"), bytes_of_text(request->answer_id),
                                   bytes_of(&number, 1)};
-    crypto_blake2b(hash, bytes_of(request->tenant_secret, sizeof(request->tenant_secret)), parts, COUNT_OF(parts));
+    crypto_blake2b(hash, bytes_of(request->keys.tenant_secret, sizeof(request->keys.tenant_secret)), parts,
+                   COUNT_OF(parts));
     memcpy(out, hash, RECORD_NAME_BYTES);
 }
 
@@ -113,7 +114,7 @@ void record_attach(struct stream *stream, struct proto_submit *submit, struct re
         return;
     }
     if (!request->events.is_on) {
-        event_ids_begin(&request->events, request->answer_id, request->tenant_secret, request->streams_count);
+        event_ids_begin(&request->events, request->answer_id, request->keys.tenant_secret, request->streams_count);
     }
     record_name(request, stream->choice, note->name);
     submit->keep = bytes_of(note->name, sizeof(note->name));

@@ -71,10 +71,10 @@ void request_set_adapter(struct request *request, struct bytes path, const uint8
 
 void request_set_keys(struct request *request)
 {
-    prefix_cache_key(request->cache_key, request->tenant_secret, request->host);
-    memcpy(request->blocks_key, request->cache_key, sizeof(request->blocks_key));
+    prefix_cache_key(request->keys.cache, request->keys.tenant_secret, request->host);
+    memcpy(request->keys.blocks, request->keys.cache, sizeof(request->keys.blocks));
     if (request->adapter.path != NULL) {
-        prefix_adapt_key(request->blocks_key, request->adapter.digest);
+        prefix_adapt_key(request->keys.blocks, request->adapter.digest);
     }
 }
 
@@ -133,7 +133,7 @@ struct openai_usage request_usage(const struct request *request)
             const uint64_t cached = stream->usage.prompt_known ? stream->usage.prompt_cached
                                                                : MIN_OF(stream->cached_tokens, stream->prompt_tokens);
             const uint64_t pinned = stream->usage.pinned_tokens;
-            const uint64_t pinned_long = MIN_OF(pinned, openai_pins_long_tokens(&request->pins));
+            const uint64_t pinned_long = MIN_OF(pinned, openai_pins_long_tokens(&request->pins.prefixes));
             usage.prompt_tokens += stream->prompt_tokens;
             usage.cached_tokens += cached;
             usage.written_tokens += pinned - MIN_OF(cached, pinned);

@@ -27,6 +27,7 @@
 #include "router/openai/openai_request.h"
 #include "router/openai/text_model.h"
 #include "router/request/access.h"
+#include "router/request/cache_state.h"
 #include "router/request/event_ids.h"
 #include "router/request/gate.h"
 #include "router/request/own_state.h"
@@ -88,17 +89,14 @@ struct request {
         *batch_charge; /* not NULL: it is a line of a batch (router_batches.h), and what it uses goes there */
     struct request_watch watch;
     uint64_t seed;
-    uint8_t tenant_secret[32];
+    struct request_keys keys;
     struct residency residency;
     uint8_t key_hash[32]; /* whose models it may use */
     enum fair_class class;
-    uint8_t cache_key[32];
-    uint8_t blocks_key[32]; /* what engines make of it and the adapter */
     struct text_model *words;
-    struct bound bound;      /* what the answers are bound to */
-    struct ids prediction;   /* what the client expects them to be; lost when another router resumes them */
-    struct openai_pins pins; /* likewise lost */
-    uint32_t pins_permille;  /* of a replica's pool, that its host lets pins take */
+    struct bound bound;    /* what the answers are bound to */
+    struct ids prediction; /* what the client expects them to be; lost when another router resumes them */
+    struct request_pins pins;
     uint64_t arrived_us;
     uint64_t target_us; /* it is late if its first token takes longer */
     uint64_t held_us;   /* since when it waits for its model to wake; 0: it never did */

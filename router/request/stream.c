@@ -293,8 +293,8 @@ struct fleet_need stream_need(struct stream *stream)
         .features = (openai_sampling_has_rules(&stream->request->asked.sampling) ? PROTO_FEATURE_RULES : 0U) |
                     (scores_of(&stream->request->asked) > 0 ? PROTO_FEATURE_SCORES : 0U) |
                     (stream->request->adapter.path != NULL ? PROTO_FEATURE_ADAPTERS : 0U),
-        .pins = stream->request->pins.count > 0,
-        .cache_key = stream->request->blocks_key,
+        .pins = stream->request->pins.prefixes.count > 0,
+        .cache_key = stream->request->keys.blocks,
         .adapter = stream->request->adapter.path != NULL ? stream->request->adapter.digest : NULL,
         .adapter_bytes = stream->request->adapter.bytes,
         .not_links = stream->failover.refused_links,
@@ -326,7 +326,7 @@ struct proto_submit stream_question(const struct stream *stream)
         .biases = sampling->biases,
         .biases_count = sampling->biases_count,
         .choice = stream->choice % request->asked.best_of,
-        .cache_key = bytes_of(request->cache_key, sizeof(request->cache_key)),
+        .cache_key = bytes_of(request->keys.cache, sizeof(request->keys.cache)),
         .adapter =
             bytes_of(request->adapter.digest, request->adapter.path != NULL ? sizeof(request->adapter.digest) : 0),
         .adapter_path = bytes_of_text(request->adapter.path != NULL ? request->adapter.path : ""),
@@ -339,9 +339,10 @@ struct proto_submit stream_question(const struct stream *stream)
         .grammar_space = bound->space,
         .scores = scores_of(&request->asked),
         .scores_prompt = request->asked.echo && request->asked.scores > 0,
-        .pins = (struct proto_pin *)request->pins.list, /* the answer is the same, but a kept one would pin nothing */
-        .pins_count = request->pins.count,
-        .pins_permille = request->pins.count > 0 ? request->pins_permille : 0,
+        .pins = (struct proto_pin *)
+                    request->pins.prefixes.list, /* the answer is the same, but a kept one would pin nothing */
+        .pins_count = request->pins.prefixes.count,
+        .pins_permille = request->pins.prefixes.count > 0 ? request->pins.permille : 0,
     };
 }
 

@@ -34,7 +34,7 @@ static void keep_nearest(const struct router *router, struct bytes alias, const 
     unsigned ranks[COUNT_OF(parts->list)];
     size_t near_count = 0;
     for (size_t i = 0; i < parts->count; i++) {
-        const struct model_words *model =
+        const struct router_model *model =
             map_get(&router->models_by_name, view_host(&router->view, parts->list[i].model)->name);
         const struct fleet_reach reach =
             model != NULL ? fleet_reach(&router->fleet, model->name, within) : (struct fleet_reach){0};
@@ -102,7 +102,7 @@ const struct proto_view_model *aliases_draw(const struct router *router, const s
     }
     const struct bytes together = json_string(json_get(request->asked.root, "prompt_cache_key"));
     struct rng rng;
-    rng_init(&rng, together.length > 0 ? crypto_mark(request->tenant_secret, together) : request->seed);
+    rng_init(&rng, together.length > 0 ? crypto_mark(request->keys.tenant_secret, together) : request->seed);
     size_t i = 0;
     for (uint64_t drawn = rng_below(&rng, parts.weights); i + 1 < parts.count && drawn >= parts.list[i].weight; i++) {
         drawn -= parts.list[i].weight;

@@ -318,11 +318,12 @@ void signals_begin(struct router *router, struct request *request, const struct 
     counts->is_used = drawn->has_version = true;
     drawn->shares = find_comparisons(router, key, request->model, drawn, &comparisons);
     drawn->has_chat = comparisons.count > 0 && chat.length > 0;
-    drawn->unit = (uint32_t)(drawn->has_chat ? crypto_mark(request->tenant_secret, chat) : halves[1]);
+    drawn->unit = (uint32_t)(drawn->has_chat ? crypto_mark(request->keys.tenant_secret, chat) : halves[1]);
     halves[0] = (halves[0] << ALIAS_BITS | drawn->alias) << SHARES_BITS | drawn->shares;
     (void)format_into(
         request->answer_id + strlen(request->answer_id) - ID_DIGITS, ID_DIGITS + 1, "%016" PRIx64 "%016" PRIx64,
-        halves[0], mark_id(request->tenant_secret, halves[0], drawn->unit, request->model, request_version(request)));
+        halves[0],
+        mark_id(request->keys.tenant_secret, halves[0], drawn->unit, request->model, request_version(request)));
 }
 
 /* A 400 counts, because a version's template, context or engine may reject what another one accepts. */
@@ -360,7 +361,7 @@ void signals_end(struct router *router, struct request *request, const struct op
     if (find_comparisons(router, has_key ? caller.key : NULL, request->model, drawn, &comparisons) != drawn->shares) {
         comparisons.count = drawn->canary.trial != 0; /* the request itself knows that share */
     }
-    report(router, &comparisons, drawn->has_chat ? chat_of(request->tenant_secret, drawn->unit) : 0, signals);
+    report(router, &comparisons, drawn->has_chat ? chat_of(request->keys.tenant_secret, drawn->unit) : 0, signals);
 }
 
 /* ---- feedback */

@@ -7,18 +7,18 @@
 #define ANSWERS_MEMORY 32   /* that the mean length of an answer is taken over */
 
 /* NULL: the request does not count. A batch's line counts only as coming and open: it keeps a model awake, and adds no replica. */
-static struct model_words *model_of(const struct router *router, const struct request *request)
+static struct router_model *model_of(const struct router *router, const struct request *request)
 {
     return request->asked.wish == OPENAI_WISH_ANSWER && !request->is_internal ? router_model(router, request->host)
                                                                               : NULL;
 }
 
-static double work_s(const struct model_words *model, uint64_t position, uint64_t count)
+static double work_s(const struct router_model *model, uint64_t position, uint64_t count)
 {
     return model->cost.token_s * (double)count + model->cost.kv_token_s * (double)cost_kv_tokens(position, count);
 }
 
-static double prompt_s(const struct model_words *model, const struct stream *stream, uint64_t cached_tokens)
+static double prompt_s(const struct router_model *model, const struct stream *stream, uint64_t cached_tokens)
 {
     const uint64_t cached = MIN_OF(cached_tokens, (uint64_t)stream->prompt_tokens);
     return work_s(model, cached, stream->prompt_tokens - cached);
@@ -26,7 +26,7 @@ static double prompt_s(const struct model_words *model, const struct stream *str
 
 /* Only what more replicas could have helped: not the wait at a gate, as for a rate limit or a model that wakes, and not a
  * prompt that takes longer than the target by itself. */
-static bool is_late(const struct model_words *model, const struct stream *stream, uint64_t first_us)
+static bool is_late(const struct router_model *model, const struct stream *stream, uint64_t first_us)
 {
     const struct request *request = stream->request;
     const uint64_t queued_us = stream->queue.queued_us;
@@ -36,7 +36,7 @@ static bool is_late(const struct model_words *model, const struct stream *stream
 }
 
 /* Where there are prefill replicas, a prompt that did not go to one is work of the others. */
-static void count_prompt(const struct router *router, struct model_words *model, const struct stream *stream)
+static void count_prompt(const struct router *router, struct router_model *model, const struct stream *stream)
 {
     struct traffic *traffic = &model->traffic;
     const uint64_t first_us = stream->request->access.first_us;
@@ -49,7 +49,7 @@ static void count_prompt(const struct router *router, struct model_words *model,
 }
 
 /* Adds what engines have done for the stream since the last time. Its first token comes with its prompt. */
-static void collect(const struct router *router, struct model_words *model, struct stream *stream)
+static void collect(const struct router *router, struct router_model *model, struct stream *stream)
 {
     const size_t counted = MAX_OF(stream->counted_ids, (size_t)stream->prompt_tokens + 1);
     if (stream->attempt == 0 || (stream_new_tokens(stream) == 0 && stream->vector == NULL)) {
@@ -65,7 +65,7 @@ static void collect(const struct router *router, struct model_words *model, stru
 /* It was refused by the model that it asked for, as far as scaling is concerned, and would have been that model's work. */
 static void count_fallback(const struct router *router, const struct request *request)
 {
-    struct model_words *model = router_model(router, request->admission.instead_of);
+    struct router_model *model = router_model(router, request->admission.instead_of);
     for (size_t i = 0; model != NULL && i < request->streams_count; i++) {
         const struct stream *stream = request->streams[i];
         model->traffic.came += i == 0;
@@ -94,7 +94,7 @@ static void count_for_tenant(const struct router *router, const struct request *
 
 void traffic_start(const struct router *router, const struct request *request)
 {
-    struct model_words *model = model_of(router, request);
+    struct router_model *model = model_of(router, request);
     if (model != NULL) {
         model->traffic.came++;
     }
@@ -102,7 +102,7 @@ void traffic_start(const struct router *router, const struct request *request)
 
 void traffic_shed(const struct router *router, const struct request *request)
 {
-    struct model_words *model = model_of(router, request);
+    struct router_model *model = model_of(router, request);
     if (model != NULL && request_has_client(request)) {
         model->traffic.came++;
         model->traffic.refused++;
@@ -112,7 +112,7 @@ void traffic_shed(const struct router *router, const struct request *request)
 void traffic_end(const struct router *router, const struct request *request, unsigned http_status)
 {
     const bool is_refused = http_status == 503 || http_status == 529 || http_status == 504;
-    struct model_words *model = request->is_started ? model_of(router, request) : NULL;
+    struct router_model *model = request->is_started ? model_of(router, request) : NULL;
     if (request->admission.tenant_ttft_us != 0) {
         count_for_tenant(router, request, http_status);
     }
@@ -137,7 +137,7 @@ void traffic_end(const struct router *router, const struct request *request, uns
 }
 
 /* Before it has a replica, nobody knows what is cached of a prompt: as much as of the last ones. */
-static double queued_s(const struct model_words *model, const struct stream *stream)
+static double queued_s(const struct router_model *model, const struct stream *stream)
 {
     const struct traffic *traffic = &model->traffic;
     const double share = traffic->recent_cached_tokens / MAX_OF(traffic->recent_prompt_tokens, 1.0);
@@ -149,7 +149,7 @@ static double queued_s(const struct model_words *model, const struct stream *str
 
 static void report_request(const struct router *router, const struct request *request)
 {
-    struct model_words *model = request->is_started ? model_of(router, request) : NULL;
+    struct router_model *model = request->is_started ? model_of(router, request) : NULL;
     struct proto_model_traffic *report = model != NULL ? model->traffic.report : NULL;
     for (size_t i = 0; report != NULL && i < request->streams_count; i++) {
         struct stream *stream = request->streams[i];
@@ -169,7 +169,7 @@ size_t traffic_report(const struct router *router, struct proto_model_traffic *o
 {
     size_t count = 0;
     LIST_FOR_EACH (node, &router->models) {
-        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        struct router_model *model = LIST_ENTRY(node, struct router_model, node);
         if (model->traffic.came > 0 && count < count_max && router_model(router, model->name) == model) {
             model->traffic.report = &out[count];
             out[count++] = (struct proto_model_traffic){.model = bytes_of_text(model->name)};
@@ -180,13 +180,13 @@ size_t traffic_report(const struct router *router, struct proto_model_traffic *o
     }
     LIST_FOR_EACH (node, &router->fleet.replicas) {
         const struct replica *replica = LIST_ENTRY(node, struct replica, node);
-        const struct model_words *model = replica->batch_streams > 0 ? router_model(router, replica->model) : NULL;
+        const struct router_model *model = replica->batch_streams > 0 ? router_model(router, replica->model) : NULL;
         if (model != NULL && model->traffic.report != NULL) {
             model->traffic.report->batch_streams = replica->batch_streams;
         }
     }
     LIST_FOR_EACH (node, &router->models) {
-        struct model_words *model = LIST_ENTRY(node, struct model_words, node);
+        struct router_model *model = LIST_ENTRY(node, struct router_model, node);
         struct traffic *traffic = &model->traffic;
         if (traffic->report != NULL) {
             metric_buckets(model->first_token, traffic->ttft_counts);

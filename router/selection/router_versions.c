@@ -13,7 +13,7 @@ enum { REASON_BYTES_MAX = 300 };
 
 static const char *name_of(const struct router *router, const struct proto_view_model *version)
 {
-    const struct model_words *model = map_get(&router->models_by_name, version->name);
+    const struct router_model *model = map_get(&router->models_by_name, version->name);
     return model != NULL ? model->name : "";
 }
 
@@ -21,10 +21,11 @@ static const char *name_of(const struct router *router, const struct proto_view_
 static size_t part_of(const struct router *router, const char *model, const struct proto_view_model *version,
                       const char *within)
 {
-    const struct model_words *words =
+    const struct router_model *words =
         bytes_equal(version->name, bytes_of_text(model)) ? router_words(router, model, version->weights) : NULL;
-    return words != NULL && words->state == WORDS_READY ? fleet_active(&router->fleet, model, version->version, within)
-                                                        : 0;
+    return words != NULL && words->texts.state == WORDS_READY
+               ? fleet_active(&router->fleet, model, version->version, within)
+               : 0;
 }
 
 const struct proto_view_model *versions_find(const struct router *router, struct bytes model, uint64_t version)
@@ -85,7 +86,7 @@ size_t versions_replicas(const struct router *router, const struct proto_view_mo
     return host != NULL ? part_of(router, name_of(router, host), host, within) : 0;
 }
 
-struct model_words *versions_words(const struct router *router, const struct proto_view_model *version)
+struct router_model *versions_words(const struct router *router, const struct proto_view_model *version)
 {
     const struct proto_view_model *host = versions_host(router, version);
     return host != NULL ? router_words(router, name_of(router, host), host->weights) : NULL;
@@ -109,7 +110,7 @@ static uint64_t draw_below(const struct request *request, uint64_t salt, uint64_
 {
     const struct bytes together = json_string(json_get(request->asked.root, "prompt_cache_key"));
     struct rng rng;
-    rng_init(&rng, ~(together.length > 0 ? crypto_mark(request->tenant_secret, together) : request->seed) ^ salt);
+    rng_init(&rng, ~(together.length > 0 ? crypto_mark(request->keys.tenant_secret, together) : request->seed) ^ salt);
     return rng_below(&rng, end);
 }
 
@@ -244,9 +245,9 @@ static bool is_in_use(const struct router *router, const char *model, uint64_t v
 }
 
 /* It must not end in half a character. */
-static struct bytes reason_of(const struct model_words *words)
+static struct bytes reason_of(const struct router_model *words)
 {
-    struct bytes reason = bytes_of_text(words->why != NULL ? words->why : "");
+    struct bytes reason = bytes_of_text(words->texts.why != NULL ? words->texts.why : "");
     while (reason.length > REASON_BYTES_MAX || (reason.length > 0 && reason.data[reason.length - 1] >= 0x80)) {
         reason.length--;
     }
@@ -261,18 +262,18 @@ size_t versions_report(const struct router *router, struct proto_version_report 
     for (size_t i = 0; i < view->formers_count && count + 2 <= count_max; i++) {
         const struct proto_view_model *former = &view->formers[i], *current = view_model(&router->view, former->name);
         const char *model = name_of(router, former);
-        const struct model_words *old = router_words(router, model, former->weights),
-                                 *words = router_model(router, model);
+        const struct router_model *old = router_words(router, model, former->weights),
+                                  *words = router_model(router, model);
         if (is_in_use(router, model, former->version)) {
             out[count++] = (struct proto_version_report){
                 .model = former->name, .version = former->version, .use = PROTO_VERSION_IN_USE};
         }
-        if (current != NULL && old != NULL && words != NULL && old->state == WORDS_READY &&
-            words->state != WORDS_READY) {
+        if (current != NULL && old != NULL && words != NULL && old->texts.state == WORDS_READY &&
+            words->texts.state != WORDS_READY) {
             out[count++] = (struct proto_version_report){.model = former->name,
                                                          .version = current->version,
-                                                         .use = words->why != NULL ? PROTO_VERSION_UNREADABLE
-                                                                                   : PROTO_VERSION_LOADING,
+                                                         .use = words->texts.why != NULL ? PROTO_VERSION_UNREADABLE
+                                                                                         : PROTO_VERSION_LOADING,
                                                          .reason = reason_of(words)};
         }
     }

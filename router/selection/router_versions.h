@@ -35,8 +35,8 @@ void versions_give(struct request *request, const struct proto_view_model *versi
                    const struct proto_view_model *host);
 /* The replicas of the host that take new requests, if the router has its tokenizer. */
 size_t versions_replicas(const struct router *router, const struct proto_view_model *version, const char *within);
-struct model_words *versions_words(const struct router *router,
-                                   const struct proto_view_model *version); /* the host's, or NULL */
+struct router_model *versions_words(const struct router *router,
+                                    const struct proto_view_model *version); /* the host's, or NULL */
 /* A waiting stream whose version is gone takes the current one, and ends where that one's context does. False: that has other
  * weights, and no replica can ever go on with the stream. */
 bool versions_follow(const struct router *router, struct stream *stream);

@@ -76,7 +76,8 @@ static void take_cached(struct stream *stream, const struct proto_stream_tokens 
         stream->cached_known = true;
         stream->usage.pinned_tokens = MIN_OF(tokens->pinned_tokens, stream->prompt_tokens);
         stream->usage.pinned_token_hours =
-            MIN_OF(tokens->pinned_token_hours, openai_pins_token_hours(&stream->request->pins, stream->prompt_tokens));
+            MIN_OF(tokens->pinned_token_hours,
+                   openai_pins_token_hours(&stream->request->pins.prefixes, stream->prompt_tokens));
     }
 }
 

@@ -82,7 +82,7 @@ bool copies_ahead(struct router *router, struct stream *stream)
         return true;
     }
     const uint8_t(*hashes)[PREFIX_HASH_BYTES] =
-        route_chain_of(&stream->chain, stream->ids.data, count, stream->request->blocks_key, to->cache_salt);
+        route_chain_of(&stream->chain, stream->ids.data, count, stream->request->keys.blocks, to->cache_salt);
     size_t there = 0, here = 0;
     for (; there < count && route_prefix_holds(&from->held, hashes[there]); there++) {
         here += here == there && route_prefix_holds(&to->held, hashes[there]);
@@ -118,7 +118,7 @@ void copies_remember(struct router *router, struct stream *stream)
 {
     const size_t count = MIN_OF((size_t)stream->prompt_tokens / PREFIX_BLOCK_TOKENS, (size_t)HOT_BLOCKS_MAX);
     const uint8_t(*hashes)[PREFIX_HASH_BYTES] = route_chain_of(
-        &stream->chain, stream->ids.data, count, stream->request->blocks_key, stream->replica->cache_salt);
+        &stream->chain, stream->ids.data, count, stream->request->keys.blocks, stream->replica->cache_salt);
     hot_see(&router->hot, &stream->request->residency, hashes, count);
 }
 

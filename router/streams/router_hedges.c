@@ -92,7 +92,7 @@ static void submit(struct router *router, struct stream *stream, struct replica 
 
 void hedges_count(const struct router *router, const struct stream *stream)
 {
-    struct model_words *model = stream->request->hedges ? router_model(router, stream_model(stream)) : NULL;
+    struct router_model *model = stream->request->hedges ? router_model(router, stream_model(stream)) : NULL;
     if (model != NULL) {
         hedge_count(&model->hedge);
     }
@@ -103,7 +103,7 @@ void hedges_tick(struct router *router)
 {
     LIST_FOR_EACH (node, &router->streams) {
         struct stream *stream = LIST_ENTRY(node, struct stream, node);
-        struct model_words *model = is_due(router, stream) ? router_model(router, stream_model(stream)) : NULL;
+        struct router_model *model = is_due(router, stream) ? router_model(router, stream_model(stream)) : NULL;
         struct fleet_choice choice;
         if (model == NULL || !retry_may(&model->retry, router->now_us) ||
             !hedge_may(&model->hedge, busy_share(router, model->name))) {

@@ -21,10 +21,10 @@ enum { FORGOTTEN_US = 2000000, UNCOUNTED_US = 10000000 };
 void moves_remember_holder(struct stream *stream)
 {
     const struct replica *replica = stream->replica;
-    stream->copies.holder_blocks =
-        stream->ids.count > stream->ids_at_submit
-            ? (stream->ids.count - 1) / PREFIX_BLOCK_TOKENS
-            : replica_blocks(replica, &stream->chain, stream->ids.data, stream->ids.count, stream->request->blocks_key);
+    stream->copies.holder_blocks = stream->ids.count > stream->ids_at_submit
+                                       ? (stream->ids.count - 1) / PREFIX_BLOCK_TOKENS
+                                       : replica_blocks(replica, &stream->chain, stream->ids.data, stream->ids.count,
+                                                        stream->request->keys.blocks);
     snprintf(stream->copies.holder, sizeof(stream->copies.holder), "%s",
              stream->copies.holder_blocks > 0 ? replica->name : "");
 }

@@ -157,7 +157,7 @@ static void count_submission(struct router *router, const struct stream *stream)
 /* What the model's other streams go by. */
 static void note_submission(struct router *router, const struct stream *stream, const struct fleet_choice *choice)
 {
-    struct model_words *model = router_model(router, stream_model(stream));
+    struct router_model *model = router_model(router, stream_model(stream));
     if (model == NULL) {
         return;
     }
@@ -229,7 +229,7 @@ static const struct replica *place(struct router *router, struct stream *stream)
         ends_fail(router, stream, &error);
         return NULL;
     }
-    const struct model_words *model = stream->failover.is_retry ? router_model(router, stream_model(stream)) : NULL;
+    const struct router_model *model = stream->failover.is_retry ? router_model(router, stream_model(stream)) : NULL;
     if (model != NULL && !retry_may(&model->retry, router->now_us)) {
         return NULL;
     }

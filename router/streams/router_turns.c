@@ -28,7 +28,7 @@ static bool goes_before(const struct stream *a, const struct stream *b)
 
 static struct fair *turns_of(const struct router *router, const struct stream *stream)
 {
-    struct model_words *model = router_model(router, stream_model(stream));
+    struct router_model *model = router_model(router, stream_model(stream));
     return model != NULL ? &model->turns[stream->request->class] : NULL;
 }
 
@@ -43,7 +43,7 @@ static double seconds_from(const struct router *router, const struct stream *str
 
 static uint64_t tenant_of(const struct stream *stream)
 {
-    return load_u64le(stream->request->cache_key);
+    return load_u64le(stream->request->keys.cache);
 }
 
 /* A long text is encoded later than short ones that came after it. Its tenant's streams that did pass their turns on,
@@ -122,7 +122,7 @@ static struct stream *longest_below(const struct router *router, const struct st
 /* One of a higher class was served: perhaps it is time for one of those below. */
 static void lift(struct router *router, const struct stream *served)
 {
-    struct model_words *model = router_model(router, stream_model(served));
+    struct router_model *model = router_model(router, stream_model(served));
     if (model == NULL || served->queue.is_lifted || !fair_pass(&model->below, served->queue.turn_s)) {
         return;
     }
@@ -169,7 +169,7 @@ void turns_deal(struct router *router)
     }
     LIST_FOR_EACH (node, &router->models) {
         for (size_t class = 0; class < FAIR_CLASSES; class ++) {
-            fair_deal(&LIST_ENTRY(node, struct model_words, node)->turns[class]);
+            fair_deal(&LIST_ENTRY(node, struct router_model, node)->turns[class]);
         }
     }
     LIST_FOR_EACH (node, &waiting) {

@@ -7,7 +7,7 @@ sends that prompt and a new one, and the victim repeats its own. A paired Wilcox
 new prompt. Exits with 1 if the other tenant sees a difference, and with 2 if the victim does not see its own cache: such a
 run proves nothing. SHOAL_BIN names the programs.
 
-To see it fail, take the salt out: make `requests_receive` leave `request->tenant_secret` zero.
+To see it fail, take the salt out: make `requests_receive` leave `request->keys.tenant_secret` zero.
 """
 
 import argparse

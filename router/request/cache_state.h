@@ -1,0 +1,21 @@
+/* router/request/cache_state: the keys that keep a request's cached blocks and answers from other tenants, and what it pins. */
+#ifndef SHOAL_ROUTER_REQUEST_CACHE_STATE_H
+#define SHOAL_ROUTER_REQUEST_CACHE_STATE_H
+
+#include <stdint.h>
+
+#include "router/openai/openai_pins.h"
+
+/* request_set_keys derives the last two. */
+struct request_keys {
+    uint8_t tenant_secret[32];
+    uint8_t cache[32];  /* of the tenant and the host */
+    uint8_t blocks[32]; /* what engines make of it and the adapter */
+};
+
+struct request_pins {
+    struct openai_pins prefixes; /* lost when another router resumes the request */
+    uint32_t permille;           /* of a replica's pool, that its host lets pins take */
+};
+
+#endif
