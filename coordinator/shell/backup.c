@@ -9,12 +9,12 @@
 
 enum { PART_BYTES = 1 << 20, KEPT_US = 30000000, ITEMS_AT_ONCE_MAX = 4096 };
 
-static void forget(struct shell *shell)
+void backup_forget(struct backup_source *backup)
 {
-    buf_free(&shell->backup);
-    buf_init(&shell->backup, SHELL_STATE_BYTES_MAX);
-    shell->backup_index = 0;
-    freeze_end(&shell->backup_freeze);
+    buf_free(&backup->state);
+    buf_init(&backup->state, SHELL_STATE_BYTES_MAX);
+    backup->index = 0;
+    freeze_end(&backup->freeze);
 }
 
 static enum status write_state(void *context, struct buf *out)
@@ -34,53 +34,54 @@ static uint64_t usage_bytes(const struct fsm *fsm)
 
 static void take_state(struct shell *shell)
 {
-    forget(shell);
-    const enum status status =
-        peers_items(&shell->fsm) <= ITEMS_AT_ONCE_MAX
-            ? write_state(&shell->fsm, &shell->backup)
-            : freeze_begin(&shell->backup_freeze, write_state, &shell->fsm, SHELL_STATE_BYTES_MAX);
+    struct backup_source *backup = &shell->backup;
+    backup_forget(backup);
+    const enum status status = peers_items(&shell->fsm) <= ITEMS_AT_ONCE_MAX
+                                   ? write_state(&shell->fsm, &backup->state)
+                                   : freeze_begin(&backup->freeze, write_state, &shell->fsm, SHELL_STATE_BYTES_MAX);
     if (status != STATUS_OK) {
         LOG_E("shell", "backup_failed", "status=%s", status_name(status));
         return;
     }
-    shell->backup_index = shell->fsm.index;
-    shell->backup_wall_s = clock_wall_us() / 1000000;
-    shell->backup_usage_bytes = usage_bytes(&shell->fsm);
+    backup->index = shell->fsm.index;
+    backup->wall_s = clock_wall_us() / 1000000;
+    backup->usage_bytes = usage_bytes(&shell->fsm);
 }
 
-static bool is_encoding(const struct shell *shell)
+static bool is_encoding(const struct backup_source *backup)
 {
-    return shell->backup_index != 0 && shell->backup.length == 0;
+    return backup->index != 0 && backup->state.length == 0;
 }
 
 /* Answers the first question once the copy is done. */
 static void look_at_copy(struct shell *shell)
 {
-    const enum status status = freeze_look(&shell->backup_freeze);
-    if (status == STATUS_OK && shell->backup_usage_bytes != usage_bytes(&shell->fsm)) {
+    struct backup_source *backup = &shell->backup;
+    const enum status status = freeze_look(&backup->freeze);
+    if (status == STATUS_OK && backup->usage_bytes != usage_bytes(&shell->fsm)) {
         take_state(shell); /* the answer lists the files as they are now */
     } else if (status == STATUS_OK) {
         struct buf frame;
-        buf_append(&shell->backup, shell->backup_freeze.data, shell->backup_freeze.length);
-        freeze_end(&shell->backup_freeze);
+        buf_append(&backup->state, backup->freeze.data, backup->freeze.length);
+        freeze_end(&backup->freeze);
         buf_init(&frame, PROTO_FRAME_BYTES_MAX);
-        shell_answer_backup(shell, shell->backup_channel, &(struct proto_backup_ask){.request = shell->backup_request},
-                            &frame);
-        if (bus_server_send(shell->server, shell->backup_channel, buf_bytes(&frame)) != STATUS_OK) {
-            LOG_D("shell", "backup_unsent", "index=%llu", (unsigned long long)shell->backup_index); /* it asks again */
+        shell_answer_backup(shell, backup->channel, &(struct proto_backup_ask){.request = backup->request}, &frame);
+        if (bus_server_send(shell->server, backup->channel, buf_bytes(&frame)) != STATUS_OK) {
+            LOG_D("shell", "backup_unsent", "index=%llu", (unsigned long long)backup->index); /* it asks again */
         }
         buf_free(&frame);
     } else if (status != STATUS_AGAIN) {
         LOG_E("shell", "backup_failed", "status=%s", status_name(status));
-        forget(shell);
+        backup_forget(backup);
     }
 }
 
 void shell_step_backup(struct shell *shell)
 {
-    if (shell->backup_index != 0 && loop_now_us(&shell->loop) - shell->backup_asked_us > KEPT_US) {
-        forget(shell);
-    } else if (is_encoding(shell)) {
+    struct backup_source *backup = &shell->backup;
+    if (backup->index != 0 && loop_now_us(&shell->loop) - backup->asked_us > KEPT_US) {
+        backup_forget(backup);
+    } else if (is_encoding(backup)) {
         look_at_copy(shell);
     }
 }
@@ -88,25 +89,25 @@ void shell_step_backup(struct shell *shell)
 /* A question that is repeated gets the same state: the first answer may have arrived. */
 void shell_answer_backup(struct shell *shell, uint64_t channel, const struct proto_backup_ask *ask, struct buf *out)
 {
-    if (ask->index == 0 &&
-        (shell->backup_index == 0 || shell->backup_channel != channel || shell->backup_request != ask->request)) {
+    struct backup_source *backup = &shell->backup;
+    if (ask->index == 0 && (backup->index == 0 || backup->channel != channel || backup->request != ask->request)) {
         take_state(shell);
-        shell->backup_channel = channel;
-        shell->backup_request = ask->request;
+        backup->channel = channel;
+        backup->request = ask->request;
     }
-    shell->backup_asked_us = loop_now_us(&shell->loop);
-    if (is_encoding(shell)) {
+    backup->asked_us = loop_now_us(&shell->loop);
+    if (is_encoding(backup)) {
         return;
     }
     struct proto_backup answer = {.request = ask->request};
-    if (ask->index == 0 || (ask->index == shell->backup_index && ask->offset <= shell->backup.length)) {
-        const size_t left = shell->backup.length - (size_t)ask->offset;
-        answer.index = shell->backup_index;
+    if (ask->index == 0 || (ask->index == backup->index && ask->offset <= backup->state.length)) {
+        const size_t left = backup->state.length - (size_t)ask->offset;
+        answer.index = backup->index;
         answer.offset = ask->offset;
-        answer.total_bytes = shell->backup.length;
-        answer.data = bytes_of(shell->backup.data + ask->offset, MIN_OF(left, (size_t)PART_BYTES));
+        answer.total_bytes = backup->state.length;
+        answer.data = bytes_of(backup->state.data + ask->offset, MIN_OF(left, (size_t)PART_BYTES));
         answer.cluster_id = bytes_of(shell->members.cluster_id, sizeof(shell->members.cluster_id));
-        answer.wall_s = shell->backup_wall_s;
+        answer.wall_s = backup->wall_s;
         answer.lacks_budgets = ask->index == 0 && shell->fsm.budgets.count == 0;
     }
     struct proto_usage_segment *files = mem_new_array(struct proto_usage_segment, shell->fsm.segments_count + 1);

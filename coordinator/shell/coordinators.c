@@ -91,8 +91,8 @@ static void drop_peer(struct shell *shell, size_t position)
     const size_t behind = --shell->peers_count - position;
     LOG_I("shell", "coordinator_gone", "name=%s raft_id=%llu", log_quoted(peer->member->name),
           (unsigned long long)peer->member->raft_id);
-    if (shell->healer == peer->member) {
-        shell->healer = NULL;
+    if (shell->healing.healer == peer->member) {
+        shell->healing.healer = NULL;
     }
     close_peer(peer);
     bus_disallow(shell->bus, peer->member->public_key);
@@ -100,7 +100,7 @@ static void drop_peer(struct shell *shell, size_t position)
     memmove(&shell->reports.list[position], &shell->reports.list[position + 1],
             behind * sizeof(shell->reports.list[0]));
     shell->reports.count = shell->peers_count;
-    shell->usage_peer = 0;
+    shell->usage_files.peer = 0;
     mem_free((void *)peer->member);
     mem_free(peer);
 }

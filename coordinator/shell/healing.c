@@ -12,8 +12,8 @@ enum { PART_BYTES = 1 << 20 };
 
 void shell_ask_state(struct shell *shell, size_t position)
 {
-    if (shell->healing.length > shell->healing_seen_bytes) {
-        shell->healing_seen_bytes = shell->healing.length;
+    if (shell->healing.state.length > shell->healing.seen_bytes) {
+        shell->healing.seen_bytes = shell->healing.state.length;
         return; /* it is on its way */
     }
     const struct shell_peer *peer = shell->peers[position];
@@ -21,12 +21,12 @@ void shell_ask_state(struct shell *shell, size_t position)
     struct buf frame;
     struct error error;
     buf_init(&frame, PART_BYTES);
-    buf_clear(&shell->healing);
-    shell->healing_seen_bytes = 0;
-    shell->healer = NULL;
+    buf_clear(&shell->healing.state);
+    shell->healing.seen_bytes = 0;
+    shell->healing.healer = NULL;
     if (peer->messages != NULL && proto_encode(&frame, PROTO_STATE_ASK, &ask, &error) == STATUS_OK &&
         bus_client_send(peer->messages, buf_bytes(&frame)) == STATUS_OK) {
-        shell->healer = peer->member;
+        shell->healing.healer = peer->member;
     }
     buf_free(&frame);
 }
@@ -71,16 +71,17 @@ static void replace_state(struct shell *shell)
     struct fsm fresh;
     struct error error = {0};
     fsm_init(&fresh);
-    enum status status = fsm_restore(&fresh, buf_bytes(&shell->healing), &error);
+    enum status status = fsm_restore(&fresh, buf_bytes(&shell->healing.state), &error);
     if (status == STATUS_OK && (fresh.index < shell->fsm.index || shell->leading)) {
         status = error_set(&error, STATUS_CONFLICT, "it is older than ours, or we have become the leader");
     }
     if (status != STATUS_OK) {
-        LOG_W("shell", "state_not_replaced", "from=%s detail=%s", shell->healer->name, log_quoted(error.text));
+        LOG_W("shell", "state_not_replaced", "from=%s detail=%s", shell->healing.healer->name, log_quoted(error.text));
         fsm_free(&fresh);
         return;
     }
-    LOG_I("shell", "state_replaced", "from=%s index=%llu", shell->healer->name, (unsigned long long)fresh.index);
+    LOG_I("shell", "state_replaced", "from=%s index=%llu", shell->healing.healer->name,
+          (unsigned long long)fresh.index);
     fsm_free(&shell->fsm);
     shell->fsm = fresh;
     shell->view_index = 0; /* what was encoded is of the old one */
@@ -92,15 +93,15 @@ static void replace_state(struct shell *shell)
 
 void shell_take_state(struct shell *shell, const struct member *from, const struct proto_state_part *part)
 {
-    if (from != shell->healer || part->offset != shell->healing.length || part->data.length == 0 ||
+    if (from != shell->healing.healer || part->offset != shell->healing.state.length || part->data.length == 0 ||
         part->total_bytes > SHELL_STATE_BYTES_MAX) {
         return;
     }
-    buf_append_bytes(&shell->healing, part->data);
-    if (shell->healing.length >= part->total_bytes) {
+    buf_append_bytes(&shell->healing.state, part->data);
+    if (shell->healing.state.length >= part->total_bytes) {
         replace_state(shell);
-        buf_clear(&shell->healing);
-        shell->healing_seen_bytes = 0;
-        shell->healer = NULL;
+        buf_clear(&shell->healing.state);
+        shell->healing.seen_bytes = 0;
+        shell->healing.healer = NULL;
     }
 }

@@ -14,31 +14,32 @@ static uint64_t next_index(uint64_t index)
 }
 
 /* Its parts come first, in their order. */
-static enum status read_state(struct shell *shell, const struct proto_backup *part, struct error *error)
+static enum status read_state(struct shell *shell, struct buf *state, const struct proto_backup *part,
+                              struct error *error)
 {
-    if (part->offset != shell->backup.length || part->total_bytes > SHELL_STATE_BYTES_MAX ||
+    if (part->offset != state->length || part->total_bytes > SHELL_STATE_BYTES_MAX ||
         part->data.length > part->total_bytes - part->offset) {
         return error_set(error, STATUS_CORRUPT, "%s does not hold a complete state", shell->options.restore);
     }
-    buf_append_bytes(&shell->backup, part->data);
-    if (shell->backup.length < part->total_bytes) {
+    buf_append_bytes(state, part->data);
+    if (state->length < part->total_bytes) {
         return STATUS_OK;
     }
-    const enum status status = fsm_restore(&shell->fsm, buf_bytes(&shell->backup), error);
+    const enum status status = fsm_restore(&shell->fsm, buf_bytes(state), error);
     if (status == STATUS_OK) {
         segments_follow(&shell->segments, &shell->fsm);
     }
     return status;
 }
 
-static enum status read_frame(struct shell *shell, struct bytes frame, struct error *error)
+static enum status read_frame(struct shell *shell, struct buf *state, struct bytes frame, struct error *error)
 {
     struct arena arena;
     struct proto_message message;
     arena_init(&arena, SHELL_ARENA_BYTES);
     enum status status = proto_decode(frame, &arena, &message, error);
     if (status == STATUS_OK && message.opcode == PROTO_BACKUP) {
-        status = read_state(shell, &message.any.backup, error);
+        status = read_state(shell, state, &message.any.backup, error);
     } else if (status == STATUS_OK && message.opcode == PROTO_USAGE_FILE) {
         const struct proto_usage_file *part = &message.any.usage_file;
         status = segments_put(&shell->segments, &shell->fsm, part->number, part->offset, part->data, error);
@@ -51,8 +52,9 @@ static enum status read_backup(struct shell *shell, struct error *error)
 {
     struct identity key;
     struct backup_file *file = NULL;
-    struct buf frame;
+    struct buf frame, state;
     bool is_last = false;
+    buf_init(&state, SHELL_STATE_BYTES_MAX);
     buf_init(&frame, PROTO_FRAME_BYTES_MAX);
     enum status status = identity_read(shell->options.restore_key, &key, error);
     if (status == STATUS_OK) {
@@ -61,7 +63,7 @@ static enum status read_backup(struct shell *shell, struct error *error)
     while (status == STATUS_OK && !is_last) {
         status = backup_next(file, &frame, &is_last, error);
         if (status == STATUS_OK) {
-            status = read_frame(shell, buf_bytes(&frame), error);
+            status = read_frame(shell, &state, buf_bytes(&frame), error);
         }
     }
     if (status == STATUS_OK && shell->fsm.index == 0) {
@@ -69,6 +71,7 @@ static enum status read_backup(struct shell *shell, struct error *error)
     }
     backup_close(file);
     buf_free(&frame);
+    buf_free(&state);
     crypto_wipe(&key, sizeof(key));
     return status;
 }
@@ -78,7 +81,6 @@ enum status shell_restore(struct shell *shell, const struct shell_options *optio
     struct replog_config config;
     struct buf state;
     fsm_init(&shell->fsm);
-    buf_init(&shell->backup, SHELL_STATE_BYTES_MAX);
     buf_init(&state, SHELL_STATE_BYTES_MAX);
     enum status status = shell_identify(shell, options, error);
     if (status == STATUS_OK) {

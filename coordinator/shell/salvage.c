@@ -14,6 +14,7 @@ enum { PART_BYTES = 1 << 20 };
 
 struct salvage {
     struct backup_file *file;
+    struct buf state;
     uint64_t left_bytes; /* of the state and the usage: the part that has the last of them is marked */
 };
 
@@ -35,7 +36,7 @@ static enum status add(struct salvage *salvage, enum proto_opcode opcode, const 
 static enum status add_state(struct salvage *salvage, const struct shell *shell, struct error *error)
 {
     const struct fsm *fsm = &shell->fsm;
-    const struct bytes state = buf_bytes(&shell->backup);
+    const struct bytes state = buf_bytes(&salvage->state);
     struct proto_backup part = {.index = fsm->index,
                                 .total_bytes = state.length,
                                 .cluster_id = bytes_of(shell->members.cluster_id, sizeof(shell->members.cluster_id)),
@@ -94,8 +95,9 @@ static void cut_damaged_usage(struct shell *shell)
 static enum status write_backup(struct shell *shell, const uint8_t recipient[CURVE_KEY_BYTES], struct error *error)
 {
     struct salvage salvage = {0};
+    buf_init(&salvage.state, SHELL_STATE_BYTES_MAX);
     cut_damaged_usage(shell);
-    enum status status = fsm_snapshot(&shell->fsm, &shell->backup, error);
+    enum status status = fsm_snapshot(&shell->fsm, &salvage.state, error);
     if (status == STATUS_OK) {
         status = backup_create(shell->options.salvage, recipient, &salvage.file, error);
     }
@@ -106,6 +108,7 @@ static enum status write_backup(struct shell *shell, const uint8_t recipient[CUR
         status = add_usage(&salvage, &shell->segments, i + 1, error);
     }
     backup_close(salvage.file);
+    buf_free(&salvage.state);
     return status;
 }
 
@@ -118,7 +121,6 @@ enum status shell_salvage(struct shell *shell, const struct shell_options *optio
                          "--salvage-for must be a public key, as printed by `shoal identity FILE`");
     }
     fsm_init(&shell->fsm);
-    buf_init(&shell->backup, SHELL_STATE_BYTES_MAX);
     enum status status = shell_identify(shell, options, error);
     if (status == STATUS_OK) {
         status = shell_find_self(shell, error);

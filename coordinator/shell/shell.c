@@ -143,8 +143,7 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
     shell->control.power = (struct power_config){.idle_us = (uint64_t)options->power_idle_s * 1000000,
                                                  .timeout_us = (uint64_t)options->power_timeout_s * 1000000};
     buf_init(&shell->view, PROTO_FRAME_BYTES_MAX);
-    buf_init(&shell->healing, SHELL_STATE_BYTES_MAX);
-    buf_init(&shell->backup, SHELL_STATE_BYTES_MAX);
+    buf_init(&shell->healing.state, SHELL_STATE_BYTES_MAX);
     enum status status;
     if ((status = shell_identify(shell, options, error)) != STATUS_OK ||
         (status = take_seat(shell, error)) != STATUS_OK || (status = loop_init(&shell->loop, error)) != STATUS_OK ||
@@ -189,7 +188,7 @@ void shell_close(struct shell *shell)
     shell_close_power(shell);
     replog_close(shell->replog);
     hasher_stop(&shell->hasher);
-    freeze_end(&shell->backup_freeze);
+    backup_forget(&shell->backup);
     shell_close_reads(shell);
     loop_close(&shell->loop);
     control_free(&shell->control);
@@ -200,8 +199,7 @@ void shell_close(struct shell *shell)
     segments_close(&shell->segments);
     metrics_free(shell->metrics);
     buf_free(&shell->view);
-    buf_free(&shell->healing);
-    buf_free(&shell->backup);
+    buf_free(&shell->healing.state);
     shell_close_members(shell);
     shell_close_coordinators(shell);
     crypto_wipe(&shell->identity, sizeof(shell->identity));

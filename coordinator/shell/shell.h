@@ -22,7 +22,10 @@
 #include "coordinator/control/roster.h"
 #include "coordinator/control/voters.h"
 #include "coordinator/givers.h"
+#include "coordinator/shell/backup.h"
 #include "coordinator/shell/hasher.h"
+#include "coordinator/shell/healing.h"
+#include "coordinator/shell/usage_files.h"
 #include "coordinator/state/fsm.h"
 #include "net/bus/bus.h"
 #include "net/bus/identity.h"
@@ -140,10 +143,8 @@ struct shell {
     struct shell_post *post;                           /* of an alert, on its way; NULL: none */
     struct shell_switch *switches[SHELL_SWITCHES_MAX]; /* NULL: free */
     struct hasher hasher;
-    struct peers reports;        /* in the order of `peers` */
-    const struct member *healer; /* who was asked for its state; NULL: nobody */
-    struct buf healing;          /* what came of it so far */
-    size_t healing_seen_bytes;   /* of it, when it was last missed */
+    struct peers reports; /* in the order of `peers` */
+    struct healing healing;
     bool leading;
     uint64_t ticked_us;        /* the control timer's last time */
     uint64_t led_us;           /* the last message of the leader that this coordinator follows */
@@ -153,16 +154,10 @@ struct shell {
     struct shell_reads *reads; /* NULL: nobody has asked yet */
     struct shell_pending pending[SHELL_PENDING_MAX];
     struct shell_outcome outcomes[SHELL_OUTCOMES]; /* ring by index */
-    struct segments segments;                      /* of usage, with what is asked for to mend them: */
-    size_t usage_peer;                             /* who was asked last */
-    uint64_t usage_asked_us, usage_written_us, usage_closed_us, usage_complained_us;
-    bool usage_stepped;
-    struct buf view;                                       /* the encoded VIEW of view_index */
-    struct buf backup;                                     /* the state that an operator fetches, */
-    uint64_t backup_index, backup_wall_s, backup_asked_us; /* 0: none */
-    uint64_t backup_channel, backup_request;               /* whose first question it answers */
-    struct freeze backup_freeze;                           /* encodes it, while `backup` is empty */
-    uint64_t backup_usage_bytes;
+    struct segments segments;                      /* of usage */
+    struct usage_files usage_files;
+    struct backup_source backup;
+    struct buf view; /* the encoded VIEW of view_index */
     uint64_t view_index;
     bool view_has_pages;
     struct metrics *metrics;
@@ -297,14 +292,6 @@ void shell_lead_limits(struct shell *shell, uint64_t term); /* or not any more *
 void shell_take_limits(struct shell *shell, const struct member *from, uint64_t channel,
                        const struct proto_limit_ask *ask);
 
-/* usage_files.c: the files of usage, and what coordinators give each other of them. */
-MUST_CHECK enum status shell_open_usage(struct shell *shell, struct error *error);
-void shell_step_usage(struct shell *shell);
-void shell_take_closed(struct shell *shell); /* after each command */
-bool shell_sync_usage(struct shell *shell);  /* before a snapshot; false: not now */
-void shell_send_segment(struct shell *shell, const struct member *to, const struct proto_segment_ask *ask);
-void shell_take_segment(struct shell *shell, const struct member *from, const struct proto_segment_part *part);
-
 /* metrics.c: the page for --metrics. The first makes the registry, and is for the log's start. */
 void shell_time_syncs(struct shell *shell, struct replog_config *config);
 void shell_open_metrics(struct shell *shell);
@@ -317,16 +304,6 @@ void shell_send_reports(struct shell *shell);
 void shell_check_clock(struct shell *shell);      /* a leader whose clock is off hands on */
 bool shell_lacks_time(const struct shell *shell); /* for a moment: until a majority has told its clock */
 void shell_take_report(struct shell *shell, const struct member *from, struct bytes frame);
-
-/* healing.c: takes another coordinator's state in place of our own. `position`: in `peers`. */
-void shell_ask_state(struct shell *shell, size_t position);
-void shell_send_state(struct shell *shell, const struct member *to);
-void shell_take_state(struct shell *shell, const struct member *from, const struct proto_state_part *part);
-
-/* backup.c: the leader's state for operators. */
-void shell_answer_backup(struct shell *shell, uint64_t channel, const struct proto_backup_ask *ask, struct buf *out);
-void shell_answer_usage_file(struct shell *shell, const struct proto_usage_file_ask *ask, struct buf *out);
-void shell_step_backup(struct shell *shell);
 
 /* restore.c: makes this coordinator's log and usage files of a backup; the shell is zeroed, and closed by the process's end. */
 MUST_CHECK enum status shell_restore(struct shell *shell, const struct shell_options *options, struct error *error);

@@ -20,8 +20,8 @@ enum {
 static void tell_unwritten(struct shell *shell, const struct error *error)
 {
     const uint64_t now_us = loop_now_us(&shell->loop);
-    if (shell->usage_complained_us == 0 || now_us - shell->usage_complained_us > COMPLAIN_EVERY_US) {
-        shell->usage_complained_us = now_us;
+    if (shell->usage_files.complained_us == 0 || now_us - shell->usage_files.complained_us > COMPLAIN_EVERY_US) {
+        shell->usage_files.complained_us = now_us;
         LOG_E("shell", "usage_not_written", "detail=%s", log_quoted(error->text));
     }
 }
@@ -30,7 +30,7 @@ void shell_take_closed(struct shell *shell)
 {
     struct error error;
     if (shell->fsm.closed.bytes.length > 0) {
-        shell->usage_closed_us = loop_now_us(&shell->loop);
+        shell->usage_files.closed_us = loop_now_us(&shell->loop);
     }
     const enum status status = segments_take(&shell->segments, &shell->fsm, &error);
     if (status == STATUS_LIMIT) {
@@ -44,7 +44,7 @@ void shell_take_closed(struct shell *shell)
 bool shell_sync_usage(struct shell *shell)
 {
     struct error error;
-    if (shell->usage_closed_us != 0 && loop_now_us(&shell->loop) - shell->usage_closed_us < SETTLE_US) {
+    if (shell->usage_files.closed_us != 0 && loop_now_us(&shell->loop) - shell->usage_files.closed_us < SETTLE_US) {
         return false; /* heartbeats would wait for the disk */
     }
     const bool synced = segments_sync(&shell->segments, &error) == STATUS_OK;
@@ -58,18 +58,18 @@ bool shell_sync_usage(struct shell *shell)
 static void ask_part(struct shell *shell, const struct segments_gap *gap)
 {
     const uint64_t now_us = loop_now_us(&shell->loop);
-    if (now_us - shell->usage_asked_us < RETRY_US || shell->peers_count < 2) {
+    if (now_us - shell->usage_files.asked_us < RETRY_US || shell->peers_count < 2) {
         return;
     }
     do {
-        shell->usage_peer = (shell->usage_peer + 1) % shell->peers_count;
-    } while (shell->peers[shell->usage_peer]->member == shell->self);
-    const struct shell_peer *peer = shell->peers[shell->usage_peer];
+        shell->usage_files.peer = (shell->usage_files.peer + 1) % shell->peers_count;
+    } while (shell->peers[shell->usage_files.peer]->member == shell->self);
+    const struct shell_peer *peer = shell->peers[shell->usage_files.peer];
     const struct proto_segment_ask ask = {.number = gap->number, .offset = gap->offset};
     struct buf frame;
     struct error error;
     buf_init(&frame, PART_FRAME_BYTES);
-    shell->usage_asked_us = now_us;
+    shell->usage_files.asked_us = now_us;
     if (proto_encode(&frame, PROTO_SEGMENT_ASK, &ask, &error) == STATUS_OK && peer->messages != NULL &&
         bus_client_send(peer->messages, buf_bytes(&frame)) != STATUS_OK) {
         LOG_D("shell", "usage_not_asked", "peer=%s", peer->member->name);
@@ -103,14 +103,14 @@ void shell_step_usage(struct shell *shell)
 {
     struct error error;
     const uint64_t now_us = loop_now_us(&shell->loop);
-    if (shell->segments.waiting != NULL && now_us - shell->usage_written_us > RETRY_US) {
-        shell->usage_written_us = now_us;
+    if (shell->segments.waiting != NULL && now_us - shell->usage_files.written_us > RETRY_US) {
+        shell->usage_files.written_us = now_us;
         if (segments_flush(&shell->segments, &error) != STATUS_OK) {
             tell_unwritten(shell, &error);
         }
     }
-    check(shell, shell->usage_stepped ? CHECK_BYTES : CHECK_AT_START_BYTES);
-    shell->usage_stepped = true;
+    check(shell, shell->usage_files.stepped ? CHECK_BYTES : CHECK_AT_START_BYTES);
+    shell->usage_files.stepped = true;
 }
 
 void shell_send_segment(struct shell *shell, const struct member *to, const struct proto_segment_ask *ask)
@@ -140,8 +140,8 @@ void shell_take_segment(struct shell *shell, const struct member *from, const st
     const enum status status =
         segments_put(&shell->segments, &shell->fsm, part->number, part->offset, part->data, &error);
     if (status == STATUS_OK) { /* whoever answers is asked for the next one at once */
-        shell->usage_asked_us = 0;
-        shell->usage_peer = (shell->usage_peer + shell->peers_count - 1) % shell->peers_count;
+        shell->usage_files.asked_us = 0;
+        shell->usage_files.peer = (shell->usage_files.peer + shell->peers_count - 1) % shell->peers_count;
     } else if (status == STATUS_IO) {
         tell_unwritten(shell, &error);
     } else {
