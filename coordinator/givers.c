@@ -51,7 +51,8 @@ void givers_heard(struct givers *givers, const struct proto_heartbeat *heartbeat
     giver->places = report->places;
     giver->heard_us = now_us;
     giver->lists_bytes = lists.length + heartbeat->adapters.length;
-    giver->lists = mem_realloc_array(giver->lists, giver->lists_bytes + 1, 1);
+    mem_free(giver->lists);
+    giver->lists = mem_alloc(giver->lists_bytes);
     if (lists.length > 0) {
         memcpy(giver->lists, lists.data, lists.length);
     }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
@@ -43,8 +44,7 @@ struct purses_ledger {
     bool is_closed;            /* in the log, as of the last look */
     struct purses_wish *wishes;
     size_t wishes_count;
-    struct purses_wish *recalls; /* purses that it did not name and shall give back, as of the last look */
-    size_t recalls_count;
+    ARRAY(struct purses_wish) recalls; /* purses that it did not name and shall give back, as of the last look */
 };
 
 static struct purses_ledger *ledger_at(const struct purses *purses, size_t position)
@@ -68,7 +68,7 @@ void purses_free(struct purses *purses)
 {
     for (size_t i = 0; i < purses->ledgers.count; i++) {
         mem_free(ledger_at(purses, i)->wishes);
-        mem_free(ledger_at(purses, i)->recalls);
+        mem_free(ledger_at(purses, i)->recalls.items);
     }
     fsm_table_free(&purses->ledgers);
 }
@@ -97,7 +97,7 @@ static struct purses_ledger *put_ledger(struct purses *purses, const struct prot
             silent = ledger_at(purses, i)->heard_us < silent->heard_us ? ledger_at(purses, i) : silent;
         }
         mem_free(silent->wishes);
-        mem_free(silent->recalls);
+        mem_free(silent->recalls.items);
         fsm_table_remove(&purses->ledgers, silent->name);
     }
     if (ledger == NULL) {
@@ -381,9 +381,8 @@ static size_t recall(const struct group *group)
         }
         holders++;
         ledger->is_asked = true; /* as if: it is answered at once */
-        if (ledger->recalls_count < RECALLS_MAX) {
-            ledger->recalls = mem_realloc_array(ledger->recalls, ledger->recalls_count + 1, sizeof(*ledger->recalls));
-            ledger->recalls[ledger->recalls_count++] = recall_of(window);
+        if (ledger->recalls.count < RECALLS_MAX) {
+            *ARRAY_PUSH(&ledger->recalls) = recall_of(window);
         }
     }
     return holders;
@@ -485,7 +484,7 @@ static size_t look(struct purses *purses, const struct fsm *fsm, uint64_t now_us
         struct purses_ledger *ledger = ledger_at(purses, i);
         const struct fsm_ledger *known = fsm_ledger(fsm, bytes_of(ledger->id, LEDGER_BYTES));
         ledger->is_closed = known != NULL && known->closed;
-        ledger->recalls_count = 0;
+        ledger->recalls.count = 0;
         for (size_t j = 0; j < ledger->wishes_count; j++) {
             all[at++] = (struct choice){.ledger = ledger, .wish = &ledger->wishes[j]};
         }
@@ -675,11 +674,11 @@ bool purses_answer(struct purses *purses, const struct fsm *fsm, uint64_t *chann
                                         .listed = ledger->sequence,
                                         .standing_max = standing_max(purses, fsm),
                                         .routers = purses->routers};
-    const size_t named = ledger->wishes_count, count = MIN_OF(named + ledger->recalls_count, (size_t)STATES_MAX);
+    const size_t named = ledger->wishes_count, count = MIN_OF(named + ledger->recalls.count, (size_t)STATES_MAX);
     answer.purses = mem_new_array(struct proto_purse_state, count);
     for (size_t i = 0; i < count; i++) {
         const struct proto_purse_state state =
-            state_of(purses, fsm, ledger, i < named ? &ledger->wishes[i] : &ledger->recalls[i - named]);
+            state_of(purses, fsm, ledger, i < named ? &ledger->wishes[i] : &ledger->recalls.items[i - named]);
         if (state.purse.ceiling > 0 || fsm_takes_purse(fsm, answer.ledger, &state.purse)) {
             answer.purses[answer.purses_count++] = state;
         }

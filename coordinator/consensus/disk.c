@@ -1,7 +1,6 @@
 /* disk: see disk.h. The file system's side: plain POSIX calls that retry what a signal interrupted. */
 #include "coordinator/consensus/disk.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -77,20 +76,14 @@ static enum status posix_list(void *context, const char *folder, disk_list_cb ea
                               struct error *error)
 {
     (void)context;
-    DIR *dir = opendir(folder);
-    if (dir == NULL)
-        return fail(error, "list", folder, "");
-    for (;;) {
-        errno = 0;
-        const struct dirent *entry = readdir(dir);
-        if (entry == NULL)
-            break;
-        if (entry->d_name[0] != '.' && strlen(entry->d_name) < DISK_NAME_MAX)
-            each(each_context, entry->d_name);
+    struct file_names names = file_list(folder);
+    for (size_t i = 0; i < names.count; i++) {
+        if (names.items[i][0] != '.' && strlen(names.items[i]) < DISK_NAME_MAX)
+            each(each_context, names.items[i]);
     }
-    enum status status = errno == 0 ? STATUS_OK : fail(error, "list", folder, "");
-    closedir(dir);
-    return status;
+    file_names_free(&names);
+    errno = names.failure;
+    return errno == 0 ? STATUS_OK : fail(error, "list", folder, "");
 }
 
 static enum status posix_read(void *context, const char *folder, const char *name, size_t length_max, struct buf *out,

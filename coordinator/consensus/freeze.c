@@ -11,20 +11,9 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/file.h"
 
 enum { FILE_AT = 3, NICE = 10 };
-
-static bool write_all(int file, struct bytes data)
-{
-    while (data.length > 0) {
-        const ssize_t written = write(file, data.data, data.length);
-        if (written < 0 && errno != EINTR) {
-            return false;
-        }
-        data = written > 0 ? bytes_of(data.data + written, data.length - (size_t)written) : data;
-    }
-    return true;
-}
 
 /* The locks of the log's folder and the listening sockets are shared with a copy: a successor needs them at once. */
 static _Noreturn void be_the_copy(int file, int parent, freeze_write write, void *context, size_t length_max)
@@ -41,7 +30,7 @@ static _Noreturn void be_the_copy(int file, int parent, freeze_write write, void
     if (status == STATUS_OK && out.overflow) {
         status = STATUS_LIMIT;
     }
-    if (status == STATUS_OK && !write_all(FILE_AT, buf_bytes(&out))) {
+    if (status == STATUS_OK && !file_write_all(FILE_AT, buf_bytes(&out))) {
         status = STATUS_IO;
     }
     _exit((int)status);

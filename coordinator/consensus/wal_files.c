@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -48,22 +49,16 @@ static void on_name(void *context, const char *name)
     struct wal_files *files = listing->files;
     uint64_t number;
     if (parse_name(name, "segment-", &number)) {
-        files->segments = mem_realloc_array(files->segments, files->segments_count + 1, sizeof *files->segments);
+        ARRAY_RESERVE(files->segments, files->segments_capacity, files->segments_count + 1);
         files->segments[files->segments_count++] = (struct wal_segment){.sequence = number};
     } else if (parse_name(name, "snapshot-", &number)) {
-        files->snapshots = mem_realloc_array(files->snapshots, files->snapshots_count + 1, sizeof *files->snapshots);
+        ARRAY_RESERVE(files->snapshots, files->snapshots_capacity, files->snapshots_count + 1);
         files->snapshots[files->snapshots_count++] = number;
     } else if (strcmp(name, spare_name) == 0) {
         listing->has_leftover[0] = true;
     } else if (strcmp(name, snapshot_partial_name) == 0) {
         listing->has_leftover[1] = true;
     }
-}
-
-static int compare_u64(const void *a, const void *b)
-{
-    const uint64_t *x = a, *y = b; /* also of a wal_segment: its first field is the sequence */
-    return *x < *y ? -1 : *x > *y;
 }
 
 static enum status list_folder(struct wal_files *files, struct error *error)
@@ -77,10 +72,10 @@ static enum status list_folder(struct wal_files *files, struct error *error)
         status = disk->remove(disk->context, files->folder, snapshot_partial_name, error);
     if (status == STATUS_OK) /* a rename that a former process saw may not have reached the medium */
         status = disk->sync_folder(disk->context, files->folder, error);
-    if (files->segments_count > 0)
-        qsort(files->segments, files->segments_count, sizeof *files->segments, compare_u64);
+    if (files->segments_count > 0) /* by their first field, the sequence */
+        qsort(files->segments, files->segments_count, sizeof *files->segments, array_compare_u64);
     if (files->snapshots_count > 0)
-        qsort(files->snapshots, files->snapshots_count, sizeof *files->snapshots, compare_u64);
+        qsort(files->snapshots, files->snapshots_count, sizeof *files->snapshots, array_compare_u64);
     return status;
 }
 
@@ -210,7 +205,7 @@ static enum status start_segment(struct wal_files *files, struct bytes body, str
     files->current_bytes = header.bytes;
     files->has_spare = false; /* used, or overwritten by a larger one */
     files->position = position;
-    files->segments = mem_realloc_array(files->segments, files->segments_count + 1, sizeof *files->segments);
+    ARRAY_RESERVE(files->segments, files->segments_capacity, files->segments_count + 1);
     files->segments[files->segments_count++] = (struct wal_segment){.sequence = header.sequence};
     return STATUS_OK;
 }
@@ -284,7 +279,7 @@ enum status wal_files_write_snapshot(const struct wal_files *files, uint64_t ind
 void wal_files_add_snapshot(struct wal_files *files, uint64_t index)
 {
     if (files->snapshots_count == 0 || files->snapshots[files->snapshots_count - 1] != index) {
-        files->snapshots = mem_realloc_array(files->snapshots, files->snapshots_count + 1, sizeof *files->snapshots);
+        ARRAY_RESERVE(files->snapshots, files->snapshots_capacity, files->snapshots_count + 1);
         files->snapshots[files->snapshots_count++] = index;
     }
 }

@@ -30,9 +30,9 @@ struct wal_files {
     struct wal_position position; /* where the next batch goes */
     uint64_t term, vote;          /* hard state as written */
     struct wal_segment *segments;
-    size_t segments_count;
+    size_t segments_count, segments_capacity;
     uint64_t *snapshots; /* indexes, ascending */
-    size_t snapshots_count;
+    size_t snapshots_count, snapshots_capacity;
     struct buf scratch;
 };
 

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -56,10 +57,7 @@ static bool replay_entry(struct wal_loaded *loaded, const struct wal_record *rec
     }
     if (record->index == 0 || record->term == 0)
         return false;
-    if (loaded->entries_count == loaded->entries_capacity) {
-        loaded->entries_capacity = MAX_OF((size_t)256, loaded->entries_capacity * 2);
-        loaded->entries = mem_realloc_array(loaded->entries, loaded->entries_capacity, sizeof *loaded->entries);
-    }
+    ARRAY_RESERVE(loaded->entries, loaded->entries_capacity, loaded->entries_count + 1);
     loaded->entries[loaded->entries_count++] = (struct wal_entry){
         .term = record->term,
         .type = record->entry_type,

@@ -190,7 +190,8 @@ static void take_inventory(struct control_node *node, const struct proto_invento
         return; /* not told this time */
     }
     node->checks_count = inventory->checks_count;
-    node->checks = mem_realloc_array(node->checks, node->checks_count, sizeof(*node->checks));
+    mem_free(node->checks);
+    node->checks = mem_alloc_array(node->checks_count, sizeof(*node->checks));
     for (size_t i = 0; i < node->checks_count; i++) {
         struct control_check *check = &node->checks[i];
         const struct proto_check *from = &inventory->checks[i];
@@ -257,7 +258,8 @@ void control_heartbeat(struct control *control, const struct proto_heartbeat *he
     node->stops_in_s = heartbeat->stops_in_s;
     control->needs_index = needs_differ(node, heartbeat) ? 0 : control->needs_index;
     node->engines_count = MIN_OF(heartbeat->engines_count, (size_t)CONTROL_ENGINES_MAX);
-    node->engines = mem_realloc_array(node->engines, node->engines_count, sizeof(*node->engines));
+    mem_free(node->engines);
+    node->engines = mem_alloc_array(node->engines_count, sizeof(*node->engines));
     for (size_t i = 0; i < node->engines_count; i++) {
         take_engine(&node->engines[i], &heartbeat->engines[i]);
     }

@@ -20,11 +20,10 @@ void control_take_adapters(struct control_adapters *adapters, const struct proto
         adapters->lists = mem_dup(heartbeat->adapters.data, heartbeat->adapters.length);
         adapters->lists_bytes = heartbeat->adapters.length;
     }
+    adapters->faults = mem_new_array(struct control_adapter_fault, heartbeat->adapter_faults_count);
     for (size_t i = 0; i < heartbeat->adapter_faults_count; i++) {
         const struct proto_adapter_fault *from = &heartbeat->adapter_faults[i];
         if (from->files.length == sizeof(adapters->faults->files)) {
-            adapters->faults =
-                mem_realloc_array(adapters->faults, adapters->faults_count + 1, sizeof(*adapters->faults));
             struct control_adapter_fault *to = &adapters->faults[adapters->faults_count++];
             memcpy(to->files, from->files.data, sizeof(to->files));
             FSM_SET(to->reason, from->reason);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -26,10 +27,7 @@ static void fill(struct roster_member *to, enum proto_member_role role, const ch
 void roster_add_seed(struct roster *roster, enum proto_member_role role, const char *name,
                      const uint8_t key[FSM_CURVE_KEY_BYTES])
 {
-    if (roster->seeds_count == roster->seeds_capacity) {
-        roster->seeds_capacity = roster->seeds_capacity == 0 ? 16 : 2 * roster->seeds_capacity;
-        roster->seeds = mem_realloc_array(roster->seeds, roster->seeds_capacity, sizeof(*roster->seeds));
-    }
+    ARRAY_RESERVE(roster->seeds, roster->seeds_capacity, roster->seeds_count + 1);
     fill(&roster->seeds[roster->seeds_count++], role, name, key);
 }
 

@@ -86,7 +86,8 @@ static void follow_tokens(struct shell *shell)
             bus_disallow(shell->bus, key);
         }
     }
-    shell->token_keys = mem_realloc_array(shell->token_keys, fsm->tokens.count + 1, sizeof(*shell->token_keys));
+    mem_free(shell->token_keys);
+    shell->token_keys = mem_alloc_array(fsm->tokens.count + 1, sizeof(*shell->token_keys));
     shell->token_keys_count = fsm->tokens.count;
     for (size_t i = 0; i < fsm->tokens.count; i++) {
         memcpy(shell->token_keys[i], FSM_AT(fsm->tokens, fsm_token, i)->key, CURVE_KEY_BYTES);

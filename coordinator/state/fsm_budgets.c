@@ -267,6 +267,7 @@ static struct fsm_window *add_purse(struct fsm *fsm, const struct proto_purse *o
     FSM_SET(window->owner, of->owner);
     window->kind = (enum purse_kind)of->kind;
     window->window = of->window;
+    /* lint: allow own-array: there is a window for each budget, and most have one or two purses */
     window->purses = mem_realloc_array(window->purses, window->purses_count + 1, sizeof(*window->purses));
     const size_t at = lower_bound(window, bytes_of(ledger->id, LEDGER_BYTES));
     memmove(&window->purses[at + 1], &window->purses[at], (window->purses_count - at) * sizeof(*window->purses));

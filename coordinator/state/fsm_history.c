@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/map.h"
@@ -118,10 +119,7 @@ static void touch(struct looking *looking, enum proto_thing kind, struct bytes n
     if (looking->bytes > FSM_PAST_BYTES_MAX) {
         return;
     }
-    if (looking->count == looking->capacity) {
-        looking->capacity = looking->capacity == 0 ? 4 : 2 * looking->capacity;
-        looking->things = mem_realloc_array(looking->things, looking->capacity, sizeof(*looking->things));
-    }
+    ARRAY_RESERVE(looking->things, looking->capacity, looking->count + 1);
     struct proto_past_thing *thing = &looking->things[looking->count++];
     const char *kept = arena_strndup(&looking->arena, text + 1, name.length);
     CHECK(kept != NULL);

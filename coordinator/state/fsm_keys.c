@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/list.h"
 #include "base/mem.h"
@@ -153,10 +154,7 @@ static void link_entry(struct fsm_keys *keys, struct entry *entry)
     const struct fsm_key *key = &entry->key;
     struct fsm_key_page *page = page_of(keys, key);
     const size_t at = lower_bound(page, key->hash);
-    if (page->count == page->capacity) {
-        page->capacity = page->capacity == 0 ? 4 : 2 * page->capacity;
-        page->keys = mem_realloc_array(page->keys, page->capacity, sizeof(const struct fsm_key *));
-    }
+    ARRAY_RESERVE(page->keys, page->capacity, page->count + 1);
     memmove(&page->keys[at + 1], &page->keys[at], (page->count++ - at) * sizeof(const struct fsm_key *));
     page->keys[at] = key;
 
@@ -236,10 +234,7 @@ static bool are_equal(const struct fsm_key *a, const struct fsm_key *b)
 
 static void remember(struct fsm_keys *keys, struct entry *entry, bool was_added)
 {
-    if (keys->undo_count == keys->undo_capacity) {
-        keys->undo_capacity = keys->undo_capacity == 0 ? 64 : 2 * keys->undo_capacity;
-        keys->undo = mem_realloc_array(keys->undo, keys->undo_capacity, sizeof(*keys->undo));
-    }
+    ARRAY_RESERVE(keys->undo, keys->undo_capacity, keys->undo_count + 1);
     keys->undo[keys->undo_count++] = (struct fsm_key_undo){.entry = entry, .was_added = was_added};
 }
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -44,10 +45,7 @@ void *fsm_table_put(struct fsm_table *table, const char *name, size_t size)
     if (is_at(table, position, name)) {
         return table->items[position];
     }
-    if (table->count == table->capacity) {
-        table->capacity = table->capacity == 0 ? 8 : table->capacity * 2;
-        table->items = mem_realloc_array(table->items, table->capacity, sizeof(*table->items));
-    }
+    ARRAY_RESERVE(table->items, table->capacity, table->count + 1);
     memmove(&table->items[position + 1], &table->items[position], (table->count - position) * sizeof(*table->items));
     void *item = mem_alloc(size);
     CHECK(size > FSM_NAME_MAX);

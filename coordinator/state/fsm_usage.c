@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
@@ -19,7 +20,6 @@
 enum {
     LEDGER_BYTES = sizeof(((struct fsm_ledger *)0)->id),
     LEDGER_IDLE_H = 31 * 24, /* who was silent for so long has delivered, and forgotten, all that it had */
-    USAGE_CAPACITY_FIRST = 64
 };
 static const uint64_t HOUR_US = 3600000000;
 
@@ -53,10 +53,7 @@ static size_t lower_bound(const struct fsm *fsm, const struct fsm_usage *sought)
 
 static struct fsm_usage *insert(struct fsm *fsm, size_t position, const struct fsm_usage *row)
 {
-    if (fsm->usage_count == fsm->usage_capacity) {
-        fsm->usage_capacity = MAX_OF(2 * fsm->usage_capacity, (size_t)USAGE_CAPACITY_FIRST);
-        fsm->usage = mem_realloc_array(fsm->usage, fsm->usage_capacity, sizeof(struct fsm_usage *));
-    }
+    ARRAY_RESERVE(fsm->usage, fsm->usage_capacity, fsm->usage_count + 1);
     memmove(&fsm->usage[position + 1], &fsm->usage[position],
             (fsm->usage_count - position) * sizeof(struct fsm_usage *));
     struct fsm_usage *made = mem_alloc(sizeof(*made));

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
@@ -289,12 +290,12 @@ enum status fsm_key_pages(const struct fsm *fsm, uint64_t request, size_t page, 
                                  .wanted_index = fsm->wanted_index,
                                  .page = page,
                                  .page_end = page};
+    size_t keys_capacity = 0, budgets_capacity = 0;
     CHECK(page < page_end && page_end <= KEY_PAGES);
     for (size_t items = 0; message.page_end < page_end && items < KEYS_MESSAGE_ITEMS; message.page_end++) {
         const struct fsm_key_page *from = &fsm->keys.pages[message.page_end];
-        message.keys = mem_realloc_array(message.keys, message.keys_count + from->count + 1, sizeof(*message.keys));
-        message.budgets = mem_realloc_array(message.budgets, message.budgets_count + from->count * PURSE_KINDS + 1,
-                                            sizeof(*message.budgets));
+        ARRAY_RESERVE(message.keys, keys_capacity, message.keys_count + from->count);
+        ARRAY_RESERVE(message.budgets, budgets_capacity, message.budgets_count + from->count * PURSE_KINDS);
         for (size_t i = 0; i < from->count; i++) {
             const struct fsm_key *key = from->keys[i];
             message.keys[message.keys_count++] = fsm_view_key(key);

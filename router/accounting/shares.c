@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -249,10 +250,7 @@ static void give_back(struct shares *shares, uint64_t now_us)
 static size_t say(struct shares *shares)
 {
     size_t count = 0;
-    if (shares->said_capacity < shares->owners_by_name.count * LIMIT_KINDS) {
-        shares->said_capacity = 2 * shares->owners_by_name.count * LIMIT_KINDS;
-        shares->said = mem_realloc_array(shares->said, shares->said_capacity, sizeof(*shares->said));
-    }
+    ARRAY_RESERVE(shares->said, shares->said_capacity, shares->owners_by_name.count * LIMIT_KINDS);
     LIST_FOR_EACH (node, &shares->owners) {
         const struct shares_owner *owner = LIST_ENTRY(node, struct shares_owner, node);
         for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
@@ -29,11 +30,10 @@ static struct wallet_purse *find(const struct wallet *wallet, const char *owner,
 static void reach(struct wallet *wallet, size_t end)
 {
     if (end > wallet->capacity) {
-        const size_t capacity = MAX_OF(2 * end, (size_t)16);
-        wallet->minds = mem_realloc_array(wallet->minds, capacity, sizeof(*wallet->minds));
-        wallet->awake = mem_realloc_array(wallet->awake, capacity, sizeof(*wallet->awake));
+        size_t capacity = wallet->capacity;
+        ARRAY_RESERVE(wallet->minds, capacity, end);
         memset(&wallet->minds[wallet->capacity], 0, (capacity - wallet->capacity) * sizeof(*wallet->minds));
-        wallet->capacity = capacity;
+        ARRAY_RESERVE(wallet->awake, wallet->capacity, capacity);
     }
     wallet->end = MAX_OF(wallet->end, end);
 }

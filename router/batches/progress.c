@@ -39,7 +39,7 @@ void progress_close(struct progress *progress)
     buf_free(&progress->output_lines);
     buf_free(&progress->error_lines);
     arena_free(&progress->arena);
-    mem_free(progress->charges);
+    mem_free(progress->charges.items);
 }
 
 void progress_validated(struct progress *progress, const struct batch_input *input, uint64_t wall_s)
@@ -124,15 +124,14 @@ static struct buf *begin_result(struct progress *progress, const struct batch_li
 static void add_charge(struct progress *progress, const struct book_row *charge)
 {
     size_t i = 0;
-    while (i < progress->charges_count &&
-           memcmp(&progress->charges[i].whose, &charge->whose, sizeof(charge->whose)) != 0) {
+    while (i < progress->charges.count &&
+           memcmp(&progress->charges.items[i].whose, &charge->whose, sizeof(charge->whose)) != 0) {
         i++;
     }
-    if (i == progress->charges_count) {
-        progress->charges = mem_realloc_array(progress->charges, ++progress->charges_count, sizeof(*charge));
-        progress->charges[i] = (struct book_row){.whose = charge->whose};
+    if (i == progress->charges.count) {
+        ARRAY_PUSH(&progress->charges)->whose = charge->whose;
     }
-    book_row_add(&progress->charges[i], charge);
+    book_row_add(&progress->charges.items[i], charge);
     progress->record.input_tokens += charge->input_tokens;
     progress->record.cached_tokens += charge->cached_tokens;
     progress->record.output_tokens += charge->output_tokens;
@@ -141,10 +140,7 @@ static void add_charge(struct progress *progress, const struct book_row *charge)
 void progress_answer(struct progress *progress, const struct batch_line *line, const struct progress_answer *answer)
 {
     char id[64];
-    struct bytes body = answer->body;
-    while (body.length > 0 && body.data[body.length - 1] == '\n') {
-        body.length--;
-    }
+    const struct bytes body = bytes_trim_end(answer->body, "\n");
     progress_line_id(progress, line, id, sizeof(id));
     struct buf *out = begin_result(progress, line, id, answer->http_status == 200);
     buf_printf(out, "{\"status_code\":%u,\"request_id\":\"%s\",\"body\":", answer->http_status, id);
@@ -198,14 +194,14 @@ void progress_commit(struct progress *progress, uint64_t receipt, struct store_j
     record->done = bytes_of(progress->done, record->state < PROTO_JOB_FINALIZING ? (record->total + 7) / 8 : 0);
     record->errors = buf_bytes(&progress->errors);
     record->receipt = receipt;
-    record->charges = mem_new_array(struct proto_usage_row, progress->charges_count);
-    record->charges_count = progress->charges_count;
-    for (size_t i = 0; i < progress->charges_count; i++) {
-        record->charges[i] = book_row_message(&progress->charges[i]);
+    record->charges = mem_new_array(struct proto_usage_row, progress->charges.count);
+    record->charges_count = progress->charges.count;
+    for (size_t i = 0; i < progress->charges.count; i++) {
+        record->charges[i] = book_row_message(&progress->charges.items[i]);
     }
     CHECK(proto_encode(&job->record, PROTO_KEPT_BATCH, record, &error) == STATUS_OK);
     mem_free(record->charges);
     record->charges = NULL;
-    record->charges_count = progress->charges_count = 0;
+    record->charges_count = progress->charges.count = 0;
     progress->is_changed = false;
 }

@@ -9,6 +9,7 @@
 #ifndef SHOAL_ROUTER_BATCHES_PROGRESS_H
 #define SHOAL_ROUTER_BATCHES_PROGRESS_H
 
+#include "base/array.h"
 #include "router/accounting/book.h"
 #include "router/batches/batch_input.h"
 #include "router/batches/store_job.h"
@@ -23,8 +24,7 @@ struct progress {
     /* Since the last commit: */
     bool is_changed;
     struct buf output_lines, error_lines;
-    struct book_row *charges;
-    size_t charges_count;
+    ARRAY(struct book_row) charges;
 };
 
 /* False: that is not a batch's record. progress_close ends it either way. */

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -65,10 +66,7 @@ static void ask_engines(struct router *router, struct request *request, const st
             !replica_is_within(replica, request->residency.within) || ask_of(resume, replica->link) != NULL) {
             continue;
         }
-        if (resume->asks_count == resume->asks_capacity) {
-            resume->asks_capacity = MAX_OF(2 * resume->asks_capacity, (size_t)8);
-            resume->asks = mem_realloc_array(resume->asks, resume->asks_capacity, sizeof(*resume->asks));
-        }
+        ARRAY_RESERVE(resume->asks, resume->asks_capacity, resume->asks_count + 1);
         resume->asks[resume->asks_count++] = (struct resume_ask){.link = replica->link};
         replica_send(replica, &request->residency, PROTO_STREAM_ASK, &message, router->actions);
     }

@@ -323,7 +323,7 @@ static bool is_backed_up(const struct run *run)
 {
     const struct progress *progress = &run->progress;
     return progress->output_lines.length + progress->error_lines.length >= RESULTS_BYTES_MAX ||
-           progress->charges_count + ATTEMPTS_MAX >= BOOK_ROWS;
+           progress->charges.count + ATTEMPTS_MAX >= BOOK_ROWS;
 }
 
 static bool try_line(struct router *router, struct run *run)

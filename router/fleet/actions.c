@@ -1,6 +1,7 @@
 /* actions: see actions.h. */
 #include "router/fleet/actions.h"
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -44,10 +45,7 @@ struct bytes router_action_payload(const struct router_actions *actions, const s
 
 struct router_action *actions_open(struct router_actions *actions, enum router_action_kind kind, uint64_t target)
 {
-    if (actions->count == actions->capacity) {
-        actions->capacity = MAX_OF(actions->capacity * 2, 16U);
-        actions->items = mem_realloc_array(actions->items, actions->capacity, sizeof(*actions->items));
-    }
+    ARRAY_RESERVE(actions->items, actions->capacity, actions->count + 1);
     struct router_action *action = &actions->items[actions->count++];
     *action = (struct router_action){.kind = kind, .target = target, .payload_begin = actions->payload.length};
     return action;

@@ -65,15 +65,6 @@ void api_wrong_key(struct openai_error *error)
     openai_fail(error, 401, "invalid_api_key", NULL, "Incorrect API key provided.");
 }
 
-static int hex_digit(uint8_t byte)
-{
-    if (byte >= '0' && byte <= '9') {
-        return byte - '0';
-    }
-    byte |= 0x20;
-    return byte >= 'a' && byte <= 'f' ? byte - 'a' + 10 : -1;
-}
-
 bool api_parameter(struct bytes query, const char *name, char *out, size_t out_size)
 {
     const size_t length = strlen(name);
@@ -95,16 +86,12 @@ bool api_has_directive(struct bytes cache_control, const char *directive)
     const char *text = (const char *)cache_control.data;
     for (size_t at = 0; at < cache_control.length;) {
         const char *comma = memchr(text + at, ',', cache_control.length - at);
-        size_t end = comma != NULL ? (size_t)(comma - text) : cache_control.length;
-        const size_t next = end + 1;
-        for (; at < end && (text[at] == ' ' || text[at] == '\t'); at++) {
-        }
-        for (; end > at && (text[end - 1] == ' ' || text[end - 1] == '\t'); end--) {
-        }
-        if (end - at == strlen(directive) && strncasecmp(text + at, directive, end - at) == 0) {
+        const size_t end = comma != NULL ? (size_t)(comma - text) : cache_control.length;
+        const struct bytes word = bytes_trim(bytes_of(text + at, end - at), " \t");
+        if (word.length == strlen(directive) && strncasecmp((const char *)word.data, directive, word.length) == 0) {
             return true;
         }
-        at = next;
+        at = end + 1;
     }
     return false;
 }
@@ -118,7 +105,7 @@ bool api_unescape(struct bytes text, char *out, size_t out_size)
             if (text.length - i < 3) {
                 return false;
             }
-            int high = hex_digit(text.data[i + 1]), low = hex_digit(text.data[i + 2]);
+            int high = bytes_hex_digit(text.data[i + 1]), low = bytes_hex_digit(text.data[i + 2]);
             value = high * 16 + low;
             if (high < 0 || low < 0 || value == 0) {
                 return false;

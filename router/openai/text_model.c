@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "router/openai/openai_truncate.h"
@@ -284,7 +285,8 @@ void text_model_add_ends(const struct text_model *text, struct openai_request *r
     if (request->suffix.length == 0 || sampling->ignore_eos) {
         return;
     }
-    sampling->stop_ids = mem_realloc_array(sampling->stop_ids, OPENAI_STOP_IDS_MAX, sizeof(*sampling->stop_ids));
+    size_t capacity = sampling->stop_ids_count;
+    ARRAY_RESERVE(sampling->stop_ids, capacity, OPENAI_STOP_IDS_MAX);
     for (size_t i = 0; i < text->infill.ends_count && sampling->stop_ids_count < OPENAI_STOP_IDS_MAX; i++) {
         sampling->stop_ids[sampling->stop_ids_count++] = text->infill.ends[i];
     }

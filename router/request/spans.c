@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/json/json.h"
@@ -32,10 +33,8 @@ struct move {
 
 struct spans {
     uint64_t now_us, wall_us; /* the same moment, by two clocks: when the request came */
-    struct trace_span *list;
-    size_t count, capacity;
-    struct move *moves;
-    size_t moves_count, moves_capacity;
+    ARRAY(struct trace_span) list;
+    ARRAY(struct move) moves;
     size_t left_out;
     /* What was asked. */
     bool stream;
@@ -55,8 +54,8 @@ struct spans *spans_new(uint64_t now_us, uint64_t wall_us)
 void spans_free(struct spans *spans)
 {
     if (spans != NULL) {
-        mem_free(spans->list);
-        mem_free(spans->moves);
+        mem_free(spans->list.items);
+        mem_free(spans->moves.items);
         mem_free(spans);
     }
 }
@@ -72,38 +71,24 @@ void spans_take(struct spans *spans, const struct openai_request *asked)
     }
 }
 
-/* Room for one more; NULL: there are enough. */
-static void *grow(struct spans *spans, void *list, size_t *capacity, size_t count, size_t size)
-{
-    if (count == SPANS_MAX) {
-        spans->left_out++;
-        return NULL;
-    }
-    if (count == *capacity) {
-        *capacity = *capacity == 0 ? 8 : 2 * *capacity;
-        list = mem_realloc_array(list, *capacity, size);
-    }
-    return list;
-}
-
 /* At this place of the list. */
 static void insert(struct spans *spans, size_t at, const struct trace_span *span)
 {
-    struct trace_span *list = grow(spans, spans->list, &spans->capacity, spans->count, sizeof(*list));
-    if (list != NULL) {
-        spans->list = list;
-        memmove(list + at + 1, list + at, (spans->count - at) * sizeof(*list));
-        list[at] = *span;
-        spans->count++;
+    if (ARRAY_ADD(&spans->list, SPANS_MAX) == NULL) {
+        spans->left_out++;
+        return;
     }
+    struct trace_span *list = spans->list.items;
+    memmove(list + at + 1, list + at, (spans->list.count - 1 - at) * sizeof(*list));
+    list[at] = *span;
 }
 
 /* The one that runs; NULL: none does. */
 static struct trace_span *find(const struct spans *spans, size_t choice)
 {
-    for (size_t i = spans->count; i-- > 0;) {
-        if (spans->list[i].choice == choice) {
-            return spans->list[i].end_us == 0 ? &spans->list[i] : NULL;
+    for (size_t i = spans->list.count; i-- > 0;) {
+        if (spans->list.items[i].choice == choice) {
+            return spans->list.items[i].end_us == 0 ? &spans->list.items[i] : NULL;
         }
     }
     return NULL;
@@ -124,7 +109,7 @@ void spans_enter(struct spans *spans, size_t choice, enum span_part part, const 
     if (part != SPAN_END) {
         struct trace_span span = {.choice = choice, .part = part, .begin_us = now_us};
         (void)snprintf(span.replica, sizeof(span.replica), "%s", replica != NULL ? replica : "");
-        insert(spans, spans->count, &span);
+        insert(spans, spans->list.count, &span);
     }
 }
 
@@ -137,7 +122,7 @@ void spans_waited(struct spans *spans, size_t choice, uint64_t waited_us, uint64
     struct trace_span queue = *prefill;
     queue.part = SPAN_QUEUE;
     queue.end_us = prefill->begin_us += MIN_OF(waited_us, now_us - prefill->begin_us);
-    insert(spans, (size_t)(prefill - spans->list), &queue);
+    insert(spans, (size_t)(prefill - spans->list.items), &queue);
 }
 
 void spans_move(struct spans *spans, size_t choice, const char *why, size_t ids_count, uint64_t now_us)
@@ -146,10 +131,9 @@ void spans_move(struct spans *spans, size_t choice, const char *why, size_t ids_
     if (spans == NULL) {
         return;
     }
-    struct move *moves = grow(spans, spans->moves, &spans->moves_capacity, spans->moves_count, sizeof(*moves));
-    if (moves != NULL) {
-        struct move *move = &moves[spans->moves_count++];
-        spans->moves = moves;
+    struct move *move = ARRAY_ADD(&spans->moves, SPANS_MAX);
+    spans->left_out += move == NULL;
+    if (move != NULL) {
         *move = (struct move){.choice = choice, .why = why, .ids_count = ids_count, .at_us = now_us};
         (void)snprintf(move->replica, sizeof(move->replica), "%s", last != NULL ? last->replica : "");
     }
@@ -222,7 +206,7 @@ static void write_part(struct buf *out, const struct spans *spans, const struct 
     static const char *const names[] = {"accept",  "admit",  "encode", "route", "queue",
                                         "prefill", "decode", "park",   "follow"};
     const struct trace_context *trace = &request->access.trace;
-    const struct trace_span *span = &spans->list[index];
+    const struct trace_span *span = &spans->list.items[index];
     const struct bytes parent_id = trace_context_span(trace);
     char id[TRACE_SPAN_DIGITS + 1], parent[TRACE_SPAN_DIGITS + 1];
     (void)snprintf(parent, sizeof(parent), "%.*s", (int)parent_id.length, (const char *)parent_id.data);
@@ -241,8 +225,8 @@ static void write_part(struct buf *out, const struct spans *spans, const struct 
 
 static void write_moves(struct buf *out, const struct spans *spans, const struct request *request)
 {
-    for (size_t i = 0; i < spans->moves_count; i++) {
-        const struct move *move = &spans->moves[i];
+    for (size_t i = 0; i < spans->moves.count; i++) {
+        const struct move *move = &spans->moves.items[i];
         buf_printf(out, "%s{\"name\":\"move\",\"timeUnixNano\":\"%" PRIu64 "\",\"attributes\":[", i > 0 ? "," : "",
                    nanoseconds(spans, move->at_us));
         write_text(out, "shoal.why", move->why);
@@ -362,9 +346,9 @@ size_t spans_write(const struct spans *spans, const struct request *request, con
         buf_printf(out, ",\"status\":{\"code\":%d}", STATUS_CODE_ERROR);
     }
     buf_append_u8(out, '}');
-    for (size_t i = 0; i < spans->count; i++) {
+    for (size_t i = 0; i < spans->list.count; i++) {
         buf_append_u8(out, ',');
         write_part(out, spans, request, i, now_us);
     }
-    return 1 + spans->count;
+    return 1 + spans->list.count;
 }

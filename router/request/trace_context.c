@@ -9,29 +9,15 @@
 /* Where the fields of a traceparent are. */
 enum { ID_AT = 3, SPAN_AT = ID_AT + TRACE_ID_DIGITS + 1, FLAGS_AT = SPAN_AT + TRACE_SPAN_DIGITS + 1, MEMBERS_MAX = 32 };
 
-/* A lower-case digit's value; 16: it is none. */
-static unsigned digit_of(uint8_t byte)
-{
-    return byte >= '0' && byte <= '9' ? byte - (unsigned)'0' : byte >= 'a' && byte <= 'f' ? byte - 'a' + 10U : 16U;
-}
-
 static bool is_hex(const uint8_t *text, size_t length)
 {
-    size_t i = 0;
-    while (i < length && digit_of(text[i]) < 16) {
-        i++;
-    }
-    return i == length;
+    return bytes_trim_start(bytes_of(text, length), "0123456789abcdef").length == 0; /* upper case is invalid */
 }
 
 /* Digits, of which not all are 0. */
 static bool is_id(const uint8_t *text, size_t length)
 {
-    size_t zeros = 0;
-    while (zeros < length && text[zeros] == '0') {
-        zeros++;
-    }
-    return zeros < length && is_hex(text, length);
+    return bytes_trim_start(bytes_of(text, length), "0").length > 0 && is_hex(text, length);
 }
 
 /* Later versions may have more fields behind these, and no others before. */
@@ -50,12 +36,8 @@ static bool is_parent(struct bytes text)
 /* key=value, or nothing but blanks. */
 static bool is_member(const uint8_t *text, size_t length)
 {
-    while (length > 0 && (*text == ' ' || *text == '\t')) {
-        text++;
-        length--;
-    }
-    const uint8_t *const equals = length > 0 ? memchr(text, '=', length) : NULL;
-    return length == 0 || (equals != NULL && equals > text);
+    const struct bytes member = bytes_trim_start(bytes_of(text, length), " \t");
+    return member.length == 0 || (member.data[0] != '=' && memchr(member.data, '=', member.length) != NULL);
 }
 
 static bool is_state(struct bytes text)
@@ -83,7 +65,7 @@ static bool is_chosen(const char *id, double share)
 {
     uint64_t value = 0;
     for (size_t i = TRACE_ID_DIGITS - 14; i < TRACE_ID_DIGITS; i++) {
-        value = value << 4 | digit_of((uint8_t)id[i]);
+        value = value << 4 | (unsigned)bytes_hex_digit((uint8_t)id[i]);
     }
     return (double)value >= (1 - share) * (double)(UINT64_C(1) << 56);
 }
@@ -108,7 +90,7 @@ void trace_context_begin(struct trace_context *context, struct bytes parent, str
     if (is_parent(parent)) {
         memcpy(context->own + ID_AT, parent.data + ID_AT, TRACE_ID_DIGITS);
         memcpy(context->caller, parent.data + SPAN_AT, TRACE_SPAN_DIGITS);
-        context->recorded = (digit_of(parent.data[FLAGS_AT + 1]) & 1) != 0;
+        context->recorded = ((unsigned)bytes_hex_digit(parent.data[FLAGS_AT + 1]) & 1) != 0;
     } else {
         write_id(context->own + ID_AT, random, 16);
         context->recorded = is_chosen(context->own + ID_AT, share);

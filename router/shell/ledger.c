@@ -1,7 +1,6 @@
 /* ledger: see ledger.h. */
 #include "router/shell/ledger.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -341,23 +340,21 @@ static void open_older(struct ledger *ledger)
     for (size_t number = 2; number <= LEDGERS_MAX; number++) {
         set_aside_left(ledger, number);
     }
-    DIR *folder = opendir(ledger->folder);
+    struct file_names names = file_list(ledger->folder);
     ledger->has_older = false;
-    for (const struct dirent *entry; folder != NULL && ledger->older == NULL && (entry = readdir(folder)) != NULL;) {
-        if (strncmp(entry->d_name, older_prefix, sizeof(older_prefix) - 1) != 0 ||
-            strlen(entry->d_name) != sizeof(older_prefix) - 1 + (size_t)2 * BOOK_ID_BYTES) {
+    for (size_t i = 0; i < names.count && ledger->older == NULL; i++) {
+        if (strncmp(names.items[i], older_prefix, sizeof(older_prefix) - 1) != 0 ||
+            strlen(names.items[i]) != sizeof(older_prefix) - 1 + (size_t)2 * BOOK_ID_BYTES) {
             continue;
         }
-        ledger->older_path = file_join(ledger->folder, entry->d_name);
+        ledger->older_path = file_join(ledger->folder, names.items[i]);
         ledger->older = read_older(ledger->older_path);
         if (ledger->older == NULL) {
             (void)unlink(ledger->older_path);
             close_older(ledger);
         }
     }
-    if (folder != NULL) {
-        closedir(folder);
-    }
+    file_names_free(&names);
 }
 
 void ledger_tell_older(struct ledger *ledger, const char *router, uint64_t now_us, struct buf *out)

@@ -1,7 +1,6 @@
 /* store_folder: see store.h. What a record refers to is synced before the record is written, and removed after it. */
 #include "router/shell/store.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -114,35 +113,23 @@ static enum status read_piece(struct store_job *job, struct path path, uint64_t 
 }
 
 /* A folder's entries in order, without hidden ones. One that is not there has none. */
-struct names {
-    struct dirent **list;
-    size_t count;
-};
-
-static int is_shown(const struct dirent *entry)
+static enum status names_read(struct store_job *job, struct path path, struct file_names *names)
 {
-    return entry->d_name[0] != '.';
-}
-
-static int compare_names(const struct dirent **a, const struct dirent **b)
-{
-    return strcmp((*a)->d_name, (*b)->d_name);
-}
-
-static enum status names_read(struct store_job *job, struct path path, struct names *names)
-{
-    *names = (struct names){0};
-    const int count = scandir(path.text, &names->list, is_shown, compare_names);
-    names->count = count > 0 ? (size_t)count : 0;
-    return count >= 0 || errno == ENOENT ? STATUS_OK : fail(job, "list", path);
-}
-
-static void names_free(struct names *names)
-{
+    *names = file_list(path.text);
+    size_t shown = 0;
     for (size_t i = 0; i < names->count; i++) {
-        free(names->list[i]);
+        if (names->items[i][0] != '.') {
+            names->items[shown++] = names->items[i];
+        } else {
+            mem_free(names->items[i]);
+        }
     }
-    free(names->list);
+    names->count = shown;
+    if (names->failure != 0) {
+        file_names_free(names);
+    }
+    errno = names->failure;
+    return errno == 0 || errno == ENOENT ? STATUS_OK : fail(job, "list", path);
 }
 
 /* Of "ID.suffix": the ID, and then the suffix. NULL: it is not one of ours. */
@@ -224,11 +211,11 @@ static enum status record_keep(const struct store_folder *folder, struct store_j
 
 static enum status sweep_tenant(const struct store_folder *folder, struct store_job *job, struct record *record)
 {
-    struct names names;
+    struct file_names names;
     const enum status status = names_read(job, path_in(folder, job->tenant, "", ""), &names);
     for (size_t i = 0; i < names.count; i++) {
         char id[OBJECT_ID_BYTES];
-        const char *suffix = split_name(names.list[i]->d_name, id);
+        const char *suffix = split_name(names.items[i], id);
         if (suffix == NULL) {
             continue;
         }
@@ -240,7 +227,7 @@ static enum status sweep_tenant(const struct store_folder *folder, struct store_
             drop(path);
         }
     }
-    names_free(&names);
+    file_names_free(&names);
     return status;
 }
 
@@ -248,17 +235,17 @@ static enum status sweep_tenant(const struct store_folder *folder, struct store_
 static enum status measure_room(const struct store_folder *folder, struct store_job *job, uint64_t least,
                                 uint64_t *room)
 {
-    struct names names;
+    struct file_names names;
     uint64_t used = 0, objects = 0, disk_bytes, free_bytes;
     const enum status status = names_read(job, path_in(folder, job->tenant, "", ""), &names);
     for (size_t i = 0; i < names.count; i++) {
         struct stat facts;
-        if (stat(path_in(folder, job->tenant, names.list[i]->d_name, "").text, &facts) == 0) {
+        if (stat(path_in(folder, job->tenant, names.items[i], "").text, &facts) == 0) {
             used += (uint64_t)facts.st_size / MAX_OF(facts.st_nlink, 1U);
-            objects += strstr(names.list[i]->d_name, ".record") != NULL;
+            objects += strstr(names.items[i], ".record") != NULL;
         }
     }
-    names_free(&names);
+    file_names_free(&names);
     *room = folder->tenant_bytes_max - MIN_OF(used, folder->tenant_bytes_max);
     if (status != STATUS_OK) {
         return status;
@@ -292,15 +279,15 @@ static enum status find_room(const struct store_folder *folder, struct store_job
 
 static enum status sweep(struct store_folder *folder, struct store_job *job, struct record *record)
 {
-    struct names names;
+    struct file_names names;
     const enum status status = names_read(job, path_in(folder, "", "", ""), &names);
     size_t i = 0;
-    while (i < names.count && (strlen(names.list[i]->d_name) != STORE_TENANT_BYTES - 1 ||
-                               strcmp(names.list[i]->d_name, job->tenant) <= 0)) {
+    while (i < names.count &&
+           (strlen(names.items[i]) != STORE_TENANT_BYTES - 1 || strcmp(names.items[i], job->tenant) <= 0)) {
         i++;
     }
-    (void)snprintf(job->tenant, sizeof(job->tenant), "%.32s", i < names.count ? names.list[i]->d_name : "");
-    names_free(&names);
+    (void)snprintf(job->tenant, sizeof(job->tenant), "%.32s", i < names.count ? names.items[i] : "");
+    file_names_free(&names);
     return job->tenant[0] != '\0' ? sweep_tenant(folder, job, record) : status;
 }
 
@@ -363,13 +350,13 @@ static bool is_listed(const struct store_folder *folder, struct store_job *job, 
 
 static enum status list(struct store_folder *folder, struct store_job *job, struct record *record)
 {
-    struct names names;
+    struct file_names names;
     char id[OBJECT_ID_BYTES], first[OBJECT_ID_BYTES + 2] = "null", last[OBJECT_ID_BYTES + 2] = "null";
     uint64_t count = 0;
     const enum status status = names_read(job, path_in(folder, job->tenant, "", ""), &names);
     buf_append_text(&job->data, "{\"object\":\"list\",\"data\":[");
     for (size_t i = 0; i < names.count && count <= job->bytes; i++) {
-        const char *name = names.list[job->is_ascending ? i : names.count - 1 - i]->d_name;
+        const char *name = names.items[job->is_ascending ? i : names.count - 1 - i];
         if (!is_listed(folder, job, name, id, record) || count++ == job->bytes) {
             continue;
         }
@@ -382,7 +369,7 @@ static enum status list(struct store_folder *folder, struct store_job *job, stru
     }
     buf_printf(&job->data, "],\"first_id\":%s,\"last_id\":%s,\"has_more\":%s}", first, last,
                count > job->bytes ? "true" : "false");
-    names_free(&names);
+    file_names_free(&names);
     return status;
 }
 
@@ -405,16 +392,16 @@ static enum status delete_file(struct store_folder *folder, struct store_job *jo
 
 static enum status check_open(const struct store_folder *folder, struct store_job *job)
 {
-    struct names names;
+    struct file_names names;
     size_t count = 0;
     enum status status = file_make_dirs(path_in(folder, "open", "", "").text, 0700, &job->error);
     if (status != STATUS_OK || (status = names_read(job, path_in(folder, "open", "", ""), &names)) != STATUS_OK) {
         return status;
     }
     for (size_t i = 0; i < names.count; i++) {
-        count += strncmp(names.list[i]->d_name, job->tenant, STORE_TENANT_BYTES - 1) == 0;
+        count += strncmp(names.items[i], job->tenant, STORE_TENANT_BYTES - 1) == 0;
     }
-    names_free(&names);
+    file_names_free(&names);
     return count < BATCHES_OPEN_MAX
                ? STATUS_OK
                : error_set(&job->error, STATUS_FULL,
@@ -500,11 +487,11 @@ static enum status claim(struct store_folder *folder, struct store_job *job, str
 /* One batch's failure does not hold up the others. */
 static enum status poll_open(struct store_folder *folder, struct store_job *job, struct record *record)
 {
-    struct names names;
+    struct file_names names;
     (void)names_read(job, path_in(folder, "open", "", ""), &names);
     struct error first = job->error;
     for (size_t i = 0; i < names.count; i++) {
-        const char *name = names.list[i]->d_name;
+        const char *name = names.items[i];
         const char *suffix = strlen(name) > STORE_TENANT_BYTES ? split_name(name + STORE_TENANT_BYTES, job->id) : NULL;
         if (suffix == NULL) {
             continue;
@@ -522,7 +509,7 @@ static enum status poll_open(struct store_folder *folder, struct store_job *job,
             drop(path);
         }
     }
-    names_free(&names);
+    file_names_free(&names);
     job->error = first;
     return first.status;
 }

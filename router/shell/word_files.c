@@ -1,7 +1,6 @@
 /* word_files: see word_files.h. */
 #include "router/shell/word_files.h"
 
-#include <dirent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -31,22 +30,20 @@ static void say(void *context, const char *text)
 /* By age, too: `used` may be older than what another thread is fetching. */
 static void remove_unused(const struct word_files *wanted)
 {
-    DIR *dir = opendir(wanted->folder);
-    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
+    struct file_names names = file_list(wanted->folder);
+    for (size_t i = 0; i < names.count; i++) {
         struct stat info;
-        char *path = file_join(wanted->folder, entry->d_name);
-        const bool is_models = strspn(entry->d_name, "0123456789abcdef") >= PROTO_FILES_ID_BYTES - 1;
+        char *path = file_join(wanted->folder, names.items[i]);
+        const bool is_models = strspn(names.items[i], "0123456789abcdef") >= PROTO_FILES_ID_BYTES - 1;
         char id[PROTO_FILES_ID_BYTES];
-        snprintf(id, sizeof(id), "%.32s", entry->d_name);
+        snprintf(id, sizeof(id), "%.32s", names.items[i]);
         if (is_models && strstr(wanted->used, id) == NULL && stat(path, &info) == 0 &&
             time(NULL) > info.st_mtime + UNUSED_S && file_remove_tree(path, NULL) == STATUS_OK) {
             LOG_I("router", "model_removed", "path=%s", log_quoted(path));
         }
         mem_free(path);
     }
-    if (dir != NULL) {
-        (void)closedir(dir);
-    }
+    file_names_free(&names);
 }
 
 enum status word_files_find(const struct word_files *wanted, char **opens, struct error *error)

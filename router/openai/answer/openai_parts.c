@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -13,10 +14,7 @@ static void add(struct parts *parts, enum part_kind kind, size_t call, struct by
     struct part *last = parts->count > 0 ? &parts->list[parts->count - 1] : NULL;
     bool joins = last != NULL && kind != PART_CALL && last->kind == kind && last->call == call;
     if (!joins) {
-        if (parts->count == parts->capacity) {
-            parts->capacity = parts->capacity > 0 ? 2 * parts->capacity : 4;
-            parts->list = mem_realloc_array(parts->list, parts->capacity, sizeof(*parts->list));
-        }
+        ARRAY_RESERVE(parts->list, parts->capacity, parts->count + 1);
         last = &parts->list[parts->count++];
         *last = (struct part){.kind = kind, .call = call, .begin = parts->data.length};
     }
