@@ -6,16 +6,10 @@
 
 #include "base/check.h"
 #include "base/input/money.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 #include "coordinator/state/fsm_table.h"
 
-enum {
-    SECOND_US = 1000000,
-    PAUSE_MAX_US = 600 * SECOND_US,
-    TOLD_AGAIN_US = 5 * SECOND_US,
-    HOUR_S = 3600,
-    DAY_S = 24 * HOUR_S
-};
+enum { SECOND_US = 1000000, PAUSE_MAX_US = 600 * SECOND_US, TOLD_AGAIN_US = 5 * SECOND_US };
 
 struct alerts_try {
     char name[FSM_NAME_MAX + 1]; /* the window's, and the mark */
@@ -144,24 +138,13 @@ static const char *write_amount(enum purse_kind kind, uint64_t amount, char out[
 }
 
 /* As `shoal budget show -o json` has them: money is text, since it is exact. */
-static void write_member(struct buf *out, const char *key, enum purse_kind kind, const char *amount)
+static void add_amount(struct json_writer *json, const char *key, enum purse_kind kind, const char *amount)
 {
-    const char *quote = purse_is_of_tokens(kind) ? "" : "\"";
-    buf_printf(out, "\"%s\":%s%s%s,", key, quote, amount, quote);
-}
-
-/* When the budget begins anew, as JSON: a day's begin in UTC, or null. */
-static void write_end(struct buf *out, enum purse_kind kind, uint64_t window)
-{
-    const uint64_t end_s = purse_window_end_s(kind, window);
-    if (end_s == UINT64_MAX) {
-        buf_append_text(out, "null");
-        return;
+    if (purse_is_of_tokens(kind)) {
+        buf_append_text(json_add_raw(json, key), amount);
+    } else {
+        json_add_text(json, key, amount);
     }
-    const uint64_t month = purse_window(PURSE_MONTH, end_s / HOUR_S);
-    const uint64_t day = (end_s - purse_window_end_s(PURSE_MONTH, month - 1)) / DAY_S;
-    buf_printf(out, "\"%04u-%02u-%02uT00:00:00Z\"", (unsigned)(1970 + month / 12), (unsigned)(month % 12 + 1),
-               (unsigned)(day + 1));
 }
 
 void alerts_write(const struct alerts_event *event, struct buf *out)
@@ -176,18 +159,20 @@ void alerts_write(const struct alerts_event *event, struct buf *out)
     (void)snprintf(text, sizeof(text), "%s %s has used %u %% of its budget \"%s\": %s of %s%s",
                    is_tenants ? "Tenant" : "Key", name + 1, purse_mark_percent(event->mark),
                    purse_kind_name(event->kind), spent, limit, unit);
-    buf_printf(out, "{\"event\":\"budget\",\"%s\":", is_tenants ? "tenant" : "key");
-    json_write_text(out, event->model[0] != '\0' ? event->holder + (name + 1 - event->owner) : name + 1);
+    const uint64_t end_s = purse_window_end_s(event->kind, event->window);
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "event", "budget");
+    json_add_text(&json, is_tenants ? "tenant" : "key",
+                  event->model[0] != '\0' ? event->holder + (name + 1 - event->owner) : name + 1);
     if (event->model[0] != '\0') {
-        buf_append_text(out, ",\"model\":");
-        json_write_text(out, event->model);
+        json_add_text(&json, "model", event->model);
     }
-    buf_printf(out, ",\"budget\":\"%s\",\"mark\":%u,", purse_kind_name(event->kind), purse_mark_percent(event->mark));
-    write_member(out, "spent", event->kind, spent);
-    write_member(out, "limit", event->kind, limit);
-    buf_append_text(out, "\"renews\":");
-    write_end(out, event->kind, event->window);
-    buf_append_text(out, ",\"text\":");
-    json_write_text(out, text);
-    buf_append_text(out, "}");
+    json_add_text(&json, "budget", purse_kind_name(event->kind));
+    json_add_count(&json, "mark", purse_mark_percent(event->mark));
+    add_amount(&json, "spent", event->kind, spent);
+    add_amount(&json, "limit", event->kind, limit);
+    json_add_time(&json, "renews", end_s != UINT64_MAX ? end_s : 0);
+    json_add_text(&json, "text", text);
+    json_end(&json);
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/anthropic/anthropic_error.h"
 #include "router/openai/openai_translate.h"
@@ -46,18 +47,9 @@ static void write_usage(struct buf *out, const struct openai_usage *usage)
 
 static void write_reason(struct buf *out, const struct anthropic *anthropic)
 {
-    buf_append_text(out, "\"stop_reason\":");
-    if (anthropic->reason != NULL) {
-        json_write_text(out, anthropic->reason);
-    } else {
-        buf_append_text(out, "null");
-    }
-    buf_append_text(out, ",\"stop_sequence\":");
-    if (anthropic->stop.length > 0) {
-        json_write_string(out, anthropic->stop);
-    } else {
-        buf_append_text(out, "null");
-    }
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_add_text(&json, "stop_reason", anthropic->reason);
+    json_add_optional(&json, "stop_sequence", anthropic->stop);
 }
 
 void anthropic_write_whole(const struct anthropic *anthropic, const struct openai_answer *answer,
@@ -78,13 +70,14 @@ void anthropic_write_whole(const struct anthropic *anthropic, const struct opena
                "}",
                usage->written_tokens - usage->written_long_tokens, usage->written_long_tokens);
     const bool has_priority = answer->tier != NULL && strcmp(answer->tier, "priority") == 0;
-    buf_printf(out, ",\"service_tier\":\"%s\"}}", has_priority ? "priority" : "standard");
+    buf_append_text(out, has_priority ? ",\"service_tier\":\"priority\"}}" : ",\"service_tier\":\"standard\"}}");
 }
 
 /* ---- events */
 
 static void begin_event(struct buf *events, const char *type)
 {
+    /* lint: allow own-json: literals, on the path of every token */
     buf_printf(events, "event: %s\ndata: {\"type\":\"%s\"", type, type);
 }
 
@@ -118,6 +111,7 @@ static void write_delta(struct buf *events, const struct anthropic *anthropic, c
                         struct bytes text)
 {
     begin_event(events, "content_block_delta");
+    /* lint: allow own-json: literals, on the path of every token */
     buf_printf(events, ",\"index\":%zu,\"delta\":{\"type\":\"%s\",\"%s\":", anthropic->blocks - 1, type, member);
     json_write_string(events, text);
     buf_append_u8(events, '}');

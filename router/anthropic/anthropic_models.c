@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/utc.h"
 
 enum { LIMIT_MAX = 1000 };
@@ -79,17 +80,6 @@ static bool read_page(const struct dialect_model *models, size_t count, struct b
     return true;
 }
 
-static void write_id(struct buf *out, const char *name, const struct dialect_model *models, const struct page *page,
-                     size_t at)
-{
-    buf_printf(out, ",\"%s\":", name);
-    if (page->begin < page->end) {
-        json_write_string(out, models[at].name);
-    } else {
-        buf_append_text(out, "null");
-    }
-}
-
 bool anthropic_write_models(struct buf *out, const struct dialect_model *models, size_t count, struct bytes query,
                             struct openai_error *error)
 {
@@ -97,14 +87,16 @@ bool anthropic_write_models(struct buf *out, const struct dialect_model *models,
     if (!read_page(models, count, query, &page, error)) {
         return false;
     }
-    buf_append_text(out, "{\"data\":[");
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_begin_array(&json, "data");
     for (size_t i = page.begin; i < page.end; i++) {
-        buf_append_text(out, i > page.begin ? "," : "");
-        anthropic_write_model(out, &models[i]);
+        anthropic_write_model(json_add_raw(&json, NULL), &models[i]);
     }
-    buf_append_u8(out, ']');
-    write_id(out, "first_id", models, &page, page.begin);
-    write_id(out, "last_id", models, &page, page.end - 1);
-    buf_append_text(out, page.has_more ? ",\"has_more\":true}" : ",\"has_more\":false}");
+    json_end(&json);
+    json_add_optional(&json, "first_id", page.begin < page.end ? models[page.begin].name : (struct bytes){0});
+    json_add_optional(&json, "last_id", page.begin < page.end ? models[page.end - 1].name : (struct bytes){0});
+    json_add_bool(&json, "has_more", page.has_more);
+    json_end(&json);
     return true;
 }

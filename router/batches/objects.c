@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 
 enum { DIGITS = 32, TIME_DIGITS = 14, ROUTER_DIGITS = 6 };
 
@@ -48,38 +48,32 @@ void object_result_id(char out[OBJECT_ID_BYTES], struct bytes batch, uint64_t wa
     (void)snprintf(out, OBJECT_ID_BYTES, OBJECT_FILE "%014" PRIx64 "%.18s", wall_us << 8 >> 8, digits + TIME_DIGITS);
 }
 
-static void write_text(struct buf *out, const char *name, struct bytes text)
-{
-    buf_printf(out, ",\"%s\":", name);
-    if (text.length > 0) {
-        json_write_string(out, text);
-    } else {
-        buf_append_text(out, "null");
-    }
-}
-
-static void write_number(struct buf *out, const char *name, uint64_t number)
+static void write_number(struct json_writer *json, const char *name, uint64_t number)
 {
     if (number != 0) {
-        buf_printf(out, ",\"%s\":%" PRIu64, name, number);
+        json_add_count(json, name, number);
     } else {
-        buf_printf(out, ",\"%s\":null", name);
+        json_add_null(json, name);
     }
 }
 
 void object_write_file(struct buf *out, const struct proto_kept_file *file)
 {
-    buf_append_text(out, "{\"object\":\"file\"");
-    write_text(out, "id", file->id);
-    write_text(out, "filename", file->name.length > 0 ? file->name : BYTES_LITERAL("upload"));
-    write_number(out, "bytes", file->bytes);
-    write_number(out, "created_at", file->created_s);
-    write_number(out, "expires_at", file->removed_s);
-    buf_printf(out, ",\"purpose\":\"%s\",\"status\":\"processed\",\"status_details\":null}",
-               file->is_output ? "batch_output" : "batch");
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "object", "file");
+    json_add_optional(&json, "id", file->id);
+    json_add_optional(&json, "filename", file->name.length > 0 ? file->name : BYTES_LITERAL("upload"));
+    write_number(&json, "bytes", file->bytes);
+    write_number(&json, "created_at", file->created_s);
+    write_number(&json, "expires_at", file->removed_s);
+    json_add_text(&json, "purpose", file->is_output ? "batch_output" : "batch");
+    json_add_text(&json, "status", "processed");
+    json_add_null(&json, "status_details");
+    json_end(&json);
 }
 
-static void write_status(struct buf *out, const struct proto_kept_batch *batch, uint64_t cancelled_s)
+static void write_status(struct json_writer *json, const struct proto_kept_batch *batch, uint64_t cancelled_s)
 {
     static const char *const states[] = {"validating", "in_progress", "finalizing"};
     static const char *const outcomes[] = {"completed", "failed", "expired", "cancelled"};
@@ -87,50 +81,58 @@ static void write_status(struct buf *out, const struct proto_kept_batch *batch, 
     const bool is_over = batch->state == PROTO_JOB_OVER;
     const uint64_t cancelling_s = is_over || batch->cancelling_s != 0 ? batch->cancelling_s : cancelled_s;
     const char *open = cancelling_s != 0 ? "cancelling" : states[is_over ? 0 : batch->state];
-    write_text(out, "status", bytes_of_text(is_over ? outcomes[batch->outcome] : open));
-    write_number(out, "created_at", batch->created_s);
-    write_number(out, "in_progress_at", batch->started_s);
-    write_number(out, "expires_at", batch->expires_s);
-    write_number(out, "cancelling_at", cancelling_s);
-    write_number(out, "finalizing_at", batch->finalizing_s);
+    json_add_optional(json, "status", bytes_of_text(is_over ? outcomes[batch->outcome] : open));
+    write_number(json, "created_at", batch->created_s);
+    write_number(json, "in_progress_at", batch->started_s);
+    write_number(json, "expires_at", batch->expires_s);
+    write_number(json, "cancelling_at", cancelling_s);
+    write_number(json, "finalizing_at", batch->finalizing_s);
     for (size_t i = 0; i < COUNT_OF(ends); i++) {
-        write_number(out, ends[i], batch->outcome == i ? batch->ended_s : 0);
+        write_number(json, ends[i], batch->outcome == i ? batch->ended_s : 0);
     }
-    write_text(out, "output_file_id", is_over ? batch->output_file : (struct bytes){0});
-    write_text(out, "error_file_id", is_over ? batch->error_file : (struct bytes){0});
+    json_add_optional(json, "output_file_id", is_over ? batch->output_file : (struct bytes){0});
+    json_add_optional(json, "error_file_id", is_over ? batch->error_file : (struct bytes){0});
 }
 
 void object_write_batch(struct buf *out, const struct proto_kept_batch *batch, uint64_t cancelled_s)
 {
-    buf_append_text(out, "{\"object\":\"batch\",\"completion_window\":\"24h\"");
-    write_text(out, "id", batch->id);
-    write_text(out, "endpoint", batch->endpoint);
-    write_text(out, "model", batch->model);
-    write_text(out, "input_file_id", batch->input_file);
-    write_status(out, batch, cancelled_s);
-    buf_printf(out, ",\"request_counts\":{\"total\":%" PRIu64 ",\"completed\":%" PRIu64 ",\"failed\":%" PRIu64 "}",
-               batch->total, batch->completed, batch->failed);
-    buf_printf(out,
-               ",\"usage\":{\"input_tokens\":%" PRIu64 ",\"input_tokens_details\":{\"cached_tokens\":%" PRIu64
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "object", "batch");
+    json_add_text(&json, "completion_window", "24h");
+    json_add_optional(&json, "id", batch->id);
+    json_add_optional(&json, "endpoint", batch->endpoint);
+    json_add_optional(&json, "model", batch->model);
+    json_add_optional(&json, "input_file_id", batch->input_file);
+    write_status(&json, batch, cancelled_s);
+    buf_printf(json_add_raw(&json, "request_counts"),
+               "{\"total\":%" PRIu64 ",\"completed\":%" PRIu64 ",\"failed\":%" PRIu64 "}", batch->total,
+               batch->completed, batch->failed);
+    buf_printf(json_add_raw(&json, "usage"),
+               "{\"input_tokens\":%" PRIu64 ",\"input_tokens_details\":{\"cached_tokens\":%" PRIu64
                "},\"output_tokens\":%" PRIu64 ",\"output_tokens_details\":{\"reasoning_tokens\":%" PRIu64
-               "},\"total_tokens\":%" PRIu64 "},\"metadata\":",
+               "},\"total_tokens\":%" PRIu64 "}",
                batch->input_tokens, batch->cached_tokens, batch->output_tokens, batch->reasoning_tokens,
                batch->input_tokens + batch->output_tokens);
-    buf_append_bytes(out, batch->metadata.length > 0 ? batch->metadata : BYTES_LITERAL("null"));
+    buf_append_bytes(json_add_raw(&json, "metadata"),
+                     batch->metadata.length > 0 ? batch->metadata : BYTES_LITERAL("null"));
     if (batch->errors.length > 0) {
-        buf_append_text(out, ",\"errors\":{\"object\":\"list\",\"data\":[");
-        buf_append_bytes(out, batch->errors);
-        buf_append_text(out, "]}}");
+        buf_printf(json_add_raw(&json, "errors"), "{\"object\":\"list\",\"data\":[%.*s]}", (int)batch->errors.length,
+                   (const char *)batch->errors.data);
     } else {
-        buf_append_text(out, ",\"errors\":null}");
+        json_add_null(&json, "errors");
     }
+    json_end(&json);
 }
 
 void object_write_error(struct buf *errors, const char *code, uint64_t line, const char *param, const char *message)
 {
-    buf_printf(errors, "%s{\"code\":\"%s\"", errors->length > 0 ? "," : "", code);
-    write_number(errors, "line", line);
-    write_text(errors, "param", bytes_of_text(param));
-    write_text(errors, "message", bytes_of_text(message));
-    buf_append_u8(errors, '}');
+    struct json_writer json = json_writer_of(errors, JSON_COMPACT);
+    buf_append_text(errors, errors->length > 0 ? "," : "");
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "code", code);
+    write_number(&json, "line", line);
+    json_add_optional(&json, "param", bytes_of_text(param));
+    json_add_optional(&json, "message", bytes_of_text(message));
+    json_end(&json);
 }

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/format.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 
 #define STORAGE_FULL "The tenant's files, or the router's disk, left no room for more results."
@@ -109,7 +110,8 @@ void progress_line_id(const struct progress *progress, const struct batch_line *
                       (const char *)id.data + strlen(OBJECT_BATCH), (unsigned)line->index);
 }
 
-static struct buf *begin_result(struct progress *progress, const struct batch_line *line, const char *id, bool is_fine)
+static struct json_writer begin_result(struct progress *progress, const struct batch_line *line, const char *id,
+                                       bool is_fine)
 {
     struct buf *out = is_fine ? &progress->output_lines : &progress->error_lines;
     CHECK((progress->done[line->index / 8] >> line->index % 8 & 1) == 0);
@@ -117,8 +119,11 @@ static struct buf *begin_result(struct progress *progress, const struct batch_li
     progress->record.completed += is_fine;
     progress->record.failed += !is_fine;
     progress->is_changed = true;
-    buf_printf(out, "{\"id\":\"%s\",\"custom_id\":%s,\"response\":", id, buf_text(&line->custom_id));
-    return out;
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "id", id);
+    buf_append_bytes(json_add_raw(&json, "custom_id"), buf_bytes(&line->custom_id));
+    return json;
 }
 
 static void add_charge(struct progress *progress, const struct book_row *charge)
@@ -142,19 +147,24 @@ void progress_answer(struct progress *progress, const struct batch_line *line, c
     char id[64];
     const struct bytes body = bytes_trim_end(answer->body, "\n");
     progress_line_id(progress, line, id, sizeof(id));
-    struct buf *out = begin_result(progress, line, id, answer->http_status == 200);
-    buf_printf(out, "{\"status_code\":%u,\"request_id\":\"%s\",\"body\":", answer->http_status, id);
-    buf_append_bytes(out, body);
+    struct json_writer json = begin_result(progress, line, id, answer->http_status == 200);
+    json_begin_object(&json, "response");
+    json_add_count(&json, "status_code", answer->http_status);
+    json_add_text(&json, "request_id", id);
+    buf_append_bytes(json_add_raw(&json, "body"), body);
     if (answer->ignored != NULL && answer->ignored->count > 0) {
         struct buf names;
         buf_init(&names, JSON_LENGTH_MAX);
         openai_ignored_write(answer->ignored, &names);
-        buf_append_text(out, ",\"headers\":{\"x-shoal-ignored\":");
-        json_write_string(out, buf_bytes(&names));
-        buf_append_u8(out, '}');
+        json_begin_object(&json, "headers");
+        json_add_bytes(&json, "x-shoal-ignored", buf_bytes(&names));
+        json_end(&json);
         buf_free(&names);
     }
-    buf_append_text(out, "},\"error\":null}\n");
+    json_end(&json);
+    json_add_null(&json, "error");
+    json_end(&json);
+    buf_append_u8(json.out, '\n');
     if (answer->charge != NULL) {
         add_charge(progress, answer->charge);
         progress->record.reasoning_tokens += answer->reasoning_tokens;
@@ -172,8 +182,14 @@ void progress_skip(struct progress *progress, const struct batch_line *line)
     char id[64];
     CHECK(reason[0] != NULL);
     progress_line_id(progress, line, id, sizeof(id));
-    buf_printf(begin_result(progress, line, id, false), "null,\"error\":{\"code\":\"%s\",\"message\":\"%s\"}}\n",
-               reason[0], reason[1]);
+    struct json_writer json = begin_result(progress, line, id, false);
+    json_add_null(&json, "response");
+    json_begin_object(&json, "error");
+    json_add_text(&json, "code", reason[0]);
+    json_add_text(&json, "message", reason[1]);
+    json_end(&json);
+    json_end(&json);
+    buf_append_u8(json.out, '\n');
 }
 
 static void swap(struct buf *a, struct buf *b)

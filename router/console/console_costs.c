@@ -1,11 +1,10 @@
 /* router/console/console_costs.c: see console_costs.h. */
 #include "router/console/console_costs.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "proto/json.h"
 
@@ -47,10 +46,11 @@ void console_costs_write(const struct proto_usage *usage, struct buf *out)
             rows[count++] = rows[i];
         }
     }
-    buf_append_text(out, "{\"rows\":");
-    proto_json_list(out, "usage_row", rows, count);
-    buf_printf(out, ",\"next\":%" PRIu64 ",\"missing\":", usage->next);
-    json_write_string(out, usage->missing);
-    buf_append_u8(out, '}');
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    proto_json_list(json_add_raw(&json, "rows"), "usage_row", rows, count);
+    json_add_count(&json, "next", usage->next);
+    json_add_bytes(&json, "missing", usage->missing);
+    json_end(&json);
     mem_free(rows);
 }

@@ -1,13 +1,11 @@
 /* router/console/console_fleet.c: see console_fleet.h. */
 #include "router/console/console_fleet.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
 #include "base/check.h"
-#include "base/json/json.h"
 #include "base/mem.h"
 #include "proto/json.h"
 #include "proto/settings.h"
@@ -26,23 +24,6 @@ static bool has(struct bytes text, const char *part)
         }
     }
     return length == 0;
-}
-
-static void write_text(struct buf *out, const char *name, struct bytes text)
-{
-    buf_printf(out, ",\"%s\":", name);
-    json_write_string(out, text);
-}
-
-static void write_count(struct buf *out, const char *name, uint64_t count)
-{
-    buf_printf(out, ",\"%s\":%" PRIu64, name, count);
-}
-
-static void write_list(struct buf *out, const char *name, const char *record, const void *objects, size_t count)
-{
-    buf_printf(out, ",\"%s\":", name);
-    proto_json_list(out, record, objects, count);
 }
 
 static int compare_nodes(const void *name, const void *node)
@@ -78,10 +59,11 @@ static char health_of(const struct proto_status_row *row, const struct proto_nod
 }
 
 /* The map has a letter for each node, in the order of their list. */
-static void write_node_sums(const struct console_fleet *fleet, struct buf *out)
+static void write_node_sums(const struct console_fleet *fleet, struct json_writer *json)
 {
     uint64_t devices = 0, devices_used = 0, cores = 0;
-    buf_append_text(out, ",\"node_map\":\"");
+    struct buf *out = json_add_raw(json, "node_map");
+    buf_append_u8(out, '"');
     for (size_t i = 0; i < fleet->status->rows_count; i++) {
         const struct proto_status_row *row = &fleet->status->rows[i];
         if (is(row->role, "node")) {
@@ -93,9 +75,9 @@ static void write_node_sums(const struct console_fleet *fleet, struct buf *out)
         }
     }
     buf_append_u8(out, '"');
-    write_count(out, "devices", devices);
-    write_count(out, "devices_used", devices_used);
-    write_count(out, "cores", cores);
+    json_add_count(json, "devices", devices);
+    json_add_count(json, "devices_used", devices_used);
+    json_add_count(json, "cores", cores);
 }
 
 struct model_sums {
@@ -111,30 +93,29 @@ static struct model_sums *sums_of(const struct console_fleet *fleet, struct mode
     return model != NULL ? &all[model - fleet->view->now.models] : NULL;
 }
 
-static void write_model(const struct proto_view_model *model, const struct model_sums *sums, struct buf *out)
+static void write_model(const struct proto_view_model *model, const struct model_sums *sums, struct json_writer *json)
 {
-    buf_append_text(out, "{\"name\":");
-    json_write_string(out, model->name);
-    write_text(out, "engine", model->engine.length > 0 ? model->engine : BYTES_LITERAL("shoal"));
-    write_text(out, "base", model->base);
-    write_list(out, "aliases", "name", model->aliases, model->aliases_count);
-    write_count(out, "wanted", settings_replicas_wanted(model));
-    write_count(out, "ttft_ms", settings_ttft_ms(model));
-    write_count(out, "price_input", model->price_input);
-    write_count(out, "price_output", model->price_output);
-    write_count(out, "price_pinned", model->price_pinned);
-    write_count(out, "placed", sums->placed);
-    write_count(out, "ready", sums->ready);
-    write_count(out, "requests", sums->requests);
-    write_count(out, "kv_permille", sums->kv_permille / MAX_OF(sums->ready, (uint64_t)1));
-    buf_append_text(out, ",\"tokens_per_s\":");
-    json_write_number(out, sums->tokens_per_s);
-    buf_append_text(out, ",\"minute\":");
-    proto_json(out, "latency_sum", sums->minute != NULL ? sums->minute : &(struct proto_latency_sum){0});
-    buf_append_u8(out, '}');
+    json_begin_object(json, NULL);
+    json_add_bytes(json, "name", model->name);
+    json_add_bytes(json, "engine", model->engine.length > 0 ? model->engine : BYTES_LITERAL("shoal"));
+    json_add_bytes(json, "base", model->base);
+    proto_json_list(json_add_raw(json, "aliases"), "name", model->aliases, model->aliases_count);
+    json_add_count(json, "wanted", settings_replicas_wanted(model));
+    json_add_count(json, "ttft_ms", settings_ttft_ms(model));
+    json_add_count(json, "price_input", model->price_input);
+    json_add_count(json, "price_output", model->price_output);
+    json_add_count(json, "price_pinned", model->price_pinned);
+    json_add_count(json, "placed", sums->placed);
+    json_add_count(json, "ready", sums->ready);
+    json_add_count(json, "requests", sums->requests);
+    json_add_count(json, "kv_permille", sums->kv_permille / MAX_OF(sums->ready, (uint64_t)1));
+    json_add_number(json, "tokens_per_s", sums->tokens_per_s);
+    proto_json(json_add_raw(json, "minute"), "latency_sum",
+               sums->minute != NULL ? sums->minute : &(struct proto_latency_sum){0});
+    json_end(json);
 }
 
-static void write_models(const struct console_fleet *fleet, struct buf *out)
+static void write_models(const struct console_fleet *fleet, struct json_writer *json)
 {
     const struct proto_view *view = &fleet->view->now;
     struct model_sums *all = mem_new_array(struct model_sums, view->models_count + 1);
@@ -155,24 +136,22 @@ static void write_models(const struct console_fleet *fleet, struct buf *out)
             sums->minute = &fleet->latency->series[i].minute;
         }
     }
-    buf_append_text(out, ",\"models\":[");
+    json_begin_array(json, "models");
     for (size_t i = 0; i < view->models_count; i++) {
-        buf_append_text(out, i > 0 ? "," : "");
-        write_model(&view->models[i], &all[i], out);
+        write_model(&view->models[i], &all[i], json);
     }
-    buf_append_u8(out, ']');
+    json_end(json);
     mem_free(all);
 }
 
-static void write_latency(const struct proto_latency *latency, const char *model, struct buf *out)
+static void write_latency(const struct proto_latency *latency, const char *model, struct json_writer *json)
 {
     const struct proto_latency_series none = {0}, *series = &none;
     for (size_t i = 0; i < latency->series_count; i++) {
         series = is(latency->series[i].model, model) ? &latency->series[i] : series;
     }
-    write_count(out, "step_ms", latency->step_ms);
-    buf_append_text(out, ",\"latency\":");
-    proto_json(out, "latency_series", series);
+    json_add_count(json, "step_ms", latency->step_ms);
+    proto_json(json_add_raw(json, "latency"), "latency_series", series);
 }
 
 /* ---- lists ------------------------------------------------------------------------------------------------------- */
@@ -231,49 +210,54 @@ struct page {
 };
 
 static void write_page(const struct console_fleet *fleet, const struct console_query *query, struct page page,
-                       struct buf *out)
+                       struct json_writer *json)
 {
     uint64_t count = 0;
-    buf_printf(out, ",\"%s\":{\"rows\":[", page.name);
+    json_begin_object(json, page.name);
+    json_begin_array(json, "rows");
     for (size_t i = 0; i < fleet->status->rows_count; i++) {
         const struct proto_status_row *row = &fleet->status->rows[i];
         if (!page.filter(fleet, query, row) || count++ < page.from || count - page.from > page.rows_max) {
             continue;
         }
-        buf_append_text(out, count - page.from > 1 ? "," : "");
-        buf_append_text(out, page.has_reports ? "[" : "");
-        proto_json(out, "status_row", row);
         if (page.has_reports) {
-            buf_append_u8(out, ',');
-            proto_json(out, "node_report", report_of(fleet, row->name));
-            buf_append_u8(out, ']');
+            json_begin_array(json, NULL);
+        }
+        proto_json(json_add_raw(json, NULL), "status_row", row);
+        if (page.has_reports) {
+            proto_json(json_add_raw(json, NULL), "node_report", report_of(fleet, row->name));
+            json_end(json);
         }
     }
-    buf_printf(out, "],\"count\":%" PRIu64 "}", count);
+    json_end(json);
+    json_add_count(json, "count", count);
+    json_end(json);
 }
 
-void console_fleet_write(const struct console_fleet *fleet, const struct console_query *query, struct buf *out)
+void console_fleet_write(const struct console_fleet *fleet, const struct console_query *query, struct json_writer *json)
 {
     const struct proto_status *status = fleet->status;
-    write_text(out, "leader", status->leader);
-    write_text(out, "lacks_spare", status->lacks_spare);
-    write_node_sums(fleet, out);
-    write_models(fleet, out);
-    write_latency(fleet->latency, query->model, out);
-    write_list(out, "scalings", "scaling", status->scalings, status->scalings_count);
-    write_list(out, "restings", "resting", status->restings, status->restings_count);
-    write_list(out, "rollouts", "rollout", status->rollouts, status->rollouts_count);
-    write_list(out, "withdrawals", "withdrawal", status->withdrawals, status->withdrawals_count);
-    write_list(out, "demotions", "demotion", status->demotions, status->demotions_count);
-    write_list(out, "adapters", "adapter_status", status->adapters, status->adapters_count);
-    write_list(out, "changes", "change_summary", fleet->changes->changes, fleet->changes->changes_count);
-    write_list(out, "budgets", "budget_report", fleet->budgets->budgets, fleet->budgets->budgets_count);
-    write_page(fleet, query, (struct page){"members", is_member, 0, UINT64_MAX, false}, out);
-    write_page(fleet, query, (struct page){"problems", is_problem, 0, CONSOLE_PROBLEMS_MAX, false}, out);
+    json_add_bytes(json, "leader", status->leader);
+    json_add_bytes(json, "lacks_spare", status->lacks_spare);
+    write_node_sums(fleet, json);
+    write_models(fleet, json);
+    write_latency(fleet->latency, query->model, json);
+    proto_json_list(json_add_raw(json, "scalings"), "scaling", status->scalings, status->scalings_count);
+    proto_json_list(json_add_raw(json, "restings"), "resting", status->restings, status->restings_count);
+    proto_json_list(json_add_raw(json, "rollouts"), "rollout", status->rollouts, status->rollouts_count);
+    proto_json_list(json_add_raw(json, "withdrawals"), "withdrawal", status->withdrawals, status->withdrawals_count);
+    proto_json_list(json_add_raw(json, "demotions"), "demotion", status->demotions, status->demotions_count);
+    proto_json_list(json_add_raw(json, "adapters"), "adapter_status", status->adapters, status->adapters_count);
+    proto_json_list(json_add_raw(json, "changes"), "change_summary", fleet->changes->changes,
+                    fleet->changes->changes_count);
+    proto_json_list(json_add_raw(json, "budgets"), "budget_report", fleet->budgets->budgets,
+                    fleet->budgets->budgets_count);
+    write_page(fleet, query, (struct page){"members", is_member, 0, UINT64_MAX, false}, json);
+    write_page(fleet, query, (struct page){"problems", is_problem, 0, CONSOLE_PROBLEMS_MAX, false}, json);
     if (strcmp(query->list, "nodes") == 0) {
-        write_page(fleet, query, (struct page){"nodes", is_listed_node, query->from, CONSOLE_PAGE_ROWS, true}, out);
+        write_page(fleet, query, (struct page){"nodes", is_listed_node, query->from, CONSOLE_PAGE_ROWS, true}, json);
     } else if (strcmp(query->list, "replicas") == 0) {
         write_page(fleet, query, (struct page){"replicas", is_listed_replica, query->from, CONSOLE_PAGE_ROWS, false},
-                   out);
+                   json);
     }
 }

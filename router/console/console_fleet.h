@@ -5,6 +5,7 @@
 #ifndef SHOAL_ROUTER_CONSOLE_CONSOLE_FLEET_H
 #define SHOAL_ROUTER_CONSOLE_CONSOLE_FLEET_H
 
+#include "base/json/writer.h"
 #include "router/fleet/view.h"
 
 enum { CONSOLE_PAGE_ROWS = 50, CONSOLE_PROBLEMS_MAX = 8 };
@@ -26,7 +27,8 @@ struct console_query {
     uint64_t from;  /* the first row of the page, among those that match */
 };
 
-/* Appends the members of an object, each after a comma. */
-void console_fleet_write(const struct console_fleet *fleet, const struct console_query *query, struct buf *out);
+/* Adds members to the open object. */
+void console_fleet_write(const struct console_fleet *fleet, const struct console_query *query,
+                         struct json_writer *json);
 
 #endif

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/console/console_costs.h"
 #include "router/core/router_counts.h"
@@ -148,35 +148,39 @@ static void write_amount(struct buf *out, uint64_t amount)
     buf_printf(out, "\"%" PRIu64 "%s%.*s\"", amount / unit, length > 0 ? "." : "", (int)length, digits);
 }
 
-static void write_row(struct buf *out, const struct proto_usage_row *row)
+static void write_row(struct json_writer *json, const struct proto_usage_row *row)
 {
-    buf_printf(out, "{\"object\":\"usage\",\"start_time\":%" PRIu64 ",\"end_time\":%" PRIu64 ",\"model\":",
-               row->hour * HOUR_S, (row->hour + 1) * HOUR_S);
-    json_write_string(out, row->model);
-    buf_printf(out,
-               ",\"requests\":%" PRIu64 ",\"input_tokens\":%" PRIu64 ",\"cached_tokens\":%" PRIu64
-               ",\"output_tokens\":%" PRIu64,
-               row->requests, row->input_tokens, row->cached_tokens, row->output_tokens);
+    json_begin_object(json, NULL);
+    json_add_text(json, "object", "usage");
+    json_add_count(json, "start_time", row->hour * HOUR_S);
+    json_add_count(json, "end_time", (row->hour + 1) * HOUR_S);
+    json_add_bytes(json, "model", row->model);
+    json_add_count(json, "requests", row->requests);
+    json_add_count(json, "input_tokens", row->input_tokens);
+    json_add_count(json, "cached_tokens", row->cached_tokens);
+    json_add_count(json, "output_tokens", row->output_tokens);
     if (row->pinned_token_hours > 0) {
-        buf_printf(out, ",\"pinned_token_hours\":%" PRIu64, row->pinned_token_hours);
+        json_add_count(json, "pinned_token_hours", row->pinned_token_hours);
     }
-    buf_append_text(out, ",\"cost\":");
-    write_amount(out, row->amount);
-    buf_append_u8(out, '}');
+    write_amount(json_add_raw(json, "cost"), row->amount);
+    json_end(json);
 }
 
 static void write_usage(const struct proto_usage *usage, struct buf *out)
 {
-    buf_append_text(out, "{\"object\":\"list\",\"data\":[");
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "object", "list");
+    json_begin_array(&json, "data");
     for (size_t i = 0; i < usage->rows_count; i++) {
-        buf_append_text(out, i > 0 ? "," : "");
-        write_row(out, &usage->rows[i]);
+        write_row(&json, &usage->rows[i]);
     }
-    buf_printf(out, "],\"has_more\":%s", usage->next != 0 ? "true" : "false");
+    json_end(&json);
+    json_add_bool(&json, "has_more", usage->next != 0);
     if (usage->next != 0) {
-        buf_printf(out, ",\"next\":%" PRIu64, usage->next);
+        json_add_count(&json, "next", usage->next);
     }
-    buf_append_u8(out, '}');
+    json_end(&json);
 }
 
 static void end(struct router *router, struct ask *ask, unsigned http_status)

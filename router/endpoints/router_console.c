@@ -1,10 +1,8 @@
 /* router_console: see router_console.h. */
 #include "router/endpoints/router_console.h"
 
-#include <inttypes.h>
-
 #include "base/check.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "router/console/console_files.h"
@@ -204,12 +202,14 @@ void console_key(struct router *router, const struct router_event *event, const 
     }
     meter_key_id(key, id);
     buf_init(&body, BODY_BYTES_MAX);
-    buf_printf(&body, "{\"id\":\"%s\",\"scope\":\"%s\",\"now_s\":%" PRIu64 ",\"tenant\":", id,
-               key->scope == PROTO_SCOPE_VIEW ? "view" : "models", event->wall_s);
-    json_write_string(&body, key->tenant);
-    buf_append_text(&body, ",\"version\":");
-    json_write_text(&body, router->config.version);
-    buf_append_u8(&body, '}');
+    struct json_writer json = json_writer_of(&body, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "id", id);
+    json_add_text(&json, "scope", key->scope == PROTO_SCOPE_VIEW ? "view" : "models");
+    json_add_count(&json, "now_s", event->wall_s);
+    json_add_bytes(&json, "tenant", key->tenant);
+    json_add_text(&json, "version", router->config.version);
+    json_end(&json);
     reply(router, event, "application/json", &body);
 }
 
@@ -242,12 +242,14 @@ void console_fleet(struct router *router, const struct router_event *event, cons
                                         .changes = &answer_of(console, CHANGES)->changes};
     struct buf body;
     buf_init(&body, BODY_BYTES_MAX);
-    buf_printf(&body, "{\"now_s\":%" PRIu64 ",\"router\":", event->wall_s);
-    json_write_text(&body, router->config.name);
+    struct json_writer json = json_writer_of(&body, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_count(&json, "now_s", event->wall_s);
+    json_add_text(&json, "router", router->config.name);
     if (console->kept[STATUS] != NULL) {
-        buf_printf(&body, ",\"age_ms\":%" PRIu64, (router->now_us - console->answered_us) / 1000);
-        console_fleet_write(&fleet, &query, &body);
+        json_add_count(&json, "age_ms", (router->now_us - console->answered_us) / 1000);
+        console_fleet_write(&fleet, &query, &json);
     }
-    buf_append_u8(&body, '}');
+    json_end(&json);
     reply(router, event, "application/json", &body);
 }

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/check.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/kserve/kserve_request.h"
 #include "router/openai/answer/openai_dialect.h"
@@ -69,20 +70,21 @@ static const struct openai_request *asked_of(const struct openai_answer *answer)
 }
 
 /* Opens the object. */
-static void write_head(struct buf *out, const struct openai_answer *answer)
+static struct json_writer write_head(struct buf *out, const struct openai_answer *answer)
 {
     const struct bytes id = json_string(json_get(asked_of(answer)->original, "id"));
-    buf_append_text(out, "{\"id\":");
-    json_write_string(out, id.length > 0 ? id : bytes_of_text(answer->id));
-    buf_append_text(out, ",\"model_name\":");
-    json_write_string(out, answer->model);
-    buf_append_text(out, ",\"model_version\":\"" VERSION "\"");
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_bytes(&json, "id", id.length > 0 ? id : bytes_of_text(answer->id));
+    json_add_bytes(&json, "model_name", answer->model);
+    json_add_text(&json, "model_version", VERSION);
+    return json;
 }
 
-static void write_usage(struct buf *out, const char *name, const struct openai_usage *usage)
+static void write_usage(struct buf *out, const struct openai_usage *usage)
 {
-    buf_printf(out, ",\"%s\":{\"prompt_tokens\":%" PRIu64 ",\"completion_tokens\":%" PRIu64 "}", name,
-               usage->prompt_tokens, usage->completion_tokens);
+    buf_printf(out, "{\"prompt_tokens\":%" PRIu64 ",\"completion_tokens\":%" PRIu64 "}", usage->prompt_tokens,
+               usage->completion_tokens);
 }
 
 /* As a JSON string, or as a binary tensor's element. */
@@ -110,21 +112,23 @@ static void write_part(struct buf *events, const struct openai_answer *answer, c
                        const struct part *part)
 {
     buf_append_text(events, "data: ");
-    write_head(events, answer);
-    buf_append_text(events, ",\"" KSERVE_COMPLETION "\":");
-    json_write_string(events, parts_bytes(choice->parts, part));
-    buf_append_text(events, "}\n\n");
+    struct json_writer json = write_head(events, answer);
+    json_add_bytes(&json, KSERVE_COMPLETION, parts_bytes(choice->parts, part));
+    json_end(&json);
+    buf_append_text(events, "\n\n");
 }
 
 /* LiteLLM reads the last two members. */
 static void write_finish(struct buf *events, const struct openai_answer *answer, const struct openai_choice *choice)
 {
     buf_append_text(events, "data: ");
-    write_head(events, answer);
-    buf_printf(events,
-               ",\"" KSERVE_COMPLETION
-               "\":\"\",\"finish_reason\":\"%s\",\"stop_reason\":\"%s\",\"is_finished\":true}\n\n",
-               choice->finish, choice->finish);
+    struct json_writer json = write_head(events, answer);
+    json_add_text(&json, KSERVE_COMPLETION, "");
+    json_add_text(&json, "finish_reason", choice->finish);
+    json_add_text(&json, "stop_reason", choice->finish);
+    json_add_bool(&json, "is_finished", true);
+    json_end(&json);
+    buf_append_text(events, "\n\n");
 }
 
 /* The protocol has no closing event. */
@@ -155,15 +159,23 @@ static void write_whole(struct buf *out, const struct openai_answer *answer, con
                         size_t count, const struct openai_usage *usage)
 {
     CHECK(count == 1);
-    write_head(out, answer);
-    buf_append_text(out, ",\"" KSERVE_COMPLETION "\":");
-    write_text(out, choices, false);
-    buf_printf(out, ",\"finish_reason\":\"%s\"", choices->finish);
-    write_usage(out, "usage", usage);
-    buf_append_u8(out, '}');
+    struct json_writer json = write_head(out, answer);
+    write_text(json_add_raw(&json, KSERVE_COMPLETION), choices, false);
+    json_add_text(&json, "finish_reason", choices->finish);
+    write_usage(json_add_raw(&json, "usage"), usage);
+    json_end(&json);
 }
 
 /* ---- infer */
+
+/* Opens a tensor's object. The caller appends its shape. */
+static struct buf *begin_tensor(struct json_writer *json, const char *name, const char *datatype)
+{
+    json_begin_object(json, NULL);
+    json_add_text(json, "name", name);
+    json_add_text(json, "datatype", datatype);
+    return json_add_raw(json, "shape");
+}
 
 static const char *write_tensors(struct buf *out, struct buf *headers, const struct openai_answer *answer,
                                  const struct dialect_result *result)
@@ -182,23 +194,28 @@ static const char *write_tensors(struct buf *out, struct buf *headers, const str
             write_text(&data, &result->choices[i], is_binary);
         }
     }
-    write_head(out, answer);
-    write_usage(out, "parameters", result->usage);
+    struct json_writer json = write_head(out, answer);
+    write_usage(json_add_raw(&json, "parameters"), result->usage);
+    json_begin_array(&json, "outputs");
     if (result->vectors != NULL) {
-        buf_printf(out, ",\"outputs\":[{\"name\":\"" KSERVE_EMBEDDING "\",\"datatype\":\"FP32\",\"shape\":[%zu,%zu]",
-                   result->count, width);
+        buf_printf(begin_tensor(&json, KSERVE_EMBEDDING, "FP32"), "[%zu,%zu]", result->count, width);
     } else {
-        buf_append_text(out, ",\"outputs\":[{\"name\":\"" KSERVE_COMPLETION "\",\"datatype\":\"BYTES\",\"shape\":");
-        json_write_value(out, json_get(asked->original, "shape"));
+        json_write_value(begin_tensor(&json, KSERVE_COMPLETION, "BYTES"), json_get(asked->original, "shape"));
     }
     if (is_binary) {
-        buf_printf(out, ",\"parameters\":{\"binary_data_size\":%zu}}]}", data.length);
-        buf_printf(headers, KSERVE_JSON_LENGTH_HEADER ": %zu\r\n", out->length);
+        json_begin_object(&json, "parameters");
+        json_add_count(&json, "binary_data_size", data.length);
     } else {
-        buf_append_text(out, ",\"data\":[");
+        json_begin_array(&json, "data");
+        buf_append_bytes(out, buf_bytes(&data));
     }
-    buf_append_bytes(out, buf_bytes(&data));
-    buf_append_text(out, is_binary ? "" : "]}]}");
+    while (json.depth > 0) {
+        json_end(&json);
+    }
+    if (is_binary) {
+        buf_printf(headers, KSERVE_JSON_LENGTH_HEADER ": %zu\r\n", out->length);
+        buf_append_bytes(out, buf_bytes(&data));
+    }
     buf_free(&data);
     return is_binary ? "application/octet-stream" : "application/json";
 }
@@ -207,21 +224,28 @@ static const char *write_tensors(struct buf *out, struct buf *headers, const str
 
 static void write_model(struct buf *out, const struct dialect_model *model)
 {
-    buf_append_text(out, "{\"name\":");
-    json_write_string(out, model->name);
-    buf_append_text(out, ",\"versions\":[\"" VERSION "\"],\"platform\":\"shoal\",\"inputs\":[");
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_bytes(&json, "name", model->name);
+    buf_append_text(json_add_raw(&json, "versions"), "[\"" VERSION "\"]");
+    json_add_text(&json, "platform", "shoal");
+    json_begin_array(&json, "inputs");
     if (!model->only_ranks) {
-        buf_printf(out, "{\"name\":\"%s\",\"datatype\":\"BYTES\",\"shape\":[-1]}",
-                   model->vector_length > 0 ? KSERVE_TO_EMBED : KSERVE_PROMPT);
+        buf_append_text(begin_tensor(&json, model->vector_length > 0 ? KSERVE_TO_EMBED : KSERVE_PROMPT, "BYTES"),
+                        "[-1]");
+        json_end(&json);
     }
-    buf_append_text(out, "],\"outputs\":[");
+    json_end(&json);
+    json_begin_array(&json, "outputs");
     if (!model->only_ranks && model->vector_length > 0) {
-        buf_printf(out, "{\"name\":\"" KSERVE_EMBEDDING "\",\"datatype\":\"FP32\",\"shape\":[-1,%zu]}",
-                   model->vector_length);
+        buf_printf(begin_tensor(&json, KSERVE_EMBEDDING, "FP32"), "[-1,%zu]", model->vector_length);
+        json_end(&json);
     } else if (!model->only_ranks) {
-        buf_append_text(out, "{\"name\":\"" KSERVE_COMPLETION "\",\"datatype\":\"BYTES\",\"shape\":[-1]}");
+        buf_append_text(begin_tensor(&json, KSERVE_COMPLETION, "BYTES"), "[-1]");
+        json_end(&json);
     }
-    buf_append_text(out, "]}");
+    json_end(&json);
+    json_end(&json);
 }
 
 static void write_fact(struct buf *out, enum dialect_task task, const char *about)

@@ -113,8 +113,9 @@ static void write_either(struct buf *out, const struct text_model *text, const s
     buf_clear(out);
     buf_append_text(out, "{\"calls\": ");
     write_tools(out, text, request, form, schemas, false);
-    buf_printf(out, ", \"or\": {\"kind\": \"%s\", \"source\": ",
-               grammar_kind_name((enum grammar_kind)(request->format.kind - 1)));
+    buf_append_text(out, ", \"or\": {\"kind\": ");
+    json_write_text(out, grammar_kind_name((enum grammar_kind)(request->format.kind - 1)));
+    buf_append_text(out, ", \"source\": ");
     openai_format_write_value(&request->format, out);
     buf_append_text(out, "}}");
 }

@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "base/format.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 
 enum { RETRY_S_MAX = 60 /* the official clients sleep for no longer, and would come too early */ };
 
@@ -82,24 +82,15 @@ void openai_retry_headers(unsigned http_status, unsigned retry_after_s, char *ou
     (void)format_into(out, out_size, "%s%s", after, is_vain ? "x-should-retry: false\r\n" : "");
 }
 
-static void write_text_or_null(struct buf *out, const char *text)
-{
-    if (text == NULL || text[0] == 0) {
-        buf_append_text(out, "null");
-    } else {
-        json_write_text(out, text);
-    }
-}
-
 void openai_write_error(struct buf *out, const struct openai_error *error)
 {
-    buf_append_text(out, "{\"error\":{\"message\":");
-    json_write_text(out, error->message);
-    buf_append_text(out, ",\"type\":");
-    json_write_text(out, error->type);
-    buf_append_text(out, ",\"param\":");
-    write_text_or_null(out, error->param);
-    buf_append_text(out, ",\"code\":");
-    write_text_or_null(out, error->code);
-    buf_append_text(out, "}}");
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_begin_object(&json, "error");
+    json_add_text(&json, "message", error->message);
+    json_add_text(&json, "type", error->type);
+    json_add_optional(&json, "param", bytes_of_text(error->param));
+    json_add_optional(&json, "code", bytes_of_text(error->code != NULL ? error->code : ""));
+    json_end(&json);
+    json_end(&json);
 }

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/check.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/openai/openai_prompts.h"
 #include "router/openai/openai_values.h"
@@ -68,49 +69,44 @@ bool openai_tokens_check(const struct openai_request *request, struct openai_err
     return true;
 }
 
-static void write_ids(struct buf *out, const struct ids *ids)
+/* The strings are as the tokenizer's file spells them. */
+static void write_ids(struct json_writer *json, const struct text_model *text, const struct ids *ids, bool with_strings)
 {
-    buf_printf(out, "{\"count\":%zu,\"tokens\":[", ids->count);
+    json_add_count(json, "count", ids->count);
+    json_begin_array(json, "tokens");
     for (size_t i = 0; i < ids->count; i++) {
-        buf_printf(out, "%s%" PRIu32, i > 0 ? "," : "", ids->data[i]);
+        json_add_count(json, NULL, ids->data[i]);
     }
-    buf_append_text(out, "],\"token_strs\":");
-}
-
-/* As the tokenizer's file spells them. */
-static void write_strings(struct buf *out, const struct text_model *text, const struct ids *ids)
-{
-    buf_append_u8(out, '[');
+    json_end(json);
+    if (!with_strings) {
+        json_add_null(json, "token_strs");
+        return;
+    }
+    json_begin_array(json, "token_strs");
     for (size_t i = 0; i < ids->count; i++) {
-        buf_append_text(out, i > 0 ? "," : "");
-        json_write_string(out, tokenizer_piece(text->tokenizer, ids->data[i]));
+        json_add_bytes(json, NULL, tokenizer_piece(text->tokenizer, ids->data[i]));
     }
-    buf_append_u8(out, ']');
+    json_end(json);
 }
 
 bool openai_tokens_write(const struct openai_request *request, const struct text_model *text, const struct ids *ids,
                          struct buf *out, struct openai_error *error)
 {
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL); /* openai_tokens_end closes it */
     if (request->only_count) {
-        buf_append_u8(out, '{');
         if (request->count_object != NULL) {
-            buf_printf(out, "\"object\":\"%s\",", request->count_object);
+            json_add_text(&json, "object", request->count_object);
         }
-        buf_printf(out, "\"input_tokens\":%zu", ids->count);
+        json_add_count(&json, "input_tokens", ids->count);
     } else if (request->wish == OPENAI_WISH_IDS) {
-        write_ids(out, ids);
-        if (request->token_strings) {
-            write_strings(out, text, ids);
-        } else {
-            buf_append_text(out, "null");
-        }
+        write_ids(&json, text, ids, request->token_strings);
     } else {
         struct buf decoded;
         struct error why;
         buf_init(&decoded, OPENAI_TOKENS_BYTES_MAX);
         out->overflow = tokenizer_decode(text->tokenizer, ids->data, ids->count, false, &decoded, &why) != STATUS_OK;
-        buf_append_text(out, "{\"prompt\":");
-        json_write_string(out, buf_bytes(&decoded));
+        json_add_bytes(&json, "prompt", buf_bytes(&decoded));
         buf_free(&decoded);
     }
     return !out->overflow ||
@@ -132,24 +128,14 @@ void openai_tokens_write_info(const struct text_model *text, struct buf *out)
     const struct bytes unknown = desc->tokenizer.unk_id >= 0
                                      ? tokenizer_piece(text->tokenizer, (uint32_t)desc->tokenizer.unk_id)
                                      : (struct bytes){0};
-    const struct {
-        const char *name;
-        struct bytes text;
-    } members[] = {
-        {"bos_token", bytes_of_text(text->bos_token != NULL ? text->bos_token : "")},
-        {"eos_token", bytes_of_text(text->eos_token != NULL ? text->eos_token : "")},
-        {"unk_token", unknown},
-        {"chat_template", bytes_of(desc->chat_template, desc->chat_template_length)},
-    };
-    buf_printf(out, "{\"tokenizer_class\":\"PreTrainedTokenizerFast\",\"model_max_length\":%zu,\"add_bos_token\":%s",
-               desc->context_tokens, desc->add_bos ? "true" : "false");
-    for (size_t i = 0; i < COUNT_OF(members); i++) {
-        buf_printf(out, ",\"%s\":", members[i].name);
-        if (members[i].text.length > 0) {
-            json_write_string(out, members[i].text);
-        } else {
-            buf_append_text(out, "null");
-        }
-    }
-    buf_append_u8(out, '}');
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "tokenizer_class", "PreTrainedTokenizerFast");
+    json_add_count(&json, "model_max_length", desc->context_tokens);
+    json_add_bool(&json, "add_bos_token", desc->add_bos);
+    json_add_optional(&json, "bos_token", bytes_of_text(text->bos_token != NULL ? text->bos_token : ""));
+    json_add_optional(&json, "eos_token", bytes_of_text(text->eos_token != NULL ? text->eos_token : ""));
+    json_add_optional(&json, "unk_token", unknown);
+    json_add_optional(&json, "chat_template", bytes_of(desc->chat_template, desc->chat_template_length));
+    json_end(&json);
 }

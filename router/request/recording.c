@@ -2,18 +2,20 @@
 #include "router/request/recording.h"
 
 #include "base/check.h"
+#include "base/json/writer.h"
 
 /* Of a chat's body, which other dialects are translated into. */
 static const char *const CHAT_MEMBERS[] = {"messages", "tools", "chat_template_kwargs", "reasoning_effort"};
 
-static struct buf *open_record(struct router_actions *actions, const struct request *request)
+static struct json_writer open_record(struct router_actions *actions, const struct request *request)
 {
     struct buf *out = &actions->payload;
     actions_open(actions, ROUTER_RECORD, 0);
     buf_append(out, request->access.tenant, strlen(request->access.tenant) + 1);
-    buf_append_text(out, "\"model\":");
+    struct json_writer json = json_writer_of(out, JSON_COMPACT); /* only members: the recorder adds the braces */
+    json_add_text(&json, "model", "\"model\":");
     json_write_text(out, request->admission.instead_of[0] != '\0' ? request->admission.instead_of : request->model);
-    return out;
+    return json;
 }
 
 /* A chat that ends in the middle of an answer is not a prompt to learn from. */
@@ -33,20 +35,18 @@ void recording_take(const struct request *request, const struct view *view, stru
         return;
     }
     if (awaits_answer(asked)) {
-        struct buf *out = open_record(actions, request);
+        struct json_writer json = open_record(actions, request);
         for (size_t i = 0; i < COUNT_OF(CHAT_MEMBERS); i++) {
             if (json_kind(json_get(asked->root, CHAT_MEMBERS[i])) != JSON_NULL) {
-                buf_printf(out, ",\"%s\":", CHAT_MEMBERS[i]);
-                json_write_value(out, json_get(asked->root, CHAT_MEMBERS[i]));
+                json_write_value(json_add_raw(&json, CHAT_MEMBERS[i]), json_get(asked->root, CHAT_MEMBERS[i]));
             }
         }
         actions_close(actions);
     }
     for (size_t i = 0; asked->kind == OPENAI_COMPLETION && asked->suffix.length == 0 && i < asked->prompts_count; i++) {
         if (asked->prompts[i].text.length > 0) {
-            struct buf *out = open_record(actions, request);
-            buf_append_text(out, ",\"text\":");
-            json_write_string(out, asked->prompts[i].text);
+            struct json_writer json = open_record(actions, request);
+            json_add_bytes(&json, "text", asked->prompts[i].text);
             actions_close(actions);
         }
     }

@@ -8,7 +8,7 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/hash.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/request/request.h"
 #include "router/request/stream.h"
@@ -141,32 +141,38 @@ void spans_move(struct spans *spans, size_t choice, const char *why, size_t ids_
 
 /* ---- JSON: 64-bit numbers are strings there */
 
-static void write_key(struct buf *out, const char *key)
+static void begin_attribute(struct json_writer *json, const char *key)
 {
-    const bool first = out->length > 0 && out->data[out->length - 1] == '[';
-    buf_printf(out, "%s{\"key\":\"%s\",\"value\":", first ? "" : ",", key);
+    json_begin_object(json, NULL);
+    json_add_text(json, "key", key);
+    json_begin_object(json, "value");
 }
 
-static void write_text(struct buf *out, const char *key, const char *text)
+static void end_both(struct json_writer *json)
 {
-    write_key(out, key);
-    buf_append_text(out, "{\"stringValue\":");
-    json_write_text(out, text);
-    buf_append_text(out, "}}");
+    json_end(json);
+    json_end(json);
 }
 
-static void write_integer(struct buf *out, const char *key, uint64_t value)
+static void write_text(struct json_writer *json, const char *key, const char *text)
 {
-    write_key(out, key);
-    buf_printf(out, "{\"intValue\":\"%" PRIu64 "\"}}", value);
+    begin_attribute(json, key);
+    json_add_text(json, "stringValue", text);
+    end_both(json);
 }
 
-static void write_real(struct buf *out, const char *key, double value)
+static void write_integer(struct json_writer *json, const char *key, uint64_t value)
 {
-    write_key(out, key);
-    buf_append_text(out, "{\"doubleValue\":");
-    json_write_number(out, value);
-    buf_append_text(out, "}}");
+    begin_attribute(json, key);
+    json_add_printf(json, "intValue", "%" PRIu64, value);
+    end_both(json);
+}
+
+static void write_real(struct json_writer *json, const char *key, double value)
+{
+    begin_attribute(json, key);
+    json_add_number(json, "doubleValue", value);
+    end_both(json);
 }
 
 static uint64_t nanoseconds(const struct spans *spans, uint64_t at_us)
@@ -174,108 +180,117 @@ static uint64_t nanoseconds(const struct spans *spans, uint64_t at_us)
     return (spans->wall_us + (at_us - spans->now_us)) * 1000;
 }
 
-/* Up to its attributes, which follow. */
-static void write_head(struct buf *out, const struct trace_context *trace,
-                       const char span[static TRACE_SPAN_DIGITS + 1], const char *parent, int kind)
+/* Opens the span. */
+static void write_head(struct json_writer *json, const struct trace_context *trace, struct bytes span,
+                       struct bytes parent, int kind)
 {
-    const struct bytes id = trace_context_id(trace);
-    buf_printf(out, "{\"traceId\":\"%.*s\",\"spanId\":\"%s\",\"kind\":%d", (int)id.length, (const char *)id.data, span,
-               kind);
-    if (parent[0] != '\0') {
-        buf_printf(out, ",\"parentSpanId\":\"%s\"", parent);
+    json_begin_object(json, NULL);
+    json_add_bytes(json, "traceId", trace_context_id(trace));
+    json_add_bytes(json, "spanId", span);
+    json_add_integer(json, "kind", kind);
+    if (parent.length > 0) {
+        json_add_bytes(json, "parentSpanId", parent);
     }
 }
 
-static void write_times(struct buf *out, const struct spans *spans, uint64_t begin_us, uint64_t end_us)
+static void write_times(struct json_writer *json, const struct spans *spans, uint64_t begin_us, uint64_t end_us)
 {
-    buf_printf(out, ",\"startTimeUnixNano\":\"%" PRIu64 "\",\"endTimeUnixNano\":\"%" PRIu64 "\",\"attributes\":[",
-               nanoseconds(spans, begin_us), nanoseconds(spans, MAX_OF(end_us, begin_us)));
+    json_add_printf(json, "startTimeUnixNano", "%" PRIu64, nanoseconds(spans, begin_us));
+    json_add_printf(json, "endTimeUnixNano", "%" PRIu64, nanoseconds(spans, MAX_OF(end_us, begin_us)));
+    json_begin_array(json, "attributes");
 }
 
 /* Where there are several answers, which it is of. */
-static void write_choice(struct buf *out, const struct request *request, size_t choice)
+static void write_choice(struct json_writer *json, const struct request *request, size_t choice)
 {
     if (request->streams_count > 1) {
-        write_integer(out, "shoal.choice", choice);
+        write_integer(json, "shoal.choice", choice);
     }
 }
 
-static void write_part(struct buf *out, const struct spans *spans, const struct request *request, size_t index,
+static void write_part(struct json_writer *json, const struct spans *spans, const struct request *request, size_t index,
                        uint64_t now_us)
 {
     static const char *const names[] = {"accept",  "admit",  "encode", "route", "queue",
                                         "prefill", "decode", "park",   "follow"};
     const struct trace_context *trace = &request->access.trace;
     const struct trace_span *span = &spans->list.items[index];
-    const struct bytes parent_id = trace_context_span(trace);
-    char id[TRACE_SPAN_DIGITS + 1], parent[TRACE_SPAN_DIGITS + 1];
-    (void)snprintf(parent, sizeof(parent), "%.*s", (int)parent_id.length, (const char *)parent_id.data);
+    char id[TRACE_SPAN_DIGITS + 1];
     (void)snprintf(id, sizeof(id), "%016" PRIx64, hash_xx64(trace->own, sizeof(trace->own), index) | 1);
-    write_head(out, trace, id, parent, KIND_INTERNAL);
-    buf_printf(out, ",\"name\":\"%s\"", names[span->part]);
-    write_times(out, spans, span->begin_us, span->end_us != 0 ? span->end_us : now_us);
+    write_head(json, trace, bytes_of_text(id), trace_context_span(trace), KIND_INTERNAL);
+    json_add_text(json, "name", names[span->part]);
+    write_times(json, spans, span->begin_us, span->end_us != 0 ? span->end_us : now_us);
     if (span->part >= SPAN_ROUTE) { /* those before are the request's */
-        write_choice(out, request, span->choice);
+        write_choice(json, request, span->choice);
     }
     if (span->replica[0] != '\0') {
-        write_text(out, "shoal.replica", span->replica);
+        write_text(json, "shoal.replica", span->replica);
     }
-    buf_append_text(out, "]}");
+    end_both(json);
 }
 
-static void write_moves(struct buf *out, const struct spans *spans, const struct request *request)
+static void write_moves(struct json_writer *json, const struct spans *spans, const struct request *request)
 {
     for (size_t i = 0; i < spans->moves.count; i++) {
         const struct move *move = &spans->moves.items[i];
-        buf_printf(out, "%s{\"name\":\"move\",\"timeUnixNano\":\"%" PRIu64 "\",\"attributes\":[", i > 0 ? "," : "",
-                   nanoseconds(spans, move->at_us));
-        write_text(out, "shoal.why", move->why);
-        write_text(out, "shoal.replica", move->replica);
-        write_integer(out, "shoal.position", move->ids_count);
-        write_choice(out, request, move->choice);
-        buf_append_text(out, "]}");
+        json_begin_object(json, NULL);
+        json_add_text(json, "name", "move");
+        json_add_printf(json, "timeUnixNano", "%" PRIu64, nanoseconds(spans, move->at_us));
+        json_begin_array(json, "attributes");
+        write_text(json, "shoal.why", move->why);
+        write_text(json, "shoal.replica", move->replica);
+        write_integer(json, "shoal.position", move->ids_count);
+        write_choice(json, request, move->choice);
+        end_both(json);
     }
 }
 
-static void write_finishes(struct buf *out, const struct request *request)
+static void write_finishes(struct json_writer *json, const struct request *request)
 {
     size_t count = 0;
     for (size_t i = 0; i < request->streams_count; i++) {
         const char *const finish = request->streams[i]->finish;
         if (finish != NULL && count++ == 0) {
-            write_key(out, "gen_ai.response.finish_reasons");
-            buf_append_text(out, "{\"arrayValue\":{\"values\":[");
+            begin_attribute(json, "gen_ai.response.finish_reasons");
+            json_begin_object(json, "arrayValue");
+            json_begin_array(json, "values");
         }
         if (finish != NULL) {
-            buf_printf(out, "%s{\"stringValue\":\"%s\"}", count > 1 ? "," : "", finish);
+            json_begin_object(json, NULL);
+            json_add_text(json, "stringValue", finish);
+            json_end(json);
         }
     }
-    buf_append_text(out, count > 0 ? "]}}}" : "");
+    if (count > 0) {
+        end_both(json); /* the values and arrayValue */
+        end_both(json);
+    }
 }
 
-static void write_asked(struct buf *out, const struct spans *spans)
+static void write_asked(struct json_writer *json, const struct spans *spans)
 {
-    write_key(out, "gen_ai.request.stream");
-    buf_printf(out, "{\"boolValue\":%s}}", spans->stream ? "true" : "false");
+    begin_attribute(json, "gen_ai.request.stream");
+    json_add_bool(json, "boolValue", spans->stream);
+    end_both(json);
     if (spans->max_tokens > 0) {
-        write_integer(out, "gen_ai.request.max_tokens", spans->max_tokens);
+        write_integer(json, "gen_ai.request.max_tokens", spans->max_tokens);
     }
     if (spans->n > 1) {
-        write_integer(out, "gen_ai.request.choice.count", spans->n);
+        write_integer(json, "gen_ai.request.choice.count", spans->n);
     }
-    write_real(out, "gen_ai.request.temperature", spans->temperature);
-    write_real(out, "gen_ai.request.top_p", spans->top_p);
+    write_real(json, "gen_ai.request.temperature", spans->temperature);
+    write_real(json, "gen_ai.request.top_p", spans->top_p);
 }
 
-static void write_usage(struct buf *out, const struct openai_usage *usage)
+static void write_usage(struct json_writer *json, const struct openai_usage *usage)
 {
-    write_integer(out, "gen_ai.usage.input_tokens", usage->prompt_tokens);
-    write_integer(out, "gen_ai.usage.output_tokens", usage->completion_tokens);
+    write_integer(json, "gen_ai.usage.input_tokens", usage->prompt_tokens);
+    write_integer(json, "gen_ai.usage.output_tokens", usage->completion_tokens);
     if (usage->cached_tokens > 0) {
-        write_integer(out, "gen_ai.usage.cache_read.input_tokens", usage->cached_tokens);
+        write_integer(json, "gen_ai.usage.cache_read.input_tokens", usage->cached_tokens);
     }
     if (usage->reasoning_tokens > 0) {
-        write_integer(out, "gen_ai.usage.reasoning.output_tokens", usage->reasoning_tokens);
+        write_integer(json, "gen_ai.usage.reasoning.output_tokens", usage->reasoning_tokens);
     }
 }
 
@@ -290,36 +305,36 @@ static const char *operation_of(const struct request *request)
     return names[request->answer.kind];
 }
 
-static void write_facts(struct buf *out, const struct spans *spans, const struct request *request,
+static void write_facts(struct json_writer *json, const struct spans *spans, const struct request *request,
                         const struct openai_usage *usage, unsigned http_status)
 {
     const struct access *access = &request->access;
-    write_text(out, "gen_ai.operation.name", operation_of(request));
-    write_text(out, "gen_ai.provider.name", "shoal");
-    write_text(out, "gen_ai.response.id", request->answer_id);
+    write_text(json, "gen_ai.operation.name", operation_of(request));
+    write_text(json, "gen_ai.provider.name", "shoal");
+    write_text(json, "gen_ai.response.id", request->answer_id);
     if (request->model[0] != '\0') { /* else the client named none that there is */
-        write_text(out, "gen_ai.request.model", request->model);
-        write_text(out, "gen_ai.response.model", request->model);
+        write_text(json, "gen_ai.request.model", request->model);
+        write_text(json, "gen_ai.response.model", request->model);
     }
     if (request->streams_count > 0) {
-        write_asked(out, spans);
-        write_usage(out, usage);
-        write_finishes(out, request);
+        write_asked(json, spans);
+        write_usage(json, usage);
+        write_finishes(json, request);
     }
     if (access->first_us != 0 && spans->stream) {
-        write_real(out, "gen_ai.response.time_to_first_chunk", (double)(access->first_us - spans->now_us) / 1e6);
+        write_real(json, "gen_ai.response.time_to_first_chunk", (double)(access->first_us - spans->now_us) / 1e6);
     }
-    write_integer(out, "http.response.status_code", http_status);
-    write_text(out, "url.path", access->path);
-    write_text(out, "shoal.request", access->id);
-    write_text(out, "shoal.tenant", access->tenant);
+    write_integer(json, "http.response.status_code", http_status);
+    write_text(json, "url.path", access->path);
+    write_text(json, "shoal.request", access->id);
+    write_text(json, "shoal.tenant", access->tenant);
     if (spans->left_out > 0) {
-        write_integer(out, "shoal.left_out", spans->left_out);
+        write_integer(json, "shoal.left_out", spans->left_out);
     }
     if (http_status >= 400) {
         char type[16];
         (void)snprintf(type, sizeof(type), "%u", http_status);
-        write_text(out, "error.type", type);
+        write_text(json, "error.type", type);
     }
 }
 
@@ -327,28 +342,25 @@ size_t spans_write(const struct spans *spans, const struct request *request, con
                    unsigned http_status, uint64_t now_us, struct buf *out)
 {
     const struct trace_context *trace = &request->access.trace;
-    const struct bytes own = trace_context_span(trace);
-    char id[TRACE_SPAN_DIGITS + 1];
-    (void)snprintf(id, sizeof(id), "%.*s", (int)own.length, (const char *)own.data);
-    write_head(out, trace, id, trace->caller, KIND_SERVER);
-    buf_printf(out, ",\"name\":\"%s%s%s\"", operation_of(request), request->model[0] != '\0' ? " " : "",
-               request->model);
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    write_head(&json, trace, trace_context_span(trace), bytes_of_text(trace->caller), KIND_SERVER);
+    json_add_printf(&json, "name", "%s%s%s", operation_of(request), request->model[0] != '\0' ? " " : "",
+                    request->model);
     if (trace->state[0] != '\0') {
-        buf_append_text(out, ",\"traceState\":");
-        json_write_text(out, trace->state);
+        json_add_text(&json, "traceState", trace->state);
     }
-    write_times(out, spans, spans->now_us, now_us);
-    write_facts(out, spans, request, usage, http_status);
-    buf_append_text(out, "],\"events\":[");
-    write_moves(out, spans, request);
-    buf_append_u8(out, ']');
+    write_times(&json, spans, spans->now_us, now_us);
+    write_facts(&json, spans, request, usage, http_status);
+    json_end(&json);
+    json_begin_array(&json, "events");
+    write_moves(&json, spans, request);
+    json_end(&json);
     if (http_status >= 500) {
-        buf_printf(out, ",\"status\":{\"code\":%d}", STATUS_CODE_ERROR);
+        buf_printf(json_add_raw(&json, "status"), "{\"code\":%d}", STATUS_CODE_ERROR);
     }
-    buf_append_u8(out, '}');
+    json_end(&json);
     for (size_t i = 0; i < spans->list.count; i++) {
-        buf_append_u8(out, ',');
-        write_part(out, spans, request, i, now_us);
+        write_part(&json, spans, request, i, now_us);
     }
     return 1 + spans->list.count;
 }

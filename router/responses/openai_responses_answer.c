@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/openai/answer/openai_answer.h"
 #include "router/openai/openai_translate.h"
@@ -50,11 +51,11 @@ static const struct {
     {"tools", "[]"},
 };
 
-static void write_repeated(struct buf *out, const struct openai_request *asked)
+static void write_repeated(struct json_writer *json, const struct openai_request *asked)
 {
     for (size_t i = 0; i < COUNT_OF(repeated); i++) {
         const struct json *value = json_get(asked->original, repeated[i].name);
-        buf_printf(out, "%s\"%s\":", i > 0 ? "," : "", repeated[i].name);
+        struct buf *out = json_add_raw(json, repeated[i].name);
         if (json_kind(value) == JSON_NULL) {
             buf_append_text(out, repeated[i].otherwise);
         } else {
@@ -66,18 +67,17 @@ static void write_repeated(struct buf *out, const struct openai_request *asked)
 void responses_write_repeated(const struct openai_request *asked, struct buf *out)
 {
     const struct json *input = json_get(asked->original, "input");
-    const char *comma = "";
-    buf_append_u8(out, '{');
-    write_repeated(out, asked);
-    buf_append_text(out, ",\"input\":[");
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    write_repeated(&json, asked);
+    json_begin_array(&json, "input");
     for (size_t i = 0; i < json_count(input); i++) {
         if (responses_item_has_tools(json_at(input, i))) {
-            buf_append_text(out, comma);
-            json_write_value(out, json_at(input, i));
-            comma = ",";
+            json_write_value(json_add_raw(&json, NULL), json_at(input, i));
         }
     }
-    buf_append_text(out, "]}");
+    json_end(&json);
+    json_end(&json);
 }
 
 static void write_usage(struct buf *out, const struct openai_usage *usage)
@@ -90,51 +90,46 @@ static void write_usage(struct buf *out, const struct openai_usage *usage)
                usage->reasoning_tokens, usage->prompt_tokens + usage->completion_tokens);
 }
 
-static void write_error(struct buf *out, const struct openai_error *error)
-{
-    buf_append_text(out, "{\"code\":\"server_error\",\"message\":");
-    json_write_text(out, error->message);
-    buf_append_u8(out, '}');
-}
-
 /* usage, error: NULL where there is none. */
 static void write_response(struct buf *out, const struct responses *responses, const struct openai_answer *answer,
                            const char *status, const struct openai_usage *usage, const struct openai_error *error)
 {
     const struct openai_sampling *sampling = &responses->asked->sampling;
-    buf_append_text(out, "{\"id\":");
-    json_write_text(out, answer->id);
-    buf_printf(out,
-               ",\"object\":\"response\",\"created_at\":%" PRIu64 ",\"status\":\"%s\",\"model\":", answer->created_s,
-               status);
-    json_write_string(out, answer->model);
-    buf_append_text(out, ",\"output\":[");
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "id", answer->id);
+    json_add_text(&json, "object", "response");
+    json_add_count(&json, "created_at", answer->created_s);
+    json_add_text(&json, "status", status);
+    json_add_bytes(&json, "model", answer->model);
+    json_begin_array(&json, "output");
     buf_append_bytes(out, buf_bytes(&responses->output));
-    buf_append_text(out, "],\"usage\":");
+    json_end(&json);
     if (usage != NULL) {
-        write_usage(out, usage);
+        write_usage(json_add_raw(&json, "usage"), usage);
     } else {
-        buf_append_text(out, "null");
+        json_add_null(&json, "usage");
     }
-    buf_append_text(out, ",\"error\":");
     if (error != NULL) {
-        write_error(out, error);
+        json_begin_object(&json, "error");
+        json_add_text(&json, "code", "server_error");
+        json_add_text(&json, "message", error->message);
+        json_end(&json);
     } else {
-        buf_append_text(out, "null");
+        json_add_null(&json, "error");
     }
-    buf_printf(out, ",\"incomplete_details\":%s,\"temperature\":",
-               strcmp(status, "incomplete") == 0 ? "{\"reason\":\"max_output_tokens\"}" : "null");
-    json_write_number(out, sampling->temperature);
-    buf_append_text(out, ",\"top_p\":");
-    json_write_number(out, sampling->top_p);
-    buf_append_u8(out, ',');
-    write_repeated(out, responses->asked);
-    buf_printf(out,
-               ",\"background\":false,\"previous_response_id\":null,\"store\":false,\"top_logprobs\":%" PRIu32
-               ",\"truncation\":\"disabled\",\"service_tier\":",
-               responses->asked->scores > 0 ? responses->asked->scores - 1 : 0);
-    json_write_text(out, answer->tier != NULL ? answer->tier : "default");
-    buf_append_u8(out, '}');
+    buf_append_text(json_add_raw(&json, "incomplete_details"),
+                    strcmp(status, "incomplete") == 0 ? "{\"reason\":\"max_output_tokens\"}" : "null");
+    json_add_number(&json, "temperature", sampling->temperature);
+    json_add_number(&json, "top_p", sampling->top_p);
+    write_repeated(&json, responses->asked);
+    json_add_bool(&json, "background", false);
+    json_add_null(&json, "previous_response_id");
+    json_add_bool(&json, "store", false);
+    json_add_count(&json, "top_logprobs", responses->asked->scores > 0 ? responses->asked->scores - 1 : 0);
+    json_add_text(&json, "truncation", "disabled");
+    json_add_text(&json, "service_tier", answer->tier != NULL ? answer->tier : "default");
+    json_end(&json);
 }
 
 /* ---- items */
@@ -175,38 +170,35 @@ static void write_text_part(struct buf *out, const struct responses *responses)
     buf_append_u8(out, '}');
 }
 
-static void write_name(struct buf *out, const struct responses *responses)
+static void write_name(struct json_writer *json, const struct responses *responses)
 {
-    buf_append_text(out, ",\"name\":");
-    json_write_string(out, buf_bytes(&responses->name));
+    json_add_bytes(json, "name", buf_bytes(&responses->name));
     if (responses->group != NULL) {
-        buf_append_text(out, ",\"namespace\":");
-        json_write_value(out, responses->group);
+        json_write_value(json_add_raw(json, "namespace"), responses->group);
     }
 }
 
 /* As its client has the call: a text, or JSON that is an object there. */
-static void write_tool_call(struct buf *out, const struct responses *responses, const struct openai_answer *answer,
-                            bool is_new)
+static void write_tool_call(struct json_writer *json, const struct responses *responses,
+                            const struct openai_answer *answer, bool is_new)
 {
     const struct responses_tool *tool = responses->tool;
     struct buf value;
     buf_init(&value, JSON_LENGTH_MAX);
-    buf_printf(out, ",\"type\":\"%s\",\"call_id\":", tool->call);
-    openai_write_call_id(out, answer, 0, responses->call);
+    json_add_text(json, "type", tool->call);
+    openai_write_call_id(json_add_raw(json, "call_id"), answer, 0, responses->call);
     if (tool->name == NULL) {
-        write_name(out, responses);
+        write_name(json, responses);
     }
-    buf_printf(out, "%s,\"%s\":", tool->members != NULL ? tool->members : "", tool->member);
+    buf_append_text(json->out, tool->members != NULL ? tool->members : "");
     if (tool->name != NULL || !is_new) {
         responses_tool_write(tool, buf_bytes(&responses->text), &value);
     }
     if (tool->name == NULL) {
-        json_write_string(out, buf_bytes(&value));
+        json_add_bytes(json, tool->member, buf_bytes(&value));
     } else {
-        buf_append_bytes(out, buf_bytes(&value));
+        buf_append_bytes(json_add_raw(json, tool->member), buf_bytes(&value));
     }
-    buf_append_u8(out, '}');
     buf_free(&value);
 }
 
@@ -214,37 +206,32 @@ static void write_tool_call(struct buf *out, const struct responses *responses, 
 static void write_item(struct buf *out, const struct responses *responses, const struct openai_answer *answer,
                        const char *status, bool is_new)
 {
-    buf_append_text(out, "{\"id\":");
-    write_item_id(out, responses, answer);
-    buf_printf(out, ",\"status\":\"%s\"", status);
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    write_item_id(json_add_raw(&json, "id"), responses, answer);
+    json_add_text(&json, "status", status);
     if (responses->kind == PART_CALL && responses->tool != NULL) {
-        write_tool_call(out, responses, answer, is_new);
-        return;
-    }
-    if (responses->kind == PART_CALL) {
-        buf_append_text(out, ",\"type\":\"function_call\",\"call_id\":");
-        openai_write_call_id(out, answer, 0, responses->call);
-        write_name(out, responses);
-        buf_append_text(out, ",\"arguments\":");
-        json_write_string(out, buf_bytes(&responses->text));
-        buf_append_u8(out, '}');
-        return;
-    }
-    buf_append_text(out, responses->kind == PART_CONTENT ? ",\"type\":\"message\",\"role\":\"assistant\",\"content\":["
-                                                         : ",\"type\":\"reasoning\",\"summary\":[],\"content\":[");
-    if (!is_new) {
-        write_text_part(out, responses);
-    }
-    buf_append_u8(out, ']');
-    if (responses->kind == PART_REASONING) {
-        buf_append_text(out, ",\"encrypted_content\":");
-        if (!is_new && responses->asked->wants_thoughts) {
-            openai_write_thought(out, buf_bytes(&responses->text));
-        } else {
-            buf_append_text(out, "null");
+        write_tool_call(&json, responses, answer, is_new);
+    } else if (responses->kind == PART_CALL) {
+        json_add_text(&json, "type", "function_call");
+        openai_write_call_id(json_add_raw(&json, "call_id"), answer, 0, responses->call);
+        write_name(&json, responses);
+        json_add_bytes(&json, "arguments", buf_bytes(&responses->text));
+    } else {
+        buf_append_text(out, responses->kind == PART_CONTENT ? ",\"type\":\"message\",\"role\":\"assistant\""
+                                                             : ",\"type\":\"reasoning\",\"summary\":[]");
+        json_begin_array(&json, "content");
+        if (!is_new) {
+            write_text_part(json_add_raw(&json, NULL), responses);
         }
+        json_end(&json);
     }
-    buf_append_u8(out, '}');
+    if (responses->kind == PART_REASONING && !is_new && responses->asked->wants_thoughts) {
+        openai_write_thought(json_add_raw(&json, "encrypted_content"), buf_bytes(&responses->text));
+    } else if (responses->kind == PART_REASONING) {
+        json_add_null(&json, "encrypted_content");
+    }
+    json_end(&json);
 }
 
 /* ---- events */

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/format.h"
 #include "base/hash.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/core/router_replies.h"
 #include "router/selection/router_aliases.h"
@@ -436,9 +437,12 @@ void signals_feedback(struct router *router, const struct router_event *event, c
         take_feedback(router, &call->caller, &feedback, &error)) {
         struct buf answer;
         buf_init(&answer, (size_t)2 * FEEDBACK_BYTES_MAX);
-        buf_append_text(&answer, "{\"object\":\"feedback\",\"id\":");
-        json_write_value(&answer, json_get(feedback.root, "id"));
-        buf_printf(&answer, ",\"rating\":\"%s\"}", feedback.is_bad ? "bad" : "good");
+        struct json_writer json = json_writer_of(&answer, JSON_COMPACT);
+        json_begin_object(&json, NULL);
+        json_add_text(&json, "object", "feedback");
+        json_write_value(json_add_raw(&json, "id"), json_get(feedback.root, "id"));
+        json_add_text(&json, "rating", feedback.is_bad ? "bad" : "good");
+        json_end(&json);
         replies_ok(router, event, "application/json", &answer);
     } else {
         replies_refuse(router, event, call, &error);

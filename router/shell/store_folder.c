@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/metrics/process_facts.h"
 #include "router/batches/batch_input.h"
@@ -351,24 +352,30 @@ static bool is_listed(const struct store_folder *folder, struct store_job *job, 
 static enum status list(struct store_folder *folder, struct store_job *job, struct record *record)
 {
     struct file_names names;
-    char id[OBJECT_ID_BYTES], first[OBJECT_ID_BYTES + 2] = "null", last[OBJECT_ID_BYTES + 2] = "null";
+    char id[OBJECT_ID_BYTES], first[OBJECT_ID_BYTES] = "", last[OBJECT_ID_BYTES] = "";
     uint64_t count = 0;
     const enum status status = names_read(job, path_in(folder, job->tenant, "", ""), &names);
-    buf_append_text(&job->data, "{\"object\":\"list\",\"data\":[");
+    struct json_writer json = json_writer_of(&job->data, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "object", "list");
+    json_begin_array(&json, "data");
     for (size_t i = 0; i < names.count && count <= job->bytes; i++) {
         const char *name = names.items[job->is_ascending ? i : names.count - 1 - i];
         if (!is_listed(folder, job, name, id, record) || count++ == job->bytes) {
             continue;
         }
-        (void)snprintf(last, sizeof(last), "\"%s\"", id);
+        memcpy(last, id, sizeof(last));
         if (count == 1) {
             memcpy(first, last, sizeof(first));
         }
-        buf_append_text(&job->data, count > 1 ? "," : "");
+        (void)json_add_raw(&json, NULL);
         record_write_json(folder, job, id, record);
     }
-    buf_printf(&job->data, "],\"first_id\":%s,\"last_id\":%s,\"has_more\":%s}", first, last,
-               count > job->bytes ? "true" : "false");
+    json_end(&json);
+    json_add_optional(&json, "first_id", bytes_of_text(first));
+    json_add_optional(&json, "last_id", bytes_of_text(last));
+    json_add_bool(&json, "has_more", count > job->bytes);
+    json_end(&json);
     file_names_free(&names);
     return status;
 }
@@ -386,7 +393,12 @@ static enum status read_file(struct store_folder *folder, struct store_job *job,
 static enum status delete_file(struct store_folder *folder, struct store_job *job, struct record *record)
 {
     const enum status status = record_read(folder, job, job->id, record);
-    buf_printf(&job->data, "{\"object\":\"file\",\"id\":\"%s\",\"deleted\":true}", job->id);
+    struct json_writer json = json_writer_of(&job->data, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "object", "file");
+    json_add_text(&json, "id", job->id);
+    json_add_bool(&json, "deleted", true);
+    json_end(&json);
     return status == STATUS_OK || status == STATUS_CORRUPT ? discard(folder, job, record) : status;
 }
 

@@ -11,6 +11,7 @@
 #include "base/clock.h"
 #include "base/input/url.h"
 #include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "hub/http.h"
@@ -164,10 +165,14 @@ static void write_resource(const struct tracer *tracer, struct buf *out)
                                     {"service.instance.id", tracer->config.name},
                                     {"service.version", tracer->config.version}};
     buf_append_text(out, "{\"resourceSpans\":[{\"resource\":{\"attributes\":[");
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
     for (size_t i = 0; i < COUNT_OF(facts); i++) {
-        buf_printf(out, "%s{\"key\":\"%s\",\"value\":{\"stringValue\":", i > 0 ? "," : "", facts[i][0]);
-        json_write_text(out, facts[i][1]);
-        buf_append_text(out, "}}");
+        json_begin_object(&json, NULL);
+        json_add_text(&json, "key", facts[i][0]);
+        json_begin_object(&json, "value");
+        json_add_text(&json, "stringValue", facts[i][1]);
+        json_end(&json);
+        json_end(&json);
     }
     buf_append_text(out, "]},\"scopeSpans\":[{\"scope\":{\"name\":\"shoal\"},\"spans\":[");
 }

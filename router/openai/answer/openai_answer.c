@@ -11,6 +11,7 @@ static void write_head(struct buf *out, const struct openai_answer *answer, cons
 {
     buf_append_text(out, "{\"id\":");
     json_write_text(out, answer->id);
+    /* lint: allow own-json: literals, on the path of every token */
     buf_printf(out, ",\"object\":\"%s\",\"created\":%" PRIu64 ",\"model\":", object, answer->created_s);
     json_write_string(out, answer->model);
     if (answer->fingerprint == 0) {
@@ -19,7 +20,8 @@ static void write_head(struct buf *out, const struct openai_answer *answer, cons
         buf_printf(out, ",\"system_fingerprint\":\"fp_%010" PRIx64 "\"", answer->fingerprint & 0xffffffffff);
     }
     if (answer->tier != NULL) {
-        buf_printf(out, ",\"service_tier\":\"%s\"", answer->tier);
+        buf_append_text(out, ",\"service_tier\":");
+        json_write_text(out, answer->tier);
     }
 }
 
@@ -132,6 +134,14 @@ static void write_message(struct buf *out, const struct openai_answer *answer, s
     buf_append_u8(out, '}');
 }
 
+static void end_choice(struct buf *out, const struct openai_choice *choice)
+{
+    write_logprobs(out, choice->logprobs);
+    buf_append_text(out, ",\"finish_reason\":");
+    json_write_text(out, choice->finish);
+    buf_append_u8(out, '}');
+}
+
 static void write_choice(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choice)
 {
     const bool chat = answer->kind == OPENAI_CHAT;
@@ -141,8 +151,7 @@ static void write_choice(struct buf *out, const struct openai_answer *answer, co
     } else {
         write_joined(out, choice->parts, PART_CONTENT, 0);
     }
-    write_logprobs(out, choice->logprobs);
-    buf_printf(out, ",\"finish_reason\":\"%s\"}", choice->finish);
+    end_choice(out, choice);
 }
 
 void openai_write_completion(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choices,
@@ -242,8 +251,7 @@ void openai_write_finish(struct buf *out, const struct openai_answer *answer, co
 {
     chunk_begin(out, answer);
     buf_printf(out, "{\"index\":%zu,%s", choice->index, answer->kind == OPENAI_CHAT ? "\"delta\":{}" : "\"text\":\"\"");
-    write_logprobs(out, choice->logprobs);
-    buf_printf(out, ",\"finish_reason\":\"%s\"}", choice->finish);
+    end_choice(out, choice);
     chunk_end(out, answer);
 }
 

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "base/json/json.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 
 struct result {
@@ -41,23 +41,30 @@ void openai_rerank_write(struct buf *out, const struct openai_request *request, 
             (struct result){i, rerank->is_paired ? (double)vectors[i].values[0] : cosine(vectors[i], vectors[count])};
     }
     qsort(results, count, sizeof(*results), by_score);
-    buf_printf(out, "{\"id\":\"%s\",\"model\":", answer->id);
-    json_write_string(out, answer->model);
-    buf_append_text(out, ",\"results\":[");
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "id", answer->id);
+    json_add_bytes(&json, "model", answer->model);
+    json_begin_array(&json, "results");
     for (size_t i = 0; i < count && (i < rerank->top_n || rerank->top_n == 0); i++) {
         const double score =
             rerank->is_paired && rerank->activates ? 1 / (1 + exp(-results[i].score)) : results[i].score;
-        buf_printf(out, "%s{\"index\":%zu,\"relevance_score\":%.9g", i > 0 ? "," : "", results[i].index, score);
+        json_begin_object(&json, NULL);
+        json_add_count(&json, "index", results[i].index);
+        json_add_significant(&json, "relevance_score", score, 9);
         if (rerank->returns_documents) {
-            buf_append_text(out, ",\"document\":{\"text\":");
-            json_write_string(out, request->prompts[results[i].index].text);
-            buf_append_u8(out, '}');
+            json_begin_object(&json, "document");
+            json_add_bytes(&json, "text", request->prompts[results[i].index].text);
+            json_end(&json);
         }
-        buf_append_u8(out, '}');
+        json_end(&json);
     }
-    buf_printf(out,
-               "],\"usage\":{\"prompt_tokens\":%" PRIu64 ",\"total_tokens\":%" PRIu64 "},\"meta\":{\"tokens\":{"
-               "\"input_tokens\":%" PRIu64 "},\"billed_units\":{\"input_tokens\":%" PRIu64 "}}}",
-               prompt_tokens, prompt_tokens, prompt_tokens, prompt_tokens);
+    json_end(&json);
+    buf_printf(json_add_raw(&json, "usage"), "{\"prompt_tokens\":%" PRIu64 ",\"total_tokens\":%" PRIu64 "}",
+               prompt_tokens, prompt_tokens);
+    buf_printf(json_add_raw(&json, "meta"),
+               "{\"tokens\":{\"input_tokens\":%" PRIu64 "},\"billed_units\":{\"input_tokens\":%" PRIu64 "}}",
+               prompt_tokens, prompt_tokens);
+    json_end(&json);
     mem_free(results);
 }
