@@ -1,4 +1,7 @@
 /* Spans on their way to a collector: where that may be, and that no more than so much waits for one that is not there. */
+#include <netinet/in.h>
+#include <unistd.h>
+
 #include "router/shell/tracer.h"
 #include "tests/unit/router/support.h"
 
