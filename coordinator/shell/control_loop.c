@@ -268,10 +268,10 @@ static void step_upkeep(struct shell *shell)
     expire_member(shell);
 }
 
-/* Steps the control loop from applied state: never while its own commands are outstanding. */
+/* Steps the control loop from applied state: never while proposals are under way that it must see first. */
 void shell_control_step(struct shell *shell)
 {
-    if (!shell->leading || shell->own_outstanding > 0) {
+    if (!shell->leading || shell->control_awaits > 0) {
         return;
     }
     if (shell->fsm.coordinators_count == 0) {

@@ -52,8 +52,8 @@ static void proposed(struct replog_propose *propose, enum status status, uint64_
         shell_follow_coordinators(shell);
         shell_follow_members(shell); /* whoever is removed is refused before anybody hears that it is done */
     }
+    shell->control_awaits -= pending->own || pending->removes_node;
     if (pending->own) {
-        shell->own_outstanding--;
         if (status != STATUS_OK) {
             LOG_D("control", "command_without_effect", "status=%s index=%llu detail=%s", status_name(status),
                   (unsigned long long)index, log_quoted(detail));
@@ -94,8 +94,8 @@ static enum status propose(struct shell *shell, struct bytes command, const stru
     enum status status = replog_propose(shell->replog, &pending->propose, command);
     if (status != STATUS_OK) {
         pending->used = false;
-    } else if (pending->own) {
-        shell->own_outstanding++;
+    } else if (pending->own || pending->removes_node) {
+        shell->control_awaits++;
     }
     return status;
 }
@@ -285,7 +285,7 @@ static enum status check_coordinator(struct shell *shell, struct bytes command, 
 
 /* All that the leader can say against a command. */
 static enum status check_proposal(struct shell *shell, const char *who, const struct proto_propose *asked, bool *once,
-                                  struct error *error)
+                                  bool *removes_node, struct error *error)
 {
     enum proto_opcode opcode;
     unsigned level;
@@ -308,6 +308,7 @@ static enum status check_proposal(struct shell *shell, const char *who, const st
     }
     if (status == STATUS_OK && (opcode == PROTO_CMD_NODE_WISH || opcode == PROTO_CMD_NODE_REMOVE)) {
         status = check_node(shell, who, asked->command, error);
+        *removes_node = status == STATUS_OK && opcode == PROTO_CMD_NODE_REMOVE;
     }
     if (status == STATUS_OK && opcode == PROTO_CMD_COORDINATOR_REMOVE) {
         status = check_coordinator(shell, asked->command, error);
@@ -323,7 +324,7 @@ static enum status check_proposal(struct shell *shell, const char *who, const st
 enum status shell_take_proposal(struct shell *shell, const char *who, uint64_t channel,
                                 const struct proto_propose *asked)
 {
-    const struct shell_pending pending = {.channel = channel, .client = asked->client, .sequence = asked->sequence};
+    struct shell_pending pending = {.channel = channel, .client = asked->client, .sequence = asked->sequence};
     if (is_under_way(shell, &pending)) {
         return STATUS_OK;
     }
@@ -331,7 +332,7 @@ enum status shell_take_proposal(struct shell *shell, const char *who, uint64_t c
     bool once = asked->seen_index != 0 || audits;
     struct error error = {0};
     struct note note;
-    enum status status = check_proposal(shell, who, asked, &once, &error);
+    enum status status = check_proposal(shell, who, asked, &once, &pending.removes_node, &error);
     open_note(shell, asked->command, &note);
     note.action = audits && note.action[0] == '\0' ? "unknown" : note.action;
     if (status == STATUS_OK) {

@@ -91,7 +91,8 @@ struct shell_pending {
     struct replog_propose propose;
     struct shell *shell;
     bool used;
-    bool own; /* of the control loop: nobody is answered */
+    bool own;          /* of the control loop: nobody is answered */
+    bool removes_node; /* a cmd_node behind it in the log would bring the node back */
     uint64_t channel;
     uint64_t client, sequence;
     bool is_usage; /* the batch `sequence` of: */
@@ -148,7 +149,7 @@ struct shell {
     bool leading;
     uint64_t ticked_us;        /* the control timer's last time */
     uint64_t led_us;           /* the last message of the leader that this coordinator follows */
-    size_t own_outstanding;    /* the control loop's proposals */
+    size_t control_awaits;     /* proposals under way: its own, and removals of nodes */
     uint64_t unexpired_s;      /* no key had expired by this time; 0: not known */
     uint64_t outranked_by;     /* the highest incarnation that a member obeys in the place of ours */
     struct shell_reads *reads; /* NULL: nobody has asked yet */
@@ -317,7 +318,7 @@ static inline bool shell_is_nameless(const struct shell *shell)
     return shell->fsm.coordinators_count == 0 && shell->fsm.incarnation != 0;
 }
 
-/* control_loop.c: one step from the applied state; nothing on followers and while its own commands are under way. */
+/* control_loop.c: one step from the applied state; nothing on followers and while it awaits proposals. */
 void shell_control_step(struct shell *shell);
 /* Which incarnation a router or an agent obeys. */
 void shell_hear_incarnation(struct shell *shell, uint64_t incarnation);

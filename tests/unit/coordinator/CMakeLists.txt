@@ -15,6 +15,8 @@ foreach(path ${tests})
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_consensus_test)
     elseif(name STREQUAL "old_state")
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_consensus_test shoal_net)
+    elseif(name STREQUAL "control_loop")
+        shoal_unit_test(coordinator ${name} LIBS shoal_coordinator_shell SOURCES temp_folder.c)
     elseif(name MATCHES "^control") # with the real agents
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_agent SOURCES control/little_cluster.c TIMEOUT 180)
     elseif(name STREQUAL "many_budgets")
