@@ -16,6 +16,22 @@ static uint64_t next_incarnation(uint64_t before)
     return upkeep_next_incarnation(before, drawn);
 }
 
+static bool propose_command(struct shell *shell, enum proto_opcode opcode, const void *command)
+{
+    struct buf frame;
+    struct error error;
+    buf_init(&frame, COMMAND_BYTES_MAX);
+    enum status status = proto_encode(&frame, opcode, command, &error);
+    if (status == STATUS_OK) {
+        status = shell_propose_own(shell, buf_bytes(&frame));
+    }
+    if (status != STATUS_OK) {
+        LOG_W("control", "command_not_proposed", "opcode=%s status=%s", proto_opcode_name(opcode), status_name(status));
+    }
+    buf_free(&frame);
+    return status == STATUS_OK;
+}
+
 static int compare_coordinators(const void *a, const void *b)
 {
     const uint64_t one = ((const struct proto_view_coordinator *)a)->raft_id,
@@ -45,14 +61,9 @@ static void propose_cluster(struct shell *shell)
                                             .raft_id = member->raft_id};
     }
     qsort(coordinators, command.coordinators_count, sizeof(coordinators[0]), compare_coordinators);
-    struct buf frame;
-    struct error error;
-    buf_init(&frame, COMMAND_BYTES_MAX);
-    if (proto_encode(&frame, PROTO_CMD_CLUSTER, &command, &error) == STATUS_OK &&
-        shell_propose_own(shell, buf_bytes(&frame)) == STATUS_OK) {
+    if (propose_command(shell, PROTO_CMD_CLUSTER, &command)) {
         LOG_I("control", "cluster_named", "coordinators=%zu", command.coordinators_count);
     }
-    buf_free(&frame);
 }
 
 /* True: it is about a model that rests or a node that sleeps. */
@@ -145,21 +156,6 @@ static void log_command(const struct control_command *command)
     }
 }
 
-static void propose_upkeep(struct shell *shell, enum proto_opcode opcode, const void *command)
-{
-    struct buf frame;
-    struct error error;
-    buf_init(&frame, COMMAND_BYTES_MAX);
-    enum status status = proto_encode(&frame, opcode, command, &error);
-    if (status == STATUS_OK) {
-        status = shell_propose_own(shell, buf_bytes(&frame));
-    }
-    if (status != STATUS_OK) {
-        LOG_W("control", "command_not_proposed", "opcode=%s status=%s", proto_opcode_name(opcode), status_name(status));
-    }
-    buf_free(&frame);
-}
-
 /* Members that only our file has: the log takes them over, and every coordinator hears them. */
 static void propose_members(struct shell *shell)
 {
@@ -171,7 +167,7 @@ static void propose_members(struct shell *shell)
             command.member.from_file = true;
             LOG_I("control", "member_of_file", "role=%s name=%s", fsm_role_name(member->role),
                   log_quoted(member->name));
-            propose_upkeep(shell, PROTO_CMD_MEMBER_PUT, &command);
+            propose_command(shell, PROTO_CMD_MEMBER_PUT, &command);
             proposed++;
         }
     }
@@ -184,7 +180,7 @@ static void settle_rotation(struct shell *shell)
     if (former != NULL) {
         const struct proto_cmd_member_settle command = {.key = bytes_of(former->key, sizeof(former->key))};
         LOG_I("control", "member_rotated", "role=%s name=%s", fsm_role_name(former->role), log_quoted(former->name));
-        propose_upkeep(shell, PROTO_CMD_MEMBER_SETTLE, &command);
+        propose_command(shell, PROTO_CMD_MEMBER_SETTLE, &command);
     }
 }
 
@@ -206,7 +202,7 @@ static void expire_member(struct shell *shell)
     }
     const struct proto_cmd_member_expire command = {.key = bytes_of(member->key, sizeof(member->key)),
                                                     .has_left = member->is_leaving};
-    propose_upkeep(shell, PROTO_CMD_MEMBER_EXPIRE, &command);
+    propose_command(shell, PROTO_CMD_MEMBER_EXPIRE, &command);
 }
 
 void shell_hear_incarnation(struct shell *shell, uint64_t incarnation)
@@ -222,7 +218,7 @@ static void rise_above(struct shell *shell)
         const struct proto_cmd_incarnation command = {.incarnation = next_incarnation(shell->outranked_by)};
         LOG_W("control", "incarnation_rises", "from=%llu to=%llu detail=\"a member still follows an earlier restore\"",
               (unsigned long long)shell->fsm.incarnation, (unsigned long long)command.incarnation);
-        propose_upkeep(shell, PROTO_CMD_INCARNATION, &command);
+        propose_command(shell, PROTO_CMD_INCARNATION, &command);
     }
 }
 
@@ -240,7 +236,7 @@ static void remove_expired_keys(struct shell *shell)
         const struct proto_cmd_key_remove command = {.hash = bytes_of(keys[i]->hash, sizeof(keys[i]->hash)),
                                                      .expires_s = keys[i]->expires_s};
         LOG_I("control", "key_expired", "key=%s tenant=%s", keys[i]->id, log_quoted(keys[i]->tenant));
-        propose_upkeep(shell, PROTO_CMD_KEY_REMOVE, &command);
+        propose_command(shell, PROTO_CMD_KEY_REMOVE, &command);
     }
 }
 
@@ -254,12 +250,12 @@ static void step_upkeep(struct shell *shell)
     if (level > fsm->level) {
         const struct proto_cmd_level command = {.level = level, .version = bytes_of_text(proto_level_version(level))};
         LOG_I("control", "level_rises", "from=%u to=%u", fsm->level, level);
-        propose_upkeep(shell, PROTO_CMD_LEVEL, &command);
+        propose_command(shell, PROTO_CMD_LEVEL, &command);
     }
     remove_expired_keys(shell);
     const struct proto_cmd_hour hour = {.hour = upkeep_hour(fsm, peers_time_s(&shell->reports))};
     if (hour.hour != 0) {
-        propose_upkeep(shell, PROTO_CMD_HOUR, &hour);
+        propose_command(shell, PROTO_CMD_HOUR, &hour);
     }
     rise_above(shell);
     propose_members(shell);
@@ -288,25 +284,14 @@ void shell_control_step(struct shell *shell)
                   "silent=%zu", shell->control.silent);
     }
     for (size_t i = 0; i < commands.count; i++) {
-        struct buf frame;
-        struct error error;
-        buf_init(&frame, COMMAND_BYTES_MAX);
         uint8_t secret[32];
         if (commands.list[i].opcode == PROTO_CMD_PLACE) { /* the core draws nothing */
             crypto_random(secret, sizeof(secret));
             commands.list[i].any.cmd_place.secret = bytes_of(secret, sizeof(secret));
         }
-        enum status status = proto_encode(&frame, commands.list[i].opcode, &commands.list[i].any, &error);
-        if (status == STATUS_OK) {
-            status = shell_propose_own(shell, buf_bytes(&frame));
-        }
-        if (status != STATUS_OK) {
-            LOG_W("control", "command_not_proposed", "opcode=%s status=%s", proto_opcode_name(commands.list[i].opcode),
-                  status_name(status));
-        } else if (!log_idle(&commands.list[i])) {
+        if (propose_command(shell, commands.list[i].opcode, &commands.list[i].any) && !log_idle(&commands.list[i])) {
             log_command(&commands.list[i]);
         }
-        buf_free(&frame);
     }
     control_commands_free(&commands);
     step_upkeep(shell);

@@ -16,51 +16,27 @@ void shell_ask_state(struct shell *shell, size_t position)
         shell->healing.seen_bytes = shell->healing.state.length;
         return; /* it is on its way */
     }
-    const struct shell_peer *peer = shell->peers[position];
+    const struct member *peer = shell->peers[position]->member;
     const struct proto_state_ask ask = {.index = shell->fsm.index};
-    struct buf frame;
-    struct error error;
-    buf_init(&frame, PART_BYTES);
     buf_clear(&shell->healing.state);
     shell->healing.seen_bytes = 0;
-    shell->healing.healer = NULL;
-    if (peer->messages != NULL && proto_encode(&frame, PROTO_STATE_ASK, &ask, &error) == STATUS_OK &&
-        bus_client_send(peer->messages, buf_bytes(&frame)) == STATUS_OK) {
-        shell->healing.healer = peer->member;
-    }
-    buf_free(&frame);
-}
-
-static enum status send_part(struct bus_client *client, struct bytes state, size_t offset)
-{
-    const struct proto_state_part part = {
-        .offset = offset,
-        .total_bytes = state.length,
-        .data = bytes_of(state.data + offset, MIN_OF(state.length - offset, (size_t)PART_BYTES))};
-    struct buf frame;
-    struct error error;
-    buf_init(&frame, 2 * PART_BYTES);
-    enum status status = proto_encode(&frame, PROTO_STATE_PART, &part, &error);
-    if (status == STATUS_OK) {
-        status = bus_client_send(client, buf_bytes(&frame));
-    }
-    buf_free(&frame);
-    return status;
+    shell->healing.healer =
+        shell_send_peer(shell, peer, REPLOG_MESSAGES, PROTO_STATE_ASK, &ask) == STATUS_OK ? peer : NULL;
 }
 
 /* Beside the heartbeats, as snapshots go. */
 void shell_send_state(struct shell *shell, const struct member *to)
 {
-    struct bus_client *client = NULL;
-    for (size_t i = 0; i < shell->peers_count; i++) {
-        client = shell->peers[i]->member == to ? shell->peers[i]->snapshots : client;
-    }
     struct buf state;
     struct error error;
     buf_init(&state, SHELL_STATE_BYTES_MAX);
-    enum status status = client != NULL ? fsm_snapshot(&shell->fsm, &state, &error) : STATUS_UNREACHABLE;
+    enum status status = fsm_snapshot(&shell->fsm, &state, &error);
     for (size_t offset = 0; status == STATUS_OK && offset < state.length; offset += PART_BYTES) {
-        status = send_part(client, buf_bytes(&state), offset);
+        const struct proto_state_part part = {
+            .offset = offset,
+            .total_bytes = state.length,
+            .data = bytes_of(state.data + offset, MIN_OF(state.length - offset, (size_t)PART_BYTES))};
+        status = shell_send_peer(shell, to, REPLOG_SNAPSHOTS, PROTO_STATE_PART, &part);
     }
     LOG_I("shell", "state_sent", "to=%s bytes=%zu status=%s", to->name, state.length, status_name(status));
     buf_free(&state);

@@ -15,7 +15,7 @@
 #include "proto/audit.h"
 #include "proto/levels.h"
 
-enum { OUTCOME_BYTES_MAX = 64 << 10, ONCE_BYTES_MAX = 1 << 20, COMMAND_ARENA_BYTES = 1 << 20 };
+enum { ONCE_BYTES_MAX = 1 << 20, COMMAND_ARENA_BYTES = 1 << 20 };
 
 static void send_outcome(struct shell *shell, const struct shell_pending *asked, enum status status, const char *detail,
                          uint64_t index)
@@ -25,14 +25,7 @@ static void send_outcome(struct shell *shell, const struct shell_pending *asked,
                                     .status = bytes_of_text(status_name(status)),
                                     .detail = bytes_of_text(detail),
                                     .index = index};
-    struct buf frame;
-    struct error error;
-    buf_init(&frame, OUTCOME_BYTES_MAX);
-    if (proto_encode(&frame, PROTO_OUTCOME, &outcome, &error) != STATUS_OK ||
-        bus_server_send(shell->server, asked->channel, buf_bytes(&frame)) != STATUS_OK) {
-        LOG_D("shell", "outcome_unsent", "channel=%llu", (unsigned long long)asked->channel);
-    }
-    buf_free(&frame);
+    shell_send(shell, asked->channel, PROTO_OUTCOME, &outcome);
 }
 
 static void proposed(struct replog_propose *propose, enum status status, uint64_t index)

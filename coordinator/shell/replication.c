@@ -66,6 +66,20 @@ static enum status peers_send(void *context, uint64_t raft_id, enum replog_chann
     return STATUS_NOT_FOUND;
 }
 
+enum status shell_send_peer(struct shell *shell, const struct member *to, enum replog_channel channel,
+                            enum proto_opcode opcode, const void *message)
+{
+    struct buf frame;
+    struct error error;
+    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    enum status status = proto_encode(&frame, opcode, message, &error);
+    if (status == STATUS_OK) {
+        status = peers_send(shell, to->raft_id, channel, buf_bytes(&frame));
+    }
+    buf_free(&frame);
+    return status;
+}
+
 /* ---- the state machine ------------------------------------------------------------------------------------------- */
 
 static void fsm_applied(void *context, uint64_t index, struct bytes command)

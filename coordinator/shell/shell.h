@@ -203,6 +203,8 @@ MUST_CHECK enum status shell_propose_seat(struct shell *shell, uint64_t channel,
 void shell_configure_log(struct shell *shell, struct replog_config *config);
 MUST_CHECK enum status shell_open_replog(struct shell *shell, struct error *error);
 MUST_CHECK enum status shell_dial_peer(struct shell *shell, struct shell_peer *peer, struct error *error);
+MUST_CHECK enum status shell_send_peer(struct shell *shell, const struct member *to, enum replog_channel channel,
+                                       enum proto_opcode opcode, const void *message);
 const struct member *shell_coordinator(const struct shell *shell, uint64_t raft_id); /* NULL: unknown */
 
 /* first_start.c: opens the log, and makes it where that is allowed. */

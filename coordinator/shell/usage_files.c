@@ -13,7 +13,6 @@ enum {
     RETRY_US = 1000000,
     SETTLE_US = 10000000, /* in which a disk takes what was written, so that nobody need wait for it */
     COMPLAIN_EVERY_US = 60000000,
-    PART_FRAME_BYTES = SEGMENTS_PART_BYTES + 1024
 };
 
 /* The disk may be full for hours. */
@@ -66,15 +65,10 @@ static void ask_part(struct shell *shell, const struct segments_gap *gap)
     } while (shell->peers[shell->usage_files.peer]->member == shell->self);
     const struct shell_peer *peer = shell->peers[shell->usage_files.peer];
     const struct proto_segment_ask ask = {.number = gap->number, .offset = gap->offset};
-    struct buf frame;
-    struct error error;
-    buf_init(&frame, PART_FRAME_BYTES);
     shell->usage_files.asked_us = now_us;
-    if (proto_encode(&frame, PROTO_SEGMENT_ASK, &ask, &error) == STATUS_OK && peer->messages != NULL &&
-        bus_client_send(peer->messages, buf_bytes(&frame)) != STATUS_OK) {
+    if (shell_send_peer(shell, peer->member, REPLOG_MESSAGES, PROTO_SEGMENT_ASK, &ask) != STATUS_OK) {
         LOG_D("shell", "usage_not_asked", "peer=%s", peer->member->name);
     }
-    buf_free(&frame);
 }
 
 static void check(struct shell *shell, size_t bytes_max)
@@ -115,23 +109,15 @@ void shell_step_usage(struct shell *shell)
 
 void shell_send_segment(struct shell *shell, const struct member *to, const struct proto_segment_ask *ask)
 {
-    struct bus_client *client = NULL;
-    for (size_t i = 0; i < shell->peers_count; i++) {
-        client = shell->peers[i]->member == to ? shell->peers[i]->snapshots : client;
-    }
-    struct buf data, frame;
-    struct error error;
+    struct buf data;
     buf_init(&data, SEGMENTS_PART_BYTES);
-    buf_init(&frame, PART_FRAME_BYTES);
-    if (client != NULL && segments_part(&shell->segments, ask->number, ask->offset, &data) == STATUS_OK) {
+    if (segments_part(&shell->segments, ask->number, ask->offset, &data) == STATUS_OK) {
         const struct proto_segment_part part = {.number = ask->number, .offset = ask->offset, .data = buf_bytes(&data)};
-        if (proto_encode(&frame, PROTO_SEGMENT_PART, &part, &error) != STATUS_OK ||
-            bus_client_send(client, buf_bytes(&frame)) != STATUS_OK) {
+        if (shell_send_peer(shell, to, REPLOG_SNAPSHOTS, PROTO_SEGMENT_PART, &part) != STATUS_OK) {
             LOG_D("shell", "usage_unsent", "to=%s", to->name); /* it asks again */
         }
     }
     buf_free(&data);
-    buf_free(&frame);
 }
 
 void shell_take_segment(struct shell *shell, const struct member *from, const struct proto_segment_part *part)
