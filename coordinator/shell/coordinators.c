@@ -4,7 +4,6 @@
  * The applied state says it, and the others' reports do: one that was away may be led by somebody whom it never heard of, and
  * whose key it would refuse. One that shall be none any more stays a peer until the log has a configuration without it: its
  * votes may be needed up to there. */
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 

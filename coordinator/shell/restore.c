@@ -2,7 +2,6 @@
  * the same of it by itself; when they have elected a leader, that names the cluster anew (control_loop.c). */
 #include "base/file.h"
 #include "base/log.h"
-#include "base/mem.h"
 #include "coordinator/shell/shell.h"
 #include "proto/backup.h"
 

@@ -1,7 +1,6 @@
 /* router_golden: see router_golden.h. */
 #include "router/calls/router_golden.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 #include "base/check.h"

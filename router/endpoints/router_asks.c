@@ -1,10 +1,10 @@
 /* router_asks: see router_asks.h. */
 #include "router/endpoints/router_asks.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/input/money.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/console/console_costs.h"
@@ -134,20 +134,6 @@ void asks_costs(struct router *router, const struct router_event *event, const s
 
 /* ---- answers */
 
-/* In the currency's unit, exactly. */
-static void write_amount(struct buf *out, uint64_t amount)
-{
-    enum { DIGITS = 10 };
-    static const uint64_t unit = 10000000000;
-    char digits[sizeof("18446744073709551615")];
-    (void)snprintf(digits, sizeof(digits), "%010" PRIu64, amount % unit);
-    size_t length = DIGITS;
-    while (length > 0 && digits[length - 1] == '0') {
-        length--;
-    }
-    buf_printf(out, "\"%" PRIu64 "%s%.*s\"", amount / unit, length > 0 ? "." : "", (int)length, digits);
-}
-
 static void write_row(struct json_writer *json, const struct proto_usage_row *row)
 {
     json_begin_object(json, NULL);
@@ -162,7 +148,9 @@ static void write_row(struct json_writer *json, const struct proto_usage_row *ro
     if (row->pinned_token_hours > 0) {
         json_add_count(json, "pinned_token_hours", row->pinned_token_hours);
     }
-    write_amount(json_add_raw(json, "cost"), row->amount);
+    char digits[MONEY_BYTES];
+    const struct bytes cost = bytes_of_text(money_write(row->amount, 0, digits));
+    json_add_bytes(json, "cost", bytes_trim_end(bytes_trim_end(cost, "0"), "."));
     json_end(json);
 }
 

@@ -1,7 +1,6 @@
 /* router/openai/bound.c: see bound.h. */
 #include "router/openai/bound.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"

@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/mem.h"
 
 enum {
     AGAIN_US = 100000,  /* the copying of what was asked for takes no longer, as a rule */

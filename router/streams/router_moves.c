@@ -1,7 +1,6 @@
 /* router_moves: see router_moves.h. */
 #include "router/streams/router_moves.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 

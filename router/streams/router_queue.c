@@ -1,7 +1,6 @@
 /* router_queue: see router_queue.h. */
 #include "router/streams/router_queue.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 #include "base/check.h"
