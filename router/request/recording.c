@@ -13,8 +13,8 @@ static struct json_writer open_record(struct router_actions *actions, const stru
     actions_open(actions, ROUTER_RECORD, 0);
     buf_append(out, request->access.tenant, strlen(request->access.tenant) + 1);
     struct json_writer json = json_writer_of(out, JSON_COMPACT); /* only members: the recorder adds the braces */
-    json_add_text(&json, "model", "\"model\":");
-    json_write_text(out, request->admission.instead_of[0] != '\0' ? request->admission.instead_of : request->model);
+    json_add_text(&json, "model",
+                  request->admission.instead_of[0] != '\0' ? request->admission.instead_of : request->model);
     return json;
 }
 
