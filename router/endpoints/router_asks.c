@@ -1,11 +1,11 @@
 /* router_asks: see router_asks.h. */
 #include "router/endpoints/router_asks.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/check.h"
-#include "base/json/json.h"
+#include "base/input/money.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/console/console_costs.h"
 #include "router/core/router_counts.h"
@@ -134,49 +134,41 @@ void asks_costs(struct router *router, const struct router_event *event, const s
 
 /* ---- answers */
 
-/* In the currency's unit, exactly. */
-static void write_amount(struct buf *out, uint64_t amount)
+static void write_row(struct json_writer *json, const struct proto_usage_row *row)
 {
-    enum { DIGITS = 10 };
-    static const uint64_t unit = 10000000000;
-    char digits[sizeof("18446744073709551615")];
-    (void)snprintf(digits, sizeof(digits), "%010" PRIu64, amount % unit);
-    size_t length = DIGITS;
-    while (length > 0 && digits[length - 1] == '0') {
-        length--;
-    }
-    buf_printf(out, "\"%" PRIu64 "%s%.*s\"", amount / unit, length > 0 ? "." : "", (int)length, digits);
-}
-
-static void write_row(struct buf *out, const struct proto_usage_row *row)
-{
-    buf_printf(out, "{\"object\":\"usage\",\"start_time\":%" PRIu64 ",\"end_time\":%" PRIu64 ",\"model\":",
-               row->hour * HOUR_S, (row->hour + 1) * HOUR_S);
-    json_write_string(out, row->model);
-    buf_printf(out,
-               ",\"requests\":%" PRIu64 ",\"input_tokens\":%" PRIu64 ",\"cached_tokens\":%" PRIu64
-               ",\"output_tokens\":%" PRIu64,
-               row->requests, row->input_tokens, row->cached_tokens, row->output_tokens);
+    json_begin_object(json, NULL);
+    json_add_text(json, "object", "usage");
+    json_add_count(json, "start_time", row->hour * HOUR_S);
+    json_add_count(json, "end_time", (row->hour + 1) * HOUR_S);
+    json_add_bytes(json, "model", row->model);
+    json_add_count(json, "requests", row->requests);
+    json_add_count(json, "input_tokens", row->input_tokens);
+    json_add_count(json, "cached_tokens", row->cached_tokens);
+    json_add_count(json, "output_tokens", row->output_tokens);
     if (row->pinned_token_hours > 0) {
-        buf_printf(out, ",\"pinned_token_hours\":%" PRIu64, row->pinned_token_hours);
+        json_add_count(json, "pinned_token_hours", row->pinned_token_hours);
     }
-    buf_append_text(out, ",\"cost\":");
-    write_amount(out, row->amount);
-    buf_append_u8(out, '}');
+    char digits[MONEY_BYTES];
+    const struct bytes cost = bytes_of_text(money_write(row->amount, 0, digits));
+    json_add_bytes(json, "cost", bytes_trim_end(bytes_trim_end(cost, "0"), "."));
+    json_end(json);
 }
 
 static void write_usage(const struct proto_usage *usage, struct buf *out)
 {
-    buf_append_text(out, "{\"object\":\"list\",\"data\":[");
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "object", "list");
+    json_begin_array(&json, "data");
     for (size_t i = 0; i < usage->rows_count; i++) {
-        buf_append_text(out, i > 0 ? "," : "");
-        write_row(out, &usage->rows[i]);
+        write_row(&json, &usage->rows[i]);
     }
-    buf_printf(out, "],\"has_more\":%s", usage->next != 0 ? "true" : "false");
+    json_end(&json);
+    json_add_bool(&json, "has_more", usage->next != 0);
     if (usage->next != 0) {
-        buf_printf(out, ",\"next\":%" PRIu64, usage->next);
+        json_add_count(&json, "next", usage->next);
     }
-    buf_append_u8(out, '}');
+    json_end(&json);
 }
 
 static void end(struct router *router, struct ask *ask, unsigned http_status)

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/format.h"
 #include "base/hash.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/core/router_replies.h"
 #include "router/selection/router_aliases.h"
@@ -318,11 +319,12 @@ void signals_begin(struct router *router, struct request *request, const struct 
     counts->is_used = drawn->has_version = true;
     drawn->shares = find_comparisons(router, key, request->model, drawn, &comparisons);
     drawn->has_chat = comparisons.count > 0 && chat.length > 0;
-    drawn->unit = (uint32_t)(drawn->has_chat ? crypto_mark(request->tenant_secret, chat) : halves[1]);
+    drawn->unit = (uint32_t)(drawn->has_chat ? crypto_mark(request->keys.tenant_secret, chat) : halves[1]);
     halves[0] = (halves[0] << ALIAS_BITS | drawn->alias) << SHARES_BITS | drawn->shares;
     (void)format_into(
         request->answer_id + strlen(request->answer_id) - ID_DIGITS, ID_DIGITS + 1, "%016" PRIx64 "%016" PRIx64,
-        halves[0], mark_id(request->tenant_secret, halves[0], drawn->unit, request->model, request_version(request)));
+        halves[0],
+        mark_id(request->keys.tenant_secret, halves[0], drawn->unit, request->model, request_version(request)));
 }
 
 /* A 400 counts, because a version's template, context or engine may reject what another one accepts. */
@@ -360,7 +362,7 @@ void signals_end(struct router *router, struct request *request, const struct op
     if (find_comparisons(router, has_key ? caller.key : NULL, request->model, drawn, &comparisons) != drawn->shares) {
         comparisons.count = drawn->canary.trial != 0; /* the request itself knows that share */
     }
-    report(router, &comparisons, drawn->has_chat ? chat_of(request->tenant_secret, drawn->unit) : 0, signals);
+    report(router, &comparisons, drawn->has_chat ? chat_of(request->keys.tenant_secret, drawn->unit) : 0, signals);
 }
 
 /* ---- feedback */
@@ -435,9 +437,12 @@ void signals_feedback(struct router *router, const struct router_event *event, c
         take_feedback(router, &call->caller, &feedback, &error)) {
         struct buf answer;
         buf_init(&answer, (size_t)2 * FEEDBACK_BYTES_MAX);
-        buf_append_text(&answer, "{\"object\":\"feedback\",\"id\":");
-        json_write_value(&answer, json_get(feedback.root, "id"));
-        buf_printf(&answer, ",\"rating\":\"%s\"}", feedback.is_bad ? "bad" : "good");
+        struct json_writer json = json_writer_of(&answer, JSON_COMPACT);
+        json_begin_object(&json, NULL);
+        json_add_text(&json, "object", "feedback");
+        json_write_value(json_add_raw(&json, "id"), json_get(feedback.root, "id"));
+        json_add_text(&json, "rating", feedback.is_bad ? "bad" : "good");
+        json_end(&json);
         replies_ok(router, event, "application/json", &answer);
     } else {
         replies_refuse(router, event, call, &error);

@@ -1,7 +1,6 @@
 /* router_moves: see router_moves.h. */
 #include "router/streams/router_moves.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -21,10 +20,10 @@ enum { FORGOTTEN_US = 2000000, UNCOUNTED_US = 10000000 };
 void moves_remember_holder(struct stream *stream)
 {
     const struct replica *replica = stream->replica;
-    stream->copies.holder_blocks =
-        stream->ids.count > stream->ids_at_submit
-            ? (stream->ids.count - 1) / PREFIX_BLOCK_TOKENS
-            : replica_blocks(replica, &stream->chain, stream->ids.data, stream->ids.count, stream->request->blocks_key);
+    stream->copies.holder_blocks = stream->ids.count > stream->ids_at_submit
+                                       ? (stream->ids.count - 1) / PREFIX_BLOCK_TOKENS
+                                       : replica_blocks(replica, &stream->chain, stream->ids.data, stream->ids.count,
+                                                        stream->request->keys.blocks);
     snprintf(stream->copies.holder, sizeof(stream->copies.holder), "%s",
              stream->copies.holder_blocks > 0 ? replica->name : "");
 }
