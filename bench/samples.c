@@ -2,7 +2,6 @@
 #include "bench/samples.h"
 
 #include "base/array.h"
-#include "base/check.h"
 #include "base/mem.h"
 
 struct sample *samples_add(struct samples *samples)

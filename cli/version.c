@@ -7,10 +7,8 @@ int command_version(int argc, char **argv)
 {
     static const struct opts opts = {
         .usage = "shoal version", .summary = "Prints the version.", .examples = "  shoal version"};
-    char **positional;
-    size_t positional_count;
     int exit_code, nothing;
-    if (!command_parse(&opts, argc, argv, &nothing, &positional, &positional_count, &exit_code)) {
+    if (!command_parse(&opts, argc, argv, &nothing, NULL, NULL, &exit_code)) {
         return exit_code;
     }
     printf("shoal %s\n", SHOAL_VERSION);

@@ -1,17 +1,11 @@
 /* proto/directory.c: see directory.h. The file is one kept_directory message. */
 #include "proto/directory.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "base/file.h"
 
 enum { FILE_BYTES_MAX = 64 << 10, FILE_ARENA_BYTES = 64 << 10, CLUSTER_ID_BYTES = 16 };
-
-static void set_text(char *to, size_t to_size, struct bytes text)
-{
-    snprintf(to, to_size, "%.*s", (int)text.length, (const char *)text.data);
-}
 
 void directory_add(struct directory *directory, struct bytes name, struct bytes endpoint, struct bytes key,
                    uint64_t raft_id)
@@ -21,9 +15,9 @@ void directory_add(struct directory *directory, struct bytes name, struct bytes 
     }
     struct directory_one *to = &directory->list[directory->count];
     *to = (struct directory_one){.raft_id = raft_id};
-    set_text(to->name, sizeof(to->name), name);
-    set_text(to->endpoint, sizeof(to->endpoint), endpoint);
-    set_text(to->key, sizeof(to->key), key);
+    bytes_to_text(to->name, sizeof(to->name), name);
+    bytes_to_text(to->endpoint, sizeof(to->endpoint), endpoint);
+    bytes_to_text(to->key, sizeof(to->key), key);
     directory->count += crypto_z85_decode(to->public_key, to->key) == STATUS_OK;
 }
 

@@ -2,7 +2,6 @@
 #include "router/router.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 #include "base/check.h"
 #include "base/format.h"

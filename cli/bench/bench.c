@@ -321,13 +321,11 @@ static int run(struct bench *bench)
     struct error error = {0};
     enum status status = prepare(bench, &error);
     if (status != STATUS_OK) {
-        (void)command_fail("bench", status, &error);
-        return EXIT_USAGE;
+        return command_fail_usage("bench", &error);
     }
     status = open_endpoints(bench, &error);
     if (status == STATUS_INVALID) {
-        (void)command_fail("bench", status, &error);
-        return EXIT_USAGE;
+        return command_fail_usage("bench", &error);
     }
     if (status == STATUS_OK) {
         report->started_s = clock_wall_us() / 1000000;

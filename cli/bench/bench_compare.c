@@ -70,8 +70,7 @@ static int compare_files(const struct compare_options *options, char *const *pat
                            paths[sides[1].is_search], paths[sides[0].is_search]);
     }
     if (status != STATUS_OK) {
-        (void)command_fail("bench compare", status, &error);
-        return EXIT_USAGE; /* 1 would say that there is a regression */
+        return command_fail_usage("bench compare", &error); /* 1 would say that there is a regression */
     }
     struct comparison comparison;
     compare_sides(&sides[0], &sides[1], false, options->tolerance / 100, &comparison);

@@ -332,8 +332,7 @@ static int plan(struct planning *planning)
     struct error error = {0};
     enum status status = take_input(planning, &error);
     if (status != STATUS_OK) {
-        (void)command_fail("capacity", status, &error);
-        return EXIT_USAGE;
+        return command_fail_usage("capacity", &error);
     }
     status = know_replica(planning, &error);
     if (status == STATUS_OK)

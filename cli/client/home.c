@@ -328,19 +328,6 @@ int home_child(const char *dir, const char *name)
     return runs ? (int)pid : 0;
 }
 
-char *home_program(const char *name)
-{
-    char path[4096];
-    ssize_t length = readlink("/proc/self/exe", path, sizeof(path) - 1);
-    if (length <= 0) {
-        return mem_strdup(name);
-    }
-    path[length] = '\0';
-    char *slash = strrchr(path, '/');
-    *slash = '\0';
-    return file_join(path, name);
-}
-
 /* What stands between "://" and a port or a path. */
 static struct bytes host_of(const char *url)
 {

@@ -91,7 +91,4 @@ MUST_CHECK enum status home_supervisor_write(const char *dir, int pid, struct er
  * pid, else 0. */
 int home_child(const char *dir, const char *name);
 
-/* A program beside our own: mem_free. */
-char *home_program(const char *name);
-
 #endif

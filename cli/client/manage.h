@@ -80,6 +80,10 @@ MUST_CHECK enum status manage_tell_routers(struct manage *manage, struct error *
 /* What people call a `what` ("tenant"): refuses what is empty, too long, or has blanks, commas or control characters. */
 MUST_CHECK enum status manage_check_name(const char *what, const char *name, size_t length_max, struct error *error);
 
+/* NULL: there is none. */
+const struct proto_view_model *manage_find_model(const struct proto_wanted *wanted, struct bytes name);
+const struct proto_view_tenant *manage_find_tenant(const struct proto_wanted *wanted, struct bytes name);
+
 /* NOT_FOUND: there is no `what` of that name, with the one that may have been meant. Each of the records, of so many
  * bytes, begins with its name. */
 MUST_CHECK enum status manage_unknown(const char *what, const char *name, const void *records, size_t record_bytes,

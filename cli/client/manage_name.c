@@ -18,3 +18,23 @@ enum status manage_check_name(const char *what, const char *name, size_t length_
     }
     return STATUS_OK;
 }
+
+const struct proto_view_model *manage_find_model(const struct proto_wanted *wanted, struct bytes name)
+{
+    for (size_t i = 0; i < wanted->models_count; i++) {
+        if (bytes_equal(wanted->models[i].name, name)) {
+            return &wanted->models[i];
+        }
+    }
+    return NULL;
+}
+
+const struct proto_view_tenant *manage_find_tenant(const struct proto_wanted *wanted, struct bytes name)
+{
+    for (size_t i = 0; i < wanted->tenants_count; i++) {
+        if (bytes_equal(wanted->tenants[i].name, name)) {
+            return &wanted->tenants[i];
+        }
+    }
+    return NULL;
+}

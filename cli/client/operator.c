@@ -2,7 +2,6 @@
  * to be repeated keeps its sequence, by which the log takes it once. */
 #include "cli/client/operator.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "base/buf.h"

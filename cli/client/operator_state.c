@@ -1,10 +1,8 @@
 /* cli/client/operator_state.c: the desired state, as operator.h offers it: whole, even where the leader sends the keys in
  * pages of their own (proto/key_pages.h). Each message has the full timeout. */
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/array.h"
-#include "base/check.h"
 #include "base/clock.h"
 #include "cli/client/operator_ask.h"
 #include "proto/key_pages.h"

@@ -66,12 +66,6 @@ static enum status add_json(void *context, const struct proto_audit_entry *entry
                                : STATUS_OK;
 }
 
-static const char *text_of(struct bytes text, char *out, size_t out_size)
-{
-    snprintf(out, out_size, "%.*s", (int)text.length, text.length > 0 ? (const char *)text.data : "");
-    return out;
-}
-
 static enum status add_row(void *context, const struct proto_audit_entry *entry, struct error *error)
 {
     (void)error;
@@ -85,7 +79,7 @@ static enum status add_row(void *context, const struct proto_audit_entry *entry,
                                  text_of(note->target, texts[4], CELL_BYTES),
                                  text_of(note->status, texts[5], CELL_BYTES)};
     table_add(context, cells);
-    size_t length = strlen(text_of(note->detail, below, sizeof(below)));
+    size_t length = strlen(bytes_to_text(below, sizeof(below), note->detail));
     length += (size_t)snprintf(below + length, sizeof(below) - length, "%s",
                                length > 0 && note->reason.length > 0 ? ": " : "");
     (void)text_of(note->reason, below + length, sizeof(below) - length);
@@ -298,8 +292,7 @@ int command_audit(int argc, char **argv)
         return exit_code;
     }
     if (check(&manage, &options, &error) != STATUS_OK) {
-        (void)command_fail(manage.command, STATUS_INVALID, &error);
-        return EXIT_USAGE;
+        return command_fail_usage(manage.command, &error);
     }
     if (manage.words_count > 0) {
         return verify_files(&manage, &options);

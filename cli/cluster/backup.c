@@ -11,6 +11,7 @@
 #include "base/crypto.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "base/os/module.h"
 #include "base/utc.h"
 #include "cli/client/manage.h"
 #include "cli/common/amounts.h"
@@ -247,8 +248,7 @@ int command_backup(int argc, char **argv)
                             ? "--verify needs --key"
                             : "--for KEY is required: the public key to encrypt the backup for. `shoal identity "
                               "backup.key --name backup` creates a key pair and prints its public key");
-        (void)command_fail("backup", STATUS_INVALID, &error);
-        return EXIT_USAGE;
+        return command_fail_usage("backup", &error);
     }
     if (!options.verify) {
         return manage_perform(&manage, make);
@@ -268,7 +268,7 @@ static enum status restore_one(const struct manage *manage, const char *name, co
 {
     char key_name[64];
     (void)snprintf(key_name, sizeof(key_name), "%s.key", name);
-    char *program = home_program("shoal-coordinator"), *identity = home_path(manage->dir, "keys", key_name);
+    char *program = module_program("shoal-coordinator"), *identity = home_path(manage->dir, "keys", key_name);
     char *members = home_path(manage->dir, "keys", "members.json"), *state = home_path(manage->dir, name, NULL);
     char *const words[] = {program,
                            "--identity",
@@ -411,8 +411,7 @@ int command_restore(int argc, char **argv)
     if (options.key == NULL) {
         (void)error_set(&error, STATUS_INVALID,
                         "--key FILE is required: the key file that the backup was encrypted for");
-        (void)command_fail("restore", STATUS_INVALID, &error);
-        return EXIT_USAGE;
+        return command_fail_usage("restore", &error);
     }
     manage.dir = home_folder(options.manage.dir);
     const enum status status = restore(&manage, options.key, &error);

@@ -1,7 +1,6 @@
 /* cli/cluster/coordinator: `shoal coordinator`: who agrees on what the cluster is. New ones come by a join token, or by `add`. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "base/check.h"
 #include "base/crypto.h"
@@ -150,8 +149,7 @@ static int coordinator_add(int argc, char **argv)
         return exit_code;
     }
     if (check_add(&options, &error) != STATUS_OK) {
-        (void)command_fail(manage.command, STATUS_INVALID, &error);
-        return EXIT_USAGE;
+        return command_fail_usage(manage.command, &error);
     }
     return manage_perform(&manage, add);
 }

@@ -209,8 +209,7 @@ static int member_add(int argc, char **argv)
         status = manage_check_name("member", options.name, MEMBER_NAME_MAX, &error);
     }
     if (status != STATUS_OK) {
-        (void)command_fail(manage.command, status, &error);
-        return EXIT_USAGE;
+        return command_fail_usage(manage.command, &error);
     }
     return manage_perform(&manage, add);
 }
@@ -359,8 +358,7 @@ static int member_set(int argc, char **argv)
     }
     if (options.access < 0 || strncmp(manage.words[0], "operator/", 9) != 0) {
         (void)error_set(&error, STATUS_INVALID, "pass operator/NAME and --access read, operate or admin");
-        (void)command_fail(manage.command, STATUS_INVALID, &error);
-        return EXIT_USAGE;
+        return command_fail_usage(manage.command, &error);
     }
     return manage_perform(&manage, set);
 }

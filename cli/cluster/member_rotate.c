@@ -254,8 +254,7 @@ int member_rotate(int argc, char **argv)
     if (options.if_older != NULL && !value_duration(options.if_older, VALUE_SECOND_US, &rotation.older_s)) {
         (void)error_set(&error, STATUS_INVALID, "--if-older must be a duration such as 90d or 12h, not '%s'",
                         options.if_older);
-        (void)command_fail(argv[0], STATUS_INVALID, &error);
-        return EXIT_USAGE;
+        return command_fail_usage(argv[0], &error);
     }
     rotation.deadline_us = clock_mono_us() + (uint64_t)(options.manage.timeout_s * 1e6);
     choose_files(&rotation, words_count > 0 ? words[0] : NULL);

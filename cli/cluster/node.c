@@ -1,7 +1,6 @@
 /* cli/cluster/node: `shoal node`: the machines that serve. What takes them out of service is in node_rest.c. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "base/check.h"
 #include "base/os/terminal.h"
@@ -203,8 +202,7 @@ static int node_set(int argc, char **argv)
         is_sound = may_set(options.labels.items[i], &error);
     }
     if (!is_sound) {
-        (void)command_fail(manage.command, STATUS_INVALID, &error);
-        return EXIT_USAGE;
+        return command_fail_usage(manage.command, &error);
     }
     return manage_perform(&manage, set);
 }

@@ -4,7 +4,6 @@
 #include <inttypes.h>
 
 #include "base/buf.h"
-#include "base/check.h"
 #include "cli/common/amounts.h"
 #include "cli/common/json_output.h"
 #include "cli/common/money.h"

@@ -230,8 +230,7 @@ static int token_create(int argc, char **argv)
         return exit_code;
     }
     if (check(&options, &error) != STATUS_OK) {
-        (void)command_fail(manage.command, STATUS_INVALID, &error);
-        return EXIT_USAGE;
+        return command_fail_usage(manage.command, &error);
     }
     return manage_perform(&manage, create);
 }

@@ -32,7 +32,14 @@ bool command_parse(const struct opts *opts, int argc, char **argv, void *into, c
     }
     char program[64];
     snprintf(program, sizeof(program), "shoal %s", argv[0]);
-    return opts_take(opts, program, argc, argv, into, positional, positional_count, exit_code);
+    return opts_take(opts, program, argc, argv, into, positional != NULL ? positional : &(char **){NULL},
+                     positional != NULL ? positional_count : &(size_t){0}, exit_code);
+}
+
+int command_fail_usage(const char *name, const struct error *error)
+{
+    (void)command_fail(name, STATUS_INVALID, error);
+    return EXIT_USAGE;
 }
 
 int command_fail(const char *name, enum status status, const struct error *error)

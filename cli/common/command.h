@@ -90,10 +90,12 @@ int command_version(int argc, char **argv);
 /* The restarting supervisor that `up` starts; not shown in --help, since nobody calls it by hand. */
 int command_supervise(int argc, char **argv);
 
-/* Parses; when the command is over already (help, usage error) *exit_code says how and false is returned. */
+/* Parses; when the command is over already (help, usage error) *exit_code says how and false is returned.
+ * A command without positional arguments passes NULL for both. */
 bool command_parse(const struct opts *opts, int argc, char **argv, void *into, char ***positional,
                    size_t *positional_count, int *exit_code);
 /* Prints "shoal NAME: text" on stderr and returns the exit code that fits the status. */
 int command_fail(const char *name, enum status status, const struct error *error);
+int command_fail_usage(const char *name, const struct error *error); /* the same, with EXIT_USAGE */
 
 #endif

@@ -191,10 +191,8 @@ static int refuse(struct error *error)
 static int simulate_routes(int argc, char **argv)
 {
     struct simulate_options options = {0};
-    char **positional;
-    size_t positional_count;
     int exit_code;
-    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code))
+    if (!command_parse(&opts, argc, argv, &options, NULL, NULL, &exit_code))
         return exit_code;
     struct error error = {0};
     struct trace trace = {0};

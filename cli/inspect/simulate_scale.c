@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "base/check.h"
 #include "base/input/value.h"
@@ -243,15 +242,12 @@ int simulate_scale(int argc, char **argv)
 {
     struct scale_options options = {0};
     struct error error = {0};
-    char **positional;
-    size_t positional_count;
     int exit_code;
-    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code)) {
+    if (!command_parse(&opts, argc, argv, &options, NULL, NULL, &exit_code)) {
         return exit_code;
     }
     if (simulate(&options, &error) == STATUS_OK) {
         return EXIT_OK;
     }
-    (void)command_fail("simulate scale", STATUS_INVALID, &error);
-    return EXIT_USAGE;
+    return command_fail_usage("simulate scale", &error);
 }

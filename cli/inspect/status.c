@@ -30,11 +30,6 @@ struct status_options {
     bool watch;
 };
 
-static void copy(char *to, size_t to_size, struct bytes text)
-{
-    snprintf(to, to_size, "%.*s", (int)text.length, (const char *)text.data);
-}
-
 void show_status_wide(const struct proto_status *status, FILE *to)
 {
     struct table *table = table_new(9);
@@ -44,12 +39,12 @@ void show_status_wide(const struct proto_status *status, FILE *to)
         const struct proto_status_row *row = &status->rows[i];
         char role[20], name[132], address[132], state[36], model[100], reason[488] = "", kv[16] = "-",
                                                                        requests[24] = "-", tokens[24] = "-";
-        copy(role, sizeof(role), row->role);
-        copy(name, sizeof(name), row->name);
-        copy(address, sizeof(address), row->address);
-        copy(state, sizeof(state), row->state);
-        copy(model, sizeof(model), row->model);
-        copy(reason, sizeof(reason), row->reason.length > 0 ? row->reason : row->detail);
+        bytes_to_text(role, sizeof(role), row->role);
+        bytes_to_text(name, sizeof(name), row->name);
+        bytes_to_text(address, sizeof(address), row->address);
+        bytes_to_text(state, sizeof(state), row->state);
+        bytes_to_text(model, sizeof(model), row->model);
+        bytes_to_text(reason, sizeof(reason), row->reason.length > 0 ? row->reason : row->detail);
         if (row->reason.length == 0 && row->fabric.length > 0) {
             const size_t length = strlen(reason);
             snprintf(reason + length, sizeof(reason) - length, "%s%.*s", length > 0 ? ", " : "",

@@ -21,11 +21,6 @@ enum { TEXT_BYTES = 512, PROGRAMS_INDENT = 14, NAMED_MAX = 12, ANY_COLUMNS = 1 <
 static const char *const reset = "\033[0m", *const bold = "\033[1m", *const red = "\033[31m", *const green = "\033[32m",
                          *const yellow = "\033[33m";
 
-static bool is_text(struct bytes bytes, const char *text)
-{
-    return bytes_equal(bytes, bytes_of_text(text));
-}
-
 static const char *copy(char *to, struct bytes text)
 {
     snprintf(to, TEXT_BYTES, "%.*s", (int)text.length, (const char *)text.data);
@@ -35,8 +30,8 @@ static const char *copy(char *to, struct bytes text)
 
 static bool is_well(const struct proto_status_row *row)
 {
-    return is_text(row->state, "up") || is_text(row->state, "ready") || is_text(row->state, "leader") ||
-           is_text(row->state, "follower");
+    return bytes_is(row->state, "up") || bytes_is(row->state, "ready") || bytes_is(row->state, "leader") ||
+           bytes_is(row->state, "follower");
 }
 
 static const char *colour_of_state(const char *state)
@@ -56,10 +51,10 @@ static void show_model(const struct proto_status *status, struct bytes model, co
     size_t ready = 0, replicas = 0, outdated = 0;
     for (size_t i = 0; i < status->rows_count; i++) {
         const struct proto_status_row *row = &status->rows[i];
-        if (is_text(row->role, "replica") && bytes_equal(row->model, model) && !row->is_retired) {
+        if (bytes_is(row->role, "replica") && bytes_equal(row->model, model) && !row->is_retired) {
             replicas++;
             outdated += row->is_outdated;
-            ready += is_text(row->state, "ready") && row->has_load;
+            ready += bytes_is(row->state, "ready") && row->has_load;
         }
     }
     char name[TEXT_BYTES], state[80];
@@ -92,9 +87,9 @@ static void show_models(const struct proto_status *status, const struct status_l
     bool any = false;
     for (size_t i = 0; i < status->rows_count; i++) {
         const struct proto_status_row *row = &status->rows[i];
-        bool is_first = is_text(row->role, "replica");
+        bool is_first = bytes_is(row->role, "replica");
         for (size_t j = 0; j < i && is_first; j++) {
-            is_first = !is_text(status->rows[j].role, "replica") || !bytes_equal(status->rows[j].model, row->model);
+            is_first = !bytes_is(status->rows[j].role, "replica") || !bytes_equal(status->rows[j].model, row->model);
         }
         if (is_first) {
             show_model(status, row->model, look, to);
@@ -104,7 +99,7 @@ static void show_models(const struct proto_status *status, const struct status_l
     for (size_t i = 0; i < status->restings_count; i++) {
         bool has_row = false;
         for (size_t j = 0; j < status->rows_count && !has_row; j++) {
-            has_row = is_text(status->rows[j].role, "replica") &&
+            has_row = bytes_is(status->rows[j].role, "replica") &&
                       bytes_equal(status->rows[j].model, status->restings[i].model);
         }
         if (!has_row) {
@@ -124,7 +119,7 @@ static void add_replica(struct table *table, const struct proto_status_row *row)
 {
     char name[TEXT_BYTES], node[TEXT_BYTES], state[TEXT_BYTES], detail[TEXT_BYTES], reason[TEXT_BYTES];
     char requests[24] = "-", tokens[24] = "-", kv[16] = "-";
-    const bool is_stage = is_text(row->role, "stage");
+    const bool is_stage = bytes_is(row->role, "stage");
     const uint8_t *stage = is_stage ? memmem(row->name.data, row->name.length, " stage ", 7) : NULL;
     copy(name, stage != NULL ? bytes_of(stage, row->name.length - (size_t)(stage - row->name.data)) : row->name);
     copy(detail, is_stage ? (struct bytes){0} : row->detail); /* a stage's is where it listens */
@@ -160,7 +155,7 @@ static void show_replicas(const struct proto_status *status, const struct status
     table->is_number[3] = table->is_number[4] = table->is_number[5] = true;
     table_add(table, head);
     for (size_t i = 0; i < status->rows_count; i++) {
-        if (is_text(status->rows[i].role, "replica") || is_text(status->rows[i].role, "stage")) {
+        if (bytes_is(status->rows[i].role, "replica") || bytes_is(status->rows[i].role, "stage")) {
             add_replica(table, &status->rows[i]);
         }
     }
@@ -176,7 +171,7 @@ static void show_replicas(const struct proto_status *status, const struct status
 static void show_whether_to_wait(const struct proto_status *status, FILE *to)
 {
     for (size_t i = 0; i < status->rows_count && status->is_settled; i++) {
-        if (is_text(status->rows[i].role, "replica") && is_text(status->rows[i].state, "pending")) {
+        if (bytes_is(status->rows[i].role, "replica") && bytes_is(status->rows[i].state, "pending")) {
             fputs("\nPending replicas stay pending until nodes or models change.\n", to);
             return;
         }
@@ -312,9 +307,9 @@ static void describe(const struct proto_status_row *row, char *out, size_t out_s
         snprintf(name + used, sizeof(name) - used, " %.96s", copy(state, row->labels[i].name));
     }
     copy(state, row->state);
-    if (is_text(row->state, "leader")) {
+    if (bytes_is(row->state, "leader")) {
         snprintf(out, out_size, "%s leads", name);
-    } else if (is_text(row->role, "router") && row->has_load && row->requests > 0) {
+    } else if (bytes_is(row->role, "router") && row->has_load && row->requests > 0) {
         snprintf(out, out_size, "%s (%" PRIu64 " request%s)", name, row->requests, row->requests == 1 ? "" : "s");
     } else {
         snprintf(out, out_size, "%s%s%s", name, is_well(row) ? "" : " ", is_well(row) ? "" : state);
@@ -327,8 +322,8 @@ static void show_programs(const struct proto_status *status, const char *role, c
 {
     size_t count = 0, well = 0, shown = 0;
     for (size_t i = 0; i < status->rows_count; i++) {
-        count += is_text(status->rows[i].role, role);
-        well += is_text(status->rows[i].role, role) && is_well(&status->rows[i]);
+        count += bytes_is(status->rows[i].role, role);
+        well += bytes_is(status->rows[i].role, role) && is_well(&status->rows[i]);
     }
     struct fill fill = {.to = to,
                         .indent = PROGRAMS_INDENT,
@@ -343,7 +338,7 @@ static void show_programs(const struct proto_status *status, const char *role, c
     }
     for (size_t i = 0; i < status->rows_count; i++) {
         const struct proto_status_row *row = &status->rows[i];
-        if (!is_text(row->role, role) || (count > NAMED_MAX && is_well(row))) {
+        if (!bytes_is(row->role, role) || (count > NAMED_MAX && is_well(row))) {
             continue;
         }
         if (shown++ > 0) {
@@ -352,7 +347,7 @@ static void show_programs(const struct proto_status *status, const char *role, c
         }
         describe(row, text, sizeof(text));
         const bool is_coloured =
-            look->has_colour && !is_well(row) && !is_text(row->state, "asleep") && !is_text(row->state, "waking");
+            look->has_colour && !is_well(row) && !bytes_is(row->state, "asleep") && !bytes_is(row->state, "waking");
         fputs(is_coloured ? red : "", to);
         fill_words(&fill, text, strlen(text));
         fputs(is_coloured ? reset : "", to);
@@ -379,7 +374,7 @@ static void show_reasons(const struct proto_status *status, const char *role, co
 {
     for (size_t i = 0; i < status->rows_count; i++) {
         const struct proto_status_row *row = &status->rows[i];
-        if (!is_text(row->role, role)) {
+        if (!bytes_is(row->role, role)) {
             continue;
         }
         const struct disk_space space = disk_space_judge(row);

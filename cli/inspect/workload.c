@@ -92,10 +92,8 @@ static void print_json(const struct profile *profile)
 int command_workload(int argc, char **argv)
 {
     struct workload_command_options options = {0};
-    char **positional;
-    size_t positional_count;
     int exit_code;
-    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code))
+    if (!command_parse(&opts, argc, argv, &options, NULL, NULL, &exit_code))
         return exit_code;
     struct error error = {0};
     struct workload_loaded loaded;

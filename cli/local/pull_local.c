@@ -4,7 +4,6 @@
 #include <time.h>
 
 #include "base/buf.h"
-#include "base/check.h"
 #include "base/file.h"
 #include "base/json/writer.h"
 #include "base/mem.h"

@@ -1,7 +1,6 @@
 /* cli/local/show_model: `shoal show`: what a model is, which memory it needs, and whether this machine runs it. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "base/buf.h"
 #include "base/check.h"

@@ -2,7 +2,6 @@
  * first goes what goes, models give names up before others take them, tenants are there before their keys. See
  * manifest_changes.h. */
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/arena.h"
 #include "base/array.h"

@@ -29,12 +29,6 @@ static bool puts_model(const struct manifest_change *change)
            (change->action == MANIFEST_CREATE || change->action == MANIFEST_CHANGE);
 }
 
-static const char *text_of(struct bytes path, char out[PATH_BYTES])
-{
-    snprintf(out, PATH_BYTES, "%.*s", (int)path.length, path.length > 0 ? (const char *)path.data : "");
-    return out;
-}
-
 /* ---- names ------------------------------------------------------------------------------------------------------- */
 
 static bool is_name(const char *path, struct hub_name *name)
@@ -65,13 +59,14 @@ static enum status find_path(const char *command, const struct manifest_item *pr
     char said[PATH_BYTES], had[PATH_BYTES], *found = NULL;
     struct hub_name name;
     const struct proto_view_model *before = present != NULL ? &present->record.model : model;
-    const bool is_onnx = model_files_use(model) == HUB_FOR_ONNX, is_named = is_name(text_of(model->path, said), &name);
+    const bool is_onnx = model_files_use(model) == HUB_FOR_ONNX,
+               is_named = is_name(bytes_to_text(said, PATH_BYTES, model->path), &name);
     const bool has_graph = !is_named && is_onnx && file_is_dir(said); /* the folder stands for it */
     if ((!is_named && !has_graph) || (present != NULL && bytes_equal(before->path, model->path))) {
         return STATUS_OK;
     }
     enum status status = STATUS_OK;
-    const bool was_onnx = onnx_is_graph(text_of(before->path, had));
+    const bool was_onnx = onnx_is_graph(bytes_to_text(had, PATH_BYTES, before->path));
     if (present != NULL && is_named && is_onnx == was_onnx && is_copy_of(had, &name)) {
         found = mem_strdup(had);
     } else if (fetches || has_graph) {
@@ -266,7 +261,7 @@ void manifest_warn_of_paths(const struct manifest_changes *changes, const struct
             continue;
         }
         const char *its = (const char *)item_of(change)->name.data;
-        if (is_name(text_of(model->path, path), &name)) {
+        if (is_name(bytes_to_text(path, PATH_BYTES, model->path), &name)) {
             forecast_warn(forecast, "model %s: %s is not on this machine; `shoal apply` will download it", its, path);
         } else if (!file_exists(path) && model->source.length == 0 && !is_on_a_node(model, disks)) {
             forecast_warn(forecast, "model %s: %s does not exist on this machine, and no node is known to have it", its,

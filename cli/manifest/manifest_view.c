@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/mem.h"
 #include "base/os/terminal.h"
 #include "cli/common/amounts.h"
 #include "cli/common/json_output.h"

@@ -31,11 +31,9 @@ static enum status find(struct manage *manage, const char *name, const struct pr
         (status = manage_wanted_without_keys(manage, &wanted, error)) != STATUS_OK) {
         return status;
     }
-    for (size_t i = 0; i < wanted->models_count; i++) {
-        if (bytes_equal(wanted->models[i].name, bytes_of_text(name))) {
-            return error_set(error, STATUS_NOT_FOUND, "%s has no rollout: `shoal deploy %s --path NEW` begins one",
-                             name, name);
-        }
+    if (manage_find_model(wanted, bytes_of_text(name)) != NULL) {
+        return error_set(error, STATUS_NOT_FOUND, "%s has no rollout: `shoal deploy %s --path NEW` begins one", name,
+                         name);
     }
     return manage_unknown("model", name, wanted->models, sizeof(wanted->models[0]), wanted->models_count, error);
 }

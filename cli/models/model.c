@@ -28,16 +28,6 @@
 
 enum { MODEL_NAME_MAX = 96 };
 
-static const struct proto_view_model *find_model(const struct proto_wanted *wanted, const char *name)
-{
-    for (size_t i = 0; i < wanted->models_count; i++) {
-        if (bytes_equal(wanted->models[i].name, bytes_of_text(name))) {
-            return &wanted->models[i];
-        }
-    }
-    return NULL;
-}
-
 static enum status unknown_model(const struct proto_wanted *wanted, const char *name, struct error *error)
 {
     return manage_unknown("model", name, wanted->models, sizeof(wanted->models[0]), wanted->models_count, error);
@@ -85,7 +75,7 @@ static bool goes_on(struct manage *manage, const struct giving *giving, const st
     char *name = mem_strndup((const char *)record->name.data, record->name.length);
     const struct proto_view_model *model =
         giving_is_alone(giving, record->name) && manage_wanted(manage, &wanted, NULL) == STATUS_OK
-            ? find_model(wanted, name)
+            ? manage_find_model(wanted, bytes_of_text(name))
             : NULL;
     const bool is_same = model != NULL && bytes_equal(model->files, record->files);
     if (is_same) {
@@ -121,8 +111,9 @@ static enum status check_fallback(struct manage *manage, const char *name, struc
         return error_set(error, STATUS_INVALID, "--fallback must name another model than %s", name);
     }
     const enum status status = manage_wanted_without_keys(manage, &wanted, error);
-    return status != STATUS_OK || find_model(wanted, fallback) != NULL ? status
-                                                                       : unknown_model(wanted, fallback, error);
+    return status != STATUS_OK || manage_find_model(wanted, bytes_of_text(fallback)) != NULL
+               ? status
+               : unknown_model(wanted, fallback, error);
 }
 
 static enum status check_adapters(struct manage *manage, const struct proto_view_model *before,
@@ -259,7 +250,8 @@ static enum status show(struct manage *manage, struct error *error)
     model_ready_read(answer, &ready);
     status = manage_wanted(manage, &wanted, error);
     const bool as_json = manage->options->output == MANAGE_JSON;
-    const struct proto_view_model *model = status == STATUS_OK && name != NULL ? find_model(wanted, name) : NULL;
+    const struct proto_view_model *model =
+        status == STATUS_OK && name != NULL ? manage_find_model(wanted, bytes_of_text(name)) : NULL;
     if (status == STATUS_OK && name == NULL) {
         model_view_list(wanted, &ready, as_json);
     } else if (model != NULL) {
@@ -434,7 +426,7 @@ static enum status change_once(struct manage *manage, struct error *error)
     const char *name = manage->words[0];
     const struct proto_wanted *wanted;
     enum status status = manage_wanted(manage, &wanted, error);
-    const struct proto_view_model *model = status == STATUS_OK ? find_model(wanted, name) : NULL;
+    const struct proto_view_model *model = status == STATUS_OK ? manage_find_model(wanted, bytes_of_text(name)) : NULL;
     if (model == NULL) {
         return status != STATUS_OK ? status : unknown_model(wanted, name, error);
     }
@@ -516,7 +508,7 @@ static enum status remove_model(struct manage *manage, struct error *error)
     char what_goes[400];
     uint64_t requests = 0;
     enum status status = manage_wanted(manage, &wanted, error);
-    if (status != STATUS_OK || find_model(wanted, name) == NULL) {
+    if (status != STATUS_OK || manage_find_model(wanted, bytes_of_text(name)) == NULL) {
         return status != STATUS_OK ? status : unknown_model(wanted, name, error);
     }
     if ((status = model_adapters_check_removal(wanted->models, wanted->models_count, bytes_of_text(name), error)) !=

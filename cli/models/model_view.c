@@ -140,11 +140,6 @@ static void write_json(struct json_writer *json, const struct proto_view_model *
     json_end(json);
 }
 
-static void copy(char *to, size_t to_size, struct bytes text)
-{
-    snprintf(to, to_size, "%.*s", (int)text.length, (const char *)text.data);
-}
-
 static const char *describe_layout(const struct proto_view_model *model, char out[LAYOUT_BYTES])
 {
     snprintf(out, LAYOUT_BYTES, "tp=%" PRIu64 ",pp=%" PRIu64, one_at_least(model->ranks), one_at_least(model->stages));
@@ -165,8 +160,8 @@ static void show_table(const struct proto_wanted *wanted, const struct model_rea
     for (size_t i = 0; i < wanted->models_count; i++) {
         const struct proto_view_model *model = &wanted->models[i];
         char name[97], path[PATH_BYTES], is_ready[24], replicas[104], layout[LAYOUT_BYTES], memory[32];
-        copy(name, sizeof(name), model->name);
-        copy(path, sizeof(path), model->path);
+        bytes_to_text(name, sizeof(name), model->name);
+        bytes_to_text(path, sizeof(path), model->path);
         snprintf(is_ready, sizeof(is_ready), "%" PRIu64, ready_of(ready, model));
         if (settings_are_of_adapter(model)) {
             snprintf(replicas, sizeof(replicas), "on %.*s", (int)model->base.length, (const char *)model->base.data);
@@ -274,7 +269,7 @@ static void show_lines(const struct proto_view_model *model, const struct model_
 {
     char text[160], memory[32], created[UTC_BYTES];
     struct table *table = table_new(2);
-    copy(text, sizeof(text), model->name);
+    bytes_to_text(text, sizeof(text), model->name);
     add_line(table, "model", text);
     add_settings(table, model);
     add_files(table, model);

@@ -1,7 +1,6 @@
 /* cli/models/models: `shoal models`: what the cluster serves, as its coordinators see it; its names alone are for completion. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "base/check.h"
 #include "base/mem.h"
@@ -141,10 +140,8 @@ int command_models(int argc, char **argv)
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct models_options options = {0};
-    char **positional;
-    size_t positional_count;
     int exit_code;
-    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code)) {
+    if (!command_parse(&opts, argc, argv, &options, NULL, NULL, &exit_code)) {
         return exit_code;
     }
     if (options.local) {

@@ -1,12 +1,10 @@
 /* cli/models/rolling.c: see rolling.h. */
 #include "cli/models/rolling.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #include "base/array.h"
-#include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
 #include "cli/client/readiness.h"

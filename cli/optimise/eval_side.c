@@ -1,7 +1,6 @@
 /* eval_side: gets a golden set's answers from a model. A local one goes through the router's own request code
  * (cli/run/run_batch), so a case means the same here as it does to a cluster. */
 #include <poll.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"

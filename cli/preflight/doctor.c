@@ -24,11 +24,6 @@ struct doctor_options {
 
 enum { COLUMNS = 5, CELL_BYTES = 224 };
 
-static void copy(char *to, struct bytes text)
-{
-    snprintf(to, CELL_BYTES, "%.*s", (int)text.length, (const char *)text.data);
-}
-
 static void add_row(struct table *table, const char *node, const char *result, const char *check, const char *found,
                     const char *advice)
 {
@@ -44,8 +39,8 @@ static void add_summary(struct table *table, const char *name, const struct prot
                                          "no new work until this is fixed; checked again every minute"};
     const struct proto_inventory *inventory = &node->inventory;
     char found[CELL_BYTES], state[CELL_BYTES], cpu[CELL_BYTES];
-    copy(state, node->state);
-    copy(cpu, inventory->cpu);
+    bytes_to_text(state, CELL_BYTES, node->state);
+    bytes_to_text(cpu, CELL_BYTES, inventory->cpu);
     if (strcmp(state, "asleep") == 0 || strcmp(state, "waking") == 0) {
         add_row(table, name, "ok", "node", state, "");
         return;
@@ -69,9 +64,9 @@ static void add_checks(struct table *table, const char *name, const struct proto
     for (size_t i = 0; i < inventory->checks_count; i++) {
         const struct proto_check *check = &inventory->checks[i];
         char what[CELL_BYTES], found[CELL_BYTES], advice[CELL_BYTES];
-        copy(what, check->name);
-        copy(found, check->found);
-        copy(advice, check->advice);
+        bytes_to_text(what, CELL_BYTES, check->name);
+        bytes_to_text(found, CELL_BYTES, check->found);
+        bytes_to_text(advice, CELL_BYTES, check->advice);
         if (all || check->level != PREFLIGHT_OK)
             add_row(table, name, preflight_level_name((enum preflight_level)check->level), what, found, advice);
     }
@@ -91,8 +86,8 @@ static bool add_program(struct table *table, const struct proto_status_row *row)
     const struct disk_space space = disk_space_judge(row);
     const bool is_silent = bytes_equal(row->state, BYTES_LITERAL("silent"));
     char name[CELL_BYTES], role[CELL_BYTES], found[CELL_BYTES], reason[2 * ERROR_TEXT_MAX];
-    copy(name, row->name);
-    copy(role, row->role);
+    bytes_to_text(name, CELL_BYTES, row->name);
+    bytes_to_text(role, CELL_BYTES, row->role);
     snprintf(found, sizeof(found), "%.*s, %s%s", (int)row->state.length, (const char *)row->state.data,
              space.level == DISK_SPACE_UNKNOWN ? "disk " : "", space.found);
     if (is_silent && space.level < DISK_SPACE_LOW) {
@@ -125,7 +120,7 @@ static void show_table(struct table *table, const struct proto_nodes *nodes, boo
 {
     for (size_t i = 0; i < nodes->nodes_count; i++) {
         char name[CELL_BYTES];
-        copy(name, nodes->nodes[i].name);
+        bytes_to_text(name, CELL_BYTES, nodes->nodes[i].name);
         add_summary(table, name, &nodes->nodes[i]);
         add_checks(table, name, &nodes->nodes[i].inventory, all);
     }
@@ -239,10 +234,8 @@ int command_doctor(int argc, char **argv)
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     struct doctor_options options = {0};
-    char **positional;
-    size_t positional_count;
     int exit_code;
-    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code))
+    if (!command_parse(&opts, argc, argv, &options, NULL, NULL, &exit_code))
         return exit_code;
     return show(&options);
 }

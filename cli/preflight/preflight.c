@@ -263,10 +263,8 @@ int command_preflight(int argc, char **argv)
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct preflight_options options = {0};
-    char **positional;
-    size_t positional_count;
     int exit_code;
-    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code))
+    if (!command_parse(&opts, argc, argv, &options, NULL, NULL, &exit_code))
         return exit_code;
     if (options.gpus)
         return preflight_gpus(stdout) ? EXIT_OK : EXIT_FAILED;

@@ -1,13 +1,11 @@
 /* cli/preflight/preflight_peer.c: see preflight_peer.h. */
 #include "cli/preflight/preflight_peer.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/array.h"
-#include "base/check.h"
 #include "base/clock.h"
 #include "base/crypto.h"
 #include "base/mem.h"

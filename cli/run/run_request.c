@@ -1,10 +1,8 @@
 /* run_request: what to run, from the command line or from one JSON line. A line's fields are checked by name: one that
  * is not known is an error, since a misspelt "max_token" must not be ignored. */
 #include <math.h>
-#include <string.h>
 
 #include "base/check.h"
-#include "base/mem.h"
 #include "cli/run/run.h"
 
 enum { IDS_MAX = 1 << 20, SYSTEM_JSON_MAX = 64 << 20, MAX_TOKENS_DEFAULT = 256 };
@@ -168,11 +166,6 @@ static enum status take_stops(const struct json *value, struct run_request *out,
     return STATUS_OK;
 }
 
-static bool is(struct bytes key, const char *name)
-{
-    return bytes_equal(key, bytes_of_text(name));
-}
-
 /* The fields that are a decimal each; the others are not looked at. */
 static enum status take_decimal(struct bytes key, const struct json *value, struct run_request *out,
                                 struct error *error)
@@ -190,7 +183,7 @@ static enum status take_decimal(struct bytes key, const struct json *value, stru
         {"repetition_penalty", 0.01, 100, &out->rules.repetition},
     };
     for (size_t i = 0; i < COUNT_OF(fields); i++) {
-        if (!is(key, fields[i].name))
+        if (!bytes_is(key, fields[i].name))
             continue;
         double number = 0;
         enum status status = take_number(value, fields[i].name, fields[i].min, fields[i].max, &number, error);
@@ -205,19 +198,19 @@ static enum status take_scalar(struct bytes key, const struct json *value, struc
 {
     int64_t integer = 0;
     enum status status = take_decimal(key, value, out, error);
-    if (is(key, "max_tokens")) {
+    if (bytes_is(key, "max_tokens")) {
         status = take_integer(value, "max_tokens", 1, UINT32_MAX, &integer, error);
         out->max_tokens = (uint32_t)integer;
-    } else if (is(key, "seed")) {
+    } else if (bytes_is(key, "seed")) {
         status = take_integer(value, "seed", INT64_MIN, INT64_MAX, &integer, error);
         out->sampling.seed = (uint64_t)integer;
-    } else if (is(key, "top_k")) {
+    } else if (bytes_is(key, "top_k")) {
         status = take_integer(value, "top_k", 0, UINT32_MAX, &integer, error);
         out->sampling.top_k = (uint32_t)integer;
-    } else if (is(key, "min_tokens")) {
+    } else if (bytes_is(key, "min_tokens")) {
         status = take_integer(value, "min_tokens", 0, UINT32_MAX, &integer, error);
         out->rules.min_tokens = (uint32_t)integer;
-    } else if (is(key, "ignore_eos")) {
+    } else if (bytes_is(key, "ignore_eos")) {
         if (json_kind(value) != JSON_TRUE && json_kind(value) != JSON_FALSE)
             status = error_set(error, STATUS_INVALID, "\"ignore_eos\" must be true or false");
         out->ignore_eos = json_bool(value, false);
@@ -278,7 +271,7 @@ static bool is_field(struct bytes key)
                                         "repetition_penalty",
                                         "min_tokens"};
     for (size_t i = 0; i < COUNT_OF(names); i++)
-        if (is(key, names[i]))
+        if (bytes_is(key, names[i]))
             return true;
     return false;
 }
@@ -296,9 +289,9 @@ static enum status take_fields(const struct run_model *model, const struct json 
                                (const char *)key.data);
         else if (json_kind(value) == JSON_NULL)
             continue;
-        else if (is(key, "stop"))
+        else if (bytes_is(key, "stop"))
             status = take_stops(value, out, error);
-        else if (is(key, "stop_ids"))
+        else if (bytes_is(key, "stop_ids"))
             status = take_stop_ids(value, out, error);
         else
             status = take_scalar(key, value, out, error);

@@ -53,19 +53,9 @@ static int run(const struct opts *opts, int argc, char **argv, check_options *ch
     if (!manage_parse(&manage, opts, argc, argv, &options, &exit_code))
         return exit_code;
     if (check(&manage, &options, &error) != STATUS_OK) {
-        (void)command_fail(manage.command, STATUS_INVALID, &error);
-        return EXIT_USAGE;
+        return command_fail_usage(manage.command, &error);
     }
     return manage_perform(&manage, act);
-}
-
-static enum status check_owner(const struct budget_options *options, bool may_be_all, struct error *error)
-{
-    if (options->whose.tenant != NULL && options->whose.key != NULL)
-        return error_set(error, STATUS_INVALID, "pass --tenant or --key, not both");
-    if (options->whose.tenant == NULL && options->whose.key == NULL && (!may_be_all || options->whose.model != NULL))
-        return error_set(error, STATUS_INVALID, "pass --tenant NAME or --key ID to choose the budget");
-    return STATUS_OK;
 }
 
 static enum status find_owner(struct manage *manage, struct owner *owner, struct error *error)
@@ -147,7 +137,7 @@ static enum status check_set(const struct manage *manage, struct budget_options 
             status = read_amount(option, text, kind >= PROTO_BUDGET_DAY_TOKENS, &options->amounts[kind], error);
     }
     if (status == STATUS_OK)
-        status = check_owner(options, options->alert_url != NULL && !is_any, error);
+        status = owner_check(&options->whose, "budget", options->alert_url != NULL && !is_any, error);
     return status == STATUS_OK && !is_any && options->alert_url == NULL
                ? error_set(error, STATUS_INVALID, "pass a limit, such as --month 500; see --help")
                : status;
@@ -367,7 +357,7 @@ static int budget_set(int argc, char **argv)
 static enum status check_show(const struct manage *manage, struct budget_options *options, struct error *error)
 {
     (void)manage;
-    return check_owner(options, true, error);
+    return owner_check(&options->whose, "budget", true, error);
 }
 
 static enum status show(struct manage *manage, struct error *error)
@@ -416,7 +406,7 @@ static enum status check_remove(const struct manage *manage, struct budget_optio
     bool is_any = false;
     for (size_t kind = 0; kind < BUDGET_KINDS; kind++)
         is_any = is_any || options->removed[kind];
-    const enum status status = check_owner(options, false, error);
+    const enum status status = owner_check(&options->whose, "budget", false, error);
     return status == STATUS_OK && !is_any
                ? error_set(error, STATUS_INVALID, "pass the budget to remove, such as --month; see --help")
                : status;

@@ -285,8 +285,7 @@ int command_cost(int argc, char **argv)
         return exit_code;
     }
     if (read_options(&options, &error) != STATUS_OK) {
-        (void)command_fail(manage.command, STATUS_INVALID, &error);
-        return EXIT_USAGE;
+        return command_fail_usage(manage.command, &error);
     }
     return manage_perform(&manage, show);
 }

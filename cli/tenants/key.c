@@ -8,7 +8,6 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/input/value.h"
-#include "base/mem.h"
 #include "base/os/terminal.h"
 #include "base/utc.h"
 #include "cli/client/manage.h"
@@ -63,16 +62,6 @@ static enum status take_expiry(const char *text, uint64_t now_s, uint64_t *expir
     return *expires_s > now_s ? STATUS_OK : error_set(error, STATUS_INVALID, "--expires %s is in the past", text);
 }
 
-static bool has_model(const struct proto_wanted *wanted, struct bytes name)
-{
-    for (size_t i = 0; i < wanted->models_count; i++) {
-        if (bytes_equal(wanted->models[i].name, name)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* "a,b" as names, which point into the text. A model that isn't there is a slip. */
 static enum status take_models(const char *text, const struct proto_wanted *wanted, struct proto_name *models,
                                size_t *count, struct error *error)
@@ -83,7 +72,7 @@ static enum status take_models(const char *text, const struct proto_wanted *want
             return error_set(error, STATUS_LIMIT, "--models may list at most %d", KEY_MODELS_MAX);
         }
         models[*count].name = bytes_of(at, length);
-        if (!has_model(wanted, models[*count].name)) {
+        if (!manage_find_model(wanted, models[*count].name)) {
             char name[NAME_BYTES];
             snprintf(name, sizeof(name), "%.*s", (int)length, at);
             return manage_unknown("model", name, wanted->models, sizeof(wanted->models[0]), wanted->models_count,
@@ -97,10 +86,8 @@ static enum status take_models(const char *text, const struct proto_wanted *want
 
 static enum status check_tenant(const char *name, const struct proto_wanted *wanted, struct error *error)
 {
-    for (size_t i = 0; i < wanted->tenants_count; i++) {
-        if (bytes_equal(wanted->tenants[i].name, bytes_of_text(name))) {
-            return STATUS_OK;
-        }
+    if (manage_find_tenant(wanted, bytes_of_text(name)) != NULL) {
+        return STATUS_OK;
     }
     return manage_unknown("tenant", name, wanted->tenants, sizeof(wanted->tenants[0]), wanted->tenants_count, error);
 }
@@ -344,8 +331,7 @@ static int key_set(int argc, char **argv)
     }
     if (options.tier < 0 && options.scope < 0) {
         (void)error_set(&error, STATUS_INVALID, "--tier or --scope is required");
-        (void)command_fail(manage.command, STATUS_INVALID, &error);
-        return EXIT_USAGE;
+        return command_fail_usage(manage.command, &error);
     }
     return manage_perform(&manage, set_key);
 }

@@ -53,19 +53,9 @@ static int run(const struct opts *opts, int argc, char **argv, check_options *ch
     if (!manage_parse(&manage, opts, argc, argv, &options, &exit_code))
         return exit_code;
     if (check(&options, &error) != STATUS_OK) {
-        (void)command_fail(manage.command, STATUS_INVALID, &error);
-        return EXIT_USAGE;
+        return command_fail_usage(manage.command, &error);
     }
     return manage_perform(&manage, act);
-}
-
-static enum status check_owner(const struct limit_options *options, bool may_be_all, struct error *error)
-{
-    if (options->whose.tenant != NULL && options->whose.key != NULL)
-        return error_set(error, STATUS_INVALID, "pass --tenant or --key, not both");
-    if (options->whose.tenant == NULL && options->whose.key == NULL && (!may_be_all || options->whose.model != NULL))
-        return error_set(error, STATUS_INVALID, "pass --tenant NAME or --key ID to choose the limit");
-    return STATUS_OK;
 }
 
 static enum status find_owner(struct manage *manage, struct owner *owner, struct error *error)
@@ -105,7 +95,7 @@ static bool read_amount(const char *text, size_t kind, uint64_t *amount)
 static enum status check_set(struct limit_options *options, struct error *error)
 {
     bool is_any = false;
-    enum status status = check_owner(options, false, error);
+    enum status status = owner_check(&options->whose, "limit", false, error);
     for (size_t kind = 0; kind < LIMIT_KINDS && status == STATUS_OK; kind++) {
         const char *text = options->limits[kind];
         is_any = is_any || text != NULL;
@@ -245,7 +235,7 @@ static void show_table(const struct limit_row *rows, size_t count)
 
 static enum status check_show(struct limit_options *options, struct error *error)
 {
-    return check_owner(options, true, error);
+    return owner_check(&options->whose, "limit", true, error);
 }
 
 static enum status show(struct manage *manage, struct error *error)
@@ -282,7 +272,7 @@ static int limit_show(int argc, char **argv)
 
 static enum status check_remove(struct limit_options *options, struct error *error)
 {
-    return check_owner(options, false, error);
+    return owner_check(&options->whose, "limit", false, error);
 }
 
 static enum status remove_limits(struct manage *manage, struct error *error)

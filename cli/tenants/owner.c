@@ -17,10 +17,8 @@ static enum status find_holder(struct manage *manage, const char *tenant, const 
     const enum status status = manage_wanted(manage, &wanted, error);
     if (status != STATUS_OK)
         return status;
-    for (size_t i = 0; tenant != NULL && i < wanted->tenants_count && owner[0] == '\0'; i++) {
-        if (bytes_equal(wanted->tenants[i].name, bytes_of_text(tenant)))
-            snprintf(owner, OWNER_BYTES, "tenant/%s", tenant);
-    }
+    if (tenant != NULL && owner[0] == '\0' && manage_find_tenant(wanted, bytes_of_text(tenant)) != NULL)
+        snprintf(owner, OWNER_BYTES, "tenant/%s", tenant);
     if (key != NULL) {
         struct key_list list;
         const struct key_item *item = NULL;
@@ -53,6 +51,15 @@ static enum status check_model(const struct proto_wanted *wanted, const struct o
                              (int)model->name.length, (const char *)model->name.data);
     }
     return manage_unknown("model", name, wanted->models, sizeof(wanted->models[0]), wanted->models_count, error);
+}
+
+enum status owner_check(const struct owner_options *options, const char *what, bool may_be_all, struct error *error)
+{
+    if (options->tenant != NULL && options->key != NULL)
+        return error_set(error, STATUS_INVALID, "pass --tenant or --key, not both");
+    if (options->tenant == NULL && options->key == NULL && (!may_be_all || options->model != NULL))
+        return error_set(error, STATUS_INVALID, "pass --tenant NAME or --key ID to choose the %s", what);
+    return STATUS_OK;
 }
 
 enum status owner_find(struct manage *manage, const struct owner_options *options, struct owner *out,

@@ -17,6 +17,9 @@ struct owner {
     char name[OWNER_BYTES];   /* as reports have it: the holder, or its allowance for the model */
 };
 
+/* Whether they name one owner of a `what` ("budget"), or none where that may mean all. */
+MUST_CHECK enum status owner_check(const struct owner_options *options, const char *what, bool may_be_all,
+                                   struct error *error);
 /* The model must exist, unless the holder still has an allowance for it. */
 MUST_CHECK enum status owner_find(struct manage *manage, const struct owner_options *options, struct owner *out,
                                   struct error *error);

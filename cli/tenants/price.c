@@ -161,9 +161,7 @@ static enum status set(struct manage *manage, struct error *error)
             return status;
         }
         const struct proto_view_model *model = NULL;
-        for (size_t i = 0; i < wanted->models_count && model == NULL; i++) {
-            model = bytes_equal(wanted->models[i].name, bytes_of_text(name)) ? &wanted->models[i] : NULL;
-        }
+        model = manage_find_model(wanted, bytes_of_text(name));
         if (model == NULL) {
             return manage_unknown("model", name, wanted->models, sizeof(wanted->models[0]), wanted->models_count,
                                   error);
@@ -214,8 +212,7 @@ static int price_set(int argc, char **argv)
         return exit_code;
     }
     if (read_prices(&options, &error) != STATUS_OK) {
-        (void)command_fail(manage.command, STATUS_INVALID, &error);
-        return EXIT_USAGE;
+        return command_fail_usage(manage.command, &error);
     }
     return manage_perform(&manage, set);
 }

@@ -21,16 +21,6 @@
 
 enum { TENANT_NAME_MAX = 64, TTFT_S_MAX = 3600, RECORD_S_MAX = 90 * 86400 };
 
-static const struct proto_view_tenant *find_tenant(const struct proto_wanted *wanted, const char *name)
-{
-    for (size_t i = 0; i < wanted->tenants_count; i++) {
-        if (bytes_equal(wanted->tenants[i].name, bytes_of_text(name))) {
-            return &wanted->tenants[i];
-        }
-    }
-    return NULL;
-}
-
 static int compare_name(const void *name, const void *tenant)
 {
     return bytes_compare(*(const struct bytes *)name, ((const struct proto_view_tenant *)tenant)->name);
@@ -105,7 +95,7 @@ static enum status set(struct manage *manage, struct error *error)
     const char *name = manage->words[0];
     const struct proto_wanted *wanted;
     enum status status = manage_wanted_without_keys(manage, &wanted, error);
-    if (status == STATUS_OK && find_tenant(wanted, name) == NULL) {
+    if (status == STATUS_OK && manage_find_tenant(wanted, bytes_of_text(name)) == NULL) {
         return manage_unknown("tenant", name, wanted->tenants, sizeof(wanted->tenants[0]), wanted->tenants_count,
                               error);
     }
@@ -310,12 +300,12 @@ static enum status remove_tenant(struct manage *manage, struct error *error)
     if (status != STATUS_OK) {
         return status;
     }
-    if (find_tenant(wanted, name) == NULL) {
+    if (manage_find_tenant(wanted, bytes_of_text(name)) == NULL) {
         return manage_unknown("tenant", name, wanted->tenants, sizeof(wanted->tenants[0]), wanted->tenants_count,
                               error);
     }
     size_t *counts = count_keys(wanted);
-    const size_t keys = counts[find_tenant(wanted, name) - wanted->tenants];
+    const size_t keys = counts[manage_find_tenant(wanted, bytes_of_text(name)) - wanted->tenants];
     mem_free(counts);
     snprintf(what_goes, sizeof(what_goes),
              "Tenant %s will be removed with its %zu key%s: requests that use %s will get 401.", name, keys,

@@ -91,10 +91,8 @@ int command_down(int argc, char **argv)
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct down_options options = {0};
-    char **positional;
-    size_t positional_count;
     int exit_code;
-    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code)) {
+    if (!command_parse(&opts, argc, argv, &options, NULL, NULL, &exit_code)) {
         return exit_code;
     }
     char *dir = home_folder(options.dir);

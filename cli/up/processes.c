@@ -8,7 +8,6 @@
 #include <unistd.h>
 
 #include "base/buf.h"
-#include "base/check.h"
 #include "base/file.h"
 #include "base/mem.h"
 #include "net/proc.h"

@@ -23,6 +23,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/os/host_memory.h"
+#include "base/os/module.h"
 #include "cli/client/home.h"
 #include "cli/common/command.h"
 #include "cli/up/ending.h"
@@ -348,7 +349,7 @@ static void build_command(const struct child *child, struct child_command *comma
         at++;
     }
     snprintf(key_name, sizeof(key_name), "%s.key", child->name);
-    command->argv[at++] = own(command, home_program(programs[child->role]));
+    command->argv[at++] = own(command, module_program(programs[child->role]));
     command->argv[at++] = "--identity";
     command->argv[at++] = own(command, home_path(supervisor->dir, "keys", key_name));
     command->argv[at++] = "--members";
@@ -644,10 +645,8 @@ int command_supervise(int argc, char **argv)
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries)};
     struct supervise_options options = {0};
-    char **positional;
-    size_t positional_count;
     int exit_code;
-    if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code)) {
+    if (!command_parse(&opts, argc, argv, &options, NULL, NULL, &exit_code)) {
         return exit_code;
     }
     char *dir = home_folder(options.dir);

@@ -3,7 +3,6 @@
  * Idempotent: what exists is kept, what is missing is made or started, and the key is shown again. One function per
  * step of the main line in `start`; each says what it waits for, and ends as soon as it is known that it won't come, with
  * the reason. A port that somebody takes in between costs another try with other ports. */
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -14,6 +13,7 @@
 #include "base/crypto.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "base/os/module.h"
 #include "cli/common/command.h"
 #include "cli/inspect/show.h"
 #include "cli/up/ending.h"
@@ -68,7 +68,7 @@ static enum status start_supervisor(struct up *up, struct error *error)
     if (status != STATUS_OK) {
         return status;
     }
-    char *program = home_program("shoal");
+    char *program = module_program("shoal");
     char *log_path = home_path(up->dir, "logs", "supervisor.log");
     const char *const argv[] = {program, "supervise", "--dir", up->dir, NULL};
     const struct proc_config config = {.argv = argv, .log_path = log_path, .new_session = true};
@@ -291,11 +291,9 @@ int command_up(int argc, char **argv)
         .entries = entries,
         .entries_count = COUNT_OF(entries)};
     struct up_options options = {.replicas = -1, .tier_mib = -1}; /* not said: as the last time */
-    char **positional;
-    size_t positional_count;
     int exit_code;
     const struct opts *all = served_opts(&opts, LEADING_ENTRIES, true, &options, &options.served);
-    if (!command_parse(all, argc, argv, &options, &positional, &positional_count, &exit_code)) {
+    if (!command_parse(all, argc, argv, &options, NULL, NULL, &exit_code)) {
         return exit_code;
     }
     options.served.values[served_row("replicas")].number = options.replicas;

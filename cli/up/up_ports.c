@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include "base/buf.h"
-#include "base/check.h"
 #include "base/file.h"
 #include "base/json/json.h"
 #include "base/mem.h"

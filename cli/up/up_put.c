@@ -8,6 +8,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "cli/client/key_secret.h"
+#include "cli/client/manage.h"
 #include "cli/models/rolling.h"
 #include "cli/up/hosts.h"
 #include "cli/up/up.h"
@@ -104,16 +105,6 @@ enum status up_put_access(struct up *up, struct error *error)
     return status;
 }
 
-static const struct proto_view_model *find_model(const struct proto_wanted *wanted, const char *name)
-{
-    for (size_t i = 0; i < wanted->models_count; i++) {
-        if (bytes_equal(wanted->models[i].name, bytes_of_text(name))) {
-            return &wanted->models[i];
-        }
-    }
-    return NULL;
-}
-
 static enum status propose_model(struct up *up, const struct proto_cmd_model_put *command, struct error *error)
 {
     return operator_propose(up->channel, PROTO_CMD_MODEL_PUT, command, up_ms_left(up), error);
@@ -198,8 +189,9 @@ enum status up_put_model(struct up *up, struct error *error)
         if (status != STATUS_OK) {
             return status;
         }
-        const struct proto_view_model *model = find_model(wanted, up->asked.model_name);
-        if (find_model(wanted, up->former_model) == NULL || strcmp(up->former_model, up->asked.model_name) == 0) {
+        const struct proto_view_model *model = manage_find_model(wanted, bytes_of_text(up->asked.model_name));
+        if (manage_find_model(wanted, bytes_of_text(up->former_model)) == NULL ||
+            strcmp(up->former_model, up->asked.model_name) == 0) {
             up->former_model[0] = '\0';
         }
         status = model != NULL                                       ? change_model(up, wanted->level, model, error)
@@ -218,7 +210,8 @@ enum status up_keep_withdrawn(struct up *up, struct error *error)
 {
     const struct proto_wanted *wanted;
     const enum status status = ask_wanted(up, &wanted, error);
-    const struct proto_view_model *model = status == STATUS_OK ? find_model(wanted, up->asked.model_name) : NULL;
+    const struct proto_view_model *model =
+        status == STATUS_OK ? manage_find_model(wanted, bytes_of_text(up->asked.model_name)) : NULL;
     if (model == NULL) {
         return status;
     }
@@ -233,7 +226,7 @@ enum status up_put_chat(struct up *up, struct error *error)
         return STATUS_OK;
     }
     const enum status status = ask_wanted(up, &wanted, error);
-    if (status != STATUS_OK || find_model(wanted, up->chats) == NULL) {
+    if (status != STATUS_OK || manage_find_model(wanted, bytes_of_text(up->chats)) == NULL) {
         return status;
     }
     snprintf(up->client.model, sizeof(up->client.model), "%s", up->chats);

@@ -66,20 +66,15 @@ struct proto_view_model up_record(const struct home_up *asked)
                                      .reasoning_format = bytes_of_text(asked->reasoning_format)};
 }
 
-static void take_text(char *to, size_t to_size, struct bytes text)
-{
-    snprintf(to, to_size, "%.*s", (int)text.length, (const char *)text.data);
-}
-
 void up_keep(struct home_up *asked, const struct proto_view_model *record)
 {
     struct home_up kept = *asked; /* the record may point into *asked */
-    take_text(kept.model_name, sizeof(kept.model_name), record->name);
-    take_text(kept.model_path, sizeof(kept.model_path), record->path);
-    take_text(kept.kv_type, sizeof(kept.kv_type), record->kv_type);
-    take_text(kept.engine, sizeof(kept.engine), record->engine);
-    take_text(kept.tool_format, sizeof(kept.tool_format), record->tool_format);
-    take_text(kept.reasoning_format, sizeof(kept.reasoning_format), record->reasoning_format);
+    bytes_to_text(kept.model_name, sizeof(kept.model_name), record->name);
+    bytes_to_text(kept.model_path, sizeof(kept.model_path), record->path);
+    bytes_to_text(kept.kv_type, sizeof(kept.kv_type), record->kv_type);
+    bytes_to_text(kept.engine, sizeof(kept.engine), record->engine);
+    bytes_to_text(kept.tool_format, sizeof(kept.tool_format), record->tool_format);
+    bytes_to_text(kept.reasoning_format, sizeof(kept.reasoning_format), record->reasoning_format);
     kept.replicas = (int64_t)record->replicas;
     kept.ranks = (int64_t)MAX_OF(record->ranks, (uint64_t)1);
     kept.stages = (int64_t)MAX_OF(record->stages, (uint64_t)1);

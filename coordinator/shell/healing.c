@@ -2,7 +2,6 @@
  *
  * That state is of a committed index at or past our own, so the log goes on from there: fsm_apply skips what the state has
  * already. Where nothing comes any more, the next comparison of hashes asks another one. */
-#include <string.h>
 
 #include "base/check.h"
 #include "base/log.h"

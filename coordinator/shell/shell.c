@@ -2,7 +2,6 @@
 #include "coordinator/shell/shell.h"
 
 #include <stdio.h>
-#include <string.h>
 
 #include "base/file.h"
 #include "base/log.h"

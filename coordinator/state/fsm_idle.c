@@ -56,19 +56,9 @@ void fsm_apply_model_rest(struct fsm *fsm, const struct proto_cmd_model_rest *co
     }
 }
 
-static struct fsm_node *find_node(struct fsm *fsm, struct bytes text, struct fsm_outcome *outcome)
-{
-    char name[FSM_NAME_MAX + 1];
-    struct fsm_node *node = fsm_name_of(text, name) ? fsm_table_find(&fsm->nodes, name) : NULL;
-    if (node == NULL) {
-        fsm_refuse(outcome, STATUS_NOT_FOUND, "no such node");
-    }
-    return node;
-}
-
 void fsm_apply_node_power(struct fsm *fsm, const struct proto_cmd_node_power *command, struct fsm_outcome *outcome)
 {
-    struct fsm_node *node = find_node(fsm, command->name, outcome);
+    struct fsm_node *node = fsm_need_node(fsm, command->name, outcome);
     if (node != NULL && node->power != (enum proto_power_mode)command->power) {
         node->power = (enum proto_power_mode)command->power;
         fsm_touch(fsm);
@@ -102,7 +92,7 @@ static bool may_become(const struct fsm *fsm, const struct fsm_node *node, enum 
 
 void fsm_apply_node_sleep(struct fsm *fsm, const struct proto_cmd_node_sleep *command, struct fsm_outcome *outcome)
 {
-    struct fsm_node *node = find_node(fsm, command->name, outcome);
+    struct fsm_node *node = fsm_need_node(fsm, command->name, outcome);
     if (node != NULL && !may_become(fsm, node, (enum proto_sleep_state)command->sleep)) {
         fsm_refuse(outcome, STATUS_CONFLICT, "node %s has changed meanwhile", node->name);
     } else if (node != NULL) {

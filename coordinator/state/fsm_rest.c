@@ -11,7 +11,7 @@
 #include "base/check.h"
 #include "coordinator/state/fsm_rules.h"
 
-static struct fsm_node *find_node(struct fsm *fsm, struct bytes text, struct fsm_outcome *outcome)
+struct fsm_node *fsm_need_node(struct fsm *fsm, struct bytes text, struct fsm_outcome *outcome)
 {
     char name[FSM_NAME_MAX + 1];
     struct fsm_node *node = fsm_name_of(text, name) ? fsm_table_find(&fsm->nodes, name) : NULL;
@@ -78,7 +78,7 @@ void fsm_end_rest(struct fsm *fsm, struct fsm_node *node)
 void fsm_apply_node_wish(struct fsm *fsm, const struct proto_cmd_node_wish *command, uint64_t wall_s,
                          struct fsm_outcome *outcome)
 {
-    struct fsm_node *node = find_node(fsm, command->name, outcome);
+    struct fsm_node *node = fsm_need_node(fsm, command->name, outcome);
     const bool drains = command->wish == PROTO_WISH_DRAINING, rests = command->wish == PROTO_WISH_RESTING;
     const bool has_end = (drains || rests) && command->deadline_s != 0;
     if (node == NULL) {
@@ -116,7 +116,7 @@ void fsm_apply_node_wish(struct fsm *fsm, const struct proto_cmd_node_wish *comm
 
 void fsm_apply_node_stop(struct fsm *fsm, const struct proto_cmd_node_stop *command, struct fsm_outcome *outcome)
 {
-    struct fsm_node *node = find_node(fsm, command->name, outcome);
+    struct fsm_node *node = fsm_need_node(fsm, command->name, outcome);
     if (node == NULL) {
         return;
     }
@@ -148,7 +148,7 @@ void fsm_end_stop(struct fsm *fsm, struct fsm_node *node)
 /* What it ran is lost for the log, and placed again in a new epoch: should the node come back, it ends what it has. */
 void fsm_apply_node_remove(struct fsm *fsm, const struct proto_cmd_node_remove *command, struct fsm_outcome *outcome)
 {
-    const struct fsm_node *node = find_node(fsm, command->name, outcome);
+    const struct fsm_node *node = fsm_need_node(fsm, command->name, outcome);
     for (size_t i = 0; node != NULL && !command->is_dead && i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
         if (fsm_replica_is_on(replica, node->name)) {

@@ -315,4 +315,7 @@ void fsm_apply_key_revoke(struct fsm *fsm, const struct proto_cmd_key_revoke *co
 void fsm_apply_key_tier(struct fsm *fsm, const struct proto_cmd_key_tier *command, struct fsm_outcome *outcome);
 void fsm_apply_key_scope(struct fsm *fsm, const struct proto_cmd_key_scope *command, struct fsm_outcome *outcome);
 
+/* NULL: the command is refused. */
+struct fsm_node *fsm_need_node(struct fsm *fsm, struct bytes text, struct fsm_outcome *outcome);
+
 #endif

@@ -7,7 +7,6 @@
  *
  * Nodes tell in the same way what they did for which model, and how long they stood idle: rows with a node instead of a
  * tenant. What that cost follows from the node's price. */
-#include <stdio.h>
 #include <string.h>
 
 #include "base/array.h"

@@ -72,6 +72,16 @@ void buf_append_text(struct buf *buf, const char *text)
     buf_append(buf, text, strlen(text));
 }
 
+void buf_append_u32le(struct buf *buf, uint32_t value)
+{
+    buf_append(buf, &(uint32_t){htole32(value)}, sizeof(value));
+}
+
+void buf_append_u64le(struct buf *buf, uint64_t value)
+{
+    buf_append(buf, &(uint64_t){htole64(value)}, sizeof(value));
+}
+
 void buf_append_u8(struct buf *buf, uint8_t value)
 {
     buf_append(buf, &value, 1);

@@ -29,6 +29,8 @@ void buf_append(struct buf *buf, const void *data, size_t length);
 void buf_append_bytes(struct buf *buf, struct bytes bytes);
 void buf_append_text(struct buf *buf, const char *text);
 void buf_append_u8(struct buf *buf, uint8_t value);
+void buf_append_u32le(struct buf *buf, uint32_t value);
+void buf_append_u64le(struct buf *buf, uint64_t value);
 void buf_printf(struct buf *buf, const char *format, ...) PRINTF_LIKE(2, 3);
 void buf_vprintf(struct buf *buf, const char *format, va_list args);
 uint8_t *buf_reserve(struct buf *buf, size_t length); /* room behind length, NULL on overflow; add to length yourself */

@@ -1,6 +1,7 @@
 /* bytes: views, the bounded cursor, and byte order. */
 #include "base/bytes.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #if defined(__x86_64__)
@@ -16,6 +17,17 @@ int bytes_compare(struct bytes a, struct bytes b)
     if (order != 0)
         return order < 0 ? -1 : 1;
     return (a.length > b.length) - (a.length < b.length);
+}
+
+const char *bytes_to_text(char *to, size_t to_size, struct bytes text)
+{
+    (void)snprintf(to, to_size, "%.*s", (int)text.length, text.length > 0 ? (const char *)text.data : "");
+    return to;
+}
+
+bool bytes_contains(struct bytes whole, const char *part)
+{
+    return whole.length > 0 && memmem(whole.data, whole.length, part, strlen(part)) != NULL;
 }
 
 bool bytes_ends_with(struct bytes whole, struct bytes suffix)

@@ -35,6 +35,14 @@ static inline bool bytes_equal(struct bytes a, struct bytes b)
     return a.length == b.length && (a.length == 0 || memcmp(a.data, b.data, a.length) == 0);
 }
 
+static inline bool bytes_is(struct bytes bytes, const char *text)
+{
+    return bytes_equal(bytes, bytes_of_text(text));
+}
+
+/* As a C string, cut off where `to` is full; returns `to`. */
+const char *bytes_to_text(char *to, size_t to_size, struct bytes text);
+bool bytes_contains(struct bytes whole, const char *part);
 int bytes_compare(struct bytes a, struct bytes b); /* lexicographic by unsigned byte, shorter first */
 bool bytes_starts_with(struct bytes whole, struct bytes prefix);
 bool bytes_ends_with(struct bytes whole, struct bytes suffix);

@@ -6,6 +6,7 @@
 #define SHOAL_BASE_CHECK_H
 
 #include <stddef.h>
+#include <stdint.h>
 
 __attribute__((noreturn, cold)) void check_failed(const char *expression, const char *file, int line,
                                                   const char *function);
@@ -19,5 +20,16 @@ __attribute__((noreturn, cold)) void check_failed(const char *expression, const 
 #define CONTAINER_OF(pointer, type, member) ((type *)(void *)((char *)(pointer)-offsetof(type, member)))
 #define MIN_OF(a, b)                        ((a) < (b) ? (a) : (b))
 #define MAX_OF(a, b)                        ((a) > (b) ? (a) : (b))
+
+/* UINT64_MAX where the result would be larger. */
+static inline uint64_t saturating_add(uint64_t a, uint64_t b)
+{
+    return a <= UINT64_MAX - b ? a + b : UINT64_MAX;
+}
+
+static inline uint64_t saturating_multiply(uint64_t a, uint64_t b)
+{
+    return __builtin_mul_overflow(a, b, &a) ? UINT64_MAX : a;
+}
 
 #endif

@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "base/check.h"
 #include "base/mem.h"
 
 void hub_files_free(struct hub_files *files)

@@ -2,7 +2,6 @@
 #include "hub/listing.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 

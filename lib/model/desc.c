@@ -341,24 +341,17 @@ enum status desc_check_vocab(struct model_desc *desc, struct error *error)
     return desc->vocab == NULL || status != STATUS_OK ? status : fill_vocab(desc, error);
 }
 
-static void hash_number(struct buf *out, uint64_t value)
-{
-    uint8_t bytes[8];
-    store_u64le(bytes, value);
-    buf_append(out, bytes, sizeof bytes);
-}
-
 static void hash_real(struct buf *out, double value)
 {
     uint64_t bits;
     memcpy(&bits, &value, sizeof bits);
-    hash_number(out, bits);
+    buf_append_u64le(out, bits);
 }
 
 static void hash_rope(struct buf *out, const struct model_rope *rope)
 {
-    hash_number(out, rope->scaling);
-    hash_number(out, rope->original_context);
+    buf_append_u64le(out, rope->scaling);
+    buf_append_u64le(out, rope->original_context);
     hash_real(out, rope->base);
     hash_real(out, rope->factor);
     hash_real(out, rope->low_freq_factor);
@@ -368,19 +361,19 @@ static void hash_rope(struct buf *out, const struct model_rope *rope)
     hash_real(out, rope->attention_factor);
     hash_real(out, rope->magnitude_scale);
     hash_real(out, rope->magnitude_scale_all);
-    hash_number(out, rope->unrounded);
+    buf_append_u64le(out, rope->unrounded);
 }
 
 /* Four slices of up to 256 bytes: enough to tell two trainings apart, few enough pages to touch at start. */
 static void hash_tensor(struct buf *out, const struct model_tensor *tensor)
 {
     enum { SLICES = 4, SLICE_BYTES = 256 };
-    hash_number(out, tensor->data != NULL);
+    buf_append_u64le(out, tensor->data != NULL);
     if (tensor->data == NULL)
         return;
-    hash_number(out, tensor->type);
-    hash_number(out, tensor->rows);
-    hash_number(out, tensor->columns);
+    buf_append_u64le(out, tensor->type);
+    buf_append_u64le(out, tensor->rows);
+    buf_append_u64le(out, tensor->columns);
     if (!model_tensor_is_contiguous(tensor) || tensor->scales != NULL) {
         uint8_t *scratch = mem_alloc(model_row_bytes(tensor));
         for (size_t i = 0; i < SLICES; i++) {
@@ -420,17 +413,17 @@ static void hash_features(struct buf *out, const struct model_desc *desc)
     const float reals[] = {desc->act_limit,      desc->act_alpha,   desc->query_growth,
                            desc->residual_scale, desc->logit_scale, experts->scale};
     for (size_t i = 0; i < COUNT_OF(sizes); i++)
-        hash_number(out, sizes[i]);
+        buf_append_u64le(out, sizes[i]);
     for (size_t i = 0; i < COUNT_OF(reals); i++)
         hash_real(out, (double)reals[i]);
     if (desc->rope_long_factors != NULL)
         buf_append(out, desc->rope_long_factors, model_rope_dim(desc, MODEL_ROPE_GLOBAL) / 2 * sizeof(float));
     for (size_t l = 0; l < desc->layers + desc->predictors; l++) { /* the other sizes are the tensors' shapes */
-        hash_number(out, desc->layer[l].kv_back);
+        buf_append_u64le(out, desc->layer[l].kv_back);
         hash_real(out, (double)desc->layer[l].output_scale);
         for (size_t role = l < desc->layers ? ROLE_PLAIN_COUNT : 0; role < ROLE_COUNT; role++) {
             if (desc->layer[l].tensor[role].data != NULL) {
-                hash_number(out, role);
+                buf_append_u64le(out, role);
                 hash_tensor(out, &desc->layer[l].tensor[role]);
             }
         }
@@ -447,7 +440,7 @@ void desc_hash(struct model_desc *desc)
                             desc->rope_dim, desc->rope_layout, desc->tied,       desc->norms_less_one,
                             desc->act};
     for (size_t i = 0; i < COUNT_OF(sizes); i++)
-        hash_number(&buf, sizes[i]);
+        buf_append_u64le(&buf, sizes[i]);
     const float reals[] = {desc->rms_epsilon, desc->embedding_scale, desc->query_scale, desc->logit_cap};
     for (size_t i = 0; i < COUNT_OF(reals); i++)
         hash_real(&buf, (double)reals[i]);
@@ -459,14 +452,14 @@ void desc_hash(struct model_desc *desc)
     hash_tensor(&buf, &desc->output_norm);
     hash_tensor(&buf, &desc->output);
     for (size_t l = 0; desc->layer != NULL && l < desc->layers; l++) {
-        hash_number(&buf, desc->layer[l].window);
-        hash_number(&buf, desc->layer[l].rope);
+        buf_append_u64le(&buf, desc->layer[l].window);
+        buf_append_u64le(&buf, desc->layer[l].rope);
         for (size_t role = 0; role < ROLE_PLAIN_COUNT; role++)
             hash_tensor(&buf, &desc->layer[l].tensor[role]);
     }
     if (desc->encoder) {
-        hash_number(&buf, desc->first_position);
-        hash_number(&buf, desc->pooling);
+        buf_append_u64le(&buf, desc->first_position);
+        buf_append_u64le(&buf, desc->pooling);
     }
     for (size_t i = 0; i < desc->encoder_tensors_count; i++)
         hash_tensor(&buf, &desc->encoder_tensors[i]);
@@ -489,7 +482,7 @@ bool model_files_id(const struct model_desc *desc, uint8_t out[32])
         const struct file_map *map = &owner->maps[i];
         const uint64_t numbers[] = {map->device, map->inode, map->length, map->modified_ns, map->changed_ns};
         for (size_t j = 0; j < COUNT_OF(numbers); j++)
-            hash_number(&buf, numbers[j]);
+            buf_append_u64le(&buf, numbers[j]);
     }
     CHECK(!buf.overflow);
     const struct bytes part = buf_bytes(&buf);

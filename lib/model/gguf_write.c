@@ -15,24 +15,17 @@ void gguf_list_free(struct gguf_list *list)
     buf_free(&list->bytes);
 }
 
-void gguf_append_u32(struct buf *out, uint32_t value)
-{
-    uint8_t stored[4];
-    store_u32le(stored, value);
-    buf_append(out, stored, sizeof(stored));
-}
-
 static void append_u64(struct buf *out, uint64_t value)
 {
-    gguf_append_u32(out, (uint32_t)value);
-    gguf_append_u32(out, (uint32_t)(value >> 32));
+    buf_append_u32le(out, (uint32_t)value);
+    buf_append_u32le(out, (uint32_t)(value >> 32));
 }
 
 void gguf_append_f32(struct buf *out, float value)
 {
     uint32_t bits = 0;
     memcpy(&bits, &value, sizeof(bits));
-    gguf_append_u32(out, bits);
+    buf_append_u32le(out, bits);
 }
 
 void gguf_append_string(struct buf *out, struct bytes value)
@@ -45,19 +38,19 @@ static struct buf *begin_value(struct gguf_list *values, const char *prefix, con
 {
     append_u64(&values->bytes, strlen(prefix) + 1 + strlen(key));
     buf_printf(&values->bytes, "%s.%s", prefix, key);
-    gguf_append_u32(&values->bytes, type);
+    buf_append_u32le(&values->bytes, type);
     values->count++;
     return &values->bytes;
 }
 
 void gguf_put_u32(struct gguf_list *values, const char *prefix, const char *key, uint64_t value)
 {
-    gguf_append_u32(begin_value(values, prefix, key, GGUF_U32), (uint32_t)value);
+    buf_append_u32le(begin_value(values, prefix, key, GGUF_U32), (uint32_t)value);
 }
 
 void gguf_put_i32(struct gguf_list *values, const char *prefix, const char *key, int32_t value)
 {
-    gguf_append_u32(begin_value(values, prefix, key, GGUF_I32), (uint32_t)value);
+    buf_append_u32le(begin_value(values, prefix, key, GGUF_I32), (uint32_t)value);
 }
 
 void gguf_put_f32(struct gguf_list *values, const char *prefix, const char *key, double value)
@@ -78,7 +71,7 @@ void gguf_put_string(struct gguf_list *values, const char *prefix, const char *k
 void gguf_put_array(struct gguf_list *values, const char *prefix, const char *key, enum gguf_type element,
                     uint64_t count)
 {
-    gguf_append_u32(begin_value(values, prefix, key, GGUF_ARRAY), element);
+    buf_append_u32le(begin_value(values, prefix, key, GGUF_ARRAY), element);
     append_u64(&values->bytes, count);
 }
 
@@ -86,9 +79,9 @@ void gguf_put_copy(struct gguf_list *values, struct bytes key, const struct gguf
 {
     struct buf *out = &values->bytes;
     gguf_append_string(out, key);
-    gguf_append_u32(out, value->type);
+    buf_append_u32le(out, value->type);
     if (value->type == GGUF_ARRAY) {
-        gguf_append_u32(out, value->element);
+        buf_append_u32le(out, value->element);
         append_u64(out, value->count);
     } else if (value->type == GGUF_STRING) {
         append_u64(out, value->raw.length);
@@ -112,7 +105,7 @@ void gguf_put_tensor(struct gguf_list *tensors, const char *name, enum model_typ
 {
     struct buf *out = &tensors->bytes;
     gguf_append_string(out, bytes_of_text(name));
-    gguf_append_u32(out, depth > 0 ? 3 : rows > 1 ? 2 : 1);
+    buf_append_u32le(out, depth > 0 ? 3 : rows > 1 ? 2 : 1);
     append_u64(out, columns);
     if (depth > 0 || rows > 1) {
         append_u64(out, rows);
@@ -120,7 +113,7 @@ void gguf_put_tensor(struct gguf_list *tensors, const char *name, enum model_typ
     if (depth > 0) {
         append_u64(out, depth);
     }
-    gguf_append_u32(out, TYPE_NUMBERS[type]);
+    buf_append_u32le(out, TYPE_NUMBERS[type]);
     append_u64(out, tensors->weights_bytes);
     tensors->weights_bytes += gguf_padded(gguf_tensor_bytes(type, (depth > 0 ? depth : 1) * rows, columns));
     tensors->count++;
@@ -130,7 +123,7 @@ void gguf_write_head(const struct gguf_list *values, const struct gguf_list *ten
 {
     static const uint8_t zeros[GGUF_WRITE_ALIGNMENT];
     buf_append_text(out, "GGUF");
-    gguf_append_u32(out, 3);
+    buf_append_u32le(out, 3);
     append_u64(out, tensors->count);
     append_u64(out, values->count);
     buf_append_bytes(out, buf_bytes(&values->bytes));

@@ -27,7 +27,6 @@ void gguf_put_string(struct gguf_list *values, const char *prefix, const char *k
 /* The caller appends `count` elements to values->bytes. */
 void gguf_put_array(struct gguf_list *values, const char *prefix, const char *key, enum gguf_type element,
                     uint64_t count);
-void gguf_append_u32(struct buf *out, uint32_t value);
 void gguf_append_f32(struct buf *out, float value);
 void gguf_append_string(struct buf *out, struct bytes value);
 /* A value as it was read from another file. */

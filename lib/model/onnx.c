@@ -7,7 +7,6 @@
 
 #include "base/check.h"
 #include "base/file.h"
-#include "base/mem.h"
 #include "model/encoder.h"
 #include "model/owner.h"
 #include "model/protobuf.h"

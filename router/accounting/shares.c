@@ -67,11 +67,6 @@ static bool is_alone(const struct shares *shares)
     return shares->silent_us >= SHARE_HOLDS_US;
 }
 
-static uint64_t add(uint64_t a, uint64_t b)
-{
-    return a <= UINT64_MAX - b ? a + b : UINT64_MAX;
-}
-
 static uint64_t less(uint64_t from, uint64_t amount)
 {
     return from > amount ? from - amount : 0;
@@ -97,21 +92,21 @@ static bool is_reached(const struct shares *shares, const struct shares_part *pa
     if (needs > part->limit) {
         return true;
     }
-    const uint64_t used = add(part->share.used, is_alone(shares) ? 0 : part->elsewhere);
-    return (is_alone(shares) || now_us < shares->until_us) && add(used, needs) > part->limit;
+    const uint64_t used = saturating_add(part->share.used, is_alone(shares) ? 0 : part->elsewhere);
+    return (is_alone(shares) || now_us < shares->until_us) && saturating_add(used, needs) > part->limit;
 }
 
 /* Others are taken to forget what they used at the same pace. */
 static uint64_t until_it_fits(const struct shares_part *part, enum limit_kind kind, uint64_t needs, uint64_t now_us)
 {
-    const uint64_t own = part->share.used, used = add(own, part->elsewhere);
+    const uint64_t own = part->share.used, used = saturating_add(own, part->elsewhere);
     if (needs > part->limit) {
         return UINT64_MAX;
     }
     if (kind == LIMIT_STREAMS || own == 0) {
         return 0;
     }
-    const double excess = (double)add(used, needs) - (double)part->limit;
+    const double excess = (double)saturating_add(used, needs) - (double)part->limit;
     const uint64_t own_excess = excess > 0 ? (uint64_t)(excess * ((double)own / (double)used)) : 0;
     return MIN_OF(share_until_us(&part->share, MAX_OF(own_excess, (uint64_t)1), now_us), (uint64_t)SHARE_MINUTE_US);
 }
@@ -225,7 +220,7 @@ static void want(struct shares *shares)
             for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
                 struct shares_part *part = &hold->owners[i]->parts[kind];
                 if (part->wants == 0 && part->limit != 0) {
-                    part->wants = less(add(part->share.used, hold->needs[kind]), part->share.held);
+                    part->wants = less(saturating_add(part->share.used, hold->needs[kind]), part->share.held);
                 }
             }
         }
@@ -241,7 +236,7 @@ static void give_back(struct shares *shares, uint64_t now_us)
         for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
             struct shares_part *part = &owner->parts[kind];
             share_pass(&part->share, now_us);
-            part->share.held = MIN_OF(part->share.held, add(part->share.used, holds ? part->keep : 0));
+            part->share.held = MIN_OF(part->share.held, saturating_add(part->share.used, holds ? part->keep : 0));
             part->wants = 0;
         }
     }
@@ -336,7 +331,7 @@ bool shares_answered(struct shares *shares, const struct proto_limit_answer *ans
 uint64_t shares_left(const struct shares_owner *owner, enum limit_kind kind)
 {
     const struct shares_part *part = &owner->parts[kind];
-    return less(part->limit, add(part->share.used, part->elsewhere));
+    return less(part->limit, saturating_add(part->share.used, part->elsewhere));
 }
 
 uint64_t shares_reset_us(const struct shares_owner *owner, enum limit_kind kind, uint64_t now_us)

@@ -140,7 +140,7 @@ static bool has_enough(struct wallet *wallet, struct wallet_hold *hold, struct w
                 !wallet->is_released ? wallet_purse_of(wallet, hold->owners[owner], kind) : NULL;
             const uint64_t need = need_of(&hold->parts[owner][kind], purse, more);
             enough = enough && purse != NULL && need != UINT64_MAX &&
-                     need <= add(free_of(wallet, purse), grace_of(wallet, purse, grace, now_us));
+                     need <= saturating_add(free_of(wallet, purse), grace_of(wallet, purse, grace, now_us));
         }
     }
     return enough;
@@ -297,7 +297,7 @@ void wallet_widen(struct wallet *wallet, struct wallet_hold *hold, const uint32_
 static bool is_used_up(const struct wallet *wallet, const struct wallet_purse *purse, uint64_t need, uint64_t asked)
 {
     const struct wallet_mind *mind = mind_of(wallet, purse);
-    return mind->used_up >= asked && mind->reserved == 0 && need > add(free_of(wallet, purse), mind->unheld);
+    return mind->used_up >= asked && mind->reserved == 0 && need > saturating_add(free_of(wallet, purse), mind->unheld);
 }
 
 enum wallet_lack wallet_why(const struct wallet *wallet, const struct wallet_hold *hold, struct wallet_fault *out)

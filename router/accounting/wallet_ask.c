@@ -20,12 +20,6 @@ enum {
     RATE_SHARE = 8 /* of a second's rate in the mean */
 };
 
-static uint64_t product_of(uint64_t a, uint64_t b)
-{
-    uint64_t product;
-    return __builtin_mul_overflow(a, b, &product) ? UINT64_MAX : product;
-}
-
 /* Nothing is to be told of it, as far as is known here. */
 static bool is_settled(const struct wallet *wallet, const struct wallet_purse *purse)
 {
@@ -69,7 +63,8 @@ static uint64_t kept_of(const struct wallet *wallet, const struct wallet_purse *
     if (wallet->gives_all || wallet->windows[purse->name.kind] != purse->name.window || (is_heard && mind->is_short)) {
         return 0;
     }
-    const uint64_t idle_us = first > 0 ? (uint64_t)STANDING_S * 1000000 : IDLE_US, share = product_of(first, 2);
+    const uint64_t idle_us = first > 0 ? (uint64_t)STANDING_S * 1000000 : IDLE_US,
+                   share = saturating_multiply(first, 2);
     return is_heard && is_unused_for(mind, idle_us, now_us) && free_of(wallet, purse) / 2 >= share ? share : UINT64_MAX;
 }
 
@@ -78,9 +73,9 @@ static uint64_t standing_wish(const struct wallet *wallet, const struct wallet_p
                               uint64_t now_us)
 {
     const struct wallet_mind *mind = mind_of(wallet, purse);
-    const uint64_t needed = MAX_OF(first, is_idle(mind, now_us) ? 0 : product_of(mind->rate, STANDING_S));
+    const uint64_t needed = MAX_OF(first, is_idle(mind, now_us) ? 0 : saturating_multiply(mind->rate, STANDING_S));
     const uint64_t held = top_of(purse)->ceiling - purse->spent;
-    const uint64_t more = MIN_OF(less(product_of(needed, 2), held), mind->offer);
+    const uint64_t more = MIN_OF(less(saturating_multiply(needed, 2), held), mind->offer);
     return more > held && (mind->short_us == 0 || now_us - mind->short_us >= SHORT_US) ? more : 0;
 }
 
@@ -101,8 +96,9 @@ static void settle(struct wallet *wallet, struct wallet_purse *purse, uint64_t n
     if (kept != UINT64_MAX || wallet->ending) {
         return;
     }
-    const uint64_t target =
-        is_idle(mind, now_us) ? 0 : MAX_OF(product_of(mind->rate, AHEAD_S), product_of(mind->need, AHEAD_NEEDS));
+    const uint64_t target = is_idle(mind, now_us) ? 0
+                                                  : MAX_OF(saturating_multiply(mind->rate, AHEAD_S),
+                                                           saturating_multiply(mind->need, AHEAD_NEEDS));
     mind->ahead = MAX_OF(has < target / 2 ? target - has : 0, standing_wish(wallet, purse, first, now_us));
 }
 
@@ -119,12 +115,12 @@ static void add_wants(struct wallet *wallet, const struct wallet_hold *hold)
         wake(wallet, purse);
         struct wallet_mind *mind = mind_of(wallet, purse);
         const uint64_t need = need_of(&hold->parts[owner][kind], purse, more);
-        mind->claimed = add(mind->claimed, need);
+        mind->claimed = saturating_add(mind->claimed, need);
         if (mind->wants > 0) {
-            mind->ahead = add(mind->ahead, need);
+            mind->ahead = saturating_add(mind->ahead, need);
         } else if (mind->claimed > free_of(wallet, purse)) {
             mind->wants = mind->claimed - free_of(wallet, purse);
-            mind->ahead = add(mind->ahead, product_of(more, AHEAD_NEEDS));
+            mind->ahead = saturating_add(mind->ahead, saturating_multiply(more, AHEAD_NEEDS));
         }
     }
 }

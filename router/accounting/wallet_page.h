@@ -74,11 +74,6 @@ static inline void in_this_order(void)
     atomic_signal_fence(memory_order_seq_cst);
 }
 
-static inline uint64_t add(uint64_t a, uint64_t b)
-{
-    return a <= UINT64_MAX - b ? a + b : UINT64_MAX;
-}
-
 static inline uint64_t less(uint64_t a, uint64_t b)
 {
     return a > b ? a - b : 0;
@@ -126,7 +121,7 @@ static inline void wake_all(struct wallet *wallet)
 
 static inline uint64_t free_of(const struct wallet *wallet, const struct wallet_purse *purse)
 {
-    return less(top_of(purse)->ceiling, add(purse->spent, mind_of(wallet, purse)->reserved));
+    return less(top_of(purse)->ceiling, saturating_add(purse->spent, mind_of(wallet, purse)->reserved));
 }
 
 static inline struct bytes key_of(const struct purse_name *name)
@@ -147,7 +142,7 @@ static inline uint64_t amount_of(struct wallet_sum sum, enum purse_kind kind)
 /* What the purse must have for so much more: what is left in an older window's comes along. */
 static inline uint64_t need_of(const struct wallet_part *part, const struct wallet_purse *purse, uint64_t more)
 {
-    return part->left > 0 && part->purse != purse ? add(more, part->left) : more;
+    return part->left > 0 && part->purse != purse ? saturating_add(more, part->left) : more;
 }
 
 /* The purse of the present window, made if need be. NULL: the window is not known yet, or there is no room. */

@@ -25,36 +25,27 @@ struct money {
     uint64_t waited_us, looked_us;
 };
 
-static uint64_t price_of(uint64_t tokens, uint64_t price)
-{
-    uint64_t amount;
-    return __builtin_mul_overflow(tokens, price, &amount) ? UINT64_MAX : amount;
-}
-
-static uint64_t add(uint64_t a, uint64_t b)
-{
-    return a <= UINT64_MAX - b ? a + b : UINT64_MAX;
-}
-
 static struct wallet_sum output_sum(const struct request *request, uint64_t tokens)
 {
-    return (struct wallet_sum){.money = price_of(tokens, request->account.price_output), .tokens = tokens};
+    return (struct wallet_sum){.money = saturating_multiply(tokens, request->account.price_output), .tokens = tokens};
 }
 
 /* Nobody knows yet what the prefix cache will give, or what is pinned already. */
 static struct wallet_sum prompt_sum(const struct request *request, uint64_t tokens)
 {
     const struct meter_account *account = &request->account;
-    const uint64_t for_pins = price_of(openai_pins_token_hours(&request->pins.prefixes, tokens), account->price_pinned);
-    return (struct wallet_sum){.money =
-                                   add(price_of(tokens, MAX_OF(account->price_input, account->price_cached)), for_pins),
-                               .tokens = tokens};
+    const uint64_t for_pins =
+        saturating_multiply(openai_pins_token_hours(&request->pins.prefixes, tokens), account->price_pinned);
+    return (struct wallet_sum){
+        .money =
+            saturating_add(saturating_multiply(tokens, MAX_OF(account->price_input, account->price_cached)), for_pins),
+        .tokens = tokens};
 }
 
 static void add_sum(struct wallet_sum *to, struct wallet_sum sum)
 {
-    to->money = add(to->money, sum.money);
-    to->tokens = add(to->tokens, sum.tokens);
+    to->money = saturating_add(to->money, sum.money);
+    to->tokens = saturating_add(to->tokens, sum.tokens);
 }
 
 /* Of the tenant, the key, and their allowances for the model. */
@@ -270,7 +261,7 @@ static struct wallet_sum first_request(const struct proto_view *view)
         const struct proto_view_model *model = &view->models[i];
         const uint64_t tokens = MAX_OF(model->context_tokens, (uint64_t)FIRST_TOKENS);
         const uint64_t price = MAX_OF(MAX_OF(model->price_input, model->price_cached), model->price_output);
-        most = (struct wallet_sum){MAX_OF(most.money, price_of(tokens, price)), MAX_OF(most.tokens, tokens)};
+        most = (struct wallet_sum){MAX_OF(most.money, saturating_multiply(tokens, price)), MAX_OF(most.tokens, tokens)};
     }
     return most;
 }

@@ -3,7 +3,6 @@
 
 #include <stdlib.h>
 
-#include "base/check.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "proto/json.h"

@@ -10,11 +10,6 @@
 #include "proto/json.h"
 #include "proto/settings.h"
 
-static bool is(struct bytes text, const char *word)
-{
-    return bytes_equal(text, bytes_of_text(word));
-}
-
 static bool has(struct bytes text, const char *part)
 {
     const size_t length = strlen(part);
@@ -48,11 +43,11 @@ static char health_of(const struct proto_status_row *row, const struct proto_nod
 {
     static const char *const resting[] = {"cordoned", "draining", "drained", "stopped", "resting", "asleep", "waking"};
     for (size_t i = 0; i < COUNT_OF(resting); i++) {
-        if (is(row->state, resting[i])) {
+        if (bytes_is(row->state, resting[i])) {
             return 'o';
         }
     }
-    if (!is(row->state, "up")) {
+    if (!bytes_is(row->state, "up")) {
         return 'f';
     }
     return node->replicas > 0 ? 's' : 'i';
@@ -66,7 +61,7 @@ static void write_node_sums(const struct console_fleet *fleet, struct json_write
     buf_append_u8(out, '"');
     for (size_t i = 0; i < fleet->status->rows_count; i++) {
         const struct proto_status_row *row = &fleet->status->rows[i];
-        if (is(row->role, "node")) {
+        if (bytes_is(row->role, "node")) {
             const struct proto_node_report *node = report_of(fleet, row->name);
             buf_append_u8(out, (uint8_t)health_of(row, node));
             devices += node->inventory.devices_count;
@@ -121,12 +116,12 @@ static void write_models(const struct console_fleet *fleet, struct json_writer *
     struct model_sums *all = mem_new_array(struct model_sums, view->models_count + 1);
     for (size_t i = 0; i < fleet->status->rows_count; i++) {
         const struct proto_status_row *row = &fleet->status->rows[i];
-        struct model_sums *sums = is(row->role, "replica") ? sums_of(fleet, all, row->model) : NULL;
+        struct model_sums *sums = bytes_is(row->role, "replica") ? sums_of(fleet, all, row->model) : NULL;
         if (sums != NULL) {
             sums->placed++;
-            sums->ready += is(row->state, "ready");
+            sums->ready += bytes_is(row->state, "ready");
             sums->requests += row->requests;
-            sums->kv_permille += is(row->state, "ready") ? row->kv_permille : 0;
+            sums->kv_permille += bytes_is(row->state, "ready") ? row->kv_permille : 0;
             sums->tokens_per_s += row->tokens_per_s;
         }
     }
@@ -148,7 +143,7 @@ static void write_latency(const struct proto_latency *latency, const char *model
 {
     const struct proto_latency_series none = {0}, *series = &none;
     for (size_t i = 0; i < latency->series_count; i++) {
-        series = is(latency->series[i].model, model) ? &latency->series[i] : series;
+        series = bytes_is(latency->series[i].model, model) ? &latency->series[i] : series;
     }
     json_add_count(json, "step_ms", latency->step_ms);
     proto_json(json_add_raw(json, "latency"), "latency_series", series);
@@ -163,26 +158,26 @@ static bool is_member(const struct console_fleet *fleet, const struct console_qu
                       const struct proto_status_row *row)
 {
     (void)fleet, (void)query;
-    return is(row->role, "coordinator") || is(row->role, "router");
+    return bytes_is(row->role, "coordinator") || bytes_is(row->role, "router");
 }
 
 static bool is_problem(const struct console_fleet *fleet, const struct console_query *query,
                        const struct proto_status_row *row)
 {
     if (is_member(fleet, query, row)) {
-        return is(row->state, "silent") || row->reason.length > 0;
+        return bytes_is(row->state, "silent") || row->reason.length > 0;
     }
-    if (is(row->role, "node")) {
+    if (bytes_is(row->role, "node")) {
         return health_of(row, report_of(fleet, row->name)) == 'f' || row->reason.length > 0;
     }
-    return is(row->role, "replica") &&
-           (is(row->state, "pending") || is(row->state, "failed") || is(row->state, "lost"));
+    return bytes_is(row->role, "replica") &&
+           (bytes_is(row->state, "pending") || bytes_is(row->state, "failed") || bytes_is(row->state, "lost"));
 }
 
 static bool is_listed_node(const struct console_fleet *fleet, const struct console_query *query,
                            const struct proto_status_row *row)
 {
-    if (!is(row->role, "node")) {
+    if (!bytes_is(row->role, "node")) {
         return false;
     }
     const struct proto_node_report *node = report_of(fleet, row->name);
@@ -197,8 +192,8 @@ static bool is_listed_replica(const struct console_fleet *fleet, const struct co
                               const struct proto_status_row *row)
 {
     (void)fleet;
-    return (is(row->role, "replica") || is(row->role, "stage")) &&
-           (query->model[0] == '\0' || is(row->model, query->model)) &&
+    return (bytes_is(row->role, "replica") || bytes_is(row->role, "stage")) &&
+           (query->model[0] == '\0' || bytes_is(row->model, query->model)) &&
            (has(row->name, query->find) || has(row->state, query->find) || has(row->node, query->find));
 }
 

@@ -1,8 +1,6 @@
 /* router_asks: see router_asks.h. */
 #include "router/endpoints/router_asks.h"
 
-#include <stdio.h>
-
 #include "base/check.h"
 #include "base/input/money.h"
 #include "base/json/writer.h"

@@ -145,9 +145,7 @@ enum status view_offer(struct view *view, struct bytes frame, struct error *erro
 
 static void append_with_length(struct buf *out, const struct buf *frame)
 {
-    uint8_t length[4];
-    store_u32le(length, (uint32_t)frame->length);
-    buf_append(out, length, sizeof(length));
+    buf_append_u32le(out, (uint32_t)frame->length);
     buf_append_bytes(out, buf_bytes(frame));
 }
 
@@ -225,11 +223,6 @@ struct bytes view_only_model(const struct view *view, const struct proto_view_ke
     return only;
 }
 
-static bool contains(struct bytes text, const char *part)
-{
-    return text.length > 0 && memmem(text.data, text.length, part, strlen(part)) != NULL;
-}
-
 /* OWNER/NAME is in the path of the hub's cache, and in the address that the hub has a model's files at. */
 static const struct proto_view_model *find_repository(const struct view *view, const struct proto_view_key *key,
                                                       struct bytes name)
@@ -247,7 +240,7 @@ static const struct proto_view_model *find_repository(const struct view *view, c
     const struct proto_view_model *oldest = NULL;
     for (size_t i = 0; i < view->now.models_count; i++) {
         const struct proto_view_model *model = &view->now.models[i];
-        if ((contains(model->path, in_path) || contains(model->source, in_source)) &&
+        if ((bytes_contains(model->path, in_path) || bytes_contains(model->source, in_source)) &&
             view_key_may_use(key, model->name) && (oldest == NULL || model->created_s < oldest->created_s)) {
             oldest = model;
         }

@@ -23,17 +23,11 @@ static const char *role_of(const struct json *role)
     return NULL;
 }
 
-/* A value that was checked becomes the member `name`. */
-static void put(struct json *object, const char *name, struct json *value)
-{
-    json_put(object, bytes_of_text(name), value);
-}
-
 static void push_text(struct json *list, struct json *text)
 {
     struct json *part = json_new_object();
-    put(part, "type", json_new_text(BYTES_LITERAL("text")));
-    put(part, "text", text);
+    openai_put(part, "type", json_new_text(BYTES_LITERAL("text")));
+    openai_put(part, "text", text);
     json_push(list, part);
 }
 
@@ -69,7 +63,7 @@ static bool add_parts(const struct json *parts, const char *at, struct json *mes
                       struct openai_error *error)
 {
     struct json *list = json_new_array();
-    put(message, "content", list);
+    openai_put(message, "content", list);
     for (size_t i = 0; i < json_count(parts); i++) {
         char param[OPENAI_PARAM_MAX - 8];
         (void)format_into(param, sizeof(param), "%s[%zu]", at, i);
@@ -91,7 +85,7 @@ static bool add_content(const struct json *content, bool null_allowed, const cha
         return add_parts(content, param, message, ignored, error);
     }
     if (kind == JSON_STRING || (kind == JSON_NULL && null_allowed)) {
-        put(message, "content", json_share(content));
+        openai_put(message, "content", json_share(content));
         return true;
     }
     return openai_wrong_type(error, param, "a string or an array of content parts", openai_kind_name(content));
@@ -111,7 +105,7 @@ static bool add_arguments(const struct json *arguments, struct json *function, s
         json_free(parsed);
         parsed = json_share(arguments);
     }
-    put(function, "arguments", parsed);
+    openai_put(function, "arguments", parsed);
     if (json_depth(parsed) > JSON_DEPTH_MAX - LEVELS_ABOVE) {
         return openai_fail(error, 400, "invalid_value", "messages",
                            "Invalid 'messages': JSON is nested deeper than %d levels", JSON_DEPTH_MAX);
@@ -167,10 +161,10 @@ static bool add_call(const struct json *call, const char *at, struct json *list,
     }
     struct json *made = json_new_object(), *called = json_new_object();
     json_push(list, made);
-    put(made, "id", json_share(json_get(call, "id")));
-    put(made, "type", json_new_text(BYTES_LITERAL("function")));
-    put(made, "function", called);
-    put(called, "name", json_share(json_get(function, "name")));
+    openai_put(made, "id", json_share(json_get(call, "id")));
+    openai_put(made, "type", json_new_text(BYTES_LITERAL("function")));
+    openai_put(made, "function", called);
+    openai_put(called, "name", json_share(json_get(function, "name")));
     openai_ignore_others(ignored, at, call, known, COUNT_OF(known));
     openai_ignore_others(ignored, param, function, known_inside, COUNT_OF(known_inside));
     return add_arguments(json_get(function, "arguments"), called, error);
@@ -186,7 +180,7 @@ static bool add_calls(const struct json *calls, const char *at, struct json *mes
         return true;
     }
     struct json *list = json_new_array();
-    put(message, "tool_calls", list);
+    openai_put(message, "tool_calls", list);
     for (size_t i = 0; i < json_count(calls); i++) {
         char param[OPENAI_PARAM_MAX - 32];
         (void)format_into(param, sizeof(param), "%.40s[%zu]", at, i);
@@ -244,7 +238,7 @@ static bool add_renamed(const struct json *message, struct bytes key, const stru
     const struct bytes text = json_string(value);
     if (text.length > 0 && bytes_equal(key, BYTES_LITERAL("reasoning"))) {
         if (json_string(json_get(message, "reasoning_content")).length == 0) {
-            put(out, "reasoning_content", json_share(value));
+            openai_put(out, "reasoning_content", json_share(value));
         }
         return true;
     }
@@ -254,7 +248,7 @@ static bool add_renamed(const struct json *message, struct bytes key, const stru
         message_write_text(&content, out);
         buf_append_text(&content, content.length > 0 ? "\n" : "");
         buf_append_bytes(&content, text);
-        put(out, "content", json_new_text(buf_bytes(&content)));
+        openai_put(out, "content", json_new_text(buf_bytes(&content)));
         buf_free(&content);
         return true;
     }
@@ -332,7 +326,7 @@ static bool add_message(const struct json *message, size_t index, struct json *l
     }
     struct json *made = json_new_object();
     json_push(list, made);
-    put(made, "role", json_new_text(bytes_of_text(name)));
+    openai_put(made, "role", json_new_text(bytes_of_text(name)));
     return add_content(json_get(message, "content"), kind == ROLE_ASSISTANT, at, made, ignored, error) &&
            add_others(message, kind, at, made, ignored, error);
 }
@@ -416,20 +410,20 @@ bool openai_context_build(struct openai_request *request, struct openai_error *e
         return false;
     }
     request->context = json_new_object();
-    put(request->context, "messages", messages);
+    openai_put(request->context, "messages", messages);
     if (request->tools.choice != OPENAI_CHOOSE_NONE) {
-        put(request->context, "tools", json_share(request->tools.list));
+        openai_put(request->context, "tools", json_share(request->tools.list));
     }
     const struct json *documents = json_get(request->root, "documents");
     if (json_kind(documents) == JSON_ARRAY) {
-        put(request->context, "documents", json_share(documents));
+        openai_put(request->context, "documents", json_share(documents));
     }
     const struct json *effort = json_get(request->root, "reasoning_effort");
     if (json_kind(effort) == JSON_STRING) {
-        put(request->context, "reasoning_effort", json_share(effort));
+        openai_put(request->context, "reasoning_effort", json_share(effort));
     }
     if (json_is_string(effort, "none")) { /* as most templates that can do without thinking want to be told */
-        put(request->context, "enable_thinking", json_new_bool(false));
+        openai_put(request->context, "enable_thinking", json_new_bool(false));
     }
     return add_kwargs(json_get(request->root, "chat_template_kwargs"), request->context, error);
 }

@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 
-#include "base/check.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/openai/openai_prompts.h"

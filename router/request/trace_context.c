@@ -3,7 +3,6 @@
 
 #include <string.h>
 
-#include "base/check.h"
 #include "base/crypto.h"
 
 /* Where the fields of a traceparent are. */

@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "base/mem.h"
 #include "router/openai/openai_pins.h"
 #include "router/openai/openai_translate.h"
 #include "router/openai/openai_values.h"
@@ -20,11 +19,6 @@ struct conversation {
     struct openai_error *error;
 };
 
-static void put(struct json *object, const char *name, struct json *value)
-{
-    json_put(object, bytes_of_text(name), value);
-}
-
 static void end_turn(struct conversation *it)
 {
     if (it->turn != NULL) {
@@ -37,7 +31,7 @@ static void end_turn(struct conversation *it)
 static struct json *new_message(const char *role)
 {
     struct json *message = json_new_object();
-    put(message, "role", json_new_text(bytes_of_text(role)));
+    openai_put(message, "role", json_new_text(bytes_of_text(role)));
     return message;
 }
 
@@ -109,7 +103,7 @@ static bool put_content(struct conversation *it, struct json *message, const cha
                         const char *at)
 {
     if (json_kind(content) == JSON_STRING) {
-        put(message, name, json_share(content));
+        openai_put(message, name, json_share(content));
         return true;
     }
     if (json_kind(content) != JSON_ARRAY) {
@@ -125,18 +119,18 @@ static bool put_content(struct conversation *it, struct json *message, const cha
             return false;
         }
         if (json_count(content) == 1) {
-            put(message, name, text);
+            openai_put(message, name, text);
             openai_copy_mark(message, json_at(content, i));
             json_free(parts);
             return true;
         }
         struct json *part = json_new_object();
-        put(part, "type", json_new_text(BYTES_LITERAL("text")));
-        put(part, "text", text);
+        openai_put(part, "type", json_new_text(BYTES_LITERAL("text")));
+        openai_put(part, "text", text);
         openai_copy_mark(part, json_at(content, i));
         json_push(parts, part);
     }
-    put(message, name, parts);
+    openai_put(message, name, parts);
     return true;
 }
 
@@ -188,14 +182,14 @@ static void put_call(struct conversation *it, const struct json *id, struct json
     struct json *message = assistant(it), *call = json_new_object(), *function = json_new_object();
     if (it->calls == NULL) {
         it->calls = json_new_array();
-        put(message, "tool_calls", it->calls);
+        openai_put(message, "tool_calls", it->calls);
     }
     json_push(it->calls, call);
-    put(call, "id", json_share(id));
-    put(call, "type", json_new_text(BYTES_LITERAL("function")));
-    put(call, "function", function);
-    put(function, "name", name);
-    put(function, "arguments", arguments);
+    openai_put(call, "id", json_share(id));
+    openai_put(call, "type", json_new_text(BYTES_LITERAL("function")));
+    openai_put(call, "function", function);
+    openai_put(function, "name", name);
+    openai_put(function, "arguments", arguments);
 }
 
 static bool add_call(struct conversation *it, const struct json *item, const char *at)
@@ -246,7 +240,7 @@ static bool add_result(struct conversation *it, const struct json *item, const c
     openai_ignore_others(it->ignored, at, item, known, COUNT_OF(known));
     (void)snprintf(param, sizeof(param), "%s.output", at);
     struct json *message = add_message(it, "tool");
-    put(message, "tool_call_id", json_share(id));
+    openai_put(message, "tool_call_id", json_share(id));
     return put_content(it, message, "content", json_get(item, "output"), param);
 }
 
@@ -258,8 +252,8 @@ static bool add_tool_result(struct conversation *it, const struct json *item, co
         return false;
     }
     struct json *message = add_message(it, "tool");
-    put(message, "tool_call_id", json_share(id));
-    put(message, "content", responses_tool_result(item));
+    openai_put(message, "tool_call_id", json_share(id));
+    openai_put(message, "content", responses_tool_result(item));
     return true;
 }
 
@@ -275,8 +269,8 @@ static bool add_found_tools(struct conversation *it, const struct json *item, co
     responses_write_names(&names, json_get(item, "tools"));
     buf_append_text(&names, names.length > 0 ? " can be called now." : "No tools were found.");
     struct json *message = add_message(it, "tool");
-    put(message, "tool_call_id", json_share(id));
-    put(message, "content", json_new_text(buf_bytes(&names)));
+    openai_put(message, "tool_call_id", json_share(id));
+    openai_put(message, "content", json_new_text(buf_bytes(&names)));
     buf_free(&names);
     return true;
 }
@@ -338,13 +332,13 @@ static bool add_thought(struct conversation *it, const struct json *item, const 
             }
             buf_append_bytes(&joined, json_string(text));
         }
-        put(assistant(it), "reasoning_content", json_new_text(buf_bytes(&joined)));
+        openai_put(assistant(it), "reasoning_content", json_new_text(buf_bytes(&joined)));
         buf_free(&joined);
         return true;
     }
     struct json *thought = openai_read_thought(json_get(item, "encrypted_content"));
     if (thought != NULL) {
-        put(assistant(it), "reasoning_content", thought);
+        openai_put(assistant(it), "reasoning_content", thought);
     } else if (json_kind(json_get(item, "encrypted_content")) == JSON_STRING) {
         openai_ignore(it->ignored, at, BYTES_LITERAL("encrypted_content"));
     }
@@ -411,13 +405,13 @@ static bool add_all(struct conversation *it, const struct json *body)
         if (json_kind(instructions) != JSON_STRING) {
             return openai_wrong_type(it->error, "instructions", "a string", openai_kind_name(instructions));
         }
-        put(add_message(it, "system"), "content", json_share(instructions));
+        openai_put(add_message(it, "system"), "content", json_share(instructions));
     }
     if (json_kind(input) == JSON_NULL) {
         return openai_missing(it->error, "input");
     }
     if (json_kind(input) == JSON_STRING) {
-        put(add_message(it, "user"), "content", json_share(input));
+        openai_put(add_message(it, "user"), "content", json_share(input));
         return true;
     }
     if (json_kind(input) != JSON_ARRAY) {

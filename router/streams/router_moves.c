@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/check.h"
 #include "base/log.h"
 #include "router/request/spans.h"
 #include "router/selection/router_regions.h"

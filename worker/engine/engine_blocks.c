@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "base/check.h"
 #include "base/mem.h"
 #include "worker/engine/compute/kvpool.h"
 #include "worker/engine/engine_state.h"

@@ -219,14 +219,10 @@ void kind_write_adapter(const char *name, const char *path, struct buf *body)
     json_end(&json);
 }
 
-static bool says(struct bytes answer, const char *words)
-{
-    return answer.length > 0 && memmem(answer.data, answer.length, words, strlen(words)) != NULL;
-}
-
 enum status kind_read_adapter(unsigned http_status, struct bytes answer, struct error *error)
 {
-    if (http_status == 200 || says(answer, "has already been loaded") || says(answer, "it is already loaded")) {
+    if (http_status == 200 || bytes_contains(answer, "has already been loaded") ||
+        bytes_contains(answer, "it is already loaded")) {
         return STATUS_OK;
     }
     struct json *json = NULL;

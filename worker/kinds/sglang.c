@@ -5,7 +5,6 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/check.h"
 #include "base/hash.h"
 #include "worker/kinds/parts.h"
 

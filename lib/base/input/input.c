@@ -42,13 +42,8 @@ static uint32_t unit_at(const uint8_t *at, enum input_encoding encoding)
 
 static void append_point(struct buf *out, uint32_t point)
 {
-    static const uint8_t leads[] = {0, 0, 0xc0, 0xe0, 0xf0};
-    size_t length = point < 0x80 ? 1 : point < 0x800 ? 2 : point < 0x10000 ? 3 : 4;
     uint8_t utf8[4];
-    for (size_t i = length - 1; i > 0; i--, point >>= 6)
-        utf8[i] = (uint8_t)(0x80 | (point & 0x3f));
-    utf8[0] = (uint8_t)(leads[length] | point);
-    buf_append(out, utf8, length);
+    buf_append(out, utf8, utf8_encode(point, utf8));
 }
 
 enum status input_append(struct bytes text, enum input_encoding encoding, struct buf *out, size_t *taken,

@@ -70,12 +70,7 @@ static bool read_code_point(struct reader *reader)
             return false;
         point = 0x10000 + ((point - 0xd800) << 10) + (low - 0xdc00);
     }
-    const size_t length = point < 0x80 ? 1 : point < 0x800 ? 2 : point < 0x10000 ? 3 : 4;
-    static const uint8_t leads[] = {0, 0, 0xc0, 0xe0, 0xf0};
-    for (size_t i = length; i-- > 1; point >>= 6)
-        utf8[i] = 0x80 | (uint8_t)(point & 0x3f);
-    utf8[0] = leads[length] | (uint8_t)point;
-    buf_append(&reader->decoded, utf8, length);
+    buf_append(&reader->decoded, utf8, utf8_encode(point, utf8));
     return true;
 }
 

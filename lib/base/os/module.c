@@ -8,6 +8,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/mem.h"
+
 bool module_beside(const char *name, char *out, size_t out_size)
 {
     char self[PATH_MAX];
@@ -25,6 +27,13 @@ static void *open_module(const char *name)
     if (folder != NULL)
         (void)snprintf(path, sizeof(path), "%s/%s", folder, name);
     return dlopen(folder != NULL || module_beside(name, path, sizeof(path)) ? path : name, RTLD_NOW | RTLD_LOCAL);
+}
+
+char *module_program(const char *name)
+{
+    char path[PATH_MAX] = "";
+    (void)module_beside(name, path, sizeof(path));
+    return mem_strdup(path[0] != 0 ? path : name);
 }
 
 void *module_symbol(const char *name, const char *symbol, const char **why)

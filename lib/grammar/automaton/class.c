@@ -41,30 +41,6 @@ static void piece_add(struct pieces *pieces, uint32_t node)
     pieces->nodes[pieces->count++] = node;
 }
 
-static unsigned encode(uint32_t code, uint8_t out[4])
-{
-    if (code < 0x80) {
-        out[0] = (uint8_t)code;
-        return 1;
-    }
-    if (code < 0x800) {
-        out[0] = (uint8_t)(0xc0 | code >> 6);
-        out[1] = (uint8_t)(0x80 | (code & 0x3f));
-        return 2;
-    }
-    if (code < 0x10000) {
-        out[0] = (uint8_t)(0xe0 | code >> 12);
-        out[1] = (uint8_t)(0x80 | (code >> 6 & 0x3f));
-        out[2] = (uint8_t)(0x80 | (code & 0x3f));
-        return 3;
-    }
-    out[0] = (uint8_t)(0xf0 | code >> 18);
-    out[1] = (uint8_t)(0x80 | (code >> 12 & 0x3f));
-    out[2] = (uint8_t)(0x80 | (code >> 6 & 0x3f));
-    out[3] = (uint8_t)(0x80 | (code & 0x3f));
-    return 4;
-}
-
 static uint32_t byte_range(struct builder *builder, unsigned low, unsigned high)
 {
     struct byte_set set = {0};
@@ -82,8 +58,8 @@ static void add_product(struct pieces *pieces, uint32_t first, uint32_t last)
 {
     uint8_t low[4], high[4];
     uint32_t nodes[4];
-    unsigned length = encode(first, low);
-    encode(last, high);
+    unsigned length = (unsigned)utf8_encode(first, low);
+    utf8_encode(last, high);
     for (unsigned i = 0; i < length; i++)
         nodes[i] = byte_range(pieces->builder, low[i], high[i]);
     piece_add(pieces, builder_sequence(pieces->builder, nodes, length));
@@ -197,7 +173,7 @@ uint32_t builder_class(struct builder *builder, const struct code_range *ranges,
         return 0;
     if (count == 1 && ranges->first == ranges->last && is_scalar(ranges->first)) {
         uint8_t text[4];
-        return builder_spelled(builder, bytes_of(text, encode(ranges->first, text)), spelling);
+        return builder_spelled(builder, bytes_of(text, utf8_encode(ranges->first, text)), spelling);
     }
     struct code_range *sorted = arena_dup(&builder->arena, ranges, count * sizeof *sorted);
     if (sorted == NULL)

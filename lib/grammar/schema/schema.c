@@ -7,7 +7,6 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
-#include "base/mem.h"
 #include "grammar/schema/schema_parts.h"
 
 enum { POINTER_MAX = 400 };

@@ -39,7 +39,7 @@ static void describe_rope(const struct model_desc *desc, const char *arch, struc
     if (family_has(desc->family, FAMILY_THREE_AXES)) { /* the pairs take turns; a fourth axis has none */
         gguf_put_array(values, arch, "rope.dimension_sections", GGUF_I32, 4);
         for (size_t axis = 0; axis < 4; axis++) {
-            gguf_append_u32(&values->bytes, axis < 3 ? (uint32_t)(desc->rope_dim / 2 + 2 - axis) / 3 : 0);
+            buf_append_u32le(&values->bytes, axis < 3 ? (uint32_t)(desc->rope_dim / 2 + 2 - axis) / 3 : 0);
         }
     }
     if (is_yarn || rope->scaling == MODEL_ROPE_LONG) {
@@ -119,7 +119,7 @@ static void describe_tokens(const struct vocab *vocab, struct gguf_list *values)
     }
     gguf_put_array(values, GGML, "token_type", GGUF_I32, vocab->count);
     for (size_t id = 0; id < vocab->count; id++) {
-        gguf_append_u32(&values->bytes, types[vocab->tokens[id].kind]);
+        buf_append_u32le(&values->bytes, types[vocab->tokens[id].kind]);
     }
 }
 

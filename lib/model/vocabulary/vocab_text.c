@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "base/check.h"
 #include "base/json/json.h"
 #include "base/mem.h"
 #include "base/utf8.h"
@@ -80,20 +79,6 @@ static bool hex4(struct bytes text, size_t at, uint32_t *out)
     return true;
 }
 
-static size_t put_point(uint32_t point, uint8_t *out)
-{
-    if (point < 0x80) {
-        out[0] = (uint8_t)point;
-        return 1;
-    }
-    size_t length = point < 0x800 ? 2 : point < 0x10000 ? 3 : 4;
-    static const uint8_t leads[] = {0, 0, 0xc0, 0xe0, 0xf0};
-    for (size_t i = length - 1; i > 0; i--, point >>= 6)
-        out[i] = (uint8_t)(0x80 | (point & 0x3f));
-    out[0] = (uint8_t)(leads[length] | point);
-    return length;
-}
-
 /* The character of \uXXXX, or of two of them, whose first digit is at *at. */
 static bool take_hex_escape(struct bytes raw, size_t *at, uint32_t *point)
 {
@@ -127,7 +112,7 @@ static bool unescape(struct bytes raw, struct arena *arena, struct bytes *out)
             uint32_t point;
             if (!take_hex_escape(raw, &at, &point))
                 return false;
-            length += put_point(point, copy + length);
+            length += utf8_encode(point, copy + length);
             continue;
         }
         size_t i = 0;

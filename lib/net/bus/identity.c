@@ -1,7 +1,6 @@
 /* net/bus/identity.c: see identity.h. */
 #include "net/bus/identity.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>

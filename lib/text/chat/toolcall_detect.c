@@ -21,21 +21,17 @@ static const char CALLED[] =
     SAMPLE_START ", {\"role\": \"assistant\", \"content\": \"\", \"tool_calls\": [{\"id\": \"a1b2c3d4e\", \"type\": "
                  "\"function\", \"function\": {\"name\": \"" NAME "\", \"arguments\": {\"harbour\": \"Brest\"}}}]}]}";
 
-static bool mentions(struct bytes text, const char *what)
-{
-    return text.length > 0 && memmem(text.data, text.length, what, strlen(what)) != NULL;
-}
-
 enum toolcall_format toolcall_format_of(struct bytes source)
 {
-    if (mentions(source, "[TOOL_CALLS]"))
+    if (bytes_contains(source, "[TOOL_CALLS]"))
         return TOOLCALL_MISTRAL;
-    if (mentions(source, "<tool_call>")) /* other formats write tags inside */
-        return mentions(source, "<function=") || mentions(source, "<arg_key>") ? TOOLCALL_NONE : TOOLCALL_HERMES;
-    if (mentions(source, "<|start_header_id|>") && mentions(source, "\"parameters\""))
+    if (bytes_contains(source, "<tool_call>")) /* other formats write tags inside */
+        return bytes_contains(source, "<function=") || bytes_contains(source, "<arg_key>") ? TOOLCALL_NONE
+                                                                                           : TOOLCALL_HERMES;
+    if (bytes_contains(source, "<|start_header_id|>") && bytes_contains(source, "\"parameters\""))
         return TOOLCALL_LLAMA3;
     for (enum toolcall_format format = TOOLCALL_LLAMA3; format < TOOLCALL_FORMAT_COUNT; format++)
-        if (mentions(source, toolcall_syntax(format)->trigger))
+        if (bytes_contains(source, toolcall_syntax(format)->trigger))
             return format;
     return TOOLCALL_NONE;
 }
@@ -98,7 +94,7 @@ static bool reads_back(enum toolcall_format format, enum reasoning_format thinki
     toolcall_push(&toolcall, buf_bytes(&content));
     toolcall_free(&toolcall);
     const bool does = bytes_starts_with(buf_bytes(&call), BYTES_LITERAL(NAME "{")) &&
-                      mentions(buf_bytes(&call), "\"harbour\"") && mentions(buf_bytes(&call), "\"Brest\"");
+                      bytes_contains(buf_bytes(&call), "\"harbour\"") && bytes_contains(buf_bytes(&call), "\"Brest\"");
     buf_free(&thoughts);
     buf_free(&content);
     buf_free(&call);

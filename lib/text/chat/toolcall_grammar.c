@@ -3,7 +3,6 @@
 
 #include <string.h>
 
-#include "base/check.h"
 #include "base/json/writer.h"
 
 static void write_text(struct json_writer *json, const char *name, const char *text)

@@ -119,14 +119,30 @@ static void copies_past_the_cache_are_copies(void **state)
     }
 }
 
+static void test_text_helpers_keep_to_the_view(void **state)
+{
+    (void)state;
+    const struct bytes text = bytes_of(" \tab \ncd", 6), none = {0};
+    char copy[4];
+    assert_true(bytes_is(bytes_trim(text, BYTES_BLANKS), "ab") && bytes_is(bytes_trim(text, " "), "\tab \n"));
+    assert_int_equal(bytes_trim(BYTES_LITERAL(" \0 "), " ").length, 1);
+    assert_true(bytes_ends_with(text, BYTES_LITERAL("b \n")) && bytes_ends_with(none, none) &&
+                !bytes_ends_with(none, text));
+    assert_true(bytes_contains(text, "ab") && !bytes_contains(text, "cd") && !bytes_contains(none, "a"));
+    assert_string_equal(bytes_to_text(copy, sizeof(copy), text), " \ta");
+    assert_string_equal(bytes_to_text(copy, sizeof(copy), none), "");
+    int digits = 0;
+    for (int byte = -1; byte < 256; byte++)
+        digits += bytes_hex_digit(byte) >= 0;
+    assert_true(digits == 22 && bytes_hex_digit('F') == 15 && bytes_hex_digit('a') == 10);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(comparisons),
-        cmocka_unit_test(cursor_reads_little_endian),
-        cmocka_unit_test(short_reads_turn_bad_and_give_zero),
-        cmocka_unit_test(huge_lengths_are_refused),
-        cmocka_unit_test(stores_match_loads),
+        cmocka_unit_test(test_text_helpers_keep_to_the_view), cmocka_unit_test(comparisons),
+        cmocka_unit_test(cursor_reads_little_endian),         cmocka_unit_test(short_reads_turn_bad_and_give_zero),
+        cmocka_unit_test(huge_lengths_are_refused),           cmocka_unit_test(stores_match_loads),
         cmocka_unit_test(copies_past_the_cache_are_copies),
     };
     return cmocka_run_group_tests_name("base.bytes", tests, NULL, NULL);

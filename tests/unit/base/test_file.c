@@ -1,4 +1,5 @@
 /* Tests of base/file: whole reads with a limit, atomic writes, folders, mappings, and errors that name the path. */
+#include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -235,9 +236,22 @@ static void a_lock_is_one_process_at_a_time(void **state)
     mem_free(path);
 }
 
+static void test_a_listing_is_sorted_and_says_why_it_is_empty(void **state)
+{
+    (void)state;
+    struct file_names names = file_list("tests/releases/0.2.0");
+    assert_true(names.count == 5 && names.failure == 0);
+    for (size_t i = 1; i < names.count; i++)
+        assert_true(strcmp(names.items[i - 1], names.items[i]) < 0);
+    file_names_free(&names);
+    names = file_list("tests/releases/commits.txt");
+    assert_true(names.count == 0 && names.failure == ENOTDIR);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_listing_is_sorted_and_says_why_it_is_empty),
         cmocka_unit_test(write_and_read_back),
         cmocka_unit_test(failed_write_leaves_the_old_file),
         cmocka_unit_test(limits_are_exact),

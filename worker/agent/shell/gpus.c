@@ -54,6 +54,7 @@ static void *watch(void *context)
         look(gpus, driver);
         const struct timespec next = in_seconds(LOOK_EVERY_S);
         (void)pthread_mutex_lock(&gpus->lock);
+        /* lint: allow own-thread: closing must abandon a driver that hangs */
         while (!gpus->stop && pthread_cond_timedwait(&gpus->changed, &gpus->lock, &next) == 0) {
         }
         stop = gpus->stop;

@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/options/opts.h"
+#include "base/os/module.h"
 #include "base/os/terminal.h"
 #include "net/service.h"
 #include "worker/agent/shell/launch.h"
@@ -105,20 +106,6 @@ static const struct opts options_table = {
     .check = check,
 };
 
-/* A program in the folder of our own. */
-static char *beside_us(const char *name)
-{
-    char path[4096];
-    ssize_t length = readlink("/proc/self/exe", path, sizeof(path) - 1);
-    if (length <= 0) {
-        return mem_strdup(name);
-    }
-    path[length] = '\0';
-    char *slash = strrchr(path, '/');
-    *slash = '\0';
-    return file_join(path, name);
-}
-
 int main(int argc, char **argv)
 {
     struct shell_options options = {0};
@@ -134,7 +121,8 @@ int main(int argc, char **argv)
     options.origin = (struct service_origin){&options_table, argc, argv};
     log_init((enum log_level)options.log_level, "worker");
     (void)file_raise_open_max();
-    char *engine = beside_us("shoal-engine"), *shoal = beside_us("shoal"), *self = beside_us("shoal-worker");
+    char *engine = module_program("shoal-engine"), *shoal = module_program("shoal"),
+         *self = module_program("shoal-worker");
     options.self = self;
     options.no_preflight = options.no_preflight || options.stop_engines;
     options.engine = options.engine != NULL ? options.engine : engine;

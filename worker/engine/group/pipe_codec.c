@@ -32,25 +32,11 @@ void pipe_plan_close(struct pipe_plan *plan)
     *plan = (struct pipe_plan){0};
 }
 
-static void append_u32(struct buf *out, uint32_t value)
-{
-    uint8_t bytes[4];
-    store_u32le(bytes, value);
-    buf_append(out, bytes, sizeof(bytes));
-}
-
-static void append_u64(struct buf *out, uint64_t value)
-{
-    uint8_t bytes[8];
-    store_u64le(bytes, value);
-    buf_append(out, bytes, sizeof(bytes));
-}
-
 static void append_float(struct buf *out, float value)
 {
     uint32_t bits;
     memcpy(&bits, &value, sizeof(bits));
-    append_u32(out, bits);
+    buf_append_u32le(out, bits);
 }
 
 static float read_float(struct cursor *cursor)
@@ -63,9 +49,9 @@ static float read_float(struct cursor *cursor)
 
 static void write_adjusts(struct buf *out, const struct plan_row *row)
 {
-    append_u32(out, row->adjusts_count);
+    buf_append_u32le(out, row->adjusts_count);
     for (uint32_t i = 0; i < row->adjusts_count; i++) {
-        append_u32(out, row->adjusts[i].id);
+        buf_append_u32le(out, row->adjusts[i].id);
         append_float(out, row->adjusts[i].bias);
         append_float(out, row->adjusts[i].repetition);
         append_float(out, row->adjusts[i].less);
@@ -75,13 +61,13 @@ static void write_adjusts(struct buf *out, const struct plan_row *row)
 static void write_entries(struct buf *out, const struct plan_row *row)
 {
     const struct plan_blocks lists[] = {row->window, row->load, row->save};
-    append_u32(out, row->window_first);
-    append_u32(out, row->save_at);
-    append_u32(out, row->journal);
+    buf_append_u32le(out, row->window_first);
+    buf_append_u32le(out, row->save_at);
+    buf_append_u32le(out, row->journal);
     for (size_t list = 0; list < COUNT_OF(lists); list++) {
-        append_u32(out, lists[list].count);
+        buf_append_u32le(out, lists[list].count);
         for (uint32_t i = 0; i < lists[list].count; i++)
-            append_u32(out, lists[list].ids[i]);
+            buf_append_u32le(out, lists[list].ids[i]);
     }
 }
 
@@ -89,51 +75,51 @@ static void write_row(struct buf *out, const struct plan_row *row, uint32_t mask
 {
     const bool masked = row->mask != NULL && mask_words > 0, adjusted = row->adjusts_count > 0 && mask_words > 0;
     const bool has_entries = row->window.count > 0 || row->load.count > 0 || row->save_at > 0 || row->journal > 0;
-    append_u32(out, row->slot);
-    append_u32(out, (row->reset ? FLAG_RESET : 0) | (row->want_token ? FLAG_WANT_TOKEN : 0) | (masked ? FLAG_MASK : 0) |
-                        (adjusted ? FLAG_ADJUSTS : 0) | (row->adapter != 0 ? FLAG_ADAPTER : 0) |
-                        (has_entries ? FLAG_ENTRIES : 0) | (row->want_hidden ? FLAG_WANT_HIDDEN : 0) |
-                        row->scores << SCORES_SHIFT);
-    append_u32(out, row->position);
-    append_u32(out, row->count);
-    append_u32(out, row->new_blocks_count);
+    buf_append_u32le(out, row->slot);
+    buf_append_u32le(out, (row->reset ? FLAG_RESET : 0) | (row->want_token ? FLAG_WANT_TOKEN : 0) |
+                              (masked ? FLAG_MASK : 0) | (adjusted ? FLAG_ADJUSTS : 0) |
+                              (row->adapter != 0 ? FLAG_ADAPTER : 0) | (has_entries ? FLAG_ENTRIES : 0) |
+                              (row->want_hidden ? FLAG_WANT_HIDDEN : 0) | row->scores << SCORES_SHIFT);
+    buf_append_u32le(out, row->position);
+    buf_append_u32le(out, row->count);
+    buf_append_u32le(out, row->new_blocks_count);
     append_float(out, row->sampling.temperature);
-    append_u32(out, row->sampling.top_k);
+    buf_append_u32le(out, row->sampling.top_k);
     append_float(out, row->sampling.top_p);
     append_float(out, row->sampling.min_p);
-    append_u32(out, row->sampling.choice);
-    append_u64(out, row->sampling.seed);
+    buf_append_u32le(out, row->sampling.choice);
+    buf_append_u64le(out, row->sampling.seed);
     for (uint32_t i = 0; i < row->count; i++)
-        append_u32(out, row->ids[i]);
+        buf_append_u32le(out, row->ids[i]);
     for (uint32_t i = 0; i < row->new_blocks_count; i++)
-        append_u32(out, row->new_blocks[i]);
+        buf_append_u32le(out, row->new_blocks[i]);
     for (uint32_t i = 0; masked && i < mask_words; i++)
-        append_u32(out, row->mask[i]);
+        buf_append_u32le(out, row->mask[i]);
     if (adjusted)
         write_adjusts(out, row);
     if (row->scores > 0)
-        append_u32(out, row->scored);
+        buf_append_u32le(out, row->scored);
     if (row->adapter != 0)
-        append_u32(out, row->adapter);
+        buf_append_u32le(out, row->adapter);
     if (has_entries)
         write_entries(out, row);
 }
 
 void pipe_plan_write(struct buf *out, const struct plan *plan, uint32_t mask_words)
 {
-    append_u64(out, plan->epoch);
-    append_u64(out, plan->step);
-    append_u64(out, plan->expected_us);
-    append_u32(out, (uint32_t)plan->rows_count);
-    append_u32(out, (uint32_t)plan->tokens);
+    buf_append_u64le(out, plan->epoch);
+    buf_append_u64le(out, plan->step);
+    buf_append_u64le(out, plan->expected_us);
+    buf_append_u32le(out, (uint32_t)plan->rows_count);
+    buf_append_u32le(out, (uint32_t)plan->tokens);
     for (size_t i = 0; i < plan->rows_count; i++)
         write_row(out, &plan->rows[i], mask_words);
     for (size_t i = 0; i < plan->adapters_count; i++) {
         const struct plan_adapter *adapter = &plan->adapters[i];
         const size_t length = strlen(adapter->path) + 1;
-        append_u32(out, adapter->number);
+        buf_append_u32le(out, adapter->number);
         buf_append(out, adapter->digest, sizeof(adapter->digest));
-        append_u32(out, (uint32_t)length);
+        buf_append_u32le(out, (uint32_t)length);
         buf_append(out, adapter->path, length);
     }
 }
@@ -256,7 +242,7 @@ static enum status read_row(struct cursor *cursor, struct pipe_plan *out, size_t
 void pipe_result_write(struct buf *out, const struct plan_result *result, size_t rows)
 {
     for (size_t i = 0; i < rows; i++)
-        append_u32(out, result->ids[i]);
+        buf_append_u32le(out, result->ids[i]);
     for (size_t i = 0; i < rows && result->vectors != NULL; i++) {
         for (size_t j = 0; j < result->vector_length && result->ids[i] != UINT32_MAX; j++)
             append_float(out, result->vectors[i * result->vector_length + j]);
@@ -265,10 +251,10 @@ void pipe_result_write(struct buf *out, const struct plan_result *result, size_t
         const struct plan_scores *scores = &result->scores[i];
         if (scores->count == 0)
             continue;
-        append_u32(out, (uint32_t)i);
-        append_u32(out, scores->count);
+        buf_append_u32le(out, (uint32_t)i);
+        buf_append_u32le(out, scores->count);
         for (uint32_t j = 0; j < scores->count; j++) {
-            append_u32(out, scores->ids[j]);
+            buf_append_u32le(out, scores->ids[j]);
             append_float(out, scores->logprobs[j]);
         }
     }
@@ -301,7 +287,7 @@ bool pipe_result_read(struct bytes bytes, struct plan_result *out, size_t rows)
 
 void pipe_seal_write(struct buf *out, const struct pipe_seal *seal)
 {
-    append_u32(out, seal->block);
+    buf_append_u32le(out, seal->block);
     buf_append(out, seal->hash, sizeof(seal->hash));
     buf_append(out, seal->parent, sizeof(seal->parent));
 }
