@@ -8,7 +8,7 @@
 #include "router/kserve/kserve_request.h"
 #include "router/openai/answer/openai_dialect.h"
 #include "router/openai/answer/openai_embeddings.h"
-#include "router/openai/openai_rerank.h"
+#include "router/openai/answer/openai_ranking.h"
 
 #define VERSION "1" /* of every model: clients can't choose among shoal's */
 
