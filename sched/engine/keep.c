@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -148,10 +149,8 @@ void keep_begin(struct keep *keep, const uint8_t name[KEEP_NAME_BYTES], uint64_t
 static void add_id(struct keep *keep, struct keep_stream *stream, uint32_t id)
 {
     if (stream->count == stream->capacity) {
-        const size_t capacity = stream->capacity > 0 ? 2 * stream->capacity : (size_t)IDS_FIRST;
-        stream->ids = mem_realloc_array(stream->ids, capacity, sizeof(*stream->ids));
-        add_bytes(keep, stream, (capacity - stream->capacity) * sizeof(*stream->ids));
-        stream->capacity = capacity;
+        ARRAY_RESERVE(stream->ids, stream->capacity, stream->count > 0 ? stream->count + 1 : (size_t)IDS_FIRST);
+        add_bytes(keep, stream, (stream->capacity - stream->count) * sizeof(*stream->ids));
     }
     stream->ids[stream->count++] = id;
 }

@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/mem.h"
@@ -159,10 +160,7 @@ void kv_unpin(struct kv *kv, uint32_t block)
 
 static void event_add(struct kv *kv, uint32_t block, bool stored)
 {
-    if (kv->events_count == kv->events_capacity) {
-        kv->events_capacity = kv->events_capacity == 0 ? 64 : 2 * kv->events_capacity;
-        kv->events = mem_realloc_array(kv->events, kv->events_capacity, sizeof(*kv->events));
-    }
+    ARRAY_RESERVE(kv->events, kv->events_capacity, kv->events_count + 1);
     struct kv_event *event = &kv->events[kv->events_count++];
     *event = (struct kv_event){.stored = stored, .block = block, .parent_block = kv->blocks[block].parent};
     memcpy(event->hash, kv->blocks[block].hash, PREFIX_HASH_BYTES);

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/mem.h"
 #include "sched/placement/place_run.h"
 
@@ -44,10 +45,7 @@ static void add(struct place_run *run, const struct place_model *model, const ch
     struct place_spare *spare = run->spare;
     uint32_t *first = &spare->first[model - run->input->models];
     for (uint32_t i = 0; i < count; i++) {
-        if (spare->count == spare->capacity) {
-            spare->capacity = MAX_OF(2 * spare->capacity, (size_t)64);
-            spare->stages = mem_realloc_array(spare->stages, spare->capacity, sizeof(*spare->stages));
-        }
+        ARRAY_RESERVE(spare->stages, spare->capacity, spare->count + 1);
         bool is_copy = false;
         for (uint32_t j = 0; j < i; j++) {
             is_copy = is_copy || spots[j].node == spots[i].node;

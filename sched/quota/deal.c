@@ -1,6 +1,7 @@
 /* sched/quota/deal.c: see deal.h. */
 #include "sched/quota/deal.h"
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -50,7 +51,7 @@ void deal_free(struct deal *deal)
 {
     mem_free(deal->parts);
     deal->parts = NULL;
-    deal->count = 0;
+    deal->count = deal->capacity = 0;
 }
 
 /* The router's part; what another process of it had is left to run out, unless that one may still speak. */
@@ -68,7 +69,7 @@ static struct deal_part *part_of(struct deal *deal, struct deal_who who, uint64_
         for (size_t i = 0; i < deal->count; i++) {
             deal->parts[i].is_over |= deal->parts[i].who.router == who.router && !who.is_successor;
         }
-        deal->parts = mem_realloc_array(deal->parts, deal->count + 1, sizeof(*deal->parts));
+        ARRAY_RESERVE(deal->parts, deal->capacity, deal->count + 1);
         found = &deal->parts[deal->count++];
         *found = (struct deal_part){.who = who, .heard_us = now_us};
     }

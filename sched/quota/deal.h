@@ -48,7 +48,7 @@ struct deal_part {
 struct deal {
     enum limit_kind kind;
     struct deal_part *parts;
-    size_t count;
+    size_t count, capacity;
 };
 
 struct deal_given {

@@ -8,17 +8,6 @@
 
 /* ---- policies ---------------------------------------------------------------------------------------------------- */
 
-static struct bytes trimmed(struct bytes text)
-{
-    while (text.length > 0 && text.data[0] == ' ') {
-        text = bytes_of(text.data + 1, text.length - 1);
-    }
-    while (text.length > 0 && text.data[text.length - 1] == ' ') {
-        text.length--;
-    }
-    return text;
-}
-
 /* Digits with at most `decimals` after a point, times 10^decimals. */
 static bool read_fixed(struct bytes text, unsigned decimals, uint32_t *out)
 {
@@ -43,14 +32,15 @@ static bool read_fixed(struct bytes text, unsigned decimals, uint32_t *out)
 
 const char *rollout_read_decimal(struct bytes text, uint32_t *out)
 {
-    return read_fixed(trimmed(text), 3, out) ? NULL : "must be a number with at most three decimals, such as 0.25";
+    return read_fixed(bytes_trim(text, " "), 3, out) ? NULL
+                                                     : "must be a number with at most three decimals, such as 0.25";
 }
 
 const char *rollout_read_share(struct bytes text, uint32_t *out)
 {
-    text = trimmed(text);
+    text = bytes_trim(text, " ");
     const bool is_percent = text.length > 0 && text.data[text.length - 1] == '%';
-    const bool is_read = is_percent ? read_fixed(trimmed(bytes_of(text.data, text.length - 1)), 1, out)
+    const bool is_read = is_percent ? read_fixed(bytes_trim(bytes_of(text.data, text.length - 1), " "), 1, out)
                                     : read_fixed(text, 3, out) && memchr(text.data, '.', text.length) != NULL;
     return is_read && *out > 0 && *out <= ROLLOUT_SHARE_ALL ? NULL : "must be a share from 0.1% to 100%, such as 5%";
 }

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -192,10 +193,7 @@ const uint8_t (*route_chain_of(struct route_chain *chain, const uint32_t *ids, s
         memcpy(chain->cache_salt, cache_salt, sizeof(chain->cache_salt));
         chain->count = 0;
     }
-    if (blocks > chain->capacity) {
-        chain->capacity = MAX_OF(blocks, 2 * chain->capacity);
-        chain->hashes = mem_realloc_array(chain->hashes, chain->capacity, sizeof(*chain->hashes));
-    }
+    ARRAY_RESERVE(chain->hashes, chain->capacity, blocks);
     for (; chain->count < blocks; chain->count++) {
         const size_t at = chain->count;
         prefix_hash_next(chain->hashes[at], at == 0 ? empty_hash : chain->hashes[at - 1], cache_key, cache_salt,
