@@ -1,4 +1,5 @@
-/* cli/models/forecast.c: see forecast.h. Every replica that is placed serves at once, and no stream keeps an old one. */
+/* cli/models/forecast.c: runs placement on a clock that counts its rounds. Rolls compete for room, so the order of events
+ * matters: an engine takes a few rounds to end, and far longer to load. All load equally long, and no stream keeps an old one. */
 #include "cli/models/forecast.h"
 
 #include <stdarg.h>
@@ -18,7 +19,8 @@
 #include "sched/placement/place.h"
 #include "sched/release/rollout.h"
 
-enum { ARENA_BYTES = 256 << 20, ACTIONS_MAX = 64, STEPS_MAX = 16384, RECORDS_MAX = 32768 };
+enum { ARENA_BYTES = 256 << 20, ACTIONS_MAX = 64, STEPS_MAX = 65536, RECORDS_MAX = 32768 };
+enum { END_ROUNDS = 4, LOAD_ROUNDS = 1000 };
 
 /* A replica as it is and as it will be. */
 struct course {
@@ -26,6 +28,7 @@ struct course {
     const char *before;
     bool is_anew; /* its engines start again, here or in a replica of the next version */
     bool is_gone;
+    size_t due; /* the round in which it has loaded or ended */
 };
 
 /* A model's files, by the model's name. */
@@ -47,6 +50,7 @@ struct world {
     size_t models_count; /* former versions after all current ones */
     struct course *courses;
     size_t courses_count;
+    size_t round;
     struct map by_name; /* courses */
 };
 
@@ -147,8 +151,7 @@ static struct place_model place_model_of(struct world *world, const struct proto
                                 .keeps_room = model->keeps_room && !is_former,
                                 .version = model->version,
                                 .weights = model->weights,
-                                .is_former = is_former,
-                                .is_unused = true};
+                                .is_former = is_former};
 }
 
 static const struct proto_view_model *find_model(const struct proto_view_model *models, size_t count, struct bytes name)
@@ -170,16 +173,16 @@ static struct place_model *find_version(const struct world *world, const char *n
     return i < world->models_count ? &world->models[i] : NULL;
 }
 
-/* The model's replicas that take requests. */
-static size_t count_serving(const struct world *world, const char *model)
+/* Whether a replica of the model takes requests. `version`: NULL for any. */
+static bool is_served(const struct world *world, const char *model, const uint64_t *version)
 {
-    size_t count = 0;
-    for (size_t i = 0; i < world->courses_count; i++) {
+    bool is = false;
+    for (size_t i = 0; i < world->courses_count && !is; i++) {
         const struct place_replica *replica = &world->courses[i].now;
-        count += !world->courses[i].is_gone && replica->serves && !replica->is_retired && !replica->leaving &&
-                 strcmp(replica->model, model) == 0;
+        is = !world->courses[i].is_gone && replica->serves && !replica->is_retired && !replica->leaving &&
+             (version == NULL || replica->version == *version) && strcmp(replica->model, model) == 0;
     }
-    return count;
+    return is;
 }
 
 void forecast_warn(struct forecast *forecast, const char *format, ...)
@@ -276,7 +279,7 @@ static void take_wish(struct world *world, const struct proto_fleet *state, cons
         before != NULL ? settings_effects(before, after) | (has_new_files ? SETTING_RESTART : 0U) : 0;
     const bool restarts = (effects & SETTING_RESTARTS_ENGINES) != 0;
     const char *name = copy(world->arena, after->name);
-    const bool serves = restarts && count_serving(world, name) > 0;
+    const bool serves = restarts && is_served(world, name, NULL);
     const bool rolls = serves && state->level >= proto_level_of_field("cmd_model_promote", 0);
     struct proto_view_model next = *after;
     settings_copy_state(&next, before);
@@ -349,7 +352,8 @@ static void put(struct world *world, struct course *course, const struct place_a
         course->now.leaving = course->now.ended = course->now.is_retired = course->is_gone = false;
     }
     course->now.nodes_count = action->nodes_count;
-    course->now.serves = action->nodes_count > 0; /* sooner or later */
+    course->now.serves = false;
+    course->due = action->nodes_count > 0 ? world->round + LOAD_ROUNDS : 0;
     for (uint32_t i = 0; i < action->nodes_count; i++) {
         course->now.nodes[i] = copy(world->arena, bytes_of_text(action->nodes[i]));
         course->now.devices[i] = action->devices[i];
@@ -413,8 +417,11 @@ static void act(struct world *world, const struct place_action *action)
     } else {
         CHECK(course != NULL);
         const bool served = course->is_anew && course->now.serves && !course->now.is_retired && !course->now.leaving;
-        *(action->kind == PLACE_RETIRE ? &course->now.is_retired : &course->is_gone) = true;
-        if (served && count_serving(world, action->model) == 0) {
+        course->now.is_retired |= action->kind == PLACE_RETIRE;
+        course->now.leaving |= action->kind == PLACE_LEAVE;
+        course->is_gone = action->kind == PLACE_REMOVE;
+        course->due = action->kind == PLACE_LEAVE ? world->round + END_ROUNDS : course->due;
+        if (served && !is_served(world, action->model, NULL)) {
             forecast_warn(
                 world->out,
                 "%s will not serve until its new replica has loaded: no node has room for that beside the last old one",
@@ -424,13 +431,32 @@ static void act(struct world *world, const struct place_action *action)
     }
 }
 
+static int compare_names(const void *left, const void *right)
+{
+    return strcmp(((const struct place_replica *)left)->name, ((const struct place_replica *)right)->name);
+}
+
+/* Goes to the next round in which something can happen. False: there is none. */
+static bool pass_time(struct world *world, bool has_acted)
+{
+    size_t next = has_acted ? world->round + 1 : SIZE_MAX;
+    for (const struct course *course = world->courses; course < world->courses + world->courses_count; course++) {
+        next = course->due > world->round ? MIN_OF(next, course->due) : next;
+    }
+    for (struct course *course = world->courses; course < world->courses + world->courses_count; course++) {
+        *(course->now.leaving ? &course->now.ended : &course->now.serves) |= course->due == next;
+    }
+    world->round = next != SIZE_MAX ? next : world->round;
+    return next != SIZE_MAX;
+}
+
 /* `lacks_spare`: what place_bears_loss says in the end. */
 static void run_ahead(struct world *world, char lacks_spare[PLACE_REASON_MAX + 1])
 {
     struct place_action *actions = mem_new_array(struct place_action, ACTIONS_MAX);
     struct place_replica *replicas = mem_new_array(struct place_replica, RECORDS_MAX);
-    size_t count = 1;
-    for (size_t step = 0; step < STEPS_MAX && count > 0; step++) {
+    bool goes_on = true;
+    for (size_t step = 0; step < STEPS_MAX && goes_on; step++) {
         struct place_input input = {.nodes = world->nodes,
                                     .nodes_count = world->nodes_count,
                                     .models = world->models,
@@ -444,11 +470,16 @@ static void run_ahead(struct world *world, char lacks_spare[PLACE_REASON_MAX + 1
                 replicas[input.replicas_count++] = world->courses[i].now;
             }
         }
-        count = place_step(&input, actions, ACTIONS_MAX);
-        (void)(count == 0 && place_bears_loss(&input, lacks_spare));
+        qsort(replicas, input.replicas_count, sizeof(*replicas), compare_names); /* as the leader has them */
+        for (struct place_model *model = world->models; model < world->models + world->models_count; model++) {
+            model->is_unused = model->is_former && !is_served(world, model->name, &model->version);
+        }
+        const size_t count = place_step(&input, actions, ACTIONS_MAX);
         for (size_t i = 0; i < count; i++) {
             act(world, &actions[i]);
         }
+        goes_on = pass_time(world, count > 0);
+        (void)(!goes_on && place_bears_loss(&input, lacks_spare));
     }
     mem_free(replicas);
     mem_free(actions);
@@ -618,37 +649,6 @@ static void tell(const struct world *world, struct forecast *out)
         }
     }
     qsort(out->replicas, out->replicas_count, sizeof(*out->replicas), compare_replicas);
-}
-
-void forecast_disks_take(struct forecast_disks *disks, const struct proto_nodes *nodes)
-{
-    disks->list = mem_new_array(struct forecast_disk, nodes->nodes_count);
-    for (size_t i = 0; i < nodes->nodes_count; i++) {
-        const struct proto_node_report *node = &nodes->nodes[i];
-        struct forecast_disk *disk = &disks->list[disks->count++];
-        snprintf(disk->name, sizeof(disk->name), "%.*s", (int)node->name.length, (const char *)node->name.data);
-        snprintf(disk->dials, sizeof(disk->dials), "%.*s", (int)node->inventory.dials.length,
-                 node->inventory.dials.length > 0 ? (const char *)node->inventory.dials.data : "");
-        disk->free_bytes = node->inventory.models_free_bytes;
-        buf_init(&disk->lists, node->inventory.models.length);
-        buf_init(&disk->missing, node->inventory.models_missing.length);
-        buf_append_bytes(&disk->lists, node->inventory.models);
-        buf_append_bytes(&disk->missing, node->inventory.models_missing);
-        for (size_t kind = 0; kind < MIN_OF(node->inventory.kinds_count, (size_t)PLACE_KINDS_MAX); kind++) {
-            const struct bytes name = node->inventory.kinds[kind].name;
-            snprintf(disk->kinds[kind], PLACE_KIND_BYTES, "%.*s", (int)name.length, (const char *)name.data);
-        }
-    }
-}
-
-void forecast_disks_free(struct forecast_disks *disks)
-{
-    for (size_t i = 0; i < disks->count; i++) {
-        buf_free(&disks->list[i].lists);
-        buf_free(&disks->list[i].missing);
-    }
-    mem_free(disks->list);
-    *disks = (struct forecast_disks){0};
 }
 
 void forecast_make(const struct proto_fleet *state, const struct forecast_disks *disks,

@@ -11,7 +11,7 @@
 #include "tests/unit/coordinator/commands.h"
 #include "tests/unit/coordinator/control/little_cluster.h"
 
-enum { FLEETS = 100, SECOND = 1000000, ARENA_BYTES = 64 << 20 };
+enum { FLEETS = 140, SECOND = 1000000, ARENA_BYTES = 64 << 20 };
 
 /* A file with some of the models a to e, each as large as its record says. Where each may run stays the same: when those that
  * have to go have gone depends on how fast engines start. */
@@ -21,9 +21,11 @@ static void write_file(struct rng *rng, size_t nodes, struct buf *file)
     buf_append_text(file, "models:\n");
     for (int name = 'a'; name < 'f'; name++) {
         if (rng_below(rng, 3) > 0) {
+            const unsigned stages = 1 + (unsigned)rng_below(rng, 2); /* compilers differ in the order of arguments */
+            const unsigned replicas = 1 + (unsigned)rng_below(rng, 4);
             buf_printf(file, "  %c: {path: /%c%u, replicas: %u, layout: {pp: %u}%s%s}\n", name, name,
-                       (unsigned)rng_below(rng, 2), 1 + (unsigned)rng_below(rng, 4), 1 + (unsigned)rng_below(rng, 2),
-                       name == 'b' ? ", on: [gpu=h100]" : "", name == 'c' ? ", spread: rack" : "");
+                       (unsigned)rng_below(rng, 2), replicas, stages, name == 'b' ? ", on: [gpu=h100]" : "",
+                       name == 'c' ? ", spread: rack" : "");
         }
     }
     buf_append_text(file, "nodes:\n");
@@ -102,16 +104,6 @@ static void check_places(const struct forecast *forecast, const struct fsm *befo
     }
 }
 
-/* Rolls then race with each other and with new replicas for the memory that they free, and no plan knows who wins. */
-static bool lacks_memory(const struct forecast *forecast)
-{
-    bool lacks = false;
-    for (size_t i = 0; i < forecast->replicas_count; i++) {
-        lacks = lacks || strstr(forecast->replicas[i].reason, "MiB left") != NULL;
-    }
-    return lacks;
-}
-
 static void change_fleet(struct little_cluster *cluster, struct rng *rng)
 {
     struct buf frame, file, snapshot;
@@ -143,9 +135,7 @@ static void change_fleet(struct little_cluster *cluster, struct rng *rng)
     assert_int_equal(apply(&cluster->fsm, PROTO_CMD_APPLY, &command.apply), STATUS_OK);
     const bool rolls = cluster->fsm.formers.count > 0;
     little_cluster_run(cluster, (rolls ? 30 : 10) * SECOND);
-    if (!rolls || !lacks_memory(&forecast)) {
-        (rolls ? check_places : check)(&forecast, &before, &cluster->fsm);
-    }
+    (rolls ? check_places : check)(&forecast, &before, &cluster->fsm);
     manifest_command_free(&command);
     forecast_free(&forecast);
     manifest_changes_free(&changes);
