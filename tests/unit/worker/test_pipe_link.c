@@ -11,14 +11,14 @@
 
 #include <cmocka.h>
 
-#include <arpa/inet.h>
+#include <poll.h>
 #include <signal.h>
 #include <spawn.h>
 #include <sys/prctl.h>
-#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/clock.h"
 #include "base/crypto.h"
 #include "base/mem.h"
@@ -31,7 +31,7 @@
 
 extern char **environ;
 
-enum { STAGES_MAX = 3, STREAMS = 40, IDS_MAX = 200, SLOTS = 8, POOL_TOKENS = 1024, SEED = 9 };
+enum { STAGES_MAX = 3, STREAMS = 40, IDS_MAX = 200, SLOTS = 8, POOL_TOKENS = 1024, SEED = 9, PATIENCE_US = 20000000 };
 
 static const char *program;
 
@@ -42,11 +42,12 @@ static struct random_model *make_model(void)
     return random_model_new(SEED, types, false, true);
 }
 
-static struct pipe_link *open_pipe(unsigned stage, unsigned stages, uint16_t port, struct error *error)
+/* Stages dial the earlier ones, so each is started when those have their ports. */
+static struct pipe_link_stage addresses[STAGES_MAX] = {{"127.0.0.1", 0}, {"127.0.0.1", 0}, {"127.0.0.1", 0}};
+
+static struct pipe_link *listen_pipe(unsigned stage, unsigned stages, uint32_t silence_us)
 {
-    static struct pipe_link_stage addresses[STAGES_MAX];
-    for (unsigned i = 0; i < stages; i++)
-        addresses[i] = (struct pipe_link_stage){"127.0.0.1", (uint16_t)(port + 2 * i)};
+    addresses[stage].port = 0;
     const struct pipe_link_config config = {.stage = stage,
                                             .stages = stages,
                                             .addresses = addresses,
@@ -54,10 +55,12 @@ static struct pipe_link *open_pipe(unsigned stage, unsigned stages, uint16_t por
                                             .token = {4, 7, 1, 1},
                                             .epoch = 3,
                                             .incarnation = 100,
-                                            .join_us = 20000000};
-    struct pipe_link *pipe = NULL;
-    if (pipe_link_open(&config, &pipe, error) != STATUS_OK)
-        return NULL;
+                                            .join_us = PATIENCE_US,
+                                            .silence_us = silence_us};
+    struct pipe_link *pipe;
+    struct error error;
+    CHECK(pipe_link_listen(&config, &pipe, &error) == STATUS_OK);
+    addresses[stage].port = pipe_link_port(pipe);
     return pipe;
 }
 
@@ -70,9 +73,12 @@ static int run_stage(char **argv)
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     struct error error = {0};
     struct random_model *model = make_model();
-    struct pipe_link *pipe = open_pipe(stage, stages, (uint16_t)strtoul(argv[5], NULL, 10), &error);
-    enum status status = STATUS_UNREACHABLE;
-    if (pipe != NULL) {
+    for (unsigned i = 0; i < stage; i++)
+        addresses[i].port = (uint16_t)strtoul(argv[7 + i], NULL, 10);
+    struct pipe_link *pipe = listen_pipe(stage, stages, (uint32_t)strtoul(argv[5], NULL, 10));
+    CHECK(write((int)strtol(argv[6], NULL, 10), &addresses[stage].port, sizeof(uint16_t)) == sizeof(uint16_t));
+    enum status status = pipe_link_join(pipe, addresses, &error);
+    if (status == STATUS_OK) {
         struct group_progress progress = {0};
         const struct decoder_config config = {.desc = &model->desc, .threads = 1, .progress = &progress};
         const struct ranks_follower follower = {.rank_count = ranks, .pipe = pipe_link_pipe(pipe)};
@@ -98,30 +104,6 @@ struct group_of_stages {
     struct random_model *model;
 };
 
-static bool is_free(uint16_t port)
-{
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port)};
-    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    const bool is = bind(fd, (struct sockaddr *)&address, sizeof(address)) == 0;
-    close(fd);
-    return is;
-}
-
-/* 2 · STAGES_MAX ports in a row, below those that the kernel gives away. */
-static uint16_t free_ports(void)
-{
-    static unsigned tries;
-    for (;;) {
-        const uint16_t port = (uint16_t)(11000 + ((unsigned)getpid() * 7 + 8 * tries++) % 20000);
-        unsigned free_count = 0;
-        while (free_count < 2 * STAGES_MAX && is_free((uint16_t)(port + free_count)))
-            free_count++;
-        if (free_count == 2 * STAGES_MAX)
-            return port;
-    }
-}
-
 static struct engine_config config_of(struct random_model *model)
 {
     return (struct engine_config){.desc = &model->desc,
@@ -133,21 +115,28 @@ static struct engine_config config_of(struct random_model *model)
                                   .step_tokens_max = 96};
 }
 
-static void open_group(struct group_of_stages *group, unsigned stages, unsigned ranks)
+/* `silence_us`: 0 for the product's own limit. */
+static void open_group(struct group_of_stages *group, unsigned stages, unsigned ranks, uint32_t silence_us)
 {
-    *group = (struct group_of_stages){.stages = stages, .model = make_model()};
-    const uint16_t port = free_ports();
+    *group =
+        (struct group_of_stages){.stages = stages, .model = make_model(), .pipe = listen_pipe(0, stages, silence_us)};
     for (unsigned stage = 1; stage < stages; stage++) {
-        char texts[4][16];
-        const unsigned values[] = {stage, stages, ranks, port};
-        for (size_t i = 0; i < 4; i++)
+        int ends[2];
+        assert_int_equal(pipe(ends), 0);
+        const unsigned values[] = {
+            stage, stages, ranks, silence_us, (unsigned)ends[1], addresses[0].port, addresses[1].port};
+        char texts[COUNT_OF(values)][16], *argv[COUNT_OF(values) + 3] = {(char *)program, "--stage"};
+        for (size_t i = 0; i < COUNT_OF(values); i++) {
             (void)snprintf(texts[i], sizeof(texts[i]), "%u", values[i]);
-        char *argv[] = {(char *)program, "--stage", texts[0], texts[1], texts[2], texts[3], NULL};
+            argv[2 + i] = texts[i];
+        }
         assert_int_equal(posix_spawn(&group->pids[stage], program, NULL, NULL, argv, environ), 0);
+        close(ends[1]);
+        assert_int_equal(read(ends[0], &addresses[stage].port, sizeof(uint16_t)), sizeof(uint16_t));
+        close(ends[0]);
     }
     struct error error = {0};
-    group->pipe = open_pipe(0, stages, port, &error);
-    if (group->pipe == NULL)
+    if (pipe_link_join(group->pipe, addresses, &error) != STATUS_OK)
         fail_msg("%s", error.text);
     struct engine_config config = config_of(group->model);
     config.ranks = ranks;
@@ -268,7 +257,7 @@ static void expect_equal(unsigned stages, unsigned ranks)
     if (engine_open(&config, &engine, &error) != STATUS_OK)
         fail_msg("%s", error.text);
     struct group_of_stages group;
-    open_group(&group, stages, ranks);
+    open_group(&group, stages, ranks, PATIENCE_US);
     FOR_EACH_SEED (seed, 1, 5) {
         make_streams(alone, seed);
         make_streams(piped, seed);
@@ -315,7 +304,7 @@ static void expect_named(unsigned stages, unsigned victim, int signal_number, co
 {
     struct group_of_stages group;
     struct stream *streams = mem_new_array(struct stream, STREAMS);
-    open_group(&group, stages, 1);
+    open_group(&group, stages, 1, signal_number == SIGSTOP ? 0 : PATIENCE_US);
     make_streams(streams, 5);
     for (unsigned i = 0; i < SLOTS; i++) {
         streams[i].max_tokens = 200 - streams[i].prompt_tokens > 40 ? 40 : 200 - streams[i].prompt_tokens;
@@ -354,6 +343,35 @@ static void test_a_killed_stage_is_named(void **state)
     expect_named(3, 2, SIGKILL, "the connection broke");
 }
 
+static void be_late(int signal_number)
+{
+    (void)signal_number;
+    (void)poll(NULL, 0, 400);
+}
+
+/* The head fills its send queue for a dead stage, while the thread that names lost stages waits for a core. */
+static void test_a_killed_stage_is_named_by_a_late_beat_thread(void **state)
+{
+    (void)state;
+    struct group_of_stages group;
+    struct error error = {0};
+    open_group(&group, 2, 1, PATIENCE_US);
+    struct pipe *head = pipe_link_pipe(group.pipe);
+    sigset_t late;
+    sigemptyset(&late);
+    sigaddset(&late, SIGUSR1);
+    assert_true(signal(SIGUSR1, be_late) != SIG_ERR);
+    assert_int_equal(pthread_sigmask(SIG_BLOCK, &late, NULL), 0); /* only the beat thread is left to take it */
+    assert_int_equal(kill(getpid(), SIGUSR1), 0);
+    assert_int_equal(kill(group.pids[1], SIGKILL), 0);
+    assert_int_equal(waitid(P_PID, (id_t)group.pids[1], &(siginfo_t){0}, WEXITED | WNOWAIT), 0);
+    while (head->ops->send(head, &(float){0}, 1) == STATUS_OK)
+        continue;
+    assert_int_equal(head->ops->failure(head, &error), STATUS_CLOSED);
+    assert_non_null(strstr(error.text, "stage 1 on 127.0.0.1: the connection broke"));
+    close_group(&group, false);
+}
+
 static void test_a_stopped_stage_is_named(void **state)
 {
     (void)state;
@@ -365,8 +383,7 @@ static void test_a_stopped_stage_is_named(void **state)
 static void test_a_stage_that_does_not_come_is_named(void **state)
 {
     (void)state;
-    const uint16_t port = free_ports();
-    const struct pipe_link_stage addresses[2] = {{"127.0.0.1", port}, {"127.0.0.1", (uint16_t)(port + 2)}};
+    addresses[0].port = 0;
     const struct pipe_link_config config = {
         .stages = 2, .addresses = addresses, .devices = "lo", .epoch = 1, .join_us = 200000};
     struct pipe_link *pipe;
@@ -388,13 +405,14 @@ int main(int argc, char **argv)
         return 77;
     }
     link_close(link);
-    if (argc == 6 && strcmp(argv[1], "--stage") == 0)
+    if (argc == 9 && strcmp(argv[1], "--stage") == 0)
         return run_stage(argv);
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_two_stages_equal_one),
         cmocka_unit_test(test_three_stages_equal_one),
         cmocka_unit_test(test_two_stages_of_two_ranks_equal_one),
         cmocka_unit_test(test_a_killed_stage_is_named),
+        cmocka_unit_test(test_a_killed_stage_is_named_by_a_late_beat_thread),
         cmocka_unit_test(test_a_stopped_stage_is_named),
         cmocka_unit_test(test_a_stage_that_does_not_come_is_named),
     };

@@ -42,13 +42,14 @@ static enum status send_to(struct pipe_link *self, unsigned stage, const struct 
 {
     if (atomic_load(&self->failed))
         return self->failure.status;
-    if (self->data.peers[stage] == NULL)
-        return STATUS_CLOSED;
-    enum status status;
     const uint64_t end_us = clock_mono_us() + PATIENCE_US;
-    while ((status = link_send(self->data.peers[stage], send)) == STATUS_FULL && clock_mono_us() < end_us)
+    while (self->data.peers[stage] != NULL) { /* it can be lost while this waits */
+        const enum status status = link_send(self->data.peers[stage], send);
+        if (status != STATUS_FULL || clock_mono_us() >= end_us)
+            return status;
         (void)link_wait(self->data.link, 1000, 0);
-    return status;
+    }
+    return STATUS_CLOSED;
 }
 
 /* Activations are copied: the decoder goes on. While they do not fit into the sockets' buffers the wheel must be turned
@@ -327,7 +328,8 @@ static enum status link_failure(struct pipe *pipe, struct error *error)
     pthread_mutex_lock(&self->mutex);
     const bool suspects = self->suspect_us != 0;
     pthread_mutex_unlock(&self->mutex);
-    const uint64_t end_us = clock_mono_us() + 2 * GRACE_US;
+    /* The beat thread settles it after GRACE_US, or as much later as a busy machine lets it run. */
+    const uint64_t end_us = clock_mono_us() + PATIENCE_US;
     while (suspects && !atomic_load(&self->failed) && !atomic_load(&self->ending) && clock_mono_us() < end_us)
         (void)link_wait(self->data.link, 10000, 0);
     return atomic_load(&self->failed) ? pipe_link_take_failure(self, error) : STATUS_OK;
