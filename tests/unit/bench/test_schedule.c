@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "bench/schedule.h"
+#include "tests/support/seeds.h"
 
 static const struct workload_config even = {
     .rate = 10, .arrivals = WORKLOAD_EVEN, .prompt = {.a = 8, .b = 8}, .answer = {.a = 4, .b = 4}};
@@ -61,7 +62,7 @@ static void a_step_has_exactly_its_rate(void **state)
     (void)state;
     random.arrivals = WORKLOAD_POISSON;
     struct workload *workload = workload_new(&random);
-    for (uint64_t seed = 1; seed <= 5; seed++) {
+    FOR_EACH_SEED (seed, 1, 5) {
         const struct workload_play play =
             schedule_exact(workload, (struct workload_play){.seed = seed, .rate = 30, .for_s = 10});
         schedule_init(&schedule, workload, &play, 0, 0, 10000000);

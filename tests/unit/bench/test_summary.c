@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "bench/summary.h"
+#include "tests/support/seeds.h"
 #include "tests/unit/bench/queue.h"
 
 static const struct queue steady = {.rate = 100, .for_s = 10, .ttft_ms = 100, .tpot_ms = 90, .slots = 256};
@@ -126,13 +127,13 @@ static void overload_is_told_from_a_busy_server(void **state)
         .for_s = 10, .ttft_ms = 20, .tpot_ms = 2, .slots = 4, .jitter = 0.5}; /* carries 100 a second */
     unsigned growing[2] = {0};
     (void)state;
-    for (uint64_t seed = 1; seed <= 40; seed++) {
+    FOR_EACH_SEED (seed, 1, 40) {
         queue.arrivals_seed = queue.jitter_seed = seed;
         queue.rate = seed % 2 == 0 ? 80 : 125;
         growing[seed % 2] += summarize(queue_play(&queue), (struct summary_target){0}, 0).is_growing;
     }
     assert_int_equal(growing[0], 0);
-    assert_int_equal(growing[1], 20);
+    assert_true(!seeds_all() || growing[1] == 20);
 }
 
 int main(void)

@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "base/rng.h"
 #include "hub/swarm/relay.h"
+#include "tests/support/seeds.h"
 
 enum { BYTES = 20 * RELAY_PART_BYTES + 4321, MS = 1000, TICK_MS = 50, QUEUE = 1000 };
 
@@ -65,7 +66,7 @@ static uint64_t run(struct relay *relay, struct way *way, uint64_t seed)
 static void test_all_bytes_come_whatever_is_lost(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed < 50; seed++) {
+    FOR_EACH_SEED (seed, 1, 49) {
         struct relay relay;
         struct way way = {.bytes_per_s = 1 << 20, .lost_percent = (unsigned)(seed % 3) * 10};
         relay_init(&relay);

@@ -715,8 +715,9 @@ static void test_an_operator_may_look_and_nothing_else(void **state)
 static void test_loads_keep_coming(void **state)
 {
     struct lab *lab = *state;
+    const uint64_t begin_us = loop_now_us(&lab->loop); /* later on, loads may already be waiting to be read */
     struct router *router = attach(lab, 0);
-    uint64_t loads = router->loads, begin_us = loop_now_us(&lab->loop);
+    const uint64_t loads = router->loads;
     WAIT_UNTIL(&lab->loop, router->loads >= loads + 5);
     assert_true(loop_now_us(&lab->loop) - begin_us >= 300000); /* every 100 ms, the first perhaps at once */
     assert_false(router->load.draining);

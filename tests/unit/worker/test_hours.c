@@ -11,6 +11,7 @@
 
 #include "base/check.h"
 #include "base/rng.h"
+#include "tests/support/seeds.h"
 #include "worker/agent/hours.h"
 
 enum { ENGINES = 3, HOUR = 490000 };
@@ -146,7 +147,7 @@ static void engines_share_the_time(void **state)
 static void what_is_lost_is_told_again(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= 50; seed++) {
+    FOR_EACH_SEED (seed, 1, 50) {
         struct world world;
         struct rng rng;
         uint64_t passed_us = 0, told = 0;

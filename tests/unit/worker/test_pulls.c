@@ -137,13 +137,15 @@ static uint32_t receive_pulled(uint64_t handle)
 
 static const uint32_t TARGETS[CHAIN] = {39, 1, 38, 3, 37, 5, 36, 7, 35, 9, 34, 11, 33, 13, 32, 15, 31, 17, 30, 19};
 
-/* Blocks [first, first + count) of the chain, while the owner's engine answers. */
+/* Blocks [first, first + count) of the chain, while the owner's engine answers, however late. */
 static uint32_t pull(uint32_t first, uint32_t count)
 {
     static uint64_t handles;
+    pulls_note_step(puller.pulls, DEADLINE_MS * 1000);
     pulls_begin(puller.pulls, ++handles, "m/1", (const uint8_t(*)[16])hashes, first, count, TARGETS + first);
     serve(wait_for(&owner));
     uint32_t good = receive_pulled(handles);
+    pulls_note_step(puller.pulls, 0);
     while (owner.pinned > 0)
         serve(wait_for(&owner));
     return good;

@@ -10,6 +10,7 @@
 #include "coordinator/accounting/limits.h"
 #include "router/accounting/shares.h"
 #include "sched/quota/deal.h"
+#include "tests/support/seeds.h"
 #include "tests/unit/coordinator/commands.h"
 
 enum {
@@ -426,10 +427,9 @@ static void disturb(struct world *world)
 static void test_no_minute_has_more_than_the_limit(void **state)
 {
     (void)state;
-    const char *text = getenv("SHOAL_SEEDS");
-    const uint64_t seeds = text != NULL ? strtoull(text, NULL, 10) : 60;
+    const uint64_t seeds = 60;
     size_t taken = 0, refused = 0;
-    for (uint64_t seed = 1; seed <= seeds; seed++) {
+    FOR_EACH_SEED (seed, 1, seeds) {
         struct world *world = new_world(seed);
         world->is_reloaded = seed % 2 == 0;
         world->is_crowded = seed % 3 == 0;
@@ -447,7 +447,7 @@ static void test_no_minute_has_more_than_the_limit(void **state)
         free_world(world);
     }
     print_message("%zu requests let through, %zu refused\n", taken, refused);
-    assert_true(taken > seeds * REQUESTS && refused > 0);
+    assert_true(!seeds_all() || (taken > seeds * REQUESTS && refused > 0));
 }
 
 /* ---- demand ------------------------------------------------------------------------------------------------------ */
@@ -466,7 +466,7 @@ static void run_at(struct world *world, size_t index, uint64_t calls_per_minute,
 static void test_what_is_free_follows_the_demand(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    FOR_EACH_SEED (seed, 1, 20) {
         struct world *world = new_world(seed);
         world->is_small = true;
         run_at(world, 0, REQUESTS, 20 * (uint64_t)SECOND); /* about a third of the limit */

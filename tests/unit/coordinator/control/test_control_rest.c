@@ -2,6 +2,7 @@
  * no admitted request fails; models give way by claim, priority and last use; and they never swap without serving. */
 #include <stdlib.h>
 
+#include "tests/support/seeds.h"
 #include "tests/unit/coordinator/control/idle_cluster.h"
 
 enum { WHOLE = 9000, HALF = 4500, LONG_IDLE_S = 100000 };
@@ -257,8 +258,7 @@ static void play(uint64_t seed)
 static void models_that_want_the_same_memory_all_get_served(void **state)
 {
     (void)state;
-    const char *seeds = getenv("SHOAL_SEEDS");
-    for (uint64_t seed = 1; seed <= (seeds != NULL ? strtoull(seeds, NULL, 10) : 20); seed++) {
+    FOR_EACH_SEED (seed, 1, 20) {
         play(seed);
         little_cluster_close(&cluster);
     }

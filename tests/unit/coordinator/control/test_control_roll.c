@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
+#include "tests/support/seeds.h"
 #include "tests/unit/coordinator/commands.h"
 #include "tests/unit/coordinator/control/little_cluster.h"
 
@@ -284,7 +285,7 @@ static void any_changes_under_any_leaders_keep_the_model_served(void **state)
     (void)state;
     static const char *const paths[] = {NULL, "/a", "/b", "/typo"};
     static const uint64_t sizes[] = {SMALL, SMALL, LARGE, HUGE};
-    for (uint64_t seed = 1; seed <= 40; seed++) {
+    FOR_EACH_SEED (seed, 1, 40) {
         struct rng rng;
         rng_init(&rng, seed);
         const size_t replicas = 2 + (size_t)rng_below(&rng, 2);

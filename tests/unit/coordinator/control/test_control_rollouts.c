@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/metrics/metrics.h"
 #include "coordinator/facts.h"
+#include "tests/support/seeds.h"
 #include "tests/unit/coordinator/commands.h"
 #include "tests/unit/coordinator/control/little_cluster.h"
 
@@ -411,7 +412,7 @@ static void kill_something(struct rng *rng)
 
 static void whatever_is_killed_the_verdict_is_the_same(void **state)
 {
-    for (uint64_t seed = 1; seed <= 16; seed++) {
+    FOR_EACH_SEED (seed, 1, 16) {
         struct rng rng;
         const bool is_bad = seed % 2 == 0;
         rng_init(&rng, seed);

@@ -5,6 +5,7 @@
 
 #include "base/crypto.h"
 #include "base/rng.h"
+#include "tests/support/seeds.h"
 #include "tests/unit/coordinator/commands.h"
 
 enum { HOUR = 490008, DAY_H = 24, INCARNATION = 7 }; /* the first hour of a day, and some days before a month ends */
@@ -321,7 +322,7 @@ static void test_random_rows_keep_the_sum(void **state)
 {
     (void)state;
     enum { LIMIT = 1000, LEDGERS = 5, STEPS = 400 };
-    for (uint64_t seed = 1; seed <= 30; seed++) {
+    FOR_EACH_SEED (seed, 1, 30) {
         struct rng rng;
         struct fsm fsm;
         rng_init(&rng, seed);

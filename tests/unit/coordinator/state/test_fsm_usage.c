@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/rng.h"
 #include "coordinator/accounting/usage.h"
+#include "tests/support/seeds.h"
 #include "tests/unit/coordinator/commands.h"
 
 enum { HOUR = 490000, LEDGERS = 4, BATCHES = 40 };
@@ -89,7 +90,7 @@ static void test_a_batch_counts_once(void **state)
 static void test_the_state_is_the_sum_of_the_batches(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= 50; seed++) {
+    FOR_EACH_SEED (seed, 1, 50) {
         struct rng rng;
         struct fsm fsm;
         uint64_t oldest[LEDGERS], expected = 0, counted[LEDGERS] = {0};

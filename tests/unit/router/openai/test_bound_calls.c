@@ -8,6 +8,7 @@
 #include "grammar/automaton/machine.h"
 #include "grammar/automaton/program.h"
 #include "grammar/schema_tools.h"
+#include "tests/support/seeds.h"
 #include "tests/unit/router/support.h"
 #include "text/chat/toolcall.h"
 #include "text/chat/toolcall_grammar.h"
@@ -260,11 +261,11 @@ static void what_the_grammar_allows_is_read_as_calls(void **state)
     for (enum toolcall_format format = TOOLCALL_HERMES; format < TOOLCALL_FORMAT_COUNT; format++) {
         const uint64_t schemas = format <= TOOLCALL_LLAMA3 ? SCHEMAS : SCHEMAS / 5;
         size_t walks = 0;
-        for (uint64_t seed = 0; seed < schemas; seed++) {
+        FOR_EACH_SEED (seed, 0, schemas) {
             walks += check_format(format, seed + (format <= TOOLCALL_LLAMA3 ? 0 : format * schemas),
                                   (enum grammar_space)(seed % 3));
         }
-        if (3 * walks <= 2 * schemas * WALKS) {
+        if (seeds_all() && 3 * walks <= 2 * schemas * WALKS) {
             fail_msg("%s: only %zu walks came to an end", toolcall_format_name(format), walks);
         }
     }

@@ -2,6 +2,7 @@
  * the others' answers. */
 #include "base/rng.h"
 #include "router/request/kept.h"
+#include "tests/support/seeds.h"
 #include "tests/unit/router/support.h"
 
 enum { KEYS = 400, OWNERS = 5, IDS_MAX = 600 };
@@ -97,7 +98,7 @@ static void without_room_nothing_is_kept(void **state)
 static void random_traffic_stays_within_its_bound(void **state)
 {
     (void)state;
-    for (uint64_t seed = 0; seed < 20; seed++) {
+    FOR_EACH_SEED (seed, 0, 20) {
         struct {
             uint32_t version;
             uint64_t until_us;

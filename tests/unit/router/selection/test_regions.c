@@ -2,6 +2,7 @@
  * when nothing inside can answer; and others go to the router's own region first. */
 #include "base/rng.h"
 #include "router/selection/router_aliases.h"
+#include "tests/support/seeds.h"
 #include "tests/unit/router/lab_pair.h"
 
 #define EU          "region=eu"
@@ -584,7 +585,7 @@ static void nothing_of_a_confined_tenant_goes_outside(void **state)
 {
     (void)state;
     struct seen seen = {0};
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    FOR_EACH_SEED (seed, 1, SEEDS) {
         struct rng rng;
         rng_init(&rng, seed);
         plan_by_chance(&rng);
@@ -601,8 +602,8 @@ static void nothing_of_a_confined_tenant_goes_outside(void **state)
     }
     print_message("streams %zu, shadows %zu, fallbacks %zu, hedges %zu, copies %zu; of others outside %zu\n",
                   seen.streams, seen.shadows, seen.fallbacks, seen.hedges, seen.copies, seen.others_outside);
-    assert_true(seen.shadows > 0 && seen.fallbacks > 0 && seen.hedges > 0 && seen.copies > 0 &&
-                seen.others_outside > 0);
+    assert_true(!seeds_all() || (seen.shadows > 0 && seen.fallbacks > 0 && seen.hedges > 0 && seen.copies > 0 &&
+                                 seen.others_outside > 0));
 }
 
 int main(void)

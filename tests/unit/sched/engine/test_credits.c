@@ -1,6 +1,7 @@
 /* Places of an engine, promised to its routers: nobody is refused who was promised one, all are used, and shares are
  * fair; whatever the order in which submits, ends and reports cross. */
 #include "sched/engine/credits.h"
+#include "tests/support/seeds.h"
 #include "tests/unit/sched/support.h"
 
 /* A router at the other end of a slow wire: submits and reports arrive some time later, in order. */
@@ -210,7 +211,7 @@ static void a_new_replica_opens_within_ten_seconds(void **state)
 static void random_orders_lose_no_place(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= 200; seed++) {
+    FOR_EACH_SEED (seed, 1, 200) {
         struct rng rng;
         struct credits credits;
         struct peer peers[4] = {0};

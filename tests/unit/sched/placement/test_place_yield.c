@@ -1,6 +1,7 @@
 /* Promises of giving way: no more goes than is needed, room that is waited for is kept, chains and devices are no exception, and
  * whatever the ranks, placement overbooks nothing and comes to an end. */
 #include "base/rng.h"
+#include "tests/support/seeds.h"
 #include "tests/unit/sched/place_world.h"
 
 enum { TURN_US = 5000000, ACTIONS_MAX = 16 };
@@ -100,7 +101,7 @@ static void any_ranks_settle_within_the_room_there_is(void **state)
 {
     (void)state;
     static const uint64_t device_bytes[] = {900, 900, 900};
-    for (uint64_t seed = 1; seed <= 1000; seed++) {
+    FOR_EACH_SEED (seed, 1, 1000) {
         struct rng rng;
         rng_init(&rng, seed);
         struct world world = make(1 + rng_below(&rng, 4), 0);

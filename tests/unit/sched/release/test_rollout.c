@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "base/rng.h"
 #include "sched/release/rollout.h"
+#include "tests/support/seeds.h"
 
 static struct rollout planned(bool has_golden, const char *shadow, const char *canary)
 {
@@ -101,7 +102,7 @@ static void any_events_keep_the_gates_in_order(void **state)
 {
     (void)state;
     static const char *const canaries[] = {"", "10%", "10%,50%", "1%,2%,5%,10%,20%,40%,60%,99%"};
-    for (uint64_t seed = 1; seed <= 5000; seed++) {
+    FOR_EACH_SEED (seed, 1, 5000) {
         struct rng rng;
         rng_init(&rng, seed);
         struct rollout rollout =

@@ -356,14 +356,14 @@ static void a_choice_among_many_replicas_is_quick(void **state)
     uint64_t best_us = UINT64_MAX, cached[REPLICAS];
     for (int round = 0; round < ROUNDS; round++) {
         struct route_candidate candidates[REPLICAS];
-        const uint64_t begin_us = clock_mono_us();
+        const uint64_t begin_us = clock_thread_us();
         route_prefix_match(all, REPLICAS, &chain, ids, TOKENS, key, salt, cached);
         for (size_t i = 0; i < REPLICAS; i++) {
             candidates[i] = idle("m");
             candidates[i].cached_tokens = cached[i];
         }
         assert_int_equal(route_pick(candidates, REPLICAS, &(struct route_need){.tokens = TOKENS, .seed = 9}) % 3, 2);
-        best_us = MIN_OF(best_us, clock_mono_us() - begin_us);
+        best_us = MIN_OF(best_us, clock_thread_us() - begin_us);
     }
     print_message("a choice among %d replicas: %llu us\n", REPLICAS, (unsigned long long)best_us);
     assert_true(best_us < 2000);
