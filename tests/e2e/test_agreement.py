@@ -52,11 +52,11 @@ def test_a_state_that_broke_is_replaced(cluster):
 
 
 def test_a_key_ends_by_the_coordinators_clocks(cluster):
-    mine, begin = cluster.api_key, time.monotonic()
+    mine, begin = cluster.api_key, int(time.time())  # a key's end is stored in whole seconds
     cluster.api_key = cluster.shoal("key create", "--tenant", "default", "--expires", "3s").stdout.strip()
     try:
         status = cluster.get("/v1/models")[0]
-        assert status == 200 or time.monotonic() - begin > 3
+        assert status == 200 or time.time() >= begin + 3
         wait_for("the key's end", lambda: cluster.get("/v1/models")[0] == 401)
     finally:
         cluster.api_key = mine

@@ -56,7 +56,7 @@ tenants:
     client = openai.OpenAI(base_url=cluster.url, api_key=KEY, max_retries=0)
     assert {model.id for model in client.models.list()} == {"second", "other"}
     cluster.ready(3)
-    assert client.completions.create(model="other", prompt="They swim", max_tokens=2).usage.completion_tokens == 2
+    assert client.completions.create(model="other", prompt="They swim", max_tokens=2, temperature=0).usage.completion_tokens == 2
 
     index = json.loads(ends_with(0, cluster, "plan", wanted, "-o", "json").stdout)["index"]
     ends_with(0, cluster, "apply", wanted)  # once more: nothing to do, and nothing in the log

@@ -15,6 +15,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from tests.e2e.cluster import BIN, PATIENCE, ROOT, Cluster, wait_for
+from tests.e2e.conftest import make_model
 from tests.e2e.fleet import free_port
 from tests.e2e.terminal import Terminal
 from tests.e2e.test_tls import make
@@ -128,10 +129,18 @@ def test_a_cluster_gets_the_lengths_that_were_asked_for_and_new_prompts_each_tim
     assert 0 < result["ttft_ms"]["p50"] <= result["ttft_ms"]["p90"] <= result["ttft_ms"]["p99"] <= result["latency_ms"]["p99"]
 
 
-def test_a_shared_prefix_is_cached_as_expected(cluster):
-    result = measured("--dir", cluster.folder, "--users", 1, "--requests", 8, "--prompt", 200, "--prefix", 160, "--answer", 2)
-    assert result["loop"] == "closed" and result["tokens"]["cached"]["asked"] == 140
-    assert result["tokens"]["cached"]["actual"] == pytest.approx(140, abs=24)  # whole blocks, and the template
+def test_a_shared_prefix_is_cached_as_expected(tmp_path_factory):
+    """Every run draws new words. Without merges they all have five tokens, so the lengths don't depend on the draw."""
+    model = make_model(tmp_path_factory, "--merges", "0")
+    cluster = Cluster(tmp_path_factory.mktemp("prefix"), model, "--nodes", 1, "--coordinators", 1).up()
+    try:
+        # A chat template counts towards the prefix, but its last 13 tokens follow the request's own words: that costs a block.
+        for api, cached in (("completions", 160), ("chat", 144)):
+            result = measured("--dir", cluster.folder, "--api", api, "--users", 1, "--requests", 8, "--prompt", 200, "--prefix", 160,
+                              "--answer", 2)
+            assert result["loop"] == "closed" and result["tokens"]["cached"] == {"asked": 140, "actual": cached * 7 / 8}
+    finally:
+        cluster.down()
 
 
 def test_a_trace_is_played_and_what_does_not_fit_fails(cluster, tmp_path):

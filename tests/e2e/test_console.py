@@ -43,7 +43,7 @@ def ask(url, key=None, body=None):
 
 def complete(cluster, key, base=None):
     status, _, text = ask(f"{base or cluster.base}/v1/completions", key,
-                          {"model": cluster.model_name, "prompt": "fish", "max_tokens": 4})
+                          {"model": cluster.model_name, "prompt": "fish", "max_tokens": 4, "ignore_eos": True})
     assert status == 200, text
 
 

@@ -43,4 +43,4 @@ def test_who_waits_no_longer_is_told_so(fleet):
         for thread in threads:
             thread.join()
     assert (error.status_code, error.code) in ((503, "overloaded"), (504, "deadline_exceeded"))
-    assert fleet.complete("They fly", max_tokens=1).usage.completion_tokens == 1
+    assert fleet.complete("They fly", max_tokens=1, temperature=0).usage.completion_tokens == 1

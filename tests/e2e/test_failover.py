@@ -54,7 +54,16 @@ def victims(cluster, node, kind):
 
 
 def kill_round(cluster, undisturbed, kind):
-    """One round: once the streams are under way, kills on the node that has more of them; compares everything with the
+    """Streams can end between the count and the kill. Such a kill must go unnoticed too, but does not end the round.
+    Stopping the engine for the count would not do: its agent kills a stopped engine at once."""
+    wait_for(f"a kill after which {MID_GENERATION_MIN} streams were resumed",
+             lambda: kill_once(cluster, undisturbed, kind) >= MID_GENERATION_MIN or kind == "agent", timeout=10)
+
+
+def kill_once(cluster, undisturbed, kind):
+    """Returns how many streams were resumed.
+
+    Once the streams are under way, kills on the node that has more of them; compares everything with the
     undisturbed run. What is under way, the router says: on a busy machine this client is slower than the engines. An
     agent that is killed again before it was heard adds up to a node that is down, whose engine does not survive."""
     cluster.ready(2)
@@ -81,8 +90,7 @@ def kill_round(cluster, undisturbed, kind):
     if kind == "agent":
         wait_for("the agent's successor", lambda: cluster.child(seen["node"]))
         assert wait_for("its engine", lambda: cluster.engine(seen["node"])) == seen["engine"]  # which outlives an agent
-    else:
-        assert resumed >= MID_GENERATION_MIN, (resumed, seen)
+    return resumed
 
 
 KINDS = ["engine", "agent", "both"]
@@ -140,19 +148,23 @@ def replace_leader(cluster):
 
 
 def test_killed_leader_goes_unnoticed_and_is_replaced(cluster, undisturbed):
-    """Within a second; a busy machine may need longer for some, so the quickest of three counts."""
     cluster.ready(2)
-    engines, took = [cluster.engine(node) for node in ("n1", "n2")], []
+    engines = [cluster.engine(node) for node in ("n1", "n2")]
 
     async def disturb(round_, tasks):
         await until("most streams have begun", lambda: round_.started >= len(tasks) * 0.84)
-        took.append(await asyncio.get_running_loop().run_in_executor(None, replace_leader, cluster))
+        await asyncio.get_running_loop().run_in_executor(None, replace_leader, cluster)
 
     disturbed = run(cluster, undisturbed.requests, disturb)
     assert disturbed.texts == undisturbed.texts
     assert [cluster.engine(node) for node in ("n1", "n2")] == engines
-    while min(took) > PATIENCE and len(took) < 3:
-        took.append(replace_leader(cluster))
+
+
+@pytest.mark.long
+@pytest.mark.alone
+def test_a_killed_leader_is_replaced_within_a_second(cluster):
+    """Votes can split, so the quickest of three counts."""
+    took = [replace_leader(cluster) for _ in range(3)]
     assert min(took) <= PATIENCE, took
 
 

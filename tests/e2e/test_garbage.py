@@ -2,7 +2,7 @@
 
 import ctypes
 import json
-import os
+import random
 import re
 import socket
 import urllib.request
@@ -88,7 +88,7 @@ def test_a_coordinator_counts_each_kind(cluster: Cluster) -> None:
         knock(endpoint)
     with sent(endpoint, server, curve.keypair(), []):
         wait_for("a stranger to be counted", lambda: counted(cluster, "c1", "key") > 0)
-    noise = [b"\xc1" + os.urandom(size) for size in range(PIECES)]
+    noise = [b"\xc1" + random.randbytes(size) for size in range(PIECES)]
     with sent(endpoint, server, key_of(cluster, "r1"), noise + [WANTED_ASK] * PIECES):
         wait_for("an operator's questions from a router", lambda: counted(cluster, "c1", "message") == PIECES)
     assert counted(cluster, "c1", "frame") == PIECES

@@ -21,7 +21,7 @@ def test_a_key_sees_and_uses_its_models_only(tmp_path, tiny_model):
         limited = fleet.client("other")
         assert [model.id for model in limited.models.list()] == ["tiny"]
         assert limited.models.retrieve("tiny").id == "tiny"
-        assert limited.completions.create(model="tiny", prompt="a", max_tokens=2).usage.completion_tokens > 0
+        assert limited.completions.create(model="tiny", prompt="a", max_tokens=2, temperature=0).usage.completion_tokens > 0
 
         def refusal(ask, name):
             with pytest.raises(openai.NotFoundError) as refused:
@@ -96,9 +96,9 @@ def test_a_router_that_is_cut_off_lets_nobody_in(tmp_path, slow_model):
         fleet.stop()
 
 
-def test_a_revoked_key_ends_on_every_router(tmp_path, tiny_model):
-    """Within a second from the command's begin, with five coordinators and two routers; a busy machine may need longer for
-    some, so the quickest of five counts."""
+@pytest.mark.parametrize("is_timed", [False, pytest.param(True, marks=[pytest.mark.long, pytest.mark.alone])])
+def test_a_revoked_key_ends_on_every_router(tmp_path, tiny_model, is_timed):
+    """Before the command returns, with five coordinators and two routers. On idle cores, the quickest of five takes under a second."""
     cluster = Cluster(tmp_path, tiny_model, "--coordinators", 5, "--routers", 2, "--nodes", 1, "--replicas", 1).up()
     port = int(cluster.url.split(":")[2].split("/")[0])
     urls = [f"http://127.0.0.1:{port + router}/v1" for router in range(2)]
@@ -120,7 +120,7 @@ def test_a_revoked_key_ends_on_every_router(tmp_path, tiny_model):
             cluster.shoal("key revoke", made["id"], "--yes")
             took.append(time.monotonic() - begin)
             assert all(is_refused(made["key"], url) for url in urls)  # the command has waited for that
-        assert min(took) <= PATIENCE, took
+        assert not is_timed or min(took) <= PATIENCE, took
         status = cluster.status()
         views = [row["view_index"] for row in status["rows"] if row["role"] == "router"]
         assert len(views) == 2 and all(0 < index <= status["index"] for index in views)

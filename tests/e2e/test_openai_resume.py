@@ -48,8 +48,17 @@ def kill_round(fleet, requests, expected, streams, mid_generation_min):
     tokens_before = fleet.metric("shoal_completion_tokens_total")
     victims = []
 
+    def freeze():
+        """A frozen engine ends no stream between the count and the kill."""
+        victims[:] = [busiest(fleet, streams, tokens_before, 6 * len(requests))]
+        fleet.kill(f"e{victims[0]}", signal.SIGSTOP)
+        if (fleet.of_replica("shoal_replica_own_begun", victims[0]) or 0) >= streams:
+            return True
+        fleet.kill(f"e{victims[0]}", signal.SIGCONT)
+        return False
+
     def kill():
-        victims.append(busiest(fleet, streams, tokens_before, 6 * len(requests)))
+        wait_for("an engine in the middle of its streams", freeze)
         fleet.kill(f"e{victims[0]}")
 
     assert stream_all(fleet, requests, kill) == expected

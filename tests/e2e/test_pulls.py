@@ -178,7 +178,7 @@ def test_prefixes_travel_between_hosts(expected, lab):
     ask_all(client, 1)
     assert texts(ask_all(client)) == expected
     wait_for_a_pull(lab, client)
-    assert lab.metric("shoal_replica_blocks_lent") >= sum(pulled(lab).values())
+    wait_for("the lender's report", lambda: lab.metric("shoal_replica_blocks_lent") >= sum(pulled(lab).values()))
 
 
 @pytest.mark.parametrize("layout, nodes", [("tp=2", 2), ("pp=2", 4)])
@@ -194,7 +194,7 @@ def test_prefixes_travel_between_groups(expected, tmp_path, slow_model, layout, 
         ask_all(client, 1)
         assert texts(ask_all(client)) == expected
         wait_for_a_pull(cluster, client)
-        assert cluster.metric("shoal_replica_blocks_lent") >= sum(pulled(cluster).values())
+        wait_for("the lender's report", lambda: cluster.metric("shoal_replica_blocks_lent") >= sum(pulled(cluster).values()))
         wait_for("nobody holds blocks", lambda: cluster.metric("shoal_replica_blocks_used") == 0)
     finally:
         cluster.down()

@@ -132,7 +132,7 @@ def test_a_bound_answer_is_parsed(fleet):
     class Answer(pydantic.BaseModel):
         ok: bool
 
-    answer = fleet.client().responses.parse(model="tiny", input="E", text_format=Answer, max_output_tokens=200)
+    answer = fleet.client().responses.parse(model="tiny", input="E", text_format=Answer, max_output_tokens=200, extra_body={"seed": 1})
     assert isinstance(answer.output_parsed, Answer)
 
 

@@ -65,10 +65,11 @@ class Traffic:
 
     def run(self, ask, pause_s):
         while not self.is_over.wait(pause_s):
+            asked = time.monotonic()
             try:
                 self.answers.append(ask())
             except OSError as refusal:
-                self.refusals.append((time.monotonic(), refusal))
+                self.refusals.append((asked, refusal))
 
     def __enter__(self):
         self.thread.start()

@@ -59,15 +59,22 @@ def test_the_rest_comes_from_another_router(cluster, kind):
     wait_for("the first router", lambda: cluster.metric_or_none("shoal_replicas_serving") == 2)
     body = body_of(cluster, path, members)
     expected = list(events_of(open_stream(second, cluster.api_key, path, body)))
-    response = open_stream(first, cluster.api_key, path, body)
-    stream = response.getheader("x-shoal-stream")
-    had = []
-    for event in events_of(response):
-        had.append(event)
-        if len(had) == 20:
-            kill_router(cluster)
-    assert 20 <= len(had) < len(expected), "it was over before its router was killed"
-    assert said(had + come_back(second, cluster.api_key, stream, had)) == said(expected)
+
+    def is_cut():
+        """An engine that is quicker than this client has ended the stream before the kill."""
+        wait_for("the first router", lambda: cluster.metric_or_none("shoal_replicas_serving") == 2)
+        response = open_stream(first, cluster.api_key, path, body)
+        stream = response.getheader("x-shoal-stream")
+        had = []
+        for event in events_of(response):
+            had.append(event)
+            if len(had) == 20:
+                kill_router(cluster)
+        rest = come_back(second, cluster.api_key, stream, had) if len(had) < len(expected) else []
+        assert len(had) >= 20 and said(had + rest) == said(expected)
+        return rest
+
+    wait_for("a kill in the middle of a stream", is_cut)
 
 
 def cost(cluster, tenant):
@@ -85,7 +92,8 @@ def test_nothing_is_counted_twice(cluster):
         wait_for("the key", lambda url=url: open_stream(url, key, "/models").status == 200)
     body = body_of(cluster, "/completions", {"prompt": "The small fish", "stream_options": {"include_usage": True}})
     response = open_stream(second, key, "/completions", body)
-    usage = json.loads(list(events_of(response))[-2].data)["usage"]
+    whole = list(events_of(response))
+    usage, length = json.loads(whole[-2].data)["usage"], len(whole)
     used = usage["prompt_tokens"], usage["completion_tokens"]
 
     def counted():
@@ -104,7 +112,7 @@ def test_nothing_is_counted_twice(cluster):
         had.append(event)
         if len(had) == 20:
             kill_router(cluster)
-    assert json.loads(come_back(second, key, stream, had)[-2].data)["usage"]["completion_tokens"] == used[1]
+    assert json.loads(come_back(second, key, stream, had[:length - 2])[-2].data)["usage"]["completion_tokens"] == used[1]
     wait_for("the first router", lambda: cluster.metric_or_none("shoal_replicas_serving") == 2)
     for url in (first, second):  # what they tell last
         assert list(events_of(open_stream(url, key, "/completions", {**body, "max_tokens": 1})))
@@ -119,12 +127,17 @@ def test_a_client_comes_back_to_a_router_that_lives(cluster):
     body = body_of(cluster, "/chat/completions", CHAT, 300)
     first, second = urls(cluster)
     expected = list(events_of(open_stream(second, cluster.api_key, "/chat/completions", body)))
-    response = open_stream(first, cluster.api_key, "/chat/completions", body)
-    events = events_of(response)
-    had = [next(events) for _ in range(10)]
-    rest = come_back(first, cluster.api_key, response.getheader("x-shoal-stream"), had)
-    assert said(had + rest) == said(expected)
-    assert len(had) + len(list(events)) < len(expected), "the first connection got all of it"
+
+    def is_taken_over():
+        """An engine that is quicker than this client has sent all of it to the first connection."""
+        response = open_stream(first, cluster.api_key, "/chat/completions", body)
+        events = events_of(response)
+        had = [next(events) for _ in range(10)]
+        rest = come_back(first, cluster.api_key, response.getheader("x-shoal-stream"), had)
+        assert said(had + rest) == said(expected)
+        return len(had) + len(list(events)) < len(expected)
+
+    wait_for("a return in the middle of a stream", is_taken_over)
 
 
 def refusal(url, key, stream, last=None):

@@ -45,6 +45,7 @@ def fleet(tmp_path_factory, tiny_model):
 
 def chat(fleet, text="hi", **options):
     options.setdefault("max_tokens", 400)
+    options.setdefault("seed", 1)
     return fleet.client().chat.completions.create(
         model=fleet.model_name, messages=[{"role": "user", "content": text}], **options)
 
@@ -100,7 +101,7 @@ def test_other_forms(fleet):
         valid(content(seed, guided_json=SCHEMA))
         valid(content(seed, structured_outputs={"json": SCHEMA}))
         assert content(seed, structured_outputs={"choice": ["x"]}) == "x"
-    plain = fleet.complete("hi", max_tokens=60, extra_body={"guided_regex": "[0-9]{7}"}).choices[0]
+    plain = fleet.complete("hi", max_tokens=60, seed=1, extra_body={"guided_regex": "[0-9]{7}"}).choices[0]
     assert re.fullmatch("[0-9]{7}", plain.text) and plain.finish_reason == "stop"
 
 
