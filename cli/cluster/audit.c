@@ -74,15 +74,15 @@ static enum status add_row(void *context, const struct proto_audit_entry *entry,
     snprintf(texts[0], CELL_BYTES, "%" PRIu64, entry->sequence);
     const char *const cells[] = {texts[0],
                                  entry->wall_s != 0 ? utc_text(entry->wall_s, texts[1]) : "-",
-                                 text_of(entry->who, texts[2], CELL_BYTES),
-                                 text_of(note->action, texts[3], CELL_BYTES),
-                                 text_of(note->target, texts[4], CELL_BYTES),
-                                 text_of(note->status, texts[5], CELL_BYTES)};
+                                 bytes_to_text(texts[2], CELL_BYTES, entry->who),
+                                 bytes_to_text(texts[3], CELL_BYTES, note->action),
+                                 bytes_to_text(texts[4], CELL_BYTES, note->target),
+                                 bytes_to_text(texts[5], CELL_BYTES, note->status)};
     table_add(context, cells);
     size_t length = strlen(bytes_to_text(below, sizeof(below), note->detail));
     length += (size_t)snprintf(below + length, sizeof(below) - length, "%s",
                                length > 0 && note->reason.length > 0 ? ": " : "");
-    (void)text_of(note->reason, below + length, sizeof(below) - length);
+    (void)bytes_to_text(below + length, sizeof(below) - length, note->reason);
     if (below[0] != '\0') {
         table_note(context, below);
     }
@@ -222,7 +222,8 @@ static bool read_head(struct audit_options *options)
     char number[24];
     const size_t digits = strspn(options->head, "0123456789");
     return digits < sizeof(number) && options->head[digits] == ':' &&
-           value_count(text_of(bytes_of(options->head, digits), number, sizeof(number)), &options->head_sequence) &&
+           value_count(bytes_to_text(number, sizeof(number), bytes_of(options->head, digits)),
+                       &options->head_sequence) &&
            options->head_sequence > 0 &&
            crypto_unhex(options->head_hash, AUDIT_HASH_BYTES, options->head + digits + 1) == STATUS_OK;
 }

@@ -10,11 +10,6 @@ static uint64_t less(uint64_t from, uint64_t amount)
     return from > amount ? from - amount : 0;
 }
 
-static uint64_t add(uint64_t a, uint64_t b)
-{
-    return a <= UINT64_MAX - b ? a + b : UINT64_MAX;
-}
-
 static bool is_silent(const struct deal_part *part, uint64_t now_us)
 {
     return part->is_over || now_us - part->heard_us >= DEAL_SILENT_US;
@@ -115,7 +110,7 @@ struct deal_given deal_ask(struct deal *deal, uint64_t limit, bool may_raise, st
         return (struct deal_given){.held = said.held, .keep = UINT64_MAX, .elsewhere = sums.elsewhere};
     }
     const uint64_t room = less(limit, sums.taken - taken_by(part)); /* what the others leave */
-    const uint64_t growth = less(add(said.held, said.wants), taken_by(part));
+    const uint64_t growth = less(saturating_add(said.held, said.wants), taken_by(part));
     uint64_t free = less(limit, sums.taken), more = 0;
     const uint64_t spare = less(said.held, said.used), idle = less(limit, sums.used + sums.wanted);
     uint64_t keep = said.used > 0 || said.wants > 0 ? idle / (sums.sharers + 1) : 0;
