@@ -86,7 +86,6 @@ struct supervisor {
     uint64_t stopping_since_us;
     struct ending ending; /* of what the children have left */
     uint64_t leftovers_since_us;
-    struct buf targets; /* as metrics.json has them, since */
     uint64_t targets_us;
 };
 
@@ -135,25 +134,14 @@ static void write_children(struct supervisor *supervisor)
 /* Where their metrics are is known when they listen, and changes with every start. */
 static void write_targets(struct supervisor *supervisor, uint64_t now_us)
 {
-    struct buf text;
     struct error error;
     if (now_us - supervisor->targets_us < TARGETS_EVERY_US || folder_is_gone(supervisor)) {
         return;
     }
     supervisor->targets_us = now_us;
-    buf_init(&text, CHILDREN_FILE_MAX);
-    targets_write(supervisor->dir, &supervisor->up, &supervisor->hosts, &text);
-    char *path = home_path(supervisor->dir, "metrics.json", NULL);
-    if (bytes_equal(buf_bytes(&text), buf_bytes(&supervisor->targets))) {
-        buf_free(&text);
-    } else if (file_write_atomic(path, buf_bytes(&text), 0644, &error) == STATUS_OK) {
-        buf_free(&supervisor->targets);
-        supervisor->targets = text;
-    } else {
+    if (targets_save(supervisor->dir, &supervisor->up, &supervisor->hosts, &error) != STATUS_OK) {
         LOG_E("supervisor", "targets_unwritable", "detail=%s", log_quoted(error.text));
-        buf_free(&text);
     }
-    mem_free(path);
 }
 
 static void adopt_children(struct supervisor *supervisor)
@@ -631,7 +619,6 @@ static enum status supervise(struct supervisor *supervisor, struct error *error)
     loop_timer_close(&supervisor->timer);
     loop_signals_close(&supervisor->signals);
     loop_close(&supervisor->loop);
-    buf_free(&supervisor->targets);
     return STATUS_OK;
 }
 

@@ -8,7 +8,7 @@
 #include "base/json/writer.h"
 #include "base/mem.h"
 
-enum { ADDRESS_FILE_MAX = 512 };
+enum { ADDRESS_FILE_MAX = 512, TARGETS_FILE_MAX = 64 << 10 };
 
 struct target {
     const char *role, *name, *address;
@@ -49,7 +49,7 @@ static void add_told(const char *dir, const char *role, char letter, int64_t cou
     }
 }
 
-void targets_write(const char *dir, const struct home_up *up, const struct hosts *hosts, struct buf *out)
+static void write_all(const char *dir, const struct home_up *up, const struct hosts *hosts, struct buf *out)
 {
     struct json_writer json = json_writer_of(out, JSON_SPACED);
     json_begin_array(&json, NULL);
@@ -64,4 +64,20 @@ void targets_write(const char *dir, const struct home_up *up, const struct hosts
     add_told(dir, "node", 'n', up->nodes, &json);
     json_end(&json);
     buf_append_u8(out, '\n');
+}
+
+enum status targets_save(const char *dir, const struct home_up *up, const struct hosts *hosts, struct error *error)
+{
+    struct buf text, saved;
+    buf_init(&text, TARGETS_FILE_MAX);
+    buf_init(&saved, TARGETS_FILE_MAX);
+    write_all(dir, up, hosts, &text);
+    char *path = home_path(dir, "metrics.json", NULL);
+    const bool is_saved = file_read(path, TARGETS_FILE_MAX, &saved, NULL) == STATUS_OK &&
+                          bytes_equal(buf_bytes(&text), buf_bytes(&saved));
+    const enum status status = is_saved ? STATUS_OK : file_write_atomic(path, buf_bytes(&text), 0644, error);
+    mem_free(path);
+    buf_free(&saved);
+    buf_free(&text);
+    return status;
 }

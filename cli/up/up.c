@@ -17,6 +17,7 @@
 #include "cli/common/command.h"
 #include "cli/inspect/show.h"
 #include "cli/up/ending.h"
+#include "cli/up/targets.h"
 #include "cli/up/up.h"
 #include "cli/up/up_keys.h"
 #include "net/loop.h"
@@ -189,7 +190,11 @@ static enum status start(struct up *up, struct error *error)
         (status = up_put_model(up, error)) != STATUS_OK || (status = up_wait_for_replicas(up, error)) != STATUS_OK) {
         return status;
     }
-    status = up_wait_for_routers(up, error);
+    struct hosts hosts;
+    if ((status = up_wait_for_routers(up, error)) == STATUS_OK &&
+        (status = hosts_read(up->dir, &hosts, error)) == STATUS_OK) {
+        status = targets_save(up->dir, &up->asked, &hosts, error); /* the supervisor may be a second late with it */
+    }
     return status == STATUS_OK ? up_put_chat(up, error) : status;
 }
 

@@ -55,11 +55,7 @@ def usage_of(cluster, tenant, requests):
 
 
 def node_metric(cluster, name, label=""):
-    def nodes():
-        """The supervisor renews the file once a second, which can be after `shoal up` has returned."""
-        return [one for one in json.loads((cluster.folder / "metrics.json").read_text()) if one["labels"]["role"] == "node"]
-
-    node, = wait_for("the node in metrics.json", nodes)
+    node, = [one for one in json.loads((cluster.folder / "metrics.json").read_text()) if one["labels"]["role"] == "node"]
     lines = cluster.get("/metrics", f"http://{node['targets'][0]}")[1].splitlines()
     return sum(float(line.split()[-1]) for line in lines if line.startswith(name + "{") and label in line)
 
