@@ -1,17 +1,16 @@
 """Engines listen where their node's firewall lets others in: on the ports that their agent was given."""
 
 import json
-import random
 
 import pytest
 
-from tests.e2e.cluster import Cluster, wait_for
+from tests.e2e.cluster import FIRST_PORT, PORTS, Cluster, wait_for
 from tests.e2e.fleet import listening
 
 
 @pytest.mark.parametrize("stages", [1, 2])
 def test_engines_keep_to_the_range(tmp_path, tiny_model, stages):
-    first = random.randrange(20000, 29900)
+    first = FIRST_PORT + PORTS // 2 - 40  # above those of `shoal up`
     wrapper = tmp_path / "with_ports"
     wrapper.write_text(f'#!/bin/sh\nexec "$@" --ports {first}-{first + 39}\n')
     wrapper.chmod(0o755)
