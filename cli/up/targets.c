@@ -49,7 +49,7 @@ static void add_told(const char *dir, const char *role, char letter, int64_t cou
     }
 }
 
-static void write_all(const char *dir, const struct home_up *up, const struct hosts *hosts, struct buf *out)
+void targets_write(const char *dir, const struct home_up *up, const struct hosts *hosts, struct buf *out)
 {
     struct json_writer json = json_writer_of(out, JSON_SPACED);
     json_begin_array(&json, NULL);
@@ -71,7 +71,7 @@ enum status targets_save(const char *dir, const struct home_up *up, const struct
     struct buf text, saved;
     buf_init(&text, TARGETS_FILE_MAX);
     buf_init(&saved, TARGETS_FILE_MAX);
-    write_all(dir, up, hosts, &text);
+    targets_write(dir, up, hosts, &text);
     char *path = home_path(dir, "metrics.json", NULL);
     const bool is_saved = file_read(path, TARGETS_FILE_MAX, &saved, NULL) == STATUS_OK &&
                           bytes_equal(buf_bytes(&text), buf_bytes(&saved));

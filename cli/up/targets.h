@@ -5,10 +5,13 @@
 #ifndef SHOAL_CLI_UP_TARGETS_H
 #define SHOAL_CLI_UP_TARGETS_H
 
+#include "base/buf.h"
 #include "cli/client/home.h"
 #include "cli/up/hosts.h"
 
-/* Writes the file if it has changed. A program that has not said yet where it listens is absent. */
+/* The whole text. Who has not said yet where it listens is absent. */
+void targets_write(const char *dir, const struct home_up *up, const struct hosts *hosts, struct buf *out);
+/* Writes the file if that text has changed. */
 MUST_CHECK enum status targets_save(const char *dir, const struct home_up *up, const struct hosts *hosts,
                                     struct error *error);
 
