@@ -49,7 +49,7 @@ COPIES = [
     ("own-events", r'"data:"', "base/input/sse", ()),
     ("own-progress", r"\\r.*\\(033|x1b)\[2?K", "base/os/progress", ()),
     ("own-duration", r"'h'.{1,12}\b3600\b|\{\"h\", 3600", "base/input/value", ()),
-    ("own-thread", r"\bpthread_cond_\w*wait\(", "net/background", ("worker/engine/", "coordinator/consensus/", "hub/swarm/take", "cli/",
+    ("own-thread", r"\bpthread_cond_\w*wait\(", "net/background", ("worker/engine/", "coordinator/consensus/", "hub/swarm/take", "cli/common/waiting",
                                                                      "router/shell/words")),
 ]
 

@@ -84,7 +84,7 @@ ncclResult_t ncclGetUniqueId(ncclUniqueId *id)
 {
     static atomic_int groups;
     memset(id, 0, sizeof(*id));
-    (void)snprintf(id->internal, sizeof(id->internal), "/dev/shm/shoal-fake-nccl-%d-%d", (int)getpid(),
+    (void)snprintf(id->internal, sizeof(id->internal), "/dev/shm/fake-nccl-%d-%d", (int)getpid(),
                    atomic_fetch_add(&groups, 1));
     return ncclSuccess;
 }
