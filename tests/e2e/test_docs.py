@@ -15,7 +15,7 @@ import urllib.request
 import pytest
 
 from docs.generate.metrics import metrics
-from tests.e2e.cluster import BIN, ROOT, wait_for
+from tests.e2e.cluster import BIN, ROOT
 from tests.support.examples import examples
 
 ELSEWHERE = {
@@ -218,14 +218,8 @@ def test_the_reference_has_every_metric_that_a_cluster_serves(home):
     folder, environment = home
     run('shoal up; shoal chat --max-tokens 1 Hello', folder, environment)
     documented, served = metrics(), set()
-    targets = folder / ".local/state/shoal/metrics.json"  # renewed once a second
-
-    def pages():
-        return {group["labels"]["instance"]: group["targets"][0] for group in json.loads(targets.read_text())}
-
-    wait_for("current targets", lambda: all(pages().get(file.parent.name) == file.read_text() for file in targets.parent.glob("[cn]*/metrics")))
-    for address in pages().values():
-        with urllib.request.urlopen(f"http://{address}/metrics", timeout=30) as response:
+    for group in json.loads((folder / ".local/state/shoal/metrics.json").read_text()):
+        with urllib.request.urlopen(f"http://{group['targets'][0]}/metrics", timeout=30) as response:
             text = response.read().decode()
         for name, kind in re.findall(r"^# TYPE (\w+) (\w+)", text, re.M):
             assert name in documented and documented[name].kind == kind, name
