@@ -173,6 +173,7 @@ enum status rolling_wait(struct manage *manage, const struct rolling *rolling, s
         status = rollout_watch_fetching(manage, rolling->models[i].name, error);
     }
     if (status != STATUS_OK || detach) {
+        manage->deadline_us = clock_mono_us() + patience_us(manage, &(struct readiness){0});
         return status == STATUS_OK ? giving_hand_over(manage, giving, error) : status;
     }
     for (size_t i = 0; i < rolling->count && (status == STATUS_OK || status == STATUS_TIMEOUT); i++) {

@@ -195,7 +195,7 @@ def test_a_detached_command_hands_the_files_over_first(nodes, laptop, source):
 def test_files_that_nobody_took_are_given_by_the_next_try(nodes, laptop):
     worker = nodes.workers["n1"]
     worker.stop()
-    added = nodes.operator.shoal("model add", laptop, "--detach", "--timeout", 3)
+    added = nodes.operator.shoal("model add", laptop, "--detach", "--timeout", 3, timeout=55)  # not the default of 60
     assert "no node has fetched the files of far, which exist only on this machine" in added.stderr
     worker.start()
     again = nodes.operator.shoal("model add", laptop, "--timeout", 90)
