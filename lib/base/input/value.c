@@ -152,7 +152,8 @@ uint64_t value_unit_us(const char *name)
 {
     const char *last = strrchr(name, strchr(name, '_') != NULL ? '_' : '-');
     static const uint64_t units_us[] = {0, 1, 1000, VALUE_SECOND_US};
-    return last != NULL ? units_us[position_of("us|ms|s", last + 1) + 1] : 0;
+    const size_t at = last != NULL ? (size_t)position_of("us|ms|s", last + 1) + 1 : 0;
+    return at < COUNT_OF(units_us) ? units_us[at] : 0;
 }
 
 bool value_count_of(const char *name, const char *text, uint64_t *out)
