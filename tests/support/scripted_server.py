@@ -121,6 +121,7 @@ class Server:
     async def compute(self, prompt, count, biases, grammar, seed):
         step_s, quick = self.script.get("step_s", 0), self.script.get("quick", 0)
         ids = self.draw(grammar, seed) if grammar else self.recite(prompt, biases)
+        await self.wait(0)  # a stopped worker begins nothing
         for made, id_ in enumerate(itertools.islice(ids, count)):
             if step_s and made >= quick:
                 await self.wait(step_s)

@@ -531,6 +531,25 @@ static void only_ids_and_counters_are_progress(void **state)
     lab_close(&lab);
 }
 
+/* Routers have the same limit. One that reaches it first takes its streams away, and sends no others. */
+static void a_stall_is_decided_after_its_streams_have_left(void **state)
+{
+    (void)state;
+    for (int hangs = 1; hangs >= 0; hangs--) {
+        serve("llama.cpp");
+        submit(lab_request(1, 4));
+        lab_pass(&lab, LAB_STALL_US - 2000000);
+        proxy_cancel(lab.proxy, 1, lab.now_us);
+        lab_pass(&lab, 1000000);
+        if (!hangs) {
+            say("a");
+        }
+        lab_pass(&lab, LAB_STALL_US);
+        assert_int_equal(proxy_phase(lab.proxy), hangs ? PROXY_BROKEN : PROXY_SERVING);
+        lab_close(&lab);
+    }
+}
+
 static void the_cause_is_quoted_rather_than_the_last_line(void **state)
 {
     static const char *const lines[] = {
@@ -569,6 +588,7 @@ int main(void)
         cmocka_unit_test(an_unusable_server_is_refused_at_the_start),
         cmocka_unit_test(loading_takes_as_long_as_it_takes),
         cmocka_unit_test(only_ids_and_counters_are_progress),
+        cmocka_unit_test(a_stall_is_decided_after_its_streams_have_left),
         cmocka_unit_test(the_cause_is_quoted_rather_than_the_last_line),
     };
     buf_init(&text, TEXT_MAX);

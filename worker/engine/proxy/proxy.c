@@ -447,6 +447,8 @@ static void watch_progress(struct proxy *proxy, uint64_t passed_us)
                         "%s hangs: no progress for %" PRIu64 " s; if a step can take that long, raise --stall-s",
                         proxy->target->kind->name, proxy->config.stall_us / 1000000);
         break_down(proxy, &error);
+    } else if (proxy->by_handle.count == 0 && proxy->stalled_us >= proxy->config.stall_us / 2) {
+        send_canary(proxy); /* routers that gave up send nothing more, so nothing else would decide it */
     }
 }
 
