@@ -43,8 +43,10 @@ static void a_terminal_gets_one_line_that_fits(void **state)
 {
     (void)state;
     int ends[2];
-    if (openpty(&ends[0], &ends[1], NULL, NULL, &(struct winsize){.ws_row = 24, .ws_col = 8}) != 0)
-        skip(); /* a chroot without /dev/pts */
+    if (openpty(&ends[0], &ends[1], NULL, NULL, &(struct winsize){.ws_row = 24, .ws_col = 8}) != 0) {
+        print_message("SKIP unit.base.progress::a_terminal_gets_one_line_that_fits: there is no /dev/pts\n");
+        return;
+    }
     assert_shows(ends, PROGRESS_NEVER, "\r0 äöü\033[K\r100 äöü\033[K\r1000 äö\033[K\r10999 ä\033[K\r\033[K");
 }
 
