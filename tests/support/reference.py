@@ -40,13 +40,29 @@ def fma32(a, b, c):
     return np.where((error != 0) & even, np.nextafter(s, toward), s).astype(np.float32)
 
 
+def fma32_sum(products):
+    """What a chain of fma32 makes of exact float64 products [terms, ...]. Rounding twice is far quicker, and differs only
+    where the first rounding lands halfway between two float32; those chains are computed again."""
+    outs, sums = np.zeros((len(products) + 1, *products.shape[1:]), np.float32), np.empty_like(products)
+    for term, product in enumerate(products):
+        outs[term + 1] = np.add(product, outs[term], out=sums[term])
+    out, is_rounded = outs[-1].copy(), (sums - products != outs[:-1]) | (sums - outs[:-1] != products)
+    ties = (is_rounded & ((sums.view(np.int64) & 0xFFFFFFF) == 0)).any(axis=0)
+    if ties.any():
+        exact = np.zeros(ties.sum(), np.float32)
+        for product in products[:, ties]:
+            exact = fma32(product, np.float32(1), exact)
+        out[ties] = exact
+    return out
+
+
 class Matrix:
     """Weights [rows, columns]; q, d, m hold the blocks of an integer format, plain the numbers of any other. Sums are
     made of q - offset; the minimum makes up for it."""
 
     def __init__(self, plain=None, q=None, d=None, m=None, offset=0):
         self.plain, self.q, self.d, self.m, self.offset = plain, q, d, m, offset
-        self._dense = None
+        self._dense = self._by_block = None
 
     def rows(self, index):
         pick = lambda x: None if x is None else x[index]
@@ -72,23 +88,24 @@ class Matrix:
         return self._times_int8(x.astype(np.float32)).astype(np.float64)
 
     def _times_int8(self, x):
+        if len(x) > 4:  # all blocks' products are in memory at once
+            return np.concatenate([self._times_int8(x[first:first + 4]) for first in range(0, len(x), 4)])
         blocks = x.reshape(len(x), -1, BLOCK)
         d = np.abs(blocks).max(axis=2) / np.float32(127)
         inverse = np.divide(np.float32(1), d, out=np.zeros_like(d), where=d != 0)
         a = np.rint(blocks * inverse[..., None])  # both in float32; nearest even
-        out = np.zeros((len(x), len(self.q)), np.float32)
-        if self.m is not None:
-            m = fma32(np.full(self.d.shape, self.offset, np.float32), self.d.astype(np.float32),
-                      self.m.astype(np.float32))
-        for b in range(blocks.shape[1]):
-            # |sum| <= 32 * 127 * 128 < 2^24: exact in float32.
-            dot = a[:, b] @ (self.q[:, b] - self.offset).astype(np.float32).T
-            scale = self.d[:, b].astype(np.float32)[None] * d[:, b, None]
-            out = fma32(scale, dot, out)
-            if self.m is not None:
-                total = d[:, b, None] * a[:, b].sum(axis=1, dtype=np.float32)[:, None]
-                out = fma32(np.broadcast_to(m[:, b][None], out.shape), np.broadcast_to(total, out.shape), out)
-        return out
+        if self._by_block is None:
+            scales = np.ascontiguousarray(self.d.T[:, None], np.float32)
+            m = None if self.m is None else fma32(np.float32(self.offset), scales, self.m.astype(np.float32).T[:, None])
+            self._by_block = np.ascontiguousarray((self.q - self.offset).transpose(1, 2, 0), np.float32), scales, m
+        q, scales, m = self._by_block
+        a, d = a.transpose(1, 0, 2), d.T[..., None]
+        products = np.empty((len(q), 1 if m is None else 2, len(x), len(self.q)))
+        # |a @ q| <= 32 * 127 * 128 < 2^24: exact in float32.
+        np.multiply(scales * d, a @ q, out=products[:, 0], dtype=np.float64)
+        if m is not None:
+            np.multiply(m, d * a.sum(axis=2, dtype=np.float32, keepdims=True), out=products[:, 1], dtype=np.float64)
+        return fma32_sum(products.reshape(-1, len(x), len(self.q)))
 
 
 # GGUF ---------------------------------------------------------------------------------------------------------------
