@@ -236,7 +236,7 @@ static const struct entry entries[] = {
 
 const char *proto_level_version(unsigned level)
 {
-    static const char *const versions[PROTO_LEVEL] = {"0.2.0", PROTO_LEVEL_VERSION};
+    static const char *const versions[PROTO_LEVEL] = {"0.2.0", "0.3.0", PROTO_LEVEL_VERSION};
     CHECK(level >= 1 && level <= PROTO_LEVEL);
     return versions[level - 1];
 }

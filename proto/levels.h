@@ -9,8 +9,8 @@
 
 #include "proto/proto.h"
 
-enum { PROTO_LEVEL = 2 };           /* the highest that this build understands */
-#define PROTO_LEVEL_VERSION "0.3.0" /* of shoal, the first that has it */
+enum { PROTO_LEVEL = 3 };           /* the highest that this build understands */
+#define PROTO_LEVEL_VERSION "0.4.0" /* of shoal, the first that has it */
 
 /* The lowest level at which the log may hold this command, by the fields that are set, those of a cmd_apply's changes
  * included. What a cmd_once carries inside is a frame of its own and counts for itself. */

@@ -64,8 +64,7 @@ static enum status refuse(enum amount amount, uint64_t level, uint64_t count, st
     const bool upgrade_helps = count <= maximum(amount, PROTO_LEVEL);
     return error_set(error, STATUS_LIMIT, "a cluster can have at most %s %s%s; this file would make %s",
                      amounts_count(maximum(amount, level), most), names[amount],
-                     upgrade_helps ? " until all its members run shoal " PROTO_LEVEL_VERSION : "",
-                     amounts_count(count, made));
+                     upgrade_helps ? " until all its members run shoal 0.3.0" : "", amounts_count(count, made));
 }
 
 enum status manifest_capacity_check(const struct proto_fleet *state, const struct manifest *present,
