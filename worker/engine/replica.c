@@ -21,7 +21,7 @@ static enum status open_models(const char *path, const char *draft_path, struct 
     return status;
 }
 
-enum status replica_open(const char *path, const char *draft_path, const struct engine_config *config,
+enum status replica_load(const char *path, const char *draft_path, const struct engine_config *config,
                          struct replica *out, struct error *error)
 {
     struct engine_config own = *config;

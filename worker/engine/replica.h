@@ -10,7 +10,7 @@ struct replica {
 };
 
 /* `config->desc` and `config->draft` are ignored. draft_path NULL: there is no draft model. */
-MUST_CHECK enum status replica_open(const char *path, const char *draft_path, const struct engine_config *config,
+MUST_CHECK enum status replica_load(const char *path, const char *draft_path, const struct engine_config *config,
                                     struct replica *out, struct error *error);
 void replica_close(struct replica *replica);
 /* engine_estimate of the model at this path; all is 0 where it can't be read. */

@@ -22,18 +22,6 @@ enum { COMMANDS_MAX = 4096, REPORTS_MAX = 64, AHEAD_MAX = 8 };
 
 static const uint64_t AHEAD = 1ull << 63; /* in the handle of a pull that no stream waits for */
 
-void report_free(struct report *report)
-{
-    mem_free(report->events);
-    mem_free(report->begun_us);
-    mem_free(report->scores);
-    mem_free(report->embedded);
-    mem_free(report->vectors);
-    mem_free(report->kv_events);
-    mem_free(report->hashes);
-    mem_free(report);
-}
-
 static void push(struct runner *runner, struct report *report)
 {
     pthread_mutex_lock(&runner->mutex);
@@ -41,13 +29,6 @@ static void push(struct runner *runner, struct report *report)
         pthread_cond_wait(&runner->changed, &runner->mutex);
     pthread_mutex_unlock(&runner->mutex);
     loop_wake_send(runner->wake);
-}
-
-struct report *report_new(enum report_kind kind)
-{
-    struct report *report = mem_new(struct report);
-    report->kind = kind;
-    return report;
 }
 
 static void push_failure(struct runner *runner, const struct error *error)
@@ -565,7 +546,7 @@ static enum status open_replica(struct runner *runner, struct error *error)
 {
     runner->config.crew = runner->chain.crew != NULL ? crew_link_crew(runner->chain.crew) : NULL;
     runner->config.pipe = runner->chain.pipe != NULL ? pipe_link_pipe(runner->chain.pipe) : NULL;
-    enum status status = replica_open(runner->model_path, runner->draft_path, &runner->config, &runner->replica, error);
+    enum status status = replica_load(runner->model_path, runner->draft_path, &runner->config, &runner->replica, error);
     return status == STATUS_OK ? replica_warm_up(&runner->replica, clock_mono_us, error) : status;
 }
 
