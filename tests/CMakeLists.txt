@@ -9,7 +9,7 @@ foreach(room base model hub text grammar eval proto sched net coordinator router
         add_subdirectory(unit/${room})
     endif()
 endforeach()
-foreach(part lint fuzz bench gpu sim)
+foreach(part lint fuzz bench gpu sim cluster)
     if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${part}/CMakeLists.txt)
         add_subdirectory(${part})
     endif()
@@ -18,7 +18,7 @@ endforeach()
 # What the end-to-end tests run; the modules and stand-ins exist only where CUDA's headers do.
 add_custom_target(e2e_programs)
 foreach(target shoal shoal-coordinator shoal-router shoal-worker shoal-engine schema_walk fake_nvml fake_libcuda shoal-cuda shoal_cuda_test
-        shoal-fabric shoal-ucx gpu_speed
+        shoal-fabric shoal-ucx gpu_speed cluster-sim
         print_protocol_doc print_settings_doc)
     if(TARGET ${target})
         add_dependencies(e2e_programs ${target})

@@ -1,0 +1,143 @@
+/* batches: see clients.h. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "tests/cluster/clients.h"
+#include "tests/cluster/cluster.h"
+#include "tests/cluster/oracles.h"
+#include "tests/cluster/verdict.h"
+
+enum { FILE_BYTES_MAX = 16 << 20, STALL_S = 20, CANCEL_S_MAX = 120 };
+
+static const struct json *json_of(const struct simulated_call *call)
+{
+    struct json *value = NULL;
+    return call->status == 200 && json_parse(buf_bytes(&call->answer), &value, NULL) == STATUS_OK ? value : NULL;
+}
+
+void batches_submit(const char *tenant, const char *router, uint64_t lines, const char *model, const char *other_model)
+{
+    struct client_batch batch = {clients_tenant(tenant), router, model, other_model, NULL, lines};
+    struct buf body;
+    buf_init(&body, FILE_BYTES_MAX);
+    buf_append_text(&body, "--cut\r\nContent-Disposition: form-data; name=\"purpose\"\r\n\r\nbatch\r\n"
+                           "--cut\r\nContent-Disposition: form-data; name=\"file\"; filename=\"lines.jsonl\"\r\n\r\n");
+    for (uint64_t line = 0; line < lines; line++) {
+        buf_printf(
+            &body,
+            "{\"custom_id\":\"%" PRIu64 "\",\"method\":\"POST\",\"url\":\"/v1/chat/completions\",\"body\":{\"model\":"
+            "\"%s\",\"max_tokens\":%d,\"messages\":[{\"role\":\"user\",\"content\":\"[line %s] %" PRIu64 "\"}]}}\n",
+            line, line == 1 && other_model[0] != '\0' ? other_model : model, CLIENTS_ANSWER_TOKENS, tenant, line);
+    }
+    buf_append_text(&body, "\r\n--cut--\r\n");
+    const struct json *file =
+        json_of(clients_call(batch.tenant, router, "/v1/files", "multipart/form-data; boundary=cut", buf_text(&body)));
+    if (file == NULL) {
+        return;
+    }
+    buf_clear(&body);
+    buf_printf(&body, "{\"input_file_id\":\"%s\",\"endpoint\":\"/v1/chat/completions\",\"completion_window\":\"24h\"}",
+               json_text(json_get(file, "id")));
+    batch.id = json_text(json_get(
+        json_of(clients_call(batch.tenant, router, "/v1/batches", "application/json", buf_text(&body))), "id"));
+    if (batch.id != NULL) {
+        *ARRAY_PUSH(&clients.batches) = mem_dup(&batch, sizeof(batch));
+    }
+}
+
+/* NULL: its tenant can't reach it any more. */
+static const struct json *ask(const struct client_batch *batch, bool cancels)
+{
+    char target[128];
+    snprintf(target, sizeof(target), "/v1/batches/%s%s", batch->id, cancels ? "/cancel" : "");
+    return json_of(clients_call(batch->tenant, batch->router, target, "", cancels ? "" : NULL));
+}
+
+static bool is_over(const struct json *state)
+{
+    return state == NULL || strstr("completed failed cancelled expired", json_text(json_get(state, "status"))) != NULL;
+}
+
+static uint64_t lines_done(const struct json *state)
+{
+    const struct json *counts = json_get(state, "request_counts");
+    return (uint64_t)(json_integer(json_get(counts, "completed"), 0) + json_integer(json_get(counts, "failed"), 0));
+}
+
+static bool could_run(const struct client_batch *batch)
+{
+    return !batch->tenant->was_limited && placement_exists(batch->tenant->name, batch->model, PLACEMENT_FREE);
+}
+
+void batches_check_progress(void)
+{
+    for (size_t i = 0; i < clients.batches.count; i++) {
+        const struct client_batch *batch = clients.batches.items[i];
+        uint64_t done = 0, stalled_s = 0;
+        for (const struct json *state; !is_over(state = ask(batch, false)) && could_run(batch); os_run(OS_SECOND)) {
+            stalled_s = lines_done(state) > done ? 0 : stalled_s + 1;
+            done = lines_done(state);
+            if (done + (batch->other_model[0] != '\0') >= batch->lines) {
+                break;
+            }
+            PROMISE("ends", stalled_s < STALL_S,
+                    "%s's batch stands at %" PRIu64 " of %" PRIu64 " lines, though %s has room", batch->tenant->name,
+                    done, batch->lines, batch->model);
+        }
+    }
+}
+
+/* Returns how many there are. */
+static uint64_t read_results(const struct client_batch *batch, const struct json *file, bool *seen)
+{
+    char target[128];
+    uint64_t count = 0;
+    if (json_text(file) == NULL) {
+        return 0;
+    }
+    snprintf(target, sizeof(target), "/v1/files/%s/content", json_text(file));
+    const char *at = buf_text(&clients_call(batch->tenant, batch->router, target, "", NULL)->answer);
+    for (struct json *line; (at = strchr(at, '{')) != NULL; at += strcspn(at, "\n"), json_free(line), count++) {
+        const bool is_read = json_parse(bytes_of(at, strcspn(at, "\n")), &line, NULL) == STATUS_OK;
+        PROMISE("whole", is_read && json_text(json_get(line, "custom_id")) != NULL, "no result: %.300s", at);
+        const uint64_t number = strtoull(json_text(json_get(line, "custom_id")), NULL, 10);
+        PROMISE("whole", number < batch->lines && !seen[number], "line %" PRIu64 " of a batch has two results", number);
+        seen[number] = true;
+        const struct json *body = json_get(json_get(line, "response"), "body"), *usage = json_get(body, "usage");
+        const int64_t tokens = json_integer(json_get(usage, "completion_tokens"), 0);
+        if (tokens < CLIENTS_ANSWER_TOKENS) { /* it failed, or a budget cut it short */
+            batch->tenant->received_tokens += (uint64_t)tokens;
+            continue;
+        }
+        clients_receive(batch->tenant,
+                        json_text(json_get(json_get(json_at(json_get(body, "choices"), 0), "message"), "content")),
+                        usage);
+    }
+    return count;
+}
+
+void batches_collect(void)
+{
+    for (size_t i = 0; i < clients.batches.count; i++) {
+        const struct client_batch *batch = clients.batches.items[i];
+        const struct json *state;
+        (void)ask(batch, true);
+        for (int waited_s = 0; !is_over(state = ask(batch, false)); waited_s++, os_run(OS_SECOND)) {
+            PROMISE("ends", waited_s < CANCEL_S_MAX, "%s's batch can't be cancelled", batch->tenant->name);
+        }
+        if (state == NULL) {
+            batch->tenant->uncertain_tokens += batch->lines * CLIENTS_ANSWER_TOKENS;
+            continue;
+        }
+        bool *seen = mem_new_array(bool, batch->lines);
+        uint64_t results = read_results(batch, json_get(state, "output_file_id"), seen);
+        results += read_results(batch, json_get(state, "error_file_id"), seen);
+        const bool never_began = results == 0 && json_is_string(json_get(state, "status"), "failed");
+        PROMISE("whole", results == batch->lines || never_began, "a batch of %" PRIu64 " lines has %" PRIu64 " results",
+                batch->lines, results);
+    }
+}

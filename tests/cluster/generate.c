@@ -1,0 +1,222 @@
+/* generate: see script.h. This is swarm testing (Groce et al., 2012): features that are left out let the others reach deeper.
+ *
+ * A step is a row of a table, in which {a|b} is one of its choices and $X a name. A seed that has a feature starts with its setup,
+ * and then draws from its steps. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/check.h"
+#include "base/mem.h"
+#include "base/rng.h"
+#include "proto/settings.h"
+#include "tests/cluster/script.h"
+
+enum { LINE_BYTES_MAX = 4096, STEPS_MAX = 8, GAP_S_MAX = 24 };
+
+/* In a row, ';' begins the next step, and "+N" lets N seconds pass. $M is a model and $O another one, $N a node, $T a tenant and $R
+ * its router, $F a file, and $S a setting from proto/settings_table.c. Each keeps its value throughout the row. */
+struct feature {
+    const char *setup;
+    const char *steps[STEPS_MAX];
+};
+
+#define WAIT    "{--detach|--detach|--timeout 10}"
+#define WEIGHTS "/models/{a|b|c|d}.gguf"
+
+/* clang-format off */
+static const struct feature always = {
+    "shoal node set n1 --label region=eu;shoal node set n2 --label region=eu;"
+    "shoal node set n3 --label region=us;shoal node set n4 --label region=us;"
+    "shoal tenant add shop;shoal tenant add bank;shoal tenant add clinic;"
+    "shoal budget set --tenant {shop|bank|clinic} --tokens-total 900M;key shop;key bank;key clinic;"
+    "shoal model add /models/a.gguf --name chat --replicas {1|2};shoal model add /models/b.gguf --name night --replicas 1;"
+    "shoal model add /models/c.gguf --name rare --replicas 1;shoal price set chat --input 55 --output 2 --pinned 100;"
+    "client bank chat r2 2000 plain;client shop {chat|night} r1 {500|2000} plain",
+    {"client $T $M $R {0|0|200|2000|2000|20000} plain", "shoal model set $M $S " WAIT, "shoal model set $M $S " WAIT}};
+
+static const struct feature features[] = {
+    /* regions */
+    {"shoal tenant set bank --within region=us;shoal tenant set {bank --within region=us|clinic --within region=eu}",
+     {"shoal tenant set {bank --within=region=us|clinic --within=region=eu|$T --within=|$T --within=region=eu}",
+      "shoal node set $N --label region={eu|us|}", "client clinic $M r1 2000 plain"}},
+    /* scaling */
+    {"shoal model set chat --replicas 1..{2|4} --shrink-after {3|30}s {--spread region|}",
+     {"shoal model set $M --replicas 1..3 --shrink-after 10s " WAIT, "client $T $M $R 50 plain;+10;client $T $M $R 2000 plain"}},
+    /* resting */
+    {"shoal model set night --replicas 0..1 --idle {5|60}s;shoal model set {chat|rare} --replicas 0..{1|2} --idle {5|20}s",
+     {"shoal model {rest|rest|wake} $M --timeout 10", "shoal model set $M --replicas 0..2 --idle 5s --priority {0|1|5} " WAIT,
+      "client bank chat r2 {0|20000} plain;client shop chat r1 0 plain"}},
+    /* too little memory */
+    {"shoal node set n3 --label big=yes;shoal model set chat --pool-tokens 12288 {--on big=yes --replicas 0..1|} --timeout 10;"
+     "shoal model set night --pool-tokens 12288 {--on big=yes --replicas 0..1|--replicas 3} --timeout 10",
+     {"shoal model set $M --pool-tokens {2048|6144|12288} " WAIT, "shoal model set $M --priority {0|1|5} " WAIT}},
+    /* versions */
+    {"", {"shoal model set $M --path " WEIGHTS " " WAIT, "shoal model set $M --path /models/wide.gguf " WAIT}},
+    /* rollouts */
+    {"shoal model set {chat|$M} {--canary 50%|--canary 10%,50%|--shadow 50%|--golden /models/golden.jsonl}",
+     {"shoal deploy $M --path " WEIGHTS " --canary 50% --detach", "shoal deploy {abort|abort|promote|pause|resume} $M"}},
+    /* the response cache */
+    {"shoal model set chat --keep-answers-s 600;client clinic chat r1 200 same",
+     {"shoal model set $M --keep-answers-s 60 --detach;client $T $M $R {200|2000} same"}},
+    /* pins */
+    {"client clinic {chat|$M} r1 {2000|20000} pinned", {"client $T $M $R {0|2000|20000} pinned"}},
+    /* batches */
+    {"", {"batch $T $R {20|300|1000} $M {||$O}"}},
+    /* adapters */
+    {"shoal model add /models/lora1 --base chat --name tuned --timeout 10;client clinic tuned r1 {2000|20000} plain",
+     {"shoal deploy tuned --path /models/lora{1|2} --canary 50% --detach", "shoal deploy {abort|promote} tuned",
+      "shoal model set tuned --path /models/lora{1|2} " WAIT, "client $T tuned $R {0|2000} plain"}},
+    /* fallbacks and aliases */
+    {"shoal model set chat --fallback rare --detach;shoal tenant set shop --fallback on;shoal tenant set bank --fallback on",
+     {"shoal model set $M --fallback $O --detach", "shoal tenant set $T --fallback {on|off}",
+      "shoal model set $M --alias any --weight {1|9} --detach;client $T any $R 2000 plain"}},
+    /* limits and prices */
+    {"", {"shoal limit set --tenant $T {--model $M|} {--requests 20/min|--tokens 9k/min|--streams 1}",
+          "shoal budget set --tenant $T {--model $M|} {--day 0.5|--tokens-day 20k} --yes",
+          "shoal price set $M --input {1|55} --output {2|9} --batch-discount {0|50}%", "shoal node set $N --price {1|9}"}},
+    /* models come and go */
+    {"", {"shoal model remove $M --yes", "shoal model add " WEIGHTS " --name $M --replicas {1|2|0..1} " WAIT}},
+    /* drains */
+    {"", {"shoal node drain $N --detach --deadline 30s {||--accept-loss};+{1|20|60};shoal node undrain $N",
+          "shoal node {cordon $N|drain $N --detach|undrain $N|undrain $N}"}},
+    /* fleet files */
+    {"save 1;save 2",
+     {"save $F", "apply $F {|--prune|--prune --yes} " WAIT, "revert $F",
+      "save 3;edit 3 " WEIGHTS " /models/{d|typo|wide}.gguf;edit 3 55.00 77.00;apply 3 --timeout 5;apply 3 --timeout 5",
+      "save 3;drop 3 nodes;apply 3 --prune --timeout 10"}},
+    /* crashes */
+    {"", {"{crash $N|restart $N|restart $R|restart leader}", "kill {$N|$R|leader};+{1|10|40};heal", "kill {$N|leader}", "heal",
+          "kill $N;+35;shoal node remove $N --dead --yes"}},
+    /* the network and clocks */
+    {"", {"cut {$N|$R|leader};+{1|4|20};heal", "cut {$N|$R|leader}", "lossy {2|20}", "skew {$N|$R|leader} {-300|30|300}", "heal",
+          "heal"}},
+};
+
+/* Values of the settings that have none by their type. NULL: they need what is not simulated. */
+static const struct {
+    const char *flag, *values;
+} special[] = {
+    {"replicas", "{1|2|3|0..1|0..3|1..4}"}, {"pool-tokens", "{2048|4096|6144}"}, {"context", "{1024|2048}"},
+    {"roles", "prefill={0|1},decode=0"}, {"alias", "any"}, {"route-by-quality", "any"}, {"golden", "/models/golden.jsonl"},
+    {"tool-calls", "{auto|none|hermes}"}, {"reasoning", "{auto|none|think}"},
+    {"from", NULL}, {"base", NULL}, {"engine", NULL}, {"engine-arg", NULL}, {"url", NULL}, {"served-name", NULL},
+    {"memory-mib", NULL}, {"shared-cache", NULL}, {"layout", NULL}, {"draft", NULL},
+};
+/* clang-format on */
+
+struct generator {
+    struct rng rng;
+    struct script script;
+    uint64_t now_s;
+    const char *names['Z' + 1];
+};
+
+/* False: it has no flag that the simulator can use. */
+static bool write_setting(const struct setting *setting, char *out, size_t size)
+{
+    static const char *const by_syntax[] = {
+        [SETTING_NAME] = "{$O|}",      [SETTING_LABEL] = "{region=eu|region=us|}", [SETTING_LABEL_KEY] = "{region|}",
+        [SETTING_SHARE] = "{10%|50%}", [SETTING_SHARE_OR_NONE] = "{0%|10%|50%}",   [SETTING_SHARES] = "{50%|10%,50%|}",
+        [SETTING_DECIMAL] = "{0.1|2}"};
+    if (setting->flag == NULL) {
+        return false;
+    }
+    for (size_t i = 0; i < COUNT_OF(special); i++) {
+        if (strcmp(special[i].flag, setting->flag) == 0) {
+            return special[i].values != NULL && snprintf(out, size, "--%s=%s", setting->flag, special[i].values) > 0;
+        }
+    }
+    if (setting->words != NULL) {
+        snprintf(out, size, "--%s={%s}", setting->flag, setting->words);
+    } else if (setting->type == SETTING_NUMBER) {
+        snprintf(out, size, "--%s={%" PRIu64 "|%" PRIu64 "}%s", setting->flag,
+                 MIN_OF(setting->least + 3, setting->most), MIN_OF(setting->least + 30, setting->most),
+                 setting->flag_unit_us != 0 ? "s" : "");
+    } else {
+        CHECK(setting->syntax < COUNT_OF(by_syntax) &&
+              by_syntax[setting->syntax] != NULL); /* it needs a row in `special` */
+        snprintf(out, size, "--%s=%s", setting->flag, by_syntax[setting->syntax]);
+    }
+    return true;
+}
+
+static void expand(struct generator *generator, struct bytes row, struct buf *out)
+{
+    for (const char *at = (const char *)row.data, *end = at + row.length; at < end; at++) {
+        if (*at == '$') {
+            expand(generator, bytes_of_text(generator->names[(int)*++at]), out);
+        } else if (*at == '{') {
+            struct bytes chosen = {0};
+            for (uint64_t seen = 1; *at != '}'; seen++) {
+                const size_t length = strcspn(++at, "|}");
+                chosen = rng_below(&generator->rng, seen) == 0 ? bytes_of(at, length) : chosen;
+                at += length;
+            }
+            expand(generator, chosen, out);
+        } else {
+            buf_append_u8(out, (uint8_t)*at);
+        }
+    }
+}
+
+static void add_row(struct generator *generator, const char *row)
+{
+    static const char *const models[] = {"chat", "night", "rare"},
+                             *const tenants[] = {"shop", "bank", "clinic", "shop"},
+                             *const nodes[] = {"n1", "n2", "n3", "n4"};
+    static char setting[512];
+    struct rng *rng = &generator->rng;
+    const uint64_t model = rng_below(rng, 4) % 3, tenant = rng_below(rng, COUNT_OF(tenants));
+    generator->names['M'] = models[model];
+    generator->names['O'] = models[(model + 1 + rng_below(rng, 2)) % 3];
+    generator->names['N'] = nodes[rng_below(rng, COUNT_OF(nodes))];
+    generator->names['T'] = tenants[tenant];
+    generator->names['R'] = tenant % 2 == 0 ? "r1" : "r2";
+    generator->names['F'] = rng_below(rng, 2) == 0 ? "1" : "2";
+    generator->names['S'] = setting;
+    struct rng after, own; /* so that a new setting changes no other step of a seed */
+    rng_init(&after, rng_u64(rng));
+    rng_init(&own, rng_u64(rng));
+    while (!write_setting(&settings[rng_below(&own, settings_count)], setting, sizeof(setting))) {
+    }
+    struct buf text;
+    buf_init(&text, LINE_BYTES_MAX);
+    expand(generator, bytes_of_text(row), &text);
+    *rng = after;
+    for (char *rest = (char *)text.data, *step, line[LINE_BYTES_MAX]; (step = strsep(&rest, ";")) != NULL;) {
+        if (step[0] == '+') {
+            generator->now_s += strtoull(step, NULL, 10);
+        } else {
+            snprintf(line, sizeof(line), "%" PRIu64 " %s", generator->now_s, step);
+            *ARRAY_PUSH(&generator->script.steps) = mem_strdup(line);
+        }
+    }
+    buf_free(&text);
+}
+
+struct script script_generate(uint64_t seed, uint64_t seconds)
+{
+    struct generator generator = {0};
+    ARRAY(const char *) rows = {0};
+    rng_init(&generator.rng, seed);
+    const uint64_t percent = 30 + rng_below(&generator.rng, 50);
+    for (size_t i = 0; i <= COUNT_OF(features); i++) {
+        const struct feature *feature = i == 0 ? &always : &features[i - 1];
+        if (i == 0 || rng_below(&generator.rng, 100) < percent) {
+            add_row(&generator, feature->setup);
+            for (size_t n = 0; n < STEPS_MAX && feature->steps[n] != NULL; n++) {
+                *ARRAY_PUSH(&rows) = feature->steps[n];
+            }
+        }
+    }
+    generator.now_s = GAP_S_MAX;
+    /* Many steps come close together, and a few long after the last. */
+    while ((generator.now_s += rng_below(&generator.rng, 1 + rng_below(&generator.rng, GAP_S_MAX))) < seconds) {
+        add_row(&generator, rows.items[rng_below(&generator.rng, rows.count)]);
+    }
+    ARRAY_FREE(&rows);
+    return generator.script;
+}

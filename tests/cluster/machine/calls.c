@@ -1,0 +1,188 @@
+/* calls: time, chance, threads and locks, as simulated processes see them. CMakeLists.txt gives the linker a --wrap for each
+ * WRAP in this folder. Mutexes stay real: no thread is interrupted while it holds one. */
+#include <errno.h>
+#include <pthread.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/log.h"
+#include "tests/cluster/machine/os.h"
+#include "tests/cluster/machine/wrap.h"
+#include "tests/cluster/verdict.h"
+
+enum { DESCRIPTORS_MAX = 1 << 14, CORES = 2 };
+
+static const uint64_t wall_start_us = 1799999800 * OS_SECOND; /* an hour ends 200 s later */
+static const struct os_process *lockers[DESCRIPTORS_MAX];
+
+static uint64_t us_of(const struct timespec *time)
+{
+    return (uint64_t)time->tv_sec * OS_SECOND + (uint64_t)time->tv_nsec / 1000;
+}
+
+static uint64_t wall_us(void)
+{
+    return wall_start_us + os.now_us + (uint64_t)(os.current != NULL ? os.current->host->wall_ahead_us : 0);
+}
+
+WRAP(int, clock_gettime, clockid_t clock, struct timespec *out)
+{
+    const uint64_t us = clock == CLOCK_MONOTONIC ? os.now_us : clock == CLOCK_REALTIME ? wall_us() : 0;
+    *out = (struct timespec){.tv_sec = (time_t)(us / OS_SECOND), .tv_nsec = (long)(us % OS_SECOND) * 1000};
+    return 0;
+}
+
+WRAP(time_t, time, time_t *out)
+{
+    CHECK(out == NULL);
+    return (time_t)(wall_us() / OS_SECOND);
+}
+
+WRAP(int, nanosleep, const struct timespec *pause, struct timespec *left)
+{
+    os_wait(NULL, os.now_us + us_of(pause));
+    return 0;
+}
+
+WRAP(ssize_t, getrandom, void *out, size_t length, unsigned flags)
+{
+    for (size_t i = 0; i < length; i++) {
+        ((uint8_t *)out)[i] = (uint8_t)rng_u64(&os.rng);
+    }
+    return (ssize_t)length;
+}
+
+WRAP(void, randombytes_buf, void *out, size_t length)
+{
+    (void)__wrap_getrandom(out, length, 0);
+}
+
+WRAP(void, crypto_curve_keypair, uint8_t *public_key, uint8_t *secret_key)
+{
+    crypto_random(secret_key, CURVE_KEY_BYTES);
+    crypto_curve_public(public_key, secret_key);
+}
+
+WRAP(long, sysconf, int name)
+{
+    return name == _SC_NPROCESSORS_ONLN ? CORES : __real_sysconf(name);
+}
+
+/* ---- threads ---- */
+
+WRAP(int, pthread_create, pthread_t *thread, const pthread_attr_t *attributes, void *(*run)(void *), void *argument)
+{
+    *thread = (pthread_t)os_start_thread(run, argument);
+    return 0;
+}
+
+WRAP(int, pthread_detach, pthread_t thread)
+{
+    return 0;
+}
+
+WRAP(int, pthread_join, pthread_t thread, void **result)
+{
+    while (!os_thread_has_ended((void *)thread)) {
+        if (!os_yield_loop()) {
+            os_wait((void *)thread, OS_NEVER);
+        }
+    }
+    return 0;
+}
+
+static int await(pthread_cond_t *condition, pthread_mutex_t *mutex, uint64_t deadline_us)
+{
+    pthread_mutex_unlock(mutex);
+    if (!os_yield_loop()) {
+        os_wait(condition, deadline_us);
+    }
+    pthread_mutex_lock(mutex);
+    return os.now_us >= deadline_us ? ETIMEDOUT : 0;
+}
+
+WRAP(int, pthread_cond_wait, pthread_cond_t *condition, pthread_mutex_t *mutex)
+{
+    return await(condition, mutex, OS_NEVER);
+}
+
+WRAP(int, pthread_cond_timedwait, pthread_cond_t *condition, pthread_mutex_t *mutex, const struct timespec *until)
+{
+    return await(condition, mutex, us_of(until)); /* all of shoal's use the monotonic clock */
+}
+
+WRAP(int, pthread_cond_broadcast, pthread_cond_t *condition)
+{
+    os_notify(condition);
+    return 0;
+}
+
+WRAP(int, pthread_cond_signal, pthread_cond_t *condition)
+{
+    return __wrap_pthread_cond_broadcast(condition);
+}
+
+/* ---- processes and files ---- */
+
+/* An agent knows its engines by it. The other programs look into /proc with theirs. */
+WRAP(pid_t, getpid, void)
+{
+    return os.current != NULL && os_is(os.current, "shoal-engine") ? os.current->pid : __real_getpid();
+}
+
+/* A coordinator then writes its snapshots itself. */
+WRAP(pid_t, fork, void)
+{
+    errno = EAGAIN;
+    return os.current == NULL ? __real_fork() : -1;
+}
+
+WRAP(void, _exit, int status)
+{
+    PROMISE("alive", os.current == NULL, "%s on %s gave up", os.current->argv[0], os.current->host->name);
+    __real__exit(status);
+}
+
+WRAP(int, fsync, int fd)
+{
+    return 0;
+}
+
+WRAP(int, fdatasync, int fd)
+{
+    return 0;
+}
+
+WRAP(int, flock, int fd, int operation)
+{
+    CHECK(fd >= 0 && fd < DESCRIPTORS_MAX);
+    lockers[fd] = os.current;
+    return __real_flock(fd, operation);
+}
+
+void calls_forget(const struct os_process *process)
+{
+    for (int fd = 0; fd < DESCRIPTORS_MAX; fd++) {
+        if (lockers[fd] == process) {
+            (void)__real_flock(fd, LOCK_UN);
+        }
+    }
+}
+
+WRAP(void, log_event, enum log_level level, const char *room, const char *event, const char *format, ...)
+{
+    if (level == LOG_ERROR || (os.is_loud && level != LOG_DEBUG)) {
+        char text[1024];
+        va_list args;
+        va_start(args, format);
+        (void)vsnprintf(text, sizeof(text), format, args);
+        va_end(args);
+        os_log("%s %s %s", room, event, text);
+        PROMISE("alive", strstr(event, "unencodable") == NULL, "%s can't encode a message: %s", room, text);
+    }
+}

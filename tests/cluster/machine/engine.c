@@ -1,0 +1,274 @@
+/* engine: see programs.h. In place of worker/engine/shell/runner: the same commands and reports around sched/engine/batch. Loading
+ * and steps take virtual time. There are no grammars, drafts or KV pulls. */
+#include <string.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "model/formats/adapter.h"
+#include "tests/cluster/machine/programs.h"
+#include "worker/engine/shell/foreign.h"
+#include "worker/engine/shell/shell.h"
+
+enum { SLOTS = 4, STEP_TOKENS = 256, LOAD_US_MIN = 500000, LOAD_US_SPREAD = 2000000, TEXT_BYTES_MAX = 1 << 16 };
+
+static const struct cost_model STEP_COST = {.base_s = 0.02, .token_s = 2e-4, .kv_token_s = 1e-8};
+
+struct stream {
+    uint32_t prompt_tokens, first, distance, scores;
+    bool scores_prompt;
+};
+
+/* The runner has a place for this name. */
+struct foreign {
+    struct runner *runner;
+    struct model_desc *desc;
+    struct batch *batch;
+    struct cost cost;
+    uint32_t letters[SIMULATED_LETTERS]; /* their ids */
+    struct stream *streams;
+    uint32_t drawn[STEP_TOKENS];
+    uint64_t steps;
+    bool is_stepping, is_over;
+    struct report *next; /* of the step under way */
+    ARRAY(struct report *) reports;
+    size_t taken;
+};
+
+void (*simulated_stream_begins)(const struct simulated_stream *stream);
+
+static void push(struct foreign *engine, struct report *report)
+{
+    *ARRAY_PUSH(&engine->reports) = report;
+    loop_wake_send(engine->runner->wake);
+}
+
+static void push_with_load(struct foreign *engine, struct report *report)
+{
+    report->load = (struct engine_load){.step = engine->steps, .cost = engine->cost.model};
+    batch_load(engine->batch, &report->load.batch);
+    report->load.prompt_room = batch_prompt_room(engine->batch, &engine->cost, &report->load.batch);
+    report->handle_last = engine->runner->handle_last;
+    push(engine, report);
+}
+
+/* ---- steps ---- */
+
+static void add_score(struct report *report, uint64_t handle, uint32_t position, uint32_t id,
+                      const struct stream *stream)
+{
+    ARRAY_RESERVE(report->scores, report->scores_capacity, report->scores_count + 1);
+    report->scores[report->scores_count++] =
+        (struct engine_score){.handle = handle,
+                              .position = position,
+                              .in_prompt = position < stream->prompt_tokens,
+                              .scores = {.count = MIN_OF(stream->scores, 2U), .ids = {id, id}, .logprobs = {-1, -1}}};
+}
+
+static os_event begin_step;
+
+static void end_step(void *subject, uint64_t rows)
+{
+    struct foreign *engine = subject;
+    struct report *report = engine->next;
+    if (rows > 0) {
+        batch_complete(engine->batch, engine->drawn);
+        engine->steps++;
+    }
+    const struct batch_event *events = batch_events(engine->batch, &report->events_count);
+    const struct kv_event *kv_events = batch_kv_events(engine->batch, &report->kv_events_count);
+    report->events = mem_dup(events, report->events_count * sizeof(*events));
+    report->kv_events = mem_dup(kv_events, report->kv_events_count * sizeof(*kv_events));
+    report->begun_us = mem_new_array(uint64_t, report->events_count);
+    batch_events_clear(engine->batch);
+    push_with_load(engine, report);
+    engine->next = report_new(REPORT_STEP);
+    engine->is_stepping = false;
+    begin_step(engine, 0);
+}
+
+static void begin_step(void *subject, uint64_t value)
+{
+    struct foreign *engine = subject;
+    struct batch_plan plan;
+    if (engine->is_stepping || engine->is_over) {
+        return;
+    }
+    if (engine->batch == NULL || batch_idle(engine->batch)) {
+        if ((engine->is_over = engine->runner->stopping)) {
+            push(engine, report_new(REPORT_ENDED));
+        }
+        return;
+    }
+    batch_tick(engine->batch, os.now_us / OS_SECOND);
+    batch_plan(engine->batch, &engine->cost, &plan);
+    for (size_t i = 0; i < plan.rows_count; i++) {
+        const struct batch_row *row = &plan.rows[i];
+        const struct stream *stream = &engine->streams[row->stream];
+        const uint32_t position = row->position + row->count;
+        engine->drawn[i] = engine->letters[(stream->first + position * stream->distance) % SIMULATED_LETTERS];
+        for (uint32_t at = row->position == 0; stream->scores_prompt && at < row->count; at++) {
+            if (row->position + at < stream->prompt_tokens) {
+                add_score(engine->next, row->handle, row->position + at, row->ids[at], stream);
+            }
+        }
+        if (row->want_token && stream->scores > 0) {
+            add_score(engine->next, row->handle, position, engine->drawn[i], stream);
+        }
+    }
+    engine->is_stepping = true;
+    engine->next->computed_tokens = plan.tokens;
+    engine->next->busy_us = (uint64_t)(1e6 * cost_predict(&engine->cost, plan.tokens, plan.kv_tokens));
+    os_after(os.current, engine->next->busy_us, end_step, engine, plan.rows_count);
+}
+
+/* ---- commands ---- */
+
+static void show_to_test(const struct foreign *engine, const struct batch_request *request)
+{
+    struct buf text;
+    buf_init(&text, TEXT_BYTES_MAX);
+    for (uint32_t i = 0; i < request->prompt_tokens; i++) {
+        buf_append_bytes(&text, engine->desc->vocab->tokens[request->ids[i]].bytes);
+    }
+    simulated_stream_begins(&(struct simulated_stream){.model = ((struct shell *)os.current->shell)->model_name,
+                                                       .text = buf_text(&text),
+                                                       .is_pinned = request->marks_count > 0});
+    buf_free(&text);
+}
+
+static enum status check_adapter(const struct foreign *engine, const struct engine_request *request,
+                                 struct error *error)
+{
+    struct adapter *adapter = NULL;
+    enum status status = adapter_open(request->adapter_path, request->adapter, &adapter, error);
+    status = status == STATUS_OK ? adapter_check(adapter, engine->desc, error) : status;
+    adapter_close(adapter);
+    return status;
+}
+
+static void submit(struct foreign *engine, const struct engine_request *request)
+{
+    struct batch_request stream = request->stream;
+    struct error error = {0};
+    uint32_t at;
+    stream.apart = request->scores_prompt;
+    engine->runner->handle_last = stream.handle;
+    show_to_test(engine, &stream);
+    if ((request->adapter_path != NULL && check_adapter(engine, request, &error) != STATUS_OK) ||
+        batch_submit(engine->batch, &stream, &at, &error) != STATUS_OK) {
+        const struct report refusal = {.kind = REPORT_REFUSED, .handle = stream.handle, .error = error};
+        push(engine, mem_dup(&refusal, sizeof(refusal)));
+        return;
+    }
+    const uint64_t weights = hash_xx64(request->adapter, sizeof(request->adapter), load_u64le(engine->desc->hash));
+    engine->streams[at] =
+        (struct stream){.prompt_tokens = stream.prompt_tokens,
+                        .first = (uint32_t)(hash_xx64(stream.ids, stream.prompt_tokens * sizeof(uint32_t), weights) %
+                                            SIMULATED_LETTERS),
+                        .distance = 1 + (uint32_t)(weights % (SIMULATED_LETTERS / 2 - 1)),
+                        .scores = request->scores,
+                        .scores_prompt = request->scores_prompt};
+}
+
+static void add_hash(void *context, const uint8_t hash[16])
+{
+    struct report *report = context;
+    report->hashes = mem_realloc_array(report->hashes, report->hashes_count + 1, 16);
+    memcpy(report->hashes[report->hashes_count++], hash, 16);
+}
+
+static enum status send_command(struct runner *runner, struct command *command)
+{
+    struct foreign *engine = runner->foreign;
+    if (command->kind == COMMAND_SUBMIT) {
+        submit(engine, &command->request);
+    } else if (command->kind == COMMAND_CANCEL) {
+        (void)batch_cancel(engine->batch, command->handle);
+    } else if (command->kind == COMMAND_SNAPSHOT) {
+        struct report *report = report_new(REPORT_SNAPSHOT);
+        report->handle = command->handle;
+        report->hashes = mem_alloc(0);
+        kv_each_findable(batch_kv(engine->batch), report, add_hash);
+        push(engine, report);
+    }
+    runner->stopping |= command->kind == COMMAND_STOP;
+    command_free(command);
+    os_after(os.current, 0, begin_step, engine, 0);
+    return STATUS_OK;
+}
+
+static struct report *receive_report(struct runner *runner)
+{
+    struct foreign *engine = runner->foreign;
+    return engine->taken < engine->reports.count ? engine->reports.items[engine->taken++] : NULL;
+}
+
+/* ---- start and end ---- */
+
+static void loaded(void *subject, uint64_t value)
+{
+    struct foreign *engine = subject;
+    struct engine_config config = engine->runner->config;
+    struct report *report = report_new(REPORT_FAILED);
+    struct engine_needs needs;
+    if (model_open(engine->runner->model_path, &(struct model_options){0}, &engine->desc, &report->error) !=
+        STATUS_OK) {
+        push(engine, report);
+        return;
+    }
+    config.desc = report->desc = engine->desc;
+    CHECK(engine_estimate(&config, 0, &needs, NULL) == STATUS_OK);
+    for (uint32_t id = 0; id < engine->desc->vocab->count; id++) {
+        const struct bytes piece = engine->desc->vocab->tokens[id].bytes;
+        if (piece.length == 1 && piece.data[0] >= 'a' && piece.data[0] <= 'z') {
+            engine->letters[piece.data[0] - 'a'] = id;
+        }
+    }
+    struct batch_config batch = {.blocks = (uint32_t)(needs.pool_bytes / needs.token_bytes / KV_BLOCK_TOKENS),
+                                 .slots = SLOTS,
+                                 .streams_max = (1 + WAITING_SHARE) * SLOTS,
+                                 .step_tokens_max = STEP_TOKENS,
+                                 .context_tokens = needs.context_tokens};
+    report->kind = REPORT_READY;
+    report->slots = SLOTS;
+    report->info = (struct engine_info){.class_id = hash_xx64(engine->desc->hash, 32, config.kv_type) | 1,
+                                        .context_tokens = batch.context_tokens,
+                                        .pool_tokens = batch.blocks * KV_BLOCK_TOKENS,
+                                        .block_tokens = KV_BLOCK_TOKENS,
+                                        .slots = SLOTS,
+                                        .weights = "simulated"};
+    store_u64le(batch.cache_salt, report->info.class_id);
+    store_u64le(report->info.cache_salt, report->info.class_id);
+    engine->batch = batch_new(&batch);
+    engine->streams = mem_new_array(struct stream, batch.streams_max);
+    push_with_load(engine, report);
+}
+
+static void join(struct runner *runner)
+{
+    model_close(runner->foreign->desc);
+}
+
+enum status runner_start(struct runner *runner, const char *model_path, const char *draft_path,
+                         const struct engine_config *config, const struct runner_link *link,
+                         const struct chain_config *chain, int nice, struct loop_wake *wake, struct error *error)
+{
+    static const struct runner_ops ops = {.send = send_command, .receive = receive_report, .join = join};
+    struct foreign *engine = mem_new(struct foreign);
+    *runner =
+        (struct runner){.ops = &ops, .foreign = engine, .model_path = model_path, .config = *config, .wake = wake};
+    *engine = (struct foreign){.runner = runner, .next = report_new(REPORT_STEP)};
+    chain_init(&runner->chain, &(struct chain_config){0});
+    cost_init(&engine->cost, STEP_COST);
+    os_after(os.current, LOAD_US_MIN + os_below(LOAD_US_SPREAD), loaded, engine, 0);
+    return STATUS_OK;
+}
+
+/* clang-format off */
+void foreign_start(struct shell *shell) { UNREACHABLE(); }
+void foreign_meet(struct shell *shell, const struct chain_stage *stages, size_t count) { UNREACHABLE(); }
+void shell_prepare_binds(struct shell *shell) {}
+void shell_finish_binds(struct shell *shell) {}
+void shell_bind(struct shell *shell, const struct proto_submit *submit, struct command *command) { UNREACHABLE(); }
+/* clang-format on */

@@ -1,0 +1,19 @@
+"""The files that scripts find in /models."""
+
+import json
+from pathlib import Path
+
+from tests.support.tiny_adapter import TinyAdapter
+from tests.support.tiny_model import Shape, TinyModel
+
+
+def write(folder: Path) -> Path:
+    folder.mkdir(parents=True, exist_ok=True)
+    for seed, name in enumerate("abcd", 1):
+        TinyModel(seed).write(folder / f"{name}.gguf")
+    TinyModel(1, Shape(dim=96, heads=6)).write(folder / "wide.gguf")  # the adapters don't fit it
+    for seed in (1, 2):
+        TinyAdapter(TinyModel(1), seed).write(folder / f"lora{seed}")
+    cases = [{"messages": [{"role": "user", "content": f"Case {n}."}], "max_tokens": 8, "contains": "e"} for n in range(12)]
+    (folder / "golden.jsonl").write_text("".join(json.dumps(case) + "\n" for case in cases))
+    return folder

@@ -1,0 +1,115 @@
+/* placement: see oracles.h. Where the manual leaves the cluster a choice, the answer is no. */
+#include <string.h>
+
+#include "base/check.h"
+#include "proto/settings.h"
+#include "tests/cluster/oracles.h"
+
+static bool answers_to(const struct fsm_model *model, const char *name)
+{
+    return strcmp(model->name, name) == 0 ||
+           settings_names_have(model->spec->aliases, model->spec->aliases_count, bytes_of_text(name));
+}
+
+bool placement_runs_on(const char *name, const char *model)
+{
+    CLUSTER_EACH (fsm_model, named, cluster_state()->models) {
+        if (answers_to(named, name) && strcmp(fsm_host(cluster_state(), named->name), model) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* By docs/guides/idle-models.md. Neither may be changing. */
+static bool gives_way(const struct fsm_model *other, const struct fsm_model *model)
+{
+    CLUSTER_EACH (fsm_model, former, cluster_state()->formers) {
+        const char *host = fsm_host(cluster_state(), (const char *)former->spec->name.data);
+        if (strcmp(host, model->name) == 0 || (strcmp(host, other->name) == 0 && oracles_is_used(host, OS_NEVER))) {
+            return false;
+        }
+    }
+    return settings_may_rest(other->spec) &&
+           (!settings_may_rest(model->spec) || other->spec->priority < model->spec->priority);
+}
+
+static bool has_room(const struct fsm_node *node, const struct fsm_model *model, enum placement kind)
+{
+    const struct fsm *state = cluster_state();
+    uint64_t bytes = settings_memory_bytes(model->spec);
+    CLUSTER_EACH (fsm_model, former, state->formers) { /* that version may be the one for clients */
+        bytes = bytes_equal(former->spec->name, model->spec->name) ? MAX_OF(bytes, settings_memory_bytes(former->spec))
+                                                                   : bytes;
+    }
+    CLUSTER_EACH (fsm_replica, replica, state->replicas) {
+        const struct fsm_model *other = fsm_model(state, replica->model), *version = fsm_replica_model(state, replica);
+        if (other != model && other != NULL && other->spec->keeps_room) {
+            return false;
+        }
+        const bool leaves = other == NULL || (other == model && !model->spec->on_trial) ||
+                            (kind == PLACEMENT_BY_RIGHT && other != model && gives_way(other, model));
+        bytes += fsm_replica_is_on(replica, node->name) && !leaves ? settings_memory_bytes(version->spec) : 0;
+    }
+    return bytes <= node->memory_bytes / 8 * 7;
+}
+
+/* Tenants of another region have used it, and it may have only one replica. */
+static bool is_contested(const struct fsm_model *model, const char *within)
+{
+    bool is_wanted = false;
+    for (size_t i = 0; i < clients.all.count + clients.batches.count; i++) {
+        const struct client *client = i < clients.all.count ? clients.all.items[i] : NULL;
+        const struct client_batch *batch = client == NULL ? clients.batches.items[i - clients.all.count] : NULL;
+        const char *other = (client != NULL ? client->tenant : batch->tenant)->within;
+        is_wanted |= other[0] != '\0' && strcmp(other, within) != 0 &&
+                     (placement_runs_on(client != NULL ? client->model : batch->model, model->name) ||
+                      (batch != NULL && placement_runs_on(batch->other_model, model->name)));
+    }
+    return is_wanted && within[0] != '\0' && settings_replicas_max(model->spec) < 2;
+}
+
+static bool is_for_clients(const struct fsm_replica *replica, const struct fsm_model *model)
+{
+    return strcmp(replica->model, model->name) == 0 && replica->state == PROTO_REPLICA_READY && !replica->leaving &&
+           replica->retired_index == 0 && model->spec->rest == PROTO_REST_AWAKE &&
+           !(model->spec->on_trial && replica->version == model->spec->version);
+}
+
+static bool has_place(const struct fsm_model *model, const char *within, enum placement kind)
+{
+    CLUSTER_EACH (fsm_node, node, cluster_state()->nodes) {
+        if (!labels_allow(&node->labels, within) || (node->state == PROTO_NODE_DOWN && kind != PLACEMENT_PERMITTED)) {
+            continue;
+        }
+        CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
+            if (fsm_replica_is_on(replica, node->name) && is_for_clients(replica, model) &&
+                (kind != PLACEMENT_PERMITTED || node->wish <= PROTO_WISH_CORDONED)) {
+                return true;
+            }
+        }
+        if (kind != PLACEMENT_SERVING && node->wish == PROTO_WISH_OPEN && labels_have(&node->labels, &model->on) &&
+            (kind == PLACEMENT_PERMITTED || (!is_contested(model, within) && has_room(node, model, kind)))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A model that never ran may have files that can't. An alias may lead to any of its models. */
+bool placement_exists(const char *tenant, const char *model, enum placement kind)
+{
+    const struct fsm *state = cluster_state();
+    const struct fsm_tenant *who = fsm_tenant(state, tenant);
+    bool is_known = false;
+    CLUSTER_EACH (fsm_model, named, state->models) {
+        if (who != NULL && answers_to(named, model)) {
+            const struct fsm_model *host = fsm_model(state, fsm_host(state, named->name));
+            if (host == NULL || !oracles_has_served(named->name) || !has_place(host, who->within, kind)) {
+                return false;
+            }
+            is_known = true;
+        }
+    }
+    return is_known;
+}

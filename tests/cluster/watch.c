@@ -1,0 +1,227 @@
+/* watch: see oracles.h. It compares each model's record with that of the last look, and sees every stream that an engine begins. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "proto/settings.h"
+#include "tests/cluster/oracles.h"
+#include "tests/cluster/pairs.h"
+#include "tests/cluster/verdict.h"
+
+enum { LOOK_US = 100000, LOOKS_PER_CHECK = 100, TENANTS_MAX = 8 };
+
+struct watched {
+    const char *name;
+    struct proto_view_model *spec; /* at the last look; NULL: there was no such model */
+    bool has_served;
+    uint64_t user_streams, user_streams_before_trial; /* that its engines began */
+    uint64_t line_us;                                 /* when they last began a batch's line */
+    uint64_t pinned_copies[TENANTS_MAX];              /* the most at once */
+};
+
+/* A tenant's pinned prompt in an engine. */
+struct pin {
+    const struct tenant *tenant;
+    const struct watched *model;
+    const struct os_process *engine;
+};
+
+static ARRAY(struct watched *) models;
+static ARRAY(struct pin) pins;
+static uint64_t commanded_us;
+
+static struct watched *watched(const char *name)
+{
+    for (size_t i = 0; i < models.count; i++) {
+        if (strcmp(models.items[i]->name, name) == 0) {
+            return models.items[i];
+        }
+    }
+    return *ARRAY_PUSH(&models) = mem_dup(&(struct watched){.name = mem_strdup(name)}, sizeof(struct watched));
+}
+
+bool oracles_has_served(const char *model)
+{
+    return watched(model)->has_served;
+}
+
+uint64_t oracles_quiet_us(void)
+{
+    return os.now_us - commanded_us;
+}
+
+/* Asked for, or with `served` answered. */
+static bool has_clients(const char *model, uint64_t within_us, bool served)
+{
+    for (size_t i = 0; i < clients.all.count; i++) {
+        const struct client *client = clients.all.items[i];
+        const uint64_t last_us = served ? client->served_us : client->asked_us;
+        if (last_us != 0 && os.now_us - last_us < within_us && placement_runs_on(client->model, model)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool oracles_is_used(const char *model, uint64_t within_us)
+{
+    return has_clients(model, within_us, false);
+}
+
+/* ---- tenants and their streams ---- */
+
+static void look_at_tenants(const struct fsm *state)
+{
+    static uint64_t labels_before;
+    uint64_t labels = 0;
+    CLUSTER_EACH (fsm_node, node, state->nodes) {
+        for (size_t i = 0; i < node->labels.count; i++) {
+            labels += hash_xx64(node->labels.list[i], strlen(node->labels.list[i]), (uint64_t)node->name[1]);
+        }
+    }
+    for (size_t i = 0; i < clients.tenants.count; i++) {
+        static const struct fsm_tenant none;
+        struct tenant *tenant = clients.tenants.items[i];
+        const struct fsm_tenant *now =
+            fsm_tenant(state, tenant->name) != NULL ? fsm_tenant(state, tenant->name) : &none;
+        if (strcmp(tenant->within, now->within) != 0 || (now->within[0] != '\0' && labels != labels_before)) {
+            snprintf(tenant->within, sizeof(tenant->within), "%s", now->within);
+            tenant->within_us = os.now_us;
+            tenant->within_confirmed = false;
+        }
+        tenant->within_confirmed |=
+            os.now_us - tenant->within_us > 2 * OS_SECOND && cluster_calm_us() > ORACLES_SETTLE_US;
+        tenant->was_limited |= (now->budgets & ~(1U << PURSE_TOTAL_TOKENS)) != 0 || state->allowances.count > 0 ||
+                               memcmp(now->limits, none.limits, sizeof(none.limits)) != 0;
+        tenant->was_unbudgeted |= (now->budgets & 1U << PURSE_TOTAL_TOKENS) == 0;
+    }
+    labels_before = labels;
+}
+
+static void count_pin(struct tenant *tenant, struct watched *model)
+{
+    uint64_t copies = 1, number = 0;
+    for (size_t i = 0; i < pins.count; i++) {
+        if (pins.items[i].tenant == tenant && pins.items[i].engine == os.current) {
+            return;
+        }
+        copies += pins.items[i].tenant == tenant && pins.items[i].model == model && pins.items[i].engine->is_alive;
+    }
+    *ARRAY_PUSH(&pins) = (struct pin){tenant, model, os.current};
+    while (clients.tenants.items[number] != tenant) {
+        number++;
+    }
+    CHECK(number < TENANTS_MAX);
+    tenant->pinned_copies += copies - MIN_OF(copies, model->pinned_copies[number]);
+    model->pinned_copies[number] = MAX_OF(copies, model->pinned_copies[number]);
+}
+
+static void stream_begins(const struct simulated_stream *stream)
+{
+    char origin[8], name[32];
+    const char *mark = strchr(stream->text, '[');
+    if (mark == NULL || sscanf(mark, "[%7s %31[^]]", origin, name) != 2) {
+        return; /* a golden case */
+    }
+    struct tenant *tenant = clients_tenant(name);
+    struct watched *model = watched(stream->model);
+    const struct fsm_node *node = fsm_node(cluster_state(), os.current->host->name);
+    look_at_tenants(cluster_state());
+    PROMISE("region", !tenant->within_confirmed || node == NULL || labels_allow(&node->labels, tenant->within),
+            "%s is within %s, and %s got its prompt: %s", name, tenant->within, os.current->host->name, stream->text);
+    model->user_streams += strcmp(origin, "user") == 0;
+    model->line_us = strcmp(origin, "line") == 0 ? os.now_us : model->line_us;
+    if (stream->is_pinned) {
+        count_pin(tenant, model);
+    }
+}
+
+/* ---- models ---- */
+
+static void check_own_change(const struct proto_view_model *before, const struct fsm_model *model)
+{
+    const struct proto_view_model *now = model->spec;
+    for (size_t i = 0; i < settings_count && oracles_quiet_us() > 0; i++) {
+        PROMISE("kept", settings[i].effect != SETTING_ROUTING || setting_equal(&settings[i], before, now),
+                "%s's setting '%s' changed without a command", model->name, settings[i].name);
+    }
+    const struct fsm_model *winner =
+        now->gave_way_to.length > 0 ? fsm_model(cluster_state(), (const char *)now->gave_way_to.data) : NULL;
+    if (winner != NULL && before->rest == PROTO_REST_AWAKE && now->rest == PROTO_REST_RESTING &&
+        settings_may_rest(winner->spec) && MIN_OF(oracles_quiet_us(), cluster_calm_us()) > ORACLES_SETTLE_US) {
+        PROMISE("origin", !has_clients(model->name, 2 * OS_SECOND, true) || oracles_is_used(winner->name, OS_NEVER),
+                "%s has clients, and gave way to %s, which has none", model->name, winner->name);
+    }
+}
+
+static void check_evidence(const struct fsm_rollout *rollout, uint64_t computed)
+{
+    for (uint32_t i = 0; i <= rollout->state.at; i++) {
+        const uint32_t counted = rollout->results[i].live[SIDE_CANDIDATE][0];
+        PROMISE("origin", counted <= computed,
+                "%s's rollout counts %u answers, and %" PRIu64 " were computed for clients", rollout->name, counted,
+                computed);
+    }
+}
+
+static void look_at_model(const struct fsm *state, const struct fsm_model *model)
+{
+    struct watched *own = watched(model->name), *host = watched(fsm_host(state, model->name));
+    CLUSTER_EACH (fsm_replica, replica, state->replicas) {
+        own->has_served |= strcmp(replica->model, model->name) == 0 && replica->state == PROTO_REPLICA_READY;
+    }
+    for (size_t i = 0; own != host && own->spec != NULL && i < clients.all.count; i++) {
+        const struct client *client = clients.all.items[i];
+        own->has_served |= strcmp(client->model, model->name) == 0 && os.now_us - client->served_us < LOOK_US &&
+                           model->spec->fallback_model.length == 0;
+    }
+    if (own->spec == NULL || own->spec->version != model->spec->version) {
+        own->user_streams_before_trial = host->user_streams;
+    }
+    const struct fsm_rollout *rollout = fsm_rollout(state, model->name);
+    if (rollout != NULL && rollout->version == model->spec->version) {
+        check_evidence(rollout, host->user_streams - own->user_streams_before_trial);
+    }
+    if (own->spec == NULL || !settings_equal(own->spec, model->spec)) {
+        if (own->spec != NULL) {
+            check_own_change(own->spec, model);
+        }
+        mem_free(own->spec);
+        own->spec = settings_clone(model->spec);
+    }
+}
+
+static void look(void *subject, uint64_t count)
+{
+    static size_t commands;
+    const struct fsm *state = cluster_state();
+    (void)subject;
+    commanded_us = commands != state->outcomes_first + state->outcomes_count ? os.now_us : commanded_us;
+    commands = state->outcomes_first + state->outcomes_count;
+    look_at_tenants(state);
+    CLUSTER_EACH (fsm_model, model, state->models) {
+        look_at_model(state, model);
+        if (count % 5 == 0) {
+            pairs_note(model, os.now_us - watched(model->name)->line_us < OS_SECOND);
+        }
+    }
+    for (size_t i = 0; i < models.count; i++) {
+        if (fsm_model(state, models.items[i]->name) == NULL) {
+            models.items[i]->spec = NULL;
+            models.items[i]->has_served = false;
+        }
+    }
+    if (count % LOOKS_PER_CHECK == 0) {
+        cluster_check();
+    }
+    os_after(NULL, LOOK_US, look, NULL, count + 1);
+}
+
+void oracles_watch(void)
+{
+    simulated_stream_begins = stream_begins;
+    look(NULL, 0);
+}

@@ -1,0 +1,47 @@
+"""The whole cluster on virtual time (docs/internals/simulator.md). The seeds are fixed; chaos/simulate searches new ones."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.cluster import models
+from tests.e2e.cluster import BIN
+
+SCRIPTS = sorted((Path(__file__).parents[1] / "cluster/scripts").glob("*.txt"))
+
+
+@pytest.fixture(scope="module")
+def simulate(tmp_path_factory):
+    folder = models.write(tmp_path_factory.mktemp("models"))
+
+    def run(*words, status=0):
+        done = subprocess.run([BIN / "cluster-sim", "--models", folder, *map(str, words)], capture_output=True, text=True)
+        assert done.returncode == status, done.stdout + done.stderr
+        return done.stdout
+
+    return run
+
+
+@pytest.mark.parametrize("script", SCRIPTS, ids=lambda path: path.stem)
+def test_a_script_keeps_every_promise(simulate, script):
+    assert "1 of 1 histories held" in simulate("--no-shrink", script)
+
+
+def test_random_histories_keep_every_promise_and_reach_the_pairs(simulate):
+    assert "32 of 32 histories held" in simulate("--no-shrink", "--seeds", 32, "--pairs")
+
+
+def test_a_seed_repeats_its_history_also_from_its_script(simulate, tmp_path):
+    (tmp_path / "own").write_text(simulate("--seed", 2, "--minutes", 2, "--script"))
+    assert simulate("--seed", 2, tmp_path / "own") == "own, " + simulate("--seed", 2, "--minutes", 2)
+
+
+def test_a_failure_shrinks_to_its_cause(simulate, tmp_path):
+    (tmp_path / "bad").write_text("0 shoal tenant add shop\n1 shoal tenant rename shop\n2 kill leader\n")
+    steps = [line for line in simulate(tmp_path / "bad", status=1).split("--log FILE\n")[1].splitlines() if line[0] != "#"]
+    assert steps[:-1] == ["1 shoal tenant rename shop"]
+
+
+def test_a_pair_that_is_never_reached_fails(simulate):
+    assert "never reached: batch with fault" in simulate("--minutes", 0, "--pairs", status=1)
