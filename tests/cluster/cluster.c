@@ -21,7 +21,7 @@ enum {
     PORT_FIRST = 7400,
     TEXT_BYTES_MAX = 1 << 20,
     START_S_MAX = 30,
-    COMMAND_S_MAX = 3600
+    WATCH_S = 60, COMMAND_S_MAX = 3600
 };
 
 struct machine {
@@ -154,6 +154,16 @@ WRAP(bool, file_exists, const char *path)
     return !(is_operator && lacks_adapters && strstr(path, "/lora") != NULL) && __real_file_exists(path);
 }
 
+static bool has_rollout(void)
+{
+    CLUSTER_EACH (fsm_rollout, rollout, cluster_state()->rollouts) {
+        if (rollout_is_judging(&rollout->state)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 struct outcome cluster_shoal(const char *format, ...)
 {
     char line[1024] = "shoal ", *out, *err;
@@ -166,9 +176,13 @@ struct outcome cluster_shoal(const char *format, ...)
     lacks_adapters = strstr(line, "--path") != NULL && strstr(line, "/lora") == NULL;
     stdout = open_memstream(&out, &sizes[0]);
     stderr = open_memstream(&err, &sizes[1]);
-    const struct os_process *process = spawn(&operator_host, mem_strdup(line));
+    struct os_process *process = spawn(&operator_host, mem_strdup(line));
     for (const uint64_t begin_us = os.now_us; process->is_alive; os_run(1000)) {
         PROMISE("ends", os.now_us - begin_us < COMMAND_S_MAX * OS_SECOND, "`%s` does not end", line);
+        if (os.now_us - begin_us > WATCH_S * OS_SECOND && has_rollout()) { /* it may take hours: Ctrl-C */
+            process->exit_status = 128 + SIGINT;
+            os_kill(process);
+        }
     }
     CHECK(fclose(stdout) == 0 && fclose(stderr) == 0);
     static FILE *own;
@@ -299,7 +313,3 @@ uint64_t cluster_calm_us(void)
     return disturbed_us == 0 ? OS_NEVER : os.now_us - disturbed_us;
 }
 
-bool cluster_had_faults(void)
-{
-    return disturbed_us != 0;
-}

@@ -27,7 +27,6 @@ char *cluster_replace(const char *text, const char *old, const char *fresh);
 bool cluster_fault(const char *verb, const char *subject, int64_t amount);
 /* For how long no fault has begun or ended, and none has lasted but the loss of one node or coordinator. */
 uint64_t cluster_calm_us(void);
-bool cluster_had_faults(void);
 
 struct os_process *cluster_process(const char *host); /* its program, which may have ended */
 const struct fsm *cluster_state(void);                /* the newest that a coordinator has had */
