@@ -203,7 +203,8 @@ static struct place_outlook claim_room(struct place_run *run, const struct place
                                        char *reason)
 {
     struct place_count *count = place_count_of(run, model);
-    const bool may_displace = !count->rolls && !model->is_former && !count->lacks_room; /* a roll makes its own room */
+    const bool rolls = (count->rolls || model->is_former) && !model->is_waking;
+    const bool may_displace = !rolls && !count->lacks_room; /* a roll makes its own room */
     run->claim = may_displace ? place_claim_of(model, count->keep + count->unplaced) : CLAIM_NONE;
     const bool fits = find_room(run, model, replica, url, spots, reason);
     const struct place_outlook outlook = {.wait_us = fits ? place_yield_commit(run, model, name, spots, reason) : 0,
