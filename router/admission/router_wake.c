@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "router/admission/router_overload.h"
 #include "router/core/router_counts.h"
+#include "router/selection/router_versions.h"
 
 enum {
     ASK_US = 200000,
@@ -63,6 +64,14 @@ enum gate_verdict wake_gate(struct router *router, struct request *request, stru
         return refuse(router, request, ready_us - now_us, lacks_room, error);
     }
     return GATE_WAIT;
+}
+
+enum gate_verdict wake_gate_trial(struct router *router, struct request *request, struct openai_error *error)
+{
+    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(request->host));
+    const bool is_open = entry != NULL && entry->on_trial && entry->rest == PROTO_REST_WAKING &&
+                         versions_compared(router, entry->name).rollout == NULL;
+    return is_open ? wake_gate(router, request, error) : GATE_PASS;
 }
 
 void wake_answered(struct router *router, const struct proto_wake_answer *answer)

@@ -9,6 +9,8 @@
 #include "router/core/router_internal.h"
 
 gate_check wake_gate;
+/* The same wait before the request gets its version, if the model is waking to try a new one. */
+gate_check wake_gate_trial;
 /* The gate, which is retried at every tick and with every view, goes by it. */
 void wake_answered(struct router *router, const struct proto_wake_answer *answer);
 /* At the end of each step. */

@@ -21,6 +21,7 @@ static gate_check *const gates[GATE_COUNT] = {
     [GATE_FIELDS] = prepare_gate_fields,
     [GATE_MODEL] = prepare_gate_model,
     [GATE_FALLBACK] = targets_gate_fallback,
+    [GATE_TRIAL] = wake_gate_trial,
     [GATE_SETTINGS] = prepare_gate_settings,
     [GATE_REGION_EARLY] = regions_gate,
     [GATE_LIMITS_EARLY] = limits_gate_early,
@@ -89,6 +90,7 @@ void gates_retry_wakes(struct router *router)
 {
     if (router->wakes.any_waits) {
         LIST_FOR_EACH (node, &router->requests) {
+            gates_retry(router, LIST_ENTRY(node, struct request, node), GATE_TRIAL);
             gates_retry(router, LIST_ENTRY(node, struct request, node), GATE_WAKE);
         }
     }

@@ -327,6 +327,7 @@ void lab_view(struct lab *lab, size_t engines, uint64_t state)
     models[1].weight = lab->other_weight;
     struct proto_view_model former = models[0];
     models[0].version = lab->version;
+    models[0].on_trial = lab->on_trial;
     models[0].weights = lab->weights;
     struct proto_view_replica replicas[LAB_ENGINES];
     for (size_t i = 0; i < engines; i++)

@@ -112,8 +112,9 @@ struct lab {
     bool wants_event_ids;
     const char *cache_control; /* of clients; NULL: none */
     /* With the next lab_view: */
-    uint64_t version, weights;         /* of "m"; unless 0, its first version is a former one, */
-    bool has_no_former;                /* or gone */
+    uint64_t version, weights; /* of "m"; unless 0, its first version is a former one, */
+    bool has_no_former;        /* or gone */
+    bool on_trial;
     struct proto_view_rollout rollout; /* of "m", unless its trial is 0 */
     bool has_other;                    /* there is a model "o", too, without replicas */
     const char *alias;                 /* of "m"; NULL: none */

@@ -119,9 +119,32 @@ static void an_old_answer_refuses_no_new_request(void **state)
     lab_free(lab);
 }
 
+static void a_request_outlasts_a_version_that_is_withdrawn_while_it_wakes(void **state)
+{
+    (void)state;
+    struct lab *lab = resting_lab();
+    lab->rest = PROTO_REST_WAKING;
+    lab->version = lab->weights = 7;
+    lab->on_trial = true;
+    lab_view(lab, 0, PROTO_REPLICA_READY);
+    const uint64_t request = lab_complete(lab, "abcd", SHORT);
+    lab_pass(lab, 3 * SECOND);
+    lab->version = lab->weights = 0;
+    lab->on_trial = false;
+    lab_view(lab, 0, PROTO_REPLICA_READY);
+    lab->rest = PROTO_REST_AWAKE;
+    lab_view(lab, 1, PROTO_REPLICA_READY);
+    lab_up(lab, 0);
+    lab_tokens(lab, 0, request, 0, "xyz");
+    lab_finished(lab, 0, request, PROTO_FINISH_LENGTH, 0);
+    assert_over(lab, request, 200);
+    lab_free(lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_request_outlasts_a_version_that_is_withdrawn_while_it_wakes),
         cmocka_unit_test(a_request_waits_in_silence_until_the_model_is_awake),
         cmocka_unit_test(a_resting_models_last_replica_gets_nothing_new),
         cmocka_unit_test(what_is_refused_or_needs_no_replica_wakes_nothing),
