@@ -108,12 +108,17 @@ void control_size_rollouts(const struct fsm *fsm, struct place_model *models)
     for (size_t i = 0; fsm->formers.count > 0 && i < fsm->models.count; i++) {
         const struct proto_view_model *model = FSM_AT(fsm->models, fsm_model, i)->spec;
         const struct fsm_rollout *rollout = settings_are_of_adapter(model) ? NULL : fsm_rollout_of_trial(fsm, model);
+        const bool is_waking = model->on_trial && model->rest == PROTO_REST_WAKING;
+        models[i].is_waking = is_waking && rollout == NULL;
         for (size_t j = 0; rollout != NULL && j < fsm->formers.count; j++) {
             const struct proto_view_model *former = FSM_AT(fsm->formers, fsm_model, j)->spec;
             if (former->version == model->fallback && bytes_equal(former->name, model->name)) {
-                models[i].is_compared = models[fsm->models.count + j].is_compared = true;
-                models[i].replicas = rollout_replicas(&rollout->state, (uint32_t)model->replicas);
-                models[fsm->models.count + j].replicas = old_replicas(model, former);
+                struct place_model *old = &models[fsm->models.count + j];
+                models[i].is_compared = old->is_compared = true;
+                models[i].replicas = is_waking ? 0 : rollout_replicas(&rollout->state, (uint32_t)model->replicas);
+                old->replicas = old_replicas(model, former);
+                old->is_waking = is_waking;
+                old->standing = is_waking ? models[i].standing : old->standing;
             }
         }
     }
@@ -200,6 +205,23 @@ static void judge_adapter(struct judge *judge, const struct rollout_step *step)
         judge->look.verdict = SEQUENTIAL_GOOD;
         SAY(judge->result.detail, "the nodes have the new files");
     }
+}
+
+/* The old version, or an adapter's base, must serve before anything is compared with it. */
+static void judge_wake(struct judge *judge, const char *host)
+{
+    struct census census = {0};
+    for (size_t i = 0; i < judge->fsm->replicas.count && census.unready == NULL; i++) {
+        const struct fsm_replica *replica = FSM_AT(judge->fsm->replicas, fsm_replica, i);
+        census.unready = strcmp(replica->model, host) == 0 && !replica->leaving ? replica : NULL;
+    }
+    const char *reason = census.unready != NULL ? census.unready->reason : "";
+    judge->is_held =
+        has_no_room(judge, &census) || (census.unready != NULL && census.unready->state == PROTO_REPLICA_FAILED);
+    judge->waits_for[0] = '\0';
+    SAY(judge->waits_for, "%s is waking%s%.300s%s",
+        settings_are_of_adapter(judge->model) ? "its base" : "the old version", reason[0] != '\0' ? ": " : "", reason,
+        judge->is_held ? "; `shoal deploy promote` goes on without it" : "");
 }
 
 static void judge_all(struct judge *judge, const struct census *census)
@@ -485,7 +507,10 @@ static struct judge judge_step(const struct control *control, const struct fsm *
         judge.missing = 0;
         judge.is_held = false;
     }
-    if (step->phase != ROLLOUT_ALL && settings_are_of_adapter(judge.model)) {
+    const struct fsm_model *host = fsm_model(fsm, fsm_host(fsm, rollout->name));
+    if (step->phase != ROLLOUT_ALL && host != NULL && host->spec->rest == PROTO_REST_WAKING) {
+        judge_wake(&judge, host->name);
+    } else if (step->phase != ROLLOUT_ALL && settings_are_of_adapter(judge.model)) {
         judge_adapter(&judge, step);
     } else if (step->phase != ROLLOUT_ALL) {
         judge_replicas(&judge, &census);

@@ -9,6 +9,7 @@
 #include "coordinator/state/fsm_rules.h"
 #include "coordinator/state/fsm_view.h"
 #include "proto/policy.h"
+#include "proto/trial.h"
 
 const struct fsm_rollout *fsm_rollout(const struct fsm *fsm, const char *model)
 {
@@ -171,7 +172,7 @@ bool fsm_rollout_allows(const struct fsm *fsm, const struct fsm_model *model, co
                    model->name);
     } else if (fault != NULL) {
         fsm_refuse(outcome, STATUS_INVALID, "the rollout policy of %s has a value that %s", model->name, fault);
-    } else if (policy_has_gates(&policy) && host != NULL &&
+    } else if (fsm->level < TRIAL_LEVEL && policy_has_gates(&policy) && host != NULL &&
                host->spec->rest == PROTO_REST_RESTING) { /* the gates would be skipped */
         fsm_refuse(outcome, STATUS_BUSY,
                    "%s rests, and its rollout needs the old version: run `shoal model wake %s` first", host->name,
@@ -209,6 +210,16 @@ void fsm_rollout_withdrawn(struct fsm *fsm, const char *model, uint64_t version,
         }
         take_result(&rollout->results[rollout->state.at],
                     &(struct proto_rollout_result){.signal = BYTES_LITERAL("loading"), .detail = reason});
+    }
+}
+
+/* Unlike an operator's abort, also in the moment between the last gate and the promotion. */
+void fsm_rollout_abort(struct fsm *fsm, const struct fsm_model *model, const char *detail)
+{
+    struct fsm_rollout *rollout = model->spec->on_trial ? fsm_table_find(&fsm->rollouts, model->name) : NULL;
+    if (rollout != NULL && rollout_apply(&rollout->state, ROLLOUT_FAIL) == NULL) {
+        rollout->state.steps[rollout->state.at].outcome = ROLLOUT_ABORTED;
+        FSM_SET(rollout->results[rollout->state.at].detail, bytes_of_text(detail));
     }
 }
 

@@ -266,13 +266,18 @@ bool fsm_names_are_free(const struct fsm *fsm, const char *name, const struct pr
                         struct fsm_outcome *outcome);
 
 /* fsm_versions.c */
-/* Whether a change that restarts the model's engines has old ones to keep serving meanwhile. */
+/* Whether a change that restarts the model's engines has a version to fall back to: one that runs, or is scaled to zero. */
 bool fsm_version_rolls(const struct fsm *fsm, const struct fsm_model *model);
 /* Makes `after` the model's next version: on trial beside the old replicas if that rolls, else in their place. */
 void fsm_version_begin(struct fsm *fsm, struct fsm_model *model, struct proto_view_model *after,
                        const struct labels *on, const struct proto_cmd_model_put *command);
 /* A change during a trial that restarts nothing is to outlive a withdrawal. */
 void fsm_version_amend(struct fsm *fsm, const struct fsm_model *model, const struct proto_view_model *after);
+/* Whether `after` asks for the fallback of a model on trial; `model` may be NULL. */
+bool fsm_version_goes_back(const struct fsm *fsm, const struct fsm_model *model, const struct proto_view_model *after,
+                           const struct proto_cmd_model_put *command);
+/* Withdraws the trial, and makes `after` a change of the fallback that restarts nothing. */
+void fsm_version_go_back(struct fsm *fsm, const struct fsm_model *model, struct proto_view_model *after);
 void fsm_formers_sweep(struct fsm *fsm); /* removes those that nothing needs */
 bool fsm_former_take(struct fsm *fsm,
                      const struct proto_view_model *from); /* from a snapshot; false: no state has it */
@@ -292,6 +297,7 @@ bool fsm_rollout_allows(const struct fsm *fsm, const struct fsm_model *model, co
 bool fsm_rollout_is_asked(const struct proto_cmd_model_put *command);
 /* After the command has begun a version. */
 void fsm_rollout_begin(struct fsm *fsm, const struct fsm_model *model, const struct proto_cmd_model_put *command);
+void fsm_rollout_abort(struct fsm *fsm, const struct fsm_model *model, const char *detail); /* if it has one */
 void fsm_rollout_withdrawn(struct fsm *fsm, const char *model, uint64_t version, struct bytes reason);
 bool fsm_rollout_take(struct fsm *fsm, const struct proto_rollout *from); /* from a snapshot; false: no state has it */
 void fsm_fill_rollouts(const struct fsm *fsm, struct arena *arena, struct proto_view *view);

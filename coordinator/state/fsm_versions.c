@@ -16,7 +16,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
-#include "proto/settings.h"
+#include "proto/trial.h"
 
 struct former_key {
     char text[FSM_NAME_MAX + 1];
@@ -99,13 +99,15 @@ void fsm_formers_sweep(struct fsm *fsm)
 bool fsm_version_rolls(const struct fsm *fsm, const struct fsm_model *model)
 {
     const char *host = fsm_host(fsm, model->name);
-    bool rolls = model->spec->on_trial;
+    bool rolls = model->spec->on_trial, has_failed = false;
     for (size_t i = 0; i < fsm->replicas.count && !rolls; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
         rolls = strcmp(replica->model, host) == 0 && replica->stages_count > 0 && !replica->leaving &&
                 replica->state != PROTO_REPLICA_FAILED;
+        has_failed = has_failed || (strcmp(replica->model, host) == 0 && replica->state == PROTO_REPLICA_FAILED);
     }
-    return rolls;
+    const bool is_at_zero = fsm_model(fsm, host) != NULL && fsm_model(fsm, host)->spec->rest != PROTO_REST_AWAKE;
+    return rolls || (fsm->level >= TRIAL_LEVEL && is_at_zero && !has_failed);
 }
 
 /* Replaces the model's record. The replicas of the version that it had stay if they may have streams, or if they belong to
@@ -151,6 +153,16 @@ static void replace_in_place(struct fsm *fsm, struct fsm_model *model, const str
     fsm_touch(fsm);
 }
 
+/* An adapter is tried on the nodes that run its base. */
+static void wake_base(struct fsm *fsm, const struct fsm_model *adapter)
+{
+    struct fsm_model *base = fsm_table_find(&fsm->models, fsm_host(fsm, adapter->name));
+    if (fsm->level >= TRIAL_LEVEL && base != NULL && base->spec->rest == PROTO_REST_RESTING) {
+        base->spec->rest = PROTO_REST_WAKING;
+        base->spec->rest_index = fsm->index;
+    }
+}
+
 void fsm_version_begin(struct fsm *fsm, struct fsm_model *model, struct proto_view_model *after,
                        const struct labels *on, const struct proto_cmd_model_put *command)
 {
@@ -164,6 +176,7 @@ void fsm_version_begin(struct fsm *fsm, struct fsm_model *model, struct proto_vi
     if (after->on_trial) {
         after->fallback = before->on_trial ? before->fallback : before->version;
         switch_to(fsm, model, after, on);
+        wake_base(fsm, model);
     } else {
         replace_in_place(fsm, model, after, on);
     }
@@ -195,6 +208,31 @@ void fsm_version_amend(struct fsm *fsm, const struct fsm_model *model, const str
     }
     CHECK(fsm_labels_read(amended.on, amended.on_count, &on, &(struct fsm_outcome){0})); /* both were read before */
     fsm_model_set(fallback, &amended, &on);
+}
+
+bool fsm_version_goes_back(const struct fsm *fsm, const struct fsm_model *model, const struct proto_view_model *after,
+                           const struct proto_cmd_model_put *command)
+{
+    const struct fsm_model *fallback = model != NULL && model->spec->on_trial ? fallback_of(fsm, model) : NULL;
+    return fsm->level >= TRIAL_LEVEL && fallback != NULL && !command->has_new_files &&
+           !trial_runs_alike(model->spec, after) && trial_runs_alike(fallback->spec, after);
+}
+
+void fsm_version_go_back(struct fsm *fsm, const struct fsm_model *model, struct proto_view_model *after)
+{
+    const struct proto_cmd_model_withdraw command = {.name = bytes_of_text(model->name),
+                                                     .version = model->spec->version,
+                                                     .reason = BYTES_LITERAL("an operator asked for the old version")};
+    fsm_rollout_abort(fsm, model, "by a change back to the old version");
+    fsm_apply_model_withdraw(fsm, &command, &(struct fsm_outcome){0});
+    for (const struct setting *setting = settings; setting < settings + settings_count; setting++) {
+        if ((setting->effect & SETTING_RESTARTS_ENGINES) != 0) { /* a default may be spelled out, or not */
+            setting_copy(setting, after, model->spec);
+        }
+    }
+    after->files = after->files.length > 0 ? after->files : model->spec->files;
+    after->memory_bytes = model->spec->memory_bytes;
+    settings_copy_state(after, model->spec);
 }
 
 /* ---- the leader's commands --------------------------------------------------------------------------------------- */
@@ -238,6 +276,9 @@ void fsm_apply_model_withdraw(struct fsm *fsm, const struct proto_cmd_model_with
     back.withdrawn = command->version;
     back.withdrawn_index = fsm->index;
     back.withdrawn_reason = command->reason;
+    if (fsm->level >= TRIAL_LEVEL) {
+        trial_keep_settings(&back, model->spec);
+    }
     settings_copy_scale(&back, model->spec);
     if (!fsm_names_are_free(fsm, model->name, &back, &(struct fsm_outcome){0})) { /* another model has taken an alias */
         back.aliases = model->spec->aliases;

@@ -7,6 +7,7 @@
  *   room     When a new replica is pending and nothing else is under way, one old replica is retired to make room.
  *
  * A rollout (rollout.h) prolongs the trial. Meanwhile both versions have the replicas that it asks for, and no old one makes room.
+ * A model that is scaled to zero wakes with the new version, or for a rollout with the old one.
  *
  * Until it is retired and leaves, an old replica is kept like any other: it is placed again if it is lost, and replaced if its
  * node drains. Each decision follows from the input alone, so a new leader goes on where the last one stopped. */
@@ -183,7 +184,7 @@ static void dismiss_retired(const struct roll *roll)
 static void give_up_room(const struct roll *roll, const char *why)
 {
     const struct place_seen *least = least_missed(roll, NULL);
-    if (roll->model->on_trial && roll->old_serving > 0 && roll->run->input->knows_nodes) {
+    if (roll->model->on_trial && (roll->old_serving > 0 || roll->model->is_waking) && roll->run->input->knows_nodes) {
         char reason[PLACE_REASON_MAX + 1];
         snprintf(reason, sizeof(reason), "its first replica fits nowhere: %.440s", why);
         end_trial(roll, PLACE_WITHDRAW, reason);
@@ -249,6 +250,13 @@ static bool has_action(const struct place_run *run, const char *model)
 /* One step for each model, and only once its replicas are where they can be. */
 void place_roll_step(struct place_run *run)
 {
+    const struct place_input *input = run->input;
+    for (size_t i = 0; input->outlooks != NULL && i < input->models_count; i++) {
+        if (input->models[i].is_former && input->models[i].is_waking) { /* requests wait for this one */
+            const struct place_model *current = map_get(&run->models, bytes_of_text(input->models[i].name));
+            input->outlooks[current - input->models] = input->outlooks[i];
+        }
+    }
     for (size_t i = 0; i < run->input->models_count && run->actions_count < run->actions_max; i++) {
         if (run->counts[i].rolls && !has_action(run, run->input->models[i].name)) {
             const struct roll roll = look_at(run, &run->input->models[i]);

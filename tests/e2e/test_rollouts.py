@@ -172,6 +172,8 @@ def test_a_policy_in_the_fleet_file_rolls_back_what_fails_only_in_live_traffic(c
     first, last = traffic.refusals[0][0], traffic.refusals[-1][0]
     assert last - first < 10 and last < ended + 1
     assert steer(cluster, "status")["steps"][2]["new"]["error"] > 0 and settings(cluster)["context"] != 64
+    assert settings(cluster)["rollout"]["canary"] == "20%,50%"  # the policy outlives the version
+    cluster.shoal("model set", cluster.model_name, "--golden", "", "--canary", "")
 
 
 def test_an_operator_steers_a_rollout_that_has_no_traffic(cluster, tiny_model, other_weights):

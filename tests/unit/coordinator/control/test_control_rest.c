@@ -113,6 +113,8 @@ static void operators_rest_only_what_may_and_changes_wake_it(void **state)
         assert_int_equal(apply(&cluster.fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
         pass(2 * SECOND);
         assert_int_equal(ready(model), 1);
+        assert_int_equal(spec_of(model)->on_trial, change == 0);
+        pass(2 * SECOND); /* it can rest once the trial is over */
     }
 }
 

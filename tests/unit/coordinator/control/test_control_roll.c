@@ -150,6 +150,7 @@ static void a_change_whose_first_replica_fails_is_withdrawn(void **state)
     struct proto_view_model record = *model();
     record.path = BYTES_LITERAL("/typo");
     record.replicas = 1;
+    record.ranks = 2; /* the number of replicas goes back with the layout */
     const uint64_t version = put(&record);
     record = *model();
     record.price_input = 7; /* a change of its own */
