@@ -292,11 +292,16 @@ void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd
     const struct fsm_model *known = fsm_model(fsm, name);
     struct proto_view_model after = normalised(from);
     settings_copy_state(&after, known != NULL ? known->spec : NULL);
-    const bool begins = begins_version(fsm, known, &after, command), rolls = begins && fsm_version_rolls(fsm, known);
+    const bool goes_back = fsm_version_goes_back(fsm, known, &after, command);
+    const bool begins = !goes_back && begins_version(fsm, known, &after, command),
+               rolls = begins && fsm_version_rolls(fsm, known);
     if (!fsm_labels_read(from->on, from->on_count, &on, outcome) || !model_is_as_seen(known, name, command, outcome) ||
         !adapter_is_sound(known, from, outcome) || !fsm_names_are_free(fsm, name, from, outcome) ||
         !texts_fit(fsm, name, from, rolls, outcome) || (begins && !fsm_rollout_allows(fsm, known, command, outcome))) {
         return;
+    }
+    if (goes_back) {
+        fsm_version_go_back(fsm, known, &after);
     }
     struct fsm_model *model = fsm_put(&fsm->models, name, sizeof(*model), FSM_MODELS_MAX, outcome);
     if (model != NULL) {
