@@ -92,6 +92,13 @@ struct control_reach control_adapter_reach(const struct control *control, const 
     return reach;
 }
 
+/* The change has woken the base, to be tried there. An operator who promotes a rollout does without that. */
+static bool awaits_base(const struct fsm *fsm, const struct fsm_model *adapter)
+{
+    const struct fsm_model *base = fsm_model(fsm, fsm_host(fsm, adapter->name));
+    return base != NULL && base->spec->rest == PROTO_REST_WAKING && fsm_rollout(fsm, adapter->name) == NULL;
+}
+
 void control_step_adapters(const struct control *control, const struct fsm *fsm, struct control_commands *commands)
 {
     for (size_t i = 0; fsm->formers.count > 0 && i < fsm->models.count && commands->count < CONTROL_COMMANDS_MAX; i++) {
@@ -107,7 +114,7 @@ void control_step_adapters(const struct control *control, const struct fsm *fsm,
             memcpy(command->reason, reach.reason, sizeof(command->reason));
             command->any.cmd_model_withdraw = (struct proto_cmd_model_withdraw){
                 .name = spec->name, .version = spec->version, .reason = bytes_of_text(command->reason)};
-        } else if (rollout == NULL && reach.nodes_ready == reach.nodes) {
+        } else if (rollout == NULL && reach.nodes_ready == reach.nodes && !awaits_base(fsm, adapter)) {
             control_add_command(commands, PROTO_CMD_MODEL_PROMOTE)->any.cmd_model_promote =
                 (struct proto_cmd_model_promote){.name = spec->name, .version = spec->version};
         }
