@@ -374,6 +374,8 @@ static enum status restore(struct manage *manage, const char *key, struct error 
     if (status == STATUS_OK) {
         char *command = home_command(manage->dir, "up");
         fprintf(stderr, "restored the state from %s; `%s` starts the cluster with it\n", when, command);
+        fprintf(stderr, "Warning: `shoal cost` will lack the usage that was recorded after the backup%s\n",
+                seen.lacks_budgets ? "" : "; budgets still count it");
         mem_free(command);
     }
     if (status == STATUS_OK && !seen.lacks_budgets) {

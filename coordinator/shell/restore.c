@@ -75,6 +75,18 @@ static enum status read_backup(struct shell *shell, struct error *error)
     return status;
 }
 
+static void warn_of_rollouts(const struct fsm *fsm)
+{
+    for (size_t i = 0; i < fsm->models.count; i++) {
+        const struct fsm_rollout *rollout = fsm_rollout_of_trial(fsm, FSM_AT(fsm->models, fsm_model, i)->spec);
+        if (rollout != NULL) {
+            LOG_W("shell", "rollout_in_backup", "model=%s effect=%s", log_quoted(rollout->name),
+                  log_quoted(rollout_is_back(&rollout->state) ? "it is aborted; `shoal deploy` begins it again"
+                                                              : "it goes on; `shoal deploy abort` ends it"));
+        }
+    }
+}
+
 enum status shell_restore(struct shell *shell, const struct shell_options *options, struct error *error)
 {
     struct replog_config config;
@@ -105,6 +117,7 @@ enum status shell_restore(struct shell *shell, const struct shell_options *optio
         if (status == STATUS_OK) {
             LOG_I("shell", "restored", "from=%s index=%llu begins=%llu", log_quoted(options->restore),
                   (unsigned long long)from, (unsigned long long)index);
+            warn_of_rollouts(&shell->fsm);
         }
         if (status == STATUS_OK && shell->fsm.budgets.count > 0) {
             LOG_I("shell", "budgets_on_hold",

@@ -8,6 +8,7 @@
 
 #include "base/crypto.h"
 #include "coordinator/state/fsm_rules.h"
+#include "proto/trial.h"
 
 enum { LEDGER_BYTES = sizeof(((struct fsm_ledger *)0)->id) };
 
@@ -75,6 +76,12 @@ void fsm_revive(struct fsm *fsm, uint64_t index)
         char name[FSM_NAME_MAX + 1];
         memcpy(name, FSM_AT(fsm->replicas, fsm_replica, 0)->name, sizeof(name));
         fsm_forget_replica(fsm, name);
+    }
+    for (size_t i = 0; fsm->level >= TRIAL_LEVEL && i < fsm->models.count; i++) {
+        const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
+        if (fsm_rollout_of_trial(fsm, model->spec) != NULL) { /* it may have failed since the backup */
+            fsm_rollout_abort(fsm, model, "by a restore from a backup");
+        }
     }
     memset(fsm->coordinators, 0, sizeof(fsm->coordinators));
     fsm->coordinators_count = 0;
