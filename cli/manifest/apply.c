@@ -19,9 +19,11 @@
 #include "cli/manifest/manifest_changes.h"
 #include "cli/manifest/manifest_models.h"
 #include "cli/manifest/manifest_schema.h"
+#include "cli/manifest/manifest_trials.h"
 #include "cli/manifest/manifest_view.h"
 #include "cli/models/giving.h"
 #include "cli/models/model_files.h"
+#include "model/onnx.h"
 
 struct apply_options {
     struct manage_options manage; /* the first, as its rows want it */
@@ -88,6 +90,7 @@ int command_export(int argc, char **argv)
 
 struct difference {
     const struct proto_fleet *state;
+    struct proto_status progress;
     struct manifest present;
     struct manifest_changes changes;
     struct model_files *files; /* of each change; NULL: nobody has looked */
@@ -109,8 +112,9 @@ static enum status compare(struct manage *manage, bool fetches, struct differenc
     const struct apply_options *options = (const void *)manage->options;
     *out = (struct difference){0};
     manifest_init(&out->present);
-    enum status status = operator_fleet(manage->channel, false, manage_ms_left(manage), &out->state, error);
-    if (status != STATUS_OK) {
+    enum status status = manifest_ask_progress(manage, &out->present.arena, &out->progress, error);
+    if (status != STATUS_OK ||
+        (status = operator_fleet(manage->channel, false, manage_ms_left(manage), &out->state, error)) != STATUS_OK) {
         return status;
     }
     manifest_take(&out->present, out->state);
@@ -126,6 +130,7 @@ static enum status compare(struct manage *manage, bool fetches, struct differenc
     if (status != STATUS_OK) {
         error_prefix(error, "%s", manage->words[0]);
     }
+    manifest_trials_end(out->state, false, &out->changes);
     manifest_reckon(out->state, &out->changes);
     return status;
 }
@@ -137,10 +142,17 @@ static bool is_found_elsewhere(const struct manifest_change *change)
            !bytes_equal(change->present->record.model.source, model->source);
 }
 
-static bool is_here(const struct proto_view_model *model)
+/* Whether its files can be listed, or are refused, without a download. */
+static bool is_decided_here(const struct manifest_change *change)
 {
+    const struct proto_view_model *model = &change->record.model;
+    const enum hub_use use = model_files_use(model);
     char *path = mem_strndup((const char *)model->path.data, model->path.length);
-    const bool here = file_exists(path);
+    const bool is_mismatch = use != HUB_FOR_TOKENIZER && (use == HUB_FOR_ONNX) != onnx_is_graph(path);
+    const bool is_local = model->source.length > 0 ? model->source.data[0] == '/' : use == HUB_FOR_ADAPTER;
+    const bool is_path = path[0] == '/'; /* and not a name */
+    const bool here =
+        (is_path && is_mismatch) || (is_found_elsewhere(change) && (file_exists(path) || (is_path && is_local)));
     mem_free(path);
     return here;
 }
@@ -157,7 +169,7 @@ static enum status list_files(struct manage *manage, struct difference *differen
         struct manifest_change *change = &changes->list[i];
         const struct manifest_item *item = change->wanted != NULL ? change->wanted : change->present;
         if (item->kind != MANIFEST_MODEL || (change->action != MANIFEST_CREATE && change->action != MANIFEST_CHANGE) ||
-            (!all && !(is_found_elsewhere(change) && is_here(&change->record.model)))) {
+            change->goes_back || (!all && !is_decided_here(change))) {
             continue;
         }
         struct proto_view_model *model = &change->record.model;
@@ -175,6 +187,9 @@ static enum status list_files(struct manage *manage, struct difference *differen
         }
     }
     status = status == STATUS_OK ? manifest_check_adapters(difference->state, changes, error) : status;
+    status = status == STATUS_OK ? manifest_check_aliases(difference->state, changes, error) : status;
+    status =
+        status == STATUS_OK ? manifest_trials_check(difference->state, &difference->progress, changes, error) : status;
     manage->deadline_us += clock_mono_us() - begin_us; /* much to read takes its time */
     return status == STATUS_OK ? manifest_check_goldens(manage->dir, changes, &difference->present.arena, error)
                                : status;
@@ -225,12 +240,27 @@ static int run(const struct opts *opts, int argc, char **argv, struct apply_opti
 
 /* ---- plan -------------------------------------------------------------------------------------------------------- */
 
-static enum status plan(struct manage *manage, struct error *error)
+static void warn_of_unfinished(const struct difference *difference, const struct manifest *wanted,
+                               struct forecast *forecast)
+{
+    struct rolling rolling = {0};
+    manifest_trials_await(difference->state, &difference->progress, wanted, &difference->changes, &rolling);
+    for (size_t i = 0; i < rolling.count; i++) {
+        const struct rolling_model *model = &rolling.models[i];
+        if (model->is_earlier) {
+            forecast_warn(forecast, "model %s %s; `shoal apply` waits for it", model->name,
+                          model->index <= difference->state->index
+                              ? "has a new version on trial, which may yet be rolled back"
+                              : "is not serving with its settings yet");
+        }
+    }
+    rolling_free(&rolling);
+}
+
+static enum status show_plan(struct manage *manage, const struct manifest_guard *guard, struct error *error)
 {
     const struct apply_options *options = (const void *)manage->options;
     struct difference difference;
-    struct forecast_disks disks = {0};
-    rolling_ask_for_disks(manage, &disks);
     enum status status = compare(manage, false, &difference, error);
     if (status == STATUS_OK) {
         status = list_files(manage, &difference, false, error);
@@ -239,22 +269,39 @@ static enum status plan(struct manage *manage, struct error *error)
         struct forecast forecast;
         const uint64_t index = difference.state->wanted_index;
         *options->found = difference.changes.changing > 0;
-        manifest_foresee(difference.state, &disks, &difference.changes, &forecast);
-        manifest_warn_of_paths(&difference.changes, &disks, &forecast);
+        manifest_foresee(difference.state, &guard->disks, &difference.changes, &forecast);
+        manifest_warn_of_paths(&difference.changes, &guard->disks, &forecast);
+        warn_of_unfinished(&difference, options->wanted, &forecast);
+        manifest_warn_of_absent(&difference.present, options->wanted, options->prune, &forecast);
         if (manage->options->output == MANAGE_JSON) {
             manifest_view_json(&difference.changes, &forecast, index, stdout);
         } else {
             manifest_view_changes(&difference.changes, stdout);
             if (*options->found) {
                 manifest_view_forecast(&forecast, terminal_columns(stdout, 0), stdout);
+            } else {
+                manifest_view_warnings(&forecast, stdout);
             }
             printf("%zu change%s; index %" PRIu64 "\n", difference.changes.changing,
                    difference.changes.changing == 1 ? "" : "s", index);
         }
+        (void)fflush(stdout);
+        status = *options->found
+                     ? manifest_rehearse(manage, guard, difference.state, &difference.changes, &forecast, error)
+                     : STATUS_OK;
         forecast_free(&forecast);
     }
     difference_free(&difference);
-    forecast_disks_free(&disks);
+    return status;
+}
+
+static enum status plan(struct manage *manage, struct error *error)
+{
+    const struct apply_options *options = (const void *)manage->options;
+    struct manifest_guard guard;
+    enum status status = manifest_guard_open(manage, options->prune, &guard, error);
+    status = status == STATUS_OK ? show_plan(manage, &guard, error) : status;
+    manifest_guard_free(&guard);
     return status;
 }
 
@@ -321,13 +368,20 @@ static enum status apply_once(struct manage *manage, const struct manifest_guard
                            " that you checked: nothing was done; run `shoal plan` again",
                            index, options->check_index);
     }
+    if (status == STATUS_OK) {
+        manifest_tell_absent(&difference.present, options->wanted, options->prune);
+    }
     *is_done = status == STATUS_OK && difference.changes.changing == 0;
     if (status == STATUS_OK && !*is_done) {
         status = list_files(manage, &difference, true, error);
     }
+    if (status == STATUS_OK) { /* now, since the proposal's answer replaces the state */
+        rolling_free(rolling); /* of the last try */
+        manifest_trials_await(difference.state, &difference.progress, options->wanted, &difference.changes, rolling);
+    }
     if (status == STATUS_OK && !*is_done) {
         *giving = give_files(manage, &difference);
-        status = manifest_apply(manage, guard, difference.state, &difference.changes, rolling, error);
+        status = manifest_apply(manage, guard, difference.state, &difference.changes, error);
     }
     difference_free(&difference);
     return status;
@@ -349,10 +403,12 @@ static enum status apply(struct manage *manage, struct error *error)
         } while (status == STATUS_CONFLICT && options->check_index == 0 && !manage_is_late(manage));
     }
     manifest_guard_free(&guard);
+    if (status == STATUS_OK && (!is_done || (rolling.count > 0 && !options->detach))) {
+        status = rolling_wait(manage, &rolling, giving, options->detach, error);
+    }
     if (status == STATUS_OK && is_done) {
         fprintf(stderr, "The cluster already matches the file\n");
-    } else if (status == STATUS_OK &&
-               (status = rolling_wait(manage, &rolling, giving, options->detach, error)) == STATUS_OK) {
+    } else if (status == STATUS_OK) {
         fprintf(stderr, options->detach ? "Done; `shoal status` shows the replicas' progress\n" : "Done\n");
     }
     rolling_free(&rolling);
@@ -377,7 +433,7 @@ int command_apply(int argc, char **argv)
         .details =
             "FILE is in the format of `shoal export`, or - for standard input; `shoal plan` previews the changes.\n"
             "Anything that the file omits is unchanged. If nothing differs, nothing is done.\n"
-            "It waits until the models that it changes are serving, as `shoal model set` does.\n"
+            "It waits until the file's models are serving, also if an earlier command has changed them.\n"
             "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal apply fleet.yaml\n"
                     "  shoal apply --prune --yes fleet.yaml",

@@ -12,7 +12,10 @@
 #include "cli/manifest/manifest_apply.h"
 #include "cli/manifest/manifest_history.h"
 #include "cli/manifest/manifest_models.h"
+#include "cli/manifest/manifest_trials.h"
 #include "cli/manifest/manifest_view.h"
+
+enum { STATUS_ARENA_BYTES = 256 << 20 };
 
 struct history_options {
     struct manage_options manage; /* the first, as its rows want it */
@@ -157,8 +160,9 @@ int command_history(int argc, char **argv)
 
 /* ---- revert ------------------------------------------------------------------------------------------------------ */
 
-static enum status revert_once(struct manage *manage, const struct manifest_guard *guard, bool *is_done,
-                               struct giving **giving, struct rolling *rolling, struct error *error)
+static enum status revert_once(struct manage *manage, const struct manifest_guard *guard,
+                               const struct proto_status *progress, bool *is_done, struct giving **giving,
+                               struct rolling *rolling, struct error *error)
 {
     const struct history_options *options = (const void *)manage->options;
     const struct proto_fleet *state;
@@ -176,12 +180,17 @@ static enum status revert_once(struct manage *manage, const struct manifest_guar
         fprintf(stderr, "%zu key%s revoked since then: revoked keys can't be restored\n", revert.lost,
                 revert.lost == 1 ? " was" : "s were");
     }
+    if (status == STATUS_OK) {
+        manifest_tell_absent(&revert.present, &revert.wanted, true);
+        rolling_free(rolling); /* of the last try */
+        manifest_trials_await(state, progress, &revert.wanted, &revert.changes, rolling);
+    }
     *is_done = status == STATUS_OK && revert.changes.changing == 0;
     if (status == STATUS_OK && !*is_done &&
         (status = manifest_check_goldens(manage->dir, &revert.changes, &history.arena, error)) == STATUS_OK) {
         *giving = manifest_give(manage, &revert.changes, NULL, 0);
         manifest_reckon(state, &revert.changes);
-        status = manifest_apply(manage, guard, state, &revert.changes, rolling, error);
+        status = manifest_apply(manage, guard, state, &revert.changes, error);
     }
     manifest_revert_free(&revert);
     manifest_history_free(&history);
@@ -195,16 +204,20 @@ static enum status revert_to(struct manage *manage, struct error *error)
     struct giving *giving = NULL;
     struct rolling rolling = {0};
     bool is_done = false;
+    struct proto_status progress;
+    struct arena arena;
+    arena_init(&arena, STATUS_ARENA_BYTES);
     enum status status = manifest_guard_open(manage, true, &guard, error);
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK && (status = manifest_ask_progress(manage, &arena, &progress, error)) == STATUS_OK) {
         do {
             giving_close(giving);
             giving = NULL;
-            status = revert_once(manage, &guard, &is_done, &giving, &rolling, error);
+            status = revert_once(manage, &guard, &progress, &is_done, &giving, &rolling, error);
         } while (status == STATUS_CONFLICT && !manage_is_late(manage));
     }
     manifest_guard_free(&guard);
-    if (status == STATUS_OK && is_done) {
+    arena_free(&arena);
+    if (status == STATUS_OK && is_done && rolling.count == 0) {
         fprintf(stderr, "The cluster already matches that revision\n");
     } else if (status == STATUS_OK) {
         status = rolling_wait(manage, &rolling, giving, options->detach, error);
@@ -232,6 +245,7 @@ int command_revert(int argc, char **argv)
         .usage = "shoal revert [options] INDEX",
         .summary = "Rolls back to revision INDEX. The rollback is recorded as a new change.",
         .details = "INDEX is shown by `shoal history`. Keys revoked or rotated since then are not restored.\n"
+                   "Nodes that were removed are skipped, and a rollout that is in the way is aborted.\n"
                    "It waits until the models that it changes are serving, as `shoal model set` does.\n"
                    "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal revert 42",

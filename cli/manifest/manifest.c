@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "base/options/nearest.h"
 #include "cli/client/key_secret.h"
+#include "cli/manifest/manifest_absent.h"
 #include "proto/allowance.h"
 
 enum { ARENA_BYTES = 1 << 30, MODEL_NAME_MAX = 96, OTHER_NAME_MAX = 64 };
@@ -404,6 +405,10 @@ static enum status read_section(struct manifest *manifest, const struct yaml *se
 {
     struct nearest nearest = nearest_begin((const char *)section->key->text.data, section->key->text.length);
     enum manifest_kind kind = MANIFEST_KINDS;
+    if (is_called(section->key, MANIFEST_ABSENT)) {
+        return manifest_absent_read(manifest, section, error);
+    }
+    nearest_offer(&nearest, MANIFEST_ABSENT);
     for (enum manifest_kind i = 0; i < MANIFEST_KINDS; i++) {
         const char *name = manifest_fields(i)->plural;
         if (i != MANIFEST_KEY && i != MANIFEST_ALLOWANCE) { /* they stand with their tenants */
@@ -611,5 +616,6 @@ void manifest_write(const struct manifest *manifest, struct buf *out)
             next_key = write_keys(manifest, next_key, item->name, out);
         }
     }
+    manifest_absent_write(manifest, out);
     mem_free(keys);
 }

@@ -43,7 +43,8 @@ enum { MANIFEST_WARNINGS_MAX = 10 };
 struct manifest {
     struct manifest_item *items;
     size_t count, capacity;
-    struct arena arena; /* of their texts */
+    struct arena arena;        /* of their texts */
+    const struct yaml *absent; /* the first name under a file's absent_models */
     /* Of manifest_read: the first ones, each beginning with line and column, and how many there were. */
     struct error warnings[MANIFEST_WARNINGS_MAX];
     size_t warnings_count;

@@ -6,6 +6,65 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "cli/manifest/manifest_view.h"
+#include "proto/levels.h"
+
+enum status manifest_ask_progress(struct manage *manage, struct arena *arena, struct proto_status *out,
+                                  struct error *error)
+{
+    const struct proto_status *answer;
+    struct proto_message copy;
+    struct buf frame;
+    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    enum status status = manage_status(manage, &answer, error);
+    if (status == STATUS_OK && (status = proto_encode(&frame, PROTO_STATUS, answer, error)) == STATUS_OK) {
+        const void *kept = arena_dup(arena, frame.data, frame.length);
+        CHECK(kept != NULL);
+        status = proto_decode(bytes_of(kept, frame.length), arena, &copy, error);
+    }
+    if (status == STATUS_OK) {
+        *out = copy.any.status;
+    }
+    buf_free(&frame);
+    return status;
+}
+
+void manifest_tell_absent(const struct manifest *present, const struct manifest *wanted, bool prune)
+{
+    struct forecast only_warnings = {0};
+    arena_init(&only_warnings.arena, 1 << 20);
+    manifest_warn_of_absent(present, wanted, prune, &only_warnings);
+    manifest_view_warnings(&only_warnings, stderr);
+    forecast_free(&only_warnings);
+}
+
+static enum status check_level(const struct proto_fleet *state, const struct manifest_changes *changes,
+                               struct error *error)
+{
+    struct manifest_command command;
+    enum status status = manifest_changes_command(changes, state, 0, &command, error);
+    const struct proto_message message = {.opcode = PROTO_CMD_APPLY, .any.cmd_apply = command.apply};
+    const unsigned level = status == STATUS_OK ? proto_level_of(&message) : 0;
+    if (level > state->level) {
+        status = error_set(error, STATUS_UNSUPPORTED, "these changes need every member to run shoal %s or newer",
+                           proto_level_version(level));
+    }
+    manifest_command_free(&command);
+    return status;
+}
+
+enum status manifest_rehearse(const struct manage *manage, const struct manifest_guard *guard,
+                              const struct proto_fleet *state, const struct manifest_changes *changes,
+                              const struct forecast *forecast, struct error *error)
+{
+    struct manage agreed = *manage;
+    agreed.options = &(struct manage_options){.yes = true};
+    const enum status status = manifest_guard_ask(&agreed, guard, changes, error);
+    if (status == STATUS_OK && forecast->refusal != NULL) {
+        return error_set(error, STATUS_LIMIT, "%s", forecast->refusal);
+    }
+    const bool is_upgrading = state->level > 0 && state->level < PROTO_LEVEL; /* a cluster that has just begun has 0 */
+    return status == STATUS_OK && is_upgrading ? check_level(state, changes, error) : status;
+}
 
 static void forget_removed(const struct manage *manage, const struct manifest_changes *changes)
 {
@@ -58,7 +117,7 @@ static enum status confirm_models(struct manage *manage, const struct manifest_g
 }
 
 enum status manifest_apply(struct manage *manage, const struct manifest_guard *guard, const struct proto_fleet *state,
-                           const struct manifest_changes *changes, struct rolling *rolling, struct error *error)
+                           const struct manifest_changes *changes, struct error *error)
 {
     struct manifest_command command;
     const uint64_t index = state->wanted_index;
@@ -70,7 +129,6 @@ enum status manifest_apply(struct manage *manage, const struct manifest_guard *g
     status = manifest_changes_command(changes, state, clock_wall_us() / 1000000, &command, error);
     if (status == STATUS_OK && (status = propose_parts(manage, &command, index, error)) == STATUS_OK) {
         forget_removed(manage, changes);
-        manifest_await(changes, rolling);
     }
     manifest_command_free(&command);
     return status;

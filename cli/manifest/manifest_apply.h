@@ -8,10 +8,19 @@
 
 enum { MANIFEST_LEADER_S = 10 }; /* how long to wait for a leader and the routers, without --timeout */
 
+/* The leader's status, copied into the arena so that it outlives the next question. */
+MUST_CHECK enum status manifest_ask_progress(struct manage *manage, struct arena *arena, struct proto_status *out,
+                                             struct error *error);
+/* Prints the warnings of manifest_warn_of_absent. */
+void manifest_tell_absent(const struct manifest *present, const struct manifest *wanted, bool prune);
+/* Fails where manifest_apply would with --yes, and changes nothing. */
+MUST_CHECK enum status manifest_rehearse(const struct manage *manage, const struct manifest_guard *guard,
+                                         const struct proto_fleet *state, const struct manifest_changes *changes,
+                                         const struct forecast *forecast, struct error *error);
 /* Says what changes, asks where something goes, and proposes it for the state as it was read. CONFLICT: somebody changed
- * what is wanted meanwhile, and the rest was not done. On success `rolling` has the models to wait for. */
+ * what is wanted meanwhile, and the rest was not done. */
 MUST_CHECK enum status manifest_apply(struct manage *manage, const struct manifest_guard *guard,
                                       const struct proto_fleet *state, const struct manifest_changes *changes,
-                                      struct rolling *rolling, struct error *error);
+                                      struct error *error);
 
 #endif

@@ -13,13 +13,15 @@ enum manifest_action { MANIFEST_CREATE, MANIFEST_CHANGE, MANIFEST_REMOVE, MANIFE
 struct manifest_change {
     enum manifest_action action;
     const struct manifest_item *present, *wanted; /* NULL: it is not there, or not in the file */
-    struct manifest_record record;      /* as it shall be; model.memory_bytes is 0 where it isn't known any more */
-    uint64_t fields;                    /* 1 << the position of each that changes */
-    uint64_t kept;                      /* and of each that the file doesn't name, and that is no default */
-    struct proto_rollout_policy policy; /* of a model whose engines restart, once manifest_check_goldens has run */
-    bool is_moved;                      /* a key of another tenant's */
-    bool is_rotated;                    /* the file has an earlier hash of the key */
-    bool has_other_files;               /* a model, under the same path; only the history knows that */
+    struct manifest_record record;           /* as it shall be; model.memory_bytes is 0 where it isn't known any more */
+    uint64_t fields;                         /* 1 << the position of each that changes */
+    uint64_t kept;                           /* and of each that the file doesn't name, and that is no default */
+    struct proto_rollout_policy policy;      /* of a model whose engines restart, once manifest_check_goldens has run */
+    bool is_moved;                           /* a key of another tenant's */
+    bool is_rotated;                         /* the file has an earlier hash of the key */
+    bool has_other_files;                    /* a model, under the same path; only the history knows that */
+    bool goes_back;                          /* it asks for `fallback`, so no engine restarts */
+    const struct proto_view_model *fallback; /* of a model whose trial it ends, in the state; see manifest_trials.h */
 };
 
 struct manifest_changes {
@@ -35,6 +37,8 @@ MUST_CHECK enum status manifest_compare(const struct manifest *present, const st
 /* The same between two states that have been, whose things can be as they are. */
 void manifest_differ(const struct manifest *present, const struct manifest *wanted, bool prune,
                      struct manifest_changes *out);
+/* Leaves out the nodes that the cluster does not have; manifest_compare has done that. */
+void manifest_skip_nodes(struct manifest_changes *changes);
 void manifest_changes_free(struct manifest_changes *changes);
 
 /* All changes as commands, which may be more than one entry of the log can hold. */

@@ -112,6 +112,14 @@ static void put_model(struct writing *writing, const struct manifest_change *cha
     command.model.name = name_of(change);
     command.model.changed_index = 0; /* the coordinators' to say */
     command.model.created_s = change->present == NULL ? writing->now_s : command.model.created_s;
+    if (change->present != NULL && !bytes_equal(change->present->record.model.base, command.model.base)) {
+        remove_item(writing, change); /* the name was another model's at the revision to go back to */
+    } else if (change->fallback != NULL && !change->goes_back) {
+        put(writing, PROTO_CMD_MODEL_WITHDRAW,
+            &(struct proto_cmd_model_withdraw){.name = command.model.name,
+                                               .version = command.model.version,
+                                               .reason = BYTES_LITERAL("an operator asked for an earlier version")});
+    }
     put(writing, PROTO_CMD_MODEL_PUT, &command);
 }
 

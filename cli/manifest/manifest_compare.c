@@ -3,9 +3,11 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/map.h"
 #include "base/mem.h"
 #include "base/options/nearest.h"
 #include "cli/client/manage.h"
+#include "cli/manifest/manifest_absent.h"
 #include "cli/manifest/manifest_changes.h"
 
 static bool has_price(const struct manifest_record *record)
@@ -84,7 +86,8 @@ static void settle(const struct manifest_item *present, const struct manifest_it
         settle_replicas(wanted, &change->record.model);
         const struct proto_view_model *before = &(present != NULL ? present : wanted)->record.model,
                                       *after = &wanted->record.model;
-        const bool is_moved = !bytes_equal(change->record.model.path, before->path);
+        const bool is_moved = !bytes_equal(change->record.model.path, before->path) ||
+                              !bytes_equal(change->record.model.base, before->base);
         change->has_other_files = !is_moved && before->files.length > 0 && after->files.length > 0 &&
                                   !bytes_equal(before->files, after->files);
         if (is_moved || change->has_other_files) {
@@ -127,6 +130,12 @@ static enum manifest_action decide(const struct manifest_change *change, bool pr
 
 /* ---- rules ------------------------------------------------------------------------------------------------------- */
 
+static bool may_name(const struct manifest *present, const struct manifest *wanted, struct bytes model)
+{
+    return manifest_find(present, MANIFEST_MODEL, model) != NULL ||
+           manifest_find(wanted, MANIFEST_MODEL, model) != NULL || manifest_absent_has(wanted, model);
+}
+
 /* A model that a key names: there already, or in the file, or named by the key before. */
 static enum status check_models(const struct manifest *present, const struct manifest *wanted,
                                 const struct manifest_change *change, struct error *error)
@@ -134,8 +143,7 @@ static enum status check_models(const struct manifest *present, const struct man
     const struct proto_view_key *key = &change->record.key;
     for (size_t i = 0; i < key->models_count; i++) {
         const struct bytes name = key->models[i].name;
-        bool is_known =
-            manifest_find(present, MANIFEST_MODEL, name) != NULL || manifest_find(wanted, MANIFEST_MODEL, name) != NULL;
+        bool is_known = may_name(present, wanted, name);
         for (size_t j = 0; change->present != NULL && j < change->present->record.key.models_count && !is_known; j++) {
             is_known = bytes_equal(change->present->record.key.models[j].name, name);
         }
@@ -164,13 +172,16 @@ static enum status check_model(const struct manifest *present, const struct mani
     const struct bytes fallback = model->fallback_model;
     const bool is_kept = change->present != NULL && bytes_equal(change->present->record.model.fallback_model, fallback);
     if (fallback.length > 0 && !is_kept &&
-        (bytes_equal(fallback, change->wanted->name) || (manifest_find(present, MANIFEST_MODEL, fallback) == NULL &&
-                                                         manifest_find(wanted, MANIFEST_MODEL, fallback) == NULL))) {
+        (bytes_equal(fallback, change->wanted->name) || !may_name(present, wanted, fallback))) {
         return yaml_fault(&change->wanted->at, error, "the fallback of %s must be another model, not %.*s",
                           (const char *)change->wanted->name.data, (int)fallback.length, (const char *)fallback.data);
     }
     if (model->path.length == 0) {
         return yaml_fault(&change->wanted->at, error, "the model %s needs a path",
+                          (const char *)change->wanted->name.data);
+    }
+    if (change->present != NULL && !bytes_equal(change->present->record.model.base, model->base)) {
+        return yaml_fault(&change->wanted->at, error, "the base of %s can't be changed: remove it and add it again",
                           (const char *)change->wanted->name.data);
     }
     const uint64_t roles = model->prefill_replicas + model->decode_replicas;
@@ -193,13 +204,8 @@ static enum status check(const struct manifest *present, const struct manifest *
     if (item == NULL || change->action == MANIFEST_STAY) {
         return STATUS_OK;
     }
-    if (item->kind == MANIFEST_NODE && change->present == NULL) {
-        return yaml_fault(&item->at, error, "there is no node %s; `shoal node ls` lists them",
-                          (const char *)item->name.data);
-    }
     if (item->kind == MANIFEST_ALLOWANCE) {
-        const bool is_known = change->present != NULL || manifest_find(present, MANIFEST_MODEL, item->model) != NULL ||
-                              manifest_find(wanted, MANIFEST_MODEL, item->model) != NULL;
+        const bool is_known = change->present != NULL || may_name(present, wanted, item->model);
         return is_known ? STATUS_OK
                         : yaml_fault(&item->at, error, "there is no model %s; per_model takes names, not aliases",
                                      (const char *)item->model.data);
@@ -213,6 +219,32 @@ static enum status check(const struct manifest *present, const struct manifest *
     return item->kind == MANIFEST_MODEL ? check_model(present, wanted, change, error)
            : item->kind == MANIFEST_KEY ? check_models(present, wanted, change, error)
                                         : STATUS_OK;
+}
+
+/* A new key with the hash of another, such as a rotated one that the file has without its id. */
+static enum status check_hashes(const struct manifest_changes *changes, const struct manifest *present,
+                                const struct manifest *wanted, bool prune, struct error *error)
+{
+    struct map keys;
+    enum status status = STATUS_OK;
+    map_init(&keys, SIZE_MAX);
+    for (size_t i = 0; i < present->count; i++) {
+        struct manifest_item *key = &present->items[i];
+        if (key->kind == MANIFEST_KEY && (!prune || manifest_find(wanted, MANIFEST_KEY, key->name) != NULL)) {
+            CHECK(map_put(&keys, key->record.key.hash, key) == STATUS_OK);
+        }
+    }
+    for (size_t i = 0; i < changes->count && status == STATUS_OK; i++) {
+        const struct manifest_item *key = changes->list[i].wanted;
+        if (changes->list[i].action == MANIFEST_CREATE && key->kind == MANIFEST_KEY) {
+            const struct manifest_item *other = map_get(&keys, key->record.key.hash);
+            status = other == NULL ? map_put(&keys, key->record.key.hash, (void *)(uintptr_t)key) /* only read */
+                                   : yaml_fault(&key->at, error, "key %s has this hash already: give that as the id",
+                                                (const char *)other->name.data);
+        }
+    }
+    map_free(&keys);
+    return status;
 }
 
 /* ---- all of it --------------------------------------------------------------------------------------------------- */
@@ -245,11 +277,25 @@ void manifest_differ(const struct manifest *present, const struct manifest *want
     }
 }
 
+void manifest_skip_nodes(struct manifest_changes *changes)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < changes->count; i++) {
+        if (changes->list[i].action == MANIFEST_CREATE && changes->list[i].wanted->kind == MANIFEST_NODE) {
+            changes->changing--;
+        } else {
+            changes->list[kept++] = changes->list[i];
+        }
+    }
+    changes->count = kept;
+}
+
 enum status manifest_compare(const struct manifest *present, const struct manifest *wanted, bool prune,
                              struct manifest_changes *out, struct error *error)
 {
-    enum status status = STATUS_OK;
     manifest_differ(present, wanted, prune, out);
+    manifest_skip_nodes(out);
+    enum status status = check_hashes(out, present, wanted, prune, error);
     for (size_t i = 0; i < out->count && status == STATUS_OK; i++) {
         status = check(present, wanted, &out->list[i], error);
     }

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "cli/manifest/manifest_trials.h"
 
 enum { ARENA_BYTES = 1 << 30, THINGS_MAX = 1 << 20, NAME_BYTES = 160 };
 
@@ -258,6 +259,8 @@ enum status manifest_history_revert(const struct manifest_history *history, cons
     manifest_sort(&out->wanted);
     manifest_differ(&out->present, &out->wanted, true, &out->changes);
     drop_lost_keys(&history->present, out);
+    manifest_skip_nodes(&out->changes);
+    manifest_trials_end(state, true, &out->changes);
     return STATUS_OK;
 }
 

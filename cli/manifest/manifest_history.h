@@ -26,7 +26,7 @@ MUST_CHECK enum status manifest_history_read(const struct proto_fleet *state, st
 void manifest_history_free(struct manifest_history *history);
 
 /* What makes things what they were after the command at `index`. Keys that were revoked or replaced since stay so: so many
- * are in *lost. */
+ * are in *lost. Nodes that were removed are skipped, and trials in the way are ended. */
 struct manifest_revert {
     struct manifest present, wanted;
     struct manifest_changes changes;

@@ -8,6 +8,8 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "cli/local/pull.h"
+#include "cli/manifest/manifest_absent.h"
+#include "cli/manifest/manifest_trials.h"
 #include "cli/models/golden_file.h"
 #include "cli/models/model_adapters.h"
 #include "cli/models/model_files.h"
@@ -15,7 +17,7 @@
 #include "model/onnx.h"
 #include "proto/files.h"
 
-enum { PATH_BYTES = 4097 };
+enum { PATH_BYTES = 4097, ARENA_BYTES = 64 << 20 };
 
 static const struct manifest_item *item_of(const struct manifest_change *change)
 {
@@ -105,7 +107,7 @@ enum status manifest_check_goldens(const char *dir, struct manifest_changes *cha
     for (size_t n = 0; n < changes->count; n++) {
         struct manifest_change *change = &changes->list[n];
         const struct proto_view_model *model = &change->record.model;
-        if (!puts_model(change) || change->present == NULL || model->golden.length == 0 ||
+        if (!puts_model(change) || change->present == NULL || model->golden.length == 0 || change->goes_back ||
             (settings_effects(&change->present->record.model, model) & SETTING_RESTARTS_ENGINES) == 0) {
             continue;
         }
@@ -217,6 +219,39 @@ enum status manifest_check_adapters(const struct proto_fleet *state, const struc
     return status;
 }
 
+/* As fsm_names_are_free in coordinator/state/fsm_models.c. */
+static enum status check_names(const struct proto_view_model *models, size_t count,
+                               const struct proto_view_model *model, struct error *error)
+{
+    for (const struct proto_view_model *other = models; other < models + count; other++) {
+        const bool is_self = bytes_equal(other->name, model->name), shares = model->weight + other->weight > 0;
+        for (size_t i = 0; i < model->aliases_count; i++) {
+            const struct bytes name = model->aliases[i].name;
+            const bool has_it = settings_names_have(other->aliases, is_self ? i : other->aliases_count, name);
+            if (bytes_equal(other->name, name) || (has_it && (is_self || !shares))) {
+                return error_set(error, STATUS_INVALID, "alias of %.*s: the model %.*s is called %.*s already%s",
+                                 (int)model->name.length, (const char *)model->name.data, (int)other->name.length,
+                                 (const char *)other->name.data, (int)name.length, (const char *)name.data,
+                                 has_it && !is_self ? "; with a weight, both share the requests for it" : "");
+            }
+        }
+    }
+    return STATUS_OK;
+}
+
+enum status manifest_check_aliases(const struct proto_fleet *state, const struct manifest_changes *changes,
+                                   struct error *error)
+{
+    size_t count;
+    struct proto_view_model *models = models_after(state, changes, &count);
+    enum status status = STATUS_OK;
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        status = check_names(models, count, &models[i], error);
+    }
+    mem_free(models);
+    return status;
+}
+
 void manifest_foresee(const struct proto_fleet *state, const struct forecast_disks *disks,
                       const struct manifest_changes *changes, struct forecast *out)
 {
@@ -232,7 +267,11 @@ void manifest_foresee(const struct proto_fleet *state, const struct forecast_dis
             change_node(change, nodes, state->nodes_count);
         }
     }
-    forecast_make(state, disks, &(struct forecast_wish){.models = models, .models_count = count, .nodes = nodes}, out);
+    struct arena arena;
+    arena_init(&arena, ARENA_BYTES);
+    const struct proto_fleet from = manifest_trials_ended(state, changes, &arena);
+    forecast_make(&from, disks, &(struct forecast_wish){.models = models, .models_count = count, .nodes = nodes}, out);
+    arena_free(&arena);
     mem_free(nodes);
     mem_free(models);
 }
@@ -256,7 +295,7 @@ void manifest_warn_of_paths(const struct manifest_changes *changes, const struct
         const struct proto_view_model *model = &change->record.model;
         char path[PATH_BYTES];
         struct hub_name name;
-        if (!puts_model(change) ||
+        if (!puts_model(change) || change->goes_back ||
             (change->present != NULL && bytes_equal(change->present->record.model.path, model->path))) {
             continue;
         }
@@ -270,14 +309,23 @@ void manifest_warn_of_paths(const struct manifest_changes *changes, const struct
     }
 }
 
-void manifest_await(const struct manifest_changes *changes, struct rolling *rolling)
+void manifest_warn_of_absent(const struct manifest *present, const struct manifest *wanted, bool prune,
+                             struct forecast *forecast)
 {
-    for (size_t at = 0; at < changes->count; at++) {
-        const struct manifest_change *change = &changes->list[at];
-        if (puts_model(change) &&
-            (change->present == NULL || (settings_effects(&change->present->record.model, &change->record.model) &
-                                         ~(unsigned)SETTING_ROUTING) != 0)) {
-            rolling_add(rolling, item_of(change)->name, change->record.model.replicas);
+    for (size_t i = 0; i < wanted->count; i++) {
+        const struct manifest_item *item = &wanted->items[i];
+        const char *its = (const char *)item->name.data;
+        struct bytes name;
+        if (item->kind == MANIFEST_NODE && manifest_find(present, MANIFEST_NODE, item->name) == NULL) {
+            forecast_warn(forecast, "there is no node %s, so its settings are skipped; `shoal node ls` lists the nodes",
+                          its);
+        }
+        for (size_t at = 0; prune && (name = manifest_model_named(item, at)).length > 0; at++) {
+            if (manifest_find(present, MANIFEST_MODEL, name) != NULL &&
+                manifest_find(wanted, MANIFEST_MODEL, name) == NULL) {
+                forecast_warn(forecast, "model %.*s will be removed, but %s %s still names it", (int)name.length,
+                              (const char *)name.data, manifest_fields(item->kind)->name, its);
+            }
         }
     }
 }

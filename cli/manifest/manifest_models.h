@@ -1,5 +1,5 @@
 /* cli/manifest/manifest_models: what a file's changes mean for its models: which files their names stand for, what their
- * replicas take, where they will run, and waiting until they do. */
+ * replicas take, and where they will run. */
 #ifndef SHOAL_CLI_MANIFEST_MANIFEST_MODELS_H
 #define SHOAL_CLI_MANIFEST_MANIFEST_MODELS_H
 
@@ -25,8 +25,12 @@ void manifest_foresee(const struct proto_fleet *state, const struct forecast_dis
 /* Adds a warning for each new path that is not on this machine, has no source, and no node is known to have. */
 void manifest_warn_of_paths(const struct manifest_changes *changes, const struct forecast_disks *disks,
                             struct forecast *forecast);
-/* Adds the models whose replicas the changes concern. */
-void manifest_await(const struct manifest_changes *changes, struct rolling *rolling);
+/* Adds a warning for each node that is skipped, and for whatever names a model that is removed. */
+void manifest_warn_of_absent(const struct manifest *present, const struct manifest *wanted, bool prune,
+                             struct forecast *forecast);
+/* Whether the coordinators would accept the models' aliases after the changes. */
+MUST_CHECK enum status manifest_check_aliases(const struct proto_fleet *state, const struct manifest_changes *changes,
+                                              struct error *error);
 /* Whether adapters and their bases still go together after the changes. */
 MUST_CHECK enum status manifest_check_adapters(const struct proto_fleet *state, const struct manifest_changes *changes,
                                                struct error *error);

@@ -118,7 +118,9 @@ void manifest_schema_print(FILE *to)
         write_kind(kinds[i], &out);
         buf_append_u8(&out, '}');
     }
-    buf_append_text(&out, "}}\n");
+    buf_append_text(
+        &out, ",\n \"absent_models\": {\"description\": \"models that fallbacks, keys and per_model may name "
+              "although they do not exist\", \"type\": [\"array\", \"null\"], \"items\": {\"type\": \"string\"}}}}\n");
     fwrite(out.data, 1, out.length, to);
     buf_free(&out);
 }

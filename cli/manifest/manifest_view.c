@@ -97,6 +97,7 @@ static void view_change(const struct manifest_change *change, FILE *to)
     if (change->has_other_files) {
         buf_append_text(&line, change->fields != 0 ? ", other files" : ": other files");
     }
+    buf_append_text(&line, change->fallback != NULL ? "; this aborts its version on trial" : "");
     if (change->is_moved) {
         buf_printf(&line, ", moved from tenant %.*s", (int)change->present->owner.length,
                    (const char *)change->present->owner.data);
@@ -207,6 +208,11 @@ void manifest_view_forecast(const struct forecast *forecast, size_t columns, FIL
     if (forecast->lacks_spare[0] != '\0') {
         fprintf(to, "The other nodes would have no spare capacity for the loss of %s\n", forecast->lacks_spare);
     }
+    manifest_view_warnings(forecast, to);
+}
+
+void manifest_view_warnings(const struct forecast *forecast, FILE *to)
+{
     for (size_t i = 0; i < forecast->warnings_count; i++) {
         fprintf(to, "Warning: %s\n", forecast->warnings[i]);
     }

@@ -14,6 +14,7 @@ void manifest_view_changes(const struct manifest_changes *changes, FILE *to);
 void manifest_view_changes_json(const struct manifest_changes *changes, struct json_writer *json);
 /* What becomes of replicas and nodes. columns: of a line; 0: any. */
 void manifest_view_forecast(const struct forecast *forecast, size_t columns, FILE *to);
+void manifest_view_warnings(const struct forecast *forecast, FILE *to); /* only that part of it */
 /* All of it as one object. */
 void manifest_view_json(const struct manifest_changes *changes, const struct forecast *forecast, uint64_t index,
                         FILE *to);

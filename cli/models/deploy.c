@@ -1,5 +1,4 @@
 /* cli/models/deploy: `shoal deploy`: changes a model by a rollout (sched/release/rollout.h), shows it, and steers it. */
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -90,7 +89,7 @@ static enum status show(struct manage *manage, struct error *error)
     const enum status status =
         name != NULL ? find(manage, name, &rollout, error) : manage_status(manage, &answer, error);
     if (status == STATUS_OK && name != NULL) {
-        return end_with(manage, name, rollout_watch(manage, name, 0, error));
+        return end_with(manage, name, rollout_watch(manage, name, 0, true, error));
     }
     if (status == STATUS_OK) {
         print(manage, answer->rollouts, answer->rollouts_count, true);
@@ -153,11 +152,7 @@ static enum status deploy(struct manage *manage, struct error *error)
     const struct proto_rollout *last = status == STATUS_OK ? rollout_view_find(answer, name) : NULL;
     const uint64_t last_version = last != NULL ? last->version : 0;
     if (last != NULL && !rollout_view_is_back(last) && strcmp(rollout_view_state(last), "done") != 0) {
-        return error_set(error, STATUS_BUSY,
-                         "%s is being rolled out already (change %" PRIu64
-                         ", phase %s): wait for that, or end it with `shoal deploy abort %s`",
-                         name, last->version, rollout_phase_name((enum rollout_phase)last->steps[last->at].phase),
-                         name);
+        return rollout_view_refuse(last, error);
     }
     status = status == STATUS_OK ? model_change(manage, error) : status;
     if (status == STATUS_TIMEOUT && manage_status(manage, &answer, NULL) == STATUS_OK &&

@@ -25,8 +25,9 @@
 #include "model/desc.h"
 #include "proto/levels.h"
 #include "proto/policy.h"
+#include "proto/trial.h"
 
-enum { MODEL_NAME_MAX = 96 };
+enum { MODEL_NAME_MAX = 96, DEPENDENTS_SHOWN = 10 };
 
 static enum status unknown_model(const struct proto_wanted *wanted, const char *name, struct error *error)
 {
@@ -356,7 +357,8 @@ static enum status change_record(struct manage *manage, const struct proto_view_
 }
 
 /* A rollout needs something that differs, and an old version to compare it with. */
-static enum status check_deploy(struct manage *manage, uint64_t level, bool restarts, struct error *error)
+static enum status check_deploy(struct manage *manage, uint64_t level, const struct proto_view_model *before,
+                                bool restarts, struct error *error)
 {
     const char *name = manage->words[0];
     const struct proto_status *answer;
@@ -376,6 +378,12 @@ static enum status check_deploy(struct manage *manage, uint64_t level, bool rest
         return status;
     }
     readiness_read(answer, name, &state);
+    const struct bytes host = settings_are_of_adapter(before) ? before->base : before->name;
+    for (size_t i = 0; level >= TRIAL_LEVEL && state.failed == 0 && i < answer->restings_count; i++) {
+        if (bytes_equal(answer->restings[i].model, host) && answer->restings[i].rest != PROTO_REST_AWAKE) {
+            return STATUS_OK; /* the rollout wakes it */
+        }
+    }
     return state.ready > 0 ? STATUS_OK
                            : error_set(error, STATUS_INVALID,
                                        "no replica of %s is ready, so a new version has nothing to be compared with: "
@@ -393,7 +401,7 @@ static enum status propose(struct manage *manage, uint64_t level, const struct p
     const bool restarts = has_new_files || (settings_effects(before, after) & SETTING_RESTARTS_ENGINES) != 0;
     struct proto_cmd_model_put command = {.expected_index = before->changed_index, .has_new_files = has_new_files};
     struct golden_file golden;
-    enum status status = options->is_deploy ? check_deploy(manage, level, restarts, error) : STATUS_OK;
+    enum status status = options->is_deploy ? check_deploy(manage, level, before, restarts, error) : STATUS_OK;
     command.policy = policy_of(after);
     if (options->is_deploy && !policy_has_gates(&command.policy)) {
         after->canary = BYTES_LITERAL("10%,50%");
@@ -499,6 +507,42 @@ static int model_set(int argc, char **argv)
     return rolling_perform(&manage, &options.manage, SERVED_TIMEOUT_S, model_change);
 }
 
+static void warn_of_dependent(const char *model, const char *what, struct bytes whose, size_t *count)
+{
+    if (++*count <= DEPENDENTS_SHOWN) {
+        fprintf(stderr, "Warning: %s %s %.*s\n", model, what, (int)whose.length, (const char *)whose.data);
+    }
+}
+
+static void warn_of_dependents(const struct proto_wanted *wanted, const char *name)
+{
+    const struct proto_view_model *model = manage_find_model(wanted, bytes_of_text(name));
+    size_t count = 0;
+    for (size_t i = 0; i < wanted->models_count; i++) {
+        if (bytes_equal(wanted->models[i].fallback_model, model->name)) {
+            warn_of_dependent(name, "is the fallback of model", wanted->models[i].name, &count);
+        }
+    }
+    for (size_t i = 0; i < model->aliases_count; i++) {
+        warn_of_dependent(name, "serves the alias", model->aliases[i].name, &count);
+    }
+    for (size_t i = 0; i < wanted->allowances_count; i++) {
+        if (bytes_equal(wanted->allowances[i].model, model->name)) {
+            warn_of_dependent(name, "has a limit or a budget for", wanted->allowances[i].owner, &count);
+        }
+    }
+    for (size_t i = 0; i < wanted->keys_count; i++) {
+        const struct proto_view_key *key = &wanted->keys[i];
+        if (!key->replaced && settings_names_have(key->models, key->models_count, model->name)) {
+            warn_of_dependent(name, key->models_count == 1 ? "is the only model of key" : "is a model of key", key->id,
+                              &count);
+        }
+    }
+    if (count > DEPENDENTS_SHOWN) {
+        fprintf(stderr, "Warning: %zu more depend on %s; `shoal export` lists them\n", count - DEPENDENTS_SHOWN, name);
+    }
+}
+
 static enum status remove_model(struct manage *manage, struct error *error)
 {
     const char *name = manage->words[0];
@@ -511,6 +555,7 @@ static enum status remove_model(struct manage *manage, struct error *error)
     if (status != STATUS_OK || manage_find_model(wanted, bytes_of_text(name)) == NULL) {
         return status != STATUS_OK ? status : unknown_model(wanted, name, error);
     }
+    warn_of_dependents(wanted, name);
     if ((status = model_adapters_check_removal(wanted->models, wanted->models_count, bytes_of_text(name), error)) !=
             STATUS_OK ||
         (status = manage_status(manage, &answer, error)) != STATUS_OK) {

@@ -86,12 +86,13 @@ enum status rolling_confirm_model(struct manage *manage, uint64_t level, const s
 
 /* ---- after ------------------------------------------------------------------------------------------------------- */
 
-void rolling_add(struct rolling *rolling, struct bytes model, uint64_t replicas)
+struct rolling_model *rolling_add(struct rolling *rolling, struct bytes model, uint64_t replicas)
 {
     ARRAY_RESERVE(rolling->models, rolling->capacity, rolling->count + 1);
     struct rolling_model *added = &rolling->models[rolling->count++];
+    *added = (struct rolling_model){.replicas = replicas};
     snprintf(added->name, sizeof(added->name), "%.*s", (int)model.length, (const char *)model.data);
-    added->replicas = replicas;
+    return added;
 }
 
 void rolling_free(struct rolling *rolling)
@@ -150,7 +151,7 @@ static enum status wait_for_model(struct manage *manage, const struct rolling_mo
             return STATUS_OK;
         }
         if (status == STATUS_CANCELLED) {
-            error_prefix(error, "%s keeps its former settings", model->name);
+            error_prefix(error, "%s keeps its former version", model->name);
             return STATUS_TIMEOUT;
         }
         if (status != STATUS_AGAIN && status != STATUS_OK) {
@@ -167,7 +168,7 @@ static enum status wait_for_model(struct manage *manage, const struct rolling_mo
 enum status rolling_wait(struct manage *manage, const struct rolling *rolling, struct giving *giving, bool detach,
                          struct error *error)
 {
-    const uint64_t index = operator_index(manage->channel);
+    const uint64_t last_index = operator_index(manage->channel);
     enum status status = manage_tell_routers(manage, error);
     for (size_t i = 0; status == STATUS_OK && detach && giving != NULL && i < rolling->count; i++) {
         status = rollout_watch_fetching(manage, rolling->models[i].name, error);
@@ -177,9 +178,12 @@ enum status rolling_wait(struct manage *manage, const struct rolling *rolling, s
         return status == STATUS_OK ? giving_hand_over(manage, giving, error) : status;
     }
     for (size_t i = 0; i < rolling->count && (status == STATUS_OK || status == STATUS_TIMEOUT); i++) {
+        const struct rolling_model *model = &rolling->models[i];
+        const uint64_t index = model->index != 0 ? model->index : last_index;
         struct error why = {0};
-        enum status its = rolling->only_wakes ? STATUS_OK : rollout_watch(manage, rolling->models[i].name, index, &why);
-        its = its == STATUS_OK ? wait_for_model(manage, &rolling->models[i], rolling->only_wakes, giving, index, &why)
+        enum status its =
+            rolling->only_wakes ? STATUS_OK : rollout_watch(manage, model->name, index, !model->is_earlier, &why);
+        its = its == STATUS_OK          ? wait_for_model(manage, model, rolling->only_wakes, giving, index, &why)
               : its == STATUS_CANCELLED ? STATUS_TIMEOUT
                                         : its;
         if (its != STATUS_OK && status != STATUS_OK) { /* the last one is the command's own */

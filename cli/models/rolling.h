@@ -23,12 +23,14 @@ struct rolling {
     struct rolling_model {
         char name[97];
         uint64_t replicas;
+        uint64_t index;  /* versions from this one on count; 0: from the channel's last command on */
+        bool is_earlier; /* it was not serving with its settings before this command, either */
     } * models;
     size_t count, capacity;
     bool only_wakes; /* no settings were changed */
 };
 
-void rolling_add(struct rolling *rolling, struct bytes model, uint64_t replicas);
+struct rolling_model *rolling_add(struct rolling *rolling, struct bytes model, uint64_t replicas);
 void rolling_free(struct rolling *rolling);
 
 #define ROLLING_TIMEOUT                                                                                                \

@@ -41,6 +41,17 @@ const char *rollout_view_state(const struct proto_rollout *rollout)
                                                                            : "running";
 }
 
+enum status rollout_view_refuse(const struct proto_rollout *rollout, struct error *error)
+{
+    const int length = (int)rollout->model.length;
+    const char *name = (const char *)rollout->model.data;
+    return error_set(error, STATUS_BUSY,
+                     "%.*s is being rolled out already (change %" PRIu64
+                     ", phase %s): wait for that, or end it with `shoal deploy abort %.*s`",
+                     length, name, rollout->version,
+                     rollout_phase_name((enum rollout_phase)rollout->steps[rollout->at].phase), length, name);
+}
+
 static void label_of(const struct proto_rollout_step *step, char out[ROLLOUT_LABEL_BYTES])
 {
     rollout_label(&(struct rollout_step){.phase = (enum rollout_phase)step->phase, .share = (uint32_t)step->permille},

@@ -21,5 +21,7 @@ void rollout_view_step(const struct proto_rollout *rollout, size_t step, struct 
 /* A heading, and a row for each step. `columns` 0: lines may have any length. */
 void rollout_view_print(const struct proto_rollout *rollout, size_t columns, bool has_colour, FILE *to);
 void rollout_view_json(const struct proto_rollout *rollout, struct json_writer *json);
+/* BUSY, for another version that would begin meanwhile. */
+MUST_CHECK enum status rollout_view_refuse(const struct proto_rollout *rollout, struct error *error);
 
 #endif

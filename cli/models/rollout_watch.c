@@ -94,7 +94,8 @@ static uint64_t progress_of(const struct proto_rollout *rollout, const struct re
                      rollout->trial + replicas->ready + replicas->files_done + replicas->retired);
 }
 
-enum status rollout_watch(struct manage *manage, const char *model, uint64_t index, struct error *error)
+enum status rollout_watch(struct manage *manage, const char *model, uint64_t index, bool outwaits_pause,
+                          struct error *error)
 {
     struct screen screen = {.columns = terminal_columns(stderr, 0)};
     for (uint64_t progress = 0, moved_us = 0;; operator_rest(manage->channel, LOOK_MS)) {
@@ -121,8 +122,9 @@ enum status rollout_watch(struct manage *manage, const char *model, uint64_t ind
         if (strcmp(rollout_view_state(rollout), "done") == 0) {
             return STATUS_OK;
         }
+        const bool is_held = rollout->is_paused ? !outwaits_pause : rollout->is_held;
         if (manage->has_timeout ? (double)(now_us - moved_us) >= manage->options->timeout_s * 1e6
-                                : rollout->is_held && !rollout->is_paused && screen.columns == 0) {
+                                : is_held && screen.columns == 0) {
             return fail_with_step(rollout, STATUS_TIMEOUT, "is not finished, and goes on without this command", error);
         }
     }

@@ -35,6 +35,8 @@ def values(schema: dict[str, Any]) -> str:
         return f"{schema['minimum']:,} to {schema['maximum']:,}"
     if "maxItems" in schema:
         return f"list of up to {schema['maxItems']:,}"
+    if "items" in schema:
+        return "list"
     return "amount" if "number" in schema["type"] else "text"
 
 

@@ -7,6 +7,8 @@
 #include "base/crypto.h"
 #include "base/rng.h"
 #include "cli/manifest/manifest_history.h"
+#include "cli/manifest/manifest_models.h"
+#include "cli/manifest/manifest_trials.h"
 #include "tests/support/seeds.h"
 #include "tests/unit/coordinator/commands.h"
 
@@ -282,9 +284,109 @@ static void test_it_is_bounded(void **state)
     fsm_free(&fsm);
 }
 
+/* Models that rest, roll out, turn into adapters, share aliases and name each other, and a node that goes. */
+static void change_anything(struct fsm *fsm, struct rng *rng)
+{
+    static const char *const names[] = {"m", "n", "other"}, *const paths[] = {"/m", "/b", "/c"};
+    const size_t which = rng_below(rng, 2);
+    struct proto_name aliases[] = {{bytes_of_text(names[rng_below(rng, 3)])}, {BYTES_LITERAL("other")}};
+    const bool is_adapter = rng_below(rng, 5) == 0;
+    const struct proto_cmd_model_put put = {.model = {.name = bytes_of_text(names[which]),
+                                                      .path = bytes_of_text(paths[rng_below(rng, 3)]),
+                                                      .base = bytes_of_text(is_adapter ? "base" : ""),
+                                                      .files = bytes_of_text(is_adapter ? "list" : ""),
+                                                      .replicas_max = !is_adapter,
+                                                      .canary = BYTES_LITERAL("50%"),
+                                                      .fallback_model = bytes_of_text(names[1 - which]),
+                                                      .weight = rng_below(rng, 2),
+                                                      .aliases = aliases,
+                                                      .aliases_count = some(rng, 2)}};
+    const uint64_t draw = rng_below(rng, 20);
+    if (draw == 0) {
+        (void)apply(fsm, PROTO_CMD_NODE_REMOVE, &(struct proto_cmd_node_remove){.name = BYTES_LITERAL("n1")});
+    } else if (draw < 4) {
+        (void)apply(fsm, PROTO_CMD_MODEL_REST,
+                    &(struct proto_cmd_model_rest){.name = put.model.name, .rest = PROTO_REST_RESTING});
+    } else if (draw < 10) {
+        (void)apply(fsm, PROTO_CMD_MODEL_PUT, &put);
+    } else {
+        change_something(fsm, rng);
+    }
+}
+
+/* Plans and applies the file: the state machine must agree with the plan's verdict. Returns how many things differed. */
+static size_t converge(struct fsm *fsm, struct bytes text, enum status *verdict)
+{
+    struct seen seen;
+    struct manifest wanted;
+    struct manifest_changes changes;
+    struct manifest_command command;
+    struct error error = {0};
+    see(fsm, &seen);
+    const struct proto_fleet *fleet = &seen.message.any.fleet;
+    const struct proto_status progress = {.rollouts = fsm_rollouts_told(fsm, &seen.arena),
+                                          .rollouts_count = fsm->rollouts.count};
+    manifest_init(&wanted);
+    assert_int_equal(manifest_read(&wanted, text, &error), STATUS_OK);
+    *verdict = manifest_compare(&seen.history.present, &wanted, false, &changes, &error);
+    const size_t count = changes.changing;
+    for (size_t i = 0; i < changes.count; i++) {
+        struct proto_view_model *model = &changes.list[i].record.model;
+        model->files = bytes_of_text(settings_are_of_adapter(model) ? "list" : "");
+    }
+    if (*verdict == STATUS_OK) {
+        manifest_trials_end(fleet, false, &changes);
+        *verdict = manifest_check_aliases(fleet, &changes, &error);
+        *verdict = *verdict == STATUS_OK ? manifest_trials_check(fleet, &progress, &changes, &error) : *verdict;
+        assert_int_equal(manifest_changes_command(&changes, fleet, 7, &command, &error), STATUS_OK);
+        assert_int_equal(apply(fsm, PROTO_CMD_APPLY, &command.apply) == STATUS_OK, *verdict == STATUS_OK);
+        manifest_command_free(&command);
+    }
+    manifest_changes_free(&changes);
+    manifest_free(&wanted);
+    forget(&seen);
+    return count;
+}
+
+static void test_exports_apply_plans_hold_and_reverts_arrive_whatever_is_under_way(void **state)
+{
+    (void)state;
+    FOR_EACH_SEED (seed, 1, HISTORIES) {
+        struct rng rng;
+        struct fsm fsm, empty;
+        struct seen then;
+        enum status verdict;
+        size_t lost;
+        rng_init(&rng, seed);
+        start(&fsm);
+        start(&empty);
+        assert_int_equal(put_node(&fsm, "n1", PROTO_NODE_UP), STATUS_OK);
+        for (uint64_t i = rng_below(&rng, COMMANDS); i > 0; i--) {
+            change_anything(&fsm, &rng);
+        }
+        see(&fsm, &then);
+        (void)converge(&empty, buf_bytes(&then.text), &verdict);
+        assert_int_equal(verdict, STATUS_OK);
+        assert_int_equal(converge(&empty, buf_bytes(&then.text), &verdict), 0);
+        for (int i = 0; i < COMMANDS; i++) {
+            change_anything(&fsm, &rng);
+            if (i == COMMANDS / 2) {
+                (void)converge(&fsm, buf_bytes(&then.text), &verdict);
+            }
+        }
+        assert_int_equal(revert(&fsm, then.message.any.fleet.index, &lost), STATUS_OK);
+        assert_int_equal(converge(&fsm, buf_bytes(&then.text), &verdict), 0);
+        assert_int_equal(verdict, STATUS_OK);
+        forget(&then);
+        fsm_free(&empty);
+        fsm_free(&fsm);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_exports_apply_plans_hold_and_reverts_arrive_whatever_is_under_way),
         cmocka_unit_test(test_any_change_can_be_taken_back), cmocka_unit_test(test_a_revoked_key_stays_so),
         cmocka_unit_test(test_events_are_what_they_changed), cmocka_unit_test(test_it_is_bounded)};
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;

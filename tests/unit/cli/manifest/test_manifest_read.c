@@ -222,7 +222,8 @@ static void test_what_cannot_be(void **state)
          "line 1, column 10: a model name can't contain spaces, commas or control characters: a b"},
         {"models: {a: {path: /a, roles: {decode: 2}}}",
          "line 1, column 10: the roles of the model a need 2 replicas, but it has 1"},
-        {"nodes: {n9: {price: 1}}", "line 1, column 9: there is no node n9; `shoal node ls` lists them"},
+        {"tenants: {t: {keys: [{hash: " HASH "},\n {id: ffffffffffff, hash: " HASH "}]}}",
+         "line 2, column 2: key 9f2c9f2c9f2c has this hash already: give that as the id"},
         {"models: {qwen: {path: /q}}\ntenants: {t: {keys: [{hash: " HASH ", models: [qwem]}]}}",
          "line 2, column 22: there is no model qwem; did you mean qwen?"},
     };
