@@ -10,6 +10,7 @@
 #include "proto/capacity.h"
 #include "router/admission/router_limits.h"
 #include "router/admission/router_money.h"
+#include "router/admission/router_pins.h"
 #include "router/admission/router_shared.h"
 #include "router/admission/router_usage.h"
 #include "router/admission/router_wake.h"
@@ -115,6 +116,7 @@ static void open_meter(struct router *router)
     if (router->config.is_successor) {
         wallet_forgo_grace(&router->wallet);
     }
+    list_init(&router->deferred);
     shares_open(&router->shares);
 }
 
@@ -173,6 +175,7 @@ void router_free(struct router *router)
     console_close(router);
     signals_close(router);
     regions_close(router);
+    paid_pins_close(router);
     meter_close(&router->meter);
     wallet_close(&router->wallet);
     shares_close(&router->shares);
@@ -505,6 +508,8 @@ static void on_said(struct router *router, const struct proto_message *said)
         signals_taken(router, &said->any.signals_taken);
     } else if (said->opcode == PROTO_WAKE_ANSWER) {
         wake_answered(router, &said->any.wake_answer);
+    } else if (said->opcode == PROTO_PINS_ANSWER) {
+        paid_pins_answered(router, &said->any.pins_answer);
     } else if (said->opcode == PROTO_VIEW_SAME) {
         regions_take_routers(router, &said->any.view_same);
     } else if (said->opcode == PROTO_USAGE) {
@@ -561,6 +566,7 @@ static void on_tick(struct router *router, const struct router_event *event)
     files_tick(router);
     usage_tick(router);
     signals_tick(router);
+    paid_pins_tick(router, event->wall_s);
     asks_tick(router);
     console_tick(router);
     watch_contact(router);

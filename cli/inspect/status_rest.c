@@ -34,6 +34,8 @@ void status_rest_describe(const struct proto_resting *resting, struct buf *out)
     if (resting->rest == PROTO_REST_RESTING) {
         buf_append_text(out, " is resting. The next request wakes it");
         write_time(out, ", in", resting->start_ms);
+    } else if (resting->lacks_room && resting->is_background) {
+        buf_append_text(out, " has no clients, and waits for free or unused room");
     } else if (resting->lacks_room) {
         buf_append_text(out, " can't wake: no node has room, and no model gives way to it");
     } else if (resting->rest == PROTO_REST_WAKING) {
@@ -55,6 +57,7 @@ void status_rest_write_json(const struct proto_status *status, struct json_write
         json_add_fixed(json, "start_s", (double)resting->start_ms / 1000, 3);
         json_add_fixed(json, "left_s", (double)resting->left_ms / 1000, 3);
         json_add_bool(json, "lacks_room", resting->lacks_room);
+        json_add_bool(json, "is_background", resting->is_background);
         json_end(json);
     }
     json_end(json);

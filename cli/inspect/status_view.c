@@ -67,7 +67,8 @@ static void show_model(const struct proto_status *status, struct bytes model, co
         snprintf(state + used, sizeof(state) - used, ", changing");
     }
     const struct proto_resting *resting = status_rest_find(status, model);
-    const bool is_at_zero = resting != NULL && resting->rest != PROTO_REST_AWAKE && !resting->lacks_room;
+    const bool is_at_zero =
+        resting != NULL && resting->rest != PROTO_REST_AWAKE && (!resting->lacks_room || resting->is_background);
     if (is_at_zero) {
         snprintf(state, sizeof(state), "%s", status_rest_name(resting->rest));
     }

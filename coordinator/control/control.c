@@ -64,6 +64,7 @@ void control_free(struct control *control)
     fsm_table_free(&control->waits);
     fsm_table_free(&control->powers);
     control_rest_free(control);
+    prepaid_free(&control->prepaid);
     signals_free(&control->signals);
     scaling_free(&control->scaling);
     latency_free(&control->latency);
@@ -83,6 +84,7 @@ void control_lead(struct control *control, bool leading, uint64_t now_us)
     fsm_table_free(&control->waits);
     fsm_table_free(&control->powers);
     control_rest_free(control);
+    prepaid_free(&control->prepaid);
     signals_free(&control->signals);
     scaling_free(&control->scaling);
     latency_free(&control->latency);

@@ -34,6 +34,7 @@
 #include "coordinator/control/scaling.h"
 #include "coordinator/control/signals.h"
 #include "coordinator/state/fsm.h"
+#include "proto/prepaid.h"
 #include "proto/proto.h"
 #include "sched/placement/health.h"
 #include "sched/placement/place.h"
@@ -232,7 +233,8 @@ struct control {
     struct fsm_table recoveries; /* struct control_recovery */
     struct fsm_table waits;      /* struct control_wait */
     struct fsm_table rests;      /* control_rest.c */
-    struct fsm_table powers;     /* struct control_power */
+    struct prepaid prepaid;
+    struct fsm_table powers; /* struct control_power */
     struct signals signals;
     struct scaling scaling;
     struct latency latency;

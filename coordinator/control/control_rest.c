@@ -21,18 +21,18 @@ _Static_assert((int)REST_RESTING == PROTO_REST_RESTING && (int)REST_WAKING == PR
 /* A router's last report of a model. */
 struct rest_use {
     char name[FSM_NAME_MAX + 1];
-    uint64_t came, open;
+    uint64_t came, open, lines, lines_open;
 };
 
 struct control_rest {
     char name[FSM_NAME_MAX + 1];
     uint64_t rest_index;
     struct rest_clocks clocks;
-    struct rest_facts facts; /* as of the last step */
-    uint32_t placed;         /* replicas that have nodes, and stay */
-    bool has_streams;        /* by its engines */
-    bool is_over;
-    bool has_outlook; /* placement has looked at it since rest_index */
+    struct rest_facts facts;                /* as of the last step */
+    uint32_t placed;                        /* replicas that have nodes, and stay */
+    bool has_streams;                       /* by its engines */
+    bool is_over, is_background, is_unused; /* as placement last had them */
+    bool has_outlook;                       /* placement has looked at it since rest_index */
     struct place_outlook outlook;
     struct fsm_table uses; /* struct rest_use */
 };
@@ -61,10 +61,20 @@ void control_rest_report(struct control *control, const char *router, const stru
         if (rest == NULL) {
             continue;
         }
+        /* What a new leader hears first may have come long ago. */
+        const bool is_old =
+            fsm_table_find(&rest->uses, router) == NULL && now_us - control->leading_since_us < ROUTER_GONE_US;
         struct rest_use *use = fsm_table_put(&rest->uses, router, sizeof(*use));
-        if (traffic->open > 0 || use->open > 0 || traffic->came != use->came) {
-            rest_used(&rest->clocks, false, now_us);
+        const uint64_t clients = traffic->came - traffic->lines;
+        const bool has_open = traffic->open > traffic->lines_open || use->open > use->lines_open;
+        if (has_open || (clients != use->came - use->lines && clients > 0)) {
+            rest_used(&rest->clocks, is_old && !has_open ? REST_UNKNOWN : REST_CLIENT, false, now_us);
         }
+        if (traffic->lines_open > 0 || use->lines_open > 0 || (traffic->lines > use->lines && !is_old)) {
+            rest_used(&rest->clocks, REST_BACKGROUND, false, now_us);
+        }
+        use->lines = traffic->lines;
+        use->lines_open = traffic->lines_open;
         use->came = traffic->came;
         use->open = traffic->open;
     }
@@ -103,6 +113,19 @@ static void follow_models(struct control *control, const struct fsm *fsm)
     }
 }
 
+/* An adapter on trial is background work for its base. It wakes the base, unless an operator has put that to rest since. */
+static void follow_adapters(struct control *control, const struct fsm *fsm, uint64_t now_us)
+{
+    for (size_t i = 0; i < fsm->models.count; i++) {
+        const struct proto_view_model *spec = FSM_AT(fsm->models, fsm_model, i)->spec;
+        struct control_rest *base = spec->on_trial && settings_are_of_adapter(spec) ? find(control, spec->base) : NULL;
+        if (base != NULL) {
+            rest_used(&base->clocks, REST_BACKGROUND,
+                      base->facts.has_given_way || spec->changed_index > base->rest_index, now_us);
+        }
+    }
+}
+
 static void count_replicas(struct control *control, const struct fsm *fsm, uint64_t now_us)
 {
     for (size_t i = 0; control->rests.count > 0 && i < fsm->replicas.count; i++) {
@@ -120,7 +143,7 @@ static void count_replicas(struct control *control, const struct fsm *fsm, uint6
         rest->placed += !replica->leaving && replica->stages_count > 0;
         rest->has_streams = rest->has_streams || (head != NULL && head->running + head->waiting > 0);
         if (rest->has_streams || (head != NULL && head->tokens_per_s > 0)) {
-            rest_used(&rest->clocks, false, now_us);
+            rest_used(&rest->clocks, REST_UNKNOWN, false, now_us);
         }
     }
 }
@@ -152,10 +175,27 @@ void control_rest_propose(const struct fsm *fsm, struct bytes model, enum proto_
     }
 }
 
+/* Has placement look again at what changes without a command. */
+static void follow_standing(struct control *control, struct control_rest *rest, uint64_t now_us)
+{
+    struct place_standing standing = {0};
+    const bool is_over = rest_is_over(&rest->clocks, &rest->facts, now_us);
+    rest_stand(&rest->clocks, &rest->facts, now_us, &standing);
+    if (is_over != rest->is_over || standing.is_background != rest->is_background ||
+        standing.is_unused != rest->is_unused) {
+        control->placed_index = 0;
+    }
+    rest->has_outlook = rest->has_outlook && standing.is_background == rest->is_background;
+    rest->is_over = is_over;
+    rest->is_background = standing.is_background;
+    rest->is_unused = standing.is_unused;
+}
+
 void control_step_rest(struct control *control, const struct fsm *fsm, uint64_t now_us,
                        struct control_restless *restless, struct control_commands *commands)
 {
     follow_models(control, fsm);
+    follow_adapters(control, fsm, now_us);
     count_replicas(control, fsm, now_us);
     for (size_t i = 0; i < control->rests.count; i++) {
         const struct proto_view_model *model = FSM_AT(fsm->models, fsm_model, i)->spec;
@@ -163,7 +203,8 @@ void control_step_rest(struct control *control, const struct fsm *fsm, uint64_t 
         if (rest->rest_index != model->rest_index) { /* also when an operator wakes one that is awake */
             rest->rest_index = model->rest_index;
             rest->has_outlook = false;
-            rest_used(&rest->clocks, false, now_us);
+            const bool is_operators = rest->clocks.has_begun && rest->clocks.state == rest->facts.state;
+            rest_used(&rest->clocks, is_operators ? REST_CLIENT : REST_UNKNOWN, false, now_us);
         }
         ask_routers(control, rest, now_us);
         const enum rest_state state = rest->facts.state, next = rest_step(&rest->clocks, &rest->facts, now_us);
@@ -173,10 +214,8 @@ void control_step_rest(struct control *control, const struct fsm *fsm, uint64_t 
             control_rest_propose(fsm, model->name, (enum proto_rest_state)next,
                                  still_lacks ? model->gave_way_to : BYTES_LITERAL(""), commands);
         }
-        const bool is_over = rest_is_over(&rest->clocks, &rest->facts, now_us);
-        control->placed_index = is_over != rest->is_over ? 0 : control->placed_index;
-        rest->is_over = is_over;
-        restless->any_waits = restless->any_waits || (state == REST_RESTING && !is_over);
+        follow_standing(control, rest, now_us);
+        restless->any_waits = restless->any_waits || (state == REST_RESTING && !rest->is_over);
     }
 }
 
@@ -207,7 +246,8 @@ void control_rest_note(struct control *control, const struct place_outlook *outl
 /* False: it is not waking, or only just. */
 static bool foresee(const struct control_rest *rest, uint64_t now_us, struct proto_wake *wake)
 {
-    if (rest == NULL || rest->facts.state != REST_WAKING || !rest->has_outlook) {
+    if (rest == NULL || rest->facts.state != REST_WAKING || !rest->has_outlook ||
+        rest->is_background != rest_is_background(&rest->clocks, &rest->facts)) {
         return false;
     }
     const uint64_t left_ms = rest_left_us(&rest->clocks, &rest->facts, &rest->outlook, now_us) / 1000;
@@ -220,10 +260,10 @@ size_t control_wake(struct control *control, struct proto_wake *wakes, size_t co
 {
     size_t told = 0;
     for (size_t i = 0; i < count; i++) {
-        struct proto_wake wake = {.model = wakes[i].model};
+        struct proto_wake wake = {.model = wakes[i].model, .is_background = wakes[i].is_background};
         struct control_rest *rest = find(control, wake.model);
         if (rest != NULL) {
-            rest_used(&rest->clocks, true, now_us);
+            rest_used(&rest->clocks, wake.is_background ? REST_BACKGROUND : REST_CLIENT, true, now_us);
         }
         if (foresee(rest, now_us, &wake)) {
             wakes[told++] = wake;
@@ -239,14 +279,16 @@ void control_tell_restings(const struct control *control, const struct fsm *fsm,
     for (size_t i = 0; status->restings != NULL && i < fsm->models.count; i++) {
         const struct proto_view_model *model = FSM_AT(fsm->models, fsm_model, i)->spec;
         struct proto_wake wake = {0};
-        (void)foresee(find(control, model->name), now_us, &wake);
+        const struct control_rest *rest = find(control, model->name);
+        const bool is_background = foresee(rest, now_us, &wake) && rest->is_background;
         if (model->rest != PROTO_REST_AWAKE || model->gave_way_to.length > 0) {
             status->restings[status->restings_count++] = (struct proto_resting){.model = model->name,
                                                                                 .rest = model->rest,
                                                                                 .gave_way_to = model->gave_way_to,
                                                                                 .start_ms = model->start_ms,
                                                                                 .left_ms = wake.left_ms,
-                                                                                .lacks_room = wake.lacks_room};
+                                                                                .lacks_room = wake.lacks_room,
+                                                                                .is_background = is_background};
         }
     }
 }

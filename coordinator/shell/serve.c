@@ -455,6 +455,17 @@ static void on_wake_ask(struct shell *shell, uint64_t channel, const struct prot
     shell_send(shell, channel, PROTO_WAKE_ANSWER, &answer);
 }
 
+static void on_pins_ask(struct shell *shell, uint64_t channel, const struct proto_pins_ask *ask)
+{
+    if (!shell->leading) {
+        shell_answer_not_leader(shell, channel);
+        return;
+    }
+    const struct proto_pins_answer answer =
+        prepaid_answer(&shell->control.prepaid, ask, shell->control.time_s, loop_now_us(&shell->loop));
+    shell_send(shell, channel, PROTO_PINS_ANSWER, &answer);
+}
+
 static void on_propose(struct shell *shell, const struct member *from, uint64_t channel,
                        const struct proto_propose *propose)
 {
@@ -565,6 +576,8 @@ static void dispatch(struct shell *shell, const struct member *from, uint64_t ch
         on_budgets(shell, from, channel, message);
     } else if (from->role == MEMBER_ROUTER && message->opcode == PROTO_WAKE_ASK) {
         on_wake_ask(shell, channel, &message->any.wake_ask);
+    } else if (from->role == MEMBER_ROUTER && message->opcode == PROTO_PINS_ASK) {
+        on_pins_ask(shell, channel, &message->any.pins_ask);
     } else if (from->role == MEMBER_ROUTER && message->opcode == PROTO_LIMIT_ASK) {
         on_limit_ask(shell, from, channel, &message->any.limit_ask);
     } else if (from->role == MEMBER_ROUTER && message->opcode == PROTO_SIGNALS_REPORT) {

@@ -44,7 +44,9 @@ void fsm_apply_model_rest(struct fsm *fsm, const struct proto_cmd_model_rest *co
     if (!may_change(fsm, model, command, outcome)) {
         return;
     }
-    after.rest_index = after.rest != command->rest ? fsm->index : after.rest_index;
+    /* The leader must notice an operator's wake even if a batch is waking the model already. */
+    const bool insists = fsm->level >= 3 && command->seen_index == 0 && command->rest == PROTO_REST_WAKING;
+    after.rest_index = after.rest != command->rest || insists ? fsm->index : after.rest_index;
     if (command->rest != PROTO_REST_WAKING ||
         after.rest != PROTO_REST_AWAKE) { /* else only its idle time begins again */
         after.rest = command->rest;

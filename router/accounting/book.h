@@ -67,6 +67,7 @@ struct book_head {
     uint64_t open;    /* number of the open batch, from 1 */
     uint64_t taken;   /* the last one that the log has */
     uint64_t receipt; /* of charges that are being committed to a batch's record, and are not counted yet; 0: none */
+    char receipt_tenant[40], receipt_batch[40]; /* where that record is; 0.3.0 leaves them empty */
 };
 
 struct book {

@@ -239,6 +239,24 @@ void wallet_spend(struct wallet *wallet, struct wallet_hold *hold, struct wallet
     in_this_order();
 }
 
+void wallet_spend_unreserved(struct wallet *wallet, const struct wallet_hold *hold, struct wallet_sum sum)
+{
+    FOR_EACH_BUDGET(hold, owner, kind)
+    {
+        const uint64_t amount = amount_of(sum, kind);
+        struct wallet_purse *purse = wallet_purse_of(wallet, hold->owners[owner], kind);
+        if (purse == NULL) {
+            continue;
+        }
+        if (amount > free_of(wallet, purse)) {
+            overdraw(wallet, purse, amount - free_of(wallet, purse));
+        }
+        in_this_order();
+        purse->spent += amount;
+        wake(wallet, purse);
+    }
+}
+
 void wallet_return(struct wallet *wallet, struct wallet_hold *hold, struct wallet_sum sum)
 {
     FOR_EACH_BUDGET(hold, owner, kind)

@@ -135,6 +135,8 @@ MUST_CHECK bool wallet_reserve(struct wallet *wallet, struct wallet_hold *hold, 
 /* Of what is reserved. It is in the page when this returns. */
 void wallet_spend(struct wallet *wallet, struct wallet_hold *hold, struct wallet_sum sum);
 void wallet_return(struct wallet *wallet, struct wallet_hold *hold, struct wallet_sum sum);
+/* Spends what an earlier process had reserved, beyond the ceiling if that has been given back meanwhile. */
+void wallet_spend_unreserved(struct wallet *wallet, const struct wallet_hold *hold, struct wallet_sum sum);
 /* Returns all that is left, and waits no more. May come again. */
 void wallet_leave(struct wallet *wallet, struct wallet_hold *hold);
 /* Only these of its budgets still exist. */

@@ -23,6 +23,10 @@ struct money {
     struct wallet_hold hold;
     struct request *request;
     uint64_t waited_us, looked_us;
+    /* Of a batch's line: */
+    struct wallet_sum used;
+    struct list node; /* once its request is over: in router->deferred */
+    uint64_t ticket;
 };
 
 static struct wallet_sum output_sum(const struct request *request, uint64_t tokens)
@@ -54,10 +58,9 @@ struct budgets {
     struct wallet_sum grace[REQUEST_OWNERS];
 };
 
-static struct budgets budgets_of(const struct router *router, const struct request *request,
-                                 const struct view_caller *caller)
+static struct budgets budgets_of(const struct router *router, const char *model, const struct view_caller *caller)
 {
-    const struct owners_allowances allowances = owners_allowances(&router->view, caller, request->model);
+    const struct owners_allowances allowances = owners_allowances(&router->view, caller, model);
     struct budgets budgets = {.of = {(uint32_t)caller->tenant->budgets, (uint32_t)caller->key->budgets},
                               .grace = {{caller->tenant->grace_money, caller->tenant->grace_tokens},
                                         {caller->key->grace_money, caller->key->grace_tokens}}};
@@ -78,22 +81,27 @@ static bool are_new(const struct budgets *budgets, const struct request *request
     return fresh != 0;
 }
 
+static void name_owners(struct wallet_hold *hold, struct bytes tenant, struct bytes key, struct bytes model)
+{
+    (void)format_into(hold->owners[0], OWNER_NAME_BYTES, "tenant/%.*s", (int)tenant.length, (const char *)tenant.data);
+    (void)format_into(hold->owners[1], OWNER_NAME_BYTES, "key/%.*s", (int)key.length, (const char *)key.data);
+    for (size_t i = 0; i < 2; i++) {
+        (void)allowance_name(bytes_of_text(hold->owners[i]), model, hold->owners[2 + i]);
+    }
+}
+
 static struct money *open_money(struct request *request)
 {
     struct money *money = request->money = mem_new(struct money);
     money->request = request;
-    (void)snprintf(money->hold.owners[0], OWNER_NAME_BYTES, "tenant/%s", request->account.whose.tenant);
-    (void)snprintf(money->hold.owners[1], OWNER_NAME_BYTES, "key/%s", request->account.whose.key);
-    for (size_t i = 0; i < 2; i++) {
-        (void)allowance_name(bytes_of_text(money->hold.owners[i]), bytes_of_text(request->model),
-                             money->hold.owners[2 + i]);
-    }
+    name_owners(&money->hold, bytes_of_text(request->account.whose.tenant), bytes_of_text(request->account.whose.key),
+                bytes_of_text(request->model));
     return money;
 }
 
 void money_admit(const struct router *router, struct request *request, const struct view_caller *caller)
 {
-    const struct budgets budgets = budgets_of(router, request, caller);
+    const struct budgets budgets = budgets_of(router, request->model, caller);
     if (are_new(&budgets, request)) {
         memcpy(open_money(request)->hold.budgets, budgets.of, sizeof(budgets.of));
         memcpy(request->money->hold.grace, budgets.grace, sizeof(budgets.grace));
@@ -225,7 +233,7 @@ static void cover_so_far(struct stream *stream)
 /* What the engines have been given, and was not counted yet. */
 static struct wallet_sum under_way(const struct request *request)
 {
-    struct wallet_sum sum = {0};
+    struct wallet_sum sum = request->money->used;
     for (size_t i = 0; request->is_started && i < request->streams_count; i++) {
         const struct stream *stream = request->streams[i];
         if (i % request->asked.best_of == 0 && !stream->usage.prompt_counted) {
@@ -309,7 +317,7 @@ void money_view_changed(struct router *router)
             !view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, &caller)) {
             continue;
         }
-        const struct budgets budgets = budgets_of(router, request, &caller);
+        const struct budgets budgets = budgets_of(router, request->model, &caller);
         if (request->money != NULL) {
             wallet_limit(&router->wallet, &request->money->hold, budgets.of);
         }
@@ -324,6 +332,15 @@ void money_view_changed(struct router *router)
 
 /* ---- spending */
 
+static void spend(struct router *router, struct request *request, struct wallet_sum sum)
+{
+    if (request->batch_charge != NULL) {
+        add_sum(&request->money->used, sum);
+    } else {
+        wallet_spend(&router->wallet, &request->money->hold, sum);
+    }
+}
+
 void money_spend_prompt(struct router *router, struct request *request, uint64_t tokens, uint64_t cached,
                         uint64_t pinned_token_hours)
 {
@@ -334,7 +351,7 @@ void money_spend_prompt(struct router *router, struct request *request, uint64_t
                                                   cached * account->price_cached +
                                                   pinned_token_hours * account->price_pinned,
                                          .tokens = tokens};
-        wallet_spend(&router->wallet, &request->money->hold, spent);
+        spend(router, request, spent);
         wallet_return(&router->wallet, &request->money->hold,
                       (struct wallet_sum){.money = reserved.money - spent.money});
     }
@@ -343,7 +360,7 @@ void money_spend_prompt(struct router *router, struct request *request, uint64_t
 void money_spend_output(struct router *router, struct request *request, uint64_t tokens)
 {
     if (request->money != NULL) {
-        wallet_spend(&router->wallet, &request->money->hold, output_sum(request, tokens));
+        spend(router, request, output_sum(request, tokens));
     }
 }
 
@@ -361,6 +378,45 @@ void money_rest(struct router *router, struct stream *stream)
                       output_sum(request, stream->money.covered - stream->usage.output_counted));
         stream->money.covered = (uint32_t)stream->usage.output_counted;
     }
+}
+
+/* ---- lines of batches */
+
+void money_defer(struct router *router, struct request *request, uint64_t ticket)
+{
+    struct money *money = request->money;
+    if (money != NULL) {
+        CHECK(wallet_reserve(&router->wallet, &money->hold, (struct wallet_sum){0}, router->now_us)); /* ends a wait */
+        money->request = NULL;
+        money->ticket = ticket;
+        list_push_back(&router->deferred, &money->node);
+        request->money = NULL;
+    }
+}
+
+void money_settle(struct router *router, uint64_t ticket, bool is_spent)
+{
+    LIST_FOR_EACH (node, &router->deferred) {
+        struct money *money = LIST_ENTRY(node, struct money, node);
+        if (money->ticket == ticket) {
+            wallet_spend(&router->wallet, &money->hold, is_spent ? money->used : (struct wallet_sum){0});
+            wallet_leave(&router->wallet, &money->hold);
+            list_remove(node);
+            mem_free(money);
+        }
+    }
+}
+
+void money_spend_lost(struct router *router, const struct view_caller *caller, const struct proto_usage_row *row)
+{
+    char model[97];
+    struct wallet_hold hold = {0};
+    (void)format_into(model, sizeof(model), "%.*s", (int)row->model.length, (const char *)row->model.data);
+    const struct budgets budgets = budgets_of(router, model, caller);
+    memcpy(hold.budgets, budgets.of, sizeof(budgets.of));
+    name_owners(&hold, row->tenant, row->key, row->model);
+    wallet_spend_unreserved(&router->wallet, &hold,
+                            (struct wallet_sum){row->amount, row->input_tokens + row->output_tokens});
 }
 
 /* ---- who waits */
@@ -510,6 +566,9 @@ bool money_answered(struct router *router, const struct proto_purse_answer *answ
             if (request->money != NULL) {
                 wallet_pay_ahead(&router->wallet, &request->money->hold);
             }
+        }
+        LIST_FOR_EACH (node, &router->deferred) {
+            wallet_pay_ahead(&router->wallet, &LIST_ENTRY(node, struct money, node)->hold);
         }
     }
     return true;

@@ -6,6 +6,8 @@
  * coordinator: before its first dispatch for all that it needs, then it is refused; in the middle as a stream without an
  * engine, like one whose client does not read, then the answer ends as if it had reached its max_tokens.
  *
+ * What a batch's line uses stays reserved, and is spent only when its result is committed.
+ *
  * Without budgets a request has no struct money, and all of this is one look at that. */
 #ifndef SHOAL_ROUTER_ADMISSION_ROUTER_MONEY_H
 #define SHOAL_ROUTER_ADMISSION_ROUTER_MONEY_H
@@ -31,6 +33,12 @@ uint64_t money_bound(const struct stream *stream, uint64_t completion_tokens); /
 void money_rest(struct router *router, struct stream *stream);    /* no id comes for now: what is left goes back */
 void money_leave(struct router *router, struct request *request); /* it is over; may come again */
 void money_free(struct router *router, struct request *request);
+/* The line has its result: what it has used stays reserved under that ticket, */
+void money_defer(struct router *router, struct request *request, uint64_t ticket);
+/* until it is spent or returned. */
+void money_settle(struct router *router, uint64_t ticket, bool is_spent);
+/* Spends for committed lines whose reservations are gone. */
+void money_spend_lost(struct router *router, const struct view_caller *caller, const struct proto_usage_row *row);
 void money_tick(struct router *router); /* then those that wait are to be tried again, */
 /* and after this if it returns true. */
 bool money_answered(struct router *router, const struct proto_purse_answer *answer);

@@ -7,6 +7,7 @@
 #include "base/crypto.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "router/selection/router_signals.h"
 
 enum { PASS_US = 1000000 };
 
@@ -133,6 +134,9 @@ void shared_begin(struct router *router, struct request *request)
         const bool is_kept = takes && shared_find_answer(router, stream) != NULL;
         waits = waits || !is_kept;
         computes = computes || (!is_kept && (!takes || shared_flight_of(router, stream) == NULL));
+    }
+    if (!computes) {
+        signals_exclude(request);
     }
     const char *from = computes ? "miss" : waits ? "shared" : "hit";
     metric_add(count_of(router, from), 1);

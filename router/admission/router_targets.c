@@ -6,9 +6,12 @@
 
 #include "base/check.h"
 #include "proto/settings.h"
+#include "router/admission/router_limits.h"
+#include "router/admission/router_money.h"
 #include "router/admission/router_overload.h"
 #include "router/admission/router_prepare.h"
 #include "router/openai/openai_tier.h"
+#include "router/selection/router_regions.h"
 #include "router/selection/router_traffic.h"
 
 enum { BYTES_PER_TOKEN = 4 };
@@ -134,7 +137,7 @@ static bool can_stand_in(const struct router *router, const struct request *requ
            (request->asked.tools.choice == OPENAI_CHOOSE_NONE ||
             ((lacks & PROTO_FEATURE_GRAMMARS) == 0 && fallback->texts.words->toolcall != TOOLCALL_NONE)) &&
            (request->body_bytes + request->asked.max_tokens <= room ||
-            room >= MAX_OF(fleet_capacity(&router->fleet, request->host), (uint64_t)1));
+            room >= fleet_capacity(&router->fleet, request->host));
 }
 
 static void fall_back(struct router *router, struct request *request, const struct proto_view_model *entry)
@@ -153,19 +156,78 @@ static void fall_back(struct router *router, struct request *request, const stru
     request_set_model(request, entry);
     request->answer.model = bytes_of_text(request->model);
     request->signals.alias = 0;
+    request->admission.may_fall_back = false;
+}
+
+/* NULL: the request's model has none, or the request may not use it. */
+static const struct proto_view_model *fallback_of(const struct router *router, const struct request *request,
+                                                  struct view_caller *caller)
+{
+    const struct proto_view_model *own = view_model(&router->view, bytes_of_text(request->model));
+    const bool has_fallback = view_host(&router->view, own) != NULL && own->fallback_model.length > 0;
+    const struct proto_view_model *entry = has_fallback ? view_model(&router->view, own->fallback_model) : NULL;
+    if (entry == NULL || view_host(&router->view, entry) == NULL || entry == own || !is_portable(&request->asked) ||
+        !view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, caller) ||
+        !caller->tenant->takes_fallback || !view_key_may_use(caller->key, entry->name)) {
+        return NULL;
+    }
+    return entry;
+}
+
+/* Undoes what the gates from the settings on have done for its model. */
+static void rewind_request(struct router *router, struct request *request)
+{
+    if (request->watch.ended != NULL) {
+        request->watch.ended(router, request, 503);
+    }
+    money_free(router, request);
+    limits_free(request);
+    admit_leave(&router->admit, 0, request->admitted - 1);
+    for (size_t i = 0; i < request->streams_count; i++) {
+        (void)map_remove_u64(&router->streams_by_number, request->streams[i]->number);
+    }
+    request_rewind(request);
+}
+
+bool targets_fall_back_instead(struct router *router, struct request *request)
+{
+    struct view_caller caller;
+    const struct proto_view_model *entry =
+        request->admission.may_fall_back ? fallback_of(router, request, &caller) : NULL;
+    const struct router_model *own = router_model(router, request->host);
+    if (entry == NULL || own == NULL) {
+        return false;
+    }
+    const struct proto_view_model *host = view_host(&router->view, entry);
+    const struct router_model *fallback = map_get(&router->models_by_name, host->name);
+    const enum regions_prospect prospect = regions_prospect(router, host, request->residency.within);
+    /* A second model is woken only if the first is not on its way. */
+    const bool can_serve = host->rest == PROTO_REST_AWAKE
+                               ? prospect == REGIONS_SERVED
+                               : prospect != REGIONS_OUTSIDE && (request->held_us == 0 || own->wake.lacks_room);
+    if (fallback == own || !can_serve || !can_stand_in(router, request, entry, fallback)) {
+        return false;
+    }
+    rewind_request(router, request);
+    fall_back(router, request, entry);
+    return true;
 }
 
 enum gate_verdict targets_gate_fallback(struct router *router, struct request *request, struct openai_error *error)
 {
     (void)error;
     struct view_caller caller;
-    const struct proto_view_model *own = view_model(&router->view, bytes_of_text(request->model));
-    const struct proto_view_model *host = view_host(&router->view, own);
-    const bool has_fallback = host != NULL && own->fallback_model.length > 0 && host->rest == PROTO_REST_AWAKE;
-    const struct proto_view_model *entry = has_fallback ? view_model(&router->view, own->fallback_model) : NULL;
-    if (entry == NULL || view_host(&router->view, entry) == NULL || entry == own || !is_portable(&request->asked) ||
-        !view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, &caller) ||
-        !caller.tenant->takes_fallback || !view_key_may_use(caller.key, entry->name)) {
+    const struct proto_view_model *entry = fallback_of(router, request, &caller);
+    if (entry == NULL) {
+        return GATE_PASS;
+    }
+    const struct proto_view_model *host = view_model(&router->view, bytes_of_text(request->host));
+    request->admission.may_fall_back = true;
+    request->admission.sampling = request->asked.sampling;
+    request->admission.tool_format = request->asked.tool_format;
+    request->admission.reasoning_format = request->asked.reasoning_format;
+    if (host->rest != PROTO_REST_AWAKE) {
+        request->admission.takes_limits_late = true;
         return GATE_PASS;
     }
     const struct router_model *fallback = map_get(&router->models_by_name, view_host(&router->view, entry)->name);

@@ -14,5 +14,8 @@
 #include "router/core/router_internal.h"
 
 gate_check targets_gate_fallback, targets_gate;
+/* The request is about to get a 503, because its model won't wake or serve in its region. True: it has the fallback as its
+ * model now, and must go through the gates again from the settings on. */
+bool targets_fall_back_instead(struct router *router, struct request *request);
 
 #endif

@@ -5,10 +5,16 @@
 #include "base/log.h"
 #include "router/admission/router_limits.h"
 #include "router/admission/router_money.h"
+#include "router/admission/router_pins.h"
+
+static uint64_t wall_s_of(const struct router *router, const struct request *request)
+{
+    return (uint64_t)request->wall_s + (router->now_us - request->arrived_us) / 1000000;
+}
 
 static uint64_t hour_of(const struct router *router, const struct request *request)
 {
-    return ((uint64_t)request->wall_s + (router->now_us - request->arrived_us) / 1000000) / 3600;
+    return wall_s_of(router, request) / 3600;
 }
 
 /* The stream has the first id of its prompt's answers, or the end of one that has none. */
@@ -24,6 +30,7 @@ static void count_prompt(struct router *router, struct stream *stream)
     first->usage.prompt_known = stream->cached_known;
     first->usage.prompt_cached = MIN_OF(stream->cached_tokens, stream->prompt_tokens);
     first->usage.pinned_tokens = stream->usage.pinned_tokens;
+    stream->usage.pinned_token_hours = paid_pins_charge(router, stream, wall_s_of(router, request));
     money_spend_prompt(router, request, stream->prompt_tokens, first->usage.prompt_cached,
                        stream->usage.pinned_token_hours);
     meter_pins(&router->meter, &request->account, hour_of(router, request), stream->usage.pinned_token_hours);

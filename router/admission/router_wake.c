@@ -4,7 +4,6 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "router/admission/router_overload.h"
-#include "router/core/router_counts.h"
 #include "router/selection/router_versions.h"
 
 enum {
@@ -14,8 +13,7 @@ enum {
     NO_ROOM_RETRY_S = 30
 };
 
-static enum gate_verdict refuse(struct router *router, struct request *request, uint64_t left_us, bool lacks_room,
-                                struct openai_error *error)
+static enum gate_verdict refuse(struct request *request, uint64_t left_us, bool lacks_room, struct openai_error *error)
 {
     const unsigned left_s = (unsigned)((left_us + 999999) / 1000000);
     request->signals.has_version = false; /* it says nothing of the model's quality */
@@ -32,7 +30,6 @@ static enum gate_verdict refuse(struct router *router, struct request *request, 
         openai_unavailable(error, UNKNOWN_RETRY_S, "The model `%s` is still starting.", request->model);
     }
     error->code = "model_waking";
-    counts_too_early(router, request->host);
     return GATE_REFUSE;
 }
 
@@ -56,12 +53,12 @@ enum gate_verdict wake_gate(struct router *router, struct request *request, stru
         return GATE_REFUSE;
     }
     const struct model_wake *wake = &router_model(router, request->host)->wake;
-    const bool is_told = wake->told_us >= request->held_us;
+    const bool is_told = wake->told_us >= request->held_us && !(wake->is_background && request_has_client(request));
     const uint64_t ready_us = is_told ? MAX_OF(wake->ready_us, now_us) : now_us;
     const uint64_t end_us = request->held_us + router->config.wake_us;
     const bool lacks_room = is_told && wake->lacks_room;
     if (lacks_room || ready_us >= (request->until_us != 0 ? MIN_OF(request->until_us, end_us) : end_us)) {
-        return refuse(router, request, ready_us - now_us, lacks_room, error);
+        return refuse(request, ready_us - now_us, lacks_room, error);
     }
     return GATE_WAIT;
 }
@@ -82,7 +79,8 @@ void wake_answered(struct router *router, const struct proto_wake_answer *answer
         if (model != NULL) {
             model->wake = (struct model_wake){.told_us = router->now_us,
                                               .ready_us = wake->left_ms > 0 ? router->now_us + wake->left_ms * 1000 : 0,
-                                              .lacks_room = wake->lacks_room};
+                                              .lacks_room = wake->lacks_room,
+                                              .is_background = wake->is_background};
         }
     }
 }
@@ -95,15 +93,18 @@ void wake_ask(struct router *router)
     }
     struct proto_wake_ask ask = {.wakes = mem_new_array(struct proto_wake, router->view.now.models_count)};
     LIST_FOR_EACH (node, &router->models) {
-        LIST_ENTRY(node, struct router_model, node)->wake.is_listed = false;
+        LIST_ENTRY(node, struct router_model, node)->wake.listed = NULL;
     }
     LIST_FOR_EACH (node, &router->requests) {
         const struct request *request = LIST_ENTRY(node, struct request, node);
         struct router_model *model =
             request->held_us != 0 && !request->is_started ? router_model(router, request->host) : NULL;
-        if (model != NULL && !model->wake.is_listed) {
-            model->wake.is_listed = true;
-            ask.wakes[ask.wakes_count++].model = bytes_of_text(model->name);
+        if (model != NULL && model->wake.listed == NULL) {
+            model->wake.listed = &ask.wakes[ask.wakes_count++];
+            *model->wake.listed = (struct proto_wake){.model = bytes_of_text(model->name), .is_background = true};
+        }
+        if (model != NULL && request_has_client(request)) {
+            model->wake.listed->is_background = false;
         }
     }
     *wakes =

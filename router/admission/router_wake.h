@@ -1,8 +1,9 @@
 /* router/admission/router_wake: holds requests for a model that is scaled to zero, and has the leader wake it (sched/placement/rest).
  *
- * It is the last gate, so only a request that would be served wakes a model. The request waits without a word, since no status
+ * It is one of the last gates, so only a request that would be served wakes a model. The request waits without a word, since no status
  * can follow the head of a response. The leader says how long the wake will take; if that is longer than the request may wait,
- * it gets 503 at once, with the time left as Retry-After. The model wakes all the same. */
+ * it gets 503 at once, with the time left as Retry-After. The model wakes all the same. The leader is told if only lines of
+ * batches wait, since those take no room from clients. */
 #ifndef SHOAL_ROUTER_ADMISSION_ROUTER_WAKE_H
 #define SHOAL_ROUTER_ADMISSION_ROUTER_WAKE_H
 

@@ -51,6 +51,18 @@ void batch_input_refuse(struct batch_input *input, uint64_t line, const struct o
     }
 }
 
+void batch_input_refuse_model(struct batch_input *input, const struct batch_model *model)
+{
+    struct openai_error error;
+    openai_fail(&error, 404, "model_not_found", "model",
+                "The model `%s` does not exist or you do not have access to it (%" PRIu64 " line%s, from this one on).",
+                model->name, model->lines, model->lines == 1 ? "" : "s");
+    if (model->name[0] == '\0') {
+        openai_missing(&error, "model");
+    }
+    batch_input_refuse(input, model->line, &error);
+}
+
 /* As in `shoal run`, the method may be left out. */
 static bool check_members(const struct batch_input *input, const struct json *root, struct openai_error *error)
 {

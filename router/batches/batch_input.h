@@ -13,7 +13,8 @@ enum { BATCH_MODEL_BYTES = 97, BATCH_CUSTOM_ID_MAX = 512, BATCH_ERRORS_BYTES_MAX
 
 struct batch_line {
     struct list node;
-    uint32_t index; /* among the file's requests, from 0 */
+    uint32_t index;     /* among the file's requests, from 0 */
+    bool has_given_way; /* it was interrupted once, for another model */
     char model[BATCH_MODEL_BYTES];
     struct buf custom_id, body; /* JSON */
 };
@@ -47,5 +48,6 @@ struct batch_input *batch_input_new(const struct dialect_endpoint *endpoint, siz
 void batch_input_free(struct batch_input *input);                     /* NULL: nothing */
 void batch_input_take(struct batch_input *input, struct bytes piece); /* from `offset`; empty: the file has ended */
 void batch_input_refuse(struct batch_input *input, uint64_t line, const struct openai_error *error);
+void batch_input_refuse_model(struct batch_input *input, const struct batch_model *model); /* it is unknown */
 
 #endif

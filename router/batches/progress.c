@@ -9,6 +9,19 @@
 
 #define STORAGE_FULL "The tenant's files, or the router's disk, left no room for more results."
 
+static void keep_receipts(struct progress *progress)
+{
+    struct proto_kept_batch *record = &progress->record;
+    size_t count = record->charges_count > 0;
+    progress->receipts[0] = (struct proto_batch_receipt){
+        .receipt = record->receipt, .charges = record->charges, .charges_count = record->charges_count};
+    for (size_t i = 0; i < record->receipts_count && count < COUNT_OF(progress->receipts); i++) {
+        progress->receipts[count++] = record->receipts[i];
+    }
+    record->receipts = progress->receipts;
+    record->receipts_count = count;
+}
+
 bool progress_open(struct progress *progress, struct bytes frame)
 {
     struct proto_message message;
@@ -26,6 +39,7 @@ bool progress_open(struct progress *progress, struct bytes frame)
         return false;
     }
     *record = message.any.kept_batch;
+    keep_receipts(progress);
     if (record->done.length > 0) {
         memcpy(progress->done, record->done.data, record->done.length);
     }

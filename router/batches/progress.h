@@ -21,6 +21,7 @@ struct progress {
     uint8_t done[BATCH_DONE_BYTES];
     char model[BATCH_MODEL_BYTES], output_file[OBJECT_ID_BYTES], error_file[OBJECT_ID_BYTES];
     struct buf errors;
+    struct proto_batch_receipt receipts[8]; /* of the last commit before each claim */
     /* Since the last commit: */
     bool is_changed;
     struct buf output_lines, error_lines;

@@ -27,6 +27,7 @@ enum store_op {
     STORE_INPUT, /* gives `input` its next piece */
     STORE_COMMIT,  /* appends `data` and `errors`, then replaces the `record` */
     STORE_RELEASE, /* gives up the claim, and clears up if the batch is over */
+    STORE_RECORD,  /* reads the `record` of a batch, whoever has claimed it; empty: it is gone */
     STORE_SWEEP    /* deletes what has expired of the tenant after `tenant`, which it then names; "": that was all */
 };
 

@@ -1,7 +1,6 @@
 /* router_gates: see router_gates.h. */
 #include "router/calls/router_gates.h"
 
-#include "router/core/router_counts.h"
 #include <string.h>
 
 #include "router/admission/router_limits.h"
@@ -16,6 +15,7 @@
 #include "router/selection/router_traffic.h"
 #include "router/streams/router_ends.h"
 #include "router/streams/router_queue.h"
+#include "router/core/router_counts.h"
 
 static gate_check *const gates[GATE_COUNT] = {
     [GATE_FIELDS] = prepare_gate_fields,
@@ -35,6 +35,7 @@ static gate_check *const gates[GATE_COUNT] = {
     [GATE_BUDGETS] = money_gate,
     [GATE_WAKE] = wake_gate,
     [GATE_REGION] = regions_gate,
+    [GATE_LIMITS_LATE] = limits_gate,
 };
 
 static void start(struct router *router, struct request *request)
@@ -49,17 +50,36 @@ static void start(struct router *router, struct request *request)
     }
 }
 
+static bool skips(const struct request *request, unsigned gate)
+{
+    const bool is_never_late = request->batch_charge != NULL;
+    return (is_never_late && (gate == GATE_FALLBACK || gate == GATE_TARGET)) ||
+           gate == (request->admission.takes_limits_late ? GATE_LIMITS : GATE_LIMITS_LATE);
+}
+
+static bool lacks_replica(unsigned gate, const struct openai_error *error)
+{
+    return error->http_status == 503 && (gate == GATE_TRIAL || gate == GATE_REGION_EARLY || gate == GATE_WAKE || gate == GATE_REGION);
+}
+
 void gates_enter(struct router *router, struct request *request, enum gate first)
 {
     struct openai_error error;
     for (unsigned gate = first; gate < GATE_COUNT; gate++) {
-        if (request->batch_charge != NULL && (gate == GATE_FALLBACK || gate == GATE_TARGET)) {
-            continue; /* a batch's line is never late */
+        if (skips(request, gate)) {
+            continue;
         }
         request->admission.gate = gate;
         const enum gate_verdict verdict = gates[gate](router, request, &error);
         request->admission.waits = verdict == GATE_WAIT;
+        if (verdict == GATE_REFUSE && lacks_replica(gate, &error) && targets_fall_back_instead(router, request)) {
+            gate = GATE_FALLBACK;
+            continue;
+        }
         if (verdict == GATE_REFUSE) {
+            if (error.code != NULL && strcmp(error.code, "model_waking") == 0) {
+                counts_too_early(router, request->host);
+            }
             ends_refuse(router, request, &error);
         }
         if (verdict != GATE_PASS) {
@@ -99,6 +119,7 @@ void gates_retry_wakes(struct router *router)
 void gates_retry_limits(struct router *router)
 {
     LIST_FOR_EACH (node, &router->shares.waiting) {
-        gates_retry(router, limits_waiter(node), GATE_LIMITS);
+        struct request *request = limits_waiter(node);
+        gates_retry(router, request, request->admission.takes_limits_late ? GATE_LIMITS_LATE : GATE_LIMITS);
     }
 }

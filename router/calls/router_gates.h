@@ -3,7 +3,7 @@
  * A request goes through the gates in the order below. Each lets it pass, has it wait, or refuses it (request/gate.h).
  * A request that waits stays at its gate until gates_retry; the gates that it has passed are not asked again. After the
  * last one its streams enter the queue. Cheap refusals come first, and nothing is reserved for a request that an earlier
- * gate still holds.
+ * gate still holds. Only a request that falls back in place of a 503 goes through gates a second time.
  *
  * A new gate is a name here and a row in router_gates.c; if it waits, also a call of gates_retry when its wait may be over. */
 #ifndef SHOAL_ROUTER_CALLS_ROUTER_GATES_H
@@ -29,6 +29,7 @@ enum gate {
     GATE_BUDGETS,      /* reserves for its prompts and first tokens; likewise */
     GATE_WAKE,         /* wakes a model that is scaled to zero, and waits for it */
     GATE_REGION,       /* it woke outside; and for requests that skip the early gates */
+    GATE_LIMITS_LATE,  /* in place of GATE_LIMITS if it might have fallen back after that, so that it counts once */
     GATE_COUNT
 };
 

@@ -207,7 +207,7 @@ static void original_ended(struct router *router, struct request *request, unsig
     if (http_status == 200 && shadow->is_scored) {
         write_scoring(router, shadow, request->streams[0]);
     }
-    if (http_status != 200 || shadow->body.overflow) {
+    if (http_status != 200 || request->signals.is_excluded || shadow->body.overflow) {
         drop(shadow);
         return;
     }
@@ -255,7 +255,7 @@ static const struct dialect_endpoint *endpoint_of(const struct request *request,
 
 void shadows_draw(struct router *router, struct request *request)
 {
-    struct shadow_phase *phase = request->is_internal ? NULL : find(router, bytes_of_text(request->model));
+    struct shadow_phase *phase = request_has_client(request) ? find(router, bytes_of_text(request->model)) : NULL;
     if (phase == NULL) {
         return;
     }

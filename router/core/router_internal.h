@@ -77,10 +77,12 @@ struct router {
     struct next_turns next_turns;
     struct meter meter;
     struct wallet wallet;
+    struct list deferred; /* struct money, of lines that wait for their commit: router_money.c */
     struct shares shares;
     struct book *own_book; /* the meter's, where the shell gave none */
     struct shared shared;
     struct wakes wakes;
+    struct paid_pins pins;
     struct peer_routers peers;
     struct router_signals signals;
     struct asks *asks;                      /* router_asks.c */

@@ -7,10 +7,15 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "router/admission/router_money.h"
 #include "router/admission/router_prepare.h"
+#include "router/batches/lanes.h"
 #include "router/batches/progress.h"
+#include "router/calls/router_gates.h"
 #include "router/calls/router_own.h"
 #include "router/dialects/dialects.h"
+#include "router/endpoints/router_capacity.h"
+#include "router/endpoints/router_receipts.h"
 #include "router/selection/router_aliases.h"
 #include "router/streams/router_ends.h"
 
@@ -25,7 +30,7 @@ enum {
     TENANT_READING_MAX = 2,
     ATTEMPTS_MAX = 256,           /* lines of each */
     RESULTS_BYTES_MAX = 16 << 20, /* that wait for a commit */
-    UNKNOWN_SLOTS = 16            /* of an engine that does not say */
+    LONG_PAUSE_US = 10000000      /* for which a batch lets another one read */
 };
 
 /* A claimed batch. */
@@ -35,11 +40,10 @@ struct run {
     struct progress progress;
     const struct dialect_endpoint *endpoint;
     struct batch_input *input; /* NULL: it waits for its turn */
-    struct list lines;         /* struct batch_line: read, and not started */
+    struct lanes lanes;
     struct list attempts;
     size_t attempts_count;
-    uint64_t newest;        /* the request that started last */
-    uint64_t paused_us;     /* no line starts before */
+    uint64_t ticket;        /* of its next commit: router_receipts.h */
     uint64_t committed_us;  /* when the last commit began, */
     uint64_t checked_bytes; /* and how long the results were when the tenant's room was last measured */
     uint8_t key_hash[CRYPTO_HASH_BYTES];
@@ -51,6 +55,7 @@ struct run {
 struct attempt {
     struct list node;
     struct run *run;
+    struct lane *lane;
     struct batch_line *line;
     uint64_t request;
     struct book_row charge;
@@ -59,10 +64,10 @@ struct attempt {
 struct batches {
     struct list runs; /* the one whose turn it is first */
     size_t runs_count;
-    struct store_job poll, sweep;
+    struct store_job poll, sweep, recovery;
     uint64_t wall_s, poll_us, sweep_s;
-    bool is_committing;
-    uint64_t commits;
+    uint64_t tickets, committing; /* the last one, and that of the commit under way; 0: none */
+    bool has_begun;
     uint64_t lost_receipt; /* of a commit that may have happened, and was not charged */
     struct metric *open, *completed, *failed, *retried, *store_failures;
 };
@@ -144,6 +149,20 @@ static const struct proto_view_model *model_for(const struct router *router, con
 
 /* ---- where it may run */
 
+/* A line is interrupted only once, so that long ones still end while two batches take turns in one memory. */
+static void follow_models(struct router *router, struct run *run)
+{
+    LIST_FOR_EACH (node, &run->attempts) {
+        const struct attempt *attempt = LIST_ENTRY(node, struct attempt, node);
+        struct request *request = map_get_u64(&router->requests_by_number, attempt->request);
+        if (!attempt->line->has_given_way && capacity_is_claimed(router, request)) {
+            attempt->line->has_given_way = true;
+            ends_abort(router, request);
+        }
+    }
+    capacity_resume(router, &run->lanes);
+}
+
 void batches_follow_view(struct router *router)
 {
     const struct proto_view *view = &router->view.now;
@@ -161,6 +180,7 @@ void batches_follow_view(struct router *router)
     }
     LIST_FOR_EACH (node, &router->batches->runs) {
         run_at(node)->is_dropped |= !labels_allow(&router->config.labels, run_at(node)->within);
+        follow_models(router, run_at(node));
     }
 }
 
@@ -199,8 +219,11 @@ static void line_ended(struct router *router, struct request *request, unsigned 
     const unsigned after_s = action != NULL ? action->retry_after_s : 1;
     router->batches_are_due = true;
     if (action == NULL || http_status == 503 || (http_status == 429 && after_s > 0 && after_s <= RETRY_S_MAX)) {
-        list_push_back(&run->lines, &attempt->line->node);
-        run->paused_us = router->now_us + (uint64_t)MIN_OF(MAX_OF(after_s, 1U), (unsigned)RETRY_S_MAX) * 1000000;
+        lane_push(attempt->lane, attempt->line);
+        const bool awaits = request->admission.gate == GATE_WAKE || request->admission.gate == GATE_TRIAL;
+        (void)format_into(attempt->lane->awaited, BATCH_MODEL_BYTES, "%s", awaits ? request->host : "");
+        attempt->lane->paused_us =
+            router->now_us + (uint64_t)MIN_OF(MAX_OF(after_s, 1U), (unsigned)RETRY_S_MAX) * 1000000;
         metric_add(batches->retried, 1);
     } else {
         const bool is_charged = http_status == 200 && attempt->charge.requests > 0;
@@ -211,6 +234,9 @@ static void line_ended(struct router *router, struct request *request, unsigned 
                                                .reasoning_tokens =
                                                    is_charged ? request_usage(request).reasoning_tokens : 0};
         progress_answer(&run->progress, attempt->line, &answer);
+        if (is_charged) {
+            money_defer(router, request, run->ticket);
+        }
         metric_add(http_status == 200 ? batches->completed : batches->failed, 1);
         batch_line_free(attempt->line);
     }
@@ -226,21 +252,21 @@ static void recall_lines(struct router *router, struct run *run)
         request->watch = (struct request_watch){0};
         ends_abort(router, request);
         request->account.aside = NULL;
-        list_push_back(&run->lines, &attempt->line->node);
+        lane_push(attempt->lane, attempt->line);
         attempt_free(attempt);
     }
 }
 
-static void start_line(struct router *router, struct run *run, struct batch_line *line,
-                       const struct view_caller *caller)
+static void start_line(struct router *router, struct run *run, struct lane *lane, const struct view_caller *caller)
 {
+    struct batch_line *line = lane_pop(lane);
     struct attempt *attempt = mem_new(struct attempt);
     struct request *request = own_new_request(router, line->body.length);
-    *attempt = (struct attempt){.run = run, .line = line, .request = request->number};
-    list_remove(&line->node);
+    *attempt = (struct attempt){.run = run, .lane = lane, .line = line, .request = request->number};
     list_push_back(&run->attempts, &attempt->node);
     run->attempts_count++;
-    run->newest = request->number;
+    lane->newest = request->number;
+    lane->started_us = router->now_us;
     request->batch_charge = &attempt->charge;
     request->watch = (struct request_watch){.ended = line_ended, .context = attempt};
     request->wall_s = (int64_t)router->batches->wall_s;
@@ -270,53 +296,12 @@ static void refuse_lines(struct router *router, struct run *run)
     openai_fail(&error, 401, "invalid_api_key", NULL, "The API key that created the batch was revoked or has expired.");
     buf_init(&body, 4096);
     openai_write_error(&body, &error);
-    LIST_FOR_EACH (node, &run->lines) {
-        struct batch_line *line = LIST_ENTRY(node, struct batch_line, node);
+    for (struct batch_line *line; (line = lanes_pop(&run->lanes)) != NULL;) {
         progress_answer(&run->progress, line, &(struct progress_answer){.http_status = 401, .body = buf_bytes(&body)});
         metric_add(router->batches->failed, 1);
         batch_line_free(line);
     }
     buf_free(&body);
-}
-
-/* ---- idle capacity */
-
-/* Lines fill three quarters of a replica's slots, and only a quarter while it has others to serve. */
-static bool is_idle(const struct replica *replica)
-{
-    const uint64_t slots = replica->batch_streams != 0 ? replica->batch_streams : UNKNOWN_SLOTS;
-    const uint64_t streams = MAX_OF(route_load_streams(&replica->load), (uint64_t)replica->streams_count);
-    uint64_t lines = 0;
-    LIST_FOR_EACH (node, &replica->streams) {
-        lines += LIST_ENTRY(node, struct stream, on_replica)->request->batch_charge != NULL;
-    }
-    return replica_open(replica) && 4 * streams < (streams > lines ? slots : 3 * slots);
-}
-
-/* Without a replica one line goes ahead: it wakes the model, waits for it, or is told that there is none. */
-static bool has_idle_capacity(const struct router *router, const struct proto_view_model *entry, const char *within)
-{
-    const struct proto_view_model *host = view_host(&router->view, entry);
-    const struct router_model *model = host != NULL ? map_get(&router->models_by_name, host->name) : NULL;
-    if (model == NULL || !fleet_reach(&router->fleet, model->name, within).serves) {
-        return true;
-    }
-    LIST_FOR_EACH (node, &router->fleet.replicas) {
-        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
-        if (model->waiting == 0 && replica->role != PROTO_ROLE_PREFILL && strcmp(replica->model, model->name) == 0 &&
-            replica_is_within(replica, within) && is_idle(replica)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* The replicas' load does not show the run's last line yet. */
-static bool is_starting(const struct router *router, const struct run *run)
-{
-    const struct request *request = map_get_u64(&router->requests_by_number, run->newest);
-    return request != NULL && request->state != REQUEST_OVER &&
-           (!request->is_started || request->streams[request->streams_count - 1]->state == STREAM_WAITING);
 }
 
 static bool is_backed_up(const struct run *run)
@@ -326,12 +311,12 @@ static bool is_backed_up(const struct run *run)
            progress->charges.count + ATTEMPTS_MAX >= BOOK_ROWS;
 }
 
-static bool try_line(struct router *router, struct run *run)
+static bool try_lane(struct router *router, struct run *run, struct lane *lane)
 {
     struct view_caller caller;
-    if (list_empty(&run->lines) || run->is_dropped || run->progress.record.outcome != PROTO_JOB_COMPLETED ||
-        run->attempts_count == ATTEMPTS_MAX || router->now_us < run->paused_us || is_backed_up(run) ||
-        is_starting(router, run)) {
+    if (list_empty(&lane->lines) || run->is_dropped || run->progress.record.outcome != PROTO_JOB_COMPLETED ||
+        run->attempts_count == ATTEMPTS_MAX || router->now_us < lane->paused_us || is_backed_up(run) ||
+        capacity_awaits(router, lane->newest)) {
         return false;
     }
     if (!find_caller(router, run, &caller)) {
@@ -340,13 +325,22 @@ static bool try_line(struct router *router, struct run *run)
         }
         return false;
     }
-    struct batch_line *line = LIST_ENTRY(run->lines.next, struct batch_line, node);
-    if (!has_idle_capacity(router, model_for(router, &caller, line->model), run->within) ||
-        !own_enter(router, line->body.length)) {
+    const size_t body_bytes = LIST_ENTRY(lane->lines.next, struct batch_line, node)->body.length;
+    if (!capacity_is_idle(router, model_for(router, &caller, lane->model), run->within) ||
+        !own_enter(router, body_bytes)) {
         return false;
     }
-    start_line(router, run, line, &caller);
+    start_line(router, run, lane, &caller);
     return true;
+}
+
+static bool try_line(struct router *router, struct run *run)
+{
+    size_t i = 0;
+    while (i < run->lanes.count && !try_lane(router, run, run->lanes.list[i])) {
+        i++;
+    }
+    return i < run->lanes.count;
 }
 
 /* ---- a batch's next step */
@@ -370,12 +364,31 @@ static bool may_read(const struct router *router, const struct run *run)
     return all < READING_MAX && of_tenant < TENANT_READING_MAX;
 }
 
+static void close_input(struct run *run)
+{
+    batch_input_free(run->input);
+    run->input = NULL;
+}
+
 static void read_more(struct router *router, struct run *run)
 {
+    const bool has_one_model = run->progress.record.model.length > 0;
+    const bool knows_models = has_one_model || run->input == NULL || run->input->is_over;
+    if (runs_lines(run) && knows_models && lanes_are_paused(&run->lanes, router->now_us + LONG_PAUSE_US)) {
+        lanes_drop(&run->lanes);
+        close_input(run);
+        return;
+    }
+    if (!lanes_want_lines(&run->lanes, has_one_model, router->now_us)) {
+        return;
+    }
+    if ((run->input == NULL || run->input->is_over) && lanes_begin_pass(&run->lanes)) {
+        close_input(run);
+    }
     if (run->input == NULL && may_read(router, run)) {
         const bool checks = run->progress.record.state == PROTO_JOB_VALIDATING;
         run->input = batch_input_new(run->endpoint, checks ? router->config.batch_line_bytes_max : JSON_LENGTH_MAX,
-                                     checks ? NULL : run->progress.done);
+                                     checks ? NULL : run->lanes.taken);
     }
     if (run->input != NULL && !run->input->is_over) {
         run->job.input = run->input;
@@ -392,36 +405,25 @@ static void end_validation(struct router *router, struct run *run)
         return;
     }
     for (size_t i = 0; has_key && i < input->models_count; i++) {
-        const struct batch_model *model = &input->models[i];
-        struct openai_error error;
-        if (model_for(router, &caller, model->name) == NULL) {
-            openai_fail(&error, 404, "model_not_found", "model",
-                        "The model `%s` does not exist or you do not have access to it (%" PRIu64
-                        " line%s, from this one on).",
-                        model->name, model->lines, model->lines == 1 ? "" : "s");
-            if (model->name[0] == '\0') {
-                openai_missing(&error, "model");
-            }
-            batch_input_refuse(input, model->line, &error);
+        if (model_for(router, &caller, input->models[i].name) == NULL) {
+            batch_input_refuse_model(input, &input->models[i]);
         }
     }
     progress_validated(&run->progress, input, router->batches->wall_s);
-    batch_input_free(input);
-    run->input = NULL;
+    close_input(run);
 }
 
 static void begin_commit(struct router *router, struct run *run)
 {
     struct batches *batches = router->batches;
-    struct book_head *head = &router->meter.book->head;
     const struct proto_kept_batch *record = &run->progress.record;
-    head->receipt = hash_xx64(head->id, sizeof(head->id), router->config.incarnation + ++batches->commits) | 1;
-    progress_commit(&run->progress, head->receipt, &run->job);
+    progress_commit(&run->progress, receipts_begin(router, &run->job, run->ticket), &run->job);
     const uint64_t bytes = record->output_bytes + record->error_bytes;
     run->job.checks_room = runs_lines(run) && bytes - run->checked_bytes >= router->config.batches_bytes_max / 256;
     run->checked_bytes = run->job.checks_room ? bytes : run->checked_bytes;
     run->committed_us = router->now_us;
-    batches->is_committing = true;
+    batches->committing = run->ticket;
+    run->ticket = ++batches->tickets;
     batches_ask_store(router, &run->job, STORE_COMMIT);
 }
 
@@ -435,8 +437,7 @@ static void stop_if_due(struct router *router, struct run *run)
         recall_lines(router, run);
     }
     if (progress->record.outcome != PROTO_JOB_COMPLETED) {
-        LIST_FOR_EACH (node, &run->lines) {
-            struct batch_line *line = LIST_ENTRY(node, struct batch_line, node);
+        for (struct batch_line *line; (line = lanes_pop(&run->lanes)) != NULL;) {
             progress_skip(progress, line);
             metric_add(router->batches->failed, 1);
             batch_line_free(line);
@@ -466,10 +467,10 @@ static void advance(struct router *router, struct run *run)
         run->is_dropped = true;
         batches_ask_store(router, &run->job, STORE_RELEASE);
     } else if (progress->is_changed && is_due) {
-        if (!router->batches->is_committing) {
+        if (router->batches->committing == 0 && !router->batches->recovery.is_out) {
             begin_commit(router, run);
         }
-    } else if (list_empty(&run->lines)) {
+    } else {
         read_more(router, run);
     }
 }
@@ -508,16 +509,6 @@ void batches_run(struct router *router)
 
 /* ---- the folder's answers */
 
-static void count_charges(struct router *router, const struct proto_kept_batch *record)
-{
-    for (size_t i = 0; i < record->charges_count; i++) {
-        meter_add(&router->meter, &record->charges[i]);
-    }
-    if (router->meter.book->head.receipt == record->receipt) {
-        router->meter.book->head.receipt = 0;
-    }
-}
-
 static void run_free(struct router *router, struct run *run)
 {
     LIST_FOR_EACH (node, &run->attempts) {
@@ -525,9 +516,8 @@ static void run_free(struct router *router, struct run *run)
         batch_line_free(attempt->line);
         attempt_free(attempt);
     }
-    LIST_FOR_EACH (node, &run->lines) {
-        batch_line_free(LIST_ENTRY(node, struct batch_line, node));
-    }
+    lanes_free(&run->lanes);
+    money_settle(router, run->ticket, false);
     batch_input_free(run->input);
     progress_close(&run->progress);
     store_job_free(&run->job);
@@ -544,7 +534,6 @@ static void take_claim(struct router *router, const struct store_found *found)
     store_job_init(&run->job);
     memcpy(run->job.tenant, found->tenant, sizeof(found->tenant));
     memcpy(run->job.id, found->id, sizeof(found->id));
-    list_init(&run->lines);
     list_init(&run->attempts);
     list_push_back(&batches->runs, &run->node);
     metric_set(batches->open, (double)++batches->runs_count);
@@ -552,10 +541,9 @@ static void take_claim(struct router *router, const struct store_found *found)
         progress_open(&run->progress, buf_bytes(&found->record)) ? dialects_find_endpoint(record->endpoint) : NULL;
     run->is_dropped = run->endpoint == NULL;
     view_copy_label(record->within, run->within);
-    if (record->receipt != 0 && record->receipt == batches->lost_receipt) {
-        count_charges(router, record);
-        batches->lost_receipt = 0;
-    }
+    memcpy(run->lanes.taken, run->progress.done, sizeof(run->lanes.taken));
+    run->ticket = ++batches->tickets;
+    receipts_recover(router, buf_bytes(&found->record), &batches->lost_receipt);
     LOG_I("router", "batch_claimed", "batch=%s done=%" PRIu64, found->id, record->completed + record->failed);
 }
 
@@ -577,19 +565,29 @@ static void polled(struct router *router)
     batches_follow_view(router); /* it may be newer than the question */
 }
 
+static void recover(struct router *router)
+{
+    router->batches->lost_receipt = router->meter.book->head.receipt;
+    if (receipts_locate(router, &router->batches->recovery)) {
+        batches_ask_store(router, &router->batches->recovery, STORE_RECORD);
+    }
+}
+
 static void committed(struct router *router, struct run *run)
 {
     struct arena arena;
     struct proto_message message;
     const struct proto_kept_batch *record = &message.any.kept_batch;
-    router->batches->is_committing = false;
+    const uint64_t ticket = router->batches->committing;
+    router->batches->committing = 0;
     if (run->job.status != STATUS_OK) {
-        router->batches->lost_receipt = router->meter.book->head.receipt;
+        money_settle(router, ticket, false);
+        recover(router);
         return;
     }
     arena_init(&arena, PROTO_FRAME_BYTES_MAX);
     CHECK(proto_decode(buf_bytes(&run->job.record), &arena, &message, NULL) == STATUS_OK);
-    count_charges(router, record);
+    receipts_committed(router, record, ticket);
     if (record->state == PROTO_JOB_OVER) {
         LOG_I("router", "batch_over", "batch=%s completed=%" PRIu64 " failed=%" PRIu64, run->job.id, record->completed,
               record->failed);
@@ -611,6 +609,8 @@ void batches_stored(struct router *router, struct store_job *job)
     }
     if (job->op == STORE_POLL) {
         polled(router);
+    } else if (job->op == STORE_RECORD) {
+        receipts_recover(router, buf_bytes(&job->record), &batches->lost_receipt);
     } else if (job->op == STORE_RELEASE) {
         run_free(router, CONTAINER_OF(job, struct run, job));
         return;
@@ -621,8 +621,7 @@ void batches_stored(struct router *router, struct store_job *job)
             committed(router, run);
         }
         for (struct list *node; run->input != NULL && (node = list_first(&run->input->lines)) != NULL;) {
-            list_remove(node);
-            list_push_back(&run->lines, node);
+            lanes_add(&run->lanes, LIST_ENTRY(node, struct batch_line, node));
         }
     }
     store_job_free(job);
@@ -642,6 +641,10 @@ void batches_tick(struct router *router, uint64_t wall_s)
     router->batches_are_due = batches->runs_count > 0;
     if (router->config.batches_bytes_max == 0 || router->ending || router->prepares || router->view.now.index == 0) {
         return;
+    }
+    if (!batches->has_begun) {
+        batches->has_begun = true;
+        recover(router);
     }
     if (!batches->poll.is_out && router->now_us >= batches->poll_us) {
         batches->poll_us = router->now_us + POLL_US;
@@ -671,7 +674,7 @@ void batches_open(struct router *router)
     list_init(&batches->runs);
     store_job_init(&batches->poll);
     store_job_init(&batches->sweep);
-    batches->lost_receipt = router->meter.book->head.receipt;
+    store_job_init(&batches->recovery);
     batches->open =
         metrics_gauge(metrics, "shoal_batches_open", "unfinished batches that this router has claimed", NULL, NULL);
     batches->completed = lines_metric(metrics, "completed");
@@ -688,5 +691,7 @@ void batches_close(struct router *router)
     }
     store_job_free(&router->batches->poll);
     store_job_free(&router->batches->sweep);
+    store_job_free(&router->batches->recovery);
+    money_settle(router, router->batches->committing, false);
     mem_free(router->batches);
 }

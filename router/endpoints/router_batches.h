@@ -3,9 +3,8 @@
  * A line is an ordinary request of the batch's key, in the tier flex. It starts only while its model has idle capacity, and one
  * that is refused for the moment starts again later. Rate limits, TTFT targets and scaling do not see it; budgets do.
  *
- * What a line uses is charged only after its result is committed, so one that a crash interrupts costs nothing. A router has
- * one commit under way at a time, and its receipt is in the usage journal until the charges are: if the process is killed in
- * between, the next one finds that receipt in the batch's record, and counts them. */
+ * What a line uses is charged only after its result is committed, so one that a crash interrupts costs nothing
+ * (router_receipts.h). */
 #ifndef SHOAL_ROUTER_ENDPOINTS_ROUTER_BATCHES_H
 #define SHOAL_ROUTER_ENDPOINTS_ROUTER_BATCHES_H
 

@@ -4,6 +4,7 @@
 
 #include <stdint.h>
 
+#include "proto/prepaid.h"
 #include "router/openai/openai_pins.h"
 
 /* request_set_keys derives the last two. */
@@ -16,6 +17,13 @@ struct request_keys {
 struct request_pins {
     struct openai_pins prefixes; /* lost when another router resumes the request */
     uint32_t permille;           /* of a replica's pool, that its host lets pins take */
+};
+
+/* The router's: router_pins.h. */
+struct paid_pins {
+    struct prepaid shared, confined;
+    uint64_t received, acknowledged; /* the last of the leader's changes, and of this router's */
+    uint64_t ask_us, wall_s;
 };
 
 #endif

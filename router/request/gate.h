@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "router/openai/openai_error.h"
+#include "router/openai/openai_sampling.h"
 
 struct request;
 struct router;
@@ -22,7 +23,11 @@ typedef enum gate_verdict gate_check(struct router *router, struct request *requ
 struct admission {
     unsigned gate; /* enum gate: the last one that it came to */
     bool waits;    /* there */
+    bool takes_limits_late;
     /* router_targets.h: */
+    bool may_fall_back; /* later, too. Then these are as the client sent them, without its model's defaults: */
+    struct openai_sampling sampling;
+    int tool_format, reasoning_format;
     char instead_of[97];     /* the model that it fell back from; "": none */
     uint64_t tenant_ttft_us; /* 0: its tenant has no target */
 };

@@ -30,26 +30,52 @@ static void close_answer(struct openai_answer *answer)
     }
 }
 
-void request_free(struct request *request)
+static void free_models_part(struct request *request)
 {
-    CHECK(!request->working && request->money == NULL && request->limited == NULL);
-    list_remove(&request->node);
     for (size_t i = 0; i < request->streams_count; i++) {
         stream_free(request->streams[i]);
     }
     mem_free(request->streams);
-    openai_request_free(&request->asked);
-    close_answer(&request->answer);
     bound_free(&request->bound);
     ids_free(&request->prediction);
     text_model_drop(request->words);
+    mem_free(request->adapter.path);
+}
+
+void request_rewind(struct request *request)
+{
+    CHECK(!request->working && !request->is_started);
+    free_models_part(request);
+    request->state = REQUEST_READING;
+    request->streams = NULL;
+    request->streams_count = request->streams_open = 0;
+    request->admitted = 1;
+    request->held_us = 0;
+    request->words = NULL;
+    request->bound = (struct bound){0};
+    request->prediction = (struct ids){0};
+    request->adapter = (struct request_adapter){0};
+    request->signals = (struct request_signals){0};
+    request->watch = (struct request_watch){0};
+    request->asked.sampling = request->admission.sampling;
+    request->asked.tool_format = request->admission.tool_format;
+    request->asked.reasoning_format = request->admission.reasoning_format;
+    request->admission = (struct admission){0};
+}
+
+void request_free(struct request *request)
+{
+    CHECK(!request->working && request->money == NULL && request->limited == NULL);
+    list_remove(&request->node);
+    free_models_part(request);
+    openai_request_free(&request->asked);
+    close_answer(&request->answer);
     resume_free(request->resume);
     spans_free(request->spans);
     if (request->record != NULL) {
         arena_free(request->record);
         mem_free(request->record);
     }
-    mem_free(request->adapter.path);
     mem_free(request);
 }
 

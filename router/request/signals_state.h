@@ -28,6 +28,7 @@ struct signals_canary {
 struct request_signals {
     bool has_version; /* otherwise nothing is counted */
     bool has_chat;    /* it has a prompt_cache_key, and is compared */
+    bool is_excluded; /* from all comparisons: signals_exclude */
     struct signals_canary canary;
     uint8_t alias;   /* 1 + the position, among its model's aliases, of the one by which it was drawn; 0: none */
     uint16_t shares; /* a hash of the comparisons and their shares, as they were when it was drawn */

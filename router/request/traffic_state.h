@@ -9,6 +9,7 @@
 /* A model's. */
 struct traffic {
     uint64_t came, late, refused;
+    uint64_t lines; /* of batches */
     double prefill_s, decode_s;
     double recent_prompt_tokens, recent_cached_tokens; /* fading sums */
     double answer_tokens;                              /* a fading mean */

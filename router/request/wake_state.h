@@ -16,7 +16,8 @@ struct model_wake {
     uint64_t told_us;
     uint64_t ready_us; /* 0: not known */
     bool lacks_room;
-    bool is_listed; /* while a question is written */
+    bool is_background;        /* that was about lines of batches, and does not hold for clients */
+    struct proto_wake *listed; /* while a question is written */
 };
 
 #endif

@@ -305,6 +305,14 @@ static uint64_t chat_of(const uint8_t *secret, uint32_t unit)
 
 /* ---- requests */
 
+static void write_id(struct request *request, uint64_t first_half)
+{
+    (void)format_into(request->answer_id + strlen(request->answer_id) - ID_DIGITS, ID_DIGITS + 1,
+                      "%016" PRIx64 "%016" PRIx64, first_half,
+                      mark_id(request->keys.tenant_secret, first_half, request->signals.unit, request->model,
+                              request_version(request)));
+}
+
 void signals_begin(struct router *router, struct request *request, const struct proto_view_key *key)
 {
     struct request_signals *drawn = &request->signals;
@@ -320,11 +328,20 @@ void signals_begin(struct router *router, struct request *request, const struct 
     drawn->shares = find_comparisons(router, key, request->model, drawn, &comparisons);
     drawn->has_chat = comparisons.count > 0 && chat.length > 0;
     drawn->unit = (uint32_t)(drawn->has_chat ? crypto_mark(request->keys.tenant_secret, chat) : halves[1]);
-    halves[0] = (halves[0] << ALIAS_BITS | drawn->alias) << SHARES_BITS | drawn->shares;
-    (void)format_into(
-        request->answer_id + strlen(request->answer_id) - ID_DIGITS, ID_DIGITS + 1, "%016" PRIx64 "%016" PRIx64,
-        halves[0],
-        mark_id(request->keys.tenant_secret, halves[0], drawn->unit, request->model, request_version(request)));
+    write_id(request, (halves[0] << ALIAS_BITS | drawn->alias) << SHARES_BITS | drawn->shares);
+    if (request->batch_charge != NULL) {
+        signals_exclude(request);
+    }
+}
+
+void signals_exclude(struct request *request)
+{
+    uint64_t halves[2] = {0};
+    if (request->signals.has_version && !request->signals.is_excluded &&
+        read_id(bytes_of_text(request->answer_id), halves)) {
+        write_id(request, halves[0] ^ 1); /* with other shares, its feedback counts in no comparison either */
+    }
+    request->signals.is_excluded = true;
 }
 
 /* A 400 counts, because a version's template, context or engine may reject what another one accepts. */
@@ -354,6 +371,9 @@ void signals_end(struct router *router, struct request *request, const struct op
     if (counts != NULL) {
         counts->requests++;
         count_signals(counts, signals);
+    }
+    if (drawn->is_excluded) {
+        return;
     }
     struct view_caller caller;
     struct comparisons comparisons;

@@ -96,6 +96,7 @@ void traffic_start(const struct router *router, const struct request *request)
 {
     struct router_model *model = model_of(router, request);
     if (model != NULL) {
+        model->traffic.lines += request->batch_charge != NULL;
         model->traffic.came++;
     }
 }
@@ -153,6 +154,7 @@ static void report_request(const struct router *router, const struct request *re
     struct proto_model_traffic *report = model != NULL ? model->traffic.report : NULL;
     for (size_t i = 0; report != NULL && i < request->streams_count; i++) {
         struct stream *stream = request->streams[i];
+        report->lines_open += i == 0 && request->batch_charge != NULL;
         report->open += i == 0;
         if (!request_has_client(request)) {
             break;
@@ -194,6 +196,7 @@ size_t traffic_report(const struct router *router, struct proto_model_traffic *o
             traffic->report->ttft_counts_count = METRICS_BUCKETS;
             traffic->report->came = traffic->came;
             traffic->report->late = traffic->late;
+            traffic->report->lines = traffic->lines;
             traffic->report->refused = traffic->refused;
             traffic->report->prefill_us = (uint64_t)(1e6 * traffic->prefill_s);
             traffic->report->decode_us = (uint64_t)(1e6 * traffic->decode_s);

@@ -148,7 +148,8 @@ static void coordinator_received(void *context, struct bytes frame)
         words_part(shell->words, &message.any.file_part);
     } else if (message.opcode == PROTO_USAGE_TAKEN || message.opcode == PROTO_USAGE ||
                message.opcode == PROTO_PURSE_ANSWER || message.opcode == PROTO_LIMIT_ANSWER ||
-               message.opcode == PROTO_WAKE_ANSWER || message.opcode == PROTO_SIGNALS_TAKEN) {
+               message.opcode == PROTO_WAKE_ANSWER || message.opcode == PROTO_SIGNALS_TAKEN ||
+               message.opcode == PROTO_PINS_ANSWER) {
         struct router_event event = {.kind = ROUTER_SAID, .said = &message};
         if (message.opcode == PROTO_USAGE_TAKEN) {
             ledger_older_taken(shell->ledger, &message.any.usage_taken);

@@ -617,6 +617,15 @@ static enum status release(struct store_folder *folder, struct store_job *job, s
     return STATUS_OK;
 }
 
+static enum status read_record(struct store_folder *folder, struct store_job *job, struct record *record)
+{
+    const enum status status = record_read(folder, job, job->id, record);
+    if (status == STATUS_OK) {
+        buf_append_bytes(&job->record, buf_bytes(&record->frame));
+    }
+    return status == STATUS_NOT_FOUND ? STATUS_OK : status;
+}
+
 /* ---- public */
 
 void store_folder_open(struct store_folder *folder, const char *path, uint64_t tenant_bytes_max)
@@ -631,7 +640,7 @@ void store_folder_do(struct store_folder *folder, struct store_job *job)
         [STORE_RESERVE] = reserve, [STORE_WRITE] = write_upload, [STORE_DISCARD] = discard,    [STORE_GET] = get,
         [STORE_LIST] = list,       [STORE_READ] = read_file,     [STORE_DELETE] = delete_file, [STORE_CREATE] = create,
         [STORE_CANCEL] = cancel,   [STORE_POLL] = poll_open,     [STORE_INPUT] = read_input,   [STORE_COMMIT] = commit,
-        [STORE_RELEASE] = release, [STORE_SWEEP] = sweep,
+        [STORE_RELEASE] = release, [STORE_RECORD] = read_record, [STORE_SWEEP] = sweep,
     };
     struct record record = {0};
     buf_init(&record.frame, PROTO_FRAME_BYTES_MAX);

@@ -111,7 +111,10 @@ struct place_standing {
     bool has_range;
     uint32_t replicas_min; /* of that range */
     uint32_t priority;
-    bool rests;         /* it finishes its last requests, and gets no more replicas */
+    bool rests; /* it finishes its last requests, and gets no more replicas */
+    bool
+        is_background; /* no client needs it: it takes only free or unused room, and gives way to all that have clients */
+    bool is_unused;    /* for long enough to give way to such a model */
     uint64_t unused_us; /* since its last request */
     uint64_t woken;     /* lower: it has waited for longer */
     uint64_t stays_us;  /* until it has to give way to a model of its own priority */

@@ -397,6 +397,7 @@ bool place_choose(struct place_run *run, const struct place_model *model, struct
         if (!choose_node(run, model, &spots[placed], &lacks) &&
             !(place_yield_clear(run, model) && choose_node(run, model, &spots[placed], &lacks))) {
             say_why(run, model, placed, &lacks, reason);
+            place_yield_explain(run, model, reason);
             run->lacks_held = lacks.held > 0;
             break;
         }

@@ -32,7 +32,7 @@ enum place_fate {
 };
 
 /* Why a replica is wanted; the higher one gets room first. */
-enum place_claim { CLAIM_NONE /* its model rests */, CLAIM_FURTHER, CLAIM_FIRST, CLAIM_MINIMUM };
+enum place_claim { CLAIM_NONE /* its model rests */, CLAIM_BACKGROUND, CLAIM_FURTHER, CLAIM_FIRST, CLAIM_MINIMUM };
 
 /* What a replica's names mean, and what becomes of it. */
 struct place_seen {
@@ -175,6 +175,8 @@ const struct place_model *place_model_at(const struct place_run *run, size_t pos
 enum place_claim place_claim_of(const struct place_model *model, uint32_t others);
 /* Releases the room of replicas that give way to run->claim, so that one node fits a stage. False: none would. */
 bool place_yield_clear(struct place_run *run, const struct place_model *model);
+/* If none would: replaces the reason where a rolling change or clients are in the way, and not the size of the nodes. */
+void place_yield_explain(struct place_run *run, const struct place_model *model, char *reason);
 /* After that, one of these: no place was found, and all keep their room; */
 void place_yield_cancel(struct place_run *run);
 /* or these spots were taken: replicas give way, and nodes are woken. Returns how long until the spots are free, with the

@@ -5,6 +5,9 @@
  * only the first replicas of models that may rest displace each other: the one that was used least recently gives way,
  * but not before it has had its turn (standing.stays_us). So each swap is followed by a time of serving.
  *
+ * A model that only batches need has the lowest claim, whatever its priority. It takes turns with others like it, and otherwise
+ * displaces only a model that may rest and has been unused for a while.
+ *
  * A further replica leaves at once, and its streams move to the others. A model's last one has to finish its requests, so the
  * model goes to rest. Whoever waits for that, for the end of a turn or for a node to boot, is pending; each call finds the same
  * room again and keeps lower ranks out of it, so nothing has to be remembered. Models in a rolling change never give way. */
@@ -36,6 +39,7 @@ struct place_yield {
     uint32_t *first;                    /* per node, as `next` */
     struct victim victims[VICTIMS_MAX]; /* whose room is released */
     size_t victims_count;
+    bool ignores_changes; /* as if all rolling changes were over, to explain a lack of room */
 };
 
 /* ---- the order --------------------------------------------------------------------------------------------------- */
@@ -67,6 +71,7 @@ enum place_claim place_claim_of(const struct place_model *model, uint32_t others
     const struct place_standing *standing = &model->standing;
     return standing->rests                                           ? CLAIM_NONE
            : !standing->has_range || others < standing->replicas_min ? CLAIM_MINIMUM
+           : standing->is_background                                 ? CLAIM_BACKGROUND
            : others == 0                                             ? CLAIM_FIRST
                                                                      : CLAIM_FURTHER;
 }
@@ -76,10 +81,9 @@ const struct place_model *place_model_at(const struct place_run *run, size_t pos
     return run->yield != NULL ? run->yield->order[position] : &run->input->models[position];
 }
 
-static bool may_give_way(const struct place_run *run, const struct place_seen *seen)
+static bool is_changing(const struct place_run *run, const struct place_model *model)
 {
-    return seen->fate == FATE_STAYS && seen->holds && !seen->model->is_former && !seen->model->on_trial &&
-           !place_count_of(run, seen->model)->rolls;
+    return model->is_former || model->on_trial || place_count_of(run, model)->rolls;
 }
 
 static struct place_spot spot_of(const struct place_run *run, const struct place_seen *seen, uint32_t stage)
@@ -109,7 +113,8 @@ void place_yield_open(struct place_run *run)
     yield->first = mem_new_array(uint32_t, input->nodes_count);
     for (uint32_t i = 0, count = 0; i < input->replicas_count; i++) {
         struct place_seen *seen = &run->seen[i];
-        for (uint32_t stage = 0; may_give_way(run, seen) && stage < seen->replica->nodes_count; stage++) {
+        for (uint32_t stage = 0; seen->fate == FATE_STAYS && seen->holds && stage < seen->replica->nodes_count;
+             stage++) {
             uint32_t *first = &yield->first[spot_of(run, seen, stage).node];
             yield->stages[count++] = (struct stage){.seen = seen, .next = *first};
             *first = count;
@@ -136,20 +141,25 @@ static struct victim victim_of(const struct place_run *run, struct place_seen *s
         return (struct victim){seen, &seen->heir->standing, seen->heir_claim, seen->heir_us};
     }
     const struct place_count *count = place_count_of(run, seen->model);
-    const struct place_standing *standing = &seen->model->standing;
+    const struct place_model *current =
+        seen->model->is_former ? map_get(&run->models, bytes_of_text(seen->model->name)) : seen->model;
+    const struct place_standing *standing = &current->standing;
     const uint32_t others = (seen->replica->serves ? count->serve : count->keep) - 1;
-    const enum place_claim claim = place_claim_of(seen->model, others);
+    const enum place_claim claim = seen->model->on_trial ? CLAIM_NONE : place_claim_of(current, others);
     const bool is_equal = claim == run->claim && standing->priority == model->standing.priority;
     return (struct victim){seen, standing, claim, is_equal ? standing->stays_us : 0};
 }
 
 static bool is_below(const struct victim *victim, enum place_claim claim, const struct place_standing *standing)
 {
+    if (claim == CLAIM_BACKGROUND && victim->claim == CLAIM_FIRST) {
+        return victim->standing->is_unused && victim->standing->priority <= standing->priority;
+    }
     if (victim->claim != claim) {
         return victim->claim < claim;
     }
-    return claim == CLAIM_FIRST ? compare_standings(victim->standing, standing) <= 0
-                                : victim->standing->priority < standing->priority;
+    return claim == CLAIM_FIRST || claim == CLAIM_BACKGROUND ? compare_standings(victim->standing, standing) <= 0
+                                                             : victim->standing->priority < standing->priority;
 }
 
 /* Below 0: `a` gives way before `b`. */
@@ -193,7 +203,8 @@ static bool release_lowest(struct place_run *run, const struct place_model *mode
     struct victim lowest = {0};
     for (uint32_t at = yield->first[node]; at != 0; at = yield->stages[at - 1].next) {
         struct place_seen *seen = yield->stages[at - 1].seen;
-        if (seen->is_released || seen->fate != FATE_STAYS || seen->model == model || seen->heir == model) {
+        if (seen->is_released || seen->fate != FATE_STAYS || seen->model == model || seen->heir == model ||
+            (is_changing(run, seen->model) && !yield->ignores_changes)) {
             continue;
         }
         const struct victim victim = victim_of(run, seen, model);
@@ -260,6 +271,40 @@ bool place_yield_clear(struct place_run *run, const struct place_model *model)
         keep_from(run, before);
     }
     return best.seen != NULL && clear_node(run, model, best_node);
+}
+
+void place_yield_explain(struct place_run *run, const struct place_model *model, char *reason)
+{
+    struct place_yield *yield = run->yield;
+    const enum place_claim claim = run->claim;
+    if (yield == NULL || model->on_trial) {
+        return;
+    }
+    const size_t before = yield->victims_count;
+    yield->ignores_changes = true;
+    run->claim = claim == CLAIM_BACKGROUND ? CLAIM_FIRST : claim;
+    (void)place_yield_clear(run, model);
+    for (size_t i = before; i < yield->victims_count; i++) {
+        const struct place_model *other = yield->victims[i].seen->model;
+        if (other->is_compared) {
+            snprintf(
+                reason, PLACE_REASON_MAX + 1,
+                "waits for the rollout of %.96s, which holds the room; end it with `shoal deploy promote %.96s` or "
+                "`shoal deploy abort %.96s`",
+                other->name, other->name, other->name);
+            break;
+        }
+        if (is_changing(run, other)) {
+            snprintf(reason, PLACE_REASON_MAX + 1, "waits for %s to finish changing to a new version", other->name);
+        } else if (claim == CLAIM_BACKGROUND) {
+            snprintf(reason, PLACE_REASON_MAX + 1,
+                     "has no clients, so it waits until the room is unused; `shoal model wake %s` claims it now",
+                     model->name);
+        }
+    }
+    keep_from(run, before);
+    yield->ignores_changes = false;
+    run->claim = claim;
 }
 
 void place_yield_cancel(struct place_run *run)

@@ -24,16 +24,44 @@ static bool is_starting(const struct rest_clocks *clocks, const struct rest_fact
     return clocks->loading_us != 0 && now_us - clocks->loading_us < turn_us(facts) + REST_PATIENCE_US;
 }
 
-void rest_used(struct rest_clocks *clocks, bool waits, uint64_t now_us)
+void rest_used(struct rest_clocks *clocks, enum rest_origin origin, bool waits, uint64_t now_us)
 {
-    clocks->used_us = now_us;
+    const bool is_echo = clocks->background_us != 0 && now_us - clocks->background_us < REST_ECHO_US;
+    if (clocks->state == REST_RESTING && !waits) {
+        return; /* its last requests say nothing of who wakes it next */
+    }
+    if (origin == REST_BACKGROUND) {
+        clocks->background_us = now_us;
+    } else if (origin == REST_CLIENT || !is_echo) {
+        clocks->used_us = now_us;
+    }
+    clocks->has_clients = clocks->has_clients || origin == REST_CLIENT;
     clocks->is_asked = clocks->is_asked || (waits && clocks->state == REST_RESTING);
+}
+
+static uint64_t unused_us(const struct rest_clocks *clocks, uint64_t now_us)
+{
+    return now_us - MIN_OF(MAX_OF(clocks->used_us, clocks->background_us), now_us);
+}
+
+/* The state is about to change. */
+static void note_origin(struct rest_clocks *clocks, enum rest_state state, uint64_t now_us)
+{
+    if (state == REST_RESTING) {
+        clocks->has_clients = false;
+        clocks->background_us = 0;
+    } else if (state == REST_WAKING && !clocks->has_begun) {
+        clocks->background_us = now_us; /* a new leader evicts nothing until a client asks again */
+    } else if (clocks->state == REST_RESTING && !clocks->is_asked) {
+        clocks->has_clients = true;
+    }
 }
 
 static void advance(struct rest_clocks *clocks, const struct rest_facts *facts, uint64_t now_us)
 {
     const bool is_new = !clocks->has_begun || clocks->state != facts->state;
     if (is_new) {
+        note_origin(clocks, facts->state, now_us);
         clocks->has_begun = true;
         clocks->state = facts->state;
         clocks->state_us = now_us;
@@ -60,7 +88,8 @@ enum rest_state rest_step(struct rest_clocks *clocks, const struct rest_facts *f
     }
     /* Clients that were told to come back must find a waking model awake, however short its idle time is. */
     const uint64_t idle_us = facts->state == REST_WAKING ? facts->idle_us + REST_PATIENCE_US : facts->idle_us;
-    const bool is_idle = now_us - clocks->used_us >= idle_us && !is_starting(clocks, facts, now_us);
+    clocks->has_clients = clocks->has_clients && now_us - clocks->used_us < idle_us;
+    const bool is_idle = unused_us(clocks, now_us) >= idle_us && !is_starting(clocks, facts, now_us);
     return facts->may_rest && is_idle ? REST_RESTING : facts->state;
 }
 
@@ -70,11 +99,18 @@ bool rest_is_over(const struct rest_clocks *clocks, const struct rest_facts *fac
            (facts->is_finished || facts->serving == 0 || now_us - clocks->state_us >= REST_FINISH_MAX_US);
 }
 
+bool rest_is_background(const struct rest_clocks *clocks, const struct rest_facts *facts)
+{
+    return facts->may_rest && !facts->is_changing && !clocks->has_clients && clocks->background_us != 0;
+}
+
 void rest_stand(const struct rest_clocks *clocks, const struct rest_facts *facts, uint64_t now_us,
                 struct place_standing *standing)
 {
     standing->rests = facts->state == REST_RESTING;
     standing->unused_us = facts->may_rest && facts->state != REST_WAKING ? now_us - clocks->used_us : 0;
+    standing->is_background = rest_is_background(clocks, facts);
+    standing->is_unused = unused_us(clocks, now_us) >= REST_UNUSED_US && standing->unused_us > 0;
     standing->turn_us = facts->start_us + turn_us(facts);
     standing->stays_us = facts->serving > 0 ? left_of(turn_us(facts), clocks->serving_us, now_us)
                          : is_starting(clocks, facts, now_us)

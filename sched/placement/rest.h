@@ -6,6 +6,9 @@
  * before are over, so none fails. A model that has got its first replica keeps it for a *turn* of five start-up times against
  * others of its priority (sched/placement/place): models that take turns in one memory spend five sixths of the time serving.
  *
+ * Background work, such as lines of batches, wakes a model and keeps it awake, too. But a model that would rest without it is in
+ * the *background*: it takes no room from clients.
+ *
  * The state is in the log. The clocks are a leader's own, and a new leader starts them again: that only ever puts off a rest. */
 #ifndef SHOAL_SCHED_PLACEMENT_REST_H
 #define SHOAL_SCHED_PLACEMENT_REST_H
@@ -16,10 +19,14 @@ enum {
     REST_TURN_STARTS = 5,
     REST_TURN_MIN_US = 2000000,     /* routers have found a new replica by then */
     REST_FINISH_MAX_US = 300000000, /* for a resting model's last requests */
+    REST_UNUSED_US = 300000000,     /* without a client: a model in the background may take its room */
+    REST_ECHO_US = 10000000,        /* engines may still report background work after so long */
     REST_PATIENCE_US = 600000000    /* with a start that gets nowhere */
 };
 
 enum rest_state { REST_AWAKE, REST_RESTING, REST_WAKING };
+
+enum rest_origin { REST_CLIENT, REST_BACKGROUND, REST_UNKNOWN /* as engines report it */ };
 
 /* One model, as it is now. */
 struct rest_facts {
@@ -39,19 +46,22 @@ struct rest_clocks {
     bool has_begun;
     bool is_asked; /* a request waits for it to be woken */
     enum rest_state state;
+    bool has_clients; /* or an operator has woken it: since its last rest, and within its idle time */
     uint64_t state_us, used_us;
+    uint64_t background_us;          /* its last such use, which used_us leaves out; 0: none since its last rest */
     uint64_t loading_us, serving_us; /* since when without a pause; 0: it does not */
 };
 
 /* It has a request now; `waits`: one that routers hold until it is awake. */
-void rest_used(struct rest_clocks *clocks, bool waits, uint64_t now_us);
+void rest_used(struct rest_clocks *clocks, enum rest_origin origin, bool waits, uint64_t now_us);
 /* Advances the clocks, and returns the state that the model should have. */
 enum rest_state rest_step(struct rest_clocks *clocks, const struct rest_facts *facts, uint64_t now_us);
 
 /* After rest_step: */
 /* Whether it rests and its replicas can leave. */
 bool rest_is_over(const struct rest_clocks *clocks, const struct rest_facts *facts, uint64_t now_us);
-/* Fills in `rests`, and the times. */
+bool rest_is_background(const struct rest_clocks *clocks, const struct rest_facts *facts);
+/* Fills in the flags from `rests` on, and the times. */
 void rest_stand(const struct rest_clocks *clocks, const struct rest_facts *facts, uint64_t now_us,
                 struct place_standing *standing);
 /* Until a replica of a waking model serves, with placement's outlook for it. 0: not known. */

@@ -43,6 +43,7 @@ class Fleet:
         self.folder, self.model, self.host = folder, model, Host(folder, coordinators)
         self.names = [f"n{number}" for number in range(1, nodes + 1)]
         self.operator = Cluster(folder / "operator", "")
+        self.routers = [self.host.router]
         self.workers: list[Service] = []  # as first started
         self.program = folder / "power"
         self.program.write_text(POWER.format(folder=folder, worker=BIN / "shoal-worker"))
@@ -61,7 +62,8 @@ class Fleet:
         for coordinator in host.coordinators:
             coordinator.write(power_program=self.program, power_idle_s=1, down_ms=1500)
             coordinator.start()
-        host.router.start()
+        for router in self.routers:
+            router.start()
         for name in self.names:
             worker = Service(folder, name, no_preflight="true", on_term="stop", models_keep_s=1, memory_mib=MEMORY_MIB,
                              models_spare_mib=0)
@@ -74,6 +76,8 @@ class Fleet:
         self.url = f"http://{host.router.options['listen']}"
 
     def stop(self) -> None:
+        for router in self.routers:
+            router.stop()
         self.host.stop()
         for path in self.folder.glob("n*.pid"):
             pid = int(path.read_text())

@@ -80,10 +80,10 @@ LAYERS = {
 MODULES = {
     "router/core": "events internal counts replies".split(),
     "router/selection": "versions regions aliases signals traffic".split(),
-    "router/admission": "overload shared limits money usage prepare targets wake".split(),
+    "router/admission": "overload shared limits money pins usage prepare targets wake".split(),
     "router/streams": "copies turns hedges ends followers queue moves answers".split(),
     "router/calls": "gates parking tokenizers own golden shadows requests resume".split(),
-    "router/endpoints": "models facts asks console batches files api".split(),
+    "router/endpoints": "models facts asks console capacity receipts batches files api".split(),
 }
 FOLDER_FILES_MAX = 48
 ANYTHING = ("tests/", "chaos/")

@@ -229,7 +229,7 @@ static void perform(struct lab *lab, const struct router_action *action)
     case ROUTER_ASK_LEADER: {
         const unsigned kind = proto_peek_opcode(payload);
         struct buf *other = kind == PROTO_LIMIT_ASK ? &lab->limit_ask : &lab->question;
-        struct buf *ask = kind == PROTO_PURSE_ASK ? &lab->purse_ask : other;
+        struct buf *ask = kind == PROTO_PURSE_ASK ? &lab->purse_ask : kind == PROTO_PINS_ASK ? &lab->pins_ask : other;
         buf_clear(ask);
         buf_append_bytes(ask, payload);
         lab->questions += ask == &lab->question;
@@ -482,6 +482,7 @@ struct lab *lab_new_stale(size_t engines, uint64_t keys_stale_us)
     buf_init(&lab->question, PROTO_FRAME_BYTES_MAX);
     buf_init(&lab->purse_ask, PROTO_FRAME_BYTES_MAX);
     buf_init(&lab->limit_ask, PROTO_FRAME_BYTES_MAX);
+    buf_init(&lab->pins_ask, PROTO_FRAME_BYTES_MAX);
     buf_init(&lab->spans, 1 << 20);
     lab->book = mem_new(struct book);
     book_begin(lab->book, (const uint8_t[BOOK_ID_BYTES]){"a lab's ledger"});
@@ -526,6 +527,7 @@ void lab_free(struct lab *lab)
     buf_free(&lab->question);
     buf_free(&lab->purse_ask);
     buf_free(&lab->limit_ask);
+    buf_free(&lab->pins_ask);
     buf_free(&lab->spans);
     lab_words_free(lab->words);
     router_actions_free(&lab->actions);

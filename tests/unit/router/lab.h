@@ -134,6 +134,7 @@ struct lab {
     size_t questions;                  /* how many there were; but those about budgets: */
     struct buf purse_ask;              /* the last one; empty: there was none since somebody emptied it */
     struct buf limit_ask;              /* likewise, about limits */
+    struct buf pins_ask;               /* likewise, about paid pins */
     size_t wake_asks;                  /* and about resting models */
     struct buf spans;                  /* of the last request that had some, and */
     size_t spans_count;

@@ -21,6 +21,7 @@ enum { IDLE_S = 20, POWER_IDLE_S = 10, POWER_TIMEOUT_S = 40, BOOT_S = 5, SHUTDOW
 struct idle_model {
     char name[2];
     bool is_awake; /* by the router's view */
+    bool is_batch; /* its requests are lines of one */
     uint64_t held, open, came, failed;
     uint64_t held_us, longest_wait_us, open_until_us;
     uint64_t request_us; /* how long one runs */
@@ -129,8 +130,12 @@ static inline void report(void)
         traffic[i] = (struct proto_model_traffic){.model = bytes_of_text(model->name),
                                                   .came = model->came,
                                                   .open = model->open + (model->is_awake ? model->held : 0)};
+        if (model->is_batch) {
+            traffic[i].lines = model->came;
+            traffic[i].lines_open = traffic[i].open;
+        }
         if (model->held > 0 && !model->is_awake) {
-            model->told = (struct proto_wake){.model = traffic[i].model};
+            model->told = (struct proto_wake){.model = traffic[i].model, .is_background = model->is_batch};
             model->is_told = control_wake(&cluster.control, &model->told, 1, cluster.now_us) == 1;
         }
         model->wakes += !model->is_awake && spec_of(model)->rest == PROTO_REST_AWAKE;

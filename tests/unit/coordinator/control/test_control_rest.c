@@ -266,9 +266,67 @@ static void models_that_want_the_same_memory_all_get_served(void **state)
     }
 }
 
+static void a_batch_takes_only_unused_room_and_gives_it_back(void **state)
+{
+    (void)state;
+    open_cluster(1);
+    struct idle_model *chat = add_resting(WHOLE, 0), *night = add_resting(WHOLE, 5);
+    night->is_batch = true;
+    serve(chat, 2 * SECOND);
+    request(night);
+    pass(20 * SECOND);
+    elect();
+    pass(290 * SECOND);
+    assert_true(ready(chat) == 1 && chat->wakes == 1 && night->told.lacks_room);
+    serve(night, 20 * SECOND);
+    serve(chat, 4 * SECOND);
+    request(night);
+    pass(20 * SECOND);
+    assert_int_equal(ready(chat), 1);
+    assert_int_equal(tell(night, PROTO_REST_WAKING), STATUS_OK);
+    serve(night, 4 * SECOND);
+}
+
+static void a_client_is_not_refused_for_a_batch_that_waits(void **state)
+{
+    (void)state;
+    open_cluster(1);
+    struct idle_model *chat = add_resting(WHOLE, 0), *night = add_resting(WHOLE, 0);
+    night->is_batch = true;
+    serve(chat, 2 * SECOND);
+    request(night);
+    pass(20 * SECOND);
+    night->is_batch = false;
+    report();
+    assert_false(night->told.lacks_room);
+    serve(night, 4 * SECOND);
+}
+
+static void a_base_stays_awake_for_its_adapters_trial(void **state)
+{
+    (void)state;
+    open_cluster(1);
+    const struct idle_model *base = add_model((struct proto_view_model){0});
+    pass(2 * SECOND);
+    for (char version = 'a'; version <= 'b'; version++) {
+        char files[96];
+        (void)snprintf(files, sizeof(files), "file %063d%c 9 x.gguf\n", 0, version);
+        const struct proto_cmd_model_put put = {.model = {.name = BYTES_LITERAL("x"),
+                                                          .path = BYTES_LITERAL("/x.gguf"),
+                                                          .base = BYTES_LITERAL("a"),
+                                                          .files = bytes_of_text(files)}};
+        assert_int_equal(apply(&cluster.fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
+    }
+    pass(2 * IDLE_S * SECOND);
+    assert_true(fsm_model(&cluster.fsm, "x")->spec->on_trial && ready(base) == 1 && cluster.starts == 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(a_batch_takes_only_unused_room_and_gives_it_back, close_cluster),
+        cmocka_unit_test_teardown(a_client_is_not_refused_for_a_batch_that_waits, close_cluster),
+        cmocka_unit_test_teardown(a_base_stays_awake_for_its_adapters_trial, close_cluster),
         cmocka_unit_test_teardown(an_unused_model_rests_and_a_request_wakes_it, close_cluster),
         cmocka_unit_test_teardown(what_nobody_reports_is_not_idleness, close_cluster),
         cmocka_unit_test_teardown(a_resting_model_finishes_its_requests, close_cluster),

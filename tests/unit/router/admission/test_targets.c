@@ -182,9 +182,45 @@ static void a_tenants_target_steers_the_choice_of_a_replica(void **state)
     }
 }
 
+static uint64_t ask_resting(struct pair *pair, const char *key, struct proto_wake wake)
+{
+    const uint64_t request = ask(pair, key, "");
+    wake.model = BYTES_LITERAL("m");
+    lab_leader_says(pair->lab, &(struct proto_message){.opcode = PROTO_WAKE_ANSWER, .any.wake_answer = {&wake, 1}});
+    lab_pass(pair->lab, 50000);
+    return request;
+}
+
+static void a_request_falls_back_whenever_its_wake_is_refused(void **state)
+{
+    (void)state;
+    struct pair pair;
+    open_with_fallback(&pair);
+    pair.models[0].rest = PROTO_REST_RESTING;
+    pair_view(&pair);
+    const struct proto_wake refusals[] = {{.lacks_room = true}, {.left_ms = 120000}};
+    for (size_t i = 0; i < COUNT_OF(refusals); i++) {
+        assert_int_equal(pair_answer(&pair, ask_resting(&pair, "sk-1", refusals[i]), "x", PROTO_FINISH_STOP), 1);
+        assert_over(pair.lab, ask_resting(&pair, "sk-2", refusals[i]), 503);
+    }
+    assert_true(pair_metric(&pair, "shoal_cost_total{tenant=\"t1\",model=\"o\"}") == 0.02);
+
+    pair.models[1].rest = PROTO_REST_RESTING;
+    pair_view(&pair);
+    assert_over(pair.lab, ask_resting(&pair, "sk-1", refusals[1]), 503);
+    const uint64_t moved = ask_resting(&pair, "sk-1", refusals[0]);
+    /* What the leader says of a batch's wake does not hold for a client. */
+    const uint64_t stayed = ask_resting(&pair, "sk-1", (struct proto_wake){.lacks_room = true, .is_background = true});
+    pair.models[0].rest = pair.models[1].rest = PROTO_REST_AWAKE;
+    pair_view(&pair);
+    assert_true(lab_where(pair.lab, moved) == 1 && lab_where(pair.lab, stayed) == 0);
+    lab_free(pair.lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_request_falls_back_whenever_its_wake_is_refused),
         cmocka_unit_test(a_late_request_goes_to_the_fallback_at_its_price),
         cmocka_unit_test(the_lowest_tier_falls_back_first),
         cmocka_unit_test(some_requests_never_fall_back),

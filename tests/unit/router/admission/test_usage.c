@@ -1,5 +1,6 @@
 /* What is counted equals the usage of the answers, whatever becomes of them, and reaches the coordinators. */
 #include "base/arena.h"
+#include "proto/prepaid.h"
 #include "tests/unit/router/lab.h"
 
 enum { CHOICE_SHIFT = 48 };
@@ -317,9 +318,72 @@ static void metrics_add_up_by_tenant_and_model(void **state)
     lab_free(lab);
 }
 
+/* An engine without any pins bills two blocks for a day, `after_s` from the lab's time. Returns what is charged. */
+static uint64_t pin(struct lab *lab, const char *prompt, uint64_t after_s)
+{
+    const uint64_t before = sum(lab).pinned_token_hours;
+    const uint64_t request = lab_complete(lab, prompt, "\"prompt_cache_retention\":\"24h\"");
+    lab->cached_told = 1;
+    lab->pinned_tokens = 32;
+    lab->pinned_token_hours = 32 * 24;
+    lab->now_us += after_s * 1000000;
+    lab_tokens(lab, 0, request, 0, "$");
+    lab_finished(lab, 0, request, PROTO_FINISH_STOP, 0);
+    lab_load(lab, 0, false);
+    return (uint64_t)sum(lab).pinned_token_hours - before;
+}
+
+#define DOCUMENT "the first block.the second one.."
+
+static void paid_time_is_not_charged_again(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(1);
+    assert_int_equal(pin(lab, DOCUMENT "?", 0), 32 * 24);
+    assert_int_equal(pin(lab, DOCUMENT "!", 0), 0);
+    assert_int_equal(pin(lab, "the first block.and another one.?", 0), 16 * 24);
+    assert_int_equal(pin(lab, DOCUMENT "?", 3600), 32);
+    assert_int_equal(pin(lab, DOCUMENT "?", 30 * 3600), 32 * 24);
+    lab_free(lab);
+}
+
+static void exchange(struct lab *lab, struct prepaid *leader)
+{
+    for (int round = 0; round < 2; round++) {
+        struct arena arena;
+        struct proto_message ask, answer = {.opcode = PROTO_PINS_ANSWER};
+        lab->now_us += 200000;
+        lab_load(lab, 0, false);
+        lab_step(lab, &(struct router_event){.kind = ROUTER_TICK, .wall_s = 1700000000});
+        arena_init(&arena, 1 << 20);
+        assert_int_equal(proto_decode(buf_bytes(&lab->pins_ask), &arena, &ask, NULL), STATUS_OK);
+        answer.any.pins_answer = prepaid_answer(leader, &ask.any.pins_ask, 1700000000, lab->now_us);
+        lab_leader_says(lab, &answer);
+        arena_free(&arena);
+    }
+}
+
+static void another_router_knows_what_is_paid_even_under_a_new_leader(void **state)
+{
+    (void)state;
+    struct lab *first = lab_new(1), *second = lab_new(1);
+    struct prepaid leader = {0};
+    assert_int_equal(pin(first, DOCUMENT "?", 0), 32 * 24);
+    exchange(first, &leader);
+    prepaid_free(&leader);
+    exchange(first, &leader);
+    exchange(second, &leader);
+    assert_int_equal(pin(second, DOCUMENT "?", 0), 0);
+    prepaid_free(&leader);
+    lab_free(first);
+    lab_free(second);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(paid_time_is_not_charged_again),
+        cmocka_unit_test(another_router_knows_what_is_paid_even_under_a_new_leader),
         cmocka_unit_test(an_answer_costs_what_its_usage_says),
         cmocka_unit_test(a_pin_is_charged_once_and_only_if_an_engine_made_it),
         cmocka_unit_test(an_answer_that_was_kept_costs_a_cached_prompt),

@@ -2,6 +2,8 @@
 #include <stdlib.h>
 
 #include "base/file.h"
+#include "base/mem.h"
+#include "router/batches/lanes.h"
 #include "router/endpoints/router_batches.h"
 #include "router/shell/store.h"
 #include "tests/unit/router/lab_pair.h"
@@ -11,7 +13,7 @@
     "{\"custom_id\":\"" id                                                                                             \
     "\",\"url\":\"/v1/completions\",\"body\":{\"model\":\"m\",\"prompt\":\"ab\",\"max_tokens\":1}}\n"
 
-enum { KEEP_S = 3 * BATCH_WINDOW_S };
+enum { KEEP_S = 3 * BATCH_WINDOW_S, BUDGET_TOKENS = 1000, LINE_TOKENS = 3 };
 
 static struct lab *lab;
 static struct store_folder folder;
@@ -37,6 +39,32 @@ static void do_jobs(void)
     }
 }
 
+/* As a leader that grants BUDGET_TOKENS, once. */
+static void grant(void)
+{
+    struct proto_purse_state granted = {.purse = {.owner = BYTES_LITERAL("tenant/t2"),
+                                                  .kind = PURSE_TOTAL_TOKENS,
+                                                  .incarnation = 1,
+                                                  .index = 1,
+                                                  .ceiling = BUDGET_TOKENS}};
+    const struct proto_purse_answer answer = {.ledger = wallet_ledger(&lab->router->wallet),
+                                              .incarnation = 1,
+                                              .hour = wall_s / 3600,
+                                              .purses = &granted,
+                                              .purses_count = 1,
+                                              .sequence = lab->now_us};
+    lab_leader_says(lab, &(struct proto_message){.opcode = PROTO_PURSE_ANSWER, .any.purse_answer = answer});
+}
+
+static void set_budget(void)
+{
+    struct proto_view view = *router_view(lab->router);
+    struct proto_view_tenant tenants[] = {view.tenants[0], view.tenants[1]};
+    tenants[1].budgets = 1 << PURSE_TOTAL_TOKENS;
+    view.tenants = tenants;
+    lab_offer_view(lab, view);
+}
+
 static void tick(void)
 {
     lab->now_us += 300000;
@@ -50,6 +78,7 @@ static void pass(void)
     for (int i = 0; i < 6; i++) {
         tick();
         do_jobs();
+        grant();
     }
 }
 
@@ -128,6 +157,7 @@ static void kill_router(void)
     lab->router->own_last = own_last;
     lab_view(lab, 1, PROTO_REPLICA_READY);
     lab_up(lab, 0);
+    set_budget();
 }
 
 static uint64_t requests_charged(void)
@@ -141,10 +171,18 @@ static uint64_t requests_charged(void)
     return requests;
 }
 
+static void assert_charged_once(void)
+{
+    assert_int_equal(requests_charged(), 1);
+    assert_int_equal(wallet_held(&lab->router->wallet, "tenant/t2", PURSE_TOTAL_TOKENS, 0),
+                     BUDGET_TOKENS - LINE_TOKENS);
+}
+
 /* The commit of the only line's result is the next job. */
 static void begin_and_answer(void)
 {
     begin(LINE("a"));
+    set_budget();
     pass();
     assert_int_equal(lab->engines[0].submits_count, 1);
     answer_last();
@@ -163,7 +201,7 @@ static void a_line_that_was_not_committed_runs_again_and_is_charged_once(void **
     answer_last();
     pass();
     expect("\"status\":\"completed\"");
-    assert_int_equal(requests_charged(), 1);
+    assert_charged_once();
 }
 
 static void a_kill_between_commit_and_charge_loses_nothing(void **state)
@@ -175,7 +213,7 @@ static void a_kill_between_commit_and_charge_loses_nothing(void **state)
     pass();
     expect("\"status\":\"completed\"");
     assert_int_equal(lab->engines[0].submits_count, 1);
-    assert_int_equal(requests_charged(), 1);
+    assert_charged_once();
 }
 
 static void a_kill_after_the_charge_does_not_repeat_it(void **state)
@@ -188,7 +226,7 @@ static void a_kill_after_the_charge_does_not_repeat_it(void **state)
     kill_router();
     pass();
     expect("\"status\":\"completed\"");
-    assert_int_equal(requests_charged(), 1);
+    assert_charged_once();
 }
 
 static void lines_wait_for_idle_capacity(void **state)
@@ -292,9 +330,105 @@ static void a_batch_keeps_the_rule_that_it_was_created_under(void **state)
     assert_int_equal(lab->engines[0].submits_count, 1);
 }
 
+static void a_commit_is_charged_after_another_router_has_finished_the_batch(void **state)
+{
+    (void)state;
+    begin_and_answer();
+    store_folder_do(&folder, take_job());
+    lab->router->config.book = NULL;
+    kill_router();
+    pass();
+    expect("\"status\":\"completed\"");
+    for (int restart = 0; restart < 2; restart++) {
+        lab->router->config.book = lab->book;
+        kill_router();
+        pass();
+        assert_charged_once();
+    }
+}
+
+static void set_rest(size_t model, enum proto_rest_state rest)
+{
+    lab->has_other = true;
+    lab_view(lab, 1, PROTO_REPLICA_READY);
+    struct proto_view view = *router_view(lab->router);
+    struct proto_view_model models[] = {view.models[0], view.models[1]};
+    models[model].rest = rest;
+    models[model].gave_way_to = BYTES_LITERAL("x");
+    view.models = models;
+    lab_offer_view(lab, view);
+}
+
+static void a_model_that_does_not_wake_holds_up_only_its_own_lines(void **state)
+{
+    (void)state;
+    begin("{\"custom_id\":\"a\",\"url\":\"/v1/completions\",\"body\":{\"model\":\"o\",\"prompt\":\"ab\"}}\n" LINE("b"));
+    set_rest(1, PROTO_REST_WAKING);
+    pass();
+    assert_int_equal(lab->engines[0].submits_count, 1);
+}
+
+static void a_line_gives_way_once(void **state)
+{
+    (void)state;
+    begin(LINE("a"));
+    for (int turn = 0; turn < 2; turn++) {
+        set_rest(0, PROTO_REST_AWAKE);
+        pass();
+        set_rest(0, PROTO_REST_RESTING);
+        assert_int_equal(lab->engines[0].cancels, 1);
+    }
+    answer_last();
+    pass();
+    expect("\"completed\":1,\"failed\":0");
+}
+
+static void a_line_is_not_copied_as_a_shadow(void **state)
+{
+    (void)state;
+    begin(LINE("a"));
+    lab->version = 7;
+    lab->rollout = (struct proto_view_rollout){.model = BYTES_LITERAL("m"), .trial = 1, .shadow_permille = 1000};
+    lab_view(lab, 1, PROTO_REPLICA_READY);
+    pass();
+    answer_last();
+    pass();
+    expect("\"status\":\"completed\"");
+}
+
+static void lines_beyond_the_memory_come_with_later_passes(void **state)
+{
+    (void)state;
+    struct lanes lanes = {0};
+    size_t passes = 0, started = 0;
+    do {
+        for (uint32_t i = 0; i < BATCH_LINES_MAX; i++) {
+            if ((lanes.taken[i / 8] >> i % 8 & 1) == 0) {
+                struct batch_line *line = mem_new(struct batch_line);
+                *line = (struct batch_line){.index = i, .model = {"abc"[MIN_OF(i, 2U)]}};
+                list_init(&line->node);
+                lanes_add(&lanes, line);
+            }
+        }
+        assert_true(lanes.list[2]->bytes < LANES_BYTES_MAX / 2);
+        for (struct batch_line *line; (line = lane_pop(lanes.list[2])) != NULL; started++) {
+            batch_line_free(line);
+        }
+        assert_true(lanes_want_lines(&lanes, false, 5000000));
+    } while (++passes < 10 && lanes_begin_pass(&lanes));
+    assert_in_range(passes, 2, 9);
+    assert_int_equal(started, BATCH_LINES_MAX - 2);
+    lanes_free(&lanes);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(lines_beyond_the_memory_come_with_later_passes),
+        cmocka_unit_test_teardown(a_commit_is_charged_after_another_router_has_finished_the_batch, end),
+        cmocka_unit_test_teardown(a_model_that_does_not_wake_holds_up_only_its_own_lines, end),
+        cmocka_unit_test_teardown(a_line_gives_way_once, end),
+        cmocka_unit_test_teardown(a_line_is_not_copied_as_a_shadow, end),
         cmocka_unit_test_teardown(a_line_that_was_not_committed_runs_again_and_is_charged_once, end),
         cmocka_unit_test_teardown(a_kill_between_commit_and_charge_loses_nothing, end),
         cmocka_unit_test_teardown(a_kill_after_the_charge_does_not_repeat_it, end),

@@ -175,9 +175,31 @@ static void a_demoted_model_keeps_a_hundredth_of_its_weight(void **state)
     lab_free(pair.lab);
 }
 
+static void copies_of_an_answer_are_no_evidence(void **state)
+{
+    (void)state;
+    static const char body[] = "{\"model\":\"best\",\"prompt\":\"ab\",\"temperature\":0}";
+    struct pair pair;
+    struct arena arena;
+    arena_init(&arena, 1 << 20);
+    open_compared(&pair);
+    pair.models[0].keep_answers_s = pair.models[1].keep_answers_s = 60;
+    pair_view(&pair);
+    const uint64_t first = lab_request(pair.lab, "POST", "/v1/completions", "sk-1", body);
+    const uint64_t follower = lab_request(pair.lab, "POST", "/v1/completions", "sk-1", body);
+    pair_answer(&pair, first, "fine$", PROTO_FINISH_STOP);
+    assert_over(pair.lab, lab_request(pair.lab, "POST", "/v1/completions", "sk-1", body), 200);
+    assert_int_equal(rate(pair.lab, "sk-1", strstr(buf_text(&lab_of(pair.lab, follower)->text), "cmpl-"), "bad"), 200);
+    const struct proto_signals_report report = next_report(pair.lab, &arena);
+    assert_true(report.rows_count == 2 && report.rows[0].count == 1 && report.rows[1].count == 1);
+    arena_free(&arena);
+    lab_free(pair.lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(copies_of_an_answer_are_no_evidence),
         cmocka_unit_test(answers_are_counted_by_version_and_signal),
         cmocka_unit_test(a_batch_is_repeated_until_it_is_acknowledged),
         cmocka_unit_test(any_router_takes_feedback),

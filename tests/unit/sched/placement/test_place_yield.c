@@ -125,9 +125,23 @@ static void any_ranks_settle_within_the_room_there_is(void **state)
     }
 }
 
+static void a_rollout_is_named_if_its_room_would_do(void **state)
+{
+    (void)state;
+    for (uint64_t bytes = 600; bytes <= 601; bytes++) {
+        struct world world = one_node(first_of("a", 400, 0), first_of("b", 400, 9));
+        world.models[0].on_trial = world.models[0].is_compared = true;
+        world.models[world.models_count++] = first_of("c", bytes, 5);
+        settle(&world);
+        assert_non_null(strstr(world.replicas[world.replicas_count - 1].reason,
+                               bytes == 600 ? "`shoal deploy abort a`" : "more memory"));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_rollout_is_named_if_its_room_would_do),
         cmocka_unit_test(a_lower_one_stays_if_its_room_is_not_needed),
         cmocka_unit_test(nobody_gives_way_in_vain),
         cmocka_unit_test(free_room_that_a_waiting_model_needs_is_kept),

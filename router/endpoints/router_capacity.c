@@ -1,0 +1,56 @@
+/* router_capacity: see router_capacity.h. */
+#include "router/endpoints/router_capacity.h"
+
+enum { UNKNOWN_SLOTS = 16 /* of an engine that does not say */ };
+
+/* Lines fill three quarters of a replica's slots, and only a quarter while it has others to serve. */
+static bool is_idle(const struct replica *replica)
+{
+    const uint64_t slots = replica->batch_streams != 0 ? replica->batch_streams : UNKNOWN_SLOTS;
+    const uint64_t streams = MAX_OF(route_load_streams(&replica->load), (uint64_t)replica->streams_count);
+    uint64_t lines = 0;
+    LIST_FOR_EACH (node, &replica->streams) {
+        lines += LIST_ENTRY(node, struct stream, on_replica)->request->batch_charge != NULL;
+    }
+    return replica_open(replica) && 4 * streams < (streams > lines ? slots : 3 * slots);
+}
+
+bool capacity_is_idle(const struct router *router, const struct proto_view_model *entry, const char *within)
+{
+    const struct proto_view_model *host = view_host(&router->view, entry);
+    const struct router_model *model = host != NULL ? map_get(&router->models_by_name, host->name) : NULL;
+    if (model == NULL || !fleet_reach(&router->fleet, model->name, within).serves) {
+        return true;
+    }
+    LIST_FOR_EACH (node, &router->fleet.replicas) {
+        const struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        if (model->waiting == 0 && replica->role != PROTO_ROLE_PREFILL && strcmp(replica->model, model->name) == 0 &&
+            replica_is_within(replica, within) && is_idle(replica)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool capacity_awaits(const struct router *router, uint64_t number)
+{
+    const struct request *request = map_get_u64(&router->requests_by_number, number);
+    return request != NULL && request->state != REQUEST_OVER &&
+           (!request->is_started || request->streams[request->streams_count - 1]->state == STREAM_WAITING);
+}
+
+bool capacity_is_claimed(const struct router *router, const struct request *request)
+{
+    const struct proto_view_model *host = view_model(&router->view, bytes_of_text(request->host));
+    return request->is_started && host != NULL && host->rest == PROTO_REST_RESTING && host->gave_way_to.length > 0;
+}
+
+void capacity_resume(const struct router *router, struct lanes *lanes)
+{
+    for (size_t i = 0; i < lanes->count; i++) {
+        const struct proto_view_model *awaited = view_model(&router->view, bytes_of_text(lanes->list[i]->awaited));
+        if (awaited != NULL && awaited->rest == PROTO_REST_AWAKE) {
+            lanes->list[i]->paused_us = 0;
+        }
+    }
+}
