@@ -163,6 +163,8 @@ static const struct entry entries[] = {
     /* LoRA adapters */
     {2, "view_model", 125}, /* base */
     {2, "view_model", 126}, /* adapter_mib */
+    {3, "view_model", 58},  /* tenant */
+    {3, "view_model", 59},  /* private_base */
     /* speculative decoding */
     {2, "view_model", 95}, /* draft */
     {2, "view_model", 96}, /* never_drafts */

@@ -206,6 +206,21 @@ uint64_t settings_ttft_ms(const struct proto_view_model *model)
     return model->ttft_ms > 0 ? model->ttft_ms : SETTING_TTFT_MS;
 }
 
+bool settings_have_price(const struct proto_view_model *model)
+{
+    return (model->price_input | model->price_cached | model->price_output) != 0;
+}
+
+void settings_copy_prices(struct proto_view_model *to, const struct proto_view_model *from)
+{
+    for (const struct setting *setting = settings; setting < settings + settings_count; setting++) {
+        if (setting->type == SETTING_PRICE) {
+            setting_copy(setting, to, from);
+        }
+    }
+    to->batch_discount = from->batch_discount;
+}
+
 uint64_t settings_batch_price(const struct proto_view_model *model, uint64_t price)
 {
     return (uint64_t)((unsigned __int128)price * (100 - model->batch_discount) / 100);
@@ -351,6 +366,20 @@ enum status settings_check_base(const struct proto_view_model *adapter, const st
     return is_enabled ? STATUS_OK
                       : error_set(error, STATUS_INVALID, "its base %.*s needs --engine-arg=" SETTING_ADAPTING_ARGUMENT,
                                   length, name);
+}
+
+enum status settings_check_owner(const struct proto_view_model *models, size_t count, struct bytes tenant,
+                                 struct error *error)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (bytes_equal(models[i].tenant, tenant)) {
+            return error_set(error, STATUS_INVALID,
+                             "tenant %.*s owns the adapter %.*s: remove that first, or give it another tenant",
+                             (int)tenant.length, (const char *)tenant.data, (int)models[i].name.length,
+                             (const char *)models[i].name.data);
+        }
+    }
+    return STATUS_OK;
 }
 
 enum status settings_check_engine(const struct proto_view_model *model, struct error *error)

@@ -160,6 +160,10 @@ uint64_t settings_replicas_wanted(const struct proto_view_model *model);
 /* Whether its range begins at 0. */
 bool settings_may_rest(const struct proto_view_model *model);
 uint64_t settings_ttft_ms(const struct proto_view_model *model);
+/* Whether its tokens cost anything. */
+bool settings_have_price(const struct proto_view_model *model);
+/* With the batch discount. */
+void settings_copy_prices(struct proto_view_model *to, const struct proto_view_model *from);
 /* What one of its prices comes to in a batch, rounded down. */
 uint64_t settings_batch_price(const struct proto_view_model *model, uint64_t price);
 /* Sets what follows from other settings: an adapter has no replicas, an attached model has one per URL, and a model with a range begins at its
@@ -174,6 +178,9 @@ MUST_CHECK enum status settings_check_engine(const struct proto_view_model *mode
 /* STATUS_INVALID: that model, which has the name of the adapter's base, can't run it. NULL: there is no such model. */
 MUST_CHECK enum status settings_check_base(const struct proto_view_model *adapter, const struct proto_view_model *base,
                                            struct error *error);
+/* STATUS_INVALID: the tenant can't be removed, since a later one of that name would get its adapters. */
+MUST_CHECK enum status settings_check_owner(const struct proto_view_model *models, size_t count, struct bytes tenant,
+                                            struct error *error);
 /* The enum setting_effect bits of all that differs, the list of files included. */
 unsigned settings_effects(const struct proto_view_model *before, const struct proto_view_model *after);
 /* The position among SETTING_ATTENTIONS; 0 is dense. */

@@ -15,6 +15,8 @@ const struct setting settings[] = {
      .help = "Folder or HTTP URL from which nodes and routers download missing model files"},
     {ROW("base", base, TEXT, RESTART), .most = 96, .syntax = SETTING_NAME, .flag = "base", .value = "MODEL", .for_adapters = true,
      .help = "The model is a LoRA adapter, and runs on the replicas of this one"},
+    {ROW("tenant", tenant, TEXT, ROUTING), .most = 64, .syntax = SETTING_NAME, .flag = "tenant", .value = "NAME", .for_adapters = true,
+     .help = "Tenant that owns the LoRA adapter; other tenants can neither see nor use it"},
     {ROW("replicas", replicas, NUMBER, SCALE), .least = 1, .most = 4096, .otherwise = 1, .is_always = true,
      .flag = "replicas", .value = "N|MIN..MAX",
      .help = "Number of replicas, or a range in which it follows the load; one per node, or as many as the node's GPUs or --copies allow"},

@@ -85,18 +85,29 @@ struct control_check {
     char name[33], found[201], advice[201];
 };
 
-/* Why a node lacks an adapter. */
+/* Why a node lacks an adapter, or why a replica there can't apply it. */
 struct control_adapter_fault {
     uint8_t files[PROTO_FILES_ID_BYTES / 2];
     char reason[401];
+    char replica[129]; /* "": the files are missing */
+    uint64_t epoch;
 };
 
 /* What a node says of its adapters. */
 struct control_adapters {
     uint8_t *lists; /* of those that it has */
     size_t lists_bytes;
+    uint8_t *unchecked; /* of those that it has yet to compare with an engine */
+    size_t unchecked_bytes;
     struct control_adapter_fault *faults;
     size_t faults_count;
+    bool has_more_faults; /* than a heartbeat holds, perhaps */
+};
+
+/* Whether a replica of a version on trial is known to serve its model's adapters. */
+struct control_fit {
+    bool is_open;                     /* not yet */
+    char lacks[PLACE_REASON_MAX + 1]; /* then, if its node has failed to get one that other nodes have: why; else "" */
 };
 
 /* How far a version of an adapter has got. */
@@ -374,6 +385,8 @@ void control_take_adapters(struct control_adapters *adapters, const struct proto
 void control_adapters_free(struct control_adapters *adapters);
 struct control_reach control_adapter_reach(const struct control *control, const struct fsm *fsm,
                                            const struct fsm_model *adapter);
+struct control_fit control_adapters_fit(const struct control *control, const struct fsm *fsm,
+                                        const struct fsm_replica *replica);
 void control_step_adapters(const struct control *control, const struct fsm *fsm, struct control_commands *commands);
 void control_tell_adapters(const struct control *control, const struct fsm *fsm, uint64_t now_us, struct arena *arena,
                            struct proto_status *status);

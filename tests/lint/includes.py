@@ -40,7 +40,7 @@ ROOMS = {
     "router/shell": {"base", "eval", "proto", "net", "hub", "hub/swarm", "router"},
     "worker/kinds": {"base"},
     "worker/agent": {"base", "proto", "sched"},
-    "worker/agent/shell": {"base", "proto", "net", "fabric", "hub", "hub/swarm", "worker/agent", "worker/kinds"},
+    "worker/agent/shell": {"base", "proto", "net", "fabric", "hub", "hub/swarm", "model", "worker/agent", "worker/kinds"},
     "worker/engine/threads": {"base"},
     "worker/engine/group": {"base", "worker/engine/threads"},
     "worker/engine/compute": {"base", "model", "worker/engine/threads", "worker/engine/group"},
