@@ -125,8 +125,11 @@ static void add_adapters(const struct fsm *fsm, struct arena *arena, struct prot
             is_needed = is_needed || bytes_equal(assign->assignments[j].model, model->base);
         }
         if (is_needed) {
-            assign->adapters[assign->adapters_count++] = (struct proto_assigned_adapter){
-                .name = model->name, .path = model->path, .source = model->source, .files = model->files};
+            assign->adapters[assign->adapters_count++] = (struct proto_assigned_adapter){.name = model->name,
+                                                                                         .path = model->path,
+                                                                                         .source = model->source,
+                                                                                         .files = model->files,
+                                                                                         .base = model->base};
         }
     }
 }

@@ -10,12 +10,12 @@
 #include "router/admission/router_shared.h"
 #include "router/admission/router_targets.h"
 #include "router/admission/router_wake.h"
+#include "router/core/router_counts.h"
 #include "router/request/recording.h"
 #include "router/selection/router_regions.h"
 #include "router/selection/router_traffic.h"
 #include "router/streams/router_ends.h"
 #include "router/streams/router_queue.h"
-#include "router/core/router_counts.h"
 
 static gate_check *const gates[GATE_COUNT] = {
     [GATE_FIELDS] = prepare_gate_fields,
@@ -59,7 +59,8 @@ static bool skips(const struct request *request, unsigned gate)
 
 static bool lacks_replica(unsigned gate, const struct openai_error *error)
 {
-    return error->http_status == 503 && (gate == GATE_TRIAL || gate == GATE_REGION_EARLY || gate == GATE_WAKE || gate == GATE_REGION);
+    return error->http_status == 503 &&
+           (gate == GATE_TRIAL || gate == GATE_REGION_EARLY || gate == GATE_WAKE || gate == GATE_REGION);
 }
 
 void gates_enter(struct router *router, struct request *request, enum gate first)

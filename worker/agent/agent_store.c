@@ -32,6 +32,7 @@ static void save_job(struct json_writer *json, const char *name, const struct ag
     json_add_text(json, "draft", job->draft);
     json_add_text(json, "attention", job->attention);
     json_add_count(json, "adapter_mib", job->adapter_mib);
+    json_add_text(json, "opens", job->opens);
     json_add_text(json, "kind", job->kind);
     json_add_text(json, "url", job->url);
     json_add_text(json, "served_name", job->served_name);
@@ -128,6 +129,7 @@ static bool load_job(struct agent_job *job, const struct json *from)
         !load_text(job->files, sizeof(job->files), json_get(from, "files")) ||
         !load_text(job->draft, sizeof(job->draft), json_get(from, "draft")) ||
         !load_text(job->attention, sizeof(job->attention), json_get(from, "attention")) ||
+        !load_text(job->opens, sizeof(job->opens), json_get(from, "opens")) ||
         !load_text(job->kind, sizeof(job->kind), json_get(from, "kind")) ||
         !load_text(job->url, sizeof(job->url), json_get(from, "url")) ||
         !load_text(job->served_name, sizeof(job->served_name), json_get(from, "served_name")) ||

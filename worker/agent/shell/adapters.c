@@ -43,6 +43,12 @@ bool shell_adapter_is_assigned(const struct shell *shell, const char *files)
     return find(&shell->adapters, files) != NULL;
 }
 
+bool shell_adapter_is_here(const struct shell *shell, const char *files)
+{
+    const struct shell_adapter *adapter = find(&shell->adapters, files);
+    return adapter != NULL && adapter->state == ADAPTER_HERE;
+}
+
 /* ---- what is assigned -------------------------------------------------------------------------------------------- */
 
 static struct bytes copy_of(struct bytes text)
@@ -70,6 +76,7 @@ void shell_open_adapters(struct shell *shell)
 
 void shell_close_adapters(struct shell *shell)
 {
+    shell_close_fits(shell);
     free_list(&shell->adapters);
     buf_free(&shell->adapters.here);
     mem_free(shell->adapters.folder);
@@ -100,6 +107,7 @@ void shell_take_adapters(struct shell *shell, const struct proto_assign *assign)
         adapters->list[adapters->count++] = next;
     }
     free_list(&before);
+    shell_take_fits(shell, assign);
     shell_adapters_tick(shell);
 }
 
@@ -116,6 +124,7 @@ void shell_adapters_tick(struct shell *shell)
             shell_supply_adapter(shell, &adapter->assigned);
         }
     }
+    shell_fits_tick(shell);
 }
 
 static char *link_of(const struct shell *shell, const struct shell_adapter *adapter)
@@ -142,14 +151,19 @@ static enum status show_to_engines(const struct shell *shell, const struct shell
     return status;
 }
 
+void shell_adapter_reason(char *out, size_t out_size, const char *why)
+{
+    (void)format_into(out, out_size, "%s", why);
+    for (size_t end = strlen(out); end > 0 && (uint8_t)out[end - 1] >= 0x80; end--) {
+        out[end - 1] = '\0';
+    }
+}
+
 static void note_failure(struct shell *shell, struct shell_adapter *adapter, const char *why)
 {
     LOG_W("agent", "adapter_missing", "adapter=%s detail=%s", (const char *)adapter->assigned.name.data,
           log_quoted(why));
-    (void)format_into(adapter->reason, sizeof(adapter->reason), "%s", why);
-    for (size_t end = strlen(adapter->reason); end > 0 && (uint8_t)adapter->reason[end - 1] >= 0x80; end--) {
-        adapter->reason[end - 1] = '\0'; /* heartbeats have whole characters */
-    }
+    shell_adapter_reason(adapter->reason, sizeof(adapter->reason), why);
     adapter->pause_us = MIN_OF(MAX_OF(2 * adapter->pause_us, (uint64_t)PAUSE_FIRST_US), (uint64_t)PAUSE_MAX_US);
     adapter->again_us = loop_now_us(&shell->loop) + adapter->pause_us;
 }

@@ -203,6 +203,7 @@ void shell_send_heartbeat(struct shell *shell)
     struct proto_device devices[SHELL_DEVICES_MAX];
     struct proto_engine_kind kinds[SHELL_KINDS_MAX];
     struct proto_adapter_fault faults[SHELL_ADAPTER_FAULTS_MAX];
+    struct proto_adapter_misfit misfits[SHELL_ADAPTER_MISFITS_MAX];
     struct proto_heartbeat heartbeat;
     if (shell->coordinators_count == 0 || shell->stopping) {
         return;
@@ -224,6 +225,7 @@ void shell_send_heartbeat(struct shell *shell)
     shell_programs_tell(shell, kinds, &heartbeat.inventory);
     shell_supply_tell(shell, &heartbeat.inventory);
     shell_adapters_tell(shell, faults, &heartbeat);
+    shell_fits_tell(shell, misfits, &heartbeat);
     shell_give_tell(shell, &heartbeat.giver);
     heartbeat.engines_key = bytes_of(shell->engines_identity.keys.public_key, CURVE_KEY_BYTES);
     if (shell->drain_end_us != 0) {

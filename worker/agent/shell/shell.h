@@ -41,7 +41,8 @@ enum {
     SHELL_DEVICES_MAX = 16,
     SHELL_KINDS_MAX = 8,
     SHELL_ADAPTER_FETCHES_MAX = 4,
-    SHELL_ADAPTER_FAULTS_MAX = 16
+    SHELL_ADAPTER_FAULTS_MAX = 16,
+    SHELL_ADAPTER_MISFITS_MAX = 64
 };
 
 struct shell_options {
@@ -170,6 +171,15 @@ struct shell_adapters {
     struct buf here; /* as the heartbeat tells it */
 };
 
+/* Each of them with each replica of its base. */
+struct shell_fits {
+    struct shell_fit *list;
+    size_t count;
+    struct shell_fit_job *job; /* NULL until there is a pair, and the next two are not open */
+    struct background *thread;
+    struct buf unchecked; /* as the heartbeat tells it */
+};
+
 struct shell {
     struct shell_options options;
     char host[64]; /* options.host as a number */
@@ -198,6 +208,7 @@ struct shell {
     char *models; /* owned */
     struct shell_supply *supplies[AGENT_ENGINES_MAX + SHELL_ADAPTER_FETCHES_MAX];
     struct shell_adapters adapters;
+    struct shell_fits fits;
     struct loop_wake supplied;
     uint64_t swept_us;
     struct shell_lists models_here, models_missing; /* as the inventory tells them */
@@ -289,8 +300,17 @@ void shell_adapters_tick(struct shell *shell);
 void shell_adapter_supplied(struct shell *shell, const char *files, const char *opens, const struct error *error);
 void shell_adapters_sweep(struct shell *shell); /* after files were removed */
 bool shell_adapter_is_assigned(const struct shell *shell, const char *files);
+bool shell_adapter_is_here(const struct shell *shell, const char *files);
+void shell_adapter_reason(char *out, size_t out_size, const char *why); /* cut to whole characters, for heartbeats */
 /* `faults`: [SHELL_ADAPTER_FAULTS_MAX], for the heartbeat. */
 void shell_adapters_tell(struct shell *shell, struct proto_adapter_fault *faults, struct proto_heartbeat *heartbeat);
+
+/* fits.c: whether those adapters fit the engines. */
+void shell_take_fits(struct shell *shell, const struct proto_assign *assign);
+void shell_fits_tick(struct shell *shell);
+void shell_close_fits(struct shell *shell);
+/* `list`: [SHELL_ADAPTER_MISFITS_MAX], for the heartbeat. */
+void shell_fits_tell(struct shell *shell, struct proto_adapter_misfit *list, struct proto_heartbeat *heartbeat);
 
 /* give.c: models' files from other nodes, and for them. */
 void shell_give_tick(struct shell *shell);
