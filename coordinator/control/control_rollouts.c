@@ -128,6 +128,7 @@ struct census {
     uint32_t ready;                    /* of the new version */
     const struct fsm_replica *unready; /* one of the others; NULL: none */
     uint32_t old_active, old_going;    /* not retired; the rest */
+    bool fits;                         /* a ready one is known to serve the adapters */
 };
 
 static struct census count_replicas(const struct judge *judge)
@@ -142,6 +143,7 @@ static struct census count_replicas(const struct judge *judge)
             *(replica->retired_index == 0 && !replica->leaving ? &census.old_active : &census.old_going) += 1;
         } else if (replica->state == PROTO_REPLICA_READY && !replica->leaving) {
             census.ready++;
+            census.fits = census.fits || !control_adapters_fit(judge->control, judge->fsm, replica).is_open;
         } else if (census.unready == NULL || replica->state == PROTO_REPLICA_PENDING) {
             census.unready = replica;
         }
@@ -182,6 +184,8 @@ static void judge_loading(struct judge *judge, const struct census *census)
     if (has_no_room(judge, census)) {
         fail(judge, "loading");
         SAY(judge->result.detail, "no room beside the old version: %.360s", census->unready->reason);
+    } else if (census->ready > 0 && !census->fits) {
+        SAY(judge->waits_for, "the new replica's node is fetching and checking the adapters");
     } else if (census->ready > 0 && control_routers_know(judge->control, judge->model, judge->now_us)) {
         judge->look.verdict = SEQUENTIAL_GOOD;
         SAY(judge->result.detail, "the first new replica is ready");

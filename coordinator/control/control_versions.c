@@ -136,7 +136,7 @@ static uint64_t patience_us(const struct control *control, const struct fsm *fsm
 
 /* A replica that is started again and again is not failing at every moment, so the time runs from its first failure. */
 static const char *find_failure(struct control *control, const struct fsm *fsm, const struct fsm_replica *replica,
-                                struct objection objection, uint64_t now_us)
+                                struct objection objection, const struct control_fit *fit, uint64_t now_us)
 {
     struct control_trial *trial = fsm_table_put(&control->trials, replica->model, sizeof(*trial));
     const bool is_ready = replica->state == PROTO_REPLICA_READY;
@@ -145,6 +145,9 @@ static const char *find_failure(struct control *control, const struct fsm *fsm, 
         snprintf(trial->failure, sizeof(trial->failure), "router %s can't read its tokenizer: %s",
                  objection.router->name, objection.said->reason);
         patience = UNREADABLE_US;
+    } else if (fit->lacks[0] != '\0') {
+        snprintf(trial->failure, sizeof(trial->failure), "%s", fit->lacks);
+        patience = MOVING_US;
     }
     if (trial->version != replica->version || replica->stages_count == 0) {
         trial->version = replica->version;
@@ -188,10 +191,11 @@ bool control_versions_ask(struct control *control, const struct fsm *fsm, uint64
         } else if (has_formers(fsm, replica->model)) {
             const struct proto_view_model *model = fsm_model(fsm, replica->model)->spec;
             const struct objection objection = find_objection(control, model, model->version, now_us);
-            replicas[i].serves = control_is_warm(control, replica, now_us) && objection.router == NULL;
+            const struct control_fit fit = control_adapters_fit(control, fsm, replica);
+            replicas[i].serves = control_is_warm(control, replica, now_us) && objection.router == NULL && !fit.is_open;
             const struct fsm_rollout *rollout = fsm_rollout_of_trial(fsm, model);
             const bool is_untried = model->on_trial && (rollout == NULL || rollout->state.at == 0);
-            replicas[i].failure = is_untried ? find_failure(control, fsm, replica, objection, now_us) : NULL;
+            replicas[i].failure = is_untried ? find_failure(control, fsm, replica, objection, &fit, now_us) : NULL;
             is_due = is_due || (replica->state == PROTO_REPLICA_READY && !replicas[i].serves);
         }
     }

@@ -65,6 +65,16 @@ struct signals_canary versions_canary(const struct router *router, const char *m
                                    .is_candidate = version == now.new->version};
 }
 
+/* Adapters may not fit a base's version on trial, so they keep to the last one while that has a replica. NULL: to none. */
+static const struct proto_view_model *proven_host(const struct router *router, const struct proto_view_model *base,
+                                                  const char *within)
+{
+    const struct proto_view_model *old = base->on_trial ? versions_find(router, base->name, base->fallback) : NULL;
+    return old != NULL && part_of(router, name_of(router, base), old, within) > 0
+               ? old
+               : versions_compared(router, base->name).old;
+}
+
 const struct proto_view_model *versions_host(const struct router *router, const struct proto_view_model *version)
 {
     const struct proto_view *view = &router->view.now;
@@ -72,12 +82,12 @@ const struct proto_view_model *versions_host(const struct router *router, const 
     if (host == NULL || host == version) {
         return host;
     }
-    const struct comparison now = versions_compared(router, host->name);
+    const struct proto_view_model *old = proven_host(router, host, "");
     const char *name = name_of(router, host);
-    for (size_t i = 0; now.rollout == NULL && i < view->formers_count && part_of(router, name, host, "") == 0; i++) {
+    for (size_t i = 0; old == NULL && i < view->formers_count && part_of(router, name, host, "") == 0; i++) {
         host = part_of(router, name, &view->formers[i], "") > 0 ? &view->formers[i] : host;
     }
-    return now.rollout != NULL ? now.old : host;
+    return old != NULL ? old : host;
 }
 
 size_t versions_replicas(const struct router *router, const struct proto_view_model *version, const char *within)
@@ -176,7 +186,7 @@ const struct proto_view_model *versions_draw(const struct router *router, struct
                                                                  : draw(router, request, current);
     const struct proto_view_model *host = version;
     if (base != current) {
-        host = versions_compared(router, base->name).old;
+        host = proven_host(router, base, request->residency.within);
         host = host != NULL ? host : draw(router, request, base);
     }
     versions_give(request, version, host);

@@ -220,6 +220,9 @@ static void heartbeat(struct little_cluster *cluster, struct little_node *node)
     message.inventory.models = bytes_of(node->here, node->any_here ? sizeof(node->here) : 0);
     message.inventory.models_missing = bytes_of(node->missing, node->any_missing ? sizeof(node->missing) : 0);
     message.stops_in_s = node->stops_in_s;
+    if (node->amend != NULL) {
+        node->amend(&message);
+    }
     control_heartbeat(&cluster->control, &message, "key", cluster->now_us);
     if (fsm_assign_is_current(&cluster->fsm, node->name, message.assign_incarnation, message.assign_index)) {
         return;

@@ -46,8 +46,9 @@ struct little_node {
     bool lacks_files;              /* of models whose files are listed; nobody else has them for it */
     uint8_t here[16], missing[16]; /* the last such list that it found, and that it did not */
     bool any_here, any_missing;
-    const char *kind;  /* of another inference server that it has; NULL: none */
-    const char *dials; /* patterns of the servers that it may attach to; NULL: none */
+    const char *kind;                                 /* of another inference server that it has; NULL: none */
+    const char *dials;                                /* patterns of the servers that it may attach to; NULL: none */
+    void (*amend)(struct proto_heartbeat *heartbeat); /* adds to each of its heartbeats; may be NULL */
     struct agent agent;
     uint64_t agent_since_us;
     struct buf disk; /* the agent's state file */

@@ -140,6 +140,126 @@ static void an_adapter_stays_one(void **state)
     assert_int_equal(put("m", "", 0), STATUS_INVALID);
 }
 
+/* ---- with its base ---- */
+
+/* Nodes have the adapter's current version. LIST("1") fits every base but /wide, and any other list only that one. */
+static bool are_checking, lacks_files;
+
+static void tell_fits(struct proto_heartbeat *heartbeat)
+{
+    static uint8_t id[PROTO_FILES_ID_BYTES / 2];
+    static struct proto_adapter_misfit misfits[LITTLE_PROCESSES];
+    static struct proto_adapter_fault fault;
+    assert_int_equal(crypto_unhex(id, sizeof(id), adapter()->files_id), STATUS_OK);
+    heartbeat->adapters = bytes_of(id, sizeof(id));
+    heartbeat->adapters_unchecked = bytes_of(id, are_checking ? sizeof(id) : 0);
+    heartbeat->adapter_misfits = misfits;
+    for (size_t i = 0; i < cluster.fsm.replicas.count && !are_checking; i++) {
+        const struct fsm_replica *replica = FSM_AT(cluster.fsm.replicas, fsm_replica, i);
+        const struct proto_view_model *base = fsm_replica_model(&cluster.fsm, replica)->spec;
+        if (lacks_files && base->on_trial && bytes_is(heartbeat->node, replica->stages[0].node)) {
+            fault = (struct proto_adapter_fault){.files = heartbeat->adapters, .reason = BYTES_LITERAL("full")};
+            heartbeat->adapter_faults = &fault;
+            heartbeat->adapter_faults_count = 1;
+            heartbeat->adapters.length = 0;
+        } else if (bytes_is(base->path, "/wide") == bytes_is(adapter()->spec->files, LIST("1"))) {
+            misfits[heartbeat->adapter_misfits_count++] =
+                (struct proto_adapter_misfit){.files = bytes_of(id, sizeof(id)),
+                                              .replica = bytes_of_text(replica->name),
+                                              .epoch = replica->epoch,
+                                              .reason = BYTES_LITERAL("other shapes")};
+        }
+    }
+}
+
+static int set_up_fits(void **state)
+{
+    const int failed = set_up(state);
+    are_checking = lacks_files = false;
+    for (size_t i = 0; i < NODES; i++) {
+        cluster.nodes[i].amend = tell_fits;
+    }
+    return failed;
+}
+
+static const struct proto_view_model *base_after(uint64_t seconds)
+{
+    little_cluster_run(&cluster, seconds * SECOND);
+    return fsm_model(&cluster.fsm, "m")->spec;
+}
+
+static void change_base(const char *path)
+{
+    struct proto_cmd_model_put command = {.model = *base_after(0)};
+    command.model.path = bytes_of_text(path);
+    assert_int_equal(apply(&cluster.fsm, PROTO_CMD_MODEL_PUT, &command), STATUS_OK);
+}
+
+static void assert_base_is_promoted(const char *path)
+{
+    assert_false(base_after(10)->on_trial);
+    assert_string_equal((const char *)base_after(0)->path.data, path);
+}
+
+static void a_base_is_on_trial_until_its_adapters_are_checked(void **state)
+{
+    (void)state;
+    are_checking = true;
+    change_base("/other");
+    assert_true(base_after(10)->on_trial);
+    are_checking = false;
+    assert_base_is_promoted("/other");
+}
+
+static void a_base_that_an_adapter_does_not_fit_is_withdrawn(void **state)
+{
+    (void)state;
+    change_base("/wide");
+    assert_true(bytes_contains(base_after(10)->withdrawn_reason, "its adapter a does not fit"));
+    assert_string_equal(control_adapter_reach(&cluster.control, &cluster.fsm, adapter()).reason, "");
+}
+
+static void a_base_whose_node_cannot_get_an_adapter_is_withdrawn(void **state)
+{
+    (void)state;
+    lacks_files = true;
+    change_base("/other");
+    assert_true(base_after(10)->on_trial);
+    assert_true(bytes_contains(base_after(30)->withdrawn_reason, "lacks the files of its adapter a: full"));
+}
+
+static void a_version_that_does_not_fit_its_base_is_withdrawn(void **state)
+{
+    (void)state;
+    assert_int_equal(put("m", LIST("2"), 0), STATUS_OK);
+    little_cluster_run(&cluster, SECOND);
+    assert_true(bytes_contains(adapter()->spec->withdrawn_reason, "does not fit its base: other shapes"));
+}
+
+static void a_base_and_its_adapter_change_together_or_not_at_all(void **state)
+{
+    (void)state;
+    cluster.missing_path = "/wide";
+    for (int round = 0; round < 2; round++) {
+        change_base("/wide");
+        assert_int_equal(put("m", LIST("2"), 0), STATUS_OK);
+        assert_int_equal(bytes_is(base_after(20)->path, "/wide"), round);
+        assert_int_equal(bytes_is(adapter()->spec->files, LIST("2")), round);
+        assert_false(adapter()->spec->on_trial);
+        cluster.missing_path = NULL;
+    }
+}
+
+static void an_adapter_that_never_fitted_is_named_and_blocks_nothing(void **state)
+{
+    (void)state;
+    little_cluster_remove_model(&cluster, "a");
+    assert_int_equal(put("m", LIST("2"), 0), STATUS_OK);
+    change_base("/other");
+    assert_base_is_promoted("/other");
+    assert_non_null(strstr(control_adapter_reach(&cluster.control, &cluster.fsm, adapter()).reason, "does not fit"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -148,6 +268,13 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_version_that_a_node_cannot_get_is_withdrawn, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_base_on_gpus_is_named, set_up, tear_down),
         cmocka_unit_test_setup_teardown(an_adapter_stays_one, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(a_base_is_on_trial_until_its_adapters_are_checked, set_up_fits, tear_down),
+        cmocka_unit_test_setup_teardown(a_base_that_an_adapter_does_not_fit_is_withdrawn, set_up_fits, tear_down),
+        cmocka_unit_test_setup_teardown(a_base_whose_node_cannot_get_an_adapter_is_withdrawn, set_up_fits, tear_down),
+        cmocka_unit_test_setup_teardown(a_version_that_does_not_fit_its_base_is_withdrawn, set_up_fits, tear_down),
+        cmocka_unit_test_setup_teardown(a_base_and_its_adapter_change_together_or_not_at_all, set_up_fits, tear_down),
+        cmocka_unit_test_setup_teardown(an_adapter_that_never_fitted_is_named_and_blocks_nothing, set_up_fits,
+                                        tear_down),
     };
     return crypto_init() != STATUS_OK || cmocka_run_group_tests(tests, NULL, NULL);
 }
