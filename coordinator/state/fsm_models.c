@@ -24,7 +24,7 @@ static size_t texts_bytes(const struct proto_view_model *spec)
         urls_bytes += 2 * (spec->urls[i].name.length + 1); /* its replica has it, too */
     }
     return spec->path.length + spec->golden.length + spec->source.length + spec->files.length +
-           spec->served_name.length + spec->draft.length + spec->base.length + urls_bytes +
+           spec->served_name.length + spec->draft.length + spec->base.length + spec->tenant.length + urls_bytes +
            settings_arguments_bytes(spec->engine_args, spec->engine_args_count);
 }
 

@@ -244,6 +244,18 @@ static void hide_confined(struct proto_view *view)
     }
 }
 
+/* Likewise for an adapter's `tenant`: to such a router, the adapter has no base that could run it. */
+static void hide_private(struct proto_view *view)
+{
+    for (size_t i = 0; i < view->models_count; i++) {
+        struct proto_view_model *model = &view->models[i];
+        if (model->tenant.length > 0 && settings_are_of_adapter(model)) {
+            model->private_base = model->base;
+            model->base = model->name;
+        }
+    }
+}
+
 enum status fsm_view(const struct fsm *fsm, bool takes_pages, struct buf *out, struct error *error)
 {
     struct arena arena;
@@ -254,6 +266,7 @@ enum status fsm_view(const struct fsm *fsm, bool takes_pages, struct buf *out, s
     fsm_fill_rollouts(fsm, &arena, &view);
     leave_out(&view);
     hide_confined(&view);
+    hide_private(&view);
     for (size_t page = 0; page < KEY_PAGES; page++) {
         store_u64le(indexes + 8 * page, fsm->keys.pages[page].index);
     }

@@ -212,7 +212,7 @@ static bool check_model(const struct router *router, const struct request *reque
         const struct router_model *model = LIST_ENTRY(node, struct router_model, node);
         if (model == router_model(router, model->name) && model->texts.state == WORDS_READY &&
             can_answer(model->texts.words->desc, &request->asked) && is_known &&
-            view_key_may_use(caller.key, bytes_of_text(model->name))) {
+            view_key_may_use(caller.key, view_model(&router->view, bytes_of_text(model->name)))) {
             buf_printf(&names, "%s`%s`", names.length > 0 ? ", " : "", model->name);
         }
     }

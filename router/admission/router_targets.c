@@ -168,7 +168,7 @@ static const struct proto_view_model *fallback_of(const struct router *router, c
     const struct proto_view_model *entry = has_fallback ? view_model(&router->view, own->fallback_model) : NULL;
     if (entry == NULL || view_host(&router->view, entry) == NULL || entry == own || !is_portable(&request->asked) ||
         !view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, caller) ||
-        !caller->tenant->takes_fallback || !view_key_may_use(caller->key, entry->name)) {
+        !caller->tenant->takes_fallback || !view_key_may_use(caller->key, entry)) {
         return NULL;
     }
     return entry;

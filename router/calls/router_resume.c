@@ -111,7 +111,7 @@ static bool settle(struct router *router, struct request *request, const struct 
 {
     const struct proto_view_model *entry = view_model(&router->view, record->model);
     if (entry == NULL || (entry->base.length > 0) != (request->adapter.path != NULL) ||
-        !view_key_may_use(caller->key, entry->name)) {
+        !view_key_may_use(caller->key, entry)) {
         return false;
     }
     request_set_model(request, entry);

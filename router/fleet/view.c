@@ -63,7 +63,9 @@ static bool index_entries(struct view *view)
                          &now->allowances[i]);
     }
     for (size_t i = 0; i < now->models_count && status == STATUS_OK; i++) {
-        status = map_put(&view->models, now->models[i].name, &now->models[i]);
+        struct proto_view_model *model = &now->models[i];
+        model->base = model->private_base.length > 0 ? model->private_base : model->base;
+        status = map_put(&view->models, model->name, model);
         for (size_t j = 0; j < now->models[i].aliases_count && status == STATUS_OK; j++) {
             const struct bytes alias = now->models[i].aliases[j].name;
             if (map_get(&view->models, alias) != NULL) {
@@ -200,7 +202,7 @@ bool view_caller(const struct view *view, struct bytes api_key, uint64_t wall_s,
     return view_caller_by_hash(view, hash, wall_s, out);
 }
 
-bool view_key_may_use(const struct proto_view_key *key, struct bytes model)
+static bool key_allows(const struct proto_view_key *key, struct bytes model)
 {
     bool may = key->models_count == 0;
     for (size_t i = 0; i < key->models_count && !may; i++) {
@@ -209,11 +211,21 @@ bool view_key_may_use(const struct proto_view_key *key, struct bytes model)
     return may;
 }
 
+static bool is_visible(const struct proto_view_key *key, const struct proto_view_model *model)
+{
+    return model->tenant.length == 0 || bytes_equal(model->tenant, key->tenant);
+}
+
+bool view_key_may_use(const struct proto_view_key *key, const struct proto_view_model *model)
+{
+    return model != NULL && is_visible(key, model) && key_allows(key, model->name);
+}
+
 struct bytes view_only_model(const struct view *view, const struct proto_view_key *key)
 {
     struct bytes only = {0};
     for (size_t i = 0; i < view->now.models_count; i++) {
-        if (view_key_may_use(key, view->now.models[i].name)) {
+        if (view_key_may_use(key, &view->now.models[i])) {
             if (only.length > 0) {
                 return (struct bytes){0};
             }
@@ -241,7 +253,7 @@ static const struct proto_view_model *find_repository(const struct view *view, c
     for (size_t i = 0; i < view->now.models_count; i++) {
         const struct proto_view_model *model = &view->now.models[i];
         if ((bytes_contains(model->path, in_path) || bytes_contains(model->source, in_source)) &&
-            view_key_may_use(key, model->name) && (oldest == NULL || model->created_s < oldest->created_s)) {
+            view_key_may_use(key, model) && (oldest == NULL || model->created_s < oldest->created_s)) {
             oldest = model;
         }
     }
@@ -272,7 +284,7 @@ bool view_answers_to(const struct proto_view_key *key, const struct proto_view_m
     for (size_t i = 0; i < model->aliases_count && !is_called; i++) {
         is_called = bytes_equal(model->aliases[i].name, name);
     }
-    return is_called && (view_key_may_use(key, name) || view_key_may_use(key, model->name));
+    return is_called && is_visible(key, model) && (key_allows(key, name) || key_allows(key, model->name));
 }
 
 const struct proto_view_model *view_model(const struct view *view, struct bytes name)
@@ -291,10 +303,10 @@ const struct proto_view_model *view_host(const struct view *view, const struct p
 
 bool view_key_may_reach(const struct view *view, const struct proto_view_key *key, struct bytes host)
 {
-    bool may = view_key_may_use(key, host);
+    bool may = key_allows(key, host);
     for (size_t i = 0; i < key->models_count && !may; i++) {
         const struct proto_view_model *model = view_model(view, key->models[i].name);
-        may = model != NULL && bytes_equal(model->base, host);
+        may = model != NULL && is_visible(key, model) && bytes_equal(model->base, host);
     }
     return may;
 }

@@ -66,7 +66,8 @@ const struct proto_view_model *view_model_for(const struct view *view, const str
                                               struct bytes name);
 /* The name of the only model that the key may use; empty: there are several, or none. */
 struct bytes view_only_model(const struct view *view, const struct proto_view_key *key);
-bool view_key_may_use(const struct proto_view_key *key, struct bytes model);
+/* Whether the key's list of models allows it, and it is not another tenant's. NULL: no. */
+bool view_key_may_use(const struct proto_view_key *key, const struct proto_view_model *model);
 const struct proto_view_model *view_model(const struct view *view, struct bytes name);
 /* The model whose replicas run that one: an adapter's base, or else itself. NULL: the base is gone, or `model` is NULL. */
 const struct proto_view_model *view_host(const struct view *view, const struct proto_view_model *model);

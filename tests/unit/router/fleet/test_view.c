@@ -171,6 +171,42 @@ static void a_key_has_its_models_and_its_time(void **state)
     view_free(&view);
 }
 
+static void a_tenants_adapter_has_no_name_for_others(void **state)
+{
+    (void)state;
+    struct proto_name aliases[] = {{BYTES_LITERAL("shared")}, {BYTES_LITERAL("its")}}, only = {BYTES_LITERAL("own")};
+    struct proto_view_model models[] = {{.name = only.name,
+                                         .path = BYTES_LITERAL("/hub/models--org--Own/snapshots/a1"),
+                                         .base = only.name,
+                                         .private_base = BYTES_LITERAL("base"),
+                                         .tenant = BYTES_LITERAL("bank"),
+                                         .aliases = aliases,
+                                         .aliases_count = 2},
+                                        {.name = BYTES_LITERAL("base"), .aliases = aliases, .aliases_count = 1}};
+    const struct proto_view wanted = {.index = 1, .models = models, .models_count = COUNT_OF(models)};
+    const struct proto_view_key owner = {.tenant = BYTES_LITERAL("bank")}, other = {.tenant = BYTES_LITERAL("shop")},
+                                limited = {.tenant = other.tenant, .models = &only, .models_count = 1};
+    const char *const names[] = {"own", "its", "org/Own"};
+    struct view view;
+    struct buf frame;
+    struct error why;
+    view_init(&view);
+    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    assert_int_equal(proto_encode(&frame, PROTO_VIEW, &wanted, &why), STATUS_OK);
+    assert_int_equal(view_offer(&view, buf_bytes(&frame), &why), STATUS_OK);
+    for (size_t i = 0; i < COUNT_OF(names); i++) {
+        assert_string_equal(called(&view, &owner, names[i]), "own");
+        assert_string_equal(called(&view, &other, names[i]), "-");
+        assert_string_equal(called(&view, &limited, names[i]), "-");
+    }
+    assert_string_equal(called(&view, &other, "shared"), "base");
+    assert_true(bytes_is(view_only_model(&view, &other), "base"));
+    assert_false(view_key_may_reach(&view, &limited, models[1].name));
+    assert_ptr_equal(view_host(&view, view_model(&view, only.name)), view_model(&view, models[1].name));
+    buf_free(&frame);
+    view_free(&view);
+}
+
 static int set_up(void **state)
 {
     (void)state;
@@ -182,6 +218,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_highest_wins),
         cmocka_unit_test(a_repository_names_its_model_unless_the_name_is_taken),
+        cmocka_unit_test(a_tenants_adapter_has_no_name_for_others),
         cmocka_unit_test(what_is_no_view_changes_nothing),
         cmocka_unit_test(keys_belong_to_tenants),
         cmocka_unit_test(a_key_has_its_models_and_its_time),
