@@ -469,7 +469,7 @@ enum status manifest_read(struct manifest *manifest, struct bytes text, struct e
 /* ---- to a file --------------------------------------------------------------------------------------------------- */
 
 /* Prices are written together, since what isn't said of one follows from the others; so are both ends of
- * a range. */
+ * a range. A free adapter says so, or it would get its base's prices. */
 static bool is_written(const struct setting *field, const struct manifest_record *record)
 {
     if (field->is_always && field->effect == SETTING_SCALE && settings_are_of_adapter(&record->model)) {
@@ -478,7 +478,7 @@ static bool is_written(const struct setting *field, const struct manifest_record
     return field->is_always || !manifest_field_is_default(field, record) ||
            (field->effect == SETTING_SCALE && field->type == SETTING_NUMBER && settings_scale(&record->model)) ||
            (field->type == SETTING_PRICE && field->offset != offsetof(struct manifest_record, model.price_pinned) &&
-            (record->model.price_input | record->model.price_cached | record->model.price_output) != 0);
+            (settings_have_price(&record->model) || settings_are_of_adapter(&record->model)));
 }
 
 static void begin_line(struct buf *out, const char *indent, bool *is_first)

@@ -116,6 +116,37 @@ static void settle(const struct manifest_item *present, const struct manifest_it
     }
 }
 
+/* An adapter for which the file has no price gets its base's, as they will be: when it is new, and in place of its own where
+ * pruning would make it free. Returns `item`, or `priced`. */
+static const struct manifest_item *inherit_prices(const struct manifest *present, const struct manifest *wanted,
+                                                  bool prune, const struct manifest_item *item,
+                                                  struct manifest_item *priced)
+{
+    const struct proto_view_model *model = &item->record.model;
+    if (item->kind != MANIFEST_MODEL || !settings_are_of_adapter(model) || is_said(item, &model->price_input) ||
+        is_said(item, &model->price_cached) || is_said(item, &model->price_output)) {
+        return item;
+    }
+    const struct manifest_item *before = manifest_find(present, MANIFEST_MODEL, item->name),
+                               *base_before = manifest_find(present, MANIFEST_MODEL, model->base),
+                               *base_wanted = manifest_find(wanted, MANIFEST_MODEL, model->base);
+    if ((before != NULL && !(prune && has_price(&before->record))) || (base_before == NULL && base_wanted == NULL)) {
+        return item;
+    }
+    const struct manifest_fields *fields = manifest_fields(MANIFEST_MODEL);
+    struct manifest_change base;
+    settle(base_before, base_wanted, prune, &base);
+    *priced = *item;
+    for (size_t i = 0; has_price(&base.record) && i < fields->count; i++) {
+        const struct setting *field = &fields->list[i];
+        if (field->group != NULL && strcmp(field->group, "price") == 0 && (item->said >> i & 1) == 0) {
+            setting_copy(field, &priced->record, &base.record);
+            priced->said |= UINT64_C(1) << i;
+        }
+    }
+    return priced;
+}
+
 static enum manifest_action decide(const struct manifest_change *change, bool prune)
 {
     if (change->present == NULL) {
@@ -263,7 +294,10 @@ void manifest_differ(const struct manifest *present, const struct manifest *want
                           : j == wanted->count ? -1
                                                : order(&present->items[i], &wanted->items[j]);
         struct manifest_change *change = &out->list[out->count];
-        settle(which <= 0 ? &present->items[i] : NULL, which >= 0 ? &wanted->items[j] : NULL, prune, change);
+        struct manifest_item priced;
+        settle(which <= 0 ? &present->items[i] : NULL,
+               which >= 0 ? inherit_prices(present, wanted, prune, &wanted->items[j], &priced) : NULL, prune, change);
+        change->wanted = which >= 0 ? &wanted->items[j] : NULL;
         i += which <= 0;
         j += which >= 0;
         change->action = decide(change, prune);

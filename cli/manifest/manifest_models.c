@@ -198,6 +198,24 @@ static struct proto_view_model *models_after(const struct proto_fleet *state, co
     return models;
 }
 
+/* The model's tenant, if it has one, is there or comes with the changes. */
+static enum status check_tenant(const struct proto_fleet *state, const struct manifest_changes *changes,
+                                const struct proto_view_model *model, struct error *error)
+{
+    bool is_known = model->tenant.length == 0;
+    for (size_t i = 0; i < state->tenants_count && !is_known; i++) {
+        is_known = bytes_equal(state->tenants[i].name, model->tenant);
+    }
+    for (size_t i = 0; i < changes->count && !is_known; i++) {
+        const struct manifest_item *item = item_of(&changes->list[i]);
+        is_known = item->kind == MANIFEST_TENANT && bytes_equal(item->name, model->tenant);
+    }
+    return is_known
+               ? STATUS_OK
+               : error_set(error, STATUS_INVALID, "adapter %s: there is no tenant %.*s; add it under `tenants`",
+                           (const char *)model->name.data, (int)model->tenant.length, (const char *)model->tenant.data);
+}
+
 enum status manifest_check_adapters(const struct proto_fleet *state, const struct manifest_changes *changes,
                                     struct error *error)
 {
@@ -211,6 +229,9 @@ enum status manifest_check_adapters(const struct proto_fleet *state, const struc
         if (puts_model(change)) {
             status = model_adapters_check(
                 models, count, change->present != NULL ? &change->present->record.model : NULL, &model, error);
+            status = status == STATUS_OK ? check_tenant(state, changes, &model, error) : status;
+        } else if (item_of(change)->kind == MANIFEST_TENANT && change->action == MANIFEST_REMOVE) {
+            status = settings_check_owner(models, count, item_of(change)->name, error);
         } else if (item_of(change)->kind == MANIFEST_MODEL && change->action == MANIFEST_REMOVE) {
             status = model_adapters_check_removal(models, count, model.name, error);
         }

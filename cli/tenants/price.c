@@ -12,6 +12,7 @@
 #include "cli/common/money.h"
 #include "cli/common/table.h"
 #include "cli/tenants/price.h"
+#include "proto/settings.h"
 
 enum { PRICES_OUTPUT_MAX = 1 << 20, NAME_BYTES = 97 };
 
@@ -68,16 +69,11 @@ static enum status read_prices(struct price_options *options, struct error *erro
     return status == STATUS_OK ? read_one("--output", options->output, &options->prices.output, error) : status;
 }
 
-static bool has_price(const struct proto_view_model *model)
-{
-    return model->price_input != 0 || model->price_cached != 0 || model->price_output != 0;
-}
-
 bool price_is_any(const struct proto_wanted *wanted)
 {
     bool is_any = false;
     for (size_t i = 0; i < wanted->models_count; i++) {
-        is_any = is_any || has_price(&wanted->models[i]) || wanted->models[i].price_pinned != 0;
+        is_any = is_any || settings_have_price(&wanted->models[i]) || wanted->models[i].price_pinned != 0;
     }
     return is_any;
 }
@@ -101,7 +97,7 @@ void price_warn_of_unpriced(const struct proto_wanted *wanted, const char *only)
     buf_init(&text, PRICES_OUTPUT_MAX);
     for (size_t i = 0; i < wanted->models_count; i++) {
         const struct proto_view_model *model = &wanted->models[i];
-        if (!has_price(model) && (only == NULL || bytes_equal(model->name, bytes_of_text(only)))) {
+        if (!settings_have_price(model) && (only == NULL || bytes_equal(model->name, bytes_of_text(only)))) {
             buf_append_text(&text, count++ > 0 ? ", " : "");
             buf_append_bytes(&text, model->name);
         }
@@ -119,7 +115,7 @@ void price_warn_of_unpriced(const struct proto_wanted *wanted, const char *only)
 /* Cached input is never free by an oversight: until it has a price, it costs what other input does. */
 static void apply(const struct prices *prices, struct proto_view_model *model)
 {
-    const bool is_first = !has_price(model);
+    const bool is_first = !settings_have_price(model);
     model->price_input = prices->input != UINT64_MAX ? prices->input : model->price_input;
     model->price_output = prices->output != UINT64_MAX ? prices->output : model->price_output;
     model->price_pinned = prices->pinned != UINT64_MAX ? prices->pinned : model->price_pinned;
@@ -232,9 +228,9 @@ static void show_json(const struct proto_wanted *wanted)
         if (model->price_pinned != 0) {
             json_add_text(json, "pinned", write_price(model->price_pinned, price));
         }
-        json_add_text(json, "input", has_price(model) ? write_price(model->price_input, price) : NULL);
-        json_add_text(json, "cached", has_price(model) ? write_price(model->price_cached, price) : NULL);
-        json_add_text(json, "output", has_price(model) ? write_price(model->price_output, price) : NULL);
+        json_add_text(json, "input", settings_have_price(model) ? write_price(model->price_input, price) : NULL);
+        json_add_text(json, "cached", settings_have_price(model) ? write_price(model->price_cached, price) : NULL);
+        json_add_text(json, "output", settings_have_price(model) ? write_price(model->price_output, price) : NULL);
         json_end(json);
     }
     json_output_print(json, stdout);
@@ -258,7 +254,7 @@ static void show_table(const struct proto_wanted *wanted)
         const struct proto_view_model *model = &wanted->models[i];
         char name[NAME_BYTES], input[MONEY_BYTES] = "-", cached[MONEY_BYTES] = "-", output[MONEY_BYTES] = "-";
         snprintf(name, sizeof(name), "%.*s", (int)model->name.length, (const char *)model->name.data);
-        if (has_price(model)) {
+        if (settings_have_price(model)) {
             (void)money_write(model->price_input * MONEY_PRICED_TOKENS, 4, input);
             (void)money_write(model->price_cached * MONEY_PRICED_TOKENS, 4, cached);
             (void)money_write(model->price_output * MONEY_PRICED_TOKENS, 4, output);

@@ -17,6 +17,7 @@
 #include "cli/common/table.h"
 #include "cli/tenants/key_list.h"
 #include "cli/tenants/tenant_within.h"
+#include "proto/settings.h"
 #include "sched/labels.h"
 
 enum { TENANT_NAME_MAX = 64, TTFT_S_MAX = 3600, RECORD_S_MAX = 90 * 86400 };
@@ -303,6 +304,10 @@ static enum status remove_tenant(struct manage *manage, struct error *error)
     if (manage_find_tenant(wanted, bytes_of_text(name)) == NULL) {
         return manage_unknown("tenant", name, wanted->tenants, sizeof(wanted->tenants[0]), wanted->tenants_count,
                               error);
+    }
+    if ((status = settings_check_owner(wanted->models, wanted->models_count, bytes_of_text(name), error)) !=
+        STATUS_OK) {
+        return status;
     }
     size_t *counts = count_keys(wanted);
     const size_t keys = counts[manage_find_tenant(wanted, bytes_of_text(name)) - wanted->tenants];

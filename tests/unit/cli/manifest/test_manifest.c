@@ -313,6 +313,40 @@ static void test_any_state_becomes_as_the_file_says(void **state)
     }
 }
 
+/* The output price that the adapter of a priced base has after the file; `had` NULL: it is new. */
+static uint64_t adapter_price(const char *had, const char *said, bool prune)
+{
+    char texts[2][256];
+    struct manifest sides[2];
+    struct manifest_changes changes;
+    struct error error = {0};
+    for (size_t i = 0; i < 2; i++) {
+        const char *price = i == 0 ? had : said;
+        snprintf(texts[i], sizeof(texts[i]),
+                 "models:\n  m: {path: /m, price: {output: 0.000%zu}}\n%s a: {path: /a%zu, base: m%s}\n", i + 1,
+                 price != NULL ? " " : "#", i, price != NULL ? price : "");
+        manifest_init(&sides[i]);
+        assert_int_equal(manifest_read(&sides[i], bytes_of_text(texts[i]), &error), STATUS_OK);
+    }
+    manifest_differ(&sides[0], &sides[1], prune, &changes);
+    const uint64_t price = changes.list[0].record.model.price_output;
+    manifest_changes_free(&changes);
+    manifest_free(&sides[0]);
+    manifest_free(&sides[1]);
+    return price;
+}
+
+static void test_an_adapter_is_never_free_by_an_oversight(void **state)
+{
+    (void)state;
+    for (int prune = 0; prune < 2; prune++) {
+        assert_int_equal(adapter_price(NULL, "", prune), 2);
+        assert_int_equal(adapter_price(NULL, ", price: {input: 0}", prune), 0);
+        assert_int_equal(adapter_price("", "", prune), 0);
+        assert_int_equal(adapter_price(", price: {output: 0.0007}", "", prune), prune ? 2 : 7);
+    }
+}
+
 /* ---- every setting ---- */
 
 /* Gives the row a value that is not its default, and no other row's. */
@@ -448,6 +482,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_an_export_changes_nothing),
+        cmocka_unit_test(test_an_adapter_is_never_free_by_an_oversight),
         cmocka_unit_test(test_any_state_becomes_as_the_file_says),
         cmocka_unit_test(test_every_setting_survives_a_snapshot_a_backup_and_an_export),
         cmocka_unit_test(test_engines_restart_where_the_table_says_so),
