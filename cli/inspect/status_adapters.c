@@ -20,6 +20,10 @@ static void describe_base(const struct proto_status *status, size_t first, struc
         if (bytes_equal(status->adapters[i].base, base) && count++ < NAMED_MAX) {
             buf_append_text(out, count > 1 ? ", " : " ");
             buf_append_bytes(out, status->adapters[i].model);
+            const struct bytes tenant = status->adapters[i].tenant;
+            if (tenant.length > 0) {
+                buf_printf(out, " (tenant %.*s)", (int)tenant.length, (const char *)tenant.data);
+            }
         }
     }
     if (count > NAMED_MAX) {
@@ -28,11 +32,27 @@ static void describe_base(const struct proto_status *status, size_t first, struc
     buf_append_text(out, ".\n");
 }
 
+static void describe_unpriced(const struct proto_status *status, struct buf *out)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < status->adapters_count; i++) {
+        if (status->adapters[i].lacks_price && count++ < NAMED_MAX) {
+            buf_append_text(out, count > 1 ? ", " : "Adapters without a price, although their base has one: ");
+            buf_append_bytes(out, status->adapters[i].model);
+        }
+    }
+    if (count > NAMED_MAX) {
+        buf_printf(out, " and %zu more", count - NAMED_MAX);
+    }
+    buf_append_text(out, count > 0 ? ". Money budgets do not limit them; use `shoal price set`.\n" : "");
+}
+
 void status_adapters_describe(const struct proto_status *status, struct buf *out)
 {
     for (size_t i = 0; i < status->adapters_count; i++) {
         describe_base(status, i, out);
     }
+    describe_unpriced(status, out);
     for (size_t i = 0; i < status->adapters_count; i++) {
         const struct proto_adapter_status *adapter = &status->adapters[i];
         if (adapter->nodes_ready < adapter->nodes || adapter->reason.length > 0) {
@@ -53,6 +73,8 @@ void status_adapters_write_json(const struct proto_status *status, struct json_w
         json_begin_object(json, NULL);
         json_add_optional(json, "model", adapter->model);
         json_add_optional(json, "base", adapter->base);
+        json_add_optional(json, "tenant", adapter->tenant);
+        json_add_bool(json, "lacks_price", adapter->lacks_price);
         json_add_count(json, "nodes", adapter->nodes);
         json_add_count(json, "nodes_ready", adapter->nodes_ready);
         json_add_bool(json, "on_trial", adapter->on_trial);

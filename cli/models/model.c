@@ -117,8 +117,9 @@ static enum status check_fallback(struct manage *manage, const char *name, struc
                : unknown_model(wanted, fallback, error);
 }
 
+/* A new adapter also gets its base's prices. */
 static enum status check_adapters(struct manage *manage, const struct proto_view_model *before,
-                                  const struct proto_view_model *model, struct error *error)
+                                  struct proto_view_model *model, struct error *error)
 {
     const struct proto_wanted *wanted;
     const enum status status = manage_wanted_without_keys(manage, &wanted, error);
@@ -126,6 +127,15 @@ static enum status check_adapters(struct manage *manage, const struct proto_view
     if (status == STATUS_OK && settings_are_of_adapter(model) && wanted->level < level) {
         return error_set(error, STATUS_UNSUPPORTED, "adapters need every member to run shoal %s or newer",
                          proto_level_version(level));
+    }
+    if (status == STATUS_OK && model->tenant.length > 0 && manage_find_tenant(wanted, model->tenant) == NULL) {
+        return manage_unknown("tenant", (const char *)model->tenant.data, wanted->tenants, sizeof(wanted->tenants[0]),
+                              wanted->tenants_count, error);
+    }
+    const struct proto_view_model *base =
+        status == STATUS_OK && before == NULL ? manage_find_model(wanted, model->base) : NULL;
+    if (base != NULL && settings_have_price(base)) {
+        settings_copy_prices(model, base);
     }
     const uint64_t begin_us = clock_mono_us();
     const enum status fits =
@@ -166,7 +176,7 @@ static enum status add(struct manage *manage, struct error *error)
         snprintf(name, sizeof(name), "%s", options->name);
     }
     command.model.name = bytes_of_text(name);
-    if (status == STATUS_OK && use == HUB_FOR_ADAPTER) {
+    if (status == STATUS_OK && (use == HUB_FOR_ADAPTER || command.model.tenant.length > 0)) {
         status = check_adapters(manage, NULL, &command.model, error);
     }
     if (status != STATUS_OK) {
@@ -215,7 +225,7 @@ static int model_add(int argc, char **argv)
             "it to.\n"
             "With --url, only MODEL's tokenizer and chat template are used.\n"
             "With --engine onnx, MODEL is a .onnx file, or a folder or a name that has one.\n"
-            "With --base, MODEL is a LoRA adapter: a PEFT folder, a .gguf file or a name.\n"
+            "With --base, MODEL is a LoRA adapter: a PEFT folder, a .gguf file or a name. It gets its base's prices.\n"
             "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal model add qwen3-0.6b --name small --replicas 2\n"
                     "  shoal model add ./support-lora --base small --name support\n"

@@ -1,5 +1,5 @@
 /* cli/models/model_adapters: whether LoRA adapters and their bases go together, asked before the cluster is changed. Files are
- * compared where this machine has them; otherwise the engine refuses the first request with the same words. */
+ * compared where this machine has them; otherwise the nodes find it (worker/agent/shell/fits.c). */
 #ifndef SHOAL_CLI_MODELS_MODEL_ADAPTERS_H
 #define SHOAL_CLI_MODELS_MODEL_ADAPTERS_H
 

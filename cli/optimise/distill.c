@@ -184,6 +184,11 @@ static void print_text(const struct run *run, const struct train_result *result,
            held_out, held_out == 1 ? "prompt" : "prompts");
     printf("Agreement      %.1f %%, from %.1f %%\n", 100 * result->after.agreement, 100 * result->before.agreement);
     printf("KL divergence  %.4f, from %.4f\n", result->after.kl, result->before.kl);
+    if (run->options->tenant != NULL) {
+        printf("\nIt can reproduce parts of the tenant's prompts. To hide it from other tenants, serve it with:\n"
+               "  shoal model add %s --base MODEL --tenant %s\n",
+               run->output, run->options->tenant);
+    }
 }
 
 /* ---- the work ---- */
