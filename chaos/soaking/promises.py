@@ -1,0 +1,212 @@
+"""The promises of a soak, each a function of its record. docs/internals/soak.md says what they allow."""
+import bisect
+import math
+import signal
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from chaos.soaking.record import LINE_TOKENS_MAX, MAX_TOKENS, ROUTERS, Answer, Batch, Json, Record
+
+T = TypeVar("T")
+STATUS_LAG_S = 5  # `status` may name a trouble so much earlier or later than a client meets it
+GROWTH_MIN_S = 120
+GROWTH_ALLOWED = {"Memory (MiB)": 4, "Descriptors": 4, "Disk (MiB)": 16}  # from one quarter of a life to the next
+
+
+@dataclass
+class Verdict:
+    promise: str
+    unit: str
+    checked: int = 0
+    breaches: list[tuple[float, str]] = field(default_factory=list)
+
+    def check(self, holds: object, at: float, otherwise: str) -> None:
+        self.checked += 1
+        if not holds:
+            self.breaches.append((at, otherwise))
+
+
+def last_line(text: str) -> str:
+    return text.strip().rpartition("\n")[2]
+
+
+def around(samples: list[tuple[float, T]], begin: float, end: float) -> list[T]:
+    """Those of that time, with the one before and the one after."""
+    first, last = (bisect.bisect(samples, at, key=lambda sample: sample[0]) for at in (begin, end))
+    return [value for _, value in samples[max(first - 1, 0):last + 1]]
+
+
+def setting(export: Json | None, section: str, name: str, key: str) -> str | list[str]:
+    return (((export or {}).get(section) or {}).get(name) or {}).get(key, "")
+
+
+def replicas(status: Json) -> list[Json]:
+    return [row for row in status["rows"] if row["role"] == "replica"]
+
+
+def models_in_trouble(status: Json) -> set[str]:
+    """A model that has a ready replica is not, whatever its others do."""
+    ready = {row["model"] for row in replicas(status) if row["state"] == "ready" and row.get("rollout") != "retired"}
+    return ({row["model"] for row in replicas(status)} - ready
+            | {one["model"] for one in status["resting"] if one["lacks_room"] or one["gave_way_to"]}
+            | {one["model"] for one in status["adapters"] if one["reason"] or one["nodes_ready"] == 0 < one["nodes"]})
+
+
+def is_named(record: Record, tenant: str, called: str, begin: float, end: float) -> bool:
+    """Whether `status` had the tenant in trouble, or a model that answers to the name, or its base."""
+    models = {called}
+    for export in filter(None, around(record.exports, begin, end)):
+        for name, model in (export.get("models") or {}).items():
+            if called in (name, *model.get("aliases", [])):
+                models |= {name, model.get("base", name)}
+    return any(models & models_in_trouble(status)
+               or any(one["tenant"] == tenant and one["model"] in (None, *models) for one in status.get("unserved", []))
+               for status in around(record.statuses, begin - STATUS_LAG_S, end + STATUS_LAG_S))
+
+
+def describe(answer: Answer) -> str:
+    return f"{answer.tenant} asked {answer.router} for {answer.model}: {answer.status} {answer.id}".strip()
+
+
+def processes(record: Record) -> Verdict:
+    verdict = Verdict("No process ends unasked", "exits")
+    for at, program, line in record.log:
+        faults, number = record.faults_during(at, at), int(line.get("signal", 0))
+        said = f"{program}: " + " ".join(f"{name}={value}" for name, value in list(line.items())[3:])
+        if line["event"] == "ended":
+            verdict.check(number == signal.SIGKILL and any((one.kind, one.target) == ("kill", line["name"]) for one in faults), at, said)
+        elif line["event"] in ("engine_fenced", "engine_exited"):  # agents kill an engine that reports a failed start
+            was_ready = any((row["name"], row.get("node"), row["state"]) == (line["job"], program, "ready")
+                            for status in around(record.statuses, at, at)[:1] for row in replicas(status))
+            is_orderly = number == signal.SIGTERM or (number, line.get("status")) == (0, "0")
+            verdict.check(is_orderly or (number in (0, signal.SIGKILL) and (faults or not was_ready)), at, said)
+    for command in record.commands:
+        verdict.check(0 <= command.code <= 6, command.begin, f"shoal {' '.join(command.words)}: exit {command.code}")
+    return verdict
+
+
+def whole_answers(record: Record) -> Verdict:
+    verdict = Verdict("Answers that succeed are whole", "answers")
+    for answer in (answer for answer in record.answers if not answer.error):
+        tokens = answer.usage.get("completion_tokens", math.inf)
+        is_whole = (answer.finish, tokens) == ("length", MAX_TOKENS) or (answer.finish == "stop" and tokens <= MAX_TOKENS)
+        verdict.check(answer.is_done and is_whole, answer.begin,
+                      f"{describe(answer)}, finish_reason {answer.finish!r}, usage {answer.usage}, [DONE] {answer.is_done}")
+    return verdict
+
+
+def refusals(record: Record) -> Verdict:
+    verdict = Verdict("Outside faults, every refusal is explained", "requests")
+    for answer in (answer for answer in record.answers if not record.faults_during(answer.begin, answer.end)):
+        exports = around(record.exports, answer.begin, answer.end)
+        is_misdirected = "outside_region" in answer.error and any(
+            export is None or setting(export, "tenants", answer.tenant, "within") not in ("", ROUTERS[answer.router]) for export in exports)
+        is_4xx = 400 <= answer.status < 500 or (answer.status == 200 and any(
+            f'"{code}"' in answer.error for code in ("invalid_request_error", "insufficient_quota", "rate_limit_exceeded")))
+        verdict.check(not answer.error or is_4xx or is_misdirected
+                      or (answer.status != 0 and is_named(record, answer.tenant, answer.model, answer.begin, answer.end)),
+                      answer.begin, f"{describe(answer)} {answer.error}")
+    return verdict
+
+
+def charges(record: Record) -> Verdict:
+    verdict = Verdict("Charges equal what clients received", "sums")
+    if record.cost is None:
+        verdict.check(False, record.end, "`shoal cost` did not answer")
+        return verdict
+    billed = {row["tenant"]: row for row in record.cost}
+    for tenant in sorted({*billed, *(one.tenant for one in record.answers), *(one.tenant for one in record.batches)}):
+        answers = [answer for answer in record.answers if answer.tenant == tenant]
+        batches = [batch for batch in record.batches if batch.tenant == tenant]
+        usages = [one.usage for one in answers if not one.error] + [usage for one in batches for _, usage in one.results or []]
+        cut = [one for one in answers if one.error and one.status in (0, 200) and "ConnectionRefused" not in one.error]
+        unread = sum(batch.lines for batch in batches if batch.results is None)
+        for column, name, slack in (("input_tokens", "prompt_tokens", sum(one.prompt_bytes + 1 for one in cut) + unread * LINE_TOKENS_MAX),
+                                    ("output_tokens", "completion_tokens", (len(cut) + unread) * MAX_TOKENS)):
+            charged, received = billed.get(tenant, {}).get(column, 0), sum(usage.get(name, 0) for usage in usages)
+            verdict.check(received <= charged <= received + slack, record.end,
+                          f"{tenant} was charged {charged} {column}, received {received}, and at most {slack} were cut off")
+    return verdict
+
+
+def regions(record: Record) -> Verdict:
+    verdict = Verdict("Confined tenants are answered inside their region", "answers")
+    for end, router, line in record.log:
+        if line["event"] != "request" or line["status"] != "200" or "replica" not in line:
+            continue
+        begin = end - int(line["total_ms"]) / 1000
+        known = min([begin, *(fault.begin for fault in record.faults_during(begin, end))])  # a router may have missed changes since
+        exports = around(record.exports, known, end)
+        rule, *others = {str(setting(export, "tenants", line["tenant"], "within")) for export in exports}
+        if rule and not others:
+            nodes = {row["node"] for status in around(record.statuses, known, end) for row in replicas(status)
+                     if row["name"] == line["replica"] and "node" in row}
+            is_inside = not nodes or any(rule in setting(export, "nodes", node, "labels") for node in nodes for export in exports)
+            verdict.check(ROUTERS[router] == rule and is_inside, begin,
+                          f"{line['tenant']}, within {rule}, was answered by {router} and {line['replica']} on {sorted(nodes)}")
+    return verdict
+
+
+def plans(record: Record) -> Verdict:
+    verdict = Verdict("`plan` agrees with `apply`", "files")
+    for plan, apply, again in record.applies:
+        if 4 in (plan.code, apply.code) or record.faults_during(plan.begin, apply.end):
+            continue
+        is_unforeseeable = any(words in apply.err for words in ("pass --yes to confirm", "was withdrawn", "was rolled back"))
+        agrees = apply.code == 1 if plan.code == 1 else apply.code != 1 or (plan.code == 3 and is_unforeseeable)
+        verdict.check(agrees and (again is None or again.code in (0, 4)), plan.begin,
+                      "; ".join(f"{one.words[0]} exited with {one.code}: {last_line(one.err or one.out)}" for one in (plan, apply, again) if one))
+    return verdict
+
+
+def batch_lines(record: Record) -> Verdict:
+    verdict = Verdict("Each batch line has one result", "batches")
+    for batch in record.batches:
+        if batch.results or (batch.results is not None and batch.state == "completed"):
+            got, wanted = Counter(name for name, _ in batch.results), Counter(map(str, range(batch.lines)))
+            verdict.check(got == wanted, batch.begin, f"{batch.id} lacks {list(wanted - got)[:9]} and repeats {list(got - wanted)[:9]}")
+    return verdict
+
+
+def open_batches(record: Record) -> list[Batch]:
+    return [batch for batch in record.batches if batch.end == math.inf and batch.state != "out of reach"]
+
+
+def unfinished(record: Record, since: float) -> list[str]:
+    """What has neither ended nor names its cause in the latest status, which must be newer than `since`."""
+    if not record.statuses or record.statuses[-1][0] < since:
+        return ["`shoal status` does not answer"]
+    at, status = record.statuses[-1]
+    rollouts = [one for one in status["rollouts"] if one["state"] not in ("done", "rolled back")]
+    explained = {one["model"] for one in rollouts} | {row["model"] for row in replicas(status) if row["reason"]}
+    left = [f"the rollout of {one['model']} names nothing that it waits for" for one in rollouts
+            if not one["waits_for"] and one["state"] != "paused"]
+    left += [f"{row['role']} {row['name']} is {row['state']}" for row in status["rows"]
+             if row["state"] in ("down", "silent", "suspect") or (row["role"] == "replica" and row["state"] != "ready" and not row["reason"])]
+    left += [f"replica {row['name']} is still marked {row['rollout']}" for row in replicas(status)
+             if "rollout" in row and row["model"] not in explained]
+    left += [f"adapter {one['model']} is still on trial" for one in status["adapters"]
+             if one["on_trial"] and not one["reason"] and explained.isdisjoint((one["model"], one["base"]))]
+    return left + [f"batch {batch.id} of {batch.tenant} is {batch.state}, with {batch.done} of {batch.lines} lines since {batch.moved:.0f} s"
+                   for batch in open_batches(record) if not any(is_named(record, batch.tenant, model, at, at) for model in batch.models)]
+
+
+def endings(record: Record) -> Verdict:
+    return Verdict("Once healed, everything ends or names its cause", "cluster", 1, [(record.end, one) for one in record.unfinished])
+
+
+def growth(record: Record) -> Verdict:
+    """A leak raises even the lowest value of each quarter of a life; load and caches that fill up don't."""
+    verdict = Verdict("Memory, descriptors and disk stay bounded", "series")
+    for measure, owners in record.resources.items():
+        for owner, series in owners.items():
+            if len(series) >= 4 and series[-1][0] - series[0][0] >= GROWTH_MIN_S:
+                floors = [min(value for _, value in series[i * len(series) // 4:(i + 1) * len(series) // 4]) for i in range(4)]
+                verdict.check(any(later - earlier <= GROWTH_ALLOWED[measure] for earlier, later in zip(floors, floors[1:])),
+                              series[-1][0], f"{measure} of {owner} keeps rising: " + ", ".join(f"{floor:.0f}" for floor in floors))
+    return verdict
+
+
+def judge(record: Record) -> list[Verdict]:
+    return [promise(record) for promise in (processes, whole_answers, refusals, charges, regions, plans, batch_lines, endings, growth)]

@@ -1,0 +1,123 @@
+"""The soak's cluster in a lab of hosts: its models, commands, faults, processes and logs."""
+import contextlib
+import json
+import os
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from datetime import datetime
+from pathlib import Path
+
+from chaos.hosts import Lab, LabError
+from chaos.soaking.record import ROUTERS
+from tests.e2e.cluster import BIN
+from tests.support import scripted_server
+from tests.support.tiny_adapter import TinyAdapter
+from tests.support.tiny_model import Shape, TinyModel
+
+NODES = ["n1", "n2", "n3", "n4"]
+HOSTS = ["c1", "c2", "c3", *ROUTERS, *NODES]
+PORT = 8000
+COMMAND_MAX_S = 600
+LOG_FIELD = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S*)')
+LOG_EVENTS = re.compile(r" event=(request|ended|engine_exited|engine_fenced) ")
+
+
+class Testbed:
+    def __init__(self, folder: Path) -> None:
+        self.folder, self.cluster, self.models = folder, folder / "cluster", folder / "models"
+        self.lab = Lab(folder)
+        self.hurt: set[str] = set()
+
+    def up(self) -> None:
+        for seed, name in enumerate("abcd", 1):
+            TinyModel(seed).write(self.models / f"{name}.gguf")
+        TinyModel(1, Shape(dim=96, heads=6)).write(self.models / "wide.gguf")
+        for seed in (1, 2):
+            TinyAdapter(TinyModel(1), seed).write(self.models / f"lora{seed}")
+        vllm = scripted_server.install(self.folder, "vllm")
+        self.lab.up(HOSTS, os.getpid())
+        for host in HOSTS:  # agents copy no files to a disk as small as the lab's
+            self.lab.run(None, "mount", "-o", "remount,size=4g", self.cluster / host)
+        gate = self.folder / "enter"  # the supervisor restarts programs at once; this holds them back until `heal`
+        gate.write_text(f'while [ -e {shlex.quote(str(self.folder))}/"$1.down" ]; do sleep 0.2; done\nexec ip netns exec "$@"\n')
+        where = {host: {"address": address, "enter": ["sh", str(gate), host]} for host, address in self.lab.hosts.items()}
+        (self.cluster / "hosts.json").write_text(json.dumps(where))
+        labels = [f"--router-label={router}:{label}" for router, label in ROUTERS.items()]
+        for words in (["up", f"--model={self.models}/a.gguf", f"--nodes={len(NODES)}", "--replicas=1", f"--routers={len(ROUTERS)}",
+                       f"--port={PORT}", f"--engine-path=vllm={vllm}", "--timeout=180", *labels], ["model", "remove", "a", "--yes"]):
+            code, _, err = self.shoal(*words)
+            if code != 0:
+                raise LabError(f"shoal {words[0]} failed; logs are in {self.cluster}/logs:\n{err}")
+
+    def down(self) -> None:
+        for node in NODES if self.lab.alive else []:  # the hosts' disks go with the lab
+            for log in self.lab.disk(node).glob("jobs/*/engine.log"):
+                with contextlib.suppress(OSError):
+                    shutil.copy(log, self.cluster / "logs" / f"{node}.{log.parent.name}.engine")
+        self.lab.down()
+
+    def shoal(self, *words: str) -> tuple[int, str, str]:
+        """Exit code, output and errors. One that hangs ends with 124."""
+        done = subprocess.run([*self.lab.inside(), "timeout", "--foreground", str(COMMAND_MAX_S), BIN / "shoal", *words],
+                              capture_output=True, text=True, errors="replace", check=False, stdin=subprocess.DEVNULL,
+                              env={**os.environ, "SHOAL_DIR": str(self.cluster)})
+        return done.returncode, done.stdout, done.stderr
+
+    def address(self, router: str) -> tuple[str, int]:
+        return self.lab.hosts[router], PORT + list(ROUTERS).index(router)
+
+    # ---- faults
+
+    def kill(self, host: str) -> None:
+        (self.folder / f"{host}.down").touch()
+        self.lab.fault(host, "pause")  # or an agent could replace an engine before its own turn
+        self.lab.fault(host, "kill")
+
+    def crash(self, node: str) -> None:
+        for pid, line in self.lab.processes(node).items():
+            if line.split(" ")[0].endswith("shoal-engine"):
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+
+    def cut(self, host: str) -> None:
+        """From the other hosts and the operator. Clients still reach a router."""
+        self.hurt.add(host)
+        for chain, side in (("input", "saddr"), ("output", "daddr")):
+            self.lab.rules(host, {chain: side}, None, f"ip {side} != 10.{self.lab.subnet}.255.254 drop")
+
+    def lossy(self, percent: str) -> None:
+        """Of the packets between hosts; TCP turns that into delays and broken connections."""
+        self.hurt.update(HOSTS)
+        for host in HOSTS:
+            self.lab.rules(host, {"input": "saddr"}, None,
+                           f"ip saddr 10.{self.lab.subnet}.0.0/24 numgen random mod 100 < {percent} drop")
+
+    def heal(self) -> None:
+        while self.hurt:
+            self.lab.fault(self.hurt.pop(), "clear")
+        for mark in self.folder.glob("*.down"):
+            mark.unlink()
+
+    # ---- observations
+
+    def resources(self) -> Iterator[tuple[str, str, float]]:
+        """Measure, owner and value. Memory leaves out mapped files and KV pools, whose sizes are fixed."""
+        for host in HOSTS:
+            yield "Disk (MiB)", host, shutil.disk_usage(self.lab.disk(host)).used / 2**20
+            for pid in self.lab.processes(host):
+                with contextlib.suppress(OSError, KeyError):  # it has ended meanwhile
+                    facts = dict(line.split(":", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
+                    program = Path(f"/proc/{pid}/exe").readlink().name
+                    if program.startswith("shoal-"):
+                        yield "Memory (MiB)", f"{host} {program} {pid}", int(facts["RssAnon"].split()[0]) / 1024
+                        yield "Descriptors", f"{host} {program} {pid}", len(os.listdir(f"/proc/{pid}/fd"))
+
+    def log(self, start: float) -> Iterator[tuple[float, str, dict[str, str]]]:
+        for path in self.cluster.glob("logs/*.log*"):
+            for line in filter(LOG_EVENTS.search, path.read_text(errors="replace").splitlines()):
+                fields = {name: value.strip('"') for name, value in LOG_FIELD.findall(line)}
+                yield datetime.fromisoformat(fields["ts"]).timestamp() - start, path.name.split(".")[0], fields
