@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/accounting/purses.h"
+#include "coordinator/control/control_demand.h"
 #include "coordinator/control/control_power.h"
 #include "coordinator/control/control_rest.h"
 #include "proto/settings.h"
@@ -466,6 +467,7 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     control_tell_adapters(control, fsm, now_us, &arena, &answer);
     add_names_of_routers(leader->roster, &arena, &answer);
     add_awaited(fsm, &arena, &answer);
+    control_tell_unserved(control, fsm, &arena, &answer);
     enum status status = proto_encode(out, PROTO_STATUS, &answer, error);
     arena_free(&arena);
     mem_free(answer.rows);
@@ -562,6 +564,9 @@ static enum status tell_nodes(const struct fsm *fsm, const struct control *contr
         }
     }
     count_replicas(fsm, &answer);
+    if (has_checks) {
+        control_tell_demands(control, fsm, &arena, &answer);
+    }
     enum status status = proto_encode(out, PROTO_NODES, &answer, error);
     arena_free(&arena);
     mem_free(answer.nodes);

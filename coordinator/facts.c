@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "coordinator/control/control_demand.h"
 #include "coordinator/control/control_power.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/settings.h"
@@ -248,4 +249,26 @@ void facts_of_scaling(const struct fsm *fsm, const struct scaling *scaling, stru
                       "nodes that run replicas, plus those that replicas without a node would fill; only on the leader",
                       NULL, NULL),
         nodes_needed(fsm));
+}
+
+void facts_of_tenants(const struct fsm *fsm, const struct control *control, struct metrics *out)
+{
+    struct proto_status status = {0};
+    struct arena arena;
+    arena_init(&arena, PROTO_FRAME_BYTES_MAX);
+    control_tell_unserved(control, fsm, &arena, &status);
+    for (size_t i = 0; i < status.unserved_count; i++) {
+        const struct proto_unserved *one = &status.unserved[i];
+        const struct metrics_label labels[] = {{"tenant", (const char *)one->tenant.data},
+                                               {"within", (const char *)one->within.data},
+                                               {"model", one->model.length > 0 ? (const char *)one->model.data : ""}};
+        if (!one->is_idle) {
+            metric_set(
+                metrics_series(out, METRIC_GAUGE, "shoal_tenant_unserved",
+                               "1 for a confined tenant that nothing in its region can serve; only on the leader",
+                               labels, 3),
+                1);
+        }
+    }
+    arena_free(&arena);
 }

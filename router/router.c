@@ -231,6 +231,7 @@ void router_report_traffic(const struct router *router, struct proto_model_traff
     out->incarnation = router->config.incarnation;
     out->traffic = room;
     out->traffic_count = traffic_report(router, room, CAPACITY_MODELS);
+    regions_report(router, out);
 }
 
 size_t router_report_rollouts(const struct router *router, struct proto_rollout_report *out, size_t count_max)

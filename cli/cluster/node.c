@@ -9,6 +9,7 @@
 #include "cli/cluster/node_view.h"
 #include "cli/common/command.h"
 #include "cli/common/money.h"
+#include "cli/models/cutoff.h"
 #include "sched/labels.h"
 
 struct node_options {
@@ -86,7 +87,10 @@ static enum status set_labels(struct manage *manage, const struct proto_node_rep
     for (size_t i = 0; i < labels.count; i++) {
         names[i].name = bytes_of_text(labels.list[i]);
     }
-    enum status status = manage_propose(manage, PROTO_CMD_NODE_LABELS, &command, error);
+    enum status status = labels_have(&labels, &before) ? STATUS_OK : cutoff_confirm_labels(manage, &command, "", error);
+    if (status == STATUS_OK) {
+        status = manage_propose(manage, PROTO_CMD_NODE_LABELS, &command, error);
+    }
     if (status == STATUS_OK && (status = await_routers(manage, &before, &labels, error)) == STATUS_OK) {
         fprintf(stderr, "%s has %zu label%s\n", manage->words[0], labels.count, labels.count == 1 ? "" : "s");
     }
@@ -171,6 +175,7 @@ static int node_set(int argc, char **argv)
          "Maximum replicas of one model on this node; 0: one, or as many as fit on its GPUs"},
         {"power", 0, OPTS_CHOICE, offsetof(struct node_options, power), NULL, 0, 0, "manual|auto", "MODE",
          "auto: the coordinators' --power-program switches it off while it is empty, and on when it is needed"},
+        MANAGE_YES,
         MANAGE_DIR,
         MANAGE_DO_TIMEOUT,
     };
@@ -178,6 +183,7 @@ static int node_set(int argc, char **argv)
         .usage = "shoal node set [options] NAME",
         .summary = "Sets a node's hourly price, labels, replica limit and power management.",
         .details = "NAME is shown by `shoal node ls`. Settings that you omit are unchanged.\n"
+                   "It asks before a change of labels takes a confined tenant's last replica away.\n"
                    "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal node set n1 --price 2.10 --label gpu=h100\n"
                     "  shoal node set n2 --power auto",

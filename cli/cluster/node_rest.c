@@ -12,6 +12,7 @@
 #include "cli/client/manage.h"
 #include "cli/cluster/node_view.h"
 #include "cli/common/command.h"
+#include "cli/models/cutoff.h"
 
 enum {
     LOOK_MS = 200,
@@ -203,10 +204,13 @@ static enum status remove_node(struct manage *manage, struct error *error)
                          "%" PRIu64 " replica%s placed on %s: drain it first, or pass --dead if it won't come back",
                          node->replicas, node->replicas == 1 ? " is" : "s are", name);
     }
-    snprintf(what_goes, sizeof(what_goes), "Node %s will be removed%s.", name,
+    snprintf(what_goes, sizeof(what_goes), "Node %s will be removed%s%s.", name,
+             node->labels_count > 0 ? " along with its labels" : "",
              node->replicas > 0 ? ", and its replicas placed on other nodes" : "");
     const struct proto_cmd_node_remove command = {.name = bytes_of_text(name), .is_dead = options->is_dead};
-    status = manage_confirm(manage, what_goes, error);
+    const struct proto_cmd_node_labels none = {.name = command.name};
+    status = node->labels_count > 0 ? cutoff_confirm_labels(manage, &none, what_goes, error)
+                                    : manage_confirm(manage, what_goes, error);
     if (status == STATUS_OK) {
         status = manage_propose(manage, PROTO_CMD_NODE_REMOVE, &command, error);
     }
@@ -237,7 +241,8 @@ int node_undrain(int argc, char **argv)
     static const struct opts opts = {
         .usage = "shoal node undrain [options] NAME",
         .summary = "Returns a cordoned or drained node to service.",
-        .details = "Replicas that have moved away do not move back automatically.\n\n" COMMAND_EXIT_CODES,
+        .details =
+            "Replicas that have moved away move back only if a confined tenant needs them.\n\n" COMMAND_EXIT_CODES,
         .examples = "  shoal node undrain n2",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
@@ -254,7 +259,8 @@ int node_drain(int argc, char **argv)
          "Time limit, such as 90s or 2h, after which remaining replicas are stopped at once; with --stay, by when the "
          "node must be back"},
         {"accept-loss", 0, OPTS_FLAG, offsetof(struct rest_options, accepts_loss), NULL, 0, 0, NULL, NULL,
-         "Drain even if no other node has room for its replicas or, with --stay, no other replica is serving"},
+         "Drain even if a confined tenant is cut off, no other node has room for its replicas or, with --stay, no "
+         "other replica is serving"},
         {"stay", 0, OPTS_FLAG, offsetof(struct rest_options, stays), NULL, 0, 0, NULL, NULL,
          "Maintenance mode: move streams away, but keep placements across a restart"},
         {"detach", 'd', OPTS_FLAG, offsetof(struct rest_options, detach), NULL, 0, 0, NULL, NULL,

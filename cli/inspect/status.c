@@ -85,6 +85,21 @@ static void write_demotions(struct json_writer *json, const struct proto_status 
     json_end(json);
 }
 
+static void write_unserved(struct json_writer *json, const struct proto_status *status)
+{
+    json_begin_array(json, "unserved");
+    for (size_t i = 0; i < status->unserved_count; i++) {
+        json_begin_object(json, NULL);
+        json_add_bytes(json, "tenant", status->unserved[i].tenant);
+        json_add_bytes(json, "within", status->unserved[i].within);
+        json_add_optional(json, "model", status->unserved[i].model);
+        json_add_bytes(json, "reason", status->unserved[i].reason);
+        json_add_bool(json, "idle", status->unserved[i].is_idle);
+        json_end(json);
+    }
+    json_end(json);
+}
+
 static void write_withdrawals(struct json_writer *json, const struct proto_status *status)
 {
     json_begin_array(json, "withdrawn");
@@ -160,6 +175,7 @@ void show_status_json(const struct proto_status *status, FILE *to)
     status_adapters_write_json(status, json);
     status_rest_write_json(status, json);
     write_demotions(json, status);
+    write_unserved(json, status);
     json_output_names(json, "awaited", status->awaited, status->awaited_count);
     json_begin_array(json, "rows");
     for (size_t i = 0; i < status->rows_count; i++) {

@@ -284,6 +284,21 @@ static void show_adapters(const struct proto_status *status, const struct status
     buf_free(&text);
 }
 
+static void show_unserved(const struct proto_status *status, const struct status_look *look, FILE *to)
+{
+    for (size_t i = 0; i < status->unserved_count; i++) {
+        const struct proto_unserved *one = &status->unserved[i];
+        char tenant[TEXT_BYTES], model[TEXT_BYTES], within[TEXT_BYTES], reason[TEXT_BYTES], text[4 * TEXT_BYTES + 64];
+        struct fill fill = {.to = to, .width = look->columns > 0 ? look->columns : ANY_COLUMNS};
+        snprintf(text, sizeof(text), "Tenant %s can't use %s within %s: %s.", copy(tenant, one->tenant),
+                 one->model.length > 0 ? copy(model, one->model) : "any model", copy(within, one->within),
+                 copy(reason, one->reason));
+        fprintf(to, "%s%s", i == 0 ? "\n" : "", look->has_colour ? red : "");
+        fill_words(&fill, text, strlen(text));
+        fprintf(to, "%s\n", look->has_colour ? reset : "");
+    }
+}
+
 static void show_demotions(const struct proto_status *status, const struct status_look *look, FILE *to)
 {
     for (size_t i = 0; i < status->demotions_count; i++) {
@@ -395,6 +410,7 @@ void status_view(const struct proto_status *status, const struct status_look *lo
     show_models(status, look, to);
     show_replicas(status, look, to);
     show_whether_to_wait(status, to);
+    show_unserved(status, look, to);
     show_lack_of_spare(status, to);
     show_awaited(status, to);
     show_level(status, to);

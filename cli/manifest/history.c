@@ -81,6 +81,9 @@ static void show_event(const struct manifest_event *event)
         terminal_clean_line(reason);
         printf("  withdrawn: %s\n", reason);
     }
+    if (event->after.count == 0 && event->before.count == 1 && event->before.items[0].kind == MANIFEST_NODE) {
+        printf("  node %s was removed\n", (const char *)event->before.items[0].name.data);
+    }
     manifest_view_changes(&event->changes, stdout);
     if (kept->past.length == 0) {
         show_counts(kept);

@@ -279,6 +279,8 @@ void manifest_foresee(const struct proto_fleet *state, const struct forecast_dis
     size_t count;
     struct proto_view_model *models = models_after(state, changes, &count);
     struct proto_view_node *nodes = mem_new_array(struct proto_view_node, state->nodes_count);
+    struct bytes *released = mem_new_array(struct bytes, changes->count);
+    struct forecast_wish wish = {.models = models, .models_count = count, .nodes = nodes, .released = released};
     for (size_t i = 0; i < state->nodes_count; i++) {
         nodes[i] = state->nodes[i];
     }
@@ -286,13 +288,18 @@ void manifest_foresee(const struct proto_fleet *state, const struct forecast_dis
         const struct manifest_change *change = &changes->list[i];
         if (item_of(change)->kind == MANIFEST_NODE) {
             change_node(change, nodes, state->nodes_count);
+        } else if (change->present != NULL && change->present->kind == MANIFEST_TENANT &&
+                   (change->action == MANIFEST_REMOVE ||
+                    !bytes_equal(change->present->record.within, change->record.within))) {
+            released[wish.released_count++] = change->present->name;
         }
     }
     struct arena arena;
     arena_init(&arena, ARENA_BYTES);
     const struct proto_fleet from = manifest_trials_ended(state, changes, &arena);
-    forecast_make(&from, disks, &(struct forecast_wish){.models = models, .models_count = count, .nodes = nodes}, out);
+    forecast_make(&from, disks, &wish, out);
     arena_free(&arena);
+    mem_free(released);
     mem_free(nodes);
     mem_free(models);
 }

@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "cli/models/forecast_tenants.h"
 #include "proto/capacity.h"
 #include "proto/files.h"
 #include "proto/levels.h"
@@ -50,6 +51,8 @@ struct world {
     size_t models_count; /* former versions after all current ones */
     struct course *courses;
     size_t courses_count;
+    struct place_replica *replicas; /* [RECORDS_MAX], of the step */
+    struct forecast_tenants *tenants;
     size_t round;
     struct map by_name; /* courses */
 };
@@ -90,25 +93,6 @@ static const struct labels *labels_of(struct arena *arena, const struct proto_na
     return labels;
 }
 
-static const struct forecast_disk *disk_of(const struct forecast_disks *disks, const char *node)
-{
-    size_t i = 0;
-    while (i < disks->count && strcmp(disks->list[i].name, node) != 0) {
-        i++;
-    }
-    return i < disks->count ? &disks->list[i] : NULL;
-}
-
-/* As coordinator/control/control_place.c has it. */
-static enum place_files files_on(const struct forecast_disk *disk, const char *id, uint64_t bytes, bool is_given)
-{
-    return disk == NULL                                                     ? PLACE_FILES_COME
-           : proto_files_listed(buf_bytes(&disk->lists), id)                ? PLACE_FILES_THERE
-           : !is_given && proto_files_listed(buf_bytes(&disk->missing), id) ? PLACE_FILES_MISSING
-           : disk->free_bytes < bytes                                       ? PLACE_FILES_LACK_ROOM
-                                                                            : PLACE_FILES_COME;
-}
-
 /* NULL: nobody has listed the model's files. */
 static const uint8_t *take_cargo(struct world *world, const char *name, const struct proto_view_model *model)
 {
@@ -126,7 +110,8 @@ static const uint8_t *take_cargo(struct world *world, const char *name, const st
     *cargo =
         (struct cargo){.model = name, .version = model->version, .bytes = proto_files_bytes(model->files), .on = on};
     for (size_t i = 0; i < world->nodes_count; i++) {
-        on[i] = (uint8_t)files_on(disk_of(world->disks, world->nodes[i].name), id, cargo->bytes, is_given);
+        on[i] = (uint8_t)forecast_files_on(forecast_disk_of(world->disks, world->nodes[i].name), id, cargo->bytes,
+                                           is_given);
     }
     return on;
 }
@@ -229,7 +214,7 @@ static void take_nodes(struct world *world, const struct proto_view_node *nodes,
             .copies = (uint32_t)node->copies,
             .device_bytes = device_bytes_of(world->arena, node),
             .devices_count = (uint32_t)MIN_OF(node->devices_count, (size_t)PLACE_DEVICES_MAX)};
-        const struct forecast_disk *disk = disk_of(world->disks, world->nodes[i].name);
+        const struct forecast_disk *disk = forecast_disk_of(world->disks, world->nodes[i].name);
         world->nodes[i].dials = disk != NULL ? disk->dials : NULL;
         for (size_t kind = 0; disk != NULL && kind < PLACE_KINDS_MAX && disk->kinds[kind][0] != '\0'; kind++) {
             world->nodes[i].kinds[kind] = disk->kinds[kind];
@@ -450,27 +435,34 @@ static bool pass_time(struct world *world, bool has_acted)
     return next != SIZE_MAX;
 }
 
+static struct place_input look(struct world *world)
+{
+    struct place_replica *replicas = world->replicas;
+    struct place_input input = {.nodes = world->nodes,
+                                .nodes_count = world->nodes_count,
+                                .models = world->models,
+                                .models_count = world->models_count,
+                                .replicas = replicas,
+                                .knows_nodes = true,
+                                .replicas_max = CAPACITY_REPLICAS,
+                                .stages_max = CAPACITY_STAGES};
+    for (size_t i = 0; i < world->courses_count; i++) {
+        if (!world->courses[i].is_gone) {
+            replicas[input.replicas_count++] = world->courses[i].now;
+        }
+    }
+    qsort(replicas, input.replicas_count, sizeof(*replicas), compare_names); /* as the leader has them */
+    forecast_tenants_look(world->tenants, &input, world->models);
+    return input;
+}
+
 /* `lacks_spare`: what place_bears_loss says in the end. */
 static void run_ahead(struct world *world, char lacks_spare[PLACE_REASON_MAX + 1])
 {
     struct place_action *actions = mem_new_array(struct place_action, ACTIONS_MAX);
-    struct place_replica *replicas = mem_new_array(struct place_replica, RECORDS_MAX);
     bool goes_on = true;
     for (size_t step = 0; step < STEPS_MAX && goes_on; step++) {
-        struct place_input input = {.nodes = world->nodes,
-                                    .nodes_count = world->nodes_count,
-                                    .models = world->models,
-                                    .models_count = world->models_count,
-                                    .replicas = replicas,
-                                    .knows_nodes = true,
-                                    .replicas_max = CAPACITY_REPLICAS,
-                                    .stages_max = CAPACITY_STAGES};
-        for (size_t i = 0; i < world->courses_count; i++) {
-            if (!world->courses[i].is_gone) {
-                replicas[input.replicas_count++] = world->courses[i].now;
-            }
-        }
-        qsort(replicas, input.replicas_count, sizeof(*replicas), compare_names); /* as the leader has them */
+        const struct place_input input = look(world);
         for (struct place_model *model = world->models; model < world->models + world->models_count; model++) {
             model->is_unused = model->is_former && !is_served(world, model->name, &model->version);
         }
@@ -481,7 +473,6 @@ static void run_ahead(struct world *world, char lacks_spare[PLACE_REASON_MAX + 1
         goes_on = pass_time(world, count > 0);
         (void)(!goes_on && place_bears_loss(&input, lacks_spare));
     }
-    mem_free(replicas);
     mem_free(actions);
 }
 
@@ -662,7 +653,9 @@ void forecast_make(const struct proto_fleet *state, const struct forecast_disks 
     world.models = room(world.arena, versions_max, sizeof(*world.models));
     world.cargoes = room(world.arena, versions_max, sizeof(*world.cargoes));
     map_init(&world.by_name, RECORDS_MAX);
-    take_nodes(&world, wish->nodes, state->nodes_count);
+    world.replicas = mem_new_array(struct place_replica, RECORDS_MAX);
+    world.tenants = forecast_tenants_open(state, disks, wish);
+    take_nodes(&world, state->nodes, state->nodes_count);
     out->nodes = room(&out->arena, world.nodes_count, sizeof(*out->nodes));
     for (size_t i = 0; i < world.nodes_count; i++) {
         out->nodes[out->nodes_count++] =
@@ -672,7 +665,9 @@ void forecast_make(const struct proto_fleet *state, const struct forecast_disks 
     take_models(&world, state->models, state->models_count, false);
     take_models(&world, state->formers, state->formers_count, true);
     add_memory(&world, out, false);
-    world.models_count = world.cargoes_count = 0;
+    (void)look(&world);
+    world.nodes_count = world.models_count = world.cargoes_count = 0;
+    take_nodes(&world, wish->nodes, state->nodes_count);
     take_models(&world, state->formers, state->formers_count, true);
     for (size_t i = 0; i < wish->models_count; i++) {
         take_wish(&world, state, &wish->models[i], bytes_equal(wish->models[i].name, wish->renewed));
@@ -689,6 +684,8 @@ void forecast_make(const struct proto_fleet *state, const struct forecast_disks 
     merge_successors(&world, true);
     merge_successors(&world, false);
     tell(&world, out);
+    forecast_tenants_close(world.tenants, out);
+    mem_free(world.replicas);
     map_free(&world.by_name);
     mem_free(world.courses);
 }

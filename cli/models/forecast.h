@@ -22,13 +22,24 @@ struct forecast_disk {
     char dials[SERVER_PATTERNS_BYTES_MAX + 1];
 };
 
+/* And which confined tenant has asked for which model lately. */
+struct forecast_demand {
+    char tenant[65], model[97];
+    bool is_active;
+};
+
 struct forecast_disks {
     struct forecast_disk *list;
     size_t count;
+    struct forecast_demand *demands;
+    size_t demands_count;
 };
 
 void forecast_disks_take(struct forecast_disks *disks, const struct proto_nodes *nodes);
 void forecast_disks_free(struct forecast_disks *disks);
+/* NULL: nothing is known of that node. */
+const struct forecast_disk *forecast_disk_of(const struct forecast_disks *disks, const char *node);
+enum place_files forecast_files_on(const struct forecast_disk *disk, const char *id, uint64_t bytes, bool is_given);
 
 struct forecast_replica {
     const char *name;
@@ -54,6 +65,7 @@ struct forecast {
     size_t warnings_count;
     const char *refusal; /* a rollout has no room, which is among the warnings, too; NULL: all have */
     bool interrupts;     /* a model that serves would stop for a while */
+    char cuts_off[330]; /* sentences on the first confined tenants that would lose their last replica; "": none would */
     struct arena arena;
 };
 
@@ -63,6 +75,8 @@ struct forecast_wish {
     size_t models_count;
     const struct proto_view_node *nodes; /* as many as the state has */
     struct bytes renewed;                /* the model whose files were replaced under their old names; empty: none */
+    const struct bytes *released;        /* tenants that go, or whose residency rule changes */
+    size_t released_count;
 };
 
 /* Of a cluster below format level 2, for printf with the model's name. */

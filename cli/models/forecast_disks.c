@@ -1,13 +1,22 @@
 /* cli/models/forecast_disks: copies what a forecast needs out of the nodes' reports, which last only until the leader's next
  * answer. */
 #include <stdio.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "base/mem.h"
 #include "cli/models/forecast.h"
+#include "proto/files.h"
 
 void forecast_disks_take(struct forecast_disks *disks, const struct proto_nodes *nodes)
 {
+    disks->demands = mem_new_array(struct forecast_demand, nodes->demands_count);
+    for (size_t i = 0; i < nodes->demands_count; i++) {
+        struct forecast_demand *demand = &disks->demands[disks->demands_count++];
+        bytes_to_text(demand->tenant, sizeof(demand->tenant), nodes->demands[i].tenant);
+        bytes_to_text(demand->model, sizeof(demand->model), nodes->demands[i].model);
+        demand->is_active = nodes->demands[i].active_ms > 0;
+    }
     disks->list = mem_new_array(struct forecast_disk, nodes->nodes_count);
     for (size_t i = 0; i < nodes->nodes_count; i++) {
         const struct proto_node_report *node = &nodes->nodes[i];
@@ -34,5 +43,25 @@ void forecast_disks_free(struct forecast_disks *disks)
         buf_free(&disks->list[i].missing);
     }
     mem_free(disks->list);
+    mem_free(disks->demands);
     *disks = (struct forecast_disks){0};
+}
+
+const struct forecast_disk *forecast_disk_of(const struct forecast_disks *disks, const char *node)
+{
+    size_t i = 0;
+    while (i < disks->count && strcmp(disks->list[i].name, node) != 0) {
+        i++;
+    }
+    return i < disks->count ? &disks->list[i] : NULL;
+}
+
+/* As coordinator/control/control_place.c has it. */
+enum place_files forecast_files_on(const struct forecast_disk *disk, const char *id, uint64_t bytes, bool is_given)
+{
+    return disk == NULL                                                     ? PLACE_FILES_COME
+           : proto_files_listed(buf_bytes(&disk->lists), id)                ? PLACE_FILES_THERE
+           : !is_given && proto_files_listed(buf_bytes(&disk->missing), id) ? PLACE_FILES_MISSING
+           : disk->free_bytes < bytes                                       ? PLACE_FILES_LACK_ROOM
+                                                                            : PLACE_FILES_COME;
 }

@@ -13,6 +13,7 @@
 #include "cli/client/readiness.h"
 #include "cli/common/command.h"
 #include "cli/local/pull.h"
+#include "cli/models/cutoff.h"
 #include "cli/models/giving.h"
 #include "cli/models/golden_file.h"
 #include "cli/models/model_adapters.h"
@@ -422,6 +423,8 @@ static enum status propose(struct manage *manage, uint64_t level, const struct p
         status = status == STATUS_OK && !settings_are_of_adapter(after)
                      ? rolling_confirm_model(manage, level, after, has_new_files, error)
                      : status;
+    } else if (status == STATUS_OK && (settings_effects(before, after) & (SETTING_SCALE | SETTING_PLACEMENT)) != 0) {
+        status = cutoff_confirm_model(manage, after, error);
     }
     if (status != STATUS_OK) {
         return status;

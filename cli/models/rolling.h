@@ -10,7 +10,7 @@
 /* Without it, a forecast is less sure. Asked before the state, whose answer the next one would replace. */
 void rolling_ask_for_disks(struct manage *manage, struct forecast_disks *disks);
 /* Prints the warnings. If a model would stop serving, asks on a terminal, and elsewhere goes on. CANCELLED: the answer was no.
- * LIMIT: a rollout has no room. */
+ * Cutting a confined tenant off always takes a yes. LIMIT: a rollout has no room. */
 MUST_CHECK enum status rolling_confirm(struct manage *manage, const struct forecast *forecast, struct error *error);
 /* The same for a change of one model that restarts its engines, in a cluster of that format level. It replaces the
  * coordinators' last answer, so `after` must not point into that. */

@@ -4,9 +4,11 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
+#include "coordinator/control/control_demand.h"
 #include "coordinator/control/control_power.h"
 #include "coordinator/control/control_rest.h"
 #include "coordinator/state/fsm_table.h"
@@ -57,6 +59,7 @@ void control_free(struct control *control)
         mem_free(FSM_AT(control->routers, control_router, i)->rollouts);
     }
     fsm_table_free(&control->routers);
+    ARRAY_FREE(&control->demands);
     fsm_table_free(&control->chains);
     fsm_table_free(&control->warming);
     fsm_table_free(&control->trials);
@@ -292,6 +295,7 @@ enum status control_router_report(struct control *control, const struct proto_ro
     control_take_versions(router, report);
     control_rest_report(control, name, report, now_us);
     control_take_rollouts(router, report);
+    control_demand_take(control, report->demands, report->demands_count, now_us);
     router->heard_us = now_us;
     return STATUS_OK;
 }
@@ -609,6 +613,7 @@ void control_step(struct control *control, const struct fsm *fsm, uint64_t now_u
         return;
     }
     control->stepped_us = now_us;
+    control_demand_step(control, fsm, now_us);
     step_health(control, fsm, now_us, commands);
     /* Nothing is placed on a node that is about to be down, nor by numbers that are about to change. */
     const bool nodes_go = commands->count > 0, numbers_change = control_step_memory(control, fsm, commands);

@@ -36,6 +36,7 @@
 #include "coordinator/state/fsm.h"
 #include "proto/prepaid.h"
 #include "proto/proto.h"
+#include "sched/placement/demand.h"
 #include "sched/placement/health.h"
 #include "sched/placement/place.h"
 #include "sched/placement/power.h"
@@ -244,8 +245,9 @@ struct control {
     struct fsm_table recoveries; /* struct control_recovery */
     struct fsm_table waits;      /* struct control_wait */
     struct fsm_table rests;      /* control_rest.c */
+    struct fsm_table powers;     /* struct control_power */
+    struct demands demands;      /* control_demand.h */
     struct prepaid prepaid;
-    struct fsm_table powers; /* struct control_power */
     struct signals signals;
     struct scaling scaling;
     struct latency latency;
@@ -314,7 +316,8 @@ MUST_CHECK enum status control_check_drain(const struct control *control, const 
 /* Whether there would be room for what any one node runs of the models that keep room; see place_bears_loss. */
 bool control_bears_loss(const struct control *control, const struct fsm *fsm, char why[PLACE_REASON_MAX + 1]);
 /* Whether others serve all models that the node does. LIMIT: the error names those that nobody else serves. */
-MUST_CHECK enum status control_check_rest(const struct fsm *fsm, const char *node, struct error *error);
+MUST_CHECK enum status control_check_rest(const struct control *control, const struct fsm *fsm, const char *node,
+                                          struct error *error);
 /* Whether the node may be forgotten: it has been silent. BUSY: it is there; UNREACHABLE: this leader can't know yet. */
 MUST_CHECK enum status control_check_remove(const struct control *control, const char *node, bool is_dead,
                                             uint64_t now_us, struct error *error);

@@ -9,6 +9,7 @@
 #include "base/crypto.h"
 #include "base/mem.h"
 #include "coordinator/control/control.h"
+#include "coordinator/control/control_demand.h"
 #include "coordinator/control/control_power.h"
 #include "coordinator/control/control_rest.h"
 #include "coordinator/state/fsm_table.h"
@@ -17,6 +18,7 @@
 #include "sched/placement/place.h"
 
 enum { WARM_US = 2000000, JOIN_US = 30000000, NAMES_BYTES = 160, LIST_ID_BYTES = PROTO_FILES_ID_BYTES / 2 };
+enum { DEMAND_LOOK_US = 1000000 }; /* a move that waits for room has no pending replica */
 
 _Static_assert(sizeof(struct proto_name) == sizeof(struct bytes), "a list of names is a list of texts");
 
@@ -26,6 +28,7 @@ struct question {
     struct place_node *nodes;
     struct place_model *models;
     struct place_replica *replicas;
+    struct control_survey survey;
     uint8_t *files;         /* [models][nodes] */
     uint64_t *device_bytes; /* [nodes][FSM_DEVICES_MAX] */
 };
@@ -271,8 +274,7 @@ static struct place_model model_of(const struct fsm_model *model, bool is_former
                                 .is_former = is_former};
 }
 
-/* question_free gives it back; its texts are the state's. */
-static void question_make(struct question *question, const struct control *control, const struct fsm *fsm)
+static void question_fill(struct question *question, const struct control *control, const struct fsm *fsm)
 {
     const size_t models_count = fsm->models.count + fsm->formers.count;
     question->nodes = mem_new_array(struct place_node, fsm->nodes.count);
@@ -340,8 +342,16 @@ static void question_make(struct question *question, const struct control *contr
     mem_free(heard);
 }
 
+/* question_free gives it back; its texts are the state's. */
+static void question_make(struct question *question, const struct control *control, const struct fsm *fsm)
+{
+    question_fill(question, control, fsm);
+    control_survey_open(&question->survey, control, fsm, &question->input, question->models);
+}
+
 static void question_free(struct question *question)
 {
+    control_survey_free(&question->survey);
     mem_free(question->nodes);
     mem_free(question->models);
     mem_free(question->replicas);
@@ -354,7 +364,8 @@ static void question_free(struct question *question)
 /* Something that placement waits for has come without a change of the state. */
 static bool is_due(const struct control *control, const struct fsm *fsm, uint64_t now_us)
 {
-    bool due = now_us >= control->place_again_us || (fsm->formers.count > 0 && now_us >= control->roll_again_us);
+    bool due = now_us >= control->place_again_us || (fsm->formers.count > 0 && now_us >= control->roll_again_us) ||
+               (control->demands.count > 0 && now_us >= control->placed_us + DEMAND_LOOK_US);
     for (size_t i = 0; i < fsm->nodes.count && !due; i++) {
         const uint64_t end_s = FSM_AT(fsm->nodes, fsm_node, i)->drain_end_s;
         due = end_s > control->placed_time_s && end_s <= control->time_s;
@@ -404,7 +415,7 @@ void control_step_placement(struct control *control, const struct fsm *fsm, uint
         restless->any_waits = restless->any_waits || control->place_again_us != UINT64_MAX;
         return;
     }
-    if (waits_for_others(control, fsm, now_us)) {
+    if (waits_for_others(control, fsm, now_us) || control_demand_is_awaited(control, fsm, now_us)) {
         restless->any_waits = true;
         return;
     }
@@ -443,6 +454,56 @@ void control_step_placement(struct control *control, const struct fsm *fsm, uint
     question_free(&question);
 }
 
+/* With `node` (NULL: none) as if an operator had that wish for it. Unless it looks ahead, other nodes that are about to stop
+ * then count as gone. */
+static struct control_survey survey_if(const struct control *control, const struct fsm *fsm, bool looks_ahead,
+                                       const char *node, enum proto_node_wish wish)
+{
+    struct control_survey survey = {0};
+    struct question question = {0};
+    if (control->demands.count == 0) {
+        return survey;
+    }
+    question_fill(&question, control, fsm);
+    for (size_t i = 0; node != NULL && i < fsm->nodes.count; i++) {
+        struct place_node *to = &question.nodes[i];
+        const bool is_it = strcmp(to->name, node) == 0;
+        to->down |= is_it ? wish == PROTO_WISH_RESTING : !looks_ahead && FSM_AT(fsm->nodes, fsm_node, i)->stopping;
+        to->drains |= is_it && wish == PROTO_WISH_DRAINING;
+        to->usable &= !to->drains;
+    }
+    control_survey_open(&survey, control, fsm, &question.input, question.models);
+    if (looks_ahead) {
+        const size_t room = fsm->replicas.count + CONTROL_COMMANDS_MAX;
+        struct place_action *actions = mem_alloc_array(room, sizeof(*actions));
+        question.input.covered = survey.covered;
+        (void)place_step(&question.input, actions, room);
+        mem_free(actions);
+    }
+    question_free(&question);
+    return survey;
+}
+
+struct control_survey control_survey(const struct control *control, const struct fsm *fsm, bool looks_ahead)
+{
+    return survey_if(control, fsm, looks_ahead, NULL, PROTO_WISH_OPEN);
+}
+
+static enum status check_tenants(const struct control *control, const struct fsm *fsm, const char *node,
+                                 enum proto_node_wish wish, struct error *error)
+{
+    const bool drains = wish == PROTO_WISH_DRAINING;
+    if (control_demand_is_awaited(control, fsm, control->stepped_us)) {
+        return error_set(error, STATUS_UNREACHABLE, "the leader was just elected: try again in a moment");
+    }
+    struct control_survey before = survey_if(control, fsm, drains, node, PROTO_WISH_OPEN);
+    struct control_survey after = survey_if(control, fsm, drains, node, wish);
+    const enum status status = control_survey_compare(&before, &after, fsm, node, drains, error);
+    control_survey_free(&before);
+    control_survey_free(&after);
+    return status;
+}
+
 /* Whether somebody else serves, or is going to, when the replica leaves: by what is there, or by what placement would do.
  * `reason`: why not. */
 static bool has_substitute(const struct question *question, const char *replica, const struct place_action *actions,
@@ -472,6 +533,10 @@ enum status control_check_drain(const struct control *control, const struct fsm 
     struct question question;
     char names[NAMES_BYTES] = "";
     const char *reason = "", *first_reason = "";
+    const enum status cut = check_tenants(control, fsm, node, PROTO_WISH_DRAINING, error);
+    if (cut != STATUS_OK) {
+        return cut;
+    }
     question_make(&question, control, fsm);
     for (size_t i = 0; i < fsm->nodes.count; i++) {
         if (strcmp(question.nodes[i].name, node) == 0) {
@@ -538,8 +603,13 @@ static bool is_served_beside(const struct fsm *fsm, const struct fsm_replica *re
     return false;
 }
 
-enum status control_check_rest(const struct fsm *fsm, const char *node, struct error *error)
+enum status control_check_rest(const struct control *control, const struct fsm *fsm, const char *node,
+                               struct error *error)
 {
+    const enum status cut = check_tenants(control, fsm, node, PROTO_WISH_RESTING, error);
+    if (cut != STATUS_OK) {
+        return cut;
+    }
     char names[NAMES_BYTES] = "";
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "coordinator/control/control_demand.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/settings.h"
 #include "sched/placement/rest.h"
@@ -262,6 +263,7 @@ size_t control_wake(struct control *control, struct proto_wake *wakes, size_t co
     for (size_t i = 0; i < count; i++) {
         struct proto_wake wake = {.model = wakes[i].model, .is_background = wakes[i].is_background};
         struct control_rest *rest = find(control, wake.model);
+        control_demand_take(control, &wakes[i].demand, 1, now_us);
         if (rest != NULL) {
             rest_used(&rest->clocks, wake.is_background ? REST_BACKGROUND : REST_CLIENT, true, now_us);
         }

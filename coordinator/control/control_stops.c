@@ -1,7 +1,7 @@
 /* coordinator/control/control_stops.c: drains the nodes whose agents are about to exit (shoal-worker --on-term drain).
  *
  * Nobody is there to choose --accept-loss. A replica that no other node has room for leaves as soon as another replica
- * serves its model; the last one serves on until the deadline, in case room appears. */
+ * serves its model and its confined tenants; the last one serves on until the deadline, in case room appears. */
 #include "coordinator/control/control.h"
 #include "proto/levels.h"
 
@@ -18,7 +18,7 @@ void control_step_stops(const struct control *control, const struct fsm *fsm, st
             (node->stopping && node->accepts_loss)) {
             continue;
         }
-        const bool is_served = control_check_rest(fsm, node->name, &(struct error){0}) == STATUS_OK;
+        const bool is_served = control_check_rest(control, fsm, node->name, &(struct error){0}) == STATUS_OK;
         struct control_command *command =
             !node->stopping || is_served ? control_add_command(commands, PROTO_CMD_NODE_STOP) : NULL;
         if (command != NULL) {

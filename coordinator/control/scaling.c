@@ -9,7 +9,7 @@
 #include "base/check.h"
 #include "base/format.h"
 #include "base/mem.h"
-#include "coordinator/control/control.h"
+#include "coordinator/control/control_demand.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/levels.h"
 #include "proto/settings.h"
@@ -58,6 +58,9 @@ struct scaled {
     double unreported;            /* streams that engines have and no router that reports has, smoothed */
     uint64_t start_ms;
     uint64_t needed;
+    uint64_t user_streams, other_streams; /* as routers report now */
+    uint64_t for_rules; /* replicas that it takes to have one inside each residency rule with demand */
+    bool follows_rules; /* its load alone would ask for fewer */
     char held[SCALING_TEXT_BYTES], reason[SCALING_TEXT_BYTES];
     struct {
         double seconds, replica_s, amount;
@@ -101,10 +104,11 @@ static void add_counts(struct scale_sample *sample, const struct proto_model_tra
 {
     static const struct proto_model_traffic none;
     if (now->came < last->came || now->late < last->late || now->refused < last->refused ||
-        now->prefill_us < last->prefill_us || now->decode_us < last->decode_us) {
+        now->prefill_us < last->prefill_us || now->decode_us < last->decode_us ||
+        now->origins.other_came < last->origins.other_came) {
         last = &none;
     }
-    sample->requests += (double)(now->came - last->came);
+    sample->requests += (double)(now->came - last->came) - (double)(now->origins.other_came - last->origins.other_came);
     sample->late += (double)(now->late - last->late);
     sample->refused += (double)(now->refused - last->refused);
     sample->prefill_s += (double)(now->prefill_us - last->prefill_us) / 1e6;
@@ -159,6 +163,9 @@ static void sum_up_routers(struct scaling *scaling, uint64_t now_us)
                 model->sample.waiting += (double)last->counts.waiting;
                 model->sample.queued_s += (double)last->counts.queued_us / 1e6;
                 model->open += last->counts.open;
+                const struct proto_traffic_origins *origins = &last->counts.origins; /* older routers report none */
+                model->user_streams += origins->other_streams > 0 ? origins->user_streams : last->counts.open;
+                model->other_streams += origins->other_streams;
                 model->batch_streams = MAX_OF(model->batch_streams, last->counts.batch_streams);
             }
         }
@@ -304,6 +311,12 @@ static void observe(struct scaled *model, const struct proto_view_model *spec)
                                                                                : SETTING_SHRINK_AFTER_S,
                                           .start_s = (double)model->start_ms / 1000,
                                           .has_roles = spec->prefill_replicas > 0};
+    if (model->other_streams > 0) { /* engines can't tell whose streams they hold */
+        const double users = (double)model->user_streams / (double)(model->user_streams + model->other_streams);
+        sample->streams *= users;
+        sample->kv *= users;
+    }
+    sample->requests = fmax(sample->requests, 0); /* a cache hit is taken off when it ends */
     sample->slots = model->batch_streams > 0 ? sample->streams / (double)model->batch_streams : 0;
     sample->is_partial = model->held[0] != '\0';
     sample->is_capped =
@@ -340,15 +353,16 @@ static void explain(struct scaled *model, const uint64_t had[SCALE_POOLS], const
                       !model->config.has_roles ? ""
                       : pool == SCALE_PREFILL  ? "prefill "
                                                : "decode ",
-                      sizes[pool] == 1 ? "" : "s", why);
+                      sizes[pool] == 1 ? "" : "s",
+                      model->follows_rules ? "confined tenants need one in each of their regions" : why);
 }
 
 /* Where nothing is missing. */
 static void say_what_holds(struct scaled *model, const struct proto_view_model *spec, double need)
 {
     if (model->needed > spec->replicas_max) {
-        snprintf(model->held, sizeof(model->held), "its load asks for %" PRIu64 " replicas, more than its maximum",
-                 model->needed);
+        snprintf(model->held, sizeof(model->held), "its %s for %" PRIu64 " replicas, more than its maximum",
+                 model->follows_rules ? "tenants' regions ask" : "load asks", model->needed);
     } else if (ceil(need) >= (double)spec->replicas || spec->replicas == settings_replicas_floor(spec)) {
         model->held[0] = '\0';
     } else if (model->held[0] == '\0' && !scale_may_shrink(&model->scale, &model->config)) {
@@ -404,9 +418,12 @@ static void decide(struct scaled *model, const struct proto_view_model *spec, ui
         sizes[pool] = scale_size(&model->scale, &model->config, pool, (uint32_t)had[pool]);
         need += ceil(scale_need(&model->scale, pool).replicas);
     }
-    model->needed = sizes[SCALE_PREFILL] + sizes[SCALE_DECODE];
+    const uint64_t for_load = sizes[SCALE_PREFILL] + sizes[SCALE_DECODE];
+    model->needed = MAX_OF(for_load, model->for_rules);
+    model->follows_rules = model->needed > for_load;
+    sizes[model->config.has_roles ? SCALE_DECODE : SCALE_PREFILL] += model->needed - for_load;
     if (settings_scale(spec)) {
-        say_what_holds(model, spec, need);
+        say_what_holds(model, spec, fmax(need, (double)model->for_rules));
         fit_range(model, spec, sizes);
         propose(model, spec, had, sizes, time_s, commands);
     }
@@ -462,6 +479,7 @@ static void sample_all(struct control *control, const struct fsm *fsm, uint64_t 
 {
     struct scaling *scaling = &control->scaling;
     const struct silence silence = find_silence(control, fsm, now_us);
+    struct control_survey survey = control_survey(control, fsm, false);
     sum_up_routers(scaling, now_us);
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
@@ -474,6 +492,8 @@ static void sample_all(struct control *control, const struct fsm *fsm, uint64_t 
         struct scaled *model = FSM_AT(scaling->models, scaled, i);
         const struct proto_view_model *spec = fsm_model(fsm, model->name)->spec;
         model->sample.seconds = (double)(now_us - scaling->sampled_us) / 1e6;
+        model->for_rules =
+            survey.reaches != NULL ? survey.reaches[fsm_table_bound(&fsm->models, model->name)].replicas : 0;
         say_what_is_missing(control, silence, model);
         observe(model, spec);
         decide(model, spec, control->time_s, commands);
@@ -482,8 +502,9 @@ static void sample_all(struct control *control, const struct fsm *fsm, uint64_t 
         }
         model->sample = (struct scale_sample){0};
         model->census = (struct census){0};
-        model->open = model->batch_streams = 0;
+        model->open = model->batch_streams = model->user_streams = model->other_streams = 0;
     }
+    control_survey_free(&survey);
     if (fsm->hour != 0) {
         propose_sizes(scaling, commands);
     }

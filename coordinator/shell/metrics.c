@@ -58,6 +58,7 @@ static void print(void *context, struct buf *out)
     facts_of_cluster(&shell->fsm, cluster);
     if (shell->leading) {
         facts_of_scaling(&shell->fsm, &shell->control.scaling, cluster);
+        facts_of_tenants(&shell->fsm, &shell->control, cluster);
     }
     metrics_print(cluster, out);
     metrics_free(cluster);

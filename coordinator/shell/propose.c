@@ -250,7 +250,7 @@ static enum status check_node(struct shell *shell, const char *who, struct bytes
         fsm_text_set(name, sizeof(name), wish->name);
         const struct fsm_node *node = fsm_node(&shell->fsm, name);
         if (node != NULL && (uint64_t)node->wish != wish->wish) {
-            status = wish->wish == PROTO_WISH_RESTING ? control_check_rest(&shell->fsm, name, error)
+            status = wish->wish == PROTO_WISH_RESTING ? control_check_rest(&shell->control, &shell->fsm, name, error)
                                                       : control_check_drain(&shell->control, &shell->fsm, name, error);
         }
     }

@@ -368,7 +368,8 @@ void fsm_apply_frame(struct fsm *fsm, struct bytes frame, const struct fsm_entry
     } else {
         struct fsm_change change;
         const bool is_kept = entry->who != NULL && fsm_past_take(fsm, &message, &change);
-        const bool says_what_is_wanted = fsm_is_wish(message.opcode) && !fsm_ends_former_key(fsm, &message);
+        const bool says_what_is_wanted = (fsm_is_wish(message.opcode) && !fsm_ends_former_key(fsm, &message)) ||
+                                         fsm_node_of_event(fsm, &message).length > 0;
         apply_message(fsm, &message, entry, outcome);
         if (says_what_is_wanted && fsm->view_index == fsm->index) { /* limits of budgets are in no view */
             fsm->wanted_index = fsm->index;

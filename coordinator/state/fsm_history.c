@@ -302,8 +302,9 @@ static void keep_counts(const struct looking *looking, struct fsm_change *change
 
 bool fsm_past_take(const struct fsm *fsm, const struct proto_message *command, struct fsm_change *change)
 {
+    const struct bytes node = fsm_node_of_event(fsm, command);
     /* Snapshots of level 0 have no history, and states must not depend on who restored one. */
-    if (fsm->level == 0 || (!fsm_is_wish(command->opcode) && command->opcode != PROTO_CMD_APPLY)) {
+    if (fsm->level == 0 || (!fsm_is_wish(command->opcode) && command->opcode != PROTO_CMD_APPLY && node.length == 0)) {
         return false;
     }
     struct looking looking = {.fsm = fsm};
@@ -311,6 +312,8 @@ bool fsm_past_take(const struct fsm *fsm, const struct proto_message *command, s
     map_init(&looking.known, SIZE_MAX);
     if (command->opcode == PROTO_CMD_APPLY) {
         look_at_all(&looking, &command->any.cmd_apply);
+    } else if (node.length > 0) {
+        touch(&looking, PROTO_THING_NODE, node);
     } else {
         look_at(&looking, command);
     }

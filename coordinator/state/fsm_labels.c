@@ -4,6 +4,8 @@
 #include "coordinator/state/fsm_rules.h"
 #include "coordinator/state/fsm_view.h"
 
+enum { PAST_ARENA_BYTES = 1 << 20 };
+
 bool fsm_labels_read(const struct proto_name *names, size_t count, struct labels *out, struct fsm_outcome *outcome)
 {
     *out = (struct labels){0};
@@ -87,4 +89,47 @@ void fsm_apply_node_labels(struct fsm *fsm, const struct proto_cmd_node_labels *
             fsm_touch(fsm);
         }
     }
+}
+
+/* Whether the last thing that the history has of the node's comings and goings is its removal. */
+static bool was_removed(const struct fsm *fsm, struct bytes name)
+{
+    for (size_t i = fsm->history_count; i-- > 0;) {
+        const struct fsm_change *change = &fsm->history[i];
+        const bool removes = strcmp(change->command, proto_opcode_name(PROTO_CMD_NODE_REMOVE)) == 0 ||
+                             strcmp(change->command, proto_opcode_name(PROTO_CMD_MEMBER_REMOVE)) == 0;
+        if (!removes && strcmp(change->command, proto_opcode_name(PROTO_CMD_NODE)) != 0) {
+            continue;
+        }
+        struct arena arena;
+        struct proto_message past;
+        arena_init(&arena, PAST_ARENA_BYTES);
+        const bool is_its = proto_decode(buf_bytes(&change->past), &arena, &past, NULL) == STATUS_OK &&
+                            past.opcode == PROTO_PAST && past.any.past.things_count == 1 &&
+                            bytes_equal(past.any.past.things[0].name, name);
+        arena_free(&arena);
+        if (is_its) {
+            return removes;
+        }
+    }
+    return false;
+}
+
+struct bytes fsm_node_of_event(const struct fsm *fsm, const struct proto_message *command)
+{
+    const union proto_any *any = &command->any;
+    const bool joins = command->opcode == PROTO_CMD_NODE;
+    const bool is_member =
+        command->opcode == PROTO_CMD_MEMBER_REMOVE && any->cmd_member_remove.role == PROTO_MEMBER_NODE;
+    const struct bytes none = {0};
+    const struct bytes name = joins                                      ? any->cmd_node.node.name
+                              : is_member                                ? any->cmd_member_remove.name
+                              : command->opcode == PROTO_CMD_NODE_REMOVE ? any->cmd_node_remove.name
+                                                                         : none;
+    char text[FSM_NAME_MAX + 1];
+    if (fsm->level < 3 || !fsm_name_of(name, text)) {
+        return none;
+    }
+    const struct fsm_node *node = fsm_node(fsm, text);
+    return (joins ? node == NULL && was_removed(fsm, name) : node != NULL && node->labels.count > 0) ? name : none;
 }

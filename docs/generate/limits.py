@@ -23,6 +23,8 @@ LIMITS = {
         "FSM_TOKENS_MAX": "Unexpired join tokens",
         "FSM_DEVICES_MAX": "GPUs per node",
         "LABELS_MAX": "Labels per node",
+        "DEMANDS_MAX": "Pairs of a confined tenant and a model that placement follows",
+        "PLACE_RULES_MAX": "Residency rules that placement follows for one model",
         "PLACE_NODE_REPLICAS_MAX": "Replicas per node",
         "HOME_NODES_MAX": "Nodes of `shoal up`",
         "HOME_ROUTERS_MAX": "Routers of `shoal up`",

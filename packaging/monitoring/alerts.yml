@@ -19,6 +19,13 @@ groups:
         annotations:
           summary: "no replica of {{ $labels.model }} is ready"
 
+      - alert: ShoalTenantUnserved
+        expr: max by (tenant, within, model) (shoal_tenant_unserved)
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "nothing within {{ $labels.within }} can serve tenant {{ $labels.tenant }}"
+
       - alert: ShoalWakeStalls
         expr: max by (model) (shoal_model_rest{state="waking"})
         for: 15m

@@ -363,6 +363,18 @@ tests:
           - exp_labels: {severity: ticket, model: m, phase: canary, signal: loop, reason: "loops: 9 of 52, against 1 of 470"}
             exp_annotations: {summary: "the new version of m was rolled back in phase canary: loops: 9 of 52, against 1 of 470"}
 
+  - name: ShoalTenantUnserved
+    interval: 1m
+    input_series:
+      - {series: 'shoal_tenant_unserved{instance="c1", tenant="bank", within="region=us", model="m"}', values: '_x10 1x20'}
+    alert_rule_test:
+      - {alertname: ShoalTenantUnserved, eval_time: 12m}
+      - alertname: ShoalTenantUnserved
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: page, tenant: bank, within: region=us, model: m}
+            exp_annotations: {summary: "nothing within region=us can serve tenant bank"}
+
   - name: ShoalModelDemoted
     interval: 1m
     input_series:

@@ -84,6 +84,7 @@ struct router {
     struct wakes wakes;
     struct paid_pins pins;
     struct peer_routers peers;
+    struct regions_demand demand;
     struct router_signals signals;
     struct asks *asks;                      /* router_asks.c */
     struct console *console;                /* router_console.c */

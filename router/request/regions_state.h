@@ -5,6 +5,7 @@
 #include <stdint.h>
 
 #include "sched/labels.h"
+#include "sched/placement/demand.h"
 
 /* The routers that have labels. */
 struct peer_routers {
@@ -15,6 +16,13 @@ struct peer_routers {
     size_t count;
     bool are_needed; /* this router is outside some tenant's region */
     uint64_t fresh_until_us;
+};
+
+/* What confined tenants have asked this router for. */
+struct regions_demand {
+    struct demands table;
+    struct proto_demand *report; /* room for all of them */
+    size_t report_capacity;
 };
 
 #endif

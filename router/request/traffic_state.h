@@ -2,6 +2,7 @@
 #ifndef SHOAL_ROUTER_REQUEST_TRAFFIC_STATE_H
 #define SHOAL_ROUTER_REQUEST_TRAFFIC_STATE_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/metrics/metrics.h"
@@ -10,6 +11,8 @@
 struct traffic {
     uint64_t came, late, refused;
     uint64_t lines; /* of batches */
+    uint64_t other_came; /* as in traffic_origins */
+    bool has_own;        /* the router has sent it requests of its own */
     double prefill_s, decode_s;
     double recent_prompt_tokens, recent_cached_tokens; /* fading sums */
     double answer_tokens;                              /* a fading mean */

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/format.h"
 #include "base/mem.h"
 
@@ -52,11 +53,64 @@ void regions_say_unserved(const struct request *request, struct openai_error *er
     error->code = "region_unavailable";
 }
 
+struct proto_demand regions_demand_of(const struct request *request)
+{
+    if (request->residency.within[0] == '\0' || request->is_internal || request->asked.wish != OPENAI_WISH_ANSWER) {
+        return (struct proto_demand){0};
+    }
+    return (struct proto_demand){.tenant = bytes_of_text(request->residency.tenant),
+                                 .model = bytes_of_text(request->host),
+                                 .left_ms = DEMAND_MS,
+                                 .active_ms = request_has_client(request) ? DEMAND_ACTIVE_MS : 0};
+}
+
+static void note_demand(struct router *router, const struct request *request, const char *model)
+{
+    const struct proto_demand asked = regions_demand_of(request);
+    const struct proto_view_model *host =
+        asked.left_ms > 0 ? view_host(&router->view, view_model(&router->view, bytes_of_text(model))) : NULL;
+    struct regions_demand *demand = &router->demand;
+    if (host != NULL &&
+        demands_note(&demand->table, asked.tenant, host->name, asked.left_ms, asked.active_ms, router->now_us)) {
+        ARRAY_RESERVE(demand->report, demand->report_capacity, demand->table.count);
+    }
+}
+
+void regions_report(const struct router *router, struct proto_router_report *out)
+{
+    out->demands = router->demand.report;
+    out->demands_count = 0;
+    for (size_t i = 0; i < router->demand.table.count; i++) {
+        const struct demand *demand = &router->demand.table.items[i];
+        if (router->now_us < demand->until_us) {
+            out->demands[out->demands_count++] =
+                (struct proto_demand){.tenant = bytes_of_text(demand->tenant),
+                                      .model = bytes_of_text(demand->model),
+                                      .left_ms = demand_ms_until(demand->until_us, router->now_us),
+                                      .active_ms = demand_ms_until(demand->active_until_us, router->now_us)};
+        }
+    }
+}
+
+/* Of tenants that are no longer confined, and of models that are gone. */
+static void forget_demand(struct router *router)
+{
+    for (size_t i = router->demand.table.count; i-- > 0;) {
+        const struct demand *demand = &router->demand.table.items[i];
+        const struct proto_view_tenant *tenant = map_get(&router->view.tenants, bytes_of_text(demand->tenant));
+        if (tenant == NULL || tenant->within.length == 0 || router_model(router, demand->model) == NULL) {
+            demands_remove(&router->demand.table, i);
+        }
+    }
+}
+
 enum gate_verdict regions_gate(struct router *router, struct request *request, struct openai_error *error)
 {
     const char *within = request->residency.within;
     const struct proto_view_model *host =
         within[0] != '\0' ? view_model(&router->view, bytes_of_text(request->host)) : NULL;
+    note_demand(router, request, request->host);
+    note_demand(router, request, request->admission.instead_of); /* a fallback must not hide what is missing */
     if (host == NULL || request->asked.wish != OPENAI_WISH_ANSWER ||
         regions_prospect(router, host, within) != REGIONS_OUTSIDE) {
         return GATE_PASS;
@@ -99,6 +153,7 @@ bool regions_admit(const struct router *router, struct bytes within, struct open
 void regions_follow_view(struct router *router)
 {
     const struct proto_view *view = &router->view.now;
+    forget_demand(router);
     router->peers.are_needed = false;
     for (size_t i = 0; i < view->tenants_count && !router->peers.are_needed; i++) {
         char label[LABEL_BYTES];
@@ -131,5 +186,7 @@ void regions_take_routers(struct router *router, const struct proto_view_same *t
 
 void regions_close(struct router *router)
 {
+    ARRAY_FREE(&router->demand.table);
+    mem_free(router->demand.report);
     mem_free(router->peers.list);
 }

@@ -19,9 +19,14 @@ enum regions_prospect regions_prospect(const struct router *router, const struct
 
 /* Whether this router may see what must stay there. False: *error says so, and names routers that may. */
 bool regions_admit(const struct router *router, struct bytes within, struct openai_error *error);
-/* Refuses a request that has no prospect. */
+/* Notes the demand of a confined request, and refuses one that has no prospect. */
 gate_check regions_gate;
 void regions_say_unserved(const struct request *request, struct openai_error *error);
+
+/* What the request asks of placement; all zero: nothing. The texts are the request's. */
+struct proto_demand regions_demand_of(const struct request *request);
+/* Adds the demand to a report. The list is the router's, and lasts until its next step. */
+void regions_report(const struct router *router, struct proto_router_report *out);
 
 /* The other routers, as the leader tells them. Only one that is outside some tenant's region asks. */
 bool regions_want_routers(const struct router *router);

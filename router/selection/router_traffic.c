@@ -98,6 +98,9 @@ void traffic_start(const struct router *router, const struct request *request)
     if (model != NULL) {
         model->traffic.lines += request->batch_charge != NULL;
         model->traffic.came++;
+        model->traffic.other_came += !request_has_client(request);
+    } else if (request->is_internal && (model = router_model(router, request->host)) != NULL) {
+        model->traffic.has_own = true;
     }
 }
 
@@ -124,6 +127,7 @@ void traffic_end(const struct router *router, const struct request *request, uns
         count_fallback(router, request);
     }
     if (http_status == 200) {
+        model->traffic.other_came += request->streams[0]->shared.is_on && request->streams[0]->attempt == 0;
         double *mean = &model->traffic.answer_tokens;
         *mean += ((double)stream_new_tokens(request->streams[0]) - *mean) / (*mean > 0 ? ANSWERS_MEMORY : 1);
     }
@@ -150,15 +154,19 @@ static double queued_s(const struct router_model *model, const struct stream *st
 
 static void report_request(const struct router *router, const struct request *request)
 {
-    struct router_model *model = request->is_started ? model_of(router, request) : NULL;
+    struct router_model *model = !request->is_started   ? NULL
+                                 : request->is_internal ? router_model(router, request->host)
+                                                        : model_of(router, request);
     struct proto_model_traffic *report = model != NULL ? model->traffic.report : NULL;
     for (size_t i = 0; report != NULL && i < request->streams_count; i++) {
         struct stream *stream = request->streams[i];
         report->lines_open += i == 0 && request->batch_charge != NULL;
-        report->open += i == 0;
+        report->open += i == 0 && !request->is_internal;
         if (!request_has_client(request)) {
-            break;
+            report->origins.other_streams++;
+            continue;
         }
+        report->origins.user_streams += stream_on_replica(stream);
         collect(router, model, stream);
         if (stream->counted_ids == 0 && (stream->state == STREAM_WAITING || stream->state == STREAM_SUBMITTED)) {
             report->waiting++;
@@ -172,7 +180,8 @@ size_t traffic_report(const struct router *router, struct proto_model_traffic *o
     size_t count = 0;
     LIST_FOR_EACH (node, &router->models) {
         struct router_model *model = LIST_ENTRY(node, struct router_model, node);
-        if (model->traffic.came > 0 && count < count_max && router_model(router, model->name) == model) {
+        if ((model->traffic.came > 0 || model->traffic.has_own) && count < count_max &&
+            router_model(router, model->name) == model) {
             model->traffic.report = &out[count];
             out[count++] = (struct proto_model_traffic){.model = bytes_of_text(model->name)};
         }
@@ -195,6 +204,7 @@ size_t traffic_report(const struct router *router, struct proto_model_traffic *o
             traffic->report->ttft_counts = traffic->ttft_counts;
             traffic->report->ttft_counts_count = METRICS_BUCKETS;
             traffic->report->came = traffic->came;
+            traffic->report->origins.other_came = traffic->other_came;
             traffic->report->late = traffic->late;
             traffic->report->lines = traffic->lines;
             traffic->report->refused = traffic->refused;

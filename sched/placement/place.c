@@ -176,9 +176,8 @@ static struct bytes free_url(const struct place_run *run, const struct place_mod
     return bytes_of_text("");
 }
 
-/* Finds places for all stages, whose room is then taken. */
-static bool find_room(struct place_run *run, const struct place_model *model, const struct place_replica *replica,
-                      struct bytes url, struct place_spot *spots, char *reason)
+bool place_find_room(struct place_run *run, const struct place_model *model, const struct place_replica *replica,
+                     struct bytes url, struct place_spot *spots, char *reason)
 {
     struct server_url server = {0};
     (void)server_url_parse(url, &server); /* no node may dial what is not a URL */
@@ -197,7 +196,7 @@ static bool find_room(struct place_run *run, const struct place_model *model, co
     return false;
 }
 
-/* As find_room, but others may give way, and nodes wake. Zero: the spots are free now. */
+/* As place_find_room, but others may give way, and nodes wake. Zero: the spots are free now. */
 static struct place_outlook claim_room(struct place_run *run, const struct place_model *model, const char *name,
                                        const struct place_replica *replica, struct bytes url, struct place_spot *spots,
                                        char *reason)
@@ -206,7 +205,8 @@ static struct place_outlook claim_room(struct place_run *run, const struct place
     const bool rolls = (count->rolls || model->is_former) && !model->is_waking;
     const bool may_displace = !rolls && !count->lacks_room; /* a roll makes its own room */
     run->claim = may_displace ? place_claim_of(model, count->keep + count->unplaced) : CLAIM_NONE;
-    const bool fits = find_room(run, model, replica, url, spots, reason);
+    const bool fits = place_find_inside(run, model, replica, 0, spots, reason) ||
+                      place_find_room(run, model, replica, url, spots, reason);
     const struct place_outlook outlook = {.wait_us = fits ? place_yield_commit(run, model, name, spots, reason) : 0,
                                           .lacks_room = !fits};
     place_yield_cancel(run);
@@ -242,7 +242,7 @@ static bool waits_for_turn(const struct place_run *run, const struct place_model
 {
     const size_t most = run->input->recoveries_max;
     return replica != NULL && replica->is_lost && most > 0 && run->recoveries >= most && !model->keeps_room &&
-           place_count_of(run, model)->work > 0;
+           place_count_of(run, model)->work > 0 && place_unmet_rules(run, model) == 0;
 }
 
 static void note_wait(const struct place_run *run, const struct place_replica *replica, enum place_wait wait)
@@ -345,6 +345,7 @@ static void look_up(struct place_run *run)
         seen->model = version_of(run, seen->replica);
         seen->number = replica_number(seen->replica->name, seen->replica->model);
         seen->holds = replica_holds(run, seen);
+        seen->inside = place_replica_rules(run, seen->replica, seen->model);
         for (uint32_t stage = 0; seen->holds && stage < seen->replica->nodes_count; stage++) {
             run->uses[place_position(run, place_find_node(run, seen->replica->nodes[stage]))].placed++;
         }
@@ -399,30 +400,6 @@ static enum place_fate fate_of(const struct place_run *run, const struct place_s
     return is_over ? FATE_REMOVED : replica->leaving ? FATE_LEAVES : goes ? FATE_GOES : FATE_STAYS;
 }
 
-/* How much a replica matters beside its model's others: more if somebody waits for it to serve, less if that one stays. */
-static int weight_of(const struct place_seen *seen)
-{
-    return seen->before == NULL ? 1 : seen->before->fate == FATE_GOES ? 2 : 0;
-}
-
-/* Whether `a` matters less than `b`; see place.h. */
-static bool matters_less(const struct place_run *run, const struct place_seen *a, const struct place_seen *b)
-{
-    if (a->holds != b->holds) {
-        return b->holds;
-    }
-    if (a->replica->is_out != b->replica->is_out) {
-        return a->replica->is_out;
-    }
-    if (a->replica->serves != b->replica->serves) {
-        return b->replica->serves;
-    }
-    const int savings = a->holds ? place_compare_savings(run, a, b) : 0;
-    return weight_of(a) != weight_of(b) ? weight_of(a) < weight_of(b)
-           : savings != 0               ? savings > 0
-                                        : a->number > b->number;
-}
-
 /* It has no part in what is wanted any more. Where streams may be, its engine ends in order. */
 void place_dismiss(struct place_run *run, struct place_seen *seen)
 {
@@ -430,44 +407,6 @@ void place_dismiss(struct place_run *run, struct place_seen *seen)
     place_count_of(run, seen->model)->serve -= replica->serves;
     seen->fate = seen->holds && replica->serves ? FATE_LEAVES : FATE_REMOVED;
     (void)place_add_action(run, seen->fate == FATE_LEAVES ? PLACE_LEAVE : PLACE_REMOVE, replica);
-}
-
-/* A server has two replicas when a drain is called off. */
-static void dismiss_twins(struct place_run *run, const struct place_model *model, struct bytes url)
-{
-    struct place_seen *kept = NULL;
-    for (size_t i = 0; i < run->input->replicas_count; i++) {
-        struct place_seen *seen = &run->seen[i];
-        if (seen->model != model || seen->fate != FATE_STAYS || !bytes_equal(place_url(seen->replica), url)) {
-            continue;
-        }
-        struct place_seen *lesser = kept != NULL && matters_less(run, seen, kept) ? seen : kept;
-        kept = lesser == seen ? kept : seen;
-        if (lesser != NULL) {
-            place_dismiss(run, lesser);
-            place_count_of(run, model)->stay--;
-        }
-    }
-}
-
-static void dismiss_surplus(struct place_run *run, const struct place_model *model)
-{
-    struct place_count *count = place_count_of(run, model);
-    for (uint32_t i = 0; i < model->urls_count; i++) {
-        dismiss_twins(run, model, model->urls[i]);
-    }
-    while (count->stay > count->wanted) {
-        struct place_seen *least = NULL;
-        for (size_t i = 0; i < run->input->replicas_count; i++) {
-            struct place_seen *seen = &run->seen[i];
-            if (seen->model == model && seen->fate == FATE_STAYS && (least == NULL || matters_less(run, seen, least))) {
-                least = seen;
-            }
-        }
-        CHECK(least != NULL);
-        place_dismiss(run, least);
-        count->stay--;
-    }
 }
 
 /* Whether the place of one that goes is taken: others serve, or nobody can and that is accepted. */
@@ -519,7 +458,8 @@ static void dismiss_replaced(struct place_run *run)
     for (int pass = 0; pass < 2; pass++) {
         for (size_t i = 0; i < run->input->replicas_count; i++) {
             struct place_seen *seen = &run->seen[i];
-            if (seen->fate == FATE_GOES && has_substitute(seen) == (pass == 0) && is_replaced(run, seen)) {
+            if (seen->fate == FATE_GOES && has_substitute(seen) == (pass == 0) && is_replaced(run, seen) &&
+                !place_awaits_relief(run, seen)) {
                 place_dismiss(run, seen);
             }
         }
@@ -542,7 +482,7 @@ static void walk_observed(struct place_run *run)
     }
     place_roll_count(run);
     for (size_t i = 0; i < input->models_count; i++) {
-        dismiss_surplus(run, &input->models[i]);
+        place_dismiss_surplus(run, &input->models[i]);
     }
     dismiss_replaced(run);
     for (uint32_t i = 0; i < input->replicas_count; i++) {
@@ -624,6 +564,29 @@ static bool place_lost(struct place_run *run)
     return goes_on;
 }
 
+/* Begins a move into a rule that has no replica. Nothing is pending for it: without room, all stays as it is. */
+static void place_move(struct place_run *run, const struct place_model *model)
+{
+    char name[PLACE_NAME_MAX + 1], reason[PLACE_REASON_MAX + 1];
+    struct place_spot spots[PLACE_STAGES_MAX] = {0};
+    if (!place_may_move(run, model) || !has_room(run, model, NULL)) {
+        return;
+    }
+    uint32_t number = 0;
+    do {
+        snprintf(name, sizeof(name), "%.*s/%u", MODEL_NAME_MAX, model->name, ++number);
+    } while (map_get(&run->replicas, bytes_of_text(name)) != NULL || is_named(run, name));
+    mark_nodes(run, model);
+    const bool is_free =
+        place_find_move(run, model, spots, reason) && place_yield_commit(run, model, name, spots, reason) == 0;
+    const struct place_replica fresh = {.name = name, .model = model->name, .version = model->version};
+    struct place_action *action = is_free ? place_add_action(run, PLACE_PUT, &fresh) : NULL;
+    if (action != NULL) {
+        fill_put(run, model, spots, action);
+        run->records++;
+    }
+}
+
 size_t place_step(const struct place_input *input, struct place_action *actions, size_t actions_max)
 {
     struct place_run run = {.input = input, .actions = actions, .actions_max = actions_max};
@@ -639,6 +602,10 @@ size_t place_step(const struct place_input *input, struct place_action *actions,
             goes_on = place_model(&run, place_model_at(&run, i), claim);
         }
     }
+    for (size_t i = 0; i < input->models_count && goes_on; i++) {
+        place_move(&run, place_model_at(&run, i));
+    }
+    place_tell_covered(&run);
     place_roll_step(&run);
     place_yield_close(&run);
     place_spare_close(&run);
@@ -665,7 +632,7 @@ bool place_would_fit(const struct place_input *input, const struct place_replica
     walk_observed(&run);
     const struct place_model *model = version_of(&run, replica);
     mark_nodes(&run, model);
-    const bool fits = find_room(&run, model, replica, place_url(replica), spots, reason);
+    const bool fits = place_find_room(&run, model, replica, place_url(replica), spots, reason);
     forget(&run);
     mem_free(others);
     return fits;
@@ -681,4 +648,19 @@ bool place_bears_loss(const struct place_input *input, char why[PLACE_REASON_MAX
     place_spare_close(&run);
     forget(&run);
     return why[0] == '\0';
+}
+
+void place_survey(const struct place_input *input, struct place_reach *reaches)
+{
+    struct place_run run = {.input = input};
+    look_up(&run);
+    for (size_t i = 0; i < input->replicas_count; i++) {
+        run.seen[i].fate = fate_of(&run, &run.seen[i]);
+    }
+    for (size_t i = 0; i < input->models_count; i++) {
+        if (input->models[i].rules != NULL && !input->models[i].is_former) {
+            reaches[i] = place_reach_of(&run, &input->models[i]);
+        }
+    }
+    forget(&run);
 }

@@ -5,8 +5,8 @@
  * this replica yet, then, where the model is spread by a label, one whose value of it the fewest of the model's replicas share, then
  * one that runs fewer replicas of it, then one with a core for each rank, then one that has the model's files, or at least room on its disk
  * for them, then the largest free share; ties go by name, so that every coordinator decides alike. A fleet with fewer nodes than stages puts several stages on one. A chain is placed whole
- * or not at all, holds while all its nodes do, and is placed anew as a whole. Placements that still hold are never
- * moved; a replica of one stage whose node is down stays that node's until another can take it. What does not fit is
+ * or not at all, holds while all its nodes do, and is placed anew as a whole. Placements that still hold are not
+ * rebalanced; a replica of one stage whose node is down stays that node's until another can take it. What does not fit is
  * pending, with the reason. Replicas are named model/1, model/2 … and placed in that order.
  *
  * A node with devices gives each rank one of its own, with enough memory, and may run as many replicas of a model as it has
@@ -40,6 +40,11 @@
  * other node can, those in use first, then the cheapest, and surplus leaves the dearest first. A sleeping node is woken for a
  * replica that fits on no other, before any gives way; the replica is pending until then, and its room is kept.
  *
+ * Before all these preferences, a model keeps a replica inside each residency *rule* that has demand (place_rules.c). A new
+ * replica goes into a rule that has none, if there is room; first into one that has just had one. The only one inside is the
+ * last surplus, ranks like its model's first, and leaves a draining node only for another inside, unless the loss is accepted.
+ * If a rule still has none, a replica that no rule needs is moved there.
+ *
  * Each version of a model is placed like a model of its own, with names from the same series. How many replicas each wants,
  * and when old ones go, is the rolling change of place_roll.c.
  */
@@ -62,6 +67,7 @@ enum {
     PLACE_STAGES_MAX = 16,
     PLACE_DEVICES_MAX = 16,
     PLACE_KINDS_MAX = 8,
+    PLACE_RULES_MAX = 64,
     PLACE_KIND_BYTES = 17
 };
 
@@ -121,6 +127,21 @@ struct place_standing {
     uint64_t turn_us;   /* what that would be from the moment that it is placed */
 };
 
+/* The labels that a model's confined tenants must stay within, the one asked for last first. A set of rules has a bit for each. */
+struct place_rules {
+    const char *labels[PLACE_RULES_MAX];
+    uint32_t count;
+    uint64_t active; /* those with clients now: other models give way only to these, or to a model's first replica */
+};
+
+/* How a model, in all its versions, stands towards its rules. */
+struct place_reach {
+    uint64_t possible; /* a node in service could run it inside, if it had the room */
+    uint64_t placed;   /* a replica is inside, and nothing tells it to go */
+    uint64_t served;
+    uint32_t replicas; /* that it takes to have one inside each that is possible or placed */
+};
+
 struct place_model {
     const char *name;
     uint32_t replicas;        /* wanted */
@@ -134,6 +155,7 @@ struct place_model {
     const char *kind;         /* of engine that its nodes must have; NULL or "": shoal's own, which all have */
     const struct bytes *urls; /* of servers that others run: as many as `replicas`, or none */
     uint32_t urls_count;
+    const struct place_rules *rules; /* the same for all its versions; NULL: none */
     struct place_standing standing;
     uint64_t version, weights; /* streams can move between versions with equal weights */
     bool on_trial;             /* it gets one replica, and is promoted or withdrawn by what becomes of that */
@@ -219,6 +241,7 @@ struct place_input {
     bool knows_nodes;                  /* all have been heard: what fits on none of them now will not fit in a moment */
     enum place_wait *waits;            /* out, for each of the replicas; zeroed by the caller. NULL: nobody asks */
     struct place_outlook *outlooks;    /* likewise for each of the models */
+    uint64_t *covered;                 /* likewise: the rules that keep a replica, or get one */
 };
 
 /* Writes at most actions_max actions and returns how many; calling again with the changed state goes on. The state has
@@ -227,5 +250,12 @@ size_t place_step(const struct place_input *input, struct place_action *actions,
 /* Whether what models that keep room run on any one node would find a place on the others. `why` names nodes of which that is
  * not so, and what they run; else it is "". */
 bool place_bears_loss(const struct place_input *input, char why[PLACE_REASON_MAX + 1]);
+
+/* Returns the rule's bit; 0: there are too many. The label is borrowed. */
+uint64_t place_rules_add(struct place_rules *rules, const char *label, bool is_active);
+/* Fills in reaches[i] for each current version that has rules. */
+void place_survey(const struct place_input *input, struct place_reach *reaches);
+/* Gives a model that is awake the replicas that its rules take, within its range (0: it has none). */
+void place_grow(struct place_model *model, const struct place_reach *reach, uint64_t replicas_max);
 
 #endif

@@ -170,11 +170,19 @@ int place_compare_savings(const struct place_run *run, const struct place_seen *
     return (int)run->uses[place_position(run, of_b)].placed - (int)run->uses[place_position(run, of_a)].placed;
 }
 
+static int count_preferred(const struct place_run *run, const struct place_model *model, size_t node)
+{
+    return __builtin_popcountll(place_node_rules(&run->input->nodes[node], model) & run->preferred);
+}
+
 /* Whether `a` is the better node for a stage; see place.h. */
 static bool is_better(const struct place_run *run, const struct place_model *model, size_t a, size_t b)
 {
     const struct place_node *nodes = run->input->nodes;
     const struct place_use *use_a = &run->uses[a], *use_b = &run->uses[b];
+    if (run->preferred != 0 && count_preferred(run, model, a) != count_preferred(run, model, b)) {
+        return count_preferred(run, model, a) > count_preferred(run, model, b);
+    }
     if (nodes[a].held != nodes[b].held) {
         return !nodes[a].held;
     }
@@ -221,6 +229,10 @@ static bool judge_node(const struct place_run *run, const struct place_model *mo
     if (!node->usable || node->down) {
         return false;
     }
+    if (run->within != 0 &&
+        ((run->within & ~place_node_rules(node, model)) != 0 || files_on(model, i) == PLACE_FILES_MISSING)) {
+        return false;
+    }
     if (!place_has_labels(node, model)) {
         lacks->unlabelled++;
         return false;
@@ -250,7 +262,7 @@ static bool judge_node(const struct place_run *run, const struct place_model *mo
         lacks->engaged++;
         return false;
     }
-    if (node->held && place_count_of(run, model)->work > 0) {
+    if (node->held && place_count_of(run, model)->work > 0 && run->within == 0) {
         lacks->held++;
         return false;
     }

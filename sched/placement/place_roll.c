@@ -127,18 +127,21 @@ static bool is_in_the_way(const struct roll *roll, const struct place_replica *o
     return is;
 }
 
-/* The active one that is missed least: one that doesn't serve, then one with a successor, then the first. With `spots`, only
- * among those on these nodes. NULL: there is none. */
+/* The active one that is missed least: one that doesn't serve, then one with a successor, then the first, and last the only
+ * one inside a residency rule. With `spots`, only among those on these nodes. NULL: there is none. */
 static struct place_seen *least_missed(const struct roll *roll, const struct place_spot *spots)
 {
     struct place_seen *least = NULL;
-    int least_rank = 3;
+    int least_rank = 4;
     for (size_t i = 0; i < roll->run->input->replicas_count; i++) {
         struct place_seen *seen = &roll->run->seen[i];
         if (!is_active(roll, seen) || (spots != NULL && !is_in_the_way(roll, seen->replica, spots))) {
             continue;
         }
-        const int rank = !seen->replica->serves ? 0 : has_successor(roll, seen->replica) ? 1 : 2;
+        const int rank = !seen->replica->serves                     ? 0
+                         : place_serves_alone(roll->run, seen) != 0 ? 3
+                         : has_successor(roll, seen->replica)       ? 1
+                                                                    : 2;
         if (rank < least_rank) {
             least = seen;
             least_rank = rank;
@@ -149,7 +152,9 @@ static struct place_seen *least_missed(const struct roll *roll, const struct pla
 
 static void retire(const struct roll *roll, const struct place_seen *seen)
 {
-    (void)place_add_action(roll->run, PLACE_RETIRE, seen->replica);
+    if (!place_awaits_relief(roll->run, seen)) {
+        (void)place_add_action(roll->run, PLACE_RETIRE, seen->replica);
+    }
 }
 
 /* ---- the steps --------------------------------------------------------------------------------------------------- */

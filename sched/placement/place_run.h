@@ -1,7 +1,7 @@
 /* sched/placement/place_run: what the parts of sched/placement/place share: one call's look at nodes, models and replicas, and what is taken of
  * each node so far. place.c decides what becomes of replicas, place_nodes.c which node a stage gets, place_spare.c whether
  * the loss of a node could be borne, place_roll.c how one version replaces another, place_yield.c who comes first and who
- * gives way. Only they include this. */
+ * gives way, place_surplus.c which replicas are too many, place_rules.c what confined tenants need. Only they include this. */
 #ifndef SHOAL_SCHED_PLACEMENT_PLACE_RUN_H
 #define SHOAL_SCHED_PLACEMENT_PLACE_RUN_H
 
@@ -42,6 +42,7 @@ struct place_seen {
     const struct place_seen *before;     /* whose substitute it is; NULL: nobody's */
     uint32_t next;                       /* of the model's that hold, as an index + 1; 0: there is none */
     uint32_t number;
+    uint64_t inside; /* the rules of its model that all its nodes are inside */
     enum place_fate fate;
     bool holds;
     bool was_tried;                 /* this call has looked for another place for it */
@@ -65,6 +66,7 @@ struct place_count {
     uint32_t keep;  /* … where they stay */
     /* How far this call has come with those that run nowhere: */
     uint32_t number, left, missing; /* the next one's; wanted ones from there on; those without a name yet */
+    uint64_t granted;               /* rules that they have found room inside */
     uint32_t unplaced;              /* so far */
     bool lacks_room;                /* one of them, even if others gave way */
     bool has_yielded;               /* the counts are outdated: the next call goes on */
@@ -95,6 +97,7 @@ struct place_run {
     uint32_t mark;                   /* place_use.mark of nodes that run the model that is being placed */
     struct place_spare *spare;       /* NULL: no model keeps room */
     struct place_yield *yield;       /* NULL: all models are equal, and nothing gives way */
+    uint64_t within, preferred;      /* rules that the replica that is being placed must be inside; should be */
     enum place_claim claim;          /* of the replica that is being placed; none: nothing gives way to it */
 };
 
@@ -137,10 +140,36 @@ static inline struct bytes place_url(const struct place_replica *replica)
 /* NULL: there is no room for further actions. */
 struct place_action *place_add_action(struct place_run *run, enum place_kind kind, const struct place_replica *replica);
 void place_dismiss(struct place_run *run, struct place_seen *seen);
+/* Finds places for all stages, whose room is then taken. `replica` is NULL for a new one. */
+bool place_find_room(struct place_run *run, const struct place_model *model, const struct place_replica *replica,
+                     struct bytes url, struct place_spot *spots, char *reason);
 /* Whether the replica, which has no place, would find one if those of its model's former versions were gone: all of them, or
  * only those that don't serve. */
 bool place_would_fit(const struct place_input *input, const struct place_replica *replica, bool takes_serving,
                      struct place_spot spots[PLACE_STAGES_MAX], char *reason);
+
+/* place_surplus.c */
+void place_dismiss_surplus(struct place_run *run, const struct place_model *model);
+
+/* place_rules.c. Sets of the model's rules: those that a node or a replica is inside, */
+uint64_t place_node_rules(const struct place_node *node, const struct place_model *model);
+uint64_t place_replica_rules(const struct place_run *run, const struct place_replica *replica,
+                             const struct place_model *model);
+/* in which it is the only one of its version that stays, or the only one of any version that serves, */
+uint64_t place_needed_for(const struct place_run *run, const struct place_seen *seen);
+uint64_t place_serves_alone(const struct place_run *run, const struct place_seen *seen);
+/* and in which the version could have a replica, and has none. */
+uint64_t place_unmet_rules(const struct place_run *run, const struct place_model *model);
+/* Whether it must serve on, until another replica inside its rule does. */
+bool place_awaits_relief(const struct place_run *run, const struct place_seen *seen);
+/* As place_find_room, inside an unmet rule and `also` those. If it finds room, run->claim is the one that got it. */
+bool place_find_inside(struct place_run *run, const struct place_model *model, const struct place_replica *replica,
+                       uint64_t also, struct place_spot *spots, char *reason);
+/* Whether a rule is unmet although the model has all its replicas; then, room for one that makes another surplus. */
+bool place_may_move(const struct place_run *run, const struct place_model *model);
+bool place_find_move(struct place_run *run, const struct place_model *model, struct place_spot *spots, char *reason);
+void place_tell_covered(const struct place_run *run);
+struct place_reach place_reach_of(const struct place_run *run, const struct place_model *model);
 
 /* place_roll.c */
 void place_roll_count(struct place_run *run); /* what each version wants */

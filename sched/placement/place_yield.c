@@ -145,7 +145,9 @@ static struct victim victim_of(const struct place_run *run, struct place_seen *s
         seen->model->is_former ? map_get(&run->models, bytes_of_text(seen->model->name)) : seen->model;
     const struct place_standing *standing = &current->standing;
     const uint32_t others = (seen->replica->serves ? count->serve : count->keep) - 1;
-    const enum place_claim claim = seen->model->on_trial ? CLAIM_NONE : place_claim_of(current, others);
+    const bool is_needed =
+        (place_needed_for(run, seen) | place_serves_alone(run, seen)) != 0; /* by a confined tenant */
+    const enum place_claim claim = seen->model->on_trial ? CLAIM_NONE : place_claim_of(current, is_needed ? 0 : others);
     const bool is_equal = claim == run->claim && standing->priority == model->standing.priority;
     return (struct victim){seen, standing, claim, is_equal ? standing->stays_us : 0};
 }

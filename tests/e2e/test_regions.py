@@ -68,7 +68,7 @@ def test_each_dialect_says_why_it_refuses(local):
              f"/v2/models/{model}/generate": {"text_input": "Hi"}}
     local.shoal("node set", "n1", "--label", EU)  # returns when the routers know
     assert complete(routers["r1"], local.key, model)[0] == 200
-    local.shoal("node set", "n1", "--label", "region=")
+    local.shoal("node set", "n1", "--label", "region=", "--yes")
     wait_for("r2 knows of r1", lambda: routers["r1"] in complete(routers["r2"], local.key, model)[1]["error"]["message"])
     for path, body in calls.items():
         for router, code, why in (("r1", "region_unavailable", "no replica of"), ("r2", "outside_region", routers["r1"])):

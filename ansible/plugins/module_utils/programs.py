@@ -26,10 +26,11 @@ def link_members() -> None:
         os.symlink(f"{ETC}/members.json", link)
 
 
-def ask(module: Any, *words: str, data: str | None = None, accept: tuple[int, ...] = (0,)) -> tuple[int, str]:
-    """A shoal command's exit code and output; the module fails with what the command said when it is none of `accept`."""
+def ask(module: Any, *words: str, data: str | None = None, accept: tuple[int, ...] = (0,), fatal: str = "") -> tuple[int, str]:
+    """A shoal command's exit code and output; the module fails with what the command said when it is none of `accept`,
+    or when that contains `fatal`."""
     code, output, said = module.run_command(["shoal", *words], data=data, environ_update={"HOME": "/root"})
-    if code not in accept:
+    if code not in accept or (fatal and fatal in said):
         module.fail_json(msg=said.strip() or output.strip() or f"shoal {words[0]} exited with status {code}", rc=code)
     return code, output
 

@@ -65,7 +65,7 @@ def drain(module: AnsibleModule, now: Any, nodes: list[str]) -> None:
     watched = []
     for node in nodes:
         command = ["node", "drain", node, "--deadline", module.params["deadline"], "--timeout", LEADER_S]
-        if ask(module, *command, "--detach", accept=(0, 1))[0] != 0:  # there is no room for a substitute
+        if ask(module, *command, "--detach", accept=(0, 1), fatal="would cut off")[0] != 0:  # there is no room for a substitute
             last = last_replicas(now, set(nodes))
             if last:
                 ask(module, "node", "undrain", node, accept=(0, 1))

@@ -204,9 +204,28 @@ static void test_what_nodes_lack_of_the_files_is_told(void **state)
     forecast_disks_free(&disks);
 }
 
+static void test_a_tenant_that_would_be_cut_off_is_named(void **state)
+{
+    (void)state;
+    struct proto_name us = {BYTES_LITERAL("region=us")};
+    struct proto_view_node node = {
+        .name = BYTES_LITERAL("n1"), .state = PROTO_NODE_UP, .labels = &us, .labels_count = 1};
+    struct proto_view_tenant tenant = {.name = BYTES_LITERAL("bank"), .within = us.name};
+    const struct proto_fleet fleet = {.nodes = &node, .nodes_count = 1, .tenants = &tenant, .tenants_count = 1};
+    const struct proto_view_node bare = {.name = node.name, .state = PROTO_NODE_UP};
+    for (size_t released = 0; released < 2; released++) {
+        const struct forecast_wish wish = {.nodes = &bare, .released = &tenant.name, .released_count = released};
+        struct forecast forecast;
+        forecast_make(&fleet, &(struct forecast_disks){0}, &wish, &forecast);
+        assert_string_equal(forecast.cuts_off, released > 0 ? "" : "Tenant bank would have no node within region=us.");
+        forecast_free(&forecast);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_replicas_go_where_the_plan_said),
+                                       cmocka_unit_test(test_a_tenant_that_would_be_cut_off_is_named),
                                        cmocka_unit_test(test_what_nodes_lack_of_the_files_is_told)};
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }

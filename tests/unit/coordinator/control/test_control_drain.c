@@ -284,11 +284,12 @@ static void make_pair(void)
 {
     struct error error;
     make(3);
-    assert_int_equal(control_check_rest(&cluster.fsm, "n1", &error), STATUS_LIMIT); /* nobody else serves m */
+    assert_int_equal(control_check_rest(&cluster.control, &cluster.fsm, "n1", &error),
+                     STATUS_LIMIT); /* nobody else serves m */
     little_cluster_model(&cluster, "m", 2, 100);
     little_cluster_await(&cluster, "m/2", PROTO_REPLICA_READY, 2 * SECOND);
     assert_string_equal(node_of("m/2"), "n2");
-    assert_int_equal(control_check_rest(&cluster.fsm, "n2", &error), STATUS_OK);
+    assert_int_equal(control_check_rest(&cluster.control, &cluster.fsm, "n2", &error), STATUS_OK);
 }
 
 static void test_a_node_that_starts_anew_keeps_its_places(void **state)
@@ -300,7 +301,8 @@ static void test_a_node_that_starts_anew_keeps_its_places(void **state)
     assert_int_equal(wish("n2", PROTO_WISH_RESTING, 0, false), STATUS_INVALID); /* it would be for ever */
     assert_int_equal(wish("n2", PROTO_WISH_RESTING, 600, false), STATUS_OK);
     await_rest("m/2");
-    assert_int_equal(control_check_rest(&cluster.fsm, "n1", &error), STATUS_LIMIT); /* not both at once */
+    assert_int_equal(control_check_rest(&cluster.control, &cluster.fsm, "n1", &error),
+                     STATUS_LIMIT); /* not both at once */
     little_cluster_kill_node(&cluster, 1);
     little_cluster_run(&cluster, 300 * (uint64_t)SECOND);
     assert_string_equal(node_of("m/2"), "n2");

@@ -357,10 +357,23 @@ static void format_level_1_has_no_range(void **state)
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, open_cluster, close_cluster)
 
+static void only_the_streams_of_users_add_replicas(void **state)
+{
+    (void)state;
+    cluster.is_idle = false;
+    routers[0].counts = (struct proto_model_traffic){.batch_streams = 1, .open = 1, .origins.other_streams = 1};
+    run(20);
+    assert_int_equal(model()->replicas, 1);
+    routers[0].counts.origins = (struct proto_traffic_origins){.user_streams = 1};
+    run(20);
+    assert_true(model()->replicas > 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(steps_follow_the_load_and_are_no_change_of_the_desired_state),
+        TEST(only_the_streams_of_users_add_replicas),
         TEST(a_new_leader_shrinks_nothing_for_a_window_and_takes_no_sum_for_a_rate),
         TEST(a_router_that_starts_again_or_returns_brings_no_burst),
         TEST(missing_reports_shrink_nothing),

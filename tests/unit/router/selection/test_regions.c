@@ -2,6 +2,7 @@
  * when nothing inside can answer; and others go to the router's own region first. */
 #include "base/rng.h"
 #include "router/selection/router_aliases.h"
+#include "router/selection/router_regions.h"
 #include "tests/support/seeds.h"
 #include "tests/unit/router/lab_pair.h"
 
@@ -606,11 +607,31 @@ static void nothing_of_a_confined_tenant_goes_outside(void **state)
                                  seen.others_outside > 0));
 }
 
+static void a_refusal_is_demand_until_the_rule_is_lifted(void **state)
+{
+    (void)state;
+    struct proto_router_report report = {0};
+    world.labels[0] = US;
+    start();
+    (void)answer(ask("sk-2", "m", "abcd"));
+    assert_refused(ask("sk-1", "m", "abcd"), "region_unavailable");
+    lab_pass(world.lab, SECOND);
+    regions_report(world.lab->router, &report);
+    assert_int_equal(report.demands_count, 1);
+    assert_true(bytes_is(report.demands[0].tenant, "t1") && bytes_is(report.demands[0].model, "m"));
+    assert_in_range(report.demands[0].active_ms, 1, DEMAND_ACTIVE_MS - 1000);
+    world.within = "";
+    offer_view();
+    regions_report(world.lab->router, &report);
+    assert_int_equal(report.demands_count, 0);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, begin, end)
     const struct CMUnitTest tests[] = {
         TEST(what_is_not_known_to_be_inside_is_outside),
+        TEST(a_refusal_is_demand_until_the_rule_is_lifted),
         TEST(a_stream_waits_for_its_region_and_fails_rather_than_leave_it),
         TEST(a_running_stream_moves_inside_when_the_rule_is_set),
         TEST(a_drain_stops_copying_to_a_node_that_loses_its_label),

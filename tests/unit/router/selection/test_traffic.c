@@ -79,6 +79,7 @@ static void an_answer_from_the_response_cache_is_no_work(void **state)
     lab_finished(lab, 0, first, PROTO_FINISH_LENGTH, 0);
     assert_int_equal(lab_of(lab, lab_complete(lab, "abc", "\"max_tokens\":1,\"temperature\":0"))->status, 200);
     assert_int_equal(report(lab).came, 2);
+    assert_int_equal(report(lab).origins.other_came, 1);
     assert_ms(report(lab).prefill_us, 3);
     lab_free(lab);
 }
