@@ -54,8 +54,7 @@ uint64_t paid_pins_charge(struct router *router, const struct stream *stream, ui
     if (request->account.price_pinned == 0) {
         return billed;
     }
-    struct prepaid *prepaid = request->residency.within[0] != '\0' ? &router->pins.confined : &router->pins.shared;
-    const uint64_t token_s = record_unpaid_token_s(prepaid, stream, wall_s);
+    const uint64_t token_s = record_unpaid_token_s(&router->pins.shared, stream, wall_s);
     /* Where the two agree but for rounding, the engine is right: the lower one would make frequent renewals free. */
     const uint64_t most = (token_s + ROUNDING_S * stream->usage.pinned_tokens + HOUR_S - 1) / HOUR_S;
     return billed <= most ? billed : token_s / HOUR_S;
@@ -106,5 +105,4 @@ void paid_pins_answered(struct router *router, const struct proto_pins_answer *a
 void paid_pins_close(struct router *router)
 {
     prepaid_free(&router->pins.shared);
-    prepaid_free(&router->pins.confined);
 }

@@ -3,7 +3,7 @@
  * An engine bills the time that a request adds to its own pins, and knows nothing of replicas that had the prefix before. So the
  * router remembers until when each prefix is paid for (proto/prepaid), and charges at most the time beyond that. It records each
  * mark, and checkpoints before it for prompts that share only their start: each of the first 64 blocks, then 32 for each
- * doubling of the length. The prefixes of a tenant with a residency rule are not shared with the leader. */
+ * doubling of the length. */
 #ifndef SHOAL_ROUTER_ADMISSION_ROUTER_PINS_H
 #define SHOAL_ROUTER_ADMISSION_ROUTER_PINS_H
 

@@ -102,11 +102,12 @@ void wake_ask(struct router *router)
             request->held_us != 0 && !request->is_started ? router_model(router, request->host) : NULL;
         if (model != NULL && model->wake.listed == NULL) {
             model->wake.listed = &ask.wakes[ask.wakes_count++];
-            *model->wake.listed = (struct proto_wake){.model = bytes_of_text(model->name), .demand = regions_demand_of(request), .is_background = true};
+            *model->wake.listed = (struct proto_wake){
+                .model = bytes_of_text(model->name), .demand = regions_demand_of(request), .is_background = true};
         }
         if (model != NULL && model->wake.listed->is_background && request_has_client(request)) {
             model->wake.listed->is_background = false;
-model->wake.listed->demand = regions_demand_of(request);
+            model->wake.listed->demand = regions_demand_of(request);
         }
     }
     *wakes =

@@ -21,7 +21,7 @@ struct request_pins {
 
 /* The router's: router_pins.h. */
 struct paid_pins {
-    struct prepaid shared, confined;
+    struct prepaid shared;
     uint64_t received, acknowledged; /* the last of the leader's changes, and of this router's */
     uint64_t ask_us, wall_s;
 };

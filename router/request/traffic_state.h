@@ -10,7 +10,7 @@
 /* A model's. */
 struct traffic {
     uint64_t came, late, refused;
-    uint64_t lines; /* of batches */
+    uint64_t lines;      /* of batches */
     uint64_t other_came; /* as in traffic_origins */
     bool has_own;        /* the router has sent it requests of its own */
     double prefill_s, decode_s;

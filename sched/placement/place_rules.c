@@ -129,7 +129,8 @@ bool place_find_inside(struct place_run *run, const struct place_model *model, c
         const uint64_t active = left & model->rules->active;
         run->preferred = (left & had) != 0 ? left & had : active != 0 ? active : left;
         const uint64_t rule = run->preferred & -run->preferred;
-        const bool may_displace = (model->is_waking || (!count->rolls && !model->is_former)) && ((rule & active) != 0 || count->keep == 0);
+        const bool may_displace =
+            (model->is_waking || (!count->rolls && !model->is_former)) && ((rule & active) != 0 || count->keep == 0);
         run->within = rule | also;
         run->claim = may_displace ? place_claim_of(model, 0) : CLAIM_NONE;
         fits = place_find_room(run, model, replica, bytes_of_text(""), spots, reason);
