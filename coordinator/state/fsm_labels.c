@@ -131,5 +131,7 @@ struct bytes fsm_node_of_event(const struct fsm *fsm, const struct proto_message
         return none;
     }
     const struct fsm_node *node = fsm_node(fsm, text);
-    return (joins ? node == NULL && was_removed(fsm, name) : node != NULL && node->labels.count > 0) ? name : none;
+    const bool has_settings = node != NULL && (node->labels.count > 0 || node->price_hour > 0 || node->copies > 0 ||
+                                               node->power != PROTO_POWER_MANUAL);
+    return (joins ? node == NULL && was_removed(fsm, name) : has_settings) ? name : none;
 }

@@ -92,7 +92,7 @@ struct proto_name *fsm_labels_told(const struct labels *labels, struct arena *ar
 bool fsm_take_labels(struct labels *to, const struct labels *from);                   /* true: they differed */
 /* Before a model asks for other labels: what has to go because of it gets substitutes of its own. */
 void fsm_model_asks(struct fsm *fsm, const struct fsm_model *model, const struct labels *on);
-/* The node that the command removes along with its labels, or brings back without them: the history shows both, from format
+/* The node that the command removes along with its settings, or brings back without them: the history shows both, from format
  * level 3 on. Empty: it does neither. */
 struct bytes fsm_node_of_event(const struct fsm *fsm, const struct proto_message *command);
 void fsm_apply_node_labels(struct fsm *fsm, const struct proto_cmd_node_labels *command, struct fsm_outcome *outcome);
