@@ -44,8 +44,8 @@ void oracles_check_charges(void)
                 output, tenant->received_tokens, tenant->uncertain_tokens);
         const uint64_t held =
             tenant->pinned_copies * tenant->pinned_tokens * (PIN_HOURS + 1 + os.now_us / OS_SECOND / 3600);
-        PROMISE("charged", pinned <= held, "%s pays for %" PRIu64 " pinned token-hours, and can have had %" PRIu64,
-                tenant->name, pinned, held);
+        PROMISE("charged", pinned <= held || tenant->pinned_for_free,
+                "%s pays for %" PRIu64 " pinned token-hours, and can have had %" PRIu64, tenant->name, pinned, held);
         check_budget(tenant, output + charged(rows, tenant, "input_tokens"));
     }
 }

@@ -15,6 +15,7 @@ struct tenant {
     uint64_t uncertain_tokens; /* at most so many more were made for answers that did not arrive */
     uint64_t pinned_tokens;    /* of its pinned prompt */
     uint64_t pinned_copies;    /* the most that engines held at once, summed over the models */
+    bool pinned_for_free;      /* such hours are counted, and cost nothing */
     bool was_limited;          /* it has had a rate limit or a budget that it may reach */
     bool was_unbudgeted;       /* since it got its key, it has been without a total budget of tokens */
     char within[128];

@@ -62,13 +62,15 @@ static const struct feature features[] = {
     {"shoal model set chat --keep-answers-s 600;client clinic chat r1 200 same",
      {"shoal model set $M --keep-answers-s 60 --detach;client $T $M $R {200|2000} same"}},
     /* pins */
-    {"client clinic {chat|$M} r1 {2000|20000} pinned", {"client $T $M $R {0|2000|20000} pinned"}},
+    {"shoal price set night --input 1 --output 2 --pinned 9;shoal price set rare --input 1 --output 2 --pinned 9;"
+     "client clinic {chat|$M} r1 {2000|20000} pinned", {"client $T $M $R {0|2000|20000} pinned"}},
     /* batches */
     {"", {"batch $T $R {20|300|1000} $M {||$O}"}},
     /* adapters */
     {"shoal model add /models/lora1 --base chat --name tuned --timeout 10;client clinic tuned r1 {2000|20000} plain",
      {"shoal deploy tuned --path /models/lora{1|2} --canary 50% --detach", "shoal deploy {abort|promote} tuned",
-      "shoal model set tuned --path /models/lora{1|2} " WAIT, "client $T tuned $R {0|2000} plain"}},
+      "shoal model set tuned --path /models/lora{1|2} " WAIT, "client $T tuned $R {0|2000} plain",
+      "shoal model set tuned --tenant={clinic|} --detach"}},
     /* fallbacks and aliases */
     {"shoal model set chat --fallback rare --detach;shoal tenant set shop --fallback on;shoal tenant set bank --fallback on",
      {"shoal model set $M --fallback $O --detach", "shoal tenant set $T --fallback {on|off}",
@@ -95,14 +97,14 @@ static const struct feature features[] = {
           "heal"}},
 };
 
-/* Values of the settings that have none by their type. NULL: they need what is not simulated. */
+/* Values of the settings that have none by their type. NULL: they are for adapters, or need what is not simulated. */
 static const struct {
     const char *flag, *values;
 } special[] = {
     {"replicas", "{1|2|3|0..1|0..3|1..4}"}, {"pool-tokens", "{2048|4096|6144}"}, {"context", "{1024|2048}"},
     {"roles", "prefill={0|1},decode=0"}, {"alias", "any"}, {"route-by-quality", "any"}, {"golden", "/models/golden.jsonl"},
     {"tool-calls", "{auto|none|hermes}"}, {"reasoning", "{auto|none|think}"},
-    {"from", NULL}, {"base", NULL}, {"engine", NULL}, {"engine-arg", NULL}, {"url", NULL}, {"served-name", NULL},
+    {"tenant", NULL}, {"from", NULL}, {"base", NULL}, {"engine", NULL}, {"engine-arg", NULL}, {"url", NULL}, {"served-name", NULL},
     {"memory-mib", NULL}, {"shared-cache", NULL}, {"layout", NULL}, {"draft", NULL},
 };
 /* clang-format on */

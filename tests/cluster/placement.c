@@ -21,12 +21,16 @@ bool placement_runs_on(const char *name, const char *model)
     return false;
 }
 
-/* By docs/guides/idle-models.md. Neither may be changing. */
+/* By docs/guides/idle-models.md. Neither may be changing, but a rollout keeps its room only if status names it. */
 static bool gives_way(const struct fsm_model *other, const struct fsm_model *model)
 {
+    bool ignores_rollout = fsm_rollout_of_trial(cluster_state(), other->spec) != NULL;
+    CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
+        ignores_rollout &= strcmp(replica->model, model->name) != 0 || strstr(replica->reason, "rollout") == NULL;
+    }
     CLUSTER_EACH (fsm_model, former, cluster_state()->formers) {
         const char *host = fsm_host(cluster_state(), (const char *)former->spec->name.data);
-        if (strcmp(host, model->name) == 0 || (strcmp(host, other->name) == 0 && oracles_is_used(host, OS_NEVER))) {
+        if (strcmp(host, model->name) == 0 || (strcmp(host, other->name) == 0 && !ignores_rollout)) {
             return false;
         }
     }
@@ -105,7 +109,8 @@ bool placement_exists(const char *tenant, const char *model, enum placement kind
     CLUSTER_EACH (fsm_model, named, state->models) {
         if (who != NULL && answers_to(named, model)) {
             const struct fsm_model *host = fsm_model(state, fsm_host(state, named->name));
-            if (host == NULL || !oracles_has_served(named->name) || !has_place(host, who->within, kind)) {
+            const bool is_hidden = named->spec->tenant.length > 0 && !bytes_is(named->spec->tenant, tenant);
+            if (host == NULL || is_hidden || !oracles_has_served(named->name) || !has_place(host, who->within, kind)) {
                 return false;
             }
             is_known = true;

@@ -32,6 +32,11 @@ void oracles_answered(struct client *client, const struct simulated_call *call, 
     const bool is_steady = cluster_calm_us() > steady_us && os.now_us - tenant->within_us > steady_us;
     PROMISE("region", call->status != 200 || !is_steady || is_at_its_router(client),
             "%s answered %s, which is within %s", client->router, tenant->name, tenant->within);
+    const struct fsm_model *model = fsm_model(cluster_state(), client->model);
+    const bool is_hidden =
+        model != NULL && model->spec->tenant.length > 0 && !bytes_is(model->spec->tenant, tenant->name);
+    PROMISE("private", call->status != 200 || !is_hidden || !is_steady || oracles_quiet_us() < steady_us,
+            "%s got an answer from another tenant's %s", tenant->name, client->model);
     const bool is_own_doing = call->status == 401 || (call->status == 429 && tenant->was_limited);
     if (call->status == 200 || is_own_doing || !is_steady || !could_be_served(client, PLACEMENT_BY_RIGHT)) {
         client->wronged_us = 0;

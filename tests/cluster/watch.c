@@ -135,6 +135,7 @@ static void stream_begins(const struct simulated_stream *stream)
     model->user_streams += strcmp(origin, "user") == 0;
     model->line_us = strcmp(origin, "line") == 0 ? os.now_us : model->line_us;
     if (stream->is_pinned) {
+        tenant->pinned_for_free |= model->spec == NULL || model->spec->price_pinned == 0;
         count_pin(tenant, model);
     }
 }
@@ -145,7 +146,9 @@ static void check_own_change(const struct proto_view_model *before, const struct
 {
     const struct proto_view_model *now = model->spec;
     for (size_t i = 0; i < settings_count && oracles_quiet_us() > 0; i++) {
-        PROMISE("kept", settings[i].effect != SETTING_ROUTING || setting_equal(&settings[i], before, now),
+        const bool is_of_weights = strstr("tool_calls reasoning", settings[i].name) != NULL;
+        PROMISE("kept",
+                settings[i].effect != SETTING_ROUTING || is_of_weights || setting_equal(&settings[i], before, now),
                 "%s's setting '%s' changed without a command", model->name, settings[i].name);
     }
     const struct fsm_model *winner =
