@@ -21,7 +21,7 @@ Step = tuple[float, str, list[str]]
 HOST = f"(leader|{'|'.join(HOSTS)})"
 STEPS = {"shoal": r".+", "key": r"\S+", "client": r"\S+ \S+ r[12] \d+( plain| same| pinned)?", "batch": r"\S+ r[12] \d+ \S+( \S+)?",
          "save": r"\d+", "edit": r"\d+ \S+ \S+", "drop": r"\d+ \w+", "apply": r"\d+( .+)?", "revert": r"\d+( .+)?",
-         "kill": HOST, "crash": r"n[1-4]", "cut": HOST, "lossy": r"\d\d?", "skew": r"\S+ -?\d+", "heal": ""}
+         "kill": HOST, "restart": HOST, "crash": r"n[1-4]", "cut": HOST, "lossy": r"\d\d?", "skew": r"\S+ -?\d+", "heal": ""}
 ENDING_MAX_S = 180
 THREADS_MAX = 256
 
@@ -37,6 +37,15 @@ def parse(text: str) -> list[Step]:
             raise LabError(f"line {number} is not a step of docs/internals/soak.md: {line}")
         steps.append((float(words[0]), words[1], words[2:]))
     return steps
+
+
+def with_vllm(text: str) -> str:
+    """The simulator knows only our engine. Of its models that have no adapter, the one that it adds last moves to vLLM."""
+    names = dict.fromkeys(re.findall(r" model add \S+\.gguf --name (\S+)", text))
+    free = [name for name in names if f"--base {name}" not in text]
+    if not free or "--engine" in text:
+        return text
+    return re.sub(rf" model add \S+ --name {re.escape(free[-1])}(?!\S)", r"\g<0> --engine vllm", text)
 
 
 class Skipped(Exception):
@@ -79,7 +88,7 @@ class Player:
         print(f"{self.record.now():7.1f} {verb} {' '.join(words)}", flush=True)
         words = [word.replace("/models/", f"{self.testbed.models}/") for word in words]
         try:
-            if verb in ("kill", "crash", "cut", "lossy"):
+            if verb in ("kill", "restart", "crash", "cut", "lossy"):
                 self.fault(verb, *words)
             else:
                 getattr(self, f"do_{verb}")(*words)
@@ -207,7 +216,7 @@ class Player:
         fault = Fault(self.record.now(), kind, target)
         self.record.faults.append(fault)
         getattr(self.testbed, kind)(target)
-        if kind == "crash":
+        if kind in ("restart", "crash"):
             fault.end = self.record.now()
 
     def do_skew(self, *_: str) -> None:

@@ -38,6 +38,8 @@ class Testbed:
         TinyModel(1, Shape(dim=96, heads=6)).write(self.models / "wide.gguf")
         for seed in (1, 2):
             TinyAdapter(TinyModel(1), seed).write(self.models / f"lora{seed}")
+        cases = [{"prompt": f"{i} fish", "max_tokens": 4, "pattern": "^"} for i in range(8)]
+        (self.models / "golden.jsonl").write_text("".join(json.dumps(case) + "\n" for case in cases))
         vllm = scripted_server.install(self.folder, "vllm")
         self.lab.up(HOSTS, os.getpid())
         for host in HOSTS:  # agents copy no files to a disk as small as the lab's
@@ -77,9 +79,15 @@ class Testbed:
         self.lab.fault(host, "pause")  # or an agent could replace an engine before its own turn
         self.lab.fault(host, "kill")
 
+    def restart(self, host: str) -> None:
+        self.kill_programs(host, "shoal-coordinator", "shoal-router", "shoal-worker")
+
     def crash(self, node: str) -> None:
-        for pid, line in self.lab.processes(node).items():
-            if line.split(" ")[0].endswith("shoal-engine"):
+        self.kill_programs(node, "shoal-engine")
+
+    def kill_programs(self, host: str, *programs: str) -> None:
+        for pid, line in self.lab.processes(host).items():
+            if line.split(" ")[0].endswith(programs):
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
 
