@@ -86,12 +86,24 @@ void wake_answered(struct router *router, const struct proto_wake_answer *answer
     }
 }
 
+/* A wake would keep the replica that is about to leave, outside the request's region. Once that has left, it starts inside. */
+static bool lets_it_leave(const struct router *router, const struct request *request)
+{
+    const char *within = request->residency.within;
+    const struct proto_view_model *entry =
+        within[0] != '\0' ? view_model(&router->view, bytes_of_text(request->host)) : NULL;
+    return entry != NULL && entry->rest == PROTO_REST_RESTING &&
+           fleet_reach(&router->fleet, request->host, "").serves &&
+           !fleet_reach(&router->fleet, request->host, within).is_placed;
+}
+
 void wake_ask(struct router *router)
 {
     struct wakes *wakes = &router->wakes;
     if (!wakes->any_waits || router->now_us < wakes->ask_us) {
         return;
     }
+    bool any_waits = false;
     struct proto_wake_ask ask = {.wakes = mem_new_array(struct proto_wake, router->view.now.models_count)};
     LIST_FOR_EACH (node, &router->models) {
         LIST_ENTRY(node, struct router_model, node)->wake.listed = NULL;
@@ -100,19 +112,22 @@ void wake_ask(struct router *router)
         const struct request *request = LIST_ENTRY(node, struct request, node);
         struct router_model *model =
             request->held_us != 0 && !request->is_started ? router_model(router, request->host) : NULL;
-        if (model != NULL && model->wake.listed == NULL) {
+        any_waits |= model != NULL;
+        if (model == NULL || lets_it_leave(router, request)) {
+            continue;
+        }
+        if (model->wake.listed == NULL) {
             model->wake.listed = &ask.wakes[ask.wakes_count++];
             *model->wake.listed = (struct proto_wake){
                 .model = bytes_of_text(model->name), .demand = regions_demand_of(request), .is_background = true};
         }
-        if (model != NULL && model->wake.listed->is_background && request_has_client(request)) {
+        if (model->wake.listed->is_background && request_has_client(request)) {
             model->wake.listed->is_background = false;
             model->wake.listed->demand = regions_demand_of(request);
         }
     }
-    *wakes =
-        (struct wakes){.any_waits = ask.wakes_count > 0, .asked_us = router->now_us, .ask_us = router->now_us + ASK_US};
-    if (wakes->any_waits) {
+    *wakes = (struct wakes){.any_waits = any_waits, .asked_us = router->now_us, .ask_us = router->now_us + ASK_US};
+    if (ask.wakes_count > 0) {
         struct error error;
         actions_open(router->actions, ROUTER_ASK_LEADER, 0);
         CHECK(proto_encode(&router->actions->payload, PROTO_WAKE_ASK, &ask, &error) == STATUS_OK);

@@ -22,14 +22,21 @@ bool capacity_is_idle(const struct router *router, const struct proto_view_model
     if (model == NULL || !fleet_reach(&router->fleet, model->name, within).serves) {
         return true;
     }
+    bool any_decodes = false, prefill_is_idle = false; /* a prefill replica also decodes where it is alone */
     LIST_FOR_EACH (node, &router->fleet.replicas) {
         const struct replica *replica = LIST_ENTRY(node, struct replica, node);
-        if (model->waiting == 0 && replica->role != PROTO_ROLE_PREFILL && strcmp(replica->model, model->name) == 0 &&
-            replica_is_within(replica, within) && is_idle(replica)) {
+        if (model->waiting > 0 || strcmp(replica->model, model->name) != 0 || !replica_is_within(replica, within)) {
+            continue;
+        }
+        if (replica->role == PROTO_ROLE_PREFILL) {
+            prefill_is_idle |= is_idle(replica);
+        } else if (is_idle(replica)) {
             return true;
+        } else {
+            any_decodes |= replica_open(replica);
         }
     }
-    return false;
+    return prefill_is_idle && !any_decodes;
 }
 
 bool capacity_awaits(const struct router *router, uint64_t number)

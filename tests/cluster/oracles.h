@@ -25,9 +25,9 @@ void oracles_check_status(void);
 
 /* watch.c: what the cluster does by itself, looked at several times a second. */
 void oracles_watch(void);
-uint64_t oracles_quiet_us(void);                             /* since the operator last changed anything */
-bool oracles_has_served(const char *model);                  /* since it was added */
-bool oracles_is_used(const char *model, uint64_t within_us); /* by clients */
+uint64_t oracles_quiet_us(void);                                  /* since the operator last changed anything */
+bool oracles_has_served(const char *model);                       /* since it was added */
+bool oracles_has_answered(const char *model, uint64_t within_us); /* a client */
 
 /* changes.c: the operator's commands, each with its checks. Files are numbered as in script.h. */
 void oracles_command(const char *words);

@@ -58,7 +58,7 @@ static bool has_room(const struct fsm_node *node, const struct fsm_model *model,
     return bytes <= node->memory_bytes / 8 * 7;
 }
 
-/* Tenants of another region have used it, and it may have only one replica. */
+/* Tenants of another region have used it, and it may have only one replica. Their claim ends when it rests. */
 static bool is_contested(const struct fsm_model *model, const char *within)
 {
     bool is_wanted = false;
@@ -66,7 +66,10 @@ static bool is_contested(const struct fsm_model *model, const char *within)
         const struct client *client = i < clients.all.count ? clients.all.items[i] : NULL;
         const struct client_batch *batch = client == NULL ? clients.batches.items[i - clients.all.count] : NULL;
         const char *other = (client != NULL ? client->tenant : batch->tenant)->within;
-        is_wanted |= other[0] != '\0' && strcmp(other, within) != 0 &&
+        const bool has_left = client != NULL && settings_may_rest(model->spec) && model->spec->idle_s != 0 &&
+                              !oracles_has_answered(model->name, 2 * model->spec->idle_s * OS_SECOND) &&
+                              client->every_us == 0 && cluster_state()->formers.count == 0;
+        is_wanted |= !has_left && other[0] != '\0' && strcmp(other, within) != 0 &&
                      (placement_runs_on(client != NULL ? client->model : batch->model, model->name) ||
                       (batch != NULL && placement_runs_on(batch->other_model, model->name)));
     }

@@ -66,9 +66,9 @@ static bool has_clients(const char *model, uint64_t within_us, bool served)
     return false;
 }
 
-bool oracles_is_used(const char *model, uint64_t within_us)
+bool oracles_has_answered(const char *model, uint64_t within_us)
 {
-    return has_clients(model, within_us, false);
+    return has_clients(model, within_us, true);
 }
 
 /* ---- tenants and their streams ---- */
@@ -155,7 +155,7 @@ static void check_own_change(const struct proto_view_model *before, const struct
         now->gave_way_to.length > 0 ? fsm_model(cluster_state(), (const char *)now->gave_way_to.data) : NULL;
     if (winner != NULL && before->rest == PROTO_REST_AWAKE && now->rest == PROTO_REST_RESTING &&
         settings_may_rest(winner->spec) && MIN_OF(oracles_quiet_us(), cluster_calm_us()) > ORACLES_SETTLE_US) {
-        PROMISE("origin", !has_clients(model->name, 2 * OS_SECOND, true) || oracles_is_used(winner->name, OS_NEVER),
+        PROMISE("origin", !has_clients(model->name, 2 * OS_SECOND, true) || has_clients(winner->name, OS_NEVER, false),
                 "%s has clients, and gave way to %s, which has none", model->name, winner->name);
     }
 }
