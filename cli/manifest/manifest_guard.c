@@ -138,6 +138,19 @@ static void add_unconfined(const struct manifest_change *change, char what[WHAT_
     }
 }
 
+/* Likewise an adapter's owner: it may have been trained on that tenant's prompts. */
+static void add_disowned(const struct manifest_change *change, char what[WHAT_BYTES])
+{
+    const struct bytes before =
+        change->action == MANIFEST_CHANGE ? change->present->record.model.tenant : (struct bytes){0};
+    if (before.length > 0 && !bytes_equal(before, change->record.model.tenant)) {
+        const size_t length = strlen(what);
+        snprintf(what + length, WHAT_BYTES - length, "%sAdapter %s will no longer be private to %.*s.",
+                 length > 0 ? " " : "", (const char *)change->present->name.data, (int)before.length,
+                 (const char *)before.data);
+    }
+}
+
 enum status manifest_guard_ask(struct manage *manage, const struct manifest_guard *guard,
                                const struct manifest_changes *changes, struct error *error)
 {
@@ -152,6 +165,7 @@ enum status manifest_guard_ask(struct manage *manage, const struct manifest_guar
     }
     for (size_t i = 0; i < changes->count; i++) {
         add_unconfined(&changes->list[i], what);
+        add_disowned(&changes->list[i], what);
         add_lower(guard, &changes->list[i], what);
     }
     return what[0] != '\0' ? manage_confirm(manage, what, error) : STATUS_OK;

@@ -113,7 +113,9 @@ def test_a_tenants_adapter_is_invisible_to_others(cluster, files):
         return wait_for("the batch's end", lambda: {client.batches.retrieve(batch.id).status} & {"completed", "failed"})
 
     assert (end_of_batch(owner), end_of_batch(other)) == ({"completed"}, {"failed"})
-    for words, said in [(("tenant remove", "bank", "--yes"), "owns the adapter secret"),
+    (files / "open.yaml").write_text(cluster.shoal("export").stdout.replace("    tenant: bank\n", ""))
+    for words, said in [(("apply", files / "open.yaml", "--prune"), "secret will no longer be private to bank"),
+                        (("tenant remove", "bank", "--yes"), "owns the adapter secret"),
                         (("model set", "secret", "--tenant", "bang"), "tenant bang"),
                         (("model set", "base", "--tenant", "bank"), "only an adapter")]:
         refused = cluster.shoal(*words, check=False)
