@@ -34,7 +34,7 @@ def parse(text: str) -> list[Step]:
             continue
         if (len(words) < 2 or not re.fullmatch(r"\d+(\.\d+)?", words[0]) or words[1] not in STEPS
                 or not re.fullmatch(STEPS[words[1]], " ".join(words[2:]))):
-            raise LabError(f"line {number} is not a step of docs/internals/soak.md: {line}")
+            raise LabError(f"line {number} is not a step of docs/internals/simulator.md: {line}")
         steps.append((float(words[0]), words[1], words[2:]))
     return steps
 
@@ -207,7 +207,7 @@ class Player:
 
     def do_revert(self, number: str, *flags: str) -> None:
         self.saved(number)
-        self.do_shoal("revert", str(self.marks[number]), "--yes", *flags)
+        self.do_shoal("revert", str(self.marks[number]), "--yes", "--timeout=10", *flags)
 
     def fault(self, kind: str, target: str) -> None:
         target = (self.ask("status") or {}).get("leader", "") if target == "leader" else target

@@ -83,7 +83,9 @@ def processes(record: Record) -> Verdict:
             is_orderly = number == signal.SIGTERM or (number, line.get("status")) == (0, "0")
             verdict.check(is_orderly or (number in (0, signal.SIGKILL) and (faults or not was_ready)), at, said)
     for command in record.commands:
-        verdict.check(0 <= command.code <= 6, command.begin, f"shoal {' '.join(command.words)}: exit {command.code}")
+        watches = command.code == 124 and any(one["state"] not in ("done", "rolled back")  # a rollout may take hours
+                                              for status in around(record.statuses, command.end, command.end) for one in status["rollouts"])
+        verdict.check(0 <= command.code <= 6 or watches, command.begin, f"shoal {' '.join(command.words)}: exit {command.code}")
     return verdict
 
 

@@ -13,15 +13,14 @@ from pathlib import Path
 
 from chaos.hosts import Lab, LabError
 from chaos.soaking.record import ROUTERS
+from tests.cluster import models
 from tests.e2e.cluster import BIN
 from tests.support import scripted_server
-from tests.support.tiny_adapter import TinyAdapter
-from tests.support.tiny_model import Shape, TinyModel
 
 NODES = ["n1", "n2", "n3", "n4"]
 HOSTS = ["c1", "c2", "c3", *ROUTERS, *NODES]
 PORT = 8000
-COMMAND_MAX_S = 600
+COMMAND_MAX_S = 90
 LOG_FIELD = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S*)')
 LOG_EVENTS = re.compile(r" event=(request|ended|engine_exited|engine_fenced) ")
 
@@ -33,13 +32,7 @@ class Testbed:
         self.hurt: set[str] = set()
 
     def up(self) -> None:
-        for seed, name in enumerate("abcd", 1):
-            TinyModel(seed).write(self.models / f"{name}.gguf")
-        TinyModel(1, Shape(dim=96, heads=6)).write(self.models / "wide.gguf")
-        for seed in (1, 2):
-            TinyAdapter(TinyModel(1), seed).write(self.models / f"lora{seed}")
-        cases = [{"prompt": f"{i} fish", "max_tokens": 4, "pattern": "^"} for i in range(8)]
-        (self.models / "golden.jsonl").write_text("".join(json.dumps(case) + "\n" for case in cases))
+        models.write(self.models)
         vllm = scripted_server.install(self.folder, "vllm")
         self.lab.up(HOSTS, os.getpid())
         for host in HOSTS:  # agents copy no files to a disk as small as the lab's
@@ -63,7 +56,7 @@ class Testbed:
         self.lab.down()
 
     def shoal(self, *words: str) -> tuple[int, str, str]:
-        """Exit code, output and errors. One that hangs ends with 124."""
+        """Exit code, output and errors. One that takes too long is interrupted, and ends with 124."""
         done = subprocess.run([*self.lab.inside(), "timeout", "--foreground", str(COMMAND_MAX_S), BIN / "shoal", *words],
                               capture_output=True, text=True, errors="replace", check=False, stdin=subprocess.DEVNULL,
                               env={**os.environ, "SHOAL_DIR": str(self.cluster)})

@@ -37,6 +37,7 @@ ELSEWHERE = {
     "k6 run": "test_bench runs k6 and Locust",
     "chaos/lab": "test_lab does, where there are namespaces",
     "chaos/fleet": "tests/fleet does, on hosts that boot",
+    "chaos/simulate": "takes minutes; test_simulated_cluster plays fixed seeds",
     "chaos/soak": "takes minutes; test_soak plays a short script",
     "cpack --config": "tests/fleet does, on hosts that boot",
     "kubectl ": "tests/fleet/test_kubernetes.py does, with a real API server",
