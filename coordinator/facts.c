@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "coordinator/control/control_demand.h"
 #include "coordinator/control/control_power.h"
+#include "coordinator/control/control_rest.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/settings.h"
 #include "sched/placement/place.h"
@@ -256,6 +257,15 @@ void facts_of_tenants(const struct fsm *fsm, const struct control *control, stru
     struct proto_status status = {0};
     struct arena arena;
     arena_init(&arena, PROTO_FRAME_BYTES_MAX);
+    control_tell_restings(control, fsm, control->stepped_us, &arena, &status);
+    for (size_t i = 0; i < status.restings_count; i++) {
+        if (status.restings[i].is_background) {
+            metric_set(metrics_gauge(out, "shoal_model_background",
+                                     "1 for a waking model that only batches wait for; only on the leader", "model",
+                                     (const char *)status.restings[i].model.data),
+                       1);
+        }
+    }
     control_tell_unserved(control, fsm, &arena, &status);
     for (size_t i = 0; i < status.unserved_count; i++) {
         const struct proto_unserved *one = &status.unserved[i];

@@ -11,7 +11,7 @@
 void facts_of_cluster(const struct fsm *fsm, struct metrics *out);
 /* Likewise what only the leader knows: how many replicas and nodes the load asks for. */
 void facts_of_scaling(const struct fsm *fsm, const struct scaling *scaling, struct metrics *out);
-/* And which confined tenants nothing can serve. */
+/* And which confined tenants nothing can serve, and which models wake for batches alone. */
 void facts_of_tenants(const struct fsm *fsm, const struct control *control, struct metrics *out);
 
 #endif

@@ -221,7 +221,8 @@ static void tell_stranded(const struct control *control, const struct fsm *fsm, 
 void control_tell_unserved(const struct control *control, const struct fsm *fsm, struct arena *arena,
                            struct proto_status *status)
 {
-    status->unserved = arena_alloc_array(arena, UNSERVED_MAX, sizeof(*status->unserved));
+    status->unserved = arena_alloc_array(
+        arena, MIN_OF(control->demands.count + fsm->tenants.count, (size_t)UNSERVED_MAX), sizeof(*status->unserved));
     if (status->unserved == NULL) {
         return;
     }

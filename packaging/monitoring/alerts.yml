@@ -27,7 +27,7 @@ groups:
           summary: "nothing within {{ $labels.within }} can serve tenant {{ $labels.tenant }}"
 
       - alert: ShoalWakeStalls
-        expr: max by (model) (shoal_model_rest{state="waking"})
+        expr: max by (model) (shoal_model_rest{state="waking"}) unless on (model) shoal_model_background
         for: 15m
         labels: {severity: page}
         annotations:

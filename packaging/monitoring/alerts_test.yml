@@ -107,6 +107,8 @@ tests:
       - {series: 'up{job="shoal", role="node", instance="n1"}', values: '0x30'}
       - {series: 'shoal_node_sleep{instance="c1", node="n1", state="asleep"}', values: '1x30'}
       - {series: 'shoal_model_rest{instance="c1", model="m", state="waking"}', values: '_x10 1x20'}
+      - {series: 'shoal_model_rest{instance="c1", model="night", state="waking"}', values: '1x30'}
+      - {series: 'shoal_model_background{instance="c1", model="night"}', values: '1x30'}
       - {series: 'shoal_replicas_wanted{instance="c1", model="m"}', values: '0x9 1x20'}
       - {series: 'shoal_replicas{instance="c1", model="m", state="ready"}', values: '0x30'}
       - {series: 'shoal_model_requests_total{instance="r1", model="m", code="503"}', values: '0x10 0+15x20'}
