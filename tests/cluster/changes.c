@@ -21,7 +21,7 @@ static struct saved {
 static struct saved *file_of(unsigned number)
 {
     PROMISE("script", number < FILES_MAX, "files are numbered from 0 to %d", FILES_MAX - 1);
-    return &files[number];
+    return &files[number % FILES_MAX];
 }
 
 static bool is_calm(void)
