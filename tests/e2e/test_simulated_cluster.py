@@ -8,6 +8,8 @@ import pytest
 from tests.cluster import models
 from tests.e2e.cluster import BIN
 
+pytestmark = pytest.mark.unsanitized  # its coroutines switch stacks without telling ASan
+
 SCRIPTS = sorted((Path(__file__).parents[1] / "cluster/scripts").glob("*.txt"))
 
 
@@ -28,6 +30,7 @@ def test_a_script_keeps_every_promise(simulate, script):
     assert "1 of 1 histories held" in simulate("--no-shrink", script)
 
 
+@pytest.mark.timeout(900)  # a minute of CPU, on a core that other tests share
 def test_random_histories_keep_every_promise_and_reach_the_pairs(simulate):
     assert "32 of 32 histories held" in simulate("--no-shrink", "--seeds", 32, "--pairs")
 
