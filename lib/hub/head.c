@@ -81,6 +81,7 @@ static void take_field(struct hub_head *head, const char *name, const char *valu
         head->length = number(value);
     } else if (strcasecmp(name, "transfer-encoding") == 0) {
         head->is_chunked = true;
+        head->is_unsound |= strcasecmp(value, "chunked") != 0 && strcasecmp(value, "identity") != 0;
     } else if (strcasecmp(name, "content-range") == 0 && strncasecmp(value, "bytes ", 6) == 0) {
         const char *total = strchr(value, '/');
         head->from = number(value + 6);

@@ -177,7 +177,10 @@ static void test_what_is_not_http_is_refused(void **state)
     buf_init(&body, 1 << 20);
     for (size_t i = 0; i < sizeof(answers) / sizeof(answers[0]); i++) {
         unsigned code;
-        assert_int_equal(exchange(answers[i], 7, &body, &code), STATUS_CORRUPT);
+        const enum status status = exchange(answers[i], 7, &body, &code);
+        if (status != STATUS_CORRUPT) {
+            fail_msg("%s for %s", status_name(status), answers[i]);
+        }
     }
     static char endless[200000] = "HTTP/1.1 200 OK\r\nX: ";
     unsigned code;
