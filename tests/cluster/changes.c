@@ -137,7 +137,11 @@ void oracles_apply(unsigned file, const char *flags)
     }
     PROMISE("converges", (plan.status == EXIT_FAILED) == (apply.status == EXIT_FAILED),
             "plan exited with %d, and apply with %d:\n%s%s", plan.status, apply.status, plan.err, apply.err);
-    PROMISE("converges", apply.status != EXIT_FAILED || prune[0] == '\0' || strcmp(saved->text, saved->export) != 0,
+    /* A rollout needs room, and a model has one at a time. */
+    const bool needs_rollout =
+        strstr(apply.err, "rolled out already") != NULL || strstr(apply.err, "the rollout of") != NULL;
+    PROMISE("converges",
+            apply.status != EXIT_FAILED || needs_rollout || prune[0] == '\0' || strcmp(saved->text, saved->export) != 0,
             "an earlier export is refused: %s", apply.err);
     if (apply.status == EXIT_OK && strstr(flags, "--detach") == NULL) {
         check_serves(saved->text, prune);
@@ -182,7 +186,12 @@ static const char *what_is_under_way(void)
         }
     }
     CLUSTER_EACH (fsm_model, model, state->models) {
-        if (model->spec->on_trial) {
+        bool names_cause = false;
+        CLUSTER_EACH (fsm_replica, replica, state->replicas) {
+            names_cause |= strcmp(replica->model, model->name) == 0 && replica->state == PROTO_REPLICA_PENDING &&
+                           replica->version == model->spec->version && replica->reason[0] != '\0';
+        }
+        if (model->spec->on_trial && !names_cause) {
             return model->name;
         }
     }

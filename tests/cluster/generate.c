@@ -69,7 +69,7 @@ static const struct feature features[] = {
     /* adapters */
     {"shoal model add /models/lora1 --base chat --name tuned --timeout 10;client clinic tuned r1 {2000|20000} plain",
      {"shoal deploy tuned --path /models/lora{1|2} --canary 50% --detach", "shoal deploy {abort|promote} tuned",
-      "shoal model set tuned --path /models/lora{1|2} " WAIT, "client $T tuned $R {0|2000} plain",
+      ("shoal model set tuned --path /models/lora{1|2} " WAIT), "client $T tuned $R {0|2000} plain",
       "shoal model set tuned --tenant={clinic|} --detach"}},
     /* fallbacks and aliases */
     {"shoal model set chat --fallback rare --detach;shoal tenant set shop --fallback on;shoal tenant set bank --fallback on",
