@@ -150,6 +150,7 @@ static const struct manifest_item *inherit_prices(const struct manifest *present
 static enum manifest_action decide(const struct manifest_change *change, bool prune)
 {
     if (change->present == NULL) {
+        CHECK(change->wanted != NULL);
         const bool is_nothing = change->wanted->kind >= MANIFEST_DEFAULTS && change->fields == 0;
         return is_nothing ? MANIFEST_STAY : MANIFEST_CREATE;
     }
