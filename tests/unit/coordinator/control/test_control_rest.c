@@ -308,7 +308,7 @@ static void a_base_stays_awake_for_its_adapters_trial(void **state)
     open_cluster(1);
     const struct idle_model *base = add_model((struct proto_view_model){0});
     pass(2 * SECOND);
-    for (char version = 'a'; version <= 'b'; version++) {
+    for (int version = 'a'; version <= 'b'; version++) {
         char files[96];
         (void)snprintf(files, sizeof(files), "file %063d%c 9 x.gguf\n", 0, version);
         const struct proto_cmd_model_put put = {.model = {.name = BYTES_LITERAL("x"),
