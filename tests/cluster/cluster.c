@@ -21,7 +21,8 @@ enum {
     PORT_FIRST = 7400,
     TEXT_BYTES_MAX = 1 << 20,
     START_S_MAX = 30,
-    WATCH_S = 60, COMMAND_S_MAX = 3600
+    WATCH_S = 60,
+    COMMAND_S_MAX = 3600
 };
 
 struct machine {
@@ -312,4 +313,3 @@ uint64_t cluster_calm_us(void)
     }
     return disturbed_us == 0 ? OS_NEVER : os.now_us - disturbed_us;
 }
-
