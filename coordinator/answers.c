@@ -446,8 +446,10 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     if (leader->level_held_by != NULL) {
         answer.level_held_by = bytes_of_text(leader->level_held_by);
     }
-    size_t rows_max =
-        fsm->coordinators_count + control->routers.count + fsm->nodes.count + fsm->replicas.count + FSM_STAGES_MAX;
+    size_t rows_max = fsm->coordinators_count + control->routers.count + fsm->nodes.count + fsm->replicas.count;
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        rows_max += FSM_AT(fsm->replicas, fsm_replica, i)->stages_count;
+    }
     char lacks_spare[PLACE_REASON_MAX + 1];
     if (!control_bears_loss(control, fsm, lacks_spare)) {
         answer.lacks_spare = bytes_of_text(lacks_spare);

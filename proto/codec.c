@@ -199,16 +199,15 @@ static enum status encode_value(struct encoder *encoder, const struct proto_fiel
 
 static enum status encode_record(struct encoder *encoder, const struct proto_table *table, const void *object)
 {
-    size_t present = 0;
+    uint8_t present[UINT8_MAX + 1]; /* a tag is a byte */
+    size_t count = 0;
     for (size_t i = 0; i < table->fields_count; i++) {
-        present += !proto_field_is_zero(&table->fields[i], object);
+        present[count] = (uint8_t)i;
+        count += !proto_field_is_zero(&table->fields[i], object);
     }
-    msgpack_pack_map(&encoder->packer, present);
-    for (size_t i = 0; i < table->fields_count; i++) {
-        const struct proto_field *field = &table->fields[i];
-        if (proto_field_is_zero(field, object)) {
-            continue;
-        }
+    msgpack_pack_map(&encoder->packer, count);
+    for (size_t i = 0; i < count; i++) {
+        const struct proto_field *field = &table->fields[present[i]];
         enum status status;
         const char *fault = field_fault(field, object, &status);
         if (fault != NULL) {
