@@ -61,6 +61,9 @@ void status_adapters_describe(const struct proto_status *status, struct buf *out
                        adapter->reason.length > 0 ? ": " : "");
             buf_append_bytes(out, adapter->reason);
             buf_append_text(out, ".\n");
+        } else if (adapter->on_trial && adapter->nodes == 0) {
+            buf_printf(out, "The change of %.*s waits for a replica of its base %.*s.\n", (int)adapter->model.length,
+                       (const char *)adapter->model.data, (int)adapter->base.length, (const char *)adapter->base.data);
         }
     }
 }

@@ -186,10 +186,12 @@ static const char *what_is_under_way(void)
         }
     }
     CLUSTER_EACH (fsm_model, model, state->models) {
+        const struct fsm_model *host = fsm_model(state, fsm_host(state, model->name));
         bool names_cause = false;
         CLUSTER_EACH (fsm_replica, replica, state->replicas) {
-            names_cause |= strcmp(replica->model, model->name) == 0 && replica->state == PROTO_REPLICA_PENDING &&
-                           replica->version == model->spec->version && replica->reason[0] != '\0';
+            names_cause |= host != NULL && strcmp(replica->model, host->name) == 0 &&
+                           replica->state == PROTO_REPLICA_PENDING && replica->version == host->spec->version &&
+                           replica->reason[0] != '\0';
         }
         if (model->spec->on_trial && !names_cause) {
             return model->name;
@@ -217,5 +219,11 @@ void oracles_check_changes_end(void)
     for (int waited_s = 0; what_is_under_way() != NULL; waited_s++, os_run(OS_SECOND)) {
         const char *what = mem_strdup(what_is_under_way());
         PROMISE("ends", waited_s < END_S_MAX, "%s does not finish its change:\n%s", what, cluster_shoal("status").out);
+    }
+    const struct outcome status = cluster_shoal("status");
+    CLUSTER_EACH (fsm_model, model, cluster_state()->models) {
+        PROMISE("named",
+                model->spec->base.length == 0 || !model->spec->on_trial || strstr(status.out, "of its base") != NULL,
+                "%s waits for its base, and status does not say so:\n%s", model->name, status.out);
     }
 }
