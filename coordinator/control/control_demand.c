@@ -133,6 +133,17 @@ static bool is_covered(const struct control_survey *survey, const struct fsm *fs
     return ((rests ? survey->reaches[need->model].possible : survey->covered[need->model]) & need->rule) != 0;
 }
 
+void control_demand_note(struct control *control, const struct fsm *fsm, const struct control_survey *survey)
+{
+    for (size_t i = 0; i < survey->needs_count; i++) {
+        const struct control_need *need = &survey->needs[i];
+        if (model_of(fsm, need)->rest != PROTO_REST_RESTING) {
+            demand_judge(&control->demands.items[need->demand - control->demands.items], is_covered(survey, fsm, need),
+                         control->stepped_us);
+        }
+    }
+}
+
 enum status control_survey_compare(const struct control_survey *before, const struct control_survey *after,
                                    const struct fsm *fsm, const char *node, bool drains, struct error *error)
 {
@@ -166,7 +177,10 @@ static const char *why_unserved(const struct control_survey *survey, const struc
         return NULL;
     }
     if (is_covered(survey, fsm, need)) {
-        return model->rest == PROTO_REST_AWAKE ? "its replica there is not ready" : NULL;
+        return model->rest == PROTO_REST_AWAKE ? "its replica there is not ready"
+               : need->demand->unmet_us != 0
+                   ? "it got no replica there when it was last awake; free memory there, or raise its --replicas"
+                   : NULL;
     }
     if (model->urls_count > 0) {
         return "attached servers are outside every region; run the model on nodes with that label";

@@ -32,6 +32,8 @@ struct control_survey {
 void control_survey_open(struct control_survey *survey, const struct control *control, const struct fsm *fsm,
                          const struct place_input *input, struct place_model *models);
 void control_survey_free(struct control_survey *survey);
+/* After placement: remembers which demand it could not meet, for the time when the model rests. */
+void control_demand_note(struct control *control, const struct fsm *fsm, const struct control_survey *survey);
 /* control_place.c. `looks_ahead`: runs placement, for `covered`. */
 struct control_survey control_survey(const struct control *control, const struct fsm *fsm, bool looks_ahead);
 /* LIMIT: the error names the tenants that `node` would leave without a replica if it drained, or went into maintenance. */

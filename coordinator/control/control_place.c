@@ -440,10 +440,12 @@ void control_step_placement(struct control *control, const struct fsm *fsm, uint
     }
     question.input.waits = mem_new_array(enum place_wait, fsm->replicas.count);
     question.input.outlooks = mem_new_array(struct place_outlook, question.input.models_count);
+    question.input.covered = question.survey.covered;
     control_pace_ask(control, fsm, now_us, &question.input);
     struct place_action *actions = mem_new_array(struct place_action, CONTROL_COMMANDS_MAX);
     const size_t room = CONTROL_COMMANDS_MAX - commands->count, count = place_step(&question.input, actions, room);
     control_pace_note(control, fsm, now_us, question.input.waits, actions, count);
+    control_demand_note(control, fsm, &question.survey);
     control_rest_note(control, question.input.outlooks);
     control->placed_index = count == 0 && room > 0 ? fsm->index : 0;
     restless->any_waits = restless->any_waits || control->place_again_us != UINT64_MAX;

@@ -57,10 +57,9 @@ static bool skips(const struct request *request, unsigned gate)
            gate == (request->admission.takes_limits_late ? GATE_LIMITS : GATE_LIMITS_LATE);
 }
 
-static bool lacks_replica(unsigned gate, const struct openai_error *error)
+static bool needs_replica(unsigned gate)
 {
-    return error->http_status == 503 &&
-           (gate == GATE_TRIAL || gate == GATE_REGION_EARLY || gate == GATE_WAKE || gate == GATE_REGION);
+    return gate == GATE_TRIAL || gate == GATE_REGION_EARLY || gate == GATE_WAKE || gate == GATE_REGION;
 }
 
 void gates_enter(struct router *router, struct request *request, enum gate first)
@@ -73,7 +72,8 @@ void gates_enter(struct router *router, struct request *request, enum gate first
         request->admission.gate = gate;
         const enum gate_verdict verdict = gates[gate](router, request, &error);
         request->admission.waits = verdict == GATE_WAIT;
-        if (verdict == GATE_REFUSE && lacks_replica(gate, &error) && targets_fall_back_instead(router, request)) {
+        if (verdict == GATE_REFUSE && needs_replica(gate) && error.http_status == 503 &&
+            targets_fall_back_instead(router, request)) {
             gate = GATE_FALLBACK;
             continue;
         }
@@ -109,10 +109,13 @@ void gates_retry_tokenizer(struct router *router, const char *model)
 
 void gates_retry_wakes(struct router *router)
 {
-    if (router->wakes.any_waits) {
+    if (router->wakes.any_waits || router->demand.any_waits) {
+        router->demand.any_waits = false;
         LIST_FOR_EACH (node, &router->requests) {
-            gates_retry(router, LIST_ENTRY(node, struct request, node), GATE_TRIAL);
-            gates_retry(router, LIST_ENTRY(node, struct request, node), GATE_WAKE);
+            struct request *request = LIST_ENTRY(node, struct request, node);
+            if (needs_replica(request->admission.gate)) {
+                gates_retry(router, request, request->admission.gate);
+            }
         }
     }
 }

@@ -23,6 +23,7 @@ struct regions_demand {
     struct demands table;
     struct proto_demand *report; /* room for all of them */
     size_t report_capacity;
+    bool any_waits; /* at regions_gate */
 };
 
 #endif

@@ -9,6 +9,7 @@
 
 enum {
     ROUTERS_FRESH_US = 2000000,
+    PLACING_US = 3000000,  /* for a report to reach the leader, and its view to come back */
     NAMED_BYTES_MAX = 200, /* of an error's message */
     OUTSIDE_RETRY_S = 10
 };
@@ -53,7 +54,7 @@ void regions_say_unserved(const struct request *request, struct openai_error *er
     error->code = "region_unavailable";
 }
 
-struct proto_demand regions_demand_of(const struct request *request)
+static struct proto_demand demand_of(const struct request *request, uint64_t active_ms)
 {
     if (request->residency.within[0] == '\0' || request->is_internal || request->asked.wish != OPENAI_WISH_ANSWER) {
         return (struct proto_demand){0};
@@ -61,19 +62,27 @@ struct proto_demand regions_demand_of(const struct request *request)
     return (struct proto_demand){.tenant = bytes_of_text(request->residency.tenant),
                                  .model = bytes_of_text(request->host),
                                  .left_ms = DEMAND_MS,
-                                 .active_ms = request_has_client(request) ? DEMAND_ACTIVE_MS : 0};
+                                 .active_ms = request_has_client(request) ? active_ms : 0};
 }
 
-static void note_demand(struct router *router, const struct request *request, const char *model)
+struct proto_demand regions_demand_of(const struct request *request)
 {
-    const struct proto_demand asked = regions_demand_of(request);
+    return demand_of(request, request->admission.instead_of[0] != '\0' ? DEMAND_FALLBACK_MS : DEMAND_ACTIVE_MS);
+}
+
+/* NULL: there is nothing to note. */
+static struct demand *note_demand(struct router *router, struct proto_demand asked, const char *model)
+{
     const struct proto_view_model *host =
         asked.left_ms > 0 ? view_host(&router->view, view_model(&router->view, bytes_of_text(model))) : NULL;
     struct regions_demand *demand = &router->demand;
-    if (host != NULL &&
-        demands_note(&demand->table, asked.tenant, host->name, asked.left_ms, asked.active_ms, router->now_us)) {
+    if (host == NULL) {
+        return NULL;
+    }
+    if (demands_note(&demand->table, asked.tenant, host->name, asked.left_ms, asked.active_ms, router->now_us)) {
         ARRAY_RESERVE(demand->report, demand->report_capacity, demand->table.count);
     }
+    return demands_find(&demand->table, asked.tenant, host->name);
 }
 
 void regions_report(const struct router *router, struct proto_router_report *out)
@@ -109,11 +118,26 @@ enum gate_verdict regions_gate(struct router *router, struct request *request, s
     const char *within = request->residency.within;
     const struct proto_view_model *host =
         within[0] != '\0' ? view_model(&router->view, bytes_of_text(request->host)) : NULL;
-    note_demand(router, request, request->host);
-    note_demand(router, request, request->admission.instead_of); /* a fallback must not hide what is missing */
-    if (host == NULL || request->asked.wish != OPENAI_WISH_ANSWER ||
-        regions_prospect(router, host, within) != REGIONS_OUTSIDE) {
+    if (host == NULL || request->asked.wish != OPENAI_WISH_ANSWER) {
         return GATE_PASS;
+    }
+    /* A fallback must not hide what is missing. */
+    (void)note_demand(router, demand_of(request, DEMAND_ACTIVE_MS), request->admission.instead_of);
+    struct demand *demand = note_demand(router, regions_demand_of(request), request->host);
+    const enum regions_prospect prospect = regions_prospect(router, host, within);
+    const bool is_awake = host->rest == PROTO_REST_AWAKE;
+    if (demand != NULL && is_awake) {
+        demand_judge(demand, prospect != REGIONS_OUTSIDE, router->now_us);
+    }
+    const bool misses_wake = !is_awake && request->admission.waits; /* it went to rest while the request waited here */
+    if (prospect != REGIONS_OUTSIDE && !misses_wake) {
+        return GATE_PASS;
+    }
+    if (demand != NULL && is_awake && router->now_us < demand->unmet_us + PLACING_US &&
+        (request->until_us == 0 || router->now_us < request->until_us) &&
+        prospect_of_waking(host, within) != REGIONS_OUTSIDE) {
+        router->demand.any_waits = true;
+        return GATE_WAIT;
     }
     request->signals.has_version = false; /* it says nothing of the model's quality */
     regions_say_unserved(request, error);

@@ -19,7 +19,7 @@ enum regions_prospect regions_prospect(const struct router *router, const struct
 
 /* Whether this router may see what must stay there. False: *error says so, and names routers that may. */
 bool regions_admit(const struct router *router, struct bytes within, struct openai_error *error);
-/* Notes the demand of a confined request, and refuses one that has no prospect. */
+/* Notes the demand of a confined request. One that has no prospect is refused, but waits while its demand may be news to the leader. */
 gate_check regions_gate;
 void regions_say_unserved(const struct request *request, struct openai_error *error);
 

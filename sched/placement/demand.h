@@ -13,13 +13,15 @@
 enum {
     DEMANDS_MAX = 1024,   /* beyond that, the oldest is forgotten */
     DEMAND_MS = 86400000, /* after the last request */
-    DEMAND_ACTIVE_MS = 900000
+    DEMAND_ACTIVE_MS = 900000,
+    DEMAND_FALLBACK_MS = 30000 /* active for so long, if the client had asked for another model */
 };
 
 struct demand {
     char tenant[65], model[97];
     uint64_t until_us;
     uint64_t active_until_us; /* a client, not a batch, has asked a short while ago */
+    uint64_t unmet_us;        /* since when the table's owner finds no replica inside; 0 again when it becomes active */
 };
 
 /* Sorted by tenant, then model. Zeroed at first; ARRAY_FREE. */
@@ -31,7 +33,13 @@ struct demands {
 /* Makes the demand last, and stay active, for at least so long. True: it is new. */
 bool demands_note(struct demands *demands, struct bytes tenant, struct bytes model, uint64_t left_ms,
                   uint64_t active_ms, uint64_t now_us);
+struct demand *demands_find(struct demands *demands, struct bytes tenant, struct bytes model); /* NULL: none */
 void demands_remove(struct demands *demands, size_t at);
+
+static inline void demand_judge(struct demand *demand, bool is_met, uint64_t now_us)
+{
+    demand->unmet_us = is_met ? 0 : demand->unmet_us != 0 ? demand->unmet_us : now_us;
+}
 
 static inline uint64_t demand_ms_until(uint64_t until_us, uint64_t now_us)
 {

@@ -205,7 +205,7 @@ static struct place_outlook claim_room(struct place_run *run, const struct place
     const bool rolls = (count->rolls || model->is_former) && !model->is_waking;
     const bool may_displace = !rolls && !count->lacks_room; /* a roll makes its own room */
     run->claim = may_displace ? place_claim_of(model, count->keep + count->unplaced) : CLAIM_NONE;
-    const bool fits = place_find_inside(run, model, replica, 0, spots, reason) ||
+    const bool fits = place_find_inside(run, model, replica, UINT64_MAX, 0, spots, reason) ||
                       place_find_room(run, model, replica, url, spots, reason);
     const struct place_outlook outlook = {.wait_us = fits ? place_yield_commit(run, model, name, spots, reason) : 0,
                                           .lacks_room = !fits};

@@ -43,7 +43,7 @@
  * Before all these preferences, a model keeps a replica inside each residency *rule* that has demand (place_rules.c). A new
  * replica goes into a rule that has none, if there is room; first into one that has just had one. The only one inside is the
  * last surplus, ranks like its model's first, and leaves a draining node only for another inside, unless the loss is accepted.
- * If a rule still has none, a replica that no rule needs is moved there.
+ * If a rule still has none, a replica that no rule needs is moved there; into an active rule, also one that no active rule needs.
  *
  * Each version of a model is placed like a model of its own, with names from the same series. How many replicas each wants,
  * and when old ones go, is the rolling change of place_roll.c.

@@ -118,11 +118,11 @@ uint64_t place_unmet_rules(const struct place_run *run, const struct place_model
 /* ---- finding room inside ----------------------------------------------------------------------------------------- */
 
 bool place_find_inside(struct place_run *run, const struct place_model *model, const struct place_replica *replica,
-                       uint64_t also, struct place_spot *spots, char *reason)
+                       uint64_t among, uint64_t also, struct place_spot *spots, char *reason)
 {
     struct place_count *count = place_count_of(run, model);
     const enum place_claim usual = run->claim;
-    uint64_t left = place_unmet_rules(run, model);
+    uint64_t left = place_unmet_rules(run, model) & among;
     const uint64_t had = left != 0 ? cover_of(run, model, NULL).any : 0;
     bool fits = false;
     while (left != 0 && !fits) {
@@ -157,19 +157,27 @@ bool place_may_move(const struct place_run *run, const struct place_model *model
            count->stay == count->wanted && place_unmet_rules(run, model) != 0;
 }
 
-bool place_find_move(struct place_run *run, const struct place_model *model, struct place_spot *spots, char *reason)
+/* Only the rules `among` count. */
+static bool find_move(struct place_run *run, const struct place_model *model, uint64_t among, struct place_spot *spots,
+                      char *reason)
 {
     for (const struct place_seen *seen = run->seen; seen < run->seen + run->input->replicas_count; seen++) {
         if (seen->model != model || !stays(seen)) {
             continue;
         }
-        const uint64_t needed = place_needed_for(run, seen);
-        const bool fits = place_find_inside(run, model, NULL, needed, spots, reason);
+        const uint64_t needed = place_needed_for(run, seen) & among;
+        const bool fits = place_find_inside(run, model, NULL, among, needed, spots, reason);
         if (fits || needed == 0) {
             return fits;
         }
     }
     return false;
+}
+
+bool place_find_move(struct place_run *run, const struct place_model *model, struct place_spot *spots, char *reason)
+{
+    return find_move(run, model, UINT64_MAX, spots, reason) ||
+           find_move(run, model, model->rules->active, spots, reason);
 }
 
 void place_tell_covered(const struct place_run *run)

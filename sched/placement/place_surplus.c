@@ -17,6 +17,10 @@ static bool matters_less(const struct place_run *run, const struct place_seen *a
     if ((for_a != 0) != (for_b != 0)) {
         return for_b != 0;
     }
+    const uint64_t active = for_a != 0 ? a->model->rules->active : 0;
+    if (((for_a & active) != 0) != ((for_b & active) != 0)) {
+        return (for_b & active) != 0;
+    }
     if (a->replica->is_out != b->replica->is_out) {
         return a->replica->is_out;
     }

@@ -58,20 +58,18 @@ static bool has_room(const struct fsm_node *node, const struct fsm_model *model,
     return bytes <= node->memory_bytes / 8 * 7;
 }
 
-/* Tenants of another region have used it, and it may have only one replica. Their claim ends when it rests. */
+/* Clients of another region have used it, and it may have only one replica. Their claim ends when it rests. */
 static bool is_contested(const struct fsm_model *model, const char *within)
 {
-    bool is_wanted = false;
-    for (size_t i = 0; i < clients.all.count + clients.batches.count; i++) {
-        const struct client *client = i < clients.all.count ? clients.all.items[i] : NULL;
-        const struct client_batch *batch = client == NULL ? clients.batches.items[i - clients.all.count] : NULL;
-        const char *other = (client != NULL ? client->tenant : batch->tenant)->within;
-        const bool has_left = client != NULL && settings_may_rest(model->spec) && model->spec->idle_s != 0 &&
+    bool is_wanted = oracles_is_used_outside(model->name, within);
+    for (size_t i = 0; i < clients.all.count; i++) {
+        const struct client *client = clients.all.items[i];
+        const char *other = client->tenant->within;
+        const bool has_left = settings_may_rest(model->spec) && model->spec->idle_s != 0 &&
                               !oracles_has_answered(model->name, 2 * model->spec->idle_s * OS_SECOND) &&
                               client->every_us == 0 && cluster_state()->formers.count == 0;
         is_wanted |= !has_left && other[0] != '\0' && strcmp(other, within) != 0 &&
-                     (placement_runs_on(client != NULL ? client->model : batch->model, model->name) ||
-                      (batch != NULL && placement_runs_on(batch->other_model, model->name)));
+                     placement_runs_on(client->model, model->name);
     }
     return is_wanted && within[0] != '\0' && settings_replicas_max(model->spec) < 2;
 }

@@ -19,6 +19,7 @@ struct watched {
     bool has_served;
     uint64_t user_streams, user_streams_before_trial; /* that its engines began */
     uint64_t line_us;                                 /* when they last began a batch's line */
+    uint64_t user_us[TENANTS_MAX];                    /* and a client's request */
     uint64_t pinned_copies[TENANTS_MAX];              /* the most at once */
 };
 
@@ -101,9 +102,31 @@ static void look_at_tenants(const struct fsm *state)
     labels_before = labels;
 }
 
+static size_t number_of(const struct tenant *tenant)
+{
+    size_t number = 0;
+    while (clients.tenants.items[number] != tenant) {
+        number++;
+    }
+    CHECK(number < TENANTS_MAX);
+    return number;
+}
+
+bool oracles_is_used_outside(const char *model, const char *within)
+{
+    bool is = false;
+    for (size_t i = 0; i < clients.tenants.count; i++) {
+        const struct tenant *tenant = clients.tenants.items[i];
+        const uint64_t used_us = watched(model)->user_us[number_of(tenant)];
+        is |= tenant->within[0] != '\0' && strcmp(tenant->within, within) != 0 && used_us != 0 &&
+              os.now_us - used_us < ORACLES_SETTLE_US;
+    }
+    return is;
+}
+
 static void count_pin(struct tenant *tenant, struct watched *model)
 {
-    uint64_t copies = 1, number = 0;
+    uint64_t copies = 1;
     for (size_t i = 0; i < pins.count; i++) {
         if (pins.items[i].tenant == tenant && pins.items[i].engine == os.current) {
             return;
@@ -111,10 +134,7 @@ static void count_pin(struct tenant *tenant, struct watched *model)
         copies += pins.items[i].tenant == tenant && pins.items[i].model == model && pins.items[i].engine->is_alive;
     }
     *ARRAY_PUSH(&pins) = (struct pin){tenant, model, os.current};
-    while (clients.tenants.items[number] != tenant) {
-        number++;
-    }
-    CHECK(number < TENANTS_MAX);
+    const size_t number = number_of(tenant);
     tenant->pinned_copies += copies - MIN_OF(copies, model->pinned_copies[number]);
     model->pinned_copies[number] = MAX_OF(copies, model->pinned_copies[number]);
 }
@@ -132,7 +152,10 @@ static void stream_begins(const struct simulated_stream *stream)
     look_at_tenants(cluster_state());
     PROMISE("region", !tenant->within_confirmed || node == NULL || labels_allow(&node->labels, tenant->within),
             "%s is within %s, and %s got its prompt: %s", name, tenant->within, os.current->host->name, stream->text);
-    model->user_streams += strcmp(origin, "user") == 0;
+    if (strcmp(origin, "user") == 0) {
+        model->user_streams++;
+        model->user_us[number_of(tenant)] = os.now_us;
+    }
     model->line_us = strcmp(origin, "line") == 0 ? os.now_us : model->line_us;
     if (stream->is_pinned) {
         tenant->pinned_for_free |= model->spec == NULL || model->spec->price_pinned == 0;

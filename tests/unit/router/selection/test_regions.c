@@ -192,6 +192,25 @@ static void share_alias(void)
     world.others = 2;
 }
 
+static void assert_waits_in_vain(uint64_t request)
+{
+    assert_false(lab_of(world.lab, request)->over);
+    lab_pass(world.lab, 4 * SECOND);
+    assert_refused(request, "region_unavailable");
+}
+
+static void the_first_request_in_a_region_waits_for_its_replica(void **state)
+{
+    (void)state;
+    world.labels[0] = US;
+    start();
+    const uint64_t request = ask("sk-1", "m", "abcd");
+    lab_pass(world.lab, 2 * SECOND);
+    world.labels[0] = EU;
+    offer_view();
+    assert_int_equal(answer(request), 0);
+}
+
 static void what_is_not_known_to_be_inside_is_outside(void **state)
 {
     (void)state;
@@ -199,6 +218,7 @@ static void what_is_not_known_to_be_inside_is_outside(void **state)
     world.is_chain[0] = world.is_attached[1] = true;
     world.labels[2] = NULL;
     start();
+    assert_waits_in_vain(ask("sk-1", "m", "abcd"));
     assert_refused(ask("sk-1", "m", "abcd"), "region_unavailable");
     world.labels[LAB_ENGINES] = EU;
     offer_view();
@@ -377,7 +397,7 @@ static void a_model_that_wakes_outside_gets_nothing(void **state)
     world.is_gone[1] = false;
     world.models[0].rest = PROTO_REST_AWAKE;
     start();
-    assert_refused(request, "region_unavailable");
+    assert_waits_in_vain(request);
     assert_int_equal(world.lab->engines[1].submits_count, 0);
 }
 
@@ -614,6 +634,7 @@ static void a_refusal_is_demand_until_the_rule_is_lifted(void **state)
     world.labels[0] = US;
     start();
     (void)answer(ask("sk-2", "m", "abcd"));
+    assert_waits_in_vain(ask("sk-1", "m", "abcd"));
     assert_refused(ask("sk-1", "m", "abcd"), "region_unavailable");
     lab_pass(world.lab, SECOND);
     regions_report(world.lab->router, &report);
@@ -630,6 +651,7 @@ int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, begin, end)
     const struct CMUnitTest tests[] = {
+        TEST(the_first_request_in_a_region_waits_for_its_replica),
         TEST(what_is_not_known_to_be_inside_is_outside),
         TEST(a_refusal_is_demand_until_the_rule_is_lifted),
         TEST(a_stream_waits_for_its_region_and_fails_rather_than_leave_it),
