@@ -19,7 +19,7 @@ from chaos.soaking.testbed import HOSTS, Testbed
 
 Step = tuple[float, str, list[str]]
 HOST = f"(leader|{'|'.join(HOSTS)})"
-STEPS = {"shoal": r".+", "key": r"\S+", "client": r"\S+ \S+ r[12] \d+( plain| same| pinned)?", "batch": r"\S+ r[12] \d+ \S+( \S+)?",
+STEPS = {"shoal": r".+", "key": r".+", "client": r"\S+ \S+ r[12] \d+( plain| same| pinned)?", "batch": r"\S+ r[12] \d+ \S+( \S+)?",
          "save": r"\d+", "edit": r"\d+ \S+ \S+", "drop": r"\d+ \w+", "apply": r"\d+( .+)?", "revert": r"\d+( .+)?",
          "kill": HOST, "restart": HOST, "crash": r"n[1-4]", "cut": HOST, "lossy": r"\d\d?", "skew": r"\S+ -?\d+", "heal": ""}
 ENDING_MAX_S = 180
@@ -167,8 +167,8 @@ class Player:
         self.sample_export()
         return command
 
-    def do_key(self, tenant: str) -> None:
-        if key := self.run("key", "create", "--tenant", tenant).out.strip():
+    def do_key(self, tenant: str, *flags: str) -> None:
+        if key := self.run("key", "create", "--tenant", tenant, *flags).out.strip():
             self.clients.keys[tenant] = key
 
     def do_client(self, tenant: str, model: str, router: str, every_ms: str, kind: str = "plain") -> None:

@@ -79,6 +79,9 @@ static const struct feature features[] = {
     {"", {"shoal limit set --tenant $T {--model $M|} {--requests 20/min|--tokens 9k/min|--streams 1}",
           "shoal budget set --tenant $T {--model $M|} {--day 0.5|--tokens-day 20k} --yes",
           "shoal price set $M --input {1|55} --output {2|9} --batch-discount {0|50}%", "shoal node set $N --price {1|9}"}},
+    /* the other settings of tenants, keys and nodes */
+    {"", {"shoal tenant set $T {--ttft 200ms|--ttft 5s|--ttft=|--record 1h|--record off}", "key $T --tier {flex|default|priority}",
+          "shoal node set $N --copies {0|1|2}"}},
     /* models come and go */
     {"", {"shoal model remove $M --yes", "shoal model add " WEIGHTS " --name $M --replicas {1|2|0..1} " WAIT}},
     /* drains */

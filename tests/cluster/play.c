@@ -35,9 +35,9 @@ static int number(const struct step *step, size_t position)
     return (int)value;
 }
 
-static void create_key(const char *tenant)
+static void create_key(const char *tenant, const char *flags)
 {
-    const struct outcome outcome = cluster_shoal("key create --tenant %s", tenant);
+    const struct outcome outcome = cluster_shoal("key create --tenant %s %s", tenant, flags);
     if (outcome.out[0] != '\0') {
         clients_tenant(tenant)->key = mem_strndup(outcome.out, strcspn(outcome.out, "\n"));
     }
@@ -50,7 +50,7 @@ static void perform(const struct step *step)
     if (bytes_is(verb, "shoal")) {
         oracles_command(step->rests[2]);
     } else if (bytes_is(verb, "key")) {
-        create_key(words[2]);
+        create_key(words[2], step->rests[3]);
     } else if (bytes_is(verb, "client")) {
         clients_set(words[2], words[3], words[4], (uint64_t)number(step, 5), words[6]);
     } else if (bytes_is(verb, "batch")) {
