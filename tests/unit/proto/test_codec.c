@@ -14,7 +14,7 @@
 #include "tests/support/seeds.h"
 #include "tests/unit/proto/random_message.h"
 
-enum { SEEDS = 40, ARENA_MAX = 16 << 20 };
+enum { SEEDS = 40, ARENA_MAX = 16 << 20, EXHAUSTIVE_BYTES = 4096 };
 
 static enum status decode(struct bytes frame, struct arena *arena, struct proto_message *out, struct error *error)
 {
@@ -96,20 +96,18 @@ static void every_message_survives(void **state)
     for_every_message(round_trip, SEEDS);
 }
 
-/* Every prefix is refused; every flipped byte either is refused or decodes to something that encodes again. */
-static void damage(const struct proto_table *table, uint64_t seed)
+/* Every prefix is refused; every flipped byte either is refused or decodes to something that encodes again.
+ * That takes the square of the frame's length, so a long frame gets bounded work, spread over it. */
+static void damage_frame(struct buf frame, uint64_t seed)
 {
-    struct arena arena;
-    struct proto_message original = {0}, decoded;
-    struct buf frame, again;
-    arena_init(&arena, ARENA_MAX);
-    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    struct proto_message decoded;
+    struct buf again;
     buf_init(&again, PROTO_FRAME_BYTES_MAX);
-    random_frame(table, seed, &arena, &original.any, &frame);
-    for (size_t length = 0; length < frame.length; length++) {
+    const size_t stride = 1 + frame.length * frame.length / EXHAUSTIVE_BYTES / EXHAUSTIVE_BYTES;
+    for (size_t length = seed % stride; length < frame.length; length += stride) {
         assert_int_equal(verdict_of(bytes_of(frame.data, length)), STATUS_INVALID);
     }
-    for (size_t at = 0; at < frame.length; at++) {
+    for (size_t at = seed % stride; at < frame.length; at += stride) {
         const uint8_t masks[] = {0x01, 0x80, 0xff, (uint8_t)(1u << (at % 8))};
         for (size_t m = 0; m < COUNT_OF(masks); m++) {
             struct arena decoded_arena;
@@ -124,11 +122,29 @@ static void damage(const struct proto_table *table, uint64_t seed)
             arena_free(&decoded_arena);
         }
     }
-    buf_append_u8(&frame, 0xc0);
-    assert_int_equal(verdict_of(buf_bytes(&frame)), STATUS_INVALID);
-    buf_free(&frame);
     buf_free(&again);
-    arena_free(&arena);
+}
+
+/* The seed's frame and, if that is long, the next one that is short enough to have every byte tried. */
+static void damage(const struct proto_table *table, uint64_t seed)
+{
+    bool is_short = false;
+    for (uint64_t next = seed; !is_short; next++) {
+        struct arena arena;
+        struct proto_message original = {0};
+        struct buf frame;
+        arena_init(&arena, ARENA_MAX);
+        buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+        random_frame(table, next, &arena, &original.any, &frame);
+        is_short = frame.length < EXHAUSTIVE_BYTES;
+        if (is_short || next == seed) {
+            damage_frame(frame, seed);
+        }
+        buf_append_u8(&frame, 0xc0);
+        assert_int_equal(verdict_of(buf_bytes(&frame)), STATUS_INVALID);
+        buf_free(&frame);
+        arena_free(&arena);
+    }
 }
 
 static void damaged_frames_do_no_harm(void **state)
