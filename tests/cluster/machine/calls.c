@@ -68,6 +68,12 @@ WRAP(void, crypto_curve_keypair, uint8_t *public_key, uint8_t *secret_key)
     crypto_curve_public(public_key, secret_key);
 }
 
+/* A simulated thread would lower the priority of the whole simulation. */
+WRAP(int, nice, int increment)
+{
+    return 0;
+}
+
 WRAP(long, sysconf, int name)
 {
     return name == _SC_NPROCESSORS_ONLN ? CORES : __real_sysconf(name);
