@@ -54,9 +54,12 @@ static enum status set_real(const struct opts_entry *entry, const char *text, do
     double value = strtod(text, &end);
     uint64_t count;
     const bool is_seconds = entry->value != NULL && strcmp(entry->value, "SECONDS") == 0;
+    const bool is_share = entry->value != NULL && strcmp(entry->value, "SHARE") == 0;
     const uint64_t unit_us = is_seconds ? VALUE_SECOND_US : value_unit_us(entry->name);
     if (unit_us != 0 && value_seconds(text, &value))
         value *= 1e6 / (double)unit_us;
+    else if (is_share && end != text && isfinite(value) && strcmp(end + (*end == ' '), "%") == 0)
+        value /= 100;
     else if (value_count_of(entry->name, text, &count))
         value = (double)count;
     else if (end == text || *end != '\0' || text[0] == ' ' || !isfinite(value))
