@@ -3,7 +3,7 @@
 
 #include "base/array.h"
 #include "base/check.h"
-#include "base/input/records.h"
+#include "base/input/dataset.h"
 #include "base/mem.h"
 #include "text/chat/template.h"
 
@@ -19,6 +19,7 @@ struct reader {
     struct template *template; /* NULL: the model has none */
     char *bos_text, *eos_text;
     uint32_t context;
+    size_t count_max; /* of the corpus's chunks */
 };
 
 void corpus_init(struct corpus *corpus)
@@ -47,19 +48,11 @@ void corpus_add(struct corpus *corpus, const uint32_t *ids, struct corpus_chunk 
     corpus->longest = MAX_OF(corpus->longest, chunk.count);
 }
 
-void corpus_truncate(struct corpus *corpus, size_t count)
-{
-    while (corpus->count > count) {
-        const struct corpus_chunk *last = &corpus->chunks[--corpus->count];
-        corpus->scored -= last->count - last->scored_from;
-        corpus->ids.count = last->at;
-    }
-}
-
 /* Cuts a document into chunks. `answer_at`: where a chat's answer begins; 0: it is a text. */
 static void cut(const struct reader *reader, struct ids *ids, size_t answer_at)
 {
-    for (size_t at = 0; at + TOKENS_MIN <= ids->count; at += reader->context) {
+    for (size_t at = 0; at + TOKENS_MIN <= ids->count && reader->corpus->count < reader->count_max;
+         at += reader->context) {
         const size_t count = MIN_OF(ids->count - at, (size_t)reader->context);
         const size_t context_end = at == 0 && answer_at > 0 ? 1 : count / 2 + 1;
         const size_t scored_from = MIN_OF(MAX_OF(answer_at - MIN_OF(answer_at, at), context_end), count);
@@ -70,12 +63,25 @@ static void cut(const struct reader *reader, struct ids *ids, size_t answer_at)
     }
 }
 
-static enum status read_text(const struct reader *reader, struct bytes text, bool keeps_rest, struct error *error)
+enum status corpus_encode_rendered(const struct tokenizer *tokenizer, struct bytes text, struct ids *out,
+                                   struct error *error)
+{
+    const uint32_t *front = NULL;
+    const enum status status = tokenizer_encode_around(tokenizer, text, TOKENIZER_SPECIALS_ALL, out, error);
+    if (out->count > 1 && tokenizer_around(tokenizer, false, &front) == 1 && out->data[1] == front[0]) {
+        memmove(out->data, out->data + 1, --out->count * sizeof(*out->data));
+    }
+    return status;
+}
+
+static enum status read_text(const struct reader *reader, struct bytes text, const struct dataset_item *item,
+                             struct error *error)
 {
     struct ids ids;
     ids_init(&ids, CORPUS_TOKENS_MAX);
-    const enum status status = tokenizer_encode_prompt(reader->tokenizer, text, &ids, error);
-    if (!keeps_rest && ids.count > reader->context) {
+    const enum status status =
+        (item->is_rendered ? corpus_encode_rendered : tokenizer_encode_prompt)(reader->tokenizer, text, &ids, error);
+    if (item->is_whole_file && ids.count > reader->context) {
         ids.count -= ids.count % reader->context;
     }
     if (status == STATUS_OK) {
@@ -87,18 +93,27 @@ static enum status read_text(const struct reader *reader, struct bytes text, boo
 
 /* ---- chats ---- */
 
-/* The line with its first `count` messages. If that is not all of them, the template opens the next answer. */
-static enum status encode_chat(const struct reader *reader, const struct json *line, size_t count, struct ids *out,
-                               struct error *error)
+/* The chat with its first `count` messages. If that is not all of them, the template opens the next answer. */
+static enum status encode_chat(const struct reader *reader, const struct dataset_item *item, size_t count,
+                               struct ids *out, struct error *error)
 {
-    const struct json *all = json_get(line, "messages");
+    const struct json *all = item->messages;
     struct json *root = json_new_object(), *messages = json_new_array();
     for (size_t i = 0; i < count; i++) {
         json_push(messages, json_share(json_at(all, i)));
     }
+    const struct json *arguments = json_get(item->body, "chat_template_kwargs"),
+                      *value = json_get(item->body, "reasoning_effort");
+    if (json_text(value) != NULL) {
+        json_put(root, BYTES_LITERAL("reasoning_effort"), json_share(value));
+    }
+    struct bytes name;
+    for (void *at = NULL; json_kind(arguments) == JSON_OBJECT && json_next(arguments, &at, &name, &value);) {
+        json_put(root, name, json_share(value));
+    }
     json_put(root, BYTES_LITERAL("messages"), messages);
-    if (json_get(line, "tools") != NULL) {
-        json_put(root, BYTES_LITERAL("tools"), json_share(json_get(line, "tools")));
+    if (item->tools != NULL) {
+        json_put(root, BYTES_LITERAL("tools"), json_share(item->tools));
     }
     const struct template_context context = {.root = root,
                                              .bos_token = reader->bos_text,
@@ -117,17 +132,16 @@ static enum status encode_chat(const struct reader *reader, const struct json *l
     return status;
 }
 
-static enum status read_chat(const struct reader *reader, const struct json *line, struct error *error)
+static enum status read_chat(const struct reader *reader, const struct dataset_item *item, struct error *error)
 {
-    const struct json *messages = json_get(line, "messages");
+    const struct json *messages = item->messages;
     const size_t count = json_count(messages);
     struct ids whole, prompt;
     ids_init(&whole, CORPUS_TOKENS_MAX);
     ids_init(&prompt, CORPUS_TOKENS_MAX);
-    enum status status = encode_chat(reader, line, count, &whole, error);
-    if (status == STATUS_OK && count > 1 &&
-        json_is_string(json_get(json_at(messages, count - 1), "role"), "assistant")) {
-        status = encode_chat(reader, line, count - 1, &prompt, error);
+    enum status status = encode_chat(reader, item, count, &whole, error);
+    if (status == STATUS_OK && count > 1 && dataset_is_answer(json_at(messages, count - 1))) {
+        status = encode_chat(reader, item, count - 1, &prompt, error);
     }
     size_t shared = 0;
     while (shared < MIN_OF(whole.count, prompt.count) && whole.data[shared] == prompt.data[shared]) {
@@ -141,84 +155,49 @@ static enum status read_chat(const struct reader *reader, const struct json *lin
     return status;
 }
 
-/* For a model without a template. */
-static enum status read_chat_as_text(const struct reader *reader, const struct json *messages, struct error *error)
+/* ---- documents ---- */
+
+/* A text with its completion, or a chat for a model without a template. */
+static enum status read_joined(const struct reader *reader, const struct dataset_item *item, struct error *error)
 {
     struct buf text;
-    buf_init(&text, CORPUS_BYTES_MAX);
-    for (size_t i = 0; i < json_count(messages); i++) {
+    buf_init(&text, JSON_LENGTH_MAX);
+    buf_append_bytes(&text, item->text);
+    buf_append_bytes(&text, item->completion);
+    for (size_t i = 0; i < json_count(item->messages); i++) {
         buf_append_text(&text, i > 0 ? "\n\n" : "");
-        buf_append_bytes(&text, json_string(json_get(json_at(messages, i), "content")));
+        dataset_content(json_at(item->messages, i), &text);
     }
-    const enum status status = read_text(reader, buf_bytes(&text), true, error);
+    const enum status status = read_text(reader, buf_bytes(&text), item, error);
     buf_free(&text);
     return status;
 }
 
-/* ---- JSON lines ---- */
-
-static bool is_document(const struct json *line)
+static enum status take_document(void *owner, const struct dataset_item *item, struct error *error)
 {
-    return json_at(json_get(line, "messages"), 0) != NULL || json_text(json_get(line, "text")) != NULL;
-}
-
-static enum status read_document(const struct reader *reader, const struct json *line, struct error *error)
-{
-    if (!is_document(line)) {
-        return error_set(error, STATUS_INVALID, "expected an object with \"messages\" or a \"text\"");
+    const struct reader *reader = owner;
+    const size_t before = reader->corpus->count;
+    if (before == reader->count_max) {
+        return STATUS_OK;
     }
-    if (json_text(json_get(line, "text")) != NULL) {
-        return read_text(reader, json_string(json_get(line, "text")), true, error);
+    if (reader->corpus->ids.count > CORPUS_TOKENS_MAX) {
+        return error_set(error, STATUS_LIMIT, "the texts have more than %d tokens: take a part", CORPUS_TOKENS_MAX);
     }
-    return reader->template != NULL ? read_chat(reader, line, error)
-                                    : read_chat_as_text(reader, json_get(line, "messages"), error);
-}
-
-/* False: the text cannot be split into records. To be freed in any case. */
-static bool split_lines(struct bytes text, struct records *records)
-{
-    records_init(records, CORPUS_BYTES_MAX);
-    uint8_t *room = records_room(records, text.length);
-    CHECK(room != NULL);
-    memcpy(room, text.data, text.length);
-    struct error ignored;
-    return records_took(records, text.length, &ignored) == STATUS_OK && records_took(records, 0, &ignored) == STATUS_OK;
-}
-
-/* The second line counts too, so that records of another shape, or a broken first one, are not taken for plain text. */
-static bool is_json_lines(struct bytes text)
-{
-    struct records records;
-    struct bytes record;
-    struct error ignored;
-    bool may_be = split_lines(text, &records), is_lines = false;
-    for (size_t i = 0; i < 2 && may_be && !is_lines && records_next(&records, &record) == STATUS_OK; i++) {
-        struct json *line = NULL;
-        const bool is_object =
-            records_json(&records, record, &line, &ignored) == STATUS_OK && json_kind(line) == JSON_OBJECT;
-        may_be = bytes_starts_with(record, BYTES_LITERAL("{"));
-        is_lines = i == 0 ? is_document(line) : is_object;
-        json_free(line);
+    if (item->is_whole_file) { /* without its last line end, as llama-perplexity reads a file */
+        const size_t length = item->text.length - bytes_ends_with(item->text, BYTES_LITERAL("\n"));
+        return read_text(reader, bytes_of(item->text.data, length), item, error);
     }
-    records_free(&records);
-    return is_lines;
-}
-
-static enum status read_lines(const struct reader *reader, struct bytes text, struct error *error)
-{
-    struct records records;
-    CHECK(split_lines(text, &records));
-    enum status status = STATUS_OK;
-    for (struct bytes record; status == STATUS_OK && records_next(&records, &record) == STATUS_OK;) {
-        struct json *line = NULL;
-        if ((status = records_json(&records, record, &line, error)) != STATUS_OK ||
-            (status = read_document(reader, line, error)) != STATUS_OK) {
-            records_place(&records, error);
+    if (item->messages == NULL || reader->template == NULL) {
+        const enum status status = read_joined(reader, item, error);
+        if (status != STATUS_OK) {
+            return status;
         }
-        json_free(line);
+    } else if (read_chat(reader, item, error) != STATUS_OK) {
+        return STATUS_UNSUPPORTED; /* as for turns in an order that the template forbids */
     }
-    records_free(&records);
-    return status;
+    return reader->corpus->count > before
+               ? STATUS_OK
+               : error_set(error, STATUS_UNSUPPORTED, "it has fewer than %d tokens", TOKENS_MIN);
 }
 
 static char *piece_of(const struct model_desc *desc, int64_t id)
@@ -227,15 +206,16 @@ static char *piece_of(const struct model_desc *desc, int64_t id)
     return token == NULL ? NULL : mem_strndup((const char *)token->piece.data, token->piece.length);
 }
 
-enum status corpus_read(struct corpus *corpus, struct bytes text, const struct model_desc *desc, uint32_t context,
-                        struct error *error)
+enum status corpus_read(struct corpus *corpus, struct source *source, const struct model_desc *desc, uint32_t context,
+                        size_t chunks_max, struct buf *summary, struct error *error)
 {
-    CHECK(text.length <= CORPUS_BYTES_MAX && context >= TOKENS_MIN);
+    CHECK(context >= TOKENS_MIN);
     if (desc->vocab == NULL || desc->tokenizer.model == VOCAB_MODEL_NONE) {
         return error_set(error, STATUS_UNSUPPORTED, "%s has no tokenizer, so it cannot read a text", desc->path);
     }
     struct reader reader = {.corpus = corpus,
                             .desc = desc,
+                            .count_max = corpus->count + MIN_OF(chunks_max, (size_t)CORPUS_TOKENS_MAX),
                             .bos_text = piece_of(desc, desc->bos_id),
                             .eos_text = desc->eos_count > 0 ? piece_of(desc, desc->eos_ids[0]) : NULL,
                             .context = (uint32_t)MIN_OF((size_t)context, desc->context_tokens)};
@@ -244,11 +224,9 @@ enum status corpus_read(struct corpus *corpus, struct bytes text, const struct m
     if (status == STATUS_OK && desc->chat_template != NULL) {
         status = template_parse(bytes_of(desc->chat_template, desc->chat_template_length), &reader.template, error);
     }
-    if (status == STATUS_OK && text.length > 0 && is_json_lines(text)) {
-        status = read_lines(&reader, text, error);
-    } else if (status == STATUS_OK && text.length > 0) {
-        text.length -= text.data[text.length - 1] == '\n'; /* as llama-perplexity reads a file */
-        status = read_text(&reader, text, false, error);
+    const struct dataset_config config = {DATASET_TEXTS, reader.template != NULL, take_document, &reader};
+    if (status == STATUS_OK && (status = dataset_read(source, &config, summary, error)) != STATUS_OK) {
+        error_prefix(error, "line %zu", source->line);
     }
     if (status == STATUS_OK && corpus->count == before) {
         status = error_set(error, STATUS_INVALID,

@@ -1,8 +1,8 @@
 /* optimise/corpus: a text as chunks of token IDs, to score a model on or to calibrate with.
  *
  * Plain text is cut as llama-perplexity cuts it, so that figures compare: whole chunks, each beginning with BOS if the
- * model has one, of which the second half is scored. JSON lines hold one document each: {"text": …}, or {"messages": […]},
- * which goes through the chat template, and of which the last answer is scored. Pure. */
+ * model has one, of which the second half is scored. A data set (base/input/dataset) holds texts, or chats, which go
+ * through the chat template, and of which the last answer is scored. */
 #ifndef SHOAL_OPTIMISE_CORPUS_H
 #define SHOAL_OPTIMISE_CORPUS_H
 
@@ -11,7 +11,9 @@
 #include "model/desc.h"
 #include "text/tokenizer/tokenizer.h"
 
-enum { CORPUS_BYTES_MAX = 256 << 20, CORPUS_TOKENS_MAX = 1 << 28, CORPUS_CONTEXT = 512 };
+enum { CORPUS_TOKENS_MAX = 1 << 28, CORPUS_CONTEXT = 512 };
+
+struct source;
 
 struct corpus_chunk {
     size_t at; /* in the corpus's ids */
@@ -33,12 +35,14 @@ struct bytes corpus_held_out(void);
 
 void corpus_init(struct corpus *corpus);
 void corpus_free(struct corpus *corpus);
-/* Appends the chunks of a UTF-8 text: of `context` tokens at most, or the model's own context if that is shorter. */
-MUST_CHECK enum status corpus_read(struct corpus *corpus, struct bytes text, const struct model_desc *desc,
-                                   uint32_t context, struct error *error);
+/* Appends the file's first `chunks_max` chunks: of `context` tokens at most, or the model's own context if that is shorter.
+ * `summary` is dataset_read's. */
+MUST_CHECK enum status corpus_read(struct corpus *corpus, struct source *source, const struct model_desc *desc,
+                                   uint32_t context, size_t chunks_max, struct buf *summary, struct error *error);
+/* A text that went through a chat template: with its control tokens, and one BOS if the model has one. `out` is empty. */
+MUST_CHECK enum status corpus_encode_rendered(const struct tokenizer *tokenizer, struct bytes text, struct ids *out,
+                                              struct error *error);
 /* Appends a copy of `chunk`, whose tokens begin at ids[chunk.at]. */
 void corpus_add(struct corpus *corpus, const uint32_t *ids, struct corpus_chunk chunk);
-/* Keeps the first so many chunks. */
-void corpus_truncate(struct corpus *corpus, size_t count);
 
 #endif

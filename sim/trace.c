@@ -8,43 +8,60 @@
 
 #include "base/array.h"
 #include "base/check.h"
-#include "base/input/records.h"
-#include "base/input/tabular.h"
+#include "base/input/dataset.h"
 #include "base/input/value.h"
 #include "base/json/json.h"
 #include "base/mem.h"
 
-enum { RECORD_BYTES_MAX = 16 << 20, FEED_BYTES = 64 << 10, PARTS_MAX = 1 << 30, LOG_HEAD_BYTES = 64 << 10 };
+enum { TOKEN_BYTES = 4 /* of English, roughly */, PARTS_MAX = 1 << 30, LOG_HEAD_BYTES = 64 << 10 };
 
-enum field { TIME, PROMPT, RESPONSE, HASHES, HASH_LENGTHS, FIELDS };
+/* A trace that is shorter or denser than this may have seconds where milliseconds are expected. */
+enum { SHORT_S = 10, DENSE_PER_S = 200 };
+
+enum field { TIME, PROMPT, RESPONSE, HASHES, HASH_LENGTHS, MARK, FIELDS };
 
 /* The names of a request's fields, as columns of a table or as members of an object. */
 static const struct layout {
-    struct tabular_column columns[FIELDS];
-    double per_second; /* units of a time that is a number */
+    const char *name, *time, *prompt, *response;
+    const char *mark;  /* a field that tells it from the next layout */
+    double per_second; /* units of a time that is a number; 0: unknown */
 } layouts[] = {
-    {{{"timestamp", TABULAR_NUMBER, false},
-      {"input_length", TABULAR_COUNT, false},
-      {"output_length", TABULAR_COUNT, false},
-      {"hash_ids", TABULAR_TEXT, true},
-      {"hash_lengths", TABULAR_TEXT, true}},
-     1e3},
-    {{{"TIMESTAMP", TABULAR_NUMBER, false},
-      {"ContextTokens", TABULAR_COUNT, false},
-      {"GeneratedTokens", TABULAR_COUNT, false},
-      {"hash_ids", TABULAR_TEXT, true},
-      {"hash_lengths", TABULAR_TEXT, true}},
-     1},
-    {{{"ts", TABULAR_TEXT, false}}, 1},
+    {"Azure trace", "TIMESTAMP", "ContextTokens", "GeneratedTokens", NULL, 1},
+    {"Bailian trace", "timestamp", "input_length", "output_length", "parent_chat_id", 1},
+    {"Mooncake trace", "timestamp", "input_length", "output_length", NULL, 1e3},
+    {"BurstGPT trace", "Timestamp", "Request tokens", "Response tokens", NULL, 1},
+    {"trace", "timestamp", "prompt_tokens", "completion_tokens", NULL, 0},
+    {"trace", "timestamp", "input_tokens", "output_tokens", NULL, 0},
+    {"router's log", "ts", NULL, NULL, NULL, 1},
 };
-enum { MOONCAKE, AZURE, LOG };
+enum { AZURE, BAILIAN, MOONCAKE, BURSTGPT, LOG = COUNT_OF(layouts) - 1 };
 
 struct reading {
     struct trace *trace;
+    struct source *source;
+    const struct trace_options *options;
     const struct layout *layout;
-    bool has_dates; /* its times so far; otherwise they are numbers */
-    size_t line;
+    struct tabular_column columns[FIELDS];
+    bool has_dates;                     /* its times so far; otherwise they are numbers */
+    bool has_blocks;                    /* hash_ids without hash_lengths: parts of 0 tokens, until size_blocks */
+    uint32_t misfits;                   /* the powers of two that can't be the block size, or-ed */
+    size_t surplus_line;                /* the first with more hash_ids than blocks of the given or the usual size */
+    size_t failed, refused, background; /* requests that were left out */
+    bool has_many_models;
 };
+
+static void use_layout(struct reading *reading, const struct layout *layout)
+{
+    const struct tabular_column columns[FIELDS] = {
+        {layout->time, TABULAR_NUMBER, reading->options->is_lengths ? TABULAR_OPTIONAL : TABULAR_REQUIRED},
+        {layout->prompt, TABULAR_COUNT, TABULAR_REQUIRED},
+        {layout->response, TABULAR_COUNT, TABULAR_REQUIRED},
+        {"hash_ids", TABULAR_WORD, TABULAR_OPTIONAL},
+        {"hash_lengths", TABULAR_WORD, TABULAR_OPTIONAL},
+        {layout->mark, TABULAR_WORD, TABULAR_REQUIRED}};
+    reading->layout = layout;
+    memcpy(reading->columns, columns, sizeof(columns));
+}
 
 /* ---- one request */
 
@@ -81,7 +98,7 @@ enum status trace_add_part(struct trace *trace, struct trace_part part, struct e
 /* A time that is a number stays as it is until scale_times. date: NULL where it is one. */
 static enum status take_time(struct reading *reading, const char *date, double *time, struct error *error)
 {
-    const char *name = reading->layout->columns[TIME].name;
+    const char *name = reading->layout->time;
     struct value_time read;
     if (date != NULL && (!value_time(date, &read) || !read.has_clock))
         return error_set(error, STATUS_INVALID,
@@ -97,30 +114,71 @@ static enum status take_time(struct reading *reading, const char *date, double *
     return STATUS_OK;
 }
 
-static enum status take_parts(struct trace *trace, const struct json *hashes, const struct json *lengths,
+/* A prompt's last block may be partial, and then may have no hash. */
+static void note_blocks(struct reading *reading, size_t tokens, size_t count)
+{
+    const size_t expected = reading->options->block_tokens > 0 ? reading->options->block_tokens : TRACE_CONTENT_TOKENS;
+    reading->has_blocks = true;
+    if (reading->surplus_line == 0 && (count - 1) * expected >= tokens)
+        reading->surplus_line = reading->source->line;
+    for (uint32_t size = 1; size < TRACE_CONTENT_TOKENS; size *= 2)
+        reading->misfits |= (count - 1) * size >= tokens || (count + 1) * size <= tokens ? size : 0;
+}
+
+static enum status take_parts(struct reading *reading, const struct json *hashes, const struct json *lengths,
                               struct error *error)
 {
+    struct trace *trace = reading->trace;
     if (json_kind(hashes) != JSON_NULL && json_kind(hashes) != JSON_ARRAY)
         return error_set(error, STATUS_INVALID, "hash_ids must be an array");
     const bool has_lengths = json_kind(lengths) != JSON_NULL;
     if (has_lengths && (json_kind(lengths) != JSON_ARRAY || json_count(lengths) != json_count(hashes)))
         return error_set(error, STATUS_INVALID, "hash_lengths must be an array as long as hash_ids");
     uint32_t left = trace->requests[trace->count - 1].prompt_tokens;
+    if (!has_lengths && json_count(hashes) > 0)
+        note_blocks(reading, left, json_count(hashes));
     enum status status = STATUS_OK;
     for (size_t i = 0; i < json_count(hashes) && status == STATUS_OK; i++) {
         const int64_t hash = json_integer(json_at(hashes, i), -1);
-        const int64_t tokens =
-            has_lengths ? json_integer(json_at(lengths, i), 0) : MIN_OF(left, (uint32_t)TRACE_CONTENT_TOKENS);
+        const int64_t tokens = json_integer(json_at(lengths, i), 0);
         if (hash < 0 || hash > INT32_MAX)
             return error_set(error, STATUS_INVALID, "hash_ids[%zu] is not an integer from 0 to %d", i, INT32_MAX);
         if (has_lengths && (tokens < 1 || tokens > left))
             return error_set(error, STATUS_INVALID,
                              "hash_lengths[%zu] must be from 1 to the prompt's remaining %u tokens", i, left);
-        if (tokens > 0)
-            status = trace_add_part(trace, (struct trace_part){(uint32_t)hash, (uint32_t)tokens}, error);
+        status = trace_add_part(trace, (struct trace_part){(uint32_t)hash, (uint32_t)tokens}, error);
         left -= (uint32_t)tokens;
     }
     return status;
+}
+
+static enum status take_request(struct reading *reading, double time, int64_t prompt, int64_t response,
+                                const struct json *hashes, const struct json *lengths, struct error *error)
+{
+    if (prompt == 0 && reading->layout == &layouts[BURSTGPT]) {
+        reading->failed++;
+        return STATUS_OK;
+    }
+    const enum status status = trace_add(reading->trace, time, prompt, response, error);
+    return status == STATUS_OK && !reading->options->is_lengths ? take_parts(reading, hashes, lengths, error) : status;
+}
+
+/* A chat's first answer, and what comes before it. */
+static enum status take_chat(void *owner, const struct dataset_item *item, struct error *error)
+{
+    size_t prompt = item->messages == NULL ? item->text.length : 0, answer = item->completion.length;
+    struct buf text;
+    buf_init(&text, JSON_LENGTH_MAX);
+    for (size_t i = 0; i < json_count(item->messages) && answer == 0; i++) {
+        buf_clear(&text);
+        dataset_content(json_at(item->messages, i), &text);
+        *(prompt > 0 && dataset_is_answer(json_at(item->messages, i)) ? &answer : &prompt) += text.length;
+    }
+    buf_free(&text);
+    if (answer == 0)
+        return error_set(error, STATUS_UNSUPPORTED, "it has no answer to take a length from");
+    return trace_add(owner, 0, (int64_t)(prompt + TOKEN_BYTES - 1) / TOKEN_BYTES,
+                     (int64_t)(answer + TOKEN_BYTES - 1) / TOKEN_BYTES, error);
 }
 
 /* ---- JSON */
@@ -129,11 +187,9 @@ static enum status take_object(struct reading *reading, const struct json *root,
 {
     if (json_kind(root) != JSON_OBJECT)
         return error_set(error, STATUS_INVALID, "not a JSON object");
-    if (reading->layout == NULL)
-        reading->layout = &layouts[json_get(root, layouts[AZURE].columns[PROMPT].name) != NULL ? AZURE : MOONCAKE];
-    const struct json *values[FIELDS];
-    for (enum field field = 0; field < FIELDS; field++) {
-        const struct tabular_column *column = &reading->layout->columns[field];
+    const struct json *values[FIELDS] = {0};
+    for (enum field field = reading->options->is_lengths ? PROMPT : TIME; field < MARK; field++) {
+        const struct tabular_column *column = &reading->columns[field];
         const struct json *value = values[field] = json_get(root, column->name);
         if (column->kind == TABULAR_COUNT && !json_is_integer(value))
             return error_set(error, STATUS_INVALID, "%s must be an integer", column->name);
@@ -142,43 +198,28 @@ static enum status take_object(struct reading *reading, const struct json *root,
     }
     double time = json_number(values[TIME], 0);
     enum status status = take_time(reading, json_text(values[TIME]), &time, error);
-    if (status == STATUS_OK)
-        status =
-            trace_add(reading->trace, time, json_integer(values[PROMPT], 0), json_integer(values[RESPONSE], 0), error);
-    return status == STATUS_OK ? take_parts(reading->trace, values[HASHES], values[HASH_LENGTHS], error) : status;
+    return status == STATUS_OK
+               ? take_request(reading, time, json_integer(values[PROMPT], 0), json_integer(values[RESPONSE], 0),
+                              values[HASHES], values[HASH_LENGTHS], error)
+               : status;
 }
 
-static enum status feed(struct records *records, struct bytes *text, struct error *error)
+/* NOT_FOUND: the first value has none of the layouts. */
+static enum status read_json(struct reading *reading, struct error *error)
 {
-    const size_t length = MIN_OF(text->length, (size_t)FEED_BYTES);
-    uint8_t *room = records_room(records, FEED_BYTES);
-    if (room == NULL)
-        return error_set(error, STATUS_LIMIT, "a request after this one has more than %d bytes", RECORD_BYTES_MAX);
-    memcpy(room, text->data, length);
-    *text = bytes_of(text->data + length, text->length - length);
-    return records_took(records, length, error);
-}
-
-static enum status read_json(struct reading *reading, struct bytes text, struct error *error)
-{
-    struct records records;
-    struct bytes record;
-    enum status status = STATUS_OK;
-    records_init(&records, RECORD_BYTES_MAX);
-    while (status == STATUS_OK) {
-        struct json *root = NULL;
-        status = records_next(&records, &record);
-        if (status == STATUS_AGAIN)
-            status = feed(&records, &text, error);
-        else if (status == STATUS_OK && (status = records_json(&records, record, &root, error)) == STATUS_OK)
-            status = take_object(reading, root, error);
-        json_free(root);
-    }
-    static const char first_line[] = "line 1, "; /* of the record, in a syntax error */
-    if (status == STATUS_INVALID && strncmp(error->text, first_line, strlen(first_line)) == 0)
-        memmove(error->text, error->text + strlen(first_line), strlen(error->text) - strlen(first_line) + 1);
-    reading->line = MAX_OF(records.line, 1U);
-    records_free(&records);
+    struct source *source = reading->source;
+    enum status status = source_value(source, error);
+    source->repeats = true;
+    for (const struct layout *layout = layouts; layout < layouts + LOG && reading->layout == NULL; layout++)
+        if (json_get(source->value, layout->prompt) != NULL &&
+            (layout->mark == NULL || json_get(source->value, layout->mark) != NULL))
+            use_layout(reading, layout);
+    if (status == STATUS_OK && reading->layout == NULL)
+        return error_set(
+            error, STATUS_NOT_FOUND,
+            "a request needs timestamp, input_length and output_length; a data set without times goes to --lengths");
+    while (status == STATUS_OK && (status = source_value(source, error)) == STATUS_OK)
+        status = take_object(reading, source->value, error);
     return status;
 }
 
@@ -204,24 +245,12 @@ static enum status read_list(const struct tabular *table, enum field field, stru
                : error_set(error, STATUS_INVALID, "%s must be a list such as [7, 8]", table->columns[field].name);
 }
 
-static enum status read_parts(struct trace *trace, const struct tabular *table, struct error *error)
-{
-    struct json *hashes = NULL, *lengths = NULL;
-    enum status status = read_list(table, HASHES, &hashes, error);
-    if (status == STATUS_OK)
-        status = read_list(table, HASH_LENGTHS, &lengths, error);
-    if (status == STATUS_OK)
-        status = take_parts(trace, hashes, lengths, error);
-    json_free(hashes);
-    json_free(lengths);
-    return status;
-}
-
 static enum status take_row(struct reading *reading, const struct tabular *table, struct error *error)
 {
     double time = 0;
     int64_t prompt = 0, response = 0;
-    enum status status = tabular_number(table, TIME, &time, error);
+    struct json *hashes = NULL, *lengths = NULL;
+    enum status status = reading->options->is_lengths ? STATUS_OK : tabular_number(table, TIME, &time, error);
     if (status != STATUS_INVALID)
         status = take_time(reading, status == STATUS_OK ? NULL : tabular_text(table, TIME), &time, error);
     if (status == STATUS_OK)
@@ -229,33 +258,33 @@ static enum status take_row(struct reading *reading, const struct tabular *table
     if (status == STATUS_OK)
         status = read_tokens(table, RESPONSE, &response, error);
     if (status == STATUS_OK)
-        status = trace_add(reading->trace, time, prompt, response, error);
-    return status == STATUS_OK ? read_parts(reading->trace, table, error) : status;
+        status = read_list(table, HASHES, &hashes, error);
+    if (status == STATUS_OK)
+        status = read_list(table, HASH_LENGTHS, &lengths, error);
+    if (status == STATUS_OK)
+        status = take_request(reading, time, prompt, response, hashes, lengths, error);
+    json_free(hashes);
+    json_free(lengths);
+    return status;
 }
 
-static enum status read_table(struct reading *reading, struct bytes text, struct error *error)
+/* NOT_FOUND: no header has one of the layouts. */
+static enum status read_table(struct reading *reading, struct error *error)
 {
-    struct tabular table;
-    struct error why = {0};
-    reading->layout = &layouts[AZURE];
-    enum status status = tabular_open(&table, text, reading->layout->columns, FIELDS, error);
-    reading->line = table.line;
-    if (status == STATUS_NOT_FOUND) {
-        why = *error;
-        tabular_close(&table);
-        reading->layout = &layouts[MOONCAKE];
-        status = tabular_open(&table, text, reading->layout->columns, FIELDS, error);
+    struct source *source = reading->source;
+    enum status status = STATUS_NOT_FOUND;
+    for (const struct layout *layout = layouts; layout < layouts + LOG && status == STATUS_NOT_FOUND; layout++) {
+        use_layout(reading, layout);
+        status = source_table(source, reading->columns, layout->mark != NULL ? FIELDS : MARK, error);
     }
-    while (status == STATUS_OK && (status = tabular_next(&table, error)) == STATUS_OK)
-        status = take_row(reading, &table, error);
-    if (status == STATUS_NOT_FOUND)
-        status = error_set(
-            error, STATUS_INVALID,
-            "a trace must be JSON lines, or CSV with the columns TIMESTAMP, ContextTokens and GeneratedTokens; %.100s",
-            why.text);
-    else
-        reading->line = table.line;
-    tabular_close(&table);
+    if (status == STATUS_NOT_FOUND) { /* once more, for what the usual layout lacks */
+        use_layout(reading, &layouts[AZURE]);
+        status = source_table(source, reading->columns, MARK, error);
+        error_prefix(
+            error, "a trace must be JSON lines, or CSV with the columns TIMESTAMP, ContextTokens and GeneratedTokens");
+    }
+    while (status == STATUS_OK && (status = source_row(source, error)) == STATUS_OK)
+        status = take_row(reading, &source->table, error);
     return status;
 }
 
@@ -276,7 +305,7 @@ static struct bytes log_field(struct bytes line, const char *key)
             const bool has_quotes = i + key_length < line.length && line.data[i + key_length] == '"';
             const size_t first = i + key_length + has_quotes;
             size_t end = first;
-            while (end < line.length && line.data[end] != (has_quotes ? '"' : ' ') && line.data[end] != '\r')
+            while (end < line.length && line.data[end] != (has_quotes ? '"' : ' '))
                 end++;
             return bytes_of(line.data + first, end - first);
         }
@@ -315,37 +344,41 @@ static enum status take_log_line(struct reading *reading, struct bytes line, str
     return status;
 }
 
-static enum status read_log(struct reading *reading, struct bytes text, const char *wanted, struct trace_log *log,
-                            struct error *error)
+static enum status read_log(struct reading *reading, struct error *error)
 {
-    struct bytes first_model = {0};
+    const char *wanted = reading->options->model;
+    char first_model[256] = "";
     enum status status = STATUS_OK;
-    while (text.length > 0 && status == STATUS_OK) {
-        const uint8_t *end = memchr(text.data, '\n', text.length);
-        const struct bytes line = bytes_of(text.data, end != NULL ? (size_t)(end - text.data) + 1 : text.length);
-        const struct bytes fields = bytes_of(line.data, line.length - (end != NULL));
-        text = bytes_of(text.data + line.length, text.length - line.length);
-        reading->line++;
+    reading->layout = &layouts[LOG];
+    for (struct bytes fields;
+         status == STATUS_OK && (status = source_line(reading->source, &fields, error)) == STATUS_OK;) {
         if (!bytes_equal(log_field(fields, " event="), bytes_of_text("request")))
             continue;
         const struct bytes model = log_field(fields, " model=");
         const int64_t http_status = log_count(fields, " status=");
         if (model.length == 0 || (wanted != NULL && !bytes_equal(model, bytes_of_text(wanted))))
             continue;
-        log->refused += http_status == 429 || http_status == 503;
+        const struct bytes id = log_field(fields, " req=");
+        if (bytes_starts_with(id, BYTES_LITERAL("batch_req_")) || bytes_starts_with(id, BYTES_LITERAL("rollout-"))) {
+            reading->background++;
+            continue;
+        }
+        reading->refused += http_status == 429 || http_status == 503;
         if (http_status != 200 && http_status != 499)
             continue;
-        first_model = first_model.length > 0 ? first_model : model;
-        log->has_many_models |= !bytes_equal(model, first_model);
+        if (first_model[0] == '\0')
+            (void)bytes_to_text(first_model, sizeof(first_model), model);
+        reading->has_many_models |= !bytes_is(model, first_model);
         status = take_log_line(reading, fields, error);
     }
-    return status == STATUS_OK ? STATUS_CLOSED : status;
+    return status;
 }
 
-bool trace_is_log(struct bytes text)
+bool trace_is_log(const struct source *source)
 {
+    const struct bytes text = source->text;
     const size_t length = MIN_OF(text.length, (size_t)LOG_HEAD_BYTES);
-    return length > 0 && text.data[0] != '{' && memmem(text.data, length, "Z level=", strlen("Z level=")) != NULL;
+    return length > 0 && !source->is_json && memmem(text.data, length, "Z level=", strlen("Z level=")) != NULL;
 }
 
 /* ---- the whole */
@@ -358,20 +391,65 @@ static int by_time(const void *a, const void *b)
     return (x->parts_first > y->parts_first) - (x->parts_first < y->parts_first);
 }
 
-/* Times since 1970 tell their unit by their size: 10^11 is the year 5138 in seconds, and 1973 in milliseconds. */
-static void scale_times(const struct reading *reading)
+/* The units in a second of a time since 1970, by its size: 10^9 s is 2001, and 10^11 ms is 1973. 0: it is not one. */
+static double unix_unit(double time)
+{
+    return time >= 1e17 ? 1e9 : time >= 1e14 ? 1e6 : time >= 1e11 ? 1e3 : time >= 1e9 && time < 4e9 ? 1 : 0;
+}
+
+/* The requests are in order. */
+static enum status scale_times(const struct reading *reading, struct buf *summary, struct error *error)
 {
     struct trace *trace = reading->trace;
-    double earliest = INFINITY;
-    for (size_t i = 0; i < trace->count; i++)
-        earliest = fmin(earliest, trace->requests[i].at_s);
-    const double per_second = reading->has_dates ? 1
-                              : earliest >= 1e17 ? 1e9
-                              : earliest >= 1e14 ? 1e6
-                              : earliest >= 1e11 ? 1e3
-                                                 : reading->layout->per_second;
-    for (size_t i = 0; i < trace->count; i++)
+    const double earliest = trace->requests[0].at_s, given = reading->options->per_second;
+    const double known = reading->has_dates ? 1 : given > 0 ? given : unix_unit(earliest);
+    const double per_second = known > 0 ? known : reading->layout->per_second;
+    bool has_fractions = false;
+    for (size_t i = 0; i < trace->count && per_second > 0; i++) {
+        has_fractions |= trace->requests[i].at_s != floor(trace->requests[i].at_s);
         trace->requests[i].at_s = (trace->requests[i].at_s - earliest) / per_second;
+    }
+    /* Others have borrowed Mooncake's names, but not its whole milliseconds and its blocks. */
+    const bool assumes_ms = known == 0 && reading->layout == &layouts[MOONCAKE];
+    const bool has_other_blocks = reading->surplus_line > 0 || reading->options->block_tokens > 0;
+    if (per_second == 0 || (assumes_ms && has_fractions && has_other_blocks))
+        return error_set(error, STATUS_INVALID,
+                         "the unit of its times is not known: add --trace-unit s or --trace-unit ms");
+    const double span_s = trace->requests[trace->count - 1].at_s;
+    buf_printf(summary, span_s < 100 ? " in %.3g s" : " in %.0f s", span_s);
+    if (!reading->has_dates)
+        buf_printf(summary, ", times read as %sseconds",
+                   per_second == 1     ? ""
+                   : per_second == 1e3 ? "milli"
+                   : per_second == 1e6 ? "micro"
+                                       : "nano");
+    if (assumes_ms && span_s > 0 && (span_s < SHORT_S || (double)trace->count > DENSE_PER_S * span_s))
+        buf_append_text(summary, " (if they are seconds, add --trace-unit s)");
+    return STATUS_OK;
+}
+
+static enum status size_blocks(const struct reading *reading, struct buf *summary, struct error *error)
+{
+    const struct trace *trace = reading->trace;
+    const uint32_t given = reading->options->block_tokens, fitting = ~reading->misfits & (TRACE_CONTENT_TOKENS - 1);
+    const uint32_t size = given > 0 ? given : reading->surplus_line > 0 ? fitting : TRACE_CONTENT_TOKENS;
+    if (given == 0 && (size == 0 || (size & (size - 1)) != 0))
+        return error_set(error, STATUS_INVALID,
+                         "line %zu has more hash_ids than blocks of %d tokens, and their size is not clear: add "
+                         "--trace-block TOKENS",
+                         reading->surplus_line, TRACE_CONTENT_TOKENS);
+    for (struct trace_request *request = trace->requests; request < trace->requests + trace->count; request++) {
+        struct trace_part *parts = trace->parts + request->parts_first;
+        if (request->parts_count == 0 || parts[0].tokens > 0)
+            continue;
+        request->parts_count = MIN_OF(request->parts_count, (request->prompt_tokens + size - 1) / size);
+        for (uint32_t i = 0; i < request->parts_count; i++)
+            parts[i].tokens = MIN_OF(size, request->prompt_tokens - i * size);
+    }
+    buf_printf(summary, ", blocks of %u tokens", size);
+    if (given > 0 && reading->surplus_line > 0)
+        buf_printf(summary, "; ignored hash_ids beyond a prompt's end (line %zu)", reading->surplus_line);
+    return STATUS_OK;
 }
 
 static void put_in_order(struct trace *trace)
@@ -383,42 +461,64 @@ static void put_in_order(struct trace *trace)
         qsort(trace->requests, trace->count, sizeof(*trace->requests), by_time);
 }
 
-/* `status` is the reader's, and CLOSED if it came to the end. */
-static enum status finish(const struct reading *reading, enum status status, const char *name, struct error *error)
+static enum status finish(const struct reading *reading, struct buf *summary, struct error *error)
 {
-    if (status == STATUS_CLOSED && reading->trace->count > 0) {
-        scale_times(reading);
-        put_in_order(reading->trace);
+    const size_t count = reading->trace->count;
+    const char *but = reading->background > 0 ? " but those of batches and rollouts" : "";
+    if (count == 0 && reading->layout == &layouts[LOG] && reading->options->model != NULL)
+        return error_set(error, STATUS_INVALID, "it contains no requests for the model %s%s; see --trace-model",
+                         reading->options->model, but);
+    if (count == 0)
+        return error_set(error, STATUS_INVALID, "it contains no requests%s", but);
+    if (reading->layout == NULL) {
+        buf_printf(summary, "; lengths estimated at %d bytes a token", TOKEN_BYTES);
         return STATUS_OK;
     }
-    trace_free(reading->trace);
-    if (status == STATUS_CLOSED)
-        return error_set(error, STATUS_INVALID, "%s: it contains no requests", name);
-    error_prefix(error, "%s:%zu", name, reading->line);
+    put_in_order(reading->trace);
+    buf_printf(summary, "%s, %zu request%s", reading->options->is_lengths ? "token counts" : reading->layout->name,
+               count, count == 1 ? "" : "s");
+    enum status status = reading->options->is_lengths ? STATUS_OK : scale_times(reading, summary, error);
+    if (status == STATUS_OK && reading->has_blocks)
+        status = size_blocks(reading, summary, error);
+    if (reading->failed > 0)
+        buf_printf(summary, "; left out %zu failed requests, which have no tokens", reading->failed);
+    if (reading->background > 0)
+        buf_printf(summary, "; left out %zu requests of batches and rollouts, which only use spare capacity",
+                   reading->background);
+    if (reading->refused > 0)
+        buf_printf(summary, "; left out %zu refused requests (429 or 503); the demand was higher than this trace",
+                   reading->refused);
+    if (reading->has_many_models)
+        buf_append_text(summary, "; took the requests of all models; --trace-model chooses one");
+    source_describe(reading->source, summary);
     return status;
 }
 
-enum status trace_read(struct trace *trace, struct bytes text, const char *name, struct error *error)
+enum status trace_read(struct trace *trace, struct source *source, const struct trace_options *options,
+                       struct buf *summary, struct error *error)
 {
     *trace = (struct trace){0};
-    struct reading reading = {.trace = trace};
-    const struct bytes start = bytes_trim_start(text, BYTES_BLANKS "[");
-    const bool is_blank = start.length == 0, is_json = !is_blank && start.data[0] == '{';
-    const enum status status = is_blank ? STATUS_CLOSED : (is_json ? read_json : read_table)(&reading, text, error);
-    return finish(&reading, status, name, error);
-}
-
-enum status trace_read_log(struct trace *trace, struct bytes text, const char *name, const char *model,
-                           struct trace_log *log, struct error *error)
-{
-    *trace = (struct trace){0};
-    *log = (struct trace_log){0};
-    struct reading reading = {.trace = trace, .layout = &layouts[LOG]};
-    const enum status status = read_log(&reading, text, model, log, error);
-    if (status == STATUS_CLOSED && trace->count == 0 && model != NULL)
-        return error_set(error, STATUS_INVALID, "%s: it contains no requests for the model %s; see --trace-model", name,
-                         model);
-    return finish(&reading, status, name, error);
+    struct reading reading = {.trace = trace, .source = source, .options = options};
+    const bool is_blank = bytes_trim_start(source->text, BYTES_BLANKS).length == 0;
+    enum status status = is_blank ? STATUS_CLOSED
+                                  : (source->is_json        ? read_json
+                                     : trace_is_log(source) ? read_log
+                                                            : read_table)(&reading, error);
+    if (status == STATUS_NOT_FOUND && options->is_lengths) {
+        reading.layout = NULL;
+        source->line = source->is_json ? source->line : 0;
+        status =
+            dataset_read(source, &(struct dataset_config){DATASET_PROMPTS, true, take_chat, trace}, summary, error);
+        if (status != STATUS_OK && trace->count == 0)
+            error_prefix(error, "neither input_length and output_length nor a data set with answers");
+    }
+    if (status != STATUS_OK && status != STATUS_CLOSED)
+        error_prefix(error, "%s:%zu", source->name, source->line);
+    else if ((status = finish(&reading, summary, error)) != STATUS_OK)
+        error_prefix(error, "%s", source->name);
+    if (status != STATUS_OK)
+        trace_free(trace);
+    return status == STATUS_NOT_FOUND ? STATUS_INVALID : status;
 }
 
 void trace_free(struct trace *trace)

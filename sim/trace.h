@@ -1,11 +1,10 @@
 /* sim/trace: requests as a service recorded them: when each came, how long its prompt and its answer were, and what its
  * prompt had in common with others'.
  *
- * A trace is JSON (base/input/records) or a table (base/input/tabular), with either of two sets of fields: timestamp (ms), input_length,
- * output_length and hash_ids, one for the content of each 512 tokens (Mooncake's traces); or TIMESTAMP (s), ContextTokens
- * and GeneratedTokens (Azure's), whose prompts have nothing in common. A time may also be a date, or count from 1970 in
- * ms, µs or ns. hash_lengths, if present, has the tokens of each of hash_ids. A line that is none of this is INVALID, and
- * the error names it. Requests are in the order of their times. Memory is bounded by TRACE_REQUESTS_MAX.
+ * A trace is JSON or a table (base/input/source), with the fields of Mooncake's, Azure's or another layout in trace.c. A time is
+ * a date, a Unix time in any unit, or a number in the layout's unit. hash_ids has a number for the content of each block of the
+ * prompt: of 512 tokens, of the one size that fits every request, or as hash_lengths says. What the file does not tell is asked
+ * for in an error. Requests are in the order of their times. Memory is bounded by TRACE_REQUESTS_MAX.
  *
  * A router's log is a trace, too. It tells how many tokens were cached, but not whose they were, so all cached prefixes
  * count as one content. */
@@ -16,7 +15,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/bytes.h"
+#include "base/buf.h"
 #include "base/status.h"
 
 enum { TRACE_CONTENT_TOKENS = 512, TRACE_TOKENS_MAX = 1 << 24, TRACE_REQUESTS_MAX = 1 << 26 };
@@ -40,18 +39,21 @@ struct trace {
     size_t parts_count, parts_capacity;
 };
 
-/* What a router's log has besides the requests that were taken. */
-struct trace_log {
-    size_t refused;       /* with status 429 or 503: demand whose lengths are unknown */
-    bool has_many_models; /* among those taken */
+struct source;
+
+/* Zero is the default of each. */
+struct trace_options {
+    double per_second;     /* units of a time that is a number */
+    uint32_t block_tokens; /* of each of hash_ids */
+    const char *model;     /* whose requests to take from a log */
+    bool is_lengths;       /* times and hashes are not read, and a data set of chats will do */
 };
 
-/* `name` is what errors call the text. The text is decoded (base/input/input.h). */
-MUST_CHECK enum status trace_read(struct trace *trace, struct bytes text, const char *name, struct error *error);
-bool trace_is_log(struct bytes text);
-/* Takes the requests that were answered, in whole or until the client left. `model`: NULL for those of all models. */
-MUST_CHECK enum status trace_read_log(struct trace *trace, struct bytes text, const char *name, const char *model,
-                                      struct trace_log *log, struct error *error);
+/* Appends to `summary` what it found, assumed and left out. An error names the file and the line. From a log it takes the requests
+ * that were answered, in whole or until the client left. */
+MUST_CHECK enum status trace_read(struct trace *trace, struct source *source, const struct trace_options *options,
+                                  struct buf *summary, struct error *error);
+bool trace_is_log(const struct source *source);
 void trace_free(struct trace *trace);
 
 /* Appends a request; an answer has one token at least. */

@@ -9,14 +9,12 @@
 
 #include "base/check.h"
 #include "base/file.h"
-#include "base/input/gzip.h"
-#include "base/input/input.h"
+#include "base/input/source.h"
 #include "base/input/value.h"
 #include "base/mem.h"
-#include "cli/common/lines.h"
+#include "cli/common/found.h"
 #include "sim/servegen.h"
 
-#define TRACE_BYTES_MAX   ((size_t)16 << 30)
 #define CHAT_REQUESTS_MAX 1e7 /* of the chats that are under way at one time */
 
 static const char RATES_SUFFIX[] = "-trace.csv";
@@ -28,52 +26,39 @@ static const char *name_of(const char *path)
     return strcmp(path, "-") == 0 ? "standard input" : path;
 }
 
-/* The caller frees *text in any case. */
-static enum status read_text(const char *path, struct buf *text, struct error *error)
-{
-    buf_init(text, TRACE_BYTES_MAX);
-    enum status status =
-        strcmp(path, "-") == 0 ? lines_read_text(NULL, text, error) : file_read(path, TRACE_BYTES_MAX, text, error);
-    if (status != STATUS_OK)
-        return status;
-    text->max = TRACE_BYTES_MAX;
-    status = gzip_unpack(text, error);
-    if (status == STATUS_OK)
-        status = input_decode(text, error);
-    if (status != STATUS_OK)
-        error_prefix(error, "%s", name_of(path));
-    return status;
-}
-
 static enum status read_trace(const struct workload_options *options, const char *path, struct trace *trace,
                               struct error *error)
 {
-    const char *name = name_of(path), *model = options->trace_model != NULL ? options->trace_model : options->model;
-    struct trace_log log = {0};
-    struct buf text;
-    enum status status = read_text(path, &text, error);
-    if (status == STATUS_OK && trace_is_log(buf_bytes(&text)))
-        status = trace_read_log(trace, buf_bytes(&text), name, model, &log, error);
-    else if (status == STATUS_OK && options->trace_model != NULL)
-        status = error_set(error, STATUS_INVALID, "--trace-model: %s is not a router's log", name);
-    else if (status == STATUS_OK)
-        status = trace_read(trace, buf_bytes(&text), name, error);
-    buf_free(&text);
-    if (status == STATUS_OK && log.refused > 0)
-        fprintf(stderr, "%s: left out %zu refused requests (429 or 503); the demand was higher than this trace\n", name,
-                log.refused);
-    if (status == STATUS_OK && log.has_many_models)
-        fprintf(stderr, "%s: took the requests of all models; --trace-model chooses one\n", name);
+    const int unit = options->trace_unit != NULL ? value_choice("s|ms|us|ns", options->trace_unit) : 0;
+    if (unit < 0)
+        return error_set(error, STATUS_INVALID, "--trace-unit must be s, ms, us or ns, not \"%.40s\"",
+                         options->trace_unit);
+    const struct trace_options wanted = {.per_second = options->trace_unit != NULL ? pow(1e3, unit) : 0,
+                                         .block_tokens = (uint32_t)options->trace_block,
+                                         .model = options->trace_model != NULL ? options->trace_model : options->model,
+                                         .is_lengths = options->lengths != NULL};
+    struct source source;
+    struct buf summary;
+    buf_init(&summary, FOUND_BYTES_MAX);
+    enum status status = source_open(&source, (struct source_config){.path = path}, error);
+    if (status == STATUS_OK && options->trace_model != NULL && !trace_is_log(&source))
+        status = error_set(error, STATUS_INVALID, "--trace-model: %s is not a router's log", source.name);
+    if (status == STATUS_OK && (status = trace_read(trace, &source, &wanted, &summary, error)) == STATUS_OK)
+        found_say(source.name, buf_text(&summary));
+    source_close(&source);
+    buf_free(&summary);
     return status;
 }
 
 static enum status read_client_file(const char *path, bool is_rates, struct servegen *all, struct error *error)
 {
-    struct buf text;
-    enum status status = read_text(path, &text, error);
-    if (status == STATUS_OK)
-        status = (is_rates ? servegen_add : servegen_add_lengths)(all, buf_bytes(&text), path, error);
-    buf_free(&text);
+    struct source source;
+    struct bytes text;
+    const struct source_config config = {.path = path, .bytes_max = JSON_LENGTH_MAX, .record_max = JSON_LENGTH_MAX};
+    enum status status = source_open(&source, config, error);
+    if (status == STATUS_OK && (status = source_whole(&source, &text, error)) == STATUS_OK)
+        status = (is_rates ? servegen_add : servegen_add_lengths)(all, text, path, error);
+    source_close(&source);
     return status;
 }
 
@@ -143,6 +128,8 @@ static enum status check_options(const struct workload_options *options, struct 
          "a trace has its own prompts: leave out --prefix and --turns"},
         {!is_recorded && (options->speed > 0 || options->from != NULL), "--speed and --from need --trace or --like"},
         {!is_file && options->lengths == NULL && options->trace_model != NULL, "--trace-model needs a router's log"},
+        {!is_file && (options->trace_unit != NULL || options->trace_block > 0),
+         "--trace-unit and --trace-block need --trace FILE or --like FILE"},
         {options->cv > 0 && options->arrivals != NULL && strcmp(options->arrivals, "gamma") != 0,
          "--cv needs --arrivals gamma"},
         {options->prefixes > 0 && options->prefix == 0, "--prefixes needs --prefix TOKENS"},

@@ -11,9 +11,10 @@
 
 /* NULL or 0: not given. */
 struct workload_options {
-    const char *trace, *like, *trace_model, *arrivals, *prompt, *answer, *lengths, *pause, *from, *duration;
+    const char *trace, *like, *trace_model, *trace_unit, *arrivals, *prompt, *answer, *lengths, *pause, *from,
+        *duration;
     double rate, cv, speed, growth;
-    int64_t prefix, prefixes, turns, requests, seed;
+    int64_t trace_block, prefix, prefixes, turns, requests, seed;
     const char *model; /* not an option: the command's own model, if it stands for --trace-model */
 };
 
@@ -30,6 +31,10 @@ struct workload_options {
                    "Generate requests with the statistics of this trace"),                                             \
     WORKLOAD_ENTRY(type, member, "trace-model", OPTS_TEXT, trace_model, 0, 0, "NAME",                                  \
                    "Take only this model's requests from a router's log"),                                             \
+    WORKLOAD_ENTRY(type, member, "trace-unit", OPTS_TEXT, trace_unit, 0, 0, "UNIT",                                    \
+                   "Unit of the trace's times: s, ms, us or ns (default: by its format)"),                             \
+    WORKLOAD_ENTRY(type, member, "trace-block", OPTS_INT, trace_block, 1, TRACE_TOKENS_MAX, "TOKENS",                  \
+                   "Prompt tokens for each of the trace's hash_ids (default: 512, or what fits)"),                     \
     WORKLOAD_ENTRY(type, member, "speed", OPTS_REAL, speed, 0.001, 100000, NULL,                                       \
                    "Speed-up factor for the trace (default: 1)"),                                                      \
     WORKLOAD_ENTRY(type, member, "growth", OPTS_REAL, growth, 0.001, 10000, "FACTOR",                                  \
@@ -44,7 +49,7 @@ struct workload_options {
     WORKLOAD_ENTRY(type, member, "prompt", OPTS_TEXT, prompt, 0, 0, "LENGTH", "Tokens per prompt (default: 256)"),     \
     WORKLOAD_ENTRY(type, member, "answer", OPTS_TEXT, answer, 0, 0, "LENGTH", "Tokens per answer (default: 64)"),      \
     WORKLOAD_ENTRY(type, member, "lengths", OPTS_TEXT, lengths, 0, 0, "FILE",                                          \
-                   "Draw the lengths of prompts and answers from this trace"),                                         \
+                   "Draw the lengths of prompts and answers from this trace or data set"),                             \
     WORKLOAD_ENTRY(type, member, "prefix", OPTS_INT, prefix, 0, TRACE_TOKENS_MAX - 1, "TOKENS",                            \
                    "Begin each prompt with a shared prefix of this length"),                                           \
     WORKLOAD_ENTRY(type, member, "prefixes", OPTS_INT, prefixes, 1, 1000000, NULL,                                     \
@@ -75,7 +80,7 @@ struct workload_loaded {
 };
 
 /* Made-up requests come at 1 a second without --rate, and last default_s without --for and --requests. An error names
- * the option, or the file and its line; it is a usage error. What was left out of a file is said on standard error. */
+ * the option, or the file and its line; it is a usage error. What was found in a file is said on standard error. */
 MUST_CHECK enum status workload_load(const struct workload_options *options, double default_s,
                                      struct workload_loaded *out, struct error *error);
 void workload_unload(struct workload_loaded *loaded);

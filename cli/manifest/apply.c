@@ -191,7 +191,7 @@ static enum status list_files(struct manage *manage, struct difference *differen
     status =
         status == STATUS_OK ? manifest_trials_check(difference->state, &difference->progress, changes, error) : status;
     manage->deadline_us += clock_mono_us() - begin_us; /* much to read takes its time */
-    return status == STATUS_OK ? manifest_check_goldens(manage->dir, changes, &difference->present.arena, error)
+    return status == STATUS_OK ? manifest_check_goldens(manage->dir, changes, true, &difference->present.arena, error)
                                : status;
 }
 

@@ -190,7 +190,7 @@ static enum status revert_once(struct manage *manage, const struct manifest_guar
     }
     *is_done = status == STATUS_OK && revert.changes.changing == 0;
     if (status == STATUS_OK && !*is_done &&
-        (status = manifest_check_goldens(manage->dir, &revert.changes, &history.arena, error)) == STATUS_OK) {
+        (status = manifest_check_goldens(manage->dir, &revert.changes, false, &history.arena, error)) == STATUS_OK) {
         *giving = manifest_give(manage, &revert.changes, NULL, 0);
         manifest_reckon(state, &revert.changes);
         status = manifest_apply(manage, guard, state, &revert.changes, error);

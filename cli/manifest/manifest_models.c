@@ -101,19 +101,24 @@ enum status manifest_find_paths(const char *command, const struct manifest *pres
 
 /* ---- rollouts ---------------------------------------------------------------------------------------------------- */
 
-enum status manifest_check_goldens(const char *dir, struct manifest_changes *changes, struct arena *arena,
-                                   struct error *error)
+enum status manifest_check_goldens(const char *dir, struct manifest_changes *changes, bool checks_new,
+                                   struct arena *arena, struct error *error)
 {
     for (size_t n = 0; n < changes->count; n++) {
         struct manifest_change *change = &changes->list[n];
         const struct proto_view_model *model = &change->record.model;
-        if (!puts_model(change) || change->present == NULL || model->golden.length == 0 || change->goes_back ||
-            (settings_effects(&change->present->record.model, model) & SETTING_RESTARTS_ENGINES) == 0) {
+        if (!puts_model(change) || model->golden.length == 0 || change->goes_back) {
             continue;
         }
-        struct golden_file *file = arena_alloc(arena, sizeof(*file));
+        const struct proto_view_model *before = change->present != NULL ? &change->present->record.model : NULL;
+        const bool rolls = before != NULL && (settings_effects(before, model) & SETTING_RESTARTS_ENGINES) != 0;
+        if (!rolls && (!checks_new || (before != NULL && bytes_equal(before->golden, model->golden)))) {
+            continue;
+        }
+        struct proto_rollout_policy unused;
+        struct golden_file checked, *file = rolls ? arena_alloc(arena, sizeof(*file)) : &checked;
         CHECK(file != NULL);
-        const enum status status = golden_file_policy(dir, model, file, &change->policy, error);
+        const enum status status = golden_file_policy(dir, model, file, rolls ? &change->policy : &unused, error);
         if (status != STATUS_OK) {
             error_prefix(error, "model %s", (const char *)item_of(change)->name.data);
             return status;

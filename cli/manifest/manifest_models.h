@@ -12,9 +12,9 @@
 MUST_CHECK enum status manifest_find_paths(const char *command, const struct manifest *present, struct manifest *wanted,
                                            bool fetches, struct error *error);
 /* Checks the golden sets of the rollouts that the changes would begin, and gives those changes their policies, whose texts are in
- * the arena. */
-MUST_CHECK enum status manifest_check_goldens(const char *dir, struct manifest_changes *changes, struct arena *arena,
-                                              struct error *error);
+ * the arena. `checks_new`: also the sets that they name for later rollouts. */
+MUST_CHECK enum status manifest_check_goldens(const char *dir, struct manifest_changes *changes, bool checks_new,
+                                              struct arena *arena, struct error *error);
 /* giving_open for these models, and for the changes' golden sets. */
 struct giving *manifest_give(struct manage *manage, const struct manifest_changes *changes,
                              const struct proto_view_model *models, size_t count);

@@ -8,11 +8,12 @@
 
 #include "base/file.h"
 #include "base/format.h"
+#include "cli/common/found.h"
 #include "cli/models/model_files.h"
-#include "eval/golden.h"
 #include "hub/digest.h"
 #include "hub/listing.h"
 #include "proto/policy.h"
+#include "router/openai/openai_golden.h"
 
 enum { PATH_BYTES_MAX = 1024 /* of rollout_policy.golden */ };
 
@@ -49,10 +50,11 @@ enum status golden_file_check(const char *dir, struct bytes path, struct golden_
     struct golden_set set = {0};
     buf_init(&content, GOLDEN_BYTES_MAX);
     enum status status = file_read(out->path, GOLDEN_BYTES_MAX, &content, error);
-    if (status == STATUS_OK && (status = golden_read(buf_bytes(&content), &set, error)) != STATUS_OK) {
+    if (status == STATUS_OK && (status = openai_golden_read(buf_bytes(&content), &set, error)) != STATUS_OK) {
         error_prefix(error, "%s", said);
     } else if (status == STATUS_OK) {
         list(buf_bytes(&content), out);
+        found_say(out->path, buf_text(&set.note));
         golden_free(&set);
     }
     buf_free(&content);

@@ -25,7 +25,7 @@ static const struct opts_entry entries[] = {
     {"export", 0, OPTS_TEXT, AT(export), NULL, 0, 0, NULL, "DIR",
      "Do not train: write the prompts and the teacher's answers for TRL and DeepSpeed"},
     {"prompts", 0, OPTS_LIST, AT(prompts), NULL, 0, 0, NULL, "PATH",
-     "JSON lines of prompts, a folder of them, or a .txt file with one on each line"},
+     "A data set, a text with a prompt on each line, or a folder of .jsonl files"},
     {"tenant", 0, OPTS_TEXT, AT(tenant), NULL, 0, 0, NULL, "NAME",
      "Take the prompts that this machine's cluster has recorded for the tenant"},
     {"sent-to", 0, OPTS_TEXT, AT(model), NULL, 0, 0, NULL, "NAME",

@@ -8,6 +8,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "cli/client/home.h"
+#include "cli/common/found.h"
 #include "cli/optimise/distill.h"
 
 enum { PROMPTS_MIN = 2, HELD_OUT_SHARE = 10, HELD_OUT_MAX = 100, FOLDERS_DEPTH_MAX = 4, NAME_BYTES = 256 };
@@ -17,13 +18,19 @@ static const int64_t TEMPLATE_NOW_S = 1735689600;
 
 /* ---- files ---- */
 
-static enum status read_file(struct prompts *prompts, const char *path, struct error *error)
+/* `is_named`: by the user. The many files of a folder are mentioned only if they have records that are skipped. */
+static enum status read_file(struct prompts *prompts, const char *path, bool is_named, struct error *error)
 {
-    struct buf file;
-    buf_init(&file, PROMPTS_FILE_BYTES_MAX);
-    enum status status = file_read(path, PROMPTS_FILE_BYTES_MAX, &file, error);
-    status = status == STATUS_OK ? prompts_read(prompts, path, buf_bytes(&file), error) : status;
-    buf_free(&file);
+    struct source source;
+    struct buf summary;
+    buf_init(&summary, FOUND_BYTES_MAX);
+    enum status status = source_open(&source, (struct source_config){.path = path}, error);
+    status = status == STATUS_OK ? prompts_read(prompts, &source, &summary, error) : status;
+    if (status == STATUS_OK && (is_named || source.skipped > 0)) {
+        found_say(source.name, buf_text(&summary));
+    }
+    source_close(&source);
+    buf_free(&summary);
     return status;
 }
 
@@ -37,8 +44,9 @@ static enum status read_folder(struct prompts *prompts, const char *path, unsign
         char *inner = file_join(path, names.items[i]);
         if (file_is_dir(inner) && names.items[i][0] != '.' && depth < FOLDERS_DEPTH_MAX) {
             status = read_folder(prompts, inner, depth + 1, error);
-        } else if (bytes_ends_with(bytes_of_text(inner), BYTES_LITERAL(".jsonl"))) {
-            status = read_file(prompts, inner, error);
+        } else if (bytes_ends_with(bytes_of_text(inner), BYTES_LITERAL(".jsonl")) ||
+                   bytes_ends_with(bytes_of_text(inner), BYTES_LITERAL(".jsonl.gz"))) {
+            status = read_file(prompts, inner, false, error);
         }
         status = status == STATUS_NOT_FOUND ? STATUS_OK : status;
         mem_free(inner);
@@ -85,14 +93,14 @@ static enum status read_sources(const struct distill_options *options, const cha
     enum status status = STATUS_OK;
     for (size_t i = 0; status == STATUS_OK && i < options->prompts.count; i++) {
         const char *path = options->prompts.items[i];
-        status = file_is_dir(path) ? read_folder(prompts, path, 0, error) : read_file(prompts, path, error);
+        status = file_is_dir(path) ? read_folder(prompts, path, 0, error) : read_file(prompts, path, true, error);
     }
     if (status == STATUS_OK && options->tenant != NULL) {
         char name[NAME_BYTES], *copy = store_path(output, copy_name(options, name));
         if (file_exists(copy)) {
             (void)fprintf(stderr, "shoal distill: using the recordings that an earlier run copied to %s\n", copy);
         }
-        status = file_exists(copy) ? read_file(prompts, copy, error) : read_recordings(options, prompts, error);
+        status = file_exists(copy) ? read_file(prompts, copy, false, error) : read_recordings(options, prompts, error);
         mem_free(copy);
     }
     return status;
@@ -111,7 +119,7 @@ enum status distill_data_keep(const struct distill_options *options, const struc
         buf_printf(&lines, "%s\n", data->prompts.items[i].line);
     }
     const enum status status = lines.overflow
-                                   ? error_set(error, STATUS_LIMIT, "the prompts exceed 256 MiB: lower --max-prompts")
+                                   ? error_set(error, STATUS_LIMIT, "the prompts exceed 1 GiB: lower --max-prompts")
                                    : store_put(store, copy_name(options, name), buf_bytes(&lines), error);
     buf_free(&lines);
     return status;
@@ -122,6 +130,13 @@ enum status distill_data_keep(const struct distill_options *options, const struc
 static enum status encode(const struct text_model *words, const struct prompt *prompt, struct ids *out,
                           struct error *error)
 {
+    struct json *root = NULL;
+    if (prompt->is_rendered && json_parse(bytes_of_text(prompt->line), &root, error) == STATUS_OK) {
+        const enum status status =
+            corpus_encode_rendered(words->tokenizer, json_string(json_get(root, "text")), out, error);
+        json_free(root);
+        return status;
+    }
     static const char TEXT[] = PROMPTS_TEXT_BEGIN;
     const bool is_chat = strncmp(prompt->line, TEXT, strlen(TEXT)) != 0;
     struct openai_request request;

@@ -19,15 +19,15 @@ static const struct opts_entry entries[] = {
     {"against", 0, OPTS_TEXT, AT(sides[EVAL_REFERENCE].name), NULL, 0, 0, NULL, "REFERENCE",
      "The model to compare with"},
     {"text", 0, OPTS_LIST, AT(texts), NULL, 0, 0, NULL, "FILE",
-     "Score this text, or these JSON lines of chats; each file gets its own figures (default without --golden: a "
+     "Score this text or data set; each file gets its own figures (default without --golden: a "
      "short built-in text)"},
     {"golden", 0, OPTS_TEXT, AT(golden), NULL, 0, 0, NULL, "FILE", "Run this golden set: JSON lines or CSV"},
     {"max-kl", 0, OPTS_REAL, AT(max_kl), NULL, 0, 1000, NULL, "X",
      "Fail if the mean KL divergence on a text is higher"},
     {"min-top1", 0, OPTS_REAL, AT(min_top1), NULL, 0, 1, NULL, "SHARE",
-     "Fail if the models agree on the likeliest token less often, from 0 to 1"},
+     "Fail if the models agree on the likeliest token less often, such as 90% or 0.9"},
     {"min-pass", 0, OPTS_REAL, AT(min_pass), NULL, 0, 1, NULL, "SHARE",
-     "Fail if MODEL passes a smaller share of the golden set, from 0 to 1"},
+     "Fail if MODEL passes a smaller share of the golden set, such as 90% or 0.9"},
     {"context", 'c', OPTS_INT, AT(context), "512", 8, 1 << 20, NULL, "N", "Tokens in a chunk of text"},
     {"chunks", 0, OPTS_INT, AT(chunks), NULL, 1, 1e9, NULL, "N", "Score only the first N chunks of each text"},
     {"show", 0, OPTS_INT, AT(show), "10", 0, GOLDEN_CASES_MAX, NULL, "N",

@@ -7,9 +7,10 @@
 #include "base/mem.h"
 #include "base/os/terminal.h"
 #include "base/utf8.h"
+#include "cli/common/found.h"
 #include "cli/common/wrap.h"
 #include "cli/optimise/eval.h"
-#include "router/openai/openai_request.h"
+#include "router/openai/openai_golden.h"
 #include "sched/release/paired.h"
 #include "text/unicode/unicode.h"
 
@@ -30,35 +31,15 @@ struct trial {
     struct paired counts; /* without a reference, as if it passed every case */
 };
 
-/* What the API would refuse whatever the model, such as a temperature out of range. */
-static enum status check_request(const struct golden_case *item, struct error *error)
-{
-    struct buf body;
-    struct openai_request request = {0};
-    struct openai_error refusal = {0};
-    buf_init(&body, JSON_LENGTH_MAX);
-    (void)golden_request(item, "model", true, &body);
-    const bool is_valid = openai_request_read(&request, OPENAI_CHAT, buf_bytes(&body), &refusal);
-    if (is_valid) {
-        openai_request_free(&request);
-    }
-    buf_free(&body);
-    return is_valid ? STATUS_OK : error_set(error, STATUS_INVALID, "line %zu: %.400s", item->line, refusal.message);
-}
-
 enum status eval_golden_read(const char *path, struct golden_set *out, struct error *error)
 {
     struct buf file;
     buf_init(&file, GOLDEN_BYTES_MAX);
     enum status status = file_read(path, GOLDEN_BYTES_MAX, &file, error);
-    if (status == STATUS_OK) {
-        status = golden_read(buf_bytes(&file), out, error);
-        for (size_t i = 0; status == STATUS_OK && i < out->count; i++) {
-            status = check_request(&out->cases[i], error);
-        }
-        if (status != STATUS_OK) {
-            error_prefix(error, "%s", path);
-        }
+    if (status == STATUS_OK && (status = openai_golden_read(buf_bytes(&file), out, error)) != STATUS_OK) {
+        error_prefix(error, "%s", path);
+    } else if (status == STATUS_OK) {
+        found_say(path, buf_text(&out->note));
     }
     buf_free(&file);
     return status;

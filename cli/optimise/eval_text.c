@@ -3,36 +3,23 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "base/input/input.h"
 #include "base/mem.h"
 #include "cli/optimise/eval.h"
 #include "cli/optimise/figures.h"
+#include "cli/optimise/texts.h"
 
 /* Appends the text's chunks. A NULL path is the built-in text. */
 static enum status read_text(const struct eval_options *options, const char *path, const struct model_desc *desc,
                              struct corpus *corpus, struct error *error)
 {
-    const size_t count = corpus->count, scored = corpus->scored;
-    struct buf text;
-    buf_init(&text, CORPUS_BYTES_MAX);
-    enum status status = path != NULL ? input_read(path, CORPUS_BYTES_MAX, &text, error) : STATUS_OK;
-    if (status != STATUS_OK) {
-        buf_free(&text);
-        return status;
-    }
-    status = corpus_read(corpus, path != NULL ? buf_bytes(&text) : corpus_held_out(), desc, (uint32_t)options->context,
-                         error);
-    if (options->chunks > 0) {
-        corpus_truncate(corpus, count + (size_t)options->chunks);
-    }
+    const size_t scored = corpus->scored, chunks_max = options->chunks > 0 ? (size_t)options->chunks : SIZE_MAX;
+    const enum status status =
+        texts_read(path, corpus_held_out(), desc, (uint32_t)options->context, chunks_max, corpus, error);
     if (status == STATUS_OK && corpus->scored == scored) {
-        status =
-            error_set(error, STATUS_INVALID, "there is nothing to score: a chat must end with an assistant's message");
+        return error_set(error, STATUS_INVALID,
+                         "%s: there is nothing to score: a chat must end with an assistant's message",
+                         path != NULL ? path : "the built-in text");
     }
-    if (status != STATUS_OK && path != NULL) {
-        error_prefix(error, "%s", path);
-    }
-    buf_free(&text);
     return status;
 }
 

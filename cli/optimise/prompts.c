@@ -6,78 +6,55 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/hash.h"
-#include "base/input/records.h"
+#include "base/input/dataset.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
 
-/* What a chat's template reads besides the messages. */
-static const char *const CHAT_MEMBERS[] = {"tools", "chat_template_kwargs", "reasoning_effort"};
+/* What a chat's template reads besides the messages and the tools. */
+static const char *const CHAT_MEMBERS[] = {"chat_template_kwargs", "reasoning_effort"};
 
-static void write_message(const char *role, struct bytes content, struct json_writer *json)
-{
-    json_begin_object(json, NULL);
-    json_add_text(json, "role", role);
-    json_add_bytes(json, "content", content);
-    json_end(json);
-}
+struct reading {
+    struct prompts *prompts;
+    const struct source *source;
+    size_t kept_bytes;
+};
 
-static enum status write_messages(const struct json *body, struct json_writer *json, struct error *error)
+static enum status write_line(const struct dataset_item *item, struct buf *out, struct error *error)
 {
-    const struct json *messages = json_get(body, "messages"), *system = json_get(body, "system");
-    size_t count = json_kind(messages) == JSON_ARRAY ? json_count(messages) : 0;
-    while (count > 0 && json_is_string(json_get(json_at(messages, count - 1), "role"), "assistant")) {
-        count--;
-    }
-    if (messages != NULL && count == 0) {
-        return error_set(error, STATUS_INVALID,
-                         "\"messages\" must be a list with a message for the assistant to answer");
-    }
-    if (json_kind(system) != JSON_NULL && json_text(system) == NULL) {
-        return error_set(error, STATUS_INVALID, "\"system\" must be a string");
-    }
-    if (json_text(system) != NULL) {
-        write_message("system", json_string(system), json);
-    }
-    for (size_t i = 0; i < count; i++) {
-        json_write_value(json_add_raw(json, NULL), json_at(messages, i));
-    }
-    if (messages == NULL) {
-        write_message("user", json_string(json_get(body, "prompt")), json);
-    }
-    return STATUS_OK;
-}
-
-static enum status write_line(const struct prompts *prompts, const struct json *body, struct buf *out,
-                              struct error *error)
-{
-    const struct bytes prompt = json_string(json_get(body, "prompt")), text = json_string(json_get(body, "text"));
-    const bool has_messages = json_get(body, "messages") != NULL;
-    if (!has_messages && prompt.length == 0 && text.length == 0) {
-        return error_set(error, STATUS_INVALID, "expected an object with \"messages\", a \"prompt\" or a \"text\"");
-    }
     struct json_writer json = json_writer_of(out, JSON_COMPACT);
     json_begin_object(&json, NULL);
-    if (!has_messages && (prompt.length == 0 || (!prompts->has_template && json_get(body, "system") == NULL))) {
-        json_add_bytes(&json, "text", prompt.length > 0 ? prompt : text);
+    if (item->messages == NULL) {
+        json_add_bytes(&json, "text", item->text);
         json_end(&json);
         return STATUS_OK;
     }
+    size_t count = json_count(item->messages);
+    while (count > 0 && dataset_is_answer(json_at(item->messages, count - 1))) {
+        count--;
+    }
     json_begin_array(&json, "messages");
-    const enum status status = write_messages(body, &json, error);
+    for (size_t i = 0; i < count; i++) {
+        json_write_value(json_add_raw(&json, NULL), json_at(item->messages, i));
+    }
     json_end(&json);
+    if (item->tools != NULL) {
+        json_write_value(json_add_raw(&json, "tools"), item->tools);
+    }
     for (size_t i = 0; i < COUNT_OF(CHAT_MEMBERS); i++) {
-        if (json_kind(json_get(body, CHAT_MEMBERS[i])) != JSON_NULL) {
-            json_write_value(json_add_raw(&json, CHAT_MEMBERS[i]), json_get(body, CHAT_MEMBERS[i]));
+        if (json_kind(json_get(item->body, CHAT_MEMBERS[i])) != JSON_NULL) {
+            json_write_value(json_add_raw(&json, CHAT_MEMBERS[i]), json_get(item->body, CHAT_MEMBERS[i]));
         }
     }
     json_end(&json);
-    return status;
+    return count > 0 ? STATUS_OK
+                     : error_set(error, STATUS_UNSUPPORTED, "the chat has no message for the assistant to answer");
 }
 
-static enum status take(struct prompts *prompts, const char *name, uint64_t number, const struct json *root,
-                        struct error *error)
+static enum status take(void *owner, const struct dataset_item *item, struct error *error)
 {
-    const struct json *body = json_kind(json_get(root, "body")) == JSON_OBJECT ? json_get(root, "body") : root;
+    struct reading *reading = owner;
+    struct prompts *prompts = reading->prompts;
+    const struct json *root = item->record, *body = item->body;
     if (json_integer(json_get(root, "expires_at"), INT64_MAX) <= prompts->now_s) {
         prompts->expired++;
         return STATUS_OK;
@@ -90,80 +67,35 @@ static enum status take(struct prompts *prompts, const char *name, uint64_t numb
     struct buf line, place;
     buf_init(&line, JSON_LENGTH_MAX);
     buf_init(&place, JSON_LENGTH_MAX);
-    buf_printf(&place, "%s: line %llu", name, (unsigned long long)number);
-    enum status status = write_line(prompts, body, &line, error);
+    buf_printf(&place, "%s: line %zu", reading->source->name, reading->source->line);
+    enum status status = write_line(item, &line, error);
+    if (status == STATUS_OK && (reading->kept_bytes += line.length) > PROMPTS_FILE_BYTES_MAX) {
+        status = error_set(error, STATUS_LIMIT, "the prompts exceed 1 GiB: take a part of the file");
+    }
     if (status == STATUS_OK && prompts->count == PROMPTS_MAX) {
         status = error_set(error, STATUS_LIMIT, "there are more than %d prompts", PROMPTS_MAX);
     }
     if (status == STATUS_OK) {
         *ARRAY_PUSH(prompts) = (struct prompt){mem_strdup(buf_text(&line)), hash_xx64(line.data, line.length, 0),
-                                               mem_strdup(buf_text(&place))};
+                                               mem_strdup(buf_text(&place)), item->is_rendered};
     }
     buf_free(&line);
     buf_free(&place);
     return status;
 }
 
-static enum status read_json(struct prompts *prompts, const char *name, struct bytes file, struct error *error)
+enum status prompts_read(struct prompts *prompts, struct source *source, struct buf *summary, struct error *error)
 {
-    struct records records;
-    records_init(&records, PROMPTS_FILE_BYTES_MAX);
-    uint8_t *room = records_room(&records, file.length);
-    CHECK(room != NULL);
-    memcpy(room, file.data, file.length);
-    enum status status = records_took(&records, file.length, error);
-    status = status == STATUS_OK ? records_took(&records, 0, error) : status;
-    for (struct bytes record; status == STATUS_OK && records_next(&records, &record) == STATUS_OK;) {
-        struct json *root = NULL;
-        if ((status = records_json(&records, record, &root, error)) != STATUS_OK ||
-            (status = take(prompts, name, records.line, root, error)) != STATUS_OK) {
-            records_place(&records, error);
-        }
-        json_free(root);
+    const struct bytes recorded = BYTES_LITERAL("{\"expires_at\":");
+    const bool is_recording = bytes_starts_with(source->text, recorded) || bytes_starts_with(recorded, source->text);
+    const bool may_grow = is_recording && !source->records.in_array;
+    struct reading reading = {prompts, source, 0};
+    const struct dataset_config config = {DATASET_PROMPTS, prompts->has_template, take, &reading};
+    const enum status status = dataset_read(source, &config, summary, error);
+    if (status == STATUS_OK || (status == STATUS_INVALID && may_grow && source->records.at_end)) {
+        return STATUS_OK;
     }
-    records_free(&records);
-    return status;
-}
-
-static enum status read_plain(struct prompts *prompts, const char *name, struct bytes file, struct error *error)
-{
-    struct buf text;
-    buf_init(&text, 2 * (size_t)PROMPTS_FILE_BYTES_MAX);
-    buf_append_bytes(&text, file);
-    enum status status = input_decode(&text, error);
-    status = status == STATUS_OK ? input_check_utf8(buf_bytes(&text), error) : status;
-    for (size_t at = 0, end = 0, number = 1; status == STATUS_OK && at < text.length; at = end + 1, number++) {
-        const uint8_t *newline = memchr(text.data + at, '\n', text.length - at);
-        end = newline != NULL ? (size_t)(newline - text.data) : text.length;
-        const struct bytes line = bytes_of(text.data + at, end - at - (end > at && text.data[end - 1] == '\r'));
-        if (line.length > 0) {
-            struct json *root = json_new_object();
-            json_put(root, BYTES_LITERAL("prompt"), json_new_text(line));
-            status = take(prompts, name, number, root, error);
-            json_free(root);
-        }
-    }
-    buf_free(&text);
-    return status;
-}
-
-enum status prompts_read(struct prompts *prompts, const char *name, struct bytes file, struct error *error)
-{
-    static const char RECORDED[] = "{\"expires_at\":";
-    const char *extension = strrchr(name, '.');
-    CHECK(file.length <= PROMPTS_FILE_BYTES_MAX);
-    if (file.length > 0 && memcmp(file.data, RECORDED, MIN_OF(file.length, strlen(RECORDED))) == 0) {
-        while (file.length > 0 && file.data[file.length - 1] != '\n') {
-            file.length--;
-        }
-    }
-    const enum status status = file.length == 0 ? STATUS_OK
-                               : extension != NULL && strcmp(extension, ".txt") == 0
-                                   ? read_plain(prompts, name, file, error)
-                                   : read_json(prompts, name, file, error);
-    if (status != STATUS_OK) {
-        error_prefix(error, "%s", name);
-    }
+    error_prefix(error, "%s: line %zu", source->name, source->line);
     return status;
 }
 

@@ -7,7 +7,6 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/input/input.h"
 #include "base/input/value.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
@@ -18,6 +17,7 @@
 #include "cli/local/pull.h"
 #include "cli/optimise/figures.h"
 #include "cli/optimise/meter.h"
+#include "cli/optimise/texts.h"
 #include "optimise/merge.h"
 
 enum { HELD_OUT_EVERY = 10, HELD_OUT_TOKENS = 4096, SPEED_WARM_TOKENS = 2, SPEED_TOKENS = 64, SPEED_US = 1000000 };
@@ -39,7 +39,7 @@ static const struct opts_entry entries[] = {
     {"max-size", 0, OPTS_TEXT, AT(max_size), NULL, 0, 0, NULL, "SIZE",
      "Choose a type for each tensor: the best file of at most this size, such as 100MB or 4.5GiB"},
     {"text", 0, OPTS_TEXT, AT(text), NULL, 0, 0, NULL, "FILE",
-     "Calibrate on this text, or these JSON lines of chats (default: a built-in mix of prose, code and chats)"},
+     "Calibrate on this text or data set (default: a built-in mix of prose, code and chats)"},
     {"tokens", 0, OPTS_INT, AT(tokens), "16384", CORPUS_CONTEXT, 1 << 24, NULL, "N",
      "Calibrate on at most this many tokens, spread over the text"},
     {"eval-text", 0, OPTS_TEXT, AT(eval_text), NULL, 0, 0, NULL, "FILE",
@@ -109,17 +109,7 @@ struct texts {
 static enum status read_text(const char *path, struct bytes built_in, const struct model_desc *desc,
                              struct corpus *corpus, struct error *error)
 {
-    struct buf text;
-    buf_init(&text, CORPUS_BYTES_MAX);
-    enum status status = path != NULL ? input_read(path, CORPUS_BYTES_MAX, &text, error) : STATUS_OK;
-    if (status == STATUS_OK &&
-        (status = corpus_read(corpus, path != NULL ? buf_bytes(&text) : built_in, desc, CORPUS_CONTEXT, error)) !=
-            STATUS_OK &&
-        path != NULL) {
-        error_prefix(error, "%s", path);
-    }
-    buf_free(&text);
-    return status;
+    return texts_read(path, built_in, desc, CORPUS_CONTEXT, SIZE_MAX, corpus, error);
 }
 
 /* Copies chunks from all over a corpus, as many as have `tokens_max`. */

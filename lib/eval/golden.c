@@ -6,9 +6,7 @@
 
 #include "base/array.h"
 #include "base/check.h"
-#include "base/input/input.h"
-#include "base/input/records.h"
-#include "base/input/tabular.h"
+#include "base/input/source.h"
 #include "base/input/value.h"
 #include "base/mem.h"
 #include "base/options/nearest.h"
@@ -17,7 +15,7 @@
 
 /* ---- a case's fields ---- */
 
-enum shape { ANY, TEXT, SWITCH, NUMBER, WHOLE, COUNT, LIST, OBJECT };
+enum shape { ANY, TEXT, TEXTS /* one, or a list */, SWITCH, NUMBER, WHOLE, COUNT, LIST, OBJECT };
 
 static const char *const SHAPES[] = {
     [TEXT] = "a text",          [SWITCH] = "true or false",         [NUMBER] = "a number",
@@ -175,45 +173,28 @@ static enum status add_case(struct golden_set *set, struct json *root, size_t li
     return STATUS_OK;
 }
 
-/* ---- JSON lines ---- */
-
-static enum status read_lines(struct bytes text, struct golden_set *set, struct error *error)
-{
-    struct records records;
-    records_init(&records, GOLDEN_BYTES_MAX);
-    uint8_t *room = records_room(&records, text.length);
-    CHECK(room != NULL);
-    memcpy(room, text.data, text.length);
-    enum status status = records_took(&records, text.length, error);
-    if (status == STATUS_OK) {
-        status = records_took(&records, 0, error);
-    }
-    for (struct bytes record; status == STATUS_OK && records_next(&records, &record) == STATUS_OK;) {
-        struct json *root = NULL;
-        if ((status = records_json(&records, record, &root, error)) != STATUS_OK) {
-            records_place(&records, error);
-        } else if ((status = add_case(set, root, records.line, error)) != STATUS_OK) {
-            error_prefix(error, "line %zu", (size_t)records.line);
-        }
-    }
-    records_free(&records);
-    return status;
-}
-
 /* ---- CSV ---- */
 
-/* In a table, "contains" is one text and never a list. */
 static const struct field CHECK_COLUMNS[] = {
-    {"contains", TEXT, false}, {"not_contains", TEXT, false}, {"pattern", TEXT, false},     {"schema", OBJECT, false},
-    {"call", ANY, false},      {"number", NUMBER, false},     {"tolerance", NUMBER, false}, {"id", TEXT, false},
+    {"contains", TEXTS, false}, {"not_contains", TEXTS, false}, {"pattern", TEXT, false},     {"schema", OBJECT, false},
+    {"call", ANY, false},       {"number", NUMBER, false},      {"tolerance", NUMBER, false}, {"id", TEXT, false},
 };
 
-enum { COLUMNS = FIELDS_USED + COUNT_OF(CHECK_COLUMNS) };
+enum { COLUMNS = FIELDS_USED + COUNT_OF(CHECK_COLUMNS), NOTE_BYTES_MAX = 16 << 10 };
 
 /* A table needs one of the first two. */
 static const struct field *column_at(size_t column)
 {
     return column < FIELDS_USED ? &FIELDS[column] : &CHECK_COLUMNS[column - FIELDS_USED];
+}
+
+/* "[1]" and "[error]" are texts that an answer may contain. */
+static bool is_list_of_texts(const char *cell)
+{
+    const struct bytes text = bytes_trim(bytes_of_text(cell), BYTES_BLANKS),
+                       inner = bytes_trim_start(text, BYTES_BLANKS "[");
+    return inner.length > 0 && text.data[0] == '[' && text.data[text.length - 1] == ']' &&
+           strchr("'\"", inner.data[0]) != NULL;
 }
 
 static enum status read_cell(const struct tabular *table, size_t column, struct json **out, struct error *error)
@@ -228,7 +209,8 @@ static enum status read_cell(const struct tabular *table, size_t column, struct 
         return is_switch ? STATUS_OK
                          : error_set(error, STATUS_INVALID, "%s: expected true or false, not \"%.40s\"", name, text);
     }
-    if (shape == TEXT || (shape == ANY && text[0] != '{' && text[0] != '[')) {
+    if (shape == TEXT || (shape == TEXTS && !is_list_of_texts(text)) ||
+        (shape == ANY && text[0] != '{' && text[0] != '[')) {
         *out = json_new_text(bytes_of_text(text));
         return STATUS_OK;
     }
@@ -238,13 +220,9 @@ static enum status read_cell(const struct tabular *table, size_t column, struct 
             return STATUS_INVALID;
         }
         (void)snprintf(spelled, sizeof(spelled), "%.17g", number);
-        text = spelled;
+        return input_json(bytes_of_text(spelled), out, error);
     }
-    const enum status status = input_json(bytes_of_text(text), out, error);
-    if (status != STATUS_OK) {
-        error_prefix(error, "the cell under %s", name);
-    }
-    return status;
+    return tabular_json(table, column, out, error);
 }
 
 static enum status read_row(const struct tabular *table, struct golden_set *set, struct error *error)
@@ -264,87 +242,102 @@ static enum status read_row(const struct tabular *table, struct golden_set *set,
     return add_case(set, root, table->line, error);
 }
 
-/* Spreadsheets have columns for people, which are ignored. One that is a slip away from a check or "must" is not. */
+/* Spreadsheets have columns for people, which are ignored. One that resembles a field is not. */
 static enum status check_other_column(const char *name, struct error *error)
 {
-    char lower[32] = {0};
-    for (size_t i = 0; name[i] != '\0' && i + 1 < sizeof(lower); i++) {
-        lower[i] = (char)tolower((unsigned char)name[i]);
+    static const char *const parts[][2] = {{"notcontain", "not_contains"}, {"ntcontain", "not_contains"},
+                                           {"contain", "contains"},        {"must", "must"},
+                                           {"pattern", "pattern"},         {"regex", "pattern"},
+                                           {"schema", "schema"},           {"tolerance", "tolerance"},
+                                           {"toolcall", "call"},           {"expectedcall", "call"},
+                                           {"expectednumber", "number"},   {"systemprompt", "system"},
+                                           {"systemmessage", "system"},    {"maxtoken", "max_tokens"},
+                                           {"maxnewtoken", "max_tokens"},  {"maxoutputtoken", "max_tokens"}};
+    char letters[64] = {0};
+    for (size_t i = 0, length = 0; name[i] != '\0' && length + 1 < sizeof(letters); i++) {
+        if (isalpha((unsigned char)name[i])) {
+            letters[length++] = (char)tolower((unsigned char)name[i]);
+        }
     }
-    struct nearest nearest = nearest_begin(lower, strlen(lower));
+    struct nearest nearest = nearest_begin(letters, strlen(letters));
     nearest_offer(&nearest, "must");
-    for (size_t i = 0; checks_name(i) != NULL; i++) {
-        nearest_offer(&nearest, checks_name(i));
+    nearest_offer(&nearest, "call");
+    for (size_t i = 0; i < COLUMNS; i++) {
+        if (strlen(column_at(i)->name) > 4) { /* "Speed" and "Step" are no slips */
+            nearest_offer(&nearest, column_at(i)->name);
+        }
     }
-    if (nearest.word != NULL && nearest.slips <= 1 && nearest.length + 1 >= strlen(nearest.word)) {
-        return error_set(error, STATUS_INVALID, "unknown column \"%.40s\"; did you mean \"%s\"? If not, rename it",
-                         name, nearest.word);
+    const char *meant =
+        nearest.word != NULL && nearest.slips <= 1 && nearest.length + 1 >= strlen(nearest.word) ? nearest.word : NULL;
+    for (size_t i = 0; meant == NULL && i < COUNT_OF(parts); i++) {
+        meant = strstr(letters, parts[i][0]) != NULL ? parts[i][1] : NULL;
     }
-    return STATUS_OK;
+    return meant == NULL ? STATUS_OK
+                         : error_set(error, STATUS_INVALID,
+                                     "unknown column \"%.40s\"; did you mean \"%s\"? If not, rename it", name, meant);
 }
 
-/* NOT_FOUND: no header has the column `required`. */
-static enum status read_table(struct bytes text, size_t required, struct golden_set *set, struct error *error)
+/* *padded_line: the first row that lost blanks which may have been meant, since the header has none. */
+static enum status read_table(struct source *source, struct golden_set *set, size_t *padded_line, struct error *error)
 {
     struct tabular_column columns[COLUMNS];
     for (size_t i = 0; i < COLUMNS; i++) {
-        const enum shape shape = column_at(i)->shape;
-        const enum tabular_kind kind = shape == WHOLE || shape == COUNT ? TABULAR_COUNT : TABULAR_NUMBER;
-        const bool is_number = shape == NUMBER || kind == TABULAR_COUNT;
-        columns[i] = (struct tabular_column){column_at(i)->name, is_number ? kind : TABULAR_TEXT, i != required};
+        static const enum tabular_kind kinds[OBJECT + 1] = {
+            [SWITCH] = TABULAR_WORD, [NUMBER] = TABULAR_NUMBER, [WHOLE] = TABULAR_COUNT, [COUNT] = TABULAR_COUNT};
+        columns[i] = (struct tabular_column){column_at(i)->name, kinds[column_at(i)->shape],
+                                             i < 2 ? TABULAR_ONE_OF : TABULAR_OPTIONAL};
     }
-    struct tabular table;
-    enum status status = tabular_open(&table, text, columns, COLUMNS, error);
-    const char *others = buf_text(&table.others);
-    for (size_t at = 0; status == STATUS_OK && at < table.others.length; at += strlen(others + at) + 1) {
+    const struct tabular *table = &source->table;
+    enum status status = source_table(source, columns, COLUMNS, error);
+    if (status == STATUS_NOT_FOUND) {
+        return error_set(
+            error, STATUS_INVALID,
+            "expected a JSON object, or the header of a CSV file with a column \"prompt\" or \"messages\"");
+    }
+    const bool is_aligned = table->is_padded;
+    const char *others = buf_text(&table->others);
+    for (size_t at = 0; status == STATUS_OK && at < table->others.length; at += strlen(others + at) + 1) {
         status = check_other_column(others + at, error);
     }
-    while (status == STATUS_OK && (status = tabular_next(&table, error)) == STATUS_OK) {
-        status = read_row(&table, set, error);
+    while (status == STATUS_OK && (status = source_row(source, error)) == STATUS_OK) {
+        *padded_line = *padded_line == 0 && table->is_padded && !is_aligned ? table->line : *padded_line;
+        status = read_row(table, set, error);
     }
-    if (status != STATUS_CLOSED) {
-        error_prefix(error, "line %zu", table.line);
-    }
-    tabular_close(&table);
-    return status == STATUS_CLOSED ? STATUS_OK : status;
+    return status;
 }
 
 /* ---- the set ---- */
 
-static enum status read_text(struct bytes text, struct golden_set *set, struct error *error)
+static enum status read_cases(struct source *source, struct golden_set *set, struct error *error)
 {
-    size_t first = 0;
-    while (first < text.length && isspace(text.data[first])) {
-        first++;
+    size_t padded_line = 0;
+    enum status status = source->is_json ? STATUS_OK : read_table(source, set, &padded_line, error);
+    while (status == STATUS_OK && (status = source_value(source, error)) == STATUS_OK) {
+        status = add_case(set, json_share(source->value), source->line, error);
     }
-    if (first == text.length) {
-        return STATUS_OK;
+    if (status != STATUS_CLOSED) {
+        error_prefix(error, "line %zu", source->line);
+        return status;
     }
-    if (text.data[first] == '{' || text.data[first] == '[') {
-        return read_lines(text, set, error);
+    buf_init(&set->note, NOTE_BYTES_MAX);
+    source_describe(source, &set->note);
+    if (padded_line > 0) {
+        buf_printf(&set->note, "; ignored blanks around a cell (line %zu), which quotes would keep", padded_line);
     }
-    enum status status = read_table(text, 0, set, error);
-    if (status == STATUS_NOT_FOUND && (status = read_table(text, 1, set, error)) == STATUS_NOT_FOUND) {
-        return error_set(
-            error, STATUS_INVALID,
-            "line 1: expected a JSON object, or the header of a CSV file with a column \"prompt\" or \"messages\"");
-    }
-    return status;
+    buf_consume(&set->note, MIN_OF(set->note.length, strlen("; ")));
+    return STATUS_OK;
 }
 
 enum status golden_read(struct bytes file, struct golden_set *out, struct error *error)
 {
     struct golden_set set = {0};
-    struct buf text;
-    buf_init(&text, GOLDEN_BYTES_MAX);
-    buf_append_bytes(&text, file);
-    enum status status = text.overflow
-                             ? error_set(error, STATUS_LIMIT, "a set may have at most %d MiB", GOLDEN_BYTES_MAX >> 20)
-                             : input_decode(&text, error);
-    if (status == STATUS_OK) {
-        status = read_text(buf_bytes(&text), &set, error);
+    struct source source;
+    const struct source_config config = {.bytes = file, .bytes_max = GOLDEN_BYTES_MAX, .record_max = GOLDEN_BYTES_MAX};
+    enum status status = source_open(&source, config, error);
+    if (status == STATUS_OK && bytes_trim_start(source.text, BYTES_BLANKS).length > 0) {
+        status = read_cases(&source, &set, error);
     }
-    buf_free(&text);
+    source_close(&source);
     if (status == STATUS_OK && set.count == 0) {
         status = error_set(error, STATUS_INVALID, "the set has no cases");
     }
@@ -363,6 +356,7 @@ void golden_free(struct golden_set *set)
         json_free(set->cases[i].root);
     }
     mem_free(set->cases);
+    buf_free(&set->note);
     *set = (struct golden_set){0};
 }
 

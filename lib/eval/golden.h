@@ -2,7 +2,7 @@
  *
  *   {"messages": […], "max_tokens": 32, "contains": "Paris", "must": true}
  *
- * A set is JSON lines, a JSON array or CSV, in any encoding that base/input/input reads. The caller sends each case's request
+ * A set is JSON lines, a JSON array or CSV, as base/input/source reads them. The caller sends each case's request
  * to a model and brings the response back to be judged; sched/release/paired compares the verdicts of two models. A set does not
  * change once it is read, so threads may share it. Pure. */
 #ifndef SHOAL_EVAL_GOLDEN_H
@@ -29,6 +29,7 @@ struct golden_set {
     struct golden_case *cases;
     size_t count; /* at least 1 */
     size_t capacity;
+    struct buf note; /* for people: what was ignored, or could have been meant otherwise; mostly empty */
 };
 
 /* Reads and checks a whole file. An error begins with "line N: " where it is about one case. */

@@ -141,7 +141,8 @@ def test_what_cannot_be_measured_is_refused(files, tmp_path):
                                ((tmp_path / "damaged.gguf", "--against", full, "--max-kl", 1), 1, "not numbers"),
                                ((full, "--text", tmp_path / "empty.txt"), 1, "empty.txt: the text has fewer than"),
                                ((full, "--text", tmp_path / "cut.jsonl"), 1, "cut.jsonl: line 1"),
-                               ((full, "--text", write_lines(tmp_path / "set.jsonl", [PARIS] * 2)), 1, "line 1: expected an object"),
+                               ((full, "--text", write_lines(tmp_path / "set.jsonl", [PARIS] * 2)), 1, "nothing to score"),
+                               ((full, "--text", write_lines(tmp_path / "odd.jsonl", [{"a": 1}])), 1, "line 1: expected an object"),
                                ((full, "--text", write_lines(tmp_path / "bad.jsonl", [{"text": CORPUS}, {}])), 1, "line 2")]:
         done = shoal("eval", *words)
         assert done.returncode == code and cause in done.stderr, done.stderr

@@ -159,6 +159,16 @@ def test_a_damaged_version_is_stopped_before_any_user_sees_it(cluster, other_wei
     assert counts in failed.stderr and counts in cluster.shoal("history", "-n", 1).stdout
 
 
+def test_deploy_plan_and_apply_refuse_the_sets_that_eval_refuses(cluster, other_weights, tmp_path):
+    invalid, file = tmp_path / "set.jsonl", tmp_path / "fleet.yaml"
+    invalid.write_text(json.dumps({"prompt": "fish", "contains": "sea", "temperature": 9}))
+    for path, cause in ((invalid, "line 1: "), (tmp_path / "absent.jsonl", "can't read the golden set")):
+        file.write_text(json.dumps({"models": {cluster.model_name: {"rollout": {"golden": str(path)}}}}))
+        for words in (("plan", file), ("apply", file), ("deploy", cluster.model_name, "--path", other_weights, "--golden", path)):
+            refused = cluster.shoal(*words, check=False)
+            assert refused.returncode != 0 and cause in refused.stderr, refused.stderr
+
+
 def test_a_policy_in_the_fleet_file_rolls_back_what_fails_only_in_live_traffic(cluster, golden, tmp_path):
     """The golden set's prompts fit into the shorter context, and the users' do not."""
     file = tmp_path / "fleet.yaml"

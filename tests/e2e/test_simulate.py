@@ -30,7 +30,7 @@ def trace(tmp_path_factory):
 
 def test_all_policies_in_one_run(trace):
     table = simulate("routes", "--trace", trace, "--replicas", 4, "--routers", 2)
-    assert table.returncode == 0 and table.stderr == ""
+    assert table.returncode == 0 and table.stderr.count("\n") == 1 and "Mooncake trace, 200 requests in 7.96 s" in table.stderr
     lines = table.stdout.splitlines()
     assert lines[0].startswith("200 requests in 8 s")
     assert [row.split()[0] for row in lines[2:]] == POLICIES

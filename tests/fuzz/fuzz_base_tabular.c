@@ -5,8 +5,7 @@
 #include <stdint.h>
 
 #include "base/check.h"
-#include "base/input/gzip.h"
-#include "base/input/input.h"
+#include "base/input/source.h"
 #include "base/input/tabular.h"
 #include "base/input/value.h"
 
@@ -14,8 +13,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static void check_rows(struct bytes text)
 {
-    static const struct tabular_column columns[] = {
-        {"t", TABULAR_NUMBER, false}, {"n", TABULAR_COUNT, false}, {"x", TABULAR_TEXT, true}};
+    static const struct tabular_column columns[] = {{"t", TABULAR_NUMBER, TABULAR_REQUIRED},
+                                                    {"n", TABULAR_COUNT, TABULAR_REQUIRED},
+                                                    {"x", TABULAR_TEXT, TABULAR_OPTIONAL}};
     struct tabular table;
     struct error error = {0};
     enum status status = tabular_open(&table, text, columns, COUNT_OF(columns), &error);
@@ -36,13 +36,12 @@ static void check_rows(struct bytes text)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct buf text;
+    struct source source;
     struct error error;
-    buf_init(&text, 1 << 20);
-    buf_append(&text, data, size);
-    if (gzip_unpack(&text, &error) == STATUS_OK && input_decode(&text, &error) == STATUS_OK) {
-        check_rows(buf_bytes(&text));
+    if (source_open(&source, (struct source_config){.bytes = {data, size}, .bytes_max = 1 << 20}, &error) ==
+        STATUS_OK) {
+        check_rows(source.text);
     }
-    buf_free(&text);
+    source_close(&source);
     return 0;
 }

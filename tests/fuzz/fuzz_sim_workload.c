@@ -10,6 +10,7 @@
 #include "sim/calibration.h"
 #include "sim/servegen.h"
 #include "sim/workload.h"
+#include "tests/unit/sim/traces.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -34,9 +35,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const struct bytes text = bytes_of(data, size);
     struct error error;
     struct trace trace;
-    struct trace_log log;
-    if ((trace_is_log(text) ? trace_read_log(&trace, text, "log", NULL, &log, &error)
-                            : trace_read(&trace, text, "trace", &error)) == STATUS_OK) {
+    const struct trace_options options = {.is_lengths = size % 5 == 0, .block_tokens = size % 7 == 0 ? 16 : 0};
+    if (traces_read(&trace, text, options, &error) == STATUS_OK) {
         play((struct workload_config){.trace = &trace, .resamples = size % 2 == 0});
         trace_free(&trace);
     }

@@ -7,20 +7,29 @@
 #include <zlib.h>
 
 #include "base/check.h"
+#include "base/mem.h"
 
-enum { STEP_BYTES = 64 << 10, GZIP_WINDOW = 16 + MAX_WBITS, TAR_MAGIC_AT = 257 };
+enum { GZIP_WINDOW = 16 + MAX_WBITS, TAR_MAGIC_AT = 257 };
+
+struct gzip {
+    z_stream stream;
+    bool is_whole; /* so far */
+};
 
 static bool has_magic(struct bytes data, size_t offset, const char *magic)
 {
     return data.length >= offset + strlen(magic) && memcmp(data.data + offset, magic, strlen(magic)) == 0;
 }
 
-static enum status refuse_others(struct bytes data, struct error *error)
+enum status gzip_refuse_containers(struct bytes data, struct error *error)
 {
     static const struct {
         size_t offset;
         const char *magic, *advice;
     } others[] = {
+        {0, "\x1f\x8b", "compressed by gzip: unpack it with gunzip"},
+        {0, "version https://git-lfs.", "a Git LFS pointer, not the data: fetch that with git lfs pull"},
+        {0, "\xff\xff\xff\xff", "an Arrow file or other binary data: export it as JSON lines"},
         {0, "PK\3\4", "a zip archive or a spreadsheet: unzip it, or save the sheet as CSV"},
         {0, "\xd0\xcf\x11\xe0", "a spreadsheet: save the sheet as CSV"},
         {0,
@@ -29,7 +38,7 @@ static enum status refuse_others(struct bytes data, struct error *error)
          "compressed by xz: unpack it with unxz"},
         {0, "\x28\xb5\x2f\xfd", "compressed by zstd: unpack it with unzstd"},
         {4, "1AY&SY", "compressed by bzip2: unpack it with bunzip2"},
-        {0, "PAR1\x15", "a Parquet file: export it as CSV"},
+        {0, "PAR1\x15", "a Parquet file: export it as CSV or JSON lines"},
         {TAR_MAGIC_AT, "ustar", "a tar archive: unpack it with tar xf"},
     };
     for (size_t i = 0; i < COUNT_OF(others); i++) {
@@ -43,42 +52,41 @@ static enum status refuse_others(struct bytes data, struct error *error)
     return STATUS_OK;
 }
 
-static enum status inflate_all(z_stream *stream, struct buf *out, struct error *error)
+struct gzip *gzip_new(struct bytes head)
 {
-    uint8_t step[STEP_BYTES];
-    for (int result = Z_OK; result != Z_STREAM_END || stream->avail_in > 0;) {
-        if (result == Z_STREAM_END) {
-            (void)inflateReset(stream);
-        }
-        stream->next_out = step;
-        stream->avail_out = sizeof(step);
-        result = inflate(stream, Z_NO_FLUSH);
-        if (result != Z_OK && result != Z_STREAM_END) {
-            return error_set(error, STATUS_INVALID, "its gzip data is %s: fetch it again",
-                             result == Z_BUF_ERROR ? "truncated" : "damaged");
-        }
-        buf_append(out, step, sizeof(step) - stream->avail_out);
-        if (out->overflow) {
-            return error_set(error, STATUS_LIMIT, "unpacked, it has more than %zu bytes", out->max);
-        }
-    }
-    return STATUS_OK;
+    struct gzip *gzip = has_magic(head, 0, "\x1f\x8b") ? mem_new(struct gzip) : NULL;
+    CHECK(gzip == NULL || inflateInit2(&gzip->stream, GZIP_WINDOW) == Z_OK);
+    return gzip;
 }
 
-enum status gzip_unpack(struct buf *data, struct error *error)
+void gzip_free(struct gzip *gzip)
 {
-    if (!has_magic(buf_bytes(data), 0, "\x1f\x8b")) {
-        return refuse_others(buf_bytes(data), error);
+    if (gzip != NULL) {
+        (void)inflateEnd(&gzip->stream);
     }
-    z_stream stream = {.next_in = data->data, .avail_in = (uInt)data->length};
-    if (data->length > UINT_MAX || inflateInit2(&stream, GZIP_WINDOW) != Z_OK) {
-        return error_set(error, STATUS_NO_MEMORY, "there is not enough memory to unpack it");
+    mem_free(gzip);
+}
+
+enum status gzip_step(struct gzip *gzip, struct bytes *packed, size_t length, struct buf *out, struct error *error)
+{
+    z_stream *stream = &gzip->stream;
+    if (gzip->is_whole && packed->length == 0) {
+        return STATUS_OK;
     }
-    struct buf plain;
-    buf_init(&plain, data->max);
-    const enum status status = inflate_all(&stream, &plain, error);
-    (void)inflateEnd(&stream);
-    buf_free(data);
-    *data = plain;
-    return status == STATUS_OK ? refuse_others(buf_bytes(data), error) : status;
+    if (gzip->is_whole) {
+        (void)inflateReset(stream);
+    }
+    stream->next_in = packed->data;
+    stream->avail_in = (uInt)MIN_OF(packed->length, (size_t)UINT_MAX);
+    stream->next_out = buf_reserve(out, length);
+    stream->avail_out = (uInt)length;
+    const int result = inflate(stream, Z_NO_FLUSH);
+    if (result != Z_OK && result != Z_STREAM_END) {
+        return error_set(error, STATUS_INVALID, "its gzip data is %s: fetch it again",
+                         result == Z_BUF_ERROR ? "truncated" : "damaged");
+    }
+    gzip->is_whole = result == Z_STREAM_END;
+    out->length += length - stream->avail_out;
+    *packed = bytes_of(stream->next_in, packed->length - (size_t)(stream->next_in - packed->data));
+    return STATUS_OK;
 }

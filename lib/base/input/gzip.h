@@ -6,8 +6,15 @@
 #include "base/buf.h"
 #include "base/status.h"
 
-/* In place, up to the buffer's maximum; files that were joined by cat are joined. What is not packed stays as it is.
- * UNSUPPORTED: it is zip, xz, Parquet or the like, and the error says how to unpack it. */
-MUST_CHECK enum status gzip_unpack(struct buf *data, struct error *error);
+struct gzip;
+
+struct gzip *gzip_new(struct bytes head); /* NULL: a file that begins so is not gzip */
+void gzip_free(struct gzip *gzip);        /* NULL is fine */
+/* Appends up to `length` bytes, for which `out` has room, and advances *packed, which is empty only at the file's end. Files that
+ * were joined by cat are joined. */
+MUST_CHECK enum status gzip_step(struct gzip *gzip, struct bytes *packed, size_t length, struct buf *out,
+                                 struct error *error);
+/* UNSUPPORTED: a file that begins so is gzip, zip, Parquet or the like, and the error says how to get at its data. */
+MUST_CHECK enum status gzip_refuse_containers(struct bytes data, struct error *error);
 
 #endif

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/input/gzip.h"
 
 void records_init(struct records *records, size_t record_max)
 {
@@ -66,6 +67,8 @@ enum status records_took(struct records *records, size_t length, struct error *e
     if (!records->is_decided) {
         if (!records->at_end && needs_more(buf_bytes(&records->raw)))
             return STATUS_OK;
+        if (gzip_refuse_containers(buf_bytes(&records->raw), error) != STATUS_OK)
+            return STATUS_UNSUPPORTED;
         size_t mark;
         records->encoding = input_encoding(buf_bytes(&records->raw), true, &mark);
         records->is_decided = true;
@@ -127,6 +130,7 @@ static bool find_form(struct records *records)
         return false;
     if ((is_array && text.data[second] == '{') || (is_object && is_in(text.data[second], "\r\n"))) {
         step(records, first + is_array);
+        records->in_array = is_array;
         records->form = RECORDS_VALUES;
         return true;
     }
@@ -201,6 +205,7 @@ static enum status next_value(struct records *records, struct bytes *record)
         return records->at_end ? STATUS_CLOSED : STATUS_AGAIN;
     if (records->scanned == 0 && text.data[0] == ']') {
         step(records, 1);
+        records->in_array = false;
         records->form = RECORDS_LINES;
         return next_line(records, record);
     }
@@ -209,6 +214,7 @@ static enum status next_value(struct records *records, struct bytes *record)
     size_t length = records->at_end && records->scanned == 0 ? text.length : records->scanned;
     take(records, length, record);
     step(records, length);
+    records->in_array &= records->depth == 0; /* a value that is cut off is an error already */
     records->depth = 0;
     records->in_string = false;
     return STATUS_OK;
@@ -224,6 +230,11 @@ enum status records_next(struct records *records, struct bytes *record)
             records->scanned = 0;
         }
         enum status status = records->form == RECORDS_VALUES ? next_value(records, record) : next_line(records, record);
+        if (status == STATUS_CLOSED && records->in_array) {
+            records->in_array = false;
+            take(records, 0, record);
+            return STATUS_OK;
+        }
         if (status != STATUS_OK || skip(*record, 0, " \t\r\n") < record->length)
             return status;
     }
@@ -233,6 +244,8 @@ enum status records_next(struct records *records, struct bytes *record)
 
 enum status records_json(const struct records *records, struct bytes record, struct json **out, struct error *error)
 {
+    if (record.length == 0)
+        return error_set(error, STATUS_INVALID, "the array has no closing ]: the file is cut short");
     enum status status = input_json(record, out, error);
     if (status != STATUS_INVALID || records->form == RECORDS_VALUES || strstr(error->text, "end of file") == NULL)
         return status;
@@ -240,7 +253,7 @@ enum status records_json(const struct records *records, struct bytes record, str
     return error_set(error, status, "%.300s: each request must fit on one line", cause.text);
 }
 
-void records_place(const struct records *records, struct error *error)
+uint64_t records_take_line(const struct records *records, struct error *error)
 {
     /* A syntax error has a line of the record's own; the input's takes that place. */
     static const char of_record[] = "line ";
@@ -255,5 +268,11 @@ void records_place(const struct records *records, struct error *error)
             text = behind + 2;
         }
     }
-    (void)error_set(error, told.status, "line %llu: %s", line, text);
+    (void)error_set(error, told.status, "%s", text);
+    return line;
+}
+
+void records_place(const struct records *records, struct error *error)
+{
+    error_prefix(error, "line %llu", (unsigned long long)records_take_line(records, error));
 }

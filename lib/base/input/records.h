@@ -27,7 +27,7 @@ struct records {
     enum input_encoding encoding;
     enum records_form form;
     size_t depth; /* VALUES: brackets open at `scanned` */
-    bool in_string;
+    bool in_string, in_array;
     bool at_end;
     uint64_t lines; /* that ended before `begin` */
     uint64_t line;  /* where the record begins that was taken last, from 1 */
@@ -39,12 +39,15 @@ void records_free(struct records *records);
 uint8_t *records_room(struct records *records, size_t length);
 /* So many came; 0: the input has ended. */
 MUST_CHECK enum status records_took(struct records *records, size_t length, struct error *error);
-/* The next record that is not blank, until the next call of any function here. AGAIN: read on. CLOSED: that was all. */
+/* The next record that is not blank, until the next call of any function here. AGAIN: read on. CLOSED: that was all.
+ * An array that is never closed ends with an empty record, which records_json refuses. */
 MUST_CHECK enum status records_next(struct records *records, struct bytes *record);
 /* input_json, and what is wrong with a record whose JSON goes on on the next line. */
 MUST_CHECK enum status records_json(const struct records *records, struct bytes record, struct json **out,
                                     struct error *error);
 /* Says in front of an error about the last record where that is in the input: "line N: ". */
 void records_place(const struct records *records, struct error *error);
+/* Returns that line instead, and takes the record's own count of lines out of the error. */
+uint64_t records_take_line(const struct records *records, struct error *error);
 
 #endif

@@ -9,7 +9,7 @@
 #include "base/check.h"
 #include "base/input/input.h"
 
-enum { NUMBER_BYTES = 64 };
+enum { NUMBER_BYTES = 64, RANK_CERTAIN = 4 };
 
 static const size_t ABSENT = SIZE_MAX;
 static const char DIGITS[] = "0123456789";
@@ -84,44 +84,42 @@ static enum status read_quoted(struct tabular *table, struct error *error)
                : error_set(error, STATUS_INVALID, "a cell goes on after its closing quote; inside quotes, write \"\"");
 }
 
+static struct bytes without_blanks(struct bytes text)
+{
+    const struct bytes wide = BYTES_LITERAL("\u00a0");
+    while (bytes_starts_with(text = bytes_trim_start(text, " \t"), wide)) {
+        text = bytes_of(text.data + wide.length, text.length - wide.length);
+    }
+    while (bytes_ends_with(text = bytes_trim_end(text, " \t"), wide)) {
+        text.length -= wide.length;
+    }
+    return text;
+}
+
 static enum status read_cell(struct tabular *table, struct error *error)
 {
+    struct bytes cell = table->rest;
     take_blanks(table);
     if (take(table, "\"")) {
-        take_blanks(table);
         return read_quoted(table, error);
     }
-    const uint8_t *begin = table->rest.data;
     while (!is_at_cell_end(table)) {
         advance(table, 1);
     }
-    buf_append(&table->row, begin, (size_t)(table->rest.data - begin));
+    cell.length -= table->rest.length;
+    const struct bytes text = without_blanks(cell);
+    table->is_padded |= text.length < cell.length;
+    buf_append_bytes(&table->row, text);
     return STATUS_OK;
-}
-
-/* Cuts the blanks off the cell that begins at `begin`, and says whether anything is left. */
-static bool end_cell(struct buf *row, size_t begin)
-{
-    while (row->length > begin) {
-        const uint8_t *end = row->data + row->length;
-        const bool is_wide = row->length - begin >= 2 && memcmp(end - 2, "\u00a0", 2) == 0;
-        if (!is_wide && end[-1] != ' ' && end[-1] != '\t') {
-            break;
-        }
-        row->length -= is_wide ? 2 : 1;
-    }
-    const bool has_text = row->length > begin;
-    buf_append_u8(row, 0);
-    return has_text;
 }
 
 /* The cells of the next row; empty ones at its end don't count. */
 static enum status read_row(struct tabular *table, struct error *error)
 {
     const char separator[] = {table->separator, '\0'};
-    size_t count = 0;
+    table->is_padded = false;
     table->line = table->rest_line;
-    table->cells_count = 0;
+    table->cells_count = table->cells_written = 0;
     buf_clear(&table->row);
     do {
         const size_t begin = table->row.length;
@@ -129,10 +127,11 @@ static enum status read_row(struct tabular *table, struct error *error)
         if (status != STATUS_OK) {
             return status;
         }
-        count++;
-        table->cells_count = end_cell(&table->row, begin) ? count : table->cells_count;
+        table->cells_written++;
+        table->cells_count = table->row.length > begin ? table->cells_written : table->cells_count;
+        buf_append_u8(&table->row, 0);
     } while (take(table, separator));
-    (void)take_line_end(table);
+    table->is_cut = !take_line_end(table) && table->cells_written < table->width && table->short_rows == 0;
     return STATUS_OK;
 }
 
@@ -146,11 +145,40 @@ static bool is_filler(const struct tabular *table)
 {
     const char *cell = buf_text(&table->row);
     for (size_t i = 0; i < table->cells_count; i++, cell = next_cell(cell)) {
-        if (cell[strspn(cell, "-+=:")] != '\0') {
+        if (cell[strspn(cell, "-+=: ")] != '\0') {
             return false;
         }
     }
     return true;
+}
+
+static void note_passed(struct tabular_passed *passed, size_t line)
+{
+    passed->first_line = passed->count++ == 0 ? line : passed->first_line;
+}
+
+/* Passes a comment if one comes next. A prompt may begin with # too: "### Instruction". */
+static bool take_comment(struct tabular *table)
+{
+    const struct bytes begin = table->rest;
+    const size_t line = table->rest_line;
+    if (begin.data[0] != '#' || table->header.data[0] == '#' || (begin.length > 1 && isalnum(begin.data[1]))) {
+        return false;
+    }
+    bool is_data = false;
+    if (!table->begins_with_number && table->separator != ' ') {
+        const bool is_row = read_row(table, NULL) == STATUS_OK;
+        const bool has_cells = table->cells_written >= table->width || !table->is_padded; /* prose has ", " */
+        is_data =
+            table->rest_line > line + is_row || (is_row && has_cells && (table->cells_count > 1 || table->width == 1));
+        table->rest = begin;
+        table->rest_line = line;
+    }
+    if (!is_data) {
+        note_passed(&table->passed, line);
+        skip_line(table);
+    }
+    return !is_data;
 }
 
 /* The next row that holds data. */
@@ -158,12 +186,11 @@ static enum status find_row(struct tabular *table, struct error *error)
 {
     while (table->rest.length > 0) {
         const struct bytes begin = table->rest;
-        if (begin.data[0] == '#' && table->header.data[0] != '#' && (begin.length == 1 || !isalnum(begin.data[1]))) {
-            skip_line(table);
+        if (take_line_end(table) || take_comment(table)) {
             continue;
         }
         const enum status status = read_row(table, error);
-        if (status != STATUS_OK || !(is_filler(table) || bytes_starts_with(begin, table->header))) {
+        if (status != STATUS_OK || !(is_filler(table) || bytes_starts_with(begin, buf_bytes(&table->header)))) {
             return status;
         }
     }
@@ -184,11 +211,18 @@ enum status tabular_next(struct tabular *table, struct error *error)
     for (size_t column = 0; column < table->columns_count; column++) {
         table->cells[column] = "";
     }
-    const char *cell = buf_text(&table->row);
-    for (size_t i = 0; i < table->cells_count; i++, cell = next_cell(cell)) {
+    table->short_rows += table->cells_written < table->width;
+    const char *cell = buf_text(&table->row), *next = NULL;
+    for (size_t i = 0; i < table->cells_count; i++, cell = next) {
+        next = next_cell(cell);
         for (size_t column = 0; column < table->columns_count; column++) {
             if (table->places[column] == ABSENT || table->places[column] + table->has_row_names != i) {
                 continue;
+            }
+            if (table->columns[column].kind != TABULAR_TEXT) {
+                const struct bytes word = without_blanks(bytes_of_text(cell));
+                table->row.data[word.data + word.length - table->row.data] = 0;
+                cell = (const char *)word.data;
             }
             table->cells[column] = cell;
             if (input_check_utf8(bytes_of_text(cell), NULL) != STATUS_OK) {
@@ -204,6 +238,64 @@ const char *tabular_text(const struct tabular *table, size_t column)
 {
     CHECK(column < table->columns_count);
     return table->cells[column];
+}
+
+bool tabular_has(const struct tabular *table, size_t column)
+{
+    return table->places[column] != ABSENT;
+}
+
+/* ---- lists and objects ------------------------------------------------------------------------------------------- */
+
+/* Writes the Python string that begins at `at` as JSON, and returns what follows it. */
+static const char *convert_string(const char *at, struct buf *out)
+{
+    const char quote = *at++;
+    buf_append_u8(out, '"');
+    for (; *at != '\0' && *at != quote; at++) {
+        const bool is_escaped = *at == '\\' && at[1] != '\0';
+        at += is_escaped;
+        if (is_escaped && *at == 'x') {
+            buf_append_text(out, "\\u00");
+        } else if (is_escaped && *at == 'U' && strncmp(at, "U00", 3) == 0 && strnlen(at, 9) == 9) {
+            char digits[7];
+            const unsigned long point =
+                strtoul(bytes_to_text(digits, sizeof(digits), bytes_of(at + 3, 6)), NULL, 16) - 0x10000;
+            buf_printf(out, "\\u%04lx\\u%04lx", 0xd800 + (point >> 10 & 0x3ff), 0xdc00 + (point & 0x3ff));
+            at += 8;
+        } else {
+            buf_append_text(out, *at == '"' || (is_escaped && *at != '\'') ? "\\" : "");
+            buf_append_u8(out, (uint8_t)*at);
+        }
+    }
+    buf_append_text(out, *at == quote ? "\"" : "");
+    return at + (*at == quote);
+}
+
+enum status tabular_json(const struct tabular *table, size_t column, struct json **out, struct error *error)
+{
+    struct buf json;
+    buf_init(&json, SIZE_MAX / 4);
+    for (const char *at = tabular_text(table, column); *at != '\0';) {
+        if (*at == '\'' || *at == '"') {
+            at = convert_string(at, &json);
+        } else if (strncmp(at, "None", 4) == 0) {
+            buf_append_text(&json, "null");
+            at += 4;
+        } else {
+            buf_append_u8(&json, (uint8_t)tolower((unsigned char)*at++)); /* True, False */
+        }
+        /* NumPy's arrays have no commas between their items. */
+        const bool has_ended = strchr("}'\"", at[-1]) != NULL && bytes_is_blank(*at);
+        const char *next = has_ended ? at + strspn(at, BYTES_BLANKS) : "";
+        buf_append_text(&json, *next == '{' || *next == '\'' || *next == '"' ? "," : "");
+    }
+    const enum status status = input_json(buf_bytes(&json), out, error);
+    if (status != STATUS_OK) {
+        error_prefix(error, "the cell under %s", table->columns[column].name);
+    }
+    buf_free(&json);
+    return status;
 }
 
 /* ---- numbers ----------------------------------------------------------------------------------------------------- */
@@ -297,7 +389,7 @@ enum status tabular_number(const struct tabular *table, size_t column, double *o
 
 static bool is_called(const char *cell, const char *name)
 {
-    static const char ignored[] = " _-.#";
+    static const char ignored[] = " \t\n_-.#\u00a0";
     for (;; cell++, name++) {
         cell += strspn(cell, ignored);
         name += strspn(name, ignored);
@@ -310,6 +402,8 @@ static bool is_called(const char *cell, const char *name)
 /* Whether the row that was read is the header. NOT_FOUND: no; *found says how many of the columns it has. */
 static enum status match_header(struct tabular *table, size_t *found, const char **missing, struct error *error)
 {
+    const char *twice = NULL, *choice = NULL;
+    bool has_choice = false;
     *found = 0;
     *missing = NULL;
     for (size_t column = 0; column < table->columns_count; column++) {
@@ -318,13 +412,20 @@ static enum status match_header(struct tabular *table, size_t *found, const char
         table->places[column] = ABSENT;
         for (size_t i = 0; i < table->cells_count; i++, cell = next_cell(cell)) {
             if (is_called(cell, wanted->name) && table->places[column] != ABSENT) {
-                return error_set(error, STATUS_INVALID, "two columns are called %s", wanted->name);
+                twice = wanted->name;
             }
             table->places[column] = is_called(cell, wanted->name) ? i : table->places[column];
         }
         *found += table->places[column] != ABSENT;
-        *missing =
-            *missing == NULL && table->places[column] == ABSENT && !wanted->is_optional ? wanted->name : *missing;
+        *missing = *missing == NULL && table->places[column] == ABSENT && wanted->need == TABULAR_REQUIRED
+                       ? wanted->name
+                       : *missing;
+        choice = choice == NULL && wanted->need == TABULAR_ONE_OF ? wanted->name : choice;
+        has_choice |= wanted->need == TABULAR_ONE_OF && table->places[column] != ABSENT;
+    }
+    *missing = *missing == NULL && !has_choice ? choice : *missing;
+    if (*missing == NULL && twice != NULL) {
+        return error_set(error, STATUS_INVALID, "two columns are called %s", twice);
     }
     return *missing == NULL ? STATUS_OK : STATUS_NOT_FOUND;
 }
@@ -337,49 +438,77 @@ static void note_others(struct tabular *table)
         bool is_wanted = false;
         for (size_t column = 0; column < table->columns_count; column++) {
             is_wanted |= table->places[column] == i;
+            table->begins_with_number |= table->places[column] == 0 && table->columns[column].kind >= TABULAR_NUMBER;
         }
-        if (!is_wanted) {
+        if (!is_wanted && (i > 0 || cell[0] != '\0')) { /* but for pandas' index */
             buf_append(&table->others, cell, strlen(cell) + 1);
         }
     }
 }
 
+/* How surely a row that has the needed columns is the header, and not a title or a prompt with such a word in it. */
+static int rank_header(const struct tabular *table, size_t found)
+{
+    if (table->separator == ' ') {
+        return found > 1 && found == table->cells_count ? 3 : 1;
+    }
+    return found > 1 ? RANK_CERTAIN : 2;
+}
+
 static enum status find_header(struct tabular *table, struct error *error)
 {
-    size_t most = 0, best_line = 1;
-    const char *lacking = table->columns[0].name;
-    for (size_t rows = 0; rows < TABULAR_TITLE_ROWS_MAX && table->rest.length > 0;) {
+    struct candidate {
+        struct bytes begin;
+        size_t line;
+        struct tabular_passed above;
+        char separator;
+        int rank;
+    } best = {0};
+    struct tabular_passed above = {0};
+    size_t most = 0, nearest_line = 1, found = 0;
+    const char *lacking = table->columns[0].name, *missing = NULL;
+    while (above.count < TABULAR_TITLE_ROWS_MAX && table->rest.length > 0 && best.rank < RANK_CERTAIN) {
         const struct bytes begin = table->rest;
         const size_t line = table->rest_line;
-        rows += !is_at_line_end(table);
+        if (take_line_end(table)) {
+            continue;
+        }
         for (const char *separator = ",;\t| "; *separator != '\0'; separator++) {
-            size_t found = 0;
-            const char *missing = NULL;
+            found = 0;
             table->separator = *separator;
-            const enum status status =
-                read_row(table, NULL) == STATUS_OK ? match_header(table, &found, &missing, error) : STATUS_NOT_FOUND;
-            if (status != STATUS_NOT_FOUND) {
-                table->header = bytes_of(begin.data, begin.length - table->rest.length);
-                table->width = table->cells_count;
-                return status;
-            }
-            if (found > most) {
+            const bool fits =
+                read_row(table, NULL) == STATUS_OK && match_header(table, &found, &missing, NULL) != STATUS_NOT_FOUND;
+            if (fits && rank_header(table, found) > best.rank) {
+                best = (struct candidate){begin, line, above, *separator, rank_header(table, found)};
+            } else if (!fits && found > most) {
                 most = found;
                 lacking = missing;
-                best_line = line;
+                nearest_line = line;
             }
             table->rest = begin;
             table->rest_line = line;
         }
+        note_passed(&above, line);
         skip_line(table);
     }
-    table->line = best_line;
-    return error_set(error, STATUS_NOT_FOUND, most > 0 ? "the column %s is missing" : "no row has a column %s",
-                     lacking);
+    if (best.rank == 0) {
+        table->line = nearest_line;
+        return error_set(error, STATUS_NOT_FOUND, most > 0 ? "the column %s is missing" : "no row has a column %s",
+                         lacking);
+    }
+    table->rest = best.begin;
+    table->rest_line = best.line;
+    table->passed = best.above;
+    table->separator = best.separator;
+    CHECK(read_row(table, NULL) == STATUS_OK);
+    buf_append(&table->header, best.begin.data, best.begin.length - table->rest.length);
+    table->width = table->cells_count;
+    return match_header(table, &found, &missing, error);
 }
 
 /* R's write.table and pandas' to_string number the rows, and give that column no header. Between commas, a number and one
- * cell too many may as well be a decimal comma, so only R's quotes count there. */
+ * cell too many may as well be a decimal comma, so only R's quotes count there. A table of texts must have numbers for
+ * names, since its cells would shift unnoticed. */
 static bool finds_row_names(struct tabular *table)
 {
     const bool is_quoted = bytes_starts_with(table->rest, BYTES_LITERAL("\"")) && table->header.data[0] == '"';
@@ -387,7 +516,8 @@ static bool finds_row_names(struct tabular *table)
         return false;
     }
     const char *first = buf_text(&table->row);
-    return is_quoted || (table->separator != ',' && (strcmp(first, "0") == 0 || strcmp(first, "1") == 0));
+    return (is_quoted && (table->columns[0].kind != TABULAR_TEXT || first[strspn(first, DIGITS)] == '\0')) ||
+           (table->separator != ',' && (strcmp(first, "0") == 0 || strcmp(first, "1") == 0));
 }
 
 /* From the first number that only one mark explains; else from a count that is whole only as thousands, unless that makes a
@@ -398,7 +528,7 @@ static char find_decimal_mark(struct tabular *table)
     while (tabular_next(table, NULL) == STATUS_OK) {
         for (size_t column = 0; column < table->columns_count; column++) {
             const enum tabular_kind kind = table->columns[column].kind;
-            if (kind == TABULAR_TEXT || strpbrk(table->cells[column], ".,") == NULL) {
+            if (kind < TABULAR_NUMBER || strpbrk(table->cells[column], ".,") == NULL) {
                 continue;
             }
             const struct readings readings = readings_of(table->cells[column]);
@@ -420,7 +550,8 @@ enum status tabular_open(struct tabular *table, struct bytes text, const struct 
 {
     CHECK(count > 0 && count <= TABULAR_COLUMNS_MAX);
     *table = (struct tabular){.line = 1, .columns = columns, .columns_count = count, .rest = text, .rest_line = 1};
-    buf_init(&table->row, text.length + 1);
+    buf_init(&table->row, SIZE_MAX / 4); /* as long as the text, at most */
+    buf_init(&table->header, text.length);
     buf_init(&table->others, text.length + 1);
     if (text.length > 0 && memchr(text.data, 0, text.length) != NULL) {
         return error_set(error, STATUS_INVALID,
@@ -431,19 +562,17 @@ enum status tabular_open(struct tabular *table, struct bytes text, const struct 
         return status;
     }
     note_others(table);
-    const struct bytes rows = table->rest;
-    const size_t line = table->rest_line, header_line = table->line;
-    table->has_row_names = finds_row_names(table);
-    table->rest = rows;
-    table->decimal_mark = find_decimal_mark(table);
-    table->rest = rows;
-    table->rest_line = line;
-    table->line = header_line;
+    struct tabular ahead = *table;
+    table->has_row_names = ahead.has_row_names = finds_row_names(&ahead);
+    ahead.rest = table->rest;
+    table->decimal_mark = find_decimal_mark(&ahead);
+    table->row = ahead.row; /* it may have grown */
     return STATUS_OK;
 }
 
 void tabular_close(struct tabular *table)
 {
     buf_free(&table->row);
+    buf_free(&table->header);
     buf_free(&table->others);
 }

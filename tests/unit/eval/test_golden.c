@@ -67,6 +67,33 @@ static void a_table_has_every_field_of_a_request_and_columns_for_people(void **s
     golden_free(&set);
 }
 
+static void nothing_of_a_table_is_dropped_in_silence(void **state)
+{
+    (void)state;
+    static const char *const cases[][3] = {
+        {"prompt,contains,must\n### a,b\n", "{\"prompt\":\"### a\",\"contains\":\"b\"}", ""},
+        {"prompt,contains\na,\" b \"\n", "{\"prompt\":\"a\",\"contains\":\" b \"}", ""},
+        {",prompt,not_contains\n0,a,\"['b', 'c\\'\\x41']\"\n", "{\"prompt\":\"a\",\"not_contains\":[\"b\",\"c'A\"]}",
+         ""},
+        {"prompt,contains\na,['b' '\\U0001f41f']\n", "{\"prompt\":\"a\",\"contains\":[\"b\",\"\U0001f41f\"]}", ""},
+        {"prompt,contains,Owner\na,[1],me\n", "{\"prompt\":\"a\",\"contains\":\"[1]\"}", "ignored columns: \"Owner\""},
+        {"Prompt tests,\nprompt,contains\n# fish,\na,b\n", "{\"prompt\":\"a\",\"contains\":\"b\"}",
+         "ignored 2 titles or comments (from line 1)"},
+        {"prompt,contains\na,b \n", "{\"prompt\":\"a\",\"contains\":\"b\"}",
+         "ignored blanks around a cell (line 2), which quotes would keep"},
+    };
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct golden_set set = read_set(bytes_of_text(cases[i][0]));
+        struct buf line;
+        buf_init(&line, 1024);
+        json_write_value(&line, set.cases[0].root);
+        assert_string_equal(buf_text(&line), cases[i][1]);
+        assert_string_equal(buf_text(&set.note), cases[i][2]);
+        buf_free(&line);
+        golden_free(&set);
+    }
+}
+
 static void a_request_is_bounded_repeatable_and_not_streamed(void **state)
 {
     (void)state;
@@ -128,6 +155,12 @@ static void a_bad_table_is_refused_likewise(void **state)
         {"prompt,number,must\na,4,maybe\n", "line 2: must: expected true or false"},
         {"prompt,schema\na,{type}\n", "line 2: the cell under schema"},
         {"Title\nprompt,number,Musst\na,4,yes\nb,5,\n", "line 2: unknown column \"Musst\"; did you mean \"must\"?"},
+        {"prompt,number,Must pass\n", "line 1: unknown column \"Must pass\"; did you mean \"must\""},
+        {"prompt,Must not contain\n", "line 1: unknown column \"Must not contain\"; did you mean \"not_contains\""},
+        {"prompt,System prompt\n", "line 1: unknown column \"System prompt\"; did you mean \"system\""},
+        {"prompt,contains,must\na,b,no\nc,d", "line 3: the last row lacks cells"},
+        {"\"prompt\",\"contains\"\n\"a\",\"b\",\"c\"\n", "line 2: the row has 3 cells"},
+        {"[\n{\"prompt\":\"a\",\"contains\":\"b\"},", "line 2: the array has no closing ]"},
         {"prompt,number,contain\na,4,b\n", "line 1: unknown column \"contain\""},
     };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
@@ -245,6 +278,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_form_gives_the_same_case),
         cmocka_unit_test(a_table_has_every_field_of_a_request_and_columns_for_people),
+        cmocka_unit_test(nothing_of_a_table_is_dropped_in_silence),
         cmocka_unit_test(a_request_is_bounded_repeatable_and_not_streamed),
         cmocka_unit_test(a_bad_line_is_refused_with_its_place_and_cause),
         cmocka_unit_test(a_bad_table_is_refused_likewise),

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "sim/routes.h"
 #include "tests/unit/sched/support.h"
+#include "tests/unit/sim/traces.h"
 
 enum { CHATS = 150, TURNS = 8, GROUPS = 20, GROUP_CONTENTS = 6 };
 
@@ -39,7 +40,7 @@ static void make_trace(struct trace *trace, double length_s)
             at_s += rng_unit(&rng) * length_s / TURNS;
         }
     }
-    assert_int_equal(trace_read(trace, buf_bytes(&text), "made", &error), STATUS_OK);
+    assert_int_equal(traces_read(trace, buf_bytes(&text), (struct trace_options){0}, &error), STATUS_OK);
     buf_free(&text);
 }
 
@@ -152,7 +153,7 @@ static void make_quiet_trace(struct trace *trace)
         buf_printf(&text, "%.3f,%u,%u\n", at_s, 200 + (unsigned)rng_below(&rng, 800),
                    4 + (unsigned)rng_below(&rng, 16));
     }
-    assert_int_equal(trace_read(trace, buf_bytes(&text), "made", &error), STATUS_OK);
+    assert_int_equal(traces_read(trace, buf_bytes(&text), (struct trace_options){0}, &error), STATUS_OK);
     buf_free(&text);
 }
 
@@ -182,7 +183,7 @@ static void what_no_replica_can_hold_is_left_out(void **state)
     struct trace trace;
     struct error error = {0};
     const char *text = "TIMESTAMP,ContextTokens,GeneratedTokens\n0,500000,3\n1,100,3\n";
-    assert_int_equal(trace_read(&trace, bytes_of_text(text), "t", &error), STATUS_OK);
+    assert_int_equal(traces_read(&trace, bytes_of_text(text), (struct trace_options){0}, &error), STATUS_OK);
     struct sim_result result;
     sim_routes(&config, &trace, POLICY_SHOAL, &result);
     assert_int_equal(result.left_out, 1);

@@ -1,11 +1,12 @@
 /* Recorded requests, as services and spreadsheets write them down, and what is said of lines that are none. */
 #include "sim/trace.h"
 #include "tests/unit/sched/support.h"
+#include "tests/unit/sim/traces.h"
 
 static void read_all(struct trace *trace, const char *text)
 {
     struct error error = {0};
-    if (trace_read(trace, bytes_of_text(text), "t", &error) != STATUS_OK) {
+    if (traces_read(trace, bytes_of_text(text), (struct trace_options){0}, &error) != STATUS_OK) {
         fail_msg("%s", error.text);
     }
 }
@@ -14,7 +15,7 @@ static void assert_refused(const char *text, const char *why)
 {
     struct trace trace;
     struct error error = {0};
-    assert_int_equal(trace_read(&trace, bytes_of_text(text), "day.jsonl", &error), STATUS_INVALID);
+    assert_int_equal(traces_read(&trace, bytes_of_text(text), (struct trace_options){0}, &error), STATUS_INVALID);
     if (strstr(error.text, why) == NULL) {
         fail_msg("\"%s\" does not say \"%s\"", error.text, why);
     }
@@ -140,22 +141,63 @@ static void a_routers_log_is_a_trace(void **state)
                 LOG_LINE("07.000", "status=503 model=m prompt=0 cached=0 completion=0 total_ms=0")
                     LOG_LINE("08.000", "status=200 model=other prompt=5 cached=0 completion=1 total_ms=0"));
     struct trace trace;
-    struct trace_log log;
     struct error error = {0};
-    assert_true(trace_is_log(text));
-    assert_int_equal(trace_read_log(&trace, text, "log", "m", &log, &error), STATUS_OK);
-    assert_true(trace.count == 2 && log.refused == 1 && !log.has_many_models);
+    assert_int_equal(traces_read(&trace, text, (struct trace_options){.model = "m"}, &error), STATUS_OK);
+    assert_true(trace.count == 2 && strstr(error.text, "left out 1 refused") != NULL &&
+                !strstr(error.text, "all models"));
     assert_int_equal(trace.requests[0].prompt_tokens, 50); /* it ended later, but came first */
     assert_float_equal(trace.requests[1].at_s, 2.5, 1e-6);
     assert_true(trace.requests[1].prompt_tokens == 90 && trace.parts[trace.requests[1].parts_first].tokens == 32);
     trace_free(&trace);
-    assert_int_equal(trace_read_log(&trace, text, "log", NULL, &log, &error), STATUS_OK);
-    assert_true(trace.count == 3 && log.has_many_models);
+    assert_int_equal(traces_read(&trace, text, (struct trace_options){.model = NULL}, &error), STATUS_OK);
+    assert_true(trace.count == 3 && strstr(error.text, "all models"));
     trace_free(&trace);
-    assert_int_equal(trace_read_log(&trace, text, "log", "x", &log, &error), STATUS_INVALID);
+    assert_int_equal(traces_read(&trace, text, (struct trace_options){.model = "x"}, &error), STATUS_INVALID);
     const struct bytes cut = bytes_of_text("\n" LOG_LINE("05.000", "status=200 model=m prompt=90 cach"));
-    assert_int_equal(trace_read_log(&trace, cut, "log", NULL, &log, &error), STATUS_INVALID);
-    assert_non_null(strstr(error.text, "log:2: a request's line needs"));
+    assert_int_equal(traces_read(&trace, cut, (struct trace_options){.model = NULL}, &error), STATUS_INVALID);
+    assert_non_null(strstr(error.text, "day.jsonl:2: a request's line needs"));
+}
+
+static void units_and_blocks_are_recognized_or_asked_for(void **state)
+{
+    (void)state;
+#define NAMES  "timestamp,input_length,output_length"
+#define BLOCKS "0,64,1,\"[1,2,3,4]\"\n300.5,60,1,\"[1,5,6,7]\"\n"
+#define DONE   " status=200 model=m prompt=5 cached=0 completion=1 total_ms=0"
+    static const struct {
+        const char *text, *said;
+        struct trace_options options;
+    } cases[] = {
+        {NAMES "\n1778486400,1,1\n1778487000,1,1\n", "2 requests in 600 s", {.model = NULL}},
+        {NAMES "\n0,1,1\n600,1,1\n", "in 0.6 s, times read as milliseconds (if they are seconds, add", {.model = NULL}},
+        {NAMES "\n0,1,1\n600,1,1\n", "in 600 s", {.per_second = 1}},
+        {NAMES ",hash_ids,parent_chat_id\n" BLOCKS, "in 300 s, times read as seconds, blocks of 16", {.model = NULL}},
+        {NAMES ",hash_ids\n" BLOCKS, "not known: add --trace-unit", {.model = NULL}},
+        {NAMES ",hash_ids\n0,60,1,\"[1,2,3,4,5,6]\"\n", "not clear: add --trace-block", {.model = NULL}},
+        {NAMES ",hash_ids\n0,60,1,\"[1,2,3,4,5,6]\"\n", "beyond a prompt's end (line 2)", {.block_tokens = 20}},
+        {"timestamp,prompt_tokens,completion_tokens\n0,1,1\n", "not known: add --trace-unit", {.model = NULL}},
+        {"Timestamp,Request tokens,Response tokens\n5,9,1\n6,0,0\n9,9,1\n",
+         "2 requests in 4 s, times read as seconds; left out 1 failed",
+         {.model = NULL}},
+        {LOG_LINE("01.000", "req=a" DONE) LOG_LINE("02.000", "req=batch_req_1" DONE)
+             LOG_LINE("03.000", "req=rollout-1" DONE),
+         "1 request in 0 s; left out 2",
+         {.model = NULL}},
+        {"input_length,output_length\n100,20\n", "token counts, 1 request", {.is_lengths = true}},
+        {"[{\"timestamp\":1,\"input_length\":1,\"output_length\":1},", "cut short", {.model = NULL}},
+    };
+    struct trace trace;
+    struct error said = {0};
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        (void)traces_read(&trace, bytes_of_text(cases[i].text), cases[i].options, &said);
+        if (strstr(said.text, cases[i].said) == NULL) {
+            fail_msg("%s: %s", cases[i].text, said.text);
+        }
+        trace_free(&trace);
+    }
+    read_all(&trace, NAMES ",hash_ids,parent_chat_id\n" BLOCKS);
+    assert_true(trace.parts_count == 8 && trace.parts[4].tokens == 16 && trace.parts[7].tokens == 12);
+    trace_free(&trace);
 }
 
 int main(void)
@@ -164,6 +206,7 @@ int main(void)
         cmocka_unit_test(json_lines_share_what_their_hashes_say),
         cmocka_unit_test(csv_has_dates_or_seconds),
         cmocka_unit_test(exports_mean_the_same),
+        cmocka_unit_test(units_and_blocks_are_recognized_or_asked_for),
         cmocka_unit_test(a_bad_line_is_named),
         cmocka_unit_test(a_routers_log_is_a_trace),
     };

@@ -13,8 +13,9 @@
 /* The rows as "time/tokens/who ", or "line: error". */
 static void assert_read(const char *text, const char *expected)
 {
-    static const struct tabular_column columns[] = {
-        {"Time", TABULAR_NUMBER, false}, {"InputTokens", TABULAR_COUNT, false}, {"who", TABULAR_TEXT, true}};
+    static const struct tabular_column columns[] = {{"Time", TABULAR_NUMBER, TABULAR_REQUIRED},
+                                                    {"InputTokens", TABULAR_COUNT, TABULAR_REQUIRED},
+                                                    {"who", TABULAR_TEXT, TABULAR_OPTIONAL}};
     struct tabular table;
     struct error error = {0};
     struct buf out;
@@ -40,6 +41,7 @@ static void test_layouts_mean_the_same(void **state)
     (void)state;
     static const char *const texts[] = {
         "Time,InputTokens\n0.5,3740\n2,1000",
+        "Time,InputTokens\n\" 0.5 \",3740\n# 1,5\n2,1000",
         "input_tokens, TIME \r\n 3740 , 0.5\r\n1000,2\r\n,,\r\n",
         "Time\tInput Tokens\r0.5\t3740\r2\t1000\r",
         "sep=;\nTraffic, \"May\n\nTime;InputTokens;\n0,5;3.740;\n# lunch\n2;1.000;\n",

@@ -12,6 +12,19 @@
 #define HELLO "{\"role\":\"user\",\"content\":\"Hello\"}"
 #define CHAT  "{\"messages\":[" HELLO "]}"
 
+static enum status read_bytes(struct prompts *prompts, const char *name, struct bytes file, struct error *error)
+{
+    struct source source;
+    struct buf summary;
+    buf_init(&summary, 1024);
+    CHECK(source_open(&source, (struct source_config){.bytes = file}, error) == STATUS_OK);
+    source.name = name;
+    const enum status status = prompts_read(prompts, &source, &summary, error);
+    source_close(&source);
+    buf_free(&summary);
+    return status;
+}
+
 static void each_form_becomes_a_chat_or_a_text(void **state)
 {
     (void)state;
@@ -34,7 +47,8 @@ static void each_form_becomes_a_chat_or_a_text(void **state)
     };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct prompts prompts = {.has_template = !cases[i].lacks_template};
-        assert_int_equal(prompts_read(&prompts, cases[i].name, bytes_of_text(cases[i].file), NULL), STATUS_OK);
+        assert_int_equal(read_bytes(&prompts, cases[i].name, bytes_of_text(cases[i].file), &(struct error){0}),
+                         STATUS_OK);
         assert_int_equal(prompts.count, 1);
         assert_string_equal(prompts.items[0].line, cases[i].line);
         prompts_free(&prompts);
@@ -55,7 +69,7 @@ static void a_bad_line_is_refused_with_its_place(void **state)
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct prompts prompts = {.has_template = true};
         struct error error = {0};
-        assert_int_equal(prompts_read(&prompts, "a.jsonl", bytes_of_text(cases[i][0]), &error), STATUS_INVALID);
+        assert_int_equal(read_bytes(&prompts, "a.jsonl", bytes_of_text(cases[i][0]), &error), STATUS_INVALID);
         assert_memory_equal(error.text, cases[i][1], strlen(cases[i][1]));
         prompts_free(&prompts);
     }
@@ -72,7 +86,7 @@ static void what_is_kept_depends_only_on_the_content(void **state)
     struct prompts prompts[2];
     for (size_t i = 0; i < 2; i++) {
         prompts[i] = (struct prompts){.now_s = 100, .model = "m"};
-        assert_int_equal(prompts_read(&prompts[i], "a.jsonl", bytes_of_text(files[i]), NULL), STATUS_OK);
+        assert_int_equal(read_bytes(&prompts[i], "a.jsonl", bytes_of_text(files[i]), &(struct error){0}), STATUS_OK);
         prompts_settle(&prompts[i]);
         assert_int_equal(prompts[i].count, 3);
         assert_true(prompts[i].expired == i && prompts[i].of_other_models == i && prompts[i].repeated == i);
