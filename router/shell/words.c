@@ -13,8 +13,8 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/mem.h"
-#include "eval/golden.h"
 #include "proto/files.h"
+#include "router/openai/openai_golden.h"
 #include "router/openai/openai_rerank.h"
 #include "router/openai/openai_tokens.h"
 #include "router/request/next_turn.h"
@@ -106,7 +106,7 @@ static void load_golden(struct job *job)
         struct buf file;
         buf_init(&file, GOLDEN_BYTES_MAX);
         if (file_read(path, GOLDEN_BYTES_MAX, &file, &job->error) != STATUS_OK ||
-            golden_read(buf_bytes(&file), &job->golden, &job->error) != STATUS_OK) {
+            openai_golden_read(buf_bytes(&file), &job->golden, &job->error) != STATUS_OK) {
             job->golden = (struct golden_set){0};
         }
         buf_free(&file);
