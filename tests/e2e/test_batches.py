@@ -1,5 +1,6 @@
 """/v1/files and /v1/batches through the official client, on two routers that share a folder."""
 
+import gzip
 import json
 import signal
 import socket
@@ -117,6 +118,13 @@ def test_bad_lines_are_refused_with_their_numbers(tenant):
     assert [(error.line, error.code) for error in batch.errors.data] == [
         (3, "invalid_json_line"), (4, "duplicate_custom_id"), (5, "mismatched_url"), (6, "unsupported_parameter"),
         (7, "missing_required_parameter"), (8, "model_not_found")]
+
+
+def test_a_file_that_is_cut_short_or_packed_is_refused_as_such(tenant):
+    whole = line("a", chat(1)).encode()
+    for content, cause in ((b"[" + whole + b",", "cut short"), (gzip.compress(whole), "unpack it with gunzip")):
+        batch = tenant.finish(tenant.client.batches.create(input_file_id=tenant.upload(content).id, endpoint=CHAT, completion_window="24h"))
+        assert batch.status == "failed" and cause in batch.errors.data[0].message
 
 
 def test_files_are_their_tenants_alone(cluster, tenant):
