@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/input/records.h"
+#include "base/json/line.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "base/mem.h"
@@ -209,8 +210,12 @@ static enum status write_done(struct jsonl *jsonl, struct error *error)
             run_stream_json(entry->stream, true, &line);
         drop_entry(jsonl, entry);
     }
+    struct buf safe;
+    buf_init(&safe, 3 * line.length + 1);
+    json_line_append(&safe, buf_bytes(&line));
     bool written =
-        line.length == 0 || (fwrite(line.data, 1, line.length, stdout) == line.length && fflush(stdout) == 0);
+        safe.length == 0 || (fwrite(safe.data, 1, safe.length, stdout) == safe.length && fflush(stdout) == 0);
+    buf_free(&safe);
     buf_free(&line);
     return written ? STATUS_OK : error_set_errno(error, STATUS_IO, errno, "the output cannot be written");
 }

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/format.h"
+#include "base/json/line.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
 
@@ -136,7 +137,7 @@ static struct json_writer begin_result(struct progress *progress, const struct b
     struct json_writer json = json_writer_of(out, JSON_COMPACT);
     json_begin_object(&json, NULL);
     json_add_text(&json, "id", id);
-    buf_append_bytes(json_add_raw(&json, "custom_id"), buf_bytes(&line->custom_id));
+    json_line_append(json_add_raw(&json, "custom_id"), buf_bytes(&line->custom_id));
     return json;
 }
 
@@ -165,7 +166,7 @@ void progress_answer(struct progress *progress, const struct batch_line *line, c
     json_begin_object(&json, "response");
     json_add_count(&json, "status_code", answer->http_status);
     json_add_text(&json, "request_id", id);
-    buf_append_bytes(json_add_raw(&json, "body"), body);
+    json_line_append(json_add_raw(&json, "body"), body);
     if (answer->ignored != NULL && answer->ignored->count > 0) {
         struct buf names;
         buf_init(&names, JSON_LENGTH_MAX);
