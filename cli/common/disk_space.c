@@ -28,7 +28,7 @@ struct disk_space disk_space_judge(const struct proto_status_row *row)
     if (space.level != DISK_SPACE_OK) {
         space.advice = bytes_equal(row->role, BYTES_LITERAL("coordinator"))
                            ? "free some space: it exits when it can't write its log"
-                           : "free some space: without it, it can't save its view or fetch tokenizers";
+                           : "free some space: without it, it can't save its view, tokenizers or batches";
     }
     return space;
 }

@@ -93,6 +93,13 @@ groups:
         annotations:
           summary: "the disk of {{ $labels.instance }} has only {{ $value | humanize1024 }}B left"
 
+      - alert: ShoalBatchesBlocked
+        expr: max_over_time(shoal_batch_store_blocked[2m]) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} can't store batches: their folder is full or not writable"
+
       - alert: ShoalLogDiskSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(shoal_raft_sync_seconds_bucket[5m]))) > 0.1
         for: 10m

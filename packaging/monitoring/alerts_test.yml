@@ -183,6 +183,18 @@ tests:
           - exp_labels: {severity: page, instance: c1}
             exp_annotations: {summary: "the disk of c1 is almost full: free space is 1GiB"}
 
+  - name: ShoalBatchesBlocked
+    interval: 1m
+    input_series:
+      - {series: 'shoal_batch_store_blocked{instance="r1"}', values: '0 1 0x8 1x15'}
+    alert_rule_test:
+      - {alertname: ShoalBatchesBlocked, eval_time: 7m}
+      - alertname: ShoalBatchesBlocked
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: r1}
+            exp_annotations: {summary: "r1 can't store batches: their folder is full or not writable"}
+
   - name: ShoalCoordinatorMissing
     interval: 1m
     input_series:

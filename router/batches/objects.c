@@ -94,7 +94,28 @@ static void write_status(struct json_writer *json, const struct proto_kept_batch
     json_add_optional(json, "error_file_id", is_over ? batch->error_file : (struct bytes){0});
 }
 
-void object_write_batch(struct buf *out, const struct proto_kept_batch *batch, uint64_t cancelled_s)
+static void write_errors(struct json_writer *json, struct bytes recorded, enum object_pause pause)
+{
+    struct buf errors;
+    buf_init(&errors, PROTO_FRAME_BYTES_MAX);
+    buf_append_bytes(&errors, recorded);
+    if (pause == OBJECT_DISK_FULL) {
+        object_write_error(&errors, "storage_full", 0, "",
+                           "The router's disk is full. The batch is paused until there is room.");
+    } else if (pause == OBJECT_DISK_FAILS) {
+        object_write_error(&errors, "storage_unavailable", 0, "",
+                           "The router can't use the batch's files. The batch is paused until it can.");
+    }
+    if (errors.length > 0) {
+        buf_printf(json_add_raw(json, "errors"), "{\"object\":\"list\",\"data\":[%s]}", buf_text(&errors));
+    } else {
+        json_add_null(json, "errors");
+    }
+    buf_free(&errors);
+}
+
+void object_write_batch(struct buf *out, const struct proto_kept_batch *batch, uint64_t cancelled_s,
+                        enum object_pause pause)
 {
     struct json_writer json = json_writer_of(out, JSON_COMPACT);
     json_begin_object(&json, NULL);
@@ -116,12 +137,7 @@ void object_write_batch(struct buf *out, const struct proto_kept_batch *batch, u
                batch->input_tokens + batch->output_tokens);
     buf_append_bytes(json_add_raw(&json, "metadata"),
                      batch->metadata.length > 0 ? batch->metadata : BYTES_LITERAL("null"));
-    if (batch->errors.length > 0) {
-        buf_printf(json_add_raw(&json, "errors"), "{\"object\":\"list\",\"data\":[%.*s]}", (int)batch->errors.length,
-                   (const char *)batch->errors.data);
-    } else {
-        json_add_null(&json, "errors");
-    }
+    write_errors(&json, batch->errors, batch->state == PROTO_JOB_OVER ? OBJECT_NOT_PAUSED : pause);
     json_end(&json);
 }
 

@@ -26,9 +26,13 @@ bool object_is_from(const char *id, const char *router);
 /* The ID of a batch's first or second file. */
 void object_result_id(char out[OBJECT_ID_BYTES], struct bytes batch, uint64_t wall_s, unsigned which);
 
+/* Why an open batch stands still. Its record can't say so, because it can't be written. */
+enum object_pause { OBJECT_NOT_PAUSED, OBJECT_DISK_FULL, OBJECT_DISK_FAILS };
+
 void object_write_file(struct buf *out, const struct proto_kept_file *file);
 /* `cancelled_s`: when a client asked for that, which the record may not know yet; 0: none did. */
-void object_write_batch(struct buf *out, const struct proto_kept_batch *batch, uint64_t cancelled_s);
+void object_write_batch(struct buf *out, const struct proto_kept_batch *batch, uint64_t cancelled_s,
+                        enum object_pause pause);
 /* One more item of a batch's errors. Line 0 and param "" are null. */
 void object_write_error(struct buf *errors, const char *code, uint64_t line, const char *param, const char *message);
 

@@ -46,6 +46,14 @@ struct store_found {
     uint64_t cancelled_s; /* 0: it is not */
 };
 
+/* What the operator has to know of the folder. */
+struct store_health {
+    bool is_known;
+    bool is_disk_low; /* it takes no uploads */
+    struct proto_disk disk;
+    char warning[320]; /* "": all is well */
+};
+
 struct store_job {
     struct list node; /* the shell's */
     enum store_op op;
@@ -61,7 +69,8 @@ struct store_job {
     struct list found;
     enum status status;
     struct error error;
-    bool is_out; /* the core's */
+    struct store_health health; /* the shell's: after a POLL, and after a batch was paused */
+    bool is_out;                /* the core's */
 };
 
 const struct store_rule *store_job_rule(const struct store_job *job); /* of `tenant`; NULL: it has none */

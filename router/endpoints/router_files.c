@@ -17,9 +17,10 @@
 enum {
     CALLS_MAX = 256,
     TENANT_CALLS_MAX = 64,
-    CREATE_BYTES_MAX = 60000,
+    CREATE_BYTES_MAX = 120000, /* the largest metadata, with every character escaped */
+    METADATA_BYTES_MAX = 60000,
     METADATA_PAIRS_MAX = 16,
-    METADATA_KEY_BYTES_MAX = 64,
+    METADATA_KEY_CHARACTERS_MAX = 64,
     METADATA_VALUE_BYTES_MAX = 2048,
     BATCHES_PAGE = 20,
     BATCHES_PAGE_MAX = 100
@@ -272,14 +273,18 @@ static bool read_metadata(const struct json *metadata, struct buf *out, struct o
         return true;
     }
     for (void *at = NULL; is_fine && json_next(metadata, &at, &key, &value);) {
-        is_fine = key.length <= METADATA_KEY_BYTES_MAX && json_kind(value) == JSON_STRING &&
+        size_t characters = 0;
+        for (size_t i = 0; i < key.length; i++) {
+            characters += (key.data[i] & 0xc0) != 0x80;
+        }
+        is_fine = characters <= METADATA_KEY_CHARACTERS_MAX && json_kind(value) == JSON_STRING &&
                   json_string(value).length <= METADATA_VALUE_BYTES_MAX;
     }
     json_write_value(out, metadata);
     return (is_fine && !out->overflow) ||
            openai_fail(error, 400, "invalid_value", "metadata",
-                       "Invalid 'metadata': expected at most %d strings of %d bytes, with keys of %d bytes.",
-                       METADATA_PAIRS_MAX, METADATA_VALUE_BYTES_MAX, METADATA_KEY_BYTES_MAX);
+                       "Invalid 'metadata': expected at most %d strings of %d bytes, with keys of %d characters.",
+                       METADATA_PAIRS_MAX, METADATA_VALUE_BYTES_MAX, METADATA_KEY_CHARACTERS_MAX);
 }
 
 static bool read_batches(struct router *router, const struct router_event *event, const struct api_call *api,
@@ -299,7 +304,7 @@ static bool read_batches(struct router *router, const struct router_event *event
     struct proto_kept_batch batch = {.created_s = event->wall_s, .expires_s = event->wall_s + BATCH_WINDOW_S};
     const struct json *expiry = json_get(root, "output_expires_after");
     int64_t keep_s = INT64_MAX;
-    buf_init(&metadata, CREATE_BYTES_MAX);
+    buf_init(&metadata, METADATA_BYTES_MAX);
     const bool is_fine = read_text(root, "input_file_id", &batch.input_file, error) &&
                          read_text(root, "endpoint", &batch.endpoint, error) && check_choices(root, error) &&
                          read_metadata(json_get(root, "metadata"), &metadata, error) &&
@@ -483,8 +488,10 @@ static void explain(struct router *router, const struct store_job *job, struct o
                     job->error.text);
     } else {
         batches_store_failed(router, job);
-        openai_unavailable(error, ROUTER_RETRY_AFTER_S,
-                           "The router can't use its folder of files and batches; its log says why.");
+        openai_unavailable(error, ROUTER_RETRY_AFTER_S, "%s",
+                           job->status == STATUS_LIMIT
+                               ? "The router's disk has no room for files and batches."
+                               : "The router can't use its folder of files and batches; its log says why.");
     }
 }
 

@@ -273,6 +273,8 @@ void links_ask_coordinators(struct shell *shell)
         labels[i].name = bytes_of_text(shell->labels.list[i]);
     }
     router_warn(shell->router, warning, sizeof(warning));
+    struct proto_disk disk = shell->disk;
+    store_report(shell->store, warning, sizeof(warning), &disk);
     struct proto_view_ask ask = {
         .incarnation = router_view_incarnation(shell->router),
         .index = router_view_index(shell->router),
@@ -286,7 +288,7 @@ void links_ask_coordinators(struct shell *shell)
                    .labels = labels,
                    .labels_count = shell->labels.count,
                    .level = PROTO_LEVEL,
-                   .disk = shell->disk,
+                   .disk = disk,
                    .warning = bytes_of_text(warning)},
         .sequence = now_us,
         .wants_routers = router_wants_routers(shell->router),

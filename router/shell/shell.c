@@ -415,6 +415,7 @@ static void open_store(struct shell *shell)
 {
     char *own = file_join(shell->options.state, "batches");
     const struct store_config config = {.folder = shell->options.batches != NULL ? shell->options.batches : own,
+                                        .metrics = shell->metrics,
                                         .tenant_bytes_max = (uint64_t)shell->options.batches_mib << 20,
                                         .context = shell,
                                         .done = on_stored};

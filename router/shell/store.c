@@ -1,13 +1,17 @@
 /* store: see store.h. Here: the thread. */
 #include "router/shell/store.h"
 
+#include "base/format.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "net/background.h"
 
 struct store {
     struct store_config config;
     struct store_folder folder; /* the thread's */
     struct background *thread;
+    struct store_health health;
+    struct metric *blocked;
 };
 
 static void run(void *context, struct list *job)
@@ -16,16 +20,24 @@ static void run(void *context, struct list *job)
     store_folder_do(&store->folder, LIST_ENTRY(job, struct store_job, node));
 }
 
-static void done(void *context, struct list *job)
+static void done(void *context, struct list *node)
 {
     struct store *store = context;
-    store->config.done(store->config.context, LIST_ENTRY(job, struct store_job, node));
+    struct store_job *job = LIST_ENTRY(node, struct store_job, node);
+    if (job->health.is_known) {
+        store->health = job->health;
+        metric_set(store->blocked, job->health.warning[0] != '\0');
+    }
+    store->config.done(store->config.context, job);
 }
 
 struct store *store_open(struct loop *loop, const struct store_config *config)
 {
     struct store *store = mem_new(struct store);
     store->config = *config;
+    store->blocked = metrics_gauge(
+        config->metrics, "shoal_batch_store_blocked",
+        "1 while batches are paused or refused because their folder is full or can't be written", NULL, NULL);
     store_folder_open(&store->folder, config->folder, config->tenant_bytes_max);
     store->thread =
         background_open(&(struct background_config){.context = store, .run = run, .done = done, .loop = loop});
@@ -35,6 +47,19 @@ struct store *store_open(struct loop *loop, const struct store_config *config)
 void store_ask(struct store *store, struct store_job *job)
 {
     background_add(store->thread, &job->node);
+}
+
+void store_report(const struct store *store, char *warning, size_t warning_size, struct proto_disk *disk)
+{
+    const struct store_health *health = &store->health;
+    const size_t length = strlen(warning);
+    if (health->warning[0] != '\0') {
+        (void)format_into(warning + length, warning_size - length, "%s%s", length > 0 ? "; " : "", health->warning);
+        warning[utf8_valid_prefix(bytes_of_text(warning))] = '\0';
+    }
+    if (health->is_disk_low && health->disk.free_bytes < disk->free_bytes) {
+        *disk = health->disk;
+    }
 }
 
 void store_close(struct store *store)

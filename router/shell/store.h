@@ -7,17 +7,22 @@
  *   open/TENANT.ID.cancel        a client has cancelled it
  *
  * The folder is the only state, so any number of processes may share it: a router and its successor, or all routers of a
- * cluster. A lock ends with its process, and then the next poll of any of them claims the batch. */
+ * cluster. A lock ends with its process, and then the next poll of any of them claims the batch.
+ *
+ * The core releases a batch whose commit has failed. No poll claims a batch whose files can't be written, so it is paused, and its
+ * clients and `status` are told why. */
 #ifndef SHOAL_ROUTER_SHELL_STORE_H
 #define SHOAL_ROUTER_SHELL_STORE_H
 
 #include "base/map.h"
+#include "base/metrics/metrics.h"
 #include "net/loop.h"
-#include "router/batches/store_job.h"
+#include "router/shell/store_space.h"
 
 struct store_config {
     const char *folder; /* made when it is first needed */
     uint64_t tenant_bytes_max;
+    struct metrics *metrics;
     void *context;
     void (*done)(void *context, struct store_job *job); /* on the loop's thread */
 };
@@ -26,13 +31,16 @@ struct store;
 
 struct store *store_open(struct loop *loop, const struct store_config *config);
 void store_ask(struct store *store, struct store_job *job);
+/* For the router's report: appends to its warning, and takes the place of its disk if the folder's is nearly full, and fuller. */
+void store_report(const struct store *store, char *warning, size_t warning_size, struct proto_disk *disk);
 void store_close(struct store *store); /* does the jobs that wait, without `done` */
 
 /* store_folder.c: the jobs themselves. Blocking. */
 struct store_folder {
     char *path;
-    uint64_t tenant_bytes_max;
-    struct map claims; /* name in open/ → the descriptor of its lock */
+    struct store_space space;
+    size_t unsaved_bytes; /* of the largest commit that has failed since one succeeded */
+    struct map claims;    /* name in open/ → the descriptor of its lock */
 };
 
 void store_folder_open(struct store_folder *folder, const char *path, uint64_t tenant_bytes_max);

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,13 +12,12 @@
 #include "base/file.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
-#include "base/metrics/process_facts.h"
 #include "router/batches/batch_input.h"
 #include "router/fleet/view.h"
 
 enum {
-    DISK_BYTES_MIN = 256 << 20, /* stay free for the rest of the router's state */
-    ABANDONED_S = 3600,         /* what has no record and was not written to for so long is left over from a crash */
+    PROBE_BYTES_MIN = 64 << 10,
+    ABANDONED_S = 3600, /* what has no record and was not written to for so long is left over from a crash */
     NAME_BYTES = STORE_TENANT_BYTES + OBJECT_ID_BYTES + 16
 };
 
@@ -190,7 +188,8 @@ static void record_write_json(const struct store_folder *folder, struct store_jo
         object_write_file(&job->data, &record->message.any.kept_file);
     } else {
         object_write_batch(&job->data, &record->message.any.kept_batch,
-                           changed_s(marker_of(folder, job->tenant, id, ".cancel")));
+                           changed_s(marker_of(folder, job->tenant, id, ".cancel")),
+                           store_space_pause_of(&folder->space, id));
     }
 }
 
@@ -232,48 +231,14 @@ static enum status sweep_tenant(const struct store_folder *folder, struct store_
     return status;
 }
 
-/* FULL: the tenant has less than `least` bytes left. Else *room is how many. */
-static enum status measure_room(const struct store_folder *folder, struct store_job *job, uint64_t least,
-                                uint64_t *room)
-{
-    struct file_names names;
-    uint64_t used = 0, objects = 0, disk_bytes, free_bytes;
-    const enum status status = names_read(job, path_in(folder, job->tenant, "", ""), &names);
-    for (size_t i = 0; i < names.count; i++) {
-        struct stat facts;
-        if (stat(path_in(folder, job->tenant, names.items[i], "").text, &facts) == 0) {
-            used += (uint64_t)facts.st_size / MAX_OF(facts.st_nlink, 1U);
-            objects += strstr(names.items[i], ".record") != NULL;
-        }
-    }
-    file_names_free(&names);
-    *room = folder->tenant_bytes_max - MIN_OF(used, folder->tenant_bytes_max);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    if (*room < least) {
-        return error_set(&job->error, STATUS_FULL,
-                         "The tenant's files take %.1f of %" PRIu64 " MiB, which leaves too little: delete some.",
-                         (double)used / (1 << 20), folder->tenant_bytes_max >> 20);
-    }
-    if (objects >= TENANT_OBJECTS_MAX && job->op != STORE_COMMIT) {
-        return error_set(&job->error, STATUS_FULL, "The tenant has %d files and batches: delete some files.",
-                         TENANT_OBJECTS_MAX);
-    }
-    if (process_facts_disk(folder->path, &disk_bytes, &free_bytes) && free_bytes < least + DISK_BYTES_MIN) {
-        return error_set(&job->error, STATUS_LIMIT, "the disk of %s is nearly full", folder->path);
-    }
-    return STATUS_OK;
-}
-
-/* What has expired does not count. */
-static enum status find_room(const struct store_folder *folder, struct store_job *job, struct record *record,
-                             uint64_t least, uint64_t *room)
+/* As store_space_find, but what has expired does not count. */
+static enum status find_room(struct store_folder *folder, struct store_job *job, struct record *record, uint64_t least,
+                             uint64_t *room)
 {
     enum status status = file_make_dirs(path_in(folder, job->tenant, "", "").text, 0700, &job->error);
-    if (status == STATUS_OK && (status = measure_room(folder, job, least, room)) == STATUS_FULL &&
+    if (status == STATUS_OK && (status = store_space_find(&folder->space, job, least, room)) == STATUS_FULL &&
         (status = sweep_tenant(folder, job, record)) == STATUS_OK) {
-        status = measure_room(folder, job, least, room);
+        status = store_space_find(&folder->space, job, least, room);
     }
     return status;
 }
@@ -297,9 +262,10 @@ static enum status sweep(struct store_folder *folder, struct store_job *job, str
 /* The file has its whole length from the start, so that uploads at the same time can't exceed the limit together. */
 static enum status reserve(struct store_folder *folder, struct store_job *job, struct record *record)
 {
-    uint64_t room = 0;
+    uint64_t room = job->bytes != 0 ? job->bytes : job->offset;
     const enum status status = find_room(folder, job, record, MAX_OF(job->bytes, 1U), &room);
-    job->bytes = job->bytes != 0 ? job->bytes : MIN_OF(room, job->offset);
+    job->bytes = room;
+    store_space_add(&folder->space, job, status == STATUS_OK ? (int64_t)room : 0);
     return status == STATUS_OK ? touch(job, path_of(folder, job, ".data"), job->bytes) : status;
 }
 
@@ -313,7 +279,11 @@ static enum status write_upload(struct store_folder *folder, struct store_job *j
     }
     const enum status status =
         write_at(job, path_of(folder, job, ".data"), job->offset, buf_bytes(&job->data), is_last ? end : UINT64_MAX);
-    return status == STATUS_OK && is_last ? record_keep(folder, job, record) : status;
+    if (status != STATUS_OK || !is_last) {
+        return status;
+    }
+    store_space_add(&folder->space, job, (int64_t)(end + job->record.length) - (int64_t)job->bytes);
+    return record_keep(folder, job, record);
 }
 
 static enum status discard(struct store_folder *folder, struct store_job *job, struct record *record)
@@ -422,7 +392,7 @@ static enum status check_open(const struct store_folder *folder, struct store_jo
 
 static enum status create(struct store_folder *folder, struct store_job *job, struct record *record)
 {
-    uint64_t room;
+    uint64_t room = 1;
     enum status status = record_read(folder, job, job->other, record);
     if (status == STATUS_OK && record->message.any.kept_file.is_output) {
         return error_set(&job->error, STATUS_CONFLICT, "The file %s is a batch's output, not an upload.", job->other);
@@ -433,6 +403,7 @@ static enum status create(struct store_folder *folder, struct store_job *job, st
                                     &job->error)) != STATUS_OK) {
         return status;
     }
+    store_space_add(&folder->space, job, (int64_t)job->record.length);
     const struct path input = path_of(folder, job, ".data");
     return link(path_in(folder, job->tenant, job->other, ".data").text, input.text) == 0
                ? record_keep(folder, job, record)
@@ -469,6 +440,34 @@ static struct store_found *add_found(struct store_job *job)
     return found;
 }
 
+/* Writes beyond the `length` bytes of results that count, and takes that back. */
+static enum status probe_results(const struct store_folder *folder, struct store_job *job, const char *suffix,
+                                 uint64_t length)
+{
+    const struct path path = path_of(folder, job, suffix);
+    const size_t size = PROBE_BYTES_MIN + 2 * folder->unsaved_bytes;
+    uint8_t *zeros = mem_alloc(size);
+    const enum status status = write_at(job, path, length, bytes_of(zeros, size), UINT64_MAX);
+    mem_free(zeros);
+    struct store_job undo = {0}; /* so that the first error stays */
+    const enum status undone = write_at(status == STATUS_OK ? job : &undo, path, length, (struct bytes){0}, length);
+    return status == STATUS_OK ? undone : status;
+}
+
+/* Tries the writes of a commit, so that no line runs whose result would be lost. */
+static enum status probe(const struct store_folder *folder, struct store_job *job, const struct record *record)
+{
+    const struct proto_kept_batch *batch = &record->message.any.kept_batch;
+    if (batch->state >= PROTO_JOB_FINALIZING) {
+        return STATUS_OK;
+    }
+    enum status status = probe_results(folder, job, ".output", batch->output_bytes);
+    if (status == STATUS_OK && (status = probe_results(folder, job, ".errors", batch->error_bytes)) == STATUS_OK) {
+        status = file_write_atomic(path_of(folder, job, ".record").text, buf_bytes(&record->frame), 0600, &job->error);
+    }
+    return status;
+}
+
 /* The record is read under the lock: until then, another router may replace it. */
 static enum status claim(struct store_folder *folder, struct store_job *job, struct record *record)
 {
@@ -484,7 +483,8 @@ static enum status claim(struct store_folder *folder, struct store_job *job, str
         return status == STATUS_BUSY ? STATUS_OK : status;
     }
     if ((status = record_read(folder, job, job->id, record)) == STATUS_OK &&
-        (rule != NULL || labels_allow(job->labels, view_copy_label(record->message.any.kept_batch.within, within)))) {
+        (rule != NULL || labels_allow(job->labels, view_copy_label(record->message.any.kept_batch.within, within))) &&
+        (status = probe(folder, job, record)) == STATUS_OK) {
         CHECK(map_put(&folder->claims, bytes_of_text(job->id), mem_dup(&fd, sizeof(fd))) == STATUS_OK);
         buf_append_bytes(&add_found(job)->record, buf_bytes(&record->frame));
         return STATUS_OK;
@@ -502,6 +502,7 @@ static enum status poll_open(struct store_folder *folder, struct store_job *job,
     struct file_names names;
     (void)names_read(job, path_in(folder, "open", "", ""), &names);
     struct error first = job->error;
+    store_space_forget_pauses(&folder->space);
     for (size_t i = 0; i < names.count; i++) {
         const char *name = names.items[i];
         const char *suffix = strlen(name) > STORE_TENANT_BYTES ? split_name(name + STORE_TENANT_BYTES, job->id) : NULL;
@@ -514,6 +515,7 @@ static enum status poll_open(struct store_folder *folder, struct store_job *job,
         if (suffix[0] == '\0') {
             if (!is_mine && folder->claims.count < STORE_CLAIMS_MAX && claim(folder, job, record) != STATUS_OK) {
                 first = job->error;
+                store_space_pause(&folder->space, job);
             }
         } else if (is_mine && strcmp(suffix, ".cancel") == 0) {
             add_found(job)->cancelled_s = changed_s(path);
@@ -592,8 +594,11 @@ static enum status commit(struct store_folder *folder, struct store_job *job, st
     if (status == STATUS_OK) {
         status = file_write_atomic(path_of(folder, job, ".record").text, buf_bytes(&job->record), 0600, &job->error);
     }
+    const size_t bytes = job->data.length + job->errors.length;
+    store_space_add(&folder->space, job, (int64_t)bytes);
+    folder->unsaved_bytes = status == STATUS_OK ? 0 : MAX_OF(folder->unsaved_bytes, bytes);
     if (status == STATUS_OK && job->checks_room) {
-        uint64_t room;
+        uint64_t room = 1;
         const enum status found = find_room(folder, job, record, 1, &room);
         job->is_full = found == STATUS_FULL || found == STATUS_LIMIT;
     }
@@ -630,7 +635,8 @@ static enum status read_record(struct store_folder *folder, struct store_job *jo
 
 void store_folder_open(struct store_folder *folder, const char *path, uint64_t tenant_bytes_max)
 {
-    *folder = (struct store_folder){.path = mem_strdup(path), .tenant_bytes_max = tenant_bytes_max};
+    *folder = (struct store_folder){.path = mem_strdup(path)};
+    store_space_open(&folder->space, folder->path, tenant_bytes_max);
     map_init(&folder->claims, STORE_CLAIMS_MAX);
 }
 
@@ -647,6 +653,11 @@ void store_folder_do(struct store_folder *folder, struct store_job *job)
     arena_init(&record.arena, PROTO_FRAME_BYTES_MAX);
     job->error = (struct error){0};
     job->status = ops[job->op](folder, job, &record);
+    const bool pauses = job->status != STATUS_OK && (job->op == STORE_COMMIT || job->op == STORE_INPUT);
+    if (pauses) {
+        store_space_pause(&folder->space, job);
+    }
+    job->health = pauses || job->op == STORE_POLL ? store_space_health(&folder->space) : (struct store_health){0};
     buf_free(&record.frame);
     arena_free(&record.arena);
 }
@@ -660,5 +671,6 @@ void store_folder_close(struct store_folder *folder)
         mem_free(fd);
     }
     map_free(&folder->claims);
+    store_space_close(&folder->space);
     mem_free(folder->path);
 }

@@ -12,6 +12,7 @@ import openai
 import pytest
 
 from tests.e2e.cluster import Cluster, wait_for
+from tests.e2e.confined import small_disk
 from tests.e2e.fleet import Fleet
 
 CHAT = "/v1/chat/completions"
@@ -120,11 +121,24 @@ def test_bad_lines_are_refused_with_their_numbers(tenant):
         (7, "missing_required_parameter"), (8, "model_not_found")]
 
 
-def test_a_file_that_is_cut_short_or_packed_is_refused_as_such(tenant):
-    whole = line("a", chat(1)).encode()
-    for content, cause in ((b"[" + whole + b",", "cut short"), (gzip.compress(whole), "unpack it with gunzip")):
-        batch = tenant.finish(tenant.client.batches.create(input_file_id=tenant.upload(content).id, endpoint=CHAT, completion_window="24h"))
-        assert batch.status == "failed" and cause in batch.errors.data[0].message
+@pytest.mark.parametrize("content, advice", [(f"[{line('a', chat(1))},".encode(), "cut short"),
+                                             (line("a", chat(1)).encode() + b'{"custom_id": "b', "line 2"),
+                                             (gzip.compress(line("a", chat(1)).encode(), mtime=0), "gunzip")], ids=["array", "line", "gzip"])
+def test_unreadable_files_fail(tenant, content, advice):
+    batch = tenant.finish(tenant.client.batches.create(input_file_id=tenant.upload(content).id, endpoint=CHAT, completion_window="24h"))
+    assert (batch.status, batch.request_counts.completed) == ("failed", 0)
+    assert len(batch.errors.data) == 1 and advice in batch.errors.data[0].message
+
+
+def test_unicode_in_results_and_metadata(tenant):
+    text, url, metadata = "a\u2028b\u2029c\x85…", "/v1/completions", {"é" * 64: "魚" * 512}
+    file = tenant.upload(line(text, {"model": "tiny", "prompt": text, "echo": True, "max_tokens": 1}, url).encode())
+    batch = tenant.finish(tenant.client.batches.create(input_file_id=file.id, endpoint=url, completion_window="24h", metadata=metadata))
+    [result] = tenant.results(batch.output_file_id)
+    assert result["custom_id"] == text and result["response"]["body"]["choices"][0]["text"].startswith(text)
+    assert batch.metadata == metadata
+    with pytest.raises(openai.BadRequestError, match="64 characters"):
+        tenant.start([chat(1)], metadata={"é" * 65: ""})
 
 
 def test_files_are_their_tenants_alone(cluster, tenant):
@@ -228,3 +242,32 @@ def test_a_tenants_space_is_bounded(tmp_path, tiny_model):
         assert batch.errors.data[0].code == "storage_full" and 0 < batch.request_counts.completed < 3000
     finally:
         fleet.stop()
+
+
+def test_a_full_disk_pauses_batches_and_everybody_is_told(tmp_path, tiny_model):
+    with small_disk(tmp_path / "cluster/batches", "300m") as disk:
+        cluster = Cluster(tmp_path / "cluster", tiny_model, "--routers", 2, "--nodes", 1, "--replicas", 1, "--coordinators", 1).up()
+        try:
+            tenant = Tenant(cluster, "full")
+            batch = tenant.start([chat(i, 128) for i in range(8000)])
+            tenant.until(batch, lambda now: now.request_counts.completed > 0)
+            subprocess.run(["fallocate", "-l", "280M", disk / "filler"], check=True)
+            wait_for("a warning", lambda: "refuses new batches" in cluster.shoal("status").stdout)
+            with pytest.raises(openai.InternalServerError, match="no room"):
+                tenant.upload(b"x")
+            with open(disk / "filler", "ab", buffering=0) as filler, pytest.raises(OSError):
+                while True:
+                    filler.write(bytes(1 << 16))
+            paused = tenant.until(batch, lambda now: now.errors is not None)
+            assert (paused.status, paused.errors.data[0].code) == ("in_progress", "storage_full")
+            wait_for("status", lambda: "1 batch is paused" in cluster.shoal("status").stdout)
+            doctor = cluster.shoal("doctor", check=False)
+            assert doctor.returncode == 1 and "disk full" in doctor.stdout
+            wait_for("the metric", lambda: cluster.metric("shoal_batch_store_blocked") == 1)
+            (disk / "filler").unlink()
+            tenant.clients[1].batches.cancel(batch.id)
+            batch = tenant.finish(batch)
+            assert (batch.status, batch.errors) == ("cancelled", None)
+            assert len(tenant.results(batch.output_file_id)) + len(tenant.results(batch.error_file_id)) == 8000
+        finally:
+            cluster.down()

@@ -1,5 +1,6 @@
 /* Batches on virtual time and a real folder: kills around a commit, idle capacity, expiry, revoked keys. */
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "base/file.h"
 #include "base/mem.h"
@@ -421,9 +422,75 @@ static void lines_beyond_the_memory_come_with_later_passes(void **state)
     lanes_free(&lanes);
 }
 
+/* An upload of a tenant of its own. Without a length, it reserves half the tenant's space and then has one byte. */
+static enum status upload(unsigned number, uint64_t length)
+{
+    struct store_job job;
+    store_job_init(&job);
+    job.tenant[0] = 't';
+    object_make_id(job.id, OBJECT_FILE, number, "r1", 0);
+    job.bytes = length;
+    job.offset = folder.space.tenant_bytes_max / 2;
+    store_folder_do(&folder, &job); /* RESERVE */
+    if (job.status == STATUS_OK) {
+        const struct proto_kept_file file = {.id = bytes_of_text(job.id), .removed_s = wall_s};
+        assert_int_equal(proto_encode(&job.record, PROTO_KEPT_FILE, &file, NULL), STATUS_OK);
+        job.op = STORE_WRITE;
+        job.offset = MAX_OF(length, 1U);
+        store_folder_do(&folder, &job);
+    }
+    store_job_free(&job);
+    return job.status;
+}
+
+static void uploads_take_linear_time_and_keep_the_limit(void **state)
+{
+    (void)state;
+    unsigned count = 0;
+    begin(LINE("a"));
+    for (; count < 200; count++) {
+        assert_int_equal(upload(count, count % 2), STATUS_OK);
+    }
+    assert_in_range(folder.space.examined, 1, 40 * count);
+    assert_int_equal(upload(count++, 1000000), STATUS_OK);
+    for (int i = 0; i < 4; i++) { /* the records have taken some 10 kB */
+        assert_int_equal(upload(count++, 10000), i < 3 ? STATUS_OK : STATUS_FULL);
+    }
+}
+
+static void no_line_runs_while_the_disk_is_full(void **state)
+{
+    (void)state;
+    char output[256];
+    begin_and_answer();
+    (void)snprintf(output, sizeof(output), "%s/%s/%s.output", path, lab->jobs[0]->tenant, lab->jobs[0]->id);
+    (void)unlink(output);
+    assert_int_equal(symlink("/dev/full", output), 0);
+    for (int i = 0; i < 20; i++) {
+        if (i == 10) {
+            kill_router();
+        }
+        pass();
+        assert_int_equal(lab->engines[0].submits_count, 1);
+        expect("\"code\":\"storage_full\"");
+    }
+    assert_non_null(strstr(store_space_health(&folder.space).warning, "1 batch is paused: there is no space left"));
+    assert_int_equal(unlink(output), 0);
+    for (int i = 0; i < 7 && lab->engines[0].submits_count == 1; i++) {
+        pass();
+    }
+    expect("\"errors\":null");
+    answer_last();
+    pass();
+    expect("\"status\":\"completed\"");
+    assert_charged_once();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(no_line_runs_while_the_disk_is_full, end),
+        cmocka_unit_test_teardown(uploads_take_linear_time_and_keep_the_limit, end),
         cmocka_unit_test(lines_beyond_the_memory_come_with_later_passes),
         cmocka_unit_test_teardown(a_commit_is_charged_after_another_router_has_finished_the_batch, end),
         cmocka_unit_test_teardown(a_model_that_does_not_wake_holds_up_only_its_own_lines, end),
