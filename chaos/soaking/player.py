@@ -21,7 +21,8 @@ Step = tuple[float, str, list[str]]
 HOST = f"(leader|{'|'.join(HOSTS)})"
 STEPS = {"shoal": r".+", "key": r".+", "client": r"\S+ \S+ r[12] \d+( plain| same| pinned)?", "batch": r"\S+ r[12] \d+ \S+( \S+)?",
          "save": r"\d+", "edit": r"\d+ \S+ \S+", "drop": r"\d+ \w+", "apply": r"\d+( .+)?", "revert": r"\d+( .+)?",
-         "kill": HOST, "restart": HOST, "crash": r"n[1-4]", "cut": HOST, "lossy": r"\d\d?", "skew": r"\S+ -?\d+", "heal": ""}
+         "kill": HOST, "restart": HOST, "crash": r"n[1-4]", "cut": HOST, "lossy": r"\d\d?", "skew": r"\S+ -?\d+", "heal": "",
+         "fill": r"r[12]"}
 ENDING_MAX_S = 180
 THREADS_MAX = 256
 
@@ -221,6 +222,9 @@ class Player:
 
     def do_skew(self, *_: str) -> None:
         raise Skipped("the lab's hosts share a clock")
+
+    def do_fill(self, *_: str) -> None:
+        raise Skipped("the lab's hosts share a disk")
 
     def do_heal(self) -> None:
         self.testbed.heal()

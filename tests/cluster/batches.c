@@ -73,6 +73,35 @@ static bool could_run(const struct client_batch *batch)
     return !batch->tenant->was_limited && placement_exists(batch->tenant->name, batch->model, PLACEMENT_FREE);
 }
 
+static bool is_on_full_disk(const struct client_batch *batch)
+{
+    const uint64_t full_us = cluster_process(batch->router)->host->full_us;
+    return full_us != 0 &&
+           MIN_OF(os.now_us - full_us, MIN_OF(cluster_calm_us(), oracles_quiet_us())) > ORACLES_SETTLE_US;
+}
+
+void batches_check_paused(void)
+{
+    for (size_t i = 0; i < clients.batches.count; i++) {
+        const struct client_batch *batch = clients.batches.items[i];
+        const struct json *state = is_on_full_disk(batch) && could_run(batch) ? ask(batch, false) : NULL;
+        if (is_over(state) || lines_done(state) + (batch->other_model[0] != '\0') >= batch->lines) {
+            continue;
+        }
+        bool may_run = false;
+        CLUSTER_EACH (client_batch, other, clients.batches) {
+            may_run |= other->tenant == batch->tenant && !is_on_full_disk(other);
+        }
+        PROMISE("saved", may_run || os.now_us - batch->tenant->line_us > STALL_S * OS_SECOND,
+                "%s's lines run, though their results can't be saved", batch->tenant->name);
+        const struct json *error = json_at(json_get(json_get(state, "errors"), "data"), 0);
+        PROMISE("named", json_is_string(json_get(error, "code"), "storage_full"), "%s is not told of the full disk",
+                batch->tenant->name);
+        PROMISE("named", strstr(cluster_shoal("status").out, "no space") != NULL,
+                "status does not name the full disk of %s", batch->router);
+    }
+}
+
 void batches_check_progress(void)
 {
     for (size_t i = 0; i < clients.batches.count; i++) {

@@ -15,6 +15,7 @@ struct tenant {
     uint64_t uncertain_tokens; /* at most so many more were made for answers that did not arrive */
     uint64_t pinned_tokens;    /* of its pinned prompt */
     uint64_t pinned_copies;    /* the most that engines held at once, summed over the models */
+    uint64_t line_us;          /* when an engine last got a line of its batches */
     bool pinned_for_free;      /* such hours are counted, and cost nothing */
     bool was_limited;          /* it has had a rate limit or a budget that it may reach */
     bool was_unbudgeted;       /* since it got its key, it has been without a total budget of tokens */
@@ -57,6 +58,7 @@ void clients_receive(struct tenant *tenant, const char *text, const struct json 
 
 /* batches.c. One line names `other_model`, unless that is "". */
 void batches_submit(const char *tenant, const char *router, uint64_t lines, const char *model, const char *other_model);
+void batches_check_paused(void);   /* those on a full disk, before it is healed */
 void batches_check_progress(void); /* in a calm cluster */
 void batches_collect(void);        /* cancels those that still run, and checks and counts their results */
 

@@ -291,6 +291,10 @@ bool cluster_fault(const char *verb, const char *subject, int64_t amount)
         kill_engines(machine_named(subject));
     } else if (strcmp(verb, "cut") == 0) {
         machine_named(subject)->host.is_cut = true;
+    } else if (strcmp(verb, "fill") == 0) {
+        PROMISE("script", machine_named(subject)->role == MEMBER_ROUTER, "%s has no batches", subject);
+        machine_named(subject)->host.full_us = os.now_us;
+        return true; /* it excuses no failure of other requests */
     } else if (strcmp(verb, "skew") == 0) {
         machine_named(subject)->host.wall_ahead_us = amount * (int64_t)OS_SECOND;
     } else if (strcmp(verb, "lossy") == 0) {

@@ -43,6 +43,12 @@ static void create_key(const char *tenant, const char *flags)
     }
 }
 
+static void heal(void)
+{
+    batches_check_paused();
+    (void)cluster_fault("heal", "", 0);
+}
+
 static void perform(const struct step *step)
 {
     const char *const *words = step->words;
@@ -65,6 +71,8 @@ static void perform(const struct step *step)
         oracles_apply((unsigned)number(step, 2), step->rests[3]);
     } else if (bytes_is(verb, "revert")) {
         oracles_revert((unsigned)number(step, 2));
+    } else if (bytes_is(verb, "heal")) {
+        heal();
     } else {
         const int amount = bytes_is(verb, "lossy") ? number(step, 2) : bytes_is(verb, "skew") ? number(step, 3) : 0;
         PROMISE("script", cluster_fault(words[1], words[2], amount), "%s: there is no such step", step->rests[0]);
@@ -84,7 +92,7 @@ void script_play(const struct script *script, uint64_t seed, const char *models)
         os_log("== %s", step.rests[0]);
         perform(&step);
     }
-    (void)cluster_fault("heal", "", 0);
+    heal();
     os_run(CALM_S * OS_SECOND);
     oracles_check_status();
     oracles_check_changes_end();

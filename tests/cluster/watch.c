@@ -157,6 +157,7 @@ static void stream_begins(const struct simulated_stream *stream)
         model->user_us[number_of(tenant)] = os.now_us;
     }
     model->line_us = strcmp(origin, "line") == 0 ? os.now_us : model->line_us;
+    tenant->line_us = strcmp(origin, "line") == 0 ? os.now_us : tenant->line_us;
     if (stream->is_pinned) {
         tenant->pinned_for_free |= model->spec == NULL || model->spec->price_pinned == 0;
         count_pin(tenant, model);

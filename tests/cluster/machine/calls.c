@@ -154,6 +154,16 @@ WRAP(void, _exit, int status)
     __real__exit(status);
 }
 
+/* Routers use it only for uploads and results. Their small records still fit, which is the harder case. */
+WRAP(ssize_t, pwrite, int fd, const void *data, size_t length, off_t offset)
+{
+    if (os.current != NULL && os.current->host->full_us != 0) {
+        errno = ENOSPC;
+        return -1;
+    }
+    return __real_pwrite(fd, data, length, offset);
+}
+
 WRAP(int, fsync, int fd)
 {
     return 0;

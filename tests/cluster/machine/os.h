@@ -24,6 +24,7 @@ struct os_host {
     const char *name;
     bool is_cut; /* from all other hosts */
     int64_t wall_ahead_us;
+    uint64_t full_us; /* since when the disk of its batches is full; 0: it is not */
 };
 
 struct os_thread;
