@@ -157,6 +157,12 @@ void requests_encoded(struct router *router, const struct router_event *event)
     encoded->prediction = (struct ids){0};
     request->pins.prefixes = request->is_internal ? (struct openai_pins){0} : encoded->pins;
     prepare_name_ignored(router, request, &request->bound.loose); /* and of what its schema can't make sure of */
+    if (encoded->spells_specials) {
+        actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
+        buf_append_text(&router->actions->payload, "x-shoal-warning: special tokens in the prompt were read as text; "
+                                                   "see the model's client_specials setting\r\n");
+        actions_close(router->actions);
+    }
     request->state = REQUEST_OPEN;
     spans_take(request->spans, &request->asked);
     spans_enter(request->spans, 0, SPAN_ROUTE, NULL, router->now_us);

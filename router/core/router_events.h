@@ -83,6 +83,7 @@ struct router_encoded {
     size_t prompts_count;
     struct bound bound;
     struct ids prediction;
+    bool spells_specials; /* text_model_spells_specials */
     struct openai_pins pins;
     struct buf tokens; /* instead, where the request wants ids or a text: openai_tokens_write's */
     struct openai_error error;

@@ -279,6 +279,39 @@ static bool encode_infill(const struct text_model *text, const struct openai_req
     return ok;
 }
 
+static bool has_control(const struct text_model *text, struct bytes part)
+{
+    if (part.length == 0 ||
+        (memchr(part.data, '<', part.length) == NULL && memchr(part.data, '[', part.length) == NULL)) {
+        return false;
+    }
+    struct ids ids;
+    bool has = false;
+    ids_init(&ids, TEXT_MODEL_IDS_MAX);
+    if (tokenizer_encode(text->tokenizer, part, TOKENIZER_SPECIALS_ALL, NULL, 0, &ids, &(struct error){0}) ==
+        STATUS_OK) {
+        for (size_t i = 0; i < ids.count && !has; i++) {
+            has = vocab_token(text->desc->vocab, ids.data[i])->kind == VOCAB_CONTROL;
+        }
+    }
+    ids_free(&ids);
+    return has;
+}
+
+bool text_model_spells_specials(const struct text_model *text, const struct openai_request *request)
+{
+    const size_t end_bytes = 256;
+    const bool reads_as_text = request->kind == OPENAI_COMPLETION && !request->client_specials;
+    for (size_t i = 0; reads_as_text && i < request->prompts_count; i++) {
+        const struct bytes all = request->prompts[i].text;
+        if (has_control(text, bytes_of(all.data, MIN_OF(all.length, end_bytes))) ||
+            (all.length > end_bytes && has_control(text, bytes_of(all.data + all.length - end_bytes, end_bytes)))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void text_model_add_ends(const struct text_model *text, struct openai_request *request)
 {
     struct openai_sampling *sampling = &request->sampling;

@@ -61,6 +61,9 @@ void text_model_encode_before(const struct text_model *text, const struct openai
  * all are kept where few of them are new. Changes the request; fails silently, since nobody waits for it. */
 void text_model_prepare(const struct text_model *text, struct openai_request *request, struct bytes added,
                         int64_t wall_s);
+/* Whether a completion's prompt spells a control token that is read as text. Only its two ends are searched: that is cheap, and
+ * finds a template that the client has applied. */
+bool text_model_spells_specials(const struct text_model *text, const struct openai_request *request);
 /* With a `suffix`, the ids that end a middle join the request's stop ids. */
 void text_model_add_ends(const struct text_model *text, struct openai_request *request);
 /* The ids of the request's `prediction`, as far as they fit a submit; *out is initialised. It is only a hint, so one that can't

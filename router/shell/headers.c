@@ -43,7 +43,7 @@ void headers_write(struct buf *out, int64_t wall_s, const char *request_id, cons
                    "Access-Control-Allow-Origin: %s\r\n"
                    "Access-Control-Expose-Headers: x-request-id, request-id, x-shoal-ignored, x-shoal-stream, "
                    "x-shoal-fallback-from, "
-                   "x-shoal-cache, "
+                   "x-shoal-cache, x-shoal-warning, "
                    "Retry-After, x-should-retry\r\n",
                    origin);
     }

@@ -152,6 +152,7 @@ static bool encode_prompts(const struct job *job, struct router_encoded *out)
     }
     openai_pins_find(action->text, action->request, action->wall_s, &out->prompts[0], &out->pins);
     text_model_predict(action->text, action->request, &out->prediction);
+    out->spells_specials = text_model_spells_specials(action->text, action->request);
     return bound_make(action->text, action->request, &out->prompts[0], &out->bound, &out->error);
 }
 
