@@ -17,6 +17,12 @@ struct turns {
     struct json *texts, *calls;
     struct json *part; /* the last of texts */
     struct buf thoughts;
+    size_t last_user; /* the index of the user's last message */
+    struct {
+        const struct json *content; /* that has it; NULL: there is none */
+        size_t message, block;
+        bool is_last; /* nothing follows it */
+    } summary;        /* the last compaction, which replaces all before it */
     struct openai_ignored *ignored;
     struct openai_error *error;
 };
@@ -329,6 +335,11 @@ static bool read_block(struct turns *it, const struct json *block, const char *a
                        json_text(type) != NULL ? json_text(type) : openai_kind_name(type));
 }
 
+static size_t first_block(const struct turns *it, const struct json *content)
+{
+    return content == it->summary.content ? it->summary.block : 0;
+}
+
 /* A text, or blocks of the turn that is open. */
 static bool read_content(struct turns *it, const struct json *content, const char *at)
 {
@@ -339,7 +350,7 @@ static bool read_content(struct turns *it, const struct json *content, const cha
     if (json_kind(content) != JSON_ARRAY) {
         return openai_wrong_type(it->error, at, "a string or an array of content blocks", openai_kind_name(content));
     }
-    for (size_t i = 0; i < json_count(content); i++) {
+    for (size_t i = first_block(it, content); i < json_count(content); i++) {
         char param[OPENAI_PARAM_MAX];
         (void)snprintf(param, sizeof(param), "%.64s[%zu]", at, i);
         if (!read_block(it, json_at(content, i), param)) {
@@ -354,7 +365,7 @@ static bool read_content(struct turns *it, const struct json *content, const cha
 /* The user's results, or what else stands among the blocks. */
 static bool read_blocks(struct turns *it, const struct json *content, bool results, const char *at)
 {
-    for (size_t i = 0; i < json_count(content); i++) {
+    for (size_t i = first_block(it, content); i < json_count(content); i++) {
         char param[OPENAI_PARAM_MAX];
         const struct json *block = json_at(content, i);
         (void)snprintf(param, sizeof(param), "%.64s[%zu]", at, i);
@@ -390,9 +401,33 @@ static bool only_changes_tools(const struct json *content)
     return json_count(content) > 0;
 }
 
+/* The members that only a system message has. *is_hidden: the model is to see no text of it. */
+static bool read_system_members(struct turns *it, const struct json *message, size_t index, bool *is_hidden)
+{
+    static const char *const known[] = {"effort"}; /* anthropic_request reads it */
+    const struct json *clear_at = json_get(message, "clear_at"), *config = json_get(message, "output_config");
+    const struct json *content = json_get(message, "content");
+    const bool clears = json_is_string(clear_at, "next_user_message");
+    char param[OPENAI_PARAM_MAX];
+    if (json_kind(clear_at) != JSON_NULL && !clears && !json_is_string(clear_at, "never")) {
+        (void)snprintf(param, sizeof(param), "messages[%zu].clear_at", index);
+        return openai_fail(it->error, 400, "invalid_value", param,
+                           "Invalid value of '%s'. Supported values are: 'next_user_message' and 'never'.", param);
+    }
+    (void)snprintf(param, sizeof(param), "messages[%zu].output_config", index);
+    if (json_kind(config) != JSON_NULL && json_kind(config) != JSON_OBJECT) {
+        return openai_wrong_type(it->error, param, "an object", openai_kind_name(config));
+    }
+    openai_ignore_others(it->ignored, param, config, known, COUNT_OF(known));
+    const bool is_empty = json_kind(content) == JSON_NULL || json_is_string(content, "") ||
+                          (json_kind(content) == JSON_ARRAY && json_count(content) == 0);
+    *is_hidden = (clears && index < it->last_user) || (is_empty && json_count(config) > 0);
+    return true;
+}
+
 static bool read_message(struct turns *it, const struct json *message, size_t index)
 {
-    static const char *const known[] = {"role", "content"};
+    static const char *const known[] = {"role", "content", /* of system messages: */ "clear_at", "output_config"};
     static const char *const roles[] = {"user", "assistant", "system"};
     char at[32], param[64];
     (void)snprintf(at, sizeof(at), "messages[%zu]", index);
@@ -410,15 +445,20 @@ static bool read_message(struct turns *it, const struct json *message, size_t in
                            "Invalid value of '%s': '%.64s'. Supported values are: 'user', 'assistant', and 'system'.",
                            param, json_text(role) != NULL ? json_text(role) : openai_kind_name(role));
     }
-    openai_ignore_others(it->ignored, at, message, known, COUNT_OF(known));
+    const bool is_system = json_is_string(role, "system");
+    bool is_hidden = false;
+    openai_ignore_others(it->ignored, at, message, known, is_system ? COUNT_OF(known) : 2);
+    if (is_system && !read_system_members(it, message, index, &is_hidden)) {
+        return false;
+    }
+    if (is_hidden || only_changes_tools(content)) {
+        return true;
+    }
     (void)snprintf(param, sizeof(param), "%.64s.content", at);
     if (json_kind(content) == JSON_NULL) {
         return openai_missing(it->error, param);
     }
-    if (only_changes_tools(content)) {
-        return true;
-    }
-    if (found == 0) {
+    if (found == 0 || it->summary.is_last) { /* a summary is to be answered, not continued as a prefill */
         return read_user(it, content, param);
     }
     begin_turn(it, roles[found]);
@@ -474,6 +514,26 @@ static bool read_system(struct turns *it, const struct json *system)
     return true;
 }
 
+/* Finds what decides whether earlier messages count. */
+static void look_ahead(struct turns *it, const struct json *messages)
+{
+    for (size_t i = 0; i < json_count(messages); i++) {
+        const struct json *role = json_get(json_at(messages, i), "role");
+        const struct json *content = json_get(json_at(messages, i), "content");
+        it->last_user = json_is_string(role, "user") ? i : it->last_user;
+        for (size_t j = 0; j < json_count(content) && !json_is_string(role, "system"); j++) {
+            const struct json *block = json_at(content, j);
+            if (json_is_string(json_get(block, "type"), "compaction") &&
+                json_string(json_get(block, "content")).length > 0) {
+                it->summary.content = content;
+                it->summary.message = i;
+                it->summary.block = j;
+                it->summary.is_last = i + 1 == json_count(messages) && j + 1 == json_count(content);
+            }
+        }
+    }
+}
+
 static bool read_all(struct turns *it, const struct json *body)
 {
     const struct json *messages = json_get(body, "messages");
@@ -490,7 +550,8 @@ static bool read_all(struct turns *it, const struct json *body)
         return openai_fail(it->error, 400, "empty_array", "messages",
                            "Invalid 'messages': at least one message is required.");
     }
-    for (size_t i = 0; i < json_count(messages); i++) {
+    look_ahead(it, messages);
+    for (size_t i = it->summary.message; i < json_count(messages); i++) {
         if (!read_message(it, json_at(messages, i), i)) {
             return false;
         }

@@ -3,7 +3,8 @@
  * Texts stay texts, in the order of their blocks. A user's tool results become messages of their own and come first, as
  * they answer what stands before; what an assistant thought and called belongs to its one message. Turns of one role in a
  * row are one. What only the vendor could read back is left out and named. An image is refused, but in a tool's
- * result it leaves a note: the agent has read it unasked, and every later request of the session has it. Pure. */
+ * result it leaves a note: the agent has read it unasked, and every later request of the session has it. The conversation
+ * begins at its last compaction block. Pure. */
 #ifndef SHOAL_ROUTER_ANTHROPIC_ANTHROPIC_MESSAGES_H
 #define SHOAL_ROUTER_ANTHROPIC_ANTHROPIC_MESSAGES_H
 

@@ -9,7 +9,7 @@
 #include "router/openai/openai_values.h"
 
 static openai_field_write write_stops, write_thinking, write_output_config, write_output_format, write_tier,
-    write_limit;
+    write_limit, write_thread, write_compaction, write_resumption;
 
 static const struct openai_translated fields[] = {
     {"messages", openai_pass_over}, /* with the system's: anthropic_messages */
@@ -17,7 +17,8 @@ static const struct openai_translated fields[] = {
     {"stop_sequences", write_stops},        {"thinking", write_thinking},
     {"tools", anthropic_write_tools},       {"tool_choice", anthropic_write_tool_choice},
     {"output_config", write_output_config}, {"output_format", write_output_format},
-    {"service_tier", write_tier},
+    {"service_tier", write_tier},           {"thread", write_thread},
+    {"compaction", write_compaction},       {"resumption", write_resumption},
 };
 
 /* A chat's own names for the above, and what only a chat has. */
@@ -79,6 +80,18 @@ static bool is_begun(const struct json *messages)
            (json_kind(content) == JSON_ARRAY || json_string(content).length > 0);
 }
 
+/* The last system message that names an effort overrides the request's. */
+static void take_effort(const struct json *messages, struct json *chat)
+{
+    for (size_t i = 0; i < json_count(messages); i++) {
+        const struct json *message = json_at(messages, i);
+        const struct json *effort = json_get(json_get(message, "output_config"), "effort");
+        if (json_is_string(json_get(message, "role"), "system") && json_kind(effort) != JSON_NULL) {
+            openai_put(chat, "reasoning_effort", json_share(effort));
+        }
+    }
+}
+
 bool anthropic_request_begin(struct openai_request *request, struct openai_error *error)
 {
     struct json *chat = json_new_object(), *messages = NULL;
@@ -94,6 +107,7 @@ bool anthropic_request_begin(struct openai_request *request, struct openai_error
     if (json_count(messages) > 0 && is_begun(messages)) {
         openai_put(chat, "continue_final_message", json_new_bool(true));
     }
+    take_effort(json_get(request->original, "messages"), chat);
     tell_template(request, chat);
     return true;
 }
@@ -158,6 +172,36 @@ static bool write_tier(struct openai_request *request, const char *name, const s
     openai_put(chat, name,
                json_is_string(value, "standard_only") ? json_new_text(BYTES_LITERAL("default")) : json_share(value));
     return true;
+}
+
+/* The request that creates a thread has the whole conversation, so its answer is right. */
+static bool write_thread(struct openai_request *request, const char *name, const struct json *value, struct json *chat,
+                         struct openai_error *error)
+{
+    (void)chat;
+    openai_ignore(&request->ignored, "", bytes_of_text(name));
+    return json_is_string(json_get(value, "type"), "create") ||
+           openai_unsupported(error, name,
+                              "can't be continued, because conversations are not stored: send all messages");
+}
+
+static bool write_resumption(struct openai_request *request, const char *name, const struct json *value,
+                             struct json *chat, struct openai_error *error)
+{
+    (void)chat;
+    openai_ignore(&request->ignored, "", bytes_of_text(name));
+    return json_kind(json_get(value, "token")) == JSON_NULL ||
+           openai_unsupported(error, "resumption.token",
+                              "is not supported: send the answer so far as the last message");
+}
+
+static bool write_compaction(struct openai_request *request, const char *name, const struct json *value,
+                             struct json *chat, struct openai_error *error)
+{
+    (void)value;
+    (void)chat;
+    return request->only_count ||
+           openai_unsupported(error, name, "is not supported: ask for a summary in a user message");
 }
 
 /* How much the model thinks is its own affair: budget_tokens binds nobody. */

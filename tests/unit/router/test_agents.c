@@ -127,9 +127,9 @@ static void what_only_the_vendor_reads_leaves_a_note(void **state)
     expect(CHAT, "'messages':[{'role':'tool','tool_call_id':'c','content':[{'type':'image_url'}]}]", "",
            "tool:[image_url omitted: you can only read text]", "messages[0].content[0].image_url");
     expect(MESSAGES,
-           "'messages':[{'role':'assistant','content':[{'type':'mcp_tool_listing'},{'type':'fallback'},"
-           "{'type':'compaction','content':'So far.'}]}," Q "]",
-           "", "assistant:So far.|user:q", "messages[0].content[0].mcp_tool_listing, messages[0].content[1].fallback");
+           "'messages':[{'role':'assistant','content':[{'type':'compaction','content':'So far.'},"
+           "{'type':'mcp_tool_listing'},{'type':'fallback'}]}," Q "]",
+           "", "assistant:So far.|user:q", "messages[0].content[1].mcp_tool_listing, messages[0].content[2].fallback");
 }
 
 static void tools_change_within_a_conversation(void **state)
@@ -222,9 +222,41 @@ static int free_request(void **state)
     return 0;
 }
 
+static void messages_follow_or_refuse_what_changes_the_conversation(void **state)
+{
+    (void)state;
+#define SUMMARY(text)                                                                                                  \
+    "{'role':'assistant','content':[{'type':'text','text':'a'},{'type':'compaction','content':" text "}]}"
+#define REMINDER(text) "{'role':'system','content':'" text "','clear_at':'next_user_message'}"
+    expect(MESSAGES, "'system':'s','messages':[" SUMMARY("'x'") "," Q "," SUMMARY("'y'") "," Q "]", "",
+           "system:s|assistant:y|user:q", "");
+    expect(MESSAGES, "'messages':[" Q "," SUMMARY("'x'") "]", "", "user:x", "");
+    expect(MESSAGES, "'messages':[" Q "," SUMMARY("null") "," Q "]", "", "user:q|assistant:a|user:q",
+           "messages[1].content[1].compaction");
+    expect(MESSAGES, "'messages':[" REMINDER("old") "," Q "," REMINDER("new") "]", "", "user:q|system:new", "");
+    expect(MESSAGES,
+           "'output_config':{'effort':'high'},'messages':[" Q ",{'role':'system','output_config':{'effort':'low'}}]",
+           "", "user:q", "");
+    assert_true(json_is_string(json_get(request.root, "reasoning_effort"), "low"));
+    expect(MESSAGES, "'thread':{'type':'create'},'messages':[" Q "]", "", "user:q", "thread");
+    must_read(MESSAGES "/count_tokens", "'compaction':{'type':'summarize'},'messages':[" Q "]");
+    static const char *const refused[][2] = {
+        {"'thread':{'type':'continue'},'messages':[" Q "]", "thread"},
+        {"'compaction':{'type':'summarize'},'messages':[" Q "]", "compaction"},
+        {"'resumption':{'type':'enabled','token':'t'},'messages':[" Q "]", "resumption.token"},
+        {"'messages':[{'role':'system','content':'s','clear_at':'noon'}]", "messages[0].clear_at"},
+        {"'messages':[{'role':'system','output_config':{}}]", "messages[0].content"},
+    };
+    for (size_t i = 0; i < COUNT_OF(refused); i++) {
+        assert_false(try_read(MESSAGES, refused[i][0]));
+        assert_string_equal(error.param, refused[i][1]);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(messages_follow_or_refuse_what_changes_the_conversation),
         cmocka_unit_test(tools_of_namespaces_and_items_are_offered),
         cmocka_unit_test(a_choice_finds_its_tools),
         cmocka_unit_test(what_only_the_vendor_reads_leaves_a_note),
