@@ -248,6 +248,8 @@ bool stream_begin_text(struct stream *stream, struct openai_error *error)
     parts_init(&stream->said, &(struct parts_options){0});
     if (asked->scores > 0) {
         logprobs_init(&stream->logprobs, asked->kind);
+        const struct dialect *dialect = stream->request->answer.dialect; /* `shoal run` has none */
+        stream->logprobs.has_ids = dialect != NULL && dialect->scores_have_ids;
     }
     if (asked->echo) {
         echo(stream);

@@ -108,6 +108,7 @@ struct dialect {
     /* Log-probabilities belong to each text, and are repeated at its end. Then `part` is called for a whole answer that has
      * them, too, with `events` NULL. */
     bool scores_per_text;
+    bool scores_have_ids; /* it writes them with logprobs_write_next */
     /* Optional: the members of the request that its answer repeats, as JSON, for a router that takes the stream over. */
     void (*repeated)(const struct openai_request *asked, struct buf *out);
 

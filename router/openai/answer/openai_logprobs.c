@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/json/writer.h"
 #include "base/utf8.h"
 
 enum { TEXT_BYTES_MAX = 1 << 28 };
@@ -82,6 +83,37 @@ static void add_entry(struct buf *out, const struct vocab *vocab, const struct l
     buf_append_text(out, "]}");
 }
 
+/* ---- with ids: {"id", "text", "logprob", "special"} */
+
+static void add_line(struct buf *out, const struct vocab *vocab, uint32_t id, const float *logprob)
+{
+    const struct vocab_token *token = vocab_token(vocab, id);
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_count(&json, "id", id);
+    json_add_bytes(&json, "text", name_of(vocab, id));
+    if (logprob != NULL) {
+        write_value(json_add_raw(&json, "logprob"), *logprob);
+    } else {
+        json_add_null(&json, "logprob");
+    }
+    json_add_bool(&json, "special", token != NULL && token->kind == VOCAB_CONTROL);
+    json_end(&json);
+    buf_append_u8(out, '\n');
+}
+
+void logprobs_write_next(struct logprobs *logprobs, size_t *at, struct buf *out)
+{
+    CHECK(logprobs->has_ids);
+    const char *line = buf_text(&logprobs->tokens) + *at, *end = strchr(line, '\n');
+    const struct bytes token = end != NULL ? bytes_of(line, (size_t)(end - line)) : BYTES_LITERAL("null");
+    buf_append_bytes(out, token);
+    *at += token.length + 1;
+    if (end == NULL || --logprobs->count == 0) {
+        logprobs_drop(logprobs);
+    }
+}
+
 /* ---- completions: {"tokens", "token_logprobs", "top_logprobs", "text_offset"} */
 
 static void write_key(struct buf *out, const struct vocab *vocab, uint32_t id)
@@ -129,6 +161,10 @@ void logprobs_add_first(struct logprobs *logprobs, const struct vocab *vocab, ui
 {
     CHECK(logprobs->kind == OPENAI_COMPLETION && logprobs->count == 0);
     logprobs->count = 1;
+    if (logprobs->has_ids) {
+        add_line(&logprobs->tokens, vocab, id, NULL);
+        return;
+    }
     write_key(&logprobs->tokens, vocab, id);
     buf_append_text(&logprobs->values, "null");
     buf_append_text(&logprobs->tops, "null");
@@ -139,6 +175,10 @@ void logprobs_add_first(struct logprobs *logprobs, const struct vocab *vocab, ui
 void logprobs_add(struct logprobs *logprobs, const struct vocab *vocab, const struct logprobs_token *token)
 {
     const char *comma = logprobs->count++ > 0 ? "," : "";
+    if (logprobs->has_ids) {
+        add_line(&logprobs->tokens, vocab, token->ids[0], token->logprobs);
+        return;
+    }
     buf_append_text(&logprobs->tokens, comma);
     if (logprobs->kind == OPENAI_CHAT) {
         add_entry(&logprobs->tokens, vocab, token);

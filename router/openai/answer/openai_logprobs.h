@@ -15,6 +15,7 @@
 
 struct logprobs {
     enum openai_kind kind;
+    bool has_ids; /* `tokens` has a line {"id", "text", "logprob", "special"} for each, whatever the kind */
     size_t count; /* tokens since the last write */
     /* Members of JSON arrays. Chats have one list, `tokens`. */
     struct buf tokens, values, tops, offsets;
@@ -36,6 +37,8 @@ void logprobs_add(struct logprobs *logprobs, const struct vocab *vocab, const st
 void logprobs_write(struct logprobs *logprobs, struct buf *out);
 /* Likewise of a chat, the entries alone, with commas between them; nothing where none came. */
 void logprobs_write_entries(struct logprobs *logprobs, struct buf *out);
+/* With has_ids: the oldest token, or null. *at begins as 0, and the caller goes on until `count` is 0. */
+void logprobs_write_next(struct logprobs *logprobs, size_t *at, struct buf *out);
 void logprobs_drop(struct logprobs *logprobs); /* what came since belongs to no text */
 
 #endif
