@@ -108,27 +108,63 @@ static void write_text(struct buf *out, const struct openai_choice *choice, bool
 
 /* ---- generate */
 
+static void begin_details(struct json_writer *json, const struct openai_choice *ended)
+{
+    json_begin_object(json, "details");
+    if (ended == NULL) {
+        json_add_null(json, "finish_reason");
+    } else if (strcmp(ended->finish, "length") == 0) {
+        json_add_text(json, "finish_reason", "length");
+    } else {
+        json_add_text(json, "finish_reason", ended->stop.length > 0 ? "stop_sequence" : "eos_token");
+    }
+}
+
+static void end_event(struct json_writer *json)
+{
+    json_end(json);
+    buf_append_text(json->out, "\n\n");
+}
+
+/* An event's details have one token. So if several have come, all but the last get events without text first. */
+static struct json_writer begin_event(struct buf *events, const struct openai_answer *answer,
+                                      const struct openai_choice *choice, bool is_last)
+{
+    for (size_t at = 0;;) {
+        buf_append_text(events, "data: ");
+        struct json_writer json = write_head(events, answer);
+        if (choice->logprobs == NULL) {
+            return json;
+        }
+        const bool has_more = choice->logprobs->count > 1;
+        begin_details(&json, is_last && !has_more ? choice : NULL);
+        logprobs_write_next(choice->logprobs, &at, json_add_raw(&json, "token"));
+        json_end(&json);
+        if (!has_more) {
+            return json;
+        }
+        json_add_text(&json, KSERVE_COMPLETION, "");
+        end_event(&json);
+    }
+}
+
 static void write_part(struct buf *events, const struct openai_answer *answer, const struct openai_choice *choice,
                        const struct part *part)
 {
-    buf_append_text(events, "data: ");
-    struct json_writer json = write_head(events, answer);
+    struct json_writer json = begin_event(events, answer, choice, false);
     json_add_bytes(&json, KSERVE_COMPLETION, parts_bytes(choice->parts, part));
-    json_end(&json);
-    buf_append_text(events, "\n\n");
+    end_event(&json);
 }
 
 /* LiteLLM reads the last two members. */
 static void write_finish(struct buf *events, const struct openai_answer *answer, const struct openai_choice *choice)
 {
-    buf_append_text(events, "data: ");
-    struct json_writer json = write_head(events, answer);
+    struct json_writer json = begin_event(events, answer, choice, true);
     json_add_text(&json, KSERVE_COMPLETION, "");
     json_add_text(&json, "finish_reason", choice->finish);
     json_add_text(&json, "stop_reason", choice->finish);
     json_add_bool(&json, "is_finished", true);
-    json_end(&json);
-    buf_append_text(events, "\n\n");
+    end_event(&json);
 }
 
 /* The protocol has no closing event. */
@@ -163,6 +199,15 @@ static void write_whole(struct buf *out, const struct openai_answer *answer, con
     write_text(json_add_raw(&json, KSERVE_COMPLETION), choices, false);
     json_add_text(&json, "finish_reason", choices->finish);
     write_usage(json_add_raw(&json, "usage"), usage);
+    if (choices->logprobs != NULL) {
+        begin_details(&json, choices);
+        json_begin_array(&json, "logprobs");
+        for (size_t at = 0; choices->logprobs->count > 0;) {
+            logprobs_write_next(choices->logprobs, &at, json_add_raw(&json, NULL));
+        }
+        json_end(&json);
+        json_end(&json);
+    }
     json_end(&json);
 }
 
@@ -279,6 +324,7 @@ const struct dialect kserve_dialect = {
     .end = write_end,
     .failed = write_failed,
     .whole = write_whole,
+    .scores_have_ids = true,
     .status = openai_dialect_status,
     .error = write_error,
     .too_long = openai_dialect_too_long,

@@ -2,6 +2,7 @@
 #include "router/kserve/kserve_request.h"
 
 #include <string.h>
+#include <strings.h>
 
 #include "base/check.h"
 #include "base/input/input.h"
@@ -26,11 +27,13 @@ struct reading {
 static const struct parameter {
     const char *name;
     enum {
-        USE_NOTHING, /* it is read elsewhere */
-        USE_AS,      /* `other` is the completion's name for it; it wins over that one, which LiteLLM always sends */
-        USE_LIST,    /* likewise, as a list without the empty strings that TensorRT-LLM's clients send for none */
-        USE_NEGATED, /* likewise, with the opposite meaning */
-        USE_REFUSED  /* `other` says why */
+        USE_NOTHING,  /* it is read elsewhere */
+        USE_AS,       /* `other` is the completion's name for it; it wins over that one, which LiteLLM always sends */
+        USE_LIST,     /* likewise, as a list without the empty strings that TensorRT-LLM's clients send for none */
+        USE_NEGATED,  /* likewise, with the opposite meaning */
+        USE_LATER,    /* by use_last */
+        USE_ONLY_ONE, /* any other number is refused, and `other` says why */
+        USE_REFUSED   /* `other` says why */
     } use;
     const char *other;
 } parameters[] = {
@@ -39,6 +42,11 @@ static const struct parameter {
     {"max_new_tokens", USE_AS, "max_tokens"},
     {"max_completion_tokens", USE_AS, "max_tokens"},
     {"random_seed", USE_AS, "seed"},
+    {"min_length", USE_AS, "min_tokens"},
+    {"end_id", USE_LATER, NULL},
+    {"details", USE_LATER, NULL},
+    {"beam_width", USE_ONLY_ONE, "must be 1: there is no beam search"},
+    {"num_return_sequences", USE_ONLY_ONE, "must be 1 here: use /v1/completions with 'n'"},
     {"stop_words", USE_LIST, "stop"},
     {"bad_words", USE_LIST, "bad_words"},
     {"stop_token_ids", USE_LIST, "stop_token_ids"},
@@ -49,6 +57,38 @@ static const struct parameter {
     {"stream_options", USE_REFUSED, "is not supported here: use /v1/completions"},
     {"encoding_format", USE_REFUSED, "is not supported here: use 'binary_data_output'"},
 };
+
+/* Numbers and switches, which Triton's clients may send as strings. */
+static const char *const scalars[] = {"temperature",
+                                      "top_p",
+                                      "top_k",
+                                      "min_p",
+                                      "seed",
+                                      "random_seed",
+                                      "frequency_penalty",
+                                      "presence_penalty",
+                                      "repetition_penalty",
+                                      "max_tokens",
+                                      "max_new_tokens",
+                                      "max_completion_tokens",
+                                      "min_tokens",
+                                      "min_length",
+                                      "n",
+                                      "best_of",
+                                      "beam_width",
+                                      "num_return_sequences",
+                                      "end_id",
+                                      "dimensions",
+                                      "truncate_prompt_tokens",
+                                      "priority",
+                                      "first_token_ms",
+                                      "stream",
+                                      "echo",
+                                      "ignore_eos",
+                                      "use_beam_search",
+                                      "details",
+                                      "exclude_input_in_output",
+                                      "binary_data_output"};
 
 bool kserve_read_head(const struct api_http *http, struct bytes model, struct dialect_head *head,
                       struct openai_error *error)
@@ -75,6 +115,25 @@ bool kserve_read_head(const struct api_http *http, struct bytes model, struct di
 
 /* ---- gathering the parameters */
 
+/* A new reference: to what the string of a scalar spells, or else to the value itself. */
+static struct json *unquote(struct bytes name, const struct json *value)
+{
+    const char *text = json_text(value);
+    for (size_t i = 0; text != NULL && i < COUNT_OF(scalars); i++) {
+        struct json *number = NULL;
+        if (!bytes_is(name, scalars[i])) {
+            continue;
+        }
+        if (strcasecmp(text, "true") == 0 || strcasecmp(text, "false") == 0) {
+            return json_new_bool(strcasecmp(text, "true") == 0);
+        }
+        if (strspn(text, "-0123456789") > 0 && json_parse(json_string(value), &number, NULL) == STATUS_OK) {
+            return number;
+        }
+    }
+    return json_share(value);
+}
+
 static bool give_one(struct reading *reading, struct bytes name, const struct json *value, struct openai_error *error)
 {
     if (json_kind(value) == JSON_NULL) {
@@ -83,7 +142,7 @@ static bool give_one(struct reading *reading, struct bytes name, const struct js
     if (json_get(reading->given, (const char *)name.data) != NULL) {
         return openai_fail(error, 400, "invalid_value", NULL, "The parameter '%.64s' is given twice.", name.data);
     }
-    json_put(reading->given, name, json_share(value));
+    json_put(reading->given, name, unquote(name, value));
     return true;
 }
 
@@ -171,10 +230,37 @@ static bool use_parameter(struct json *made, struct bytes name, const struct jso
     case USE_NEGATED:
         openai_put(made, row->other, json_new_bool(!json_bool(value, false)));
         return openai_read_bool(&flag, row->name, value, error);
+    case USE_LATER:
+        return true;
+    case USE_ONLY_ONE:
+        return json_integer(value, 0) == 1 || openai_unsupported(error, row->name, row->other);
     case USE_REFUSED:
         break;
     }
     return openai_unsupported(error, row->name, row->other);
+}
+
+/* The parameters that depend on the others. Where they have no meaning, they go on as unknown ones. */
+static bool use_last(struct reading *reading, bool *has_details, struct openai_error *error)
+{
+    const struct json *end_id = json_get(reading->given, "end_id"), *details = json_get(reading->given, "details");
+    int64_t id = -1; /* TensorRT-LLM's word for none */
+    if (reading->kind == OPENAI_EMBEDDING) {
+        openai_put(reading->made, "end_id", json_share(end_id));
+    } else if (end_id != NULL && !openai_read_integer(&id, -1, INT32_MAX, "end_id", end_id, error)) {
+        return false;
+    }
+    if (id >= 0) {
+        const struct json *others = json_get(reading->made, "stop_token_ids");
+        struct json *ids = others != NULL ? list_of(others) : json_new_array();
+        json_push(ids, json_share(end_id));
+        openai_put(reading->made, "stop_token_ids", ids);
+    }
+    if (json_get(reading->kept, "shape") != NULL) { /* tensors have no place for them */
+        openai_put(reading->made, "details", json_share(details));
+        return true;
+    }
+    return details == NULL || openai_read_bool(has_details, "details", details, error);
 }
 
 /* ---- bodies */
@@ -227,6 +313,10 @@ static bool read_made(struct reading *reading, struct openai_request *request, s
             return false;
         }
     }
+    bool has_details = false;
+    if (!use_last(reading, &has_details, error)) {
+        return false;
+    }
     struct buf text;
     buf_init(&text, JSON_LENGTH_MAX);
     json_write_value(&text, reading->made);
@@ -244,6 +334,7 @@ static bool read_made(struct reading *reading, struct openai_request *request, s
         openai_request_free(request);
         return openai_unsupported(error, param, "is not supported here: use /v1/completions");
     }
+    request->scores = has_details;
     request->original = json_share(reading->kept);
     return true;
 }

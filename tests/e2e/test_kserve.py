@@ -57,6 +57,36 @@ def test_generate_gives_the_completions_text(writer):
     assert ask(writer, "/v2/models/tiny/generate", {**body, "exclude_input_in_output": False})[1]["text_output"] == TEXTS[0] + expected
 
 
+def test_details_have_each_token_and_why_they_end(writer):
+    def generate(path="generate", **more):
+        return ask(writer, f"/v2/models/tiny/{path}", {"text_input": TEXTS[0], "temperature": "0", "details": True, **more})[1]
+
+    answer = generate(ignore_eos=True)
+    tokens = answer["details"]["logprobs"]
+    [expected] = writer.complete(TEXTS[0], temperature=0, max_tokens=20, logprobs=0, extra_body={"ignore_eos": True}).choices
+    assert [token["logprob"] for token in tokens] == expected.logprobs.token_logprobs
+    assert answer["details"]["finish_reason"] == "length" and set(tokens[0]) == {"id", "text", "logprob", "special"}
+    events = generate("generate_stream", ignore_eos=True)
+    assert [event["details"]["token"] for event in events if event["details"]["token"]] == tokens
+    assert [event["details"]["finish_reason"] for event in events] == [None] * (len(events) - 1) + ["length"]
+    assert "".join(event["text_output"] for event in events) == answer["text_output"]
+    ended = generate(end_id=tokens[0]["id"])
+    assert (ended["details"]["finish_reason"], ended["usage"]["completion_tokens"]) == ("eos_token", 1)
+    assert generate(ignore_eos=True, stop=answer["text_output"][:2])["details"]["finish_reason"] == "stop_sequence"
+    assert generate(echo=True)["details"]["logprobs"][0]["logprob"] is None
+    assert "details" not in generate(details=False)
+
+
+@pytest.mark.parametrize("text, warns", [("<|im_start|>user\nHi<|im_end|>", True), ("a " * 130 + "<|im_end|>", True), ("<b>[1]", False)],
+                         ids=["template", "end", "markup"])
+def test_special_tokens_that_are_read_as_text_get_a_warning(writer, text, warns):
+    connection = http.client.HTTPConnection("127.0.0.1", writer.router_port, timeout=90)
+    connection.request("POST", "/v2/models/tiny/generate", json.dumps({"text_input": text, "max_tokens": 1}), AUTHORIZATION)
+    with connection.getresponse() as answer:
+        assert (answer.status, "client_specials" in answer.getheader("x-shoal-warning", "")) == (200, warns)
+    connection.close()
+
+
 def test_infer_gives_the_embeddings(embedder):
     tensor = {"name": "input_text", "datatype": "BYTES", "shape": [3], "data": TEXTS}
     [output] = ask(embedder, "/v2/models/tiny/infer", {"inputs": [tensor], "parameters": {"dimensions": 8}})[1]["outputs"]

@@ -66,12 +66,12 @@ static void parameters_are_taken_from_every_place(void **state)
     assert_true(read_body(kserve_read_generate, "{'text_input':'a','stream':true}", (struct bytes){0}));
     assert_true(request.max_tokens == 20 && !request.stream && !request.echo && request.ignored.count == 0);
     assert_true(read_body(kserve_read_generate_stream,
-                          "{'text_input':'a','end_id':2,'random_seed':7,'sampling_parameters':{'top_k':3},'parameters':"
+                          "{'text_input':'a','pad_id':2,'random_seed':7,'sampling_parameters':{'top_k':3},'parameters':"
                           "{'max_completion_tokens':5,'max_tokens':2000,'bad_words':[''],'stop_words':['','x']}}",
                           (struct bytes){0}));
     assert_true(request.stream && request.max_tokens == 5 && request.stop_count == 1);
     assert_true(request.sampling.seed == 7 && request.sampling.top_k == 3);
-    assert_string_equal(buf_text(&request.ignored.names), "end_id");
+    assert_string_equal(buf_text(&request.ignored.names), "pad_id");
 }
 
 static void binary_tensors_are_read_in_order(void **state)
@@ -197,9 +197,28 @@ static int free_request(void **state)
     return 0;
 }
 
+static void tritons_spellings_are_followed_or_refused(void **state)
+{
+    (void)state;
+    const struct bytes none = {0};
+    assert_true(read_body(kserve_read_generate,
+                          "{'text_input':'a','end_id':'7','stop_token_ids':[3],'min_length':2,'beam_width':1,"
+                          "'sampling_parameters':{'temperature':'0.5','max_tokens':'6','echo':'True','stop':'12'}}",
+                          none));
+    assert_true(request.sampling.temperature == 0.5 && request.max_tokens == 6 && request.echo);
+    assert_true(bytes_is(request.stop[0], "12") && request.sampling.min_tokens == 2 && request.ignored.count == 0);
+    assert_true(request.sampling.stop_ids_count == 2 && request.sampling.stop_ids[1] == 7);
+    assert_true(read_body(kserve_read_infer, "{'inputs':[" TEXT_TENSOR "],'end_id':-1,'details':true}", none));
+    assert_true(request.sampling.stop_ids_count == 0 && request.scores == 0);
+    assert_string_equal(buf_text(&request.ignored.names), "details");
+    assert_refused(kserve_read_generate, "{'text_input':'a','temperature':'1 or so'}", none, "temperature");
+    assert_refused(kserve_read_generate, "{'text_input':'a','beam_width':4}", none, "beam_width");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(tritons_spellings_are_followed_or_refused),
         cmocka_unit_test(paths_name_the_model),
         cmocka_unit_test(parameters_are_taken_from_every_place),
         cmocka_unit_test(binary_tensors_are_read_in_order),
