@@ -16,4 +16,6 @@ RUN apt-get -q update && \
     install -d -o 10001 -g 10001 /var/lib/shoal
 ENV HOME=/var/lib/shoal SHOAL_DIR=/var/lib/shoal USER=shoal-pod
 USER 10001:10001
+# A base such as vLLM's has its own, which would take the command for its arguments.
+ENTRYPOINT []
 CMD ["shoal", "--help"]

@@ -63,6 +63,6 @@ def build(dockerfile, context, root):
         elif instruction == "USER":
             image.user = rest
         else:
-            assert instruction == "CMD", f"{instruction} is not followed here"
+            assert instruction == "CMD" or (instruction, rest) == ("ENTRYPOINT", "[]"), f"{instruction} is not followed here"
     (root / "etc/resolv.conf").write_text("nameserver 127.0.0.1\n")  # nobody: containers have /etc/hosts
     return image

@@ -84,6 +84,8 @@ def test_the_keda_component_fits_kedas_definition(plane, tmp_path):
     done = dry_run(plane, text)
     assert done.returncode == 0 and "scaledobject.keda.sh/shoal-worker created" in done.stdout, done.stderr
     assert "unknown field" in dry_run(plane, text.replace("maxReplicaCount", "maxReplicas")).stderr
+    staging = overlay(tmp_path / "staging", components=["../components/keda"], namespace="staging")
+    assert 'max(shoal_nodes_needed{namespace="staging"})' in plane.sh(f"kubectl kustomize {staging}").stdout
 
 
 @pytest.fixture(scope="module")

@@ -15,3 +15,9 @@ images:
 configMapGenerator:
   - name: shoal-fleet
     files: [fleet.yaml]
+replacements: # KEDA follows the cluster in this namespace, not others that the same Prometheus scrapes
+  - source: {kind: StatefulSet, name: shoal-worker, fieldPath: metadata.namespace}
+    targets:
+      - select: {kind: ScaledObject, name: shoal-worker}
+        fieldPaths: [spec.triggers.0.metadata.query]
+        options: {delimiter: '"', index: 1}

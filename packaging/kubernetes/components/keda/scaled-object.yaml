@@ -16,6 +16,6 @@ spec:
     - type: prometheus
       metadata:
         serverAddress: http://prometheus.monitoring:9090
-        query: max(shoal_nodes_needed)
+        query: max(shoal_nodes_needed{namespace="shoal"}) # the overlay puts its own namespace here
         threshold: "1"
         ignoreNullValues: "false" # during an election there is no value, which must not count as 0
