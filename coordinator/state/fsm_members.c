@@ -118,6 +118,13 @@ static void remember_keys(struct fsm *fsm, const struct fsm_member *member)
 
 /* ---- commands ---------------------------------------------------------------------------------------------------- */
 
+/* A node chooses its name when it joins, and the operator's power program gets that as an argument. */
+static bool is_host_name(const char *name)
+{
+    static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_:";
+    return name[strspn(name, allowed)] == '\0' && name[0] != '-' && name[0] != '.';
+}
+
 bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, struct fsm_outcome *outcome)
 {
     char name[FSM_NAME_MAX + 1];
@@ -136,6 +143,10 @@ bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, 
         fsm_refuse(outcome, STATUS_EXISTS, "there is a %s already, with another key", name);
     } else if (from->from_file && fsm_key_was_removed(fsm, from->key.data)) {
         fsm_refuse(outcome, STATUS_CONFLICT, "the key of %s was removed", name);
+    } else if (fsm->level >= 3 && known == NULL && from->role == PROTO_MEMBER_NODE && !from->from_file &&
+               !is_host_name(name + strlen("node/"))) {
+        fsm_refuse(outcome, STATUS_INVALID,
+                   "a node's name must be a host name, such as gpu-1.example: give one with --name");
     } else if (known == NULL && count_role(fsm, (enum proto_member_role)from->role) >= count_max) {
         fsm_refuse(outcome, STATUS_LIMIT, "no room for %s: %zu are the most", name, count_max);
     } else {

@@ -301,9 +301,29 @@ static void test_snapshots_have_members(void **state)
     fsm_free(&fsm);
 }
 
+static void test_new_nodes_need_host_names(void **state)
+{
+    (void)state;
+    struct fsm fsm;
+    start(&fsm);
+    fsm.level = 2;
+    assert_int_equal(put(&fsm, PROTO_MEMBER_NODE, "old;", 1, false), STATUS_OK);
+    fsm.level = 3;
+    assert_int_equal(put(&fsm, PROTO_MEMBER_NODE, "old;", 1, false), STATUS_OK);
+    static const char *const names[] = {"--all", "n$(id);x", "..", "a/b", "*"};
+    for (size_t i = 0; i < COUNT_OF(names); i++) {
+        assert_int_equal(put(&fsm, PROTO_MEMBER_NODE, names[i], 2, false), STATUS_INVALID);
+    }
+    assert_int_equal(put(&fsm, PROTO_MEMBER_NODE, "GPU_1.rack-2", 2, false), STATUS_OK);
+    assert_int_equal(put(&fsm, PROTO_MEMBER_NODE, "a/b", 3, true), STATUS_OK);
+    assert_int_equal(put(&fsm, PROTO_MEMBER_OPERATOR, "bob@example", 4, false), STATUS_OK);
+    fsm_free(&fsm);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_new_nodes_need_host_names),
         cmocka_unit_test(test_names_and_keys_are_ones_alone),
         cmocka_unit_test(test_a_coordinators_key_is_no_members),
         cmocka_unit_test(test_a_file_brings_no_removed_key_back),
