@@ -16,12 +16,13 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/metrics/process_facts.h"
+#include "base/os/file_name.h"
 #include "net/background.h"
 
 enum { FILES_MIN = 10, FILE_S_MAX = 3600, SWEEP_S_MAX = 60, COMPLAIN_S = 60 };
 
 struct retention {
-    char tenant[65];
+    char tenant[FILE_NAME_BYTES]; /* as its folder is named */
     uint64_t seconds;
 };
 
@@ -146,7 +147,7 @@ static void write_record(struct recorder *recorder, const char *tenant, const ch
 {
     const uint64_t retention_s = retention_of(recorder, tenant);
     if (retention_s == 0) {
-        return; /* it was switched off meanwhile, or its name is not one for a folder */
+        return; /* it was switched off meanwhile */
     }
     const uint64_t file_s = MIN_OF(MAX_OF(retention_s / FILES_MIN, (uint64_t)1), (uint64_t)FILE_S_MAX);
     const uint64_t begin_s = now_s - now_s % file_s, expiry_s = begin_s + retention_s;
@@ -196,7 +197,9 @@ static void run(void *context, struct list *job)
     struct queued_record *record = LIST_ENTRY(job, struct queued_record, node);
     recorder->queued_bytes -= record->bytes;
     take_retentions(recorder);
-    write_record(recorder, record->text, strchr(record->text, '\0') + 1, clock_wall_us() / 1000000);
+    char tenant[FILE_NAME_BYTES];
+    write_record(recorder, file_name_of(bytes_of_text(record->text), tenant), strchr(record->text, '\0') + 1,
+                 clock_wall_us() / 1000000);
     mem_free(record);
 }
 
@@ -239,12 +242,9 @@ void recorder_follow(struct recorder *recorder, const struct proto_view *view)
     }
     struct retentions *next = mem_alloc(sizeof(*next) + count * sizeof(struct retention));
     for (size_t i = 0; i < view->tenants_count; i++) {
-        const struct bytes name = view->tenants[i].name;
-        const bool is_folder_name = name.length > 0 && memchr(name.data, '/', name.length) == NULL &&
-                                    !bytes_equal(name, BYTES_LITERAL(".")) && !bytes_equal(name, BYTES_LITERAL(".."));
-        if (view->tenants[i].record_s > 0 && is_folder_name) {
+        if (view->tenants[i].record_s > 0) {
             struct retention *item = &next->items[next->count++];
-            memcpy(item->tenant, name.data, MIN_OF(name.length, sizeof(item->tenant) - 1));
+            (void)file_name_of(view->tenants[i].name, item->tenant);
             item->seconds = view->tenants[i].record_s;
         }
     }
