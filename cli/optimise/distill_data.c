@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "base/os/file_name.h"
 #include "cli/client/home.h"
 #include "cli/common/found.h"
 #include "cli/optimise/distill.h"
@@ -71,9 +72,9 @@ static enum status read_recordings(const struct distill_options *options, struct
     char *dir = home_folder(options->dir);
     enum status status = STATUS_OK;
     for (int router = 1; status == STATUS_OK && router <= HOME_ROUTERS_MAX; router++) {
-        char part[32];
+        char part[32], tenant[FILE_NAME_BYTES];
         (void)snprintf(part, sizeof(part), "r%d/recordings", router);
-        char *path = home_path(dir, part, options->tenant);
+        char *path = home_path(dir, part, file_name_of(bytes_of_text(options->tenant), tenant));
         status = file_is_dir(path) ? read_folder(prompts, path, 0, error) : STATUS_OK;
         mem_free(path);
     }
