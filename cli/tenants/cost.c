@@ -14,7 +14,7 @@
 #include "cli/tenants/price.h"
 #include "proto/settings.h"
 
-enum { HOUR_S = 3600, CURRENCY_LETTERS = 3 };
+enum { HOUR_S = 3600, SKIP_S_MIN = 48 * HOUR_S, CURRENCY_LETTERS = 3 };
 
 struct range {
     uint64_t from_s, until_s;
@@ -68,6 +68,26 @@ static void take_missing(struct cost_view *view, struct bytes missing)
     }
 }
 
+/* Moves the question on to the next page; after the last, its `after` is 0. */
+static enum status ask_page(struct manage *manage, struct proto_usage_ask *question, struct cost_view *view,
+                            const struct proto_usage **out, struct error *error)
+{
+    question->since_index = view->since_index;
+    const enum status status =
+        OPERATOR_ASK(manage->channel, question, (uint64_t)(manage->options->timeout_s * 1000), out, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    const struct proto_usage *answer = *out;
+    take_missing(view, answer->missing);
+    view->since_index = view->since_index != 0 ? view->since_index : answer->index;
+    if (answer->next != 0 && answer->next == question->after) {
+        return error_set(error, STATUS_INVALID, "the coordinators returned the same page of usage twice");
+    }
+    question->after = answer->next;
+    return STATUS_OK;
+}
+
 /* `sum` NULL: the sizes of models, into the view. */
 static enum status add_up(struct manage *manage, const struct range *range, struct cost_sum *sum,
                           struct cost_view *view, struct error *error)
@@ -78,9 +98,7 @@ static enum status add_up(struct manage *manage, const struct range *range, stru
                                        .sizes = sum == NULL};
     const struct proto_usage *answer;
     do {
-        question.since_index = view->since_index;
-        const enum status status =
-            OPERATOR_ASK(manage->channel, &question, (uint64_t)(manage->options->timeout_s * 1000), &answer, error);
+        const enum status status = ask_page(manage, &question, view, &answer, error);
         if (status != STATUS_OK) {
             return status;
         }
@@ -95,18 +113,42 @@ static enum status add_up(struct manage *manage, const struct range *range, stru
                 return added;
             }
         }
-        take_missing(view, answer->missing);
-        view->since_index = view->since_index != 0 ? view->since_index : answer->index;
-        if (answer->next != 0 && answer->next == question.after) {
-            return error_set(error, STATUS_INVALID, "the coordinators returned the same page of usage twice");
-        }
-        question.after = answer->next;
     } while (question.after != 0);
     return STATUS_OK;
 }
 
+static enum status has_usage(struct manage *manage, const struct range *range, struct cost_view *view, bool *has,
+                             struct error *error)
+{
+    struct proto_usage_ask question = {.from_hour = range->from_s / HOUR_S,
+                                       .until_hour = range->until_s / HOUR_S,
+                                       .nodes = cost_by_has(&view->by, COST_NODE)};
+    const struct proto_usage *answer;
+    enum status status;
+    do {
+        status = ask_page(manage, &question, view, &answer, error);
+        *has = status == STATUS_OK && answer->rows_count > 0;
+    } while (status == STATUS_OK && !*has && question.after != 0);
+    return status;
+}
+
+/* Moves the range's start over time without usage, in steps that double, so that centuries take a few questions. */
+static enum status skip_unused(struct manage *manage, struct range *range, struct cost_view *view, struct error *error)
+{
+    for (uint64_t step_s = SKIP_S_MIN; range->from_s < range->until_s; step_s *= 2) {
+        const struct range step = {range->from_s, MIN_OF(range->from_s + step_s, range->until_s)};
+        bool is_used;
+        const enum status status = has_usage(manage, &step, view, &is_used, error);
+        if (status != STATUS_OK || is_used) {
+            return status;
+        }
+        range->from_s = step.until_s;
+    }
+    return STATUS_OK;
+}
+
 /* One stretch of time, whose rows are in order among themselves. */
-static enum status show_range(struct manage *manage, const struct range *range, struct cost_view *view,
+static enum status show_range(struct manage *manage, const struct range *range, struct cost_view *view, bool *is_empty,
                               struct error *error)
 {
     struct cost_sum sum;
@@ -119,6 +161,7 @@ static enum status show_range(struct manage *manage, const struct range *range, 
         for (size_t i = 0; i < count && status == STATUS_OK; i++) {
             status = cost_view_add(view, rows[i], error);
         }
+        *is_empty = count == 0;
         mem_free(rows);
     }
     cost_sum_free(&sum);
@@ -131,12 +174,17 @@ static enum status show_all(struct manage *manage, const struct range *range, st
 {
     const enum cost_column time = cost_by_time(&view->by);
     enum status status = STATUS_OK;
-    for (struct range part = {.from_s = range->from_s}; part.from_s < range->until_s && status == STATUS_OK;
-         part.from_s = part.until_s) {
-        part.until_s =
-            time >= COST_TENANT ? range->until_s : cost_next(time == COST_HOUR ? COST_DAY : COST_MONTH, part.from_s);
-        part.until_s = MIN_OF(part.until_s, range->until_s);
-        status = show_range(manage, &part, view, error);
+    for (struct range rest = *range; rest.from_s < rest.until_s && status == STATUS_OK;) {
+        struct range part = rest;
+        bool is_empty = false;
+        if (time < COST_TENANT) {
+            part.until_s = MIN_OF(rest.until_s, cost_next(time == COST_HOUR ? COST_DAY : COST_MONTH, part.from_s));
+        }
+        status = show_range(manage, &part, view, &is_empty, error);
+        rest.from_s = part.until_s;
+        if (status == STATUS_OK && is_empty) {
+            status = skip_unused(manage, &rest, view, error);
+        }
     }
     return status;
 }
