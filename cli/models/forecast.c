@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/os/terminal.h"
 #include "cli/models/forecast_tenants.h"
 #include "proto/capacity.h"
 #include "proto/files.h"
@@ -177,6 +178,7 @@ void forecast_warn(struct forecast *forecast, const char *format, ...)
     va_start(args, format);
     vsnprintf(text, sizeof(text), format, args);
     va_end(args);
+    terminal_clean_line(text); /* it may quote a fleet file */
     if (forecast->warnings_count < FORECAST_WARNINGS_MAX) {
         forecast->warnings[forecast->warnings_count++] = copy(&forecast->arena, bytes_of_text(text));
     }
