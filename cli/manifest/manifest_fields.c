@@ -105,6 +105,11 @@ bool manifest_field_is_default(const struct setting *field, const struct manifes
     return setting_equal(field, record, &empty);
 }
 
+bool manifest_field_is_percent(const struct setting *field)
+{
+    return field->unit != NULL && strcmp(field->unit, "%") == 0;
+}
+
 bool manifest_field_is_per_minute(const struct setting *field)
 {
     return field->unit != NULL && strcmp(field->unit, PER_MINUTE) == 0;
@@ -304,6 +309,43 @@ static enum status read_text(const struct setting *field, const struct yaml *val
                             field->name, 2 * CRYPTO_HASH_BYTES);
 }
 
+/* A list of shares is stored as its flag has it: "10%,50%". */
+static enum status read_shares(const struct setting *field, const struct yaml *list, struct arena *arena,
+                               struct manifest_record *record, struct error *error)
+{
+    size_t size = 1;
+    for (const struct yaml *item = list->children; item != NULL; item = item->next) {
+        if (item->kind != YAML_TEXT || item->text.length == 0) {
+            return yaml_fault(item, error, "%s must be a list of shares, such as [10%%, 50%%]", field->name);
+        }
+        size += item->text.length + 1;
+    }
+    char *text = arena_alloc(arena, size);
+    if (text == NULL) {
+        return error_set(error, STATUS_LIMIT, "the file is too large");
+    }
+    size_t length = 0;
+    for (const struct yaml *item = list->children; item != NULL; item = item->next) {
+        length += (size_t)snprintf(text + length, size - length, "%s%s", length > 0 ? "," : "",
+                                   (const char *)item->text.data);
+    }
+    const struct yaml joined = {
+        .kind = YAML_TEXT, .line = list->line, .column = list->column, .text = bytes_of(text, length)};
+    return read_text(field, &joined, arena, record, error);
+}
+
+static bool read_count(const struct setting *field, struct bytes text, uint64_t *out)
+{
+    char digits[16];
+    if (manifest_field_is_percent(field) && bytes_ends_with(text, BYTES_LITERAL("%")) &&
+        text.length <= sizeof(digits)) {
+        return value_count(
+            bytes_to_text(digits, sizeof(digits), bytes_trim_end(bytes_of(text.data, text.length - 1), " ")), out);
+    }
+    return manifest_field_is_per_minute(field) ? value_per_minute((const char *)text.data, out)
+                                               : value_count_of(field->name, (const char *)text.data, out);
+}
+
 static enum status read_number(const struct setting *field, const struct yaml *value, struct manifest_record *record,
                                struct error *error)
 {
@@ -312,9 +354,7 @@ static enum status read_number(const struct setting *field, const struct yaml *v
     struct error why;
     enum status status = STATUS_OK;
     if (field->type == SETTING_NUMBER) {
-        const bool is_number = manifest_field_is_per_minute(field) ? value_per_minute(text, &number)
-                                                                   : value_count_of(field->name, text, &number);
-        if (!is_number || number < field->least || number > field->most) {
+        if (!read_count(field, value->text, &number) || number < field->least || number > field->most) {
             return yaml_fault(value, error, "%s must be a number from %" PRIu64 " to %" PRIu64 ", not %s%s",
                               field->name, field->least, field->most, text,
                               field->effect == SETTING_SCALE && strstr(text, "..") != NULL
@@ -349,6 +389,9 @@ enum status manifest_field_read(const struct setting *field, const struct yaml *
     }
     if (field->type == SETTING_LIST) {
         return read_names(field, value, arena, record, error);
+    }
+    if (field->syntax == SETTING_SHARES && value->kind == YAML_LIST) {
+        return read_shares(field, value, arena, record, error);
     }
     if (value->kind != YAML_TEXT) {
         return yaml_fault(value, error, "%s must be a single value, not a %s", field->name,

@@ -66,6 +66,7 @@ const char *manifest_field_name(const struct setting *field, char out[32]);
 bool manifest_field_is_default(const struct setting *field, const struct manifest_record *record);
 /* Whether "/min" may follow its number. */
 bool manifest_field_is_per_minute(const struct setting *field);
+bool manifest_field_is_percent(const struct setting *field); /* likewise "%" */
 /* Of a value that a file has spelled out: how it may mean the opposite of what its author thinks. NULL: it does not. */
 const char *manifest_field_warning(const struct setting *field, const struct manifest_record *record);
 /* As YAML that manifest_field_read takes back. */

@@ -14,9 +14,18 @@ enum { SCHEMA_BYTES_MAX = 1 << 20 };
 static const char *unit_pattern(const struct setting *field)
 {
     return manifest_field_is_per_minute(field) ? "(/min)?"
+           : manifest_field_is_percent(field)  ? "( ?%)?"
            : value_unit_us(field->name) != 0   ? "$|^([0-9.]+(ms|[smhd]))+"
            : value_is_in_mib(field->name)      ? "$|^[0-9.]+ ?[kKmMgGtT][iI][bB]?"
                                                : "";
+}
+
+/* Of a setting that is stored as a text. */
+static const char *other_types(const struct setting *field)
+{
+    const bool is_number =
+        field->syntax == SETTING_SHARE || field->syntax == SETTING_SHARE_OR_NONE || field->syntax == SETTING_DECIMAL;
+    return field->syntax == SETTING_SHARES ? "\"array\", \"number\", " : is_number ? "\"number\", " : "";
 }
 
 /* What YAML readers make of a plain value: a number or a text. Nothing: the default. */
@@ -54,7 +63,7 @@ static void write_type(const struct setting *field, struct buf *out)
         buf_append_text(out, "\"type\": \"string\", \"pattern\": \"^[0-9a-fA-F]{64}$\"");
         break;
     default:
-        buf_append_text(out, "\"type\": [\"string\", \"null\"]");
+        buf_printf(out, "\"type\": [%s\"string\", \"null\"]", other_types(field));
         break;
     }
 }
