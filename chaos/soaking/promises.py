@@ -105,7 +105,7 @@ def refusals(record: Record) -> Verdict:
         exports = around(record.exports, answer.begin, answer.end)
         is_misdirected = "outside_region" in answer.error and any(
             export is None or setting(export, "tenants", answer.tenant, "within") not in ("", ROUTERS[answer.router]) for export in exports)
-        is_4xx = 400 <= answer.status < 500 or (answer.status == 200 and any(
+        is_4xx = (400 <= answer.status < 500 and answer.status != 401) or (answer.status == 200 and any(
             f'"{code}"' in answer.error for code in ("invalid_request_error", "insufficient_quota", "rate_limit_exceeded")))
         verdict.check(not answer.error or is_4xx or is_misdirected
                       or (answer.status != 0 and is_named(record, answer.tenant, answer.model, answer.begin, answer.end)),

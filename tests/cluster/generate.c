@@ -65,7 +65,7 @@ static const struct feature features[] = {
     {"shoal price set night --input 1 --output 2 --pinned 9;shoal price set rare --input 1 --output 2 --pinned 9;"
      "client clinic {chat|$M} r1 {2000|20000} pinned", {"client $T $M $R {0|2000|20000} pinned"}},
     /* batches */
-    {"", {"batch $T $R {20|300|1000} $M {||$O}"}},
+    {"", {"batch $T $R {20|300|1000} $M {||$O}{||||;+3;fill $R;+40;heal}"}},
     /* adapters */
     {"shoal model add /models/lora1 --base chat --name tuned --timeout 10;client clinic tuned r1 {2000|20000} plain",
      {"shoal deploy tuned --path /models/lora{1|2} --canary 50% --detach", "shoal deploy {abort|promote} tuned",
@@ -79,9 +79,9 @@ static const struct feature features[] = {
     {"", {"shoal limit set --tenant $T {--model $M|} {--requests 20/min|--tokens 9k/min|--streams 1}",
           "shoal budget set --tenant $T {--model $M|} {--day 0.5|--tokens-day 20k} --yes",
           "shoal price set $M --input {1|55} --output {2|9} --batch-discount {0|50}%", "shoal node set $N --price {1|9}"}},
-    /* the other settings of tenants, keys and nodes */
-    {"", {"shoal tenant set $T {--ttft 200ms|--ttft 5s|--ttft=|--record 1h|--record off}", "key $T --tier {flex|default|priority}",
-          "shoal node set $N --copies {0|1|2}"}},
+    /* the other settings of tenants, keys and nodes; a later key would be lost in a revert */
+    {"key shop --tier {flex|priority};key {bank|clinic} --tier {flex|priority}",
+     {"shoal tenant set $T {--ttft 200ms|--ttft 5s|--ttft=|--record 1h|--record off}", "shoal node set $N --copies {0|1|2}"}},
     /* models come and go */
     {"", {"shoal model remove $M --yes", "shoal model add " WEIGHTS " --name $M --replicas {1|2|0..1} " WAIT}},
     /* drains */
