@@ -115,6 +115,7 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
         "build/release/bin/shoal pull cross-encoder/ms-marco-MiniLM-L6-v2",
         "build/release/bin/shoal pull --engine onnx Xenova/all-MiniLM-L6-v2")],
     "real servers": lambda _: [["sh", "-c", "tools/fetch-engine llama.cpp; tools/fetch-engine vllm || true"]],
+    "transformers": lambda _: [["sh", "-c", "tools/fetch-engine transformers || true"]],
 }
 
 
@@ -186,9 +187,9 @@ def workers(count: int) -> list[str]:
 
 
 def pytest(results: Results, preset: str, words: Sequence[str], environment: dict[str, str] | None = None,
-           name: str = "pytest") -> None:
+           name: str = "pytest", python: str = sys.executable) -> None:
     junit = fresh(ROOT / "build" / preset / f"{name}.xml")
-    status = run([sys.executable, "-m", "pytest", "-q", "-ra", "-p", "no:cacheprovider", "--junit-xml", str(junit),
+    status = run([python, "-m", "pytest", "-q", "-ra", "-p", "no:cacheprovider", "--junit-xml", str(junit),
                   "-o", "junit_family=xunit1", *words],
                  environment={"SHOAL_BIN": str(ROOT / "build" / preset / "bin"), **(environment or {})})
     results.read_junit(junit, prefix_of(preset), status)
@@ -228,6 +229,15 @@ def fleet(results: Results, *paths: str) -> None:
 def engines(results: Results, *paths: str) -> None:
     """A test may start vLLM several times, and each start takes over a minute."""
     pytest(results, "release", ["--timeout=900", *paths], {"SHOAL_TEST_PATIENCE": "2"})
+
+
+def differential(results: Results, shard: Shard, *paths: str) -> None:
+    """In the Python that has PyTorch."""
+    fetched = subprocess.run([ROOT / "tools/fetch-engine", "transformers"], capture_output=True, text=True, check=False)
+    if fetched.returncode != 0:
+        results.skipped["differential"] = fetched.stderr.strip().splitlines()[-1]
+        return
+    pytest(results, "release", ["--timeout=600", *shard.of(list(paths))], shard.environment(), python=fetched.stdout.strip())
 
 
 def rdma(results: Results) -> None:
@@ -270,6 +280,8 @@ PARTS = {
     "fleet": Part([RELEASE, "root of hosts", "older releases"],
                   lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
     "engines": Part([RELEASE, "real servers"], lambda results, _: engines(results, "tests/engines")),
+    "differential": Part([RELEASE, "transformers"],
+                         lambda results, shard: differential(results, shard, *files_of("tests/differential"))),
     "rdma": Part([RELEASE], lambda results, _: rdma(results)),
     "simulations": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-L", "long")),
     "asan-unit": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "unit", "-LE", "long")),
@@ -379,7 +391,7 @@ def parse_paths(words: Sequence[str]) -> tuple[list[str], list[str]]:
             raise ValueError(f"{file} is not a file or folder in this checkout")
         path = place.relative_to(ROOT)
         path = Path(TESTS_OF.get(path.parts[0], path))
-        if path.parts[:2] in (("tests", "e2e"), ("tests", "fleet"), ("tests", "engines")):
+        if path.parts[:2] in (("tests", "e2e"), ("tests", "fleet"), ("tests", "engines"), ("tests", "differential")):
             files.append(f"{path}{colons}{test}")
         elif found := ["lint"] if path.parts[:2] == ("tests", "lint") else unit_tests_of(path):
             names += found
@@ -405,12 +417,14 @@ def build_for_paths(names: list[str], files: list[str], whole: Run) -> Chosen:
         return [one for file in files if file.startswith(folder) for one in (files_of(file) if file == folder else [file])]
 
     of_e2e, of_fleet, of_engines = below("tests/e2e"), below("tests/fleet"), below("tests/engines")
+    of_differential = below("tests/differential")
     marks = [] if any("::" in file for file in of_e2e) else ["-m", "not long"]
     rows = [("unit", tests, lambda results, shard: ctest(results, shard, "release", "-R", f"^({'|'.join(map(re.escape, tests))})$")),
             ("e2e", of_e2e, lambda results, shard: pytest(
                 results, "release", [*marks, *workers(min(E2E_WORKERS, len(of_e2e))), *shard.of(of_e2e)], shard.environment())),
             ("fleet", of_fleet, lambda results, shard: fleet(results, *shard.of(of_fleet))),
-            ("engines", of_engines, lambda results, shard: engines(results, *shard.of(of_engines)))]
+            ("engines", of_engines, lambda results, shard: engines(results, *shard.of(of_engines))),
+            ("differential", of_differential, lambda results, shard: differential(results, shard, *of_differential))]
     return [(name, Part([], work), Shard()) for name, wanted, work in rows if wanted]
 
 
