@@ -18,6 +18,7 @@
 #include "model/onnx.h"
 #include "model/owner.h"
 #include "model/scales.h"
+#include "model/sentence.h"
 #include "model/view.h"
 
 enum { CONTEXT_MAX = 1 << 28 };
@@ -70,6 +71,9 @@ uint32_t model_types(const struct model_desc *desc)
 
 size_t model_vector_length(const struct model_desc *desc)
 {
+    const struct sentence *sentence = sentence_of(desc);
+    if (sentence->steps_count > 0)
+        return sentence->steps[sentence->steps_count - 1].outputs;
     return desc->pooling == MODEL_POOLING_NONE ? 0 : desc->pooling == MODEL_POOLING_SCORE ? 1 : desc->hidden;
 }
 
@@ -463,6 +467,8 @@ void desc_hash(struct model_desc *desc)
     }
     for (size_t i = 0; i < desc->encoder_tensors_count; i++)
         hash_tensor(&buf, &desc->encoder_tensors[i]);
+    for (size_t i = 0; i < sentence_of(desc)->steps_count && desc->embedding.data != NULL; i++)
+        hash_tensor(&buf, &desc->sentence->steps[i].weight);
     if (desc->layer != NULL && model_features(desc) != 0) /* so that models without any keep the hashes they had */
         hash_features(&buf, desc);
     CHECK(!buf.overflow);

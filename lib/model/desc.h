@@ -244,7 +244,10 @@ enum model_pooling {
     MODEL_POOLING_LAST, /* the last token's */
     MODEL_POOLING_MEAN,
     MODEL_POOLING_FIRST, /* that of the class token in front */
-    MODEL_POOLING_SCORE  /* a reranker: a head turns the class token of a query and a document into one number */
+    MODEL_POOLING_SCORE, /* a reranker: a head turns the class token of a query and a document into one number */
+    MODEL_POOLING_MAX,
+    MODEL_POOLING_ROOT,    /* the sum over the square root of the count */
+    MODEL_POOLING_WEIGHTED /* a mean in which the nth token counts n times */
 };
 
 /* How tokens are drawn where a request doesn't say it, as the model's files have it; below 0: they don't. */
@@ -274,9 +277,10 @@ struct model_desc {
     float query_scale;          /* 0: head_dim ^ −½ */
     float query_growth; /* β: queries are also multiplied by 1 + β · ln(1 + ⌊position / query_growth_tokens⌋) */
     size_t query_growth_tokens;
-    float residual_scale; /* multiplies what mixer and feed-forward add to the stream; 0: none */
-    float logit_scale;    /* multiplies the logits, before any cap; 0: none */
-    bool values_normed;   /* each head of v is normed, without weights */
+    float residual_scale;            /* multiplies what mixer and feed-forward add to the stream; 0: none */
+    float logit_scale;               /* multiplies the logits, before any cap; 0: none */
+    bool values_normed;              /* each head of v is normed, without weights */
+    const struct sentence *sentence; /* model/sentence.h; NULL unless it is an embedding or reranking folder */
     enum model_pooling pooling;
     bool scores_are_logits; /* a reranker's files ask for no sigmoid */
     bool encoder;           /* each token sees those behind it, too: whole inputs at once, no cache */
@@ -319,6 +323,7 @@ struct model_options {
     bool vocab_only;    /* for routers: no weights are needed, tensors stay absent */
     bool samples_files; /* the hash covers the weights even so (model/sample.h) */
     bool takes_onnx;    /* ONNX Runtime computes, so the model must be a graph; else only vocab_only opens one */
+    bool is_legacy;     /* an embedding model's or reranker's texts get the ids that 0.3.0 gave them */
 };
 
 static inline struct model_sizes model_layer_sizes(const struct model_desc *desc, const struct model_layer *layer)

@@ -122,13 +122,6 @@ static enum status read_gated(const struct json *config, struct model_desc *desc
     return STATUS_OK;
 }
 
-void encoder_read_activation(const struct json *name, struct model_desc *desc)
-{
-    const char *last = json_kind(name) == JSON_STRING ? strrchr(json_text(name), '.') : NULL;
-    if (last != NULL)
-        desc->scores_are_logits = strcmp(last, ".Identity") == 0;
-}
-
 /* transformers leaves the labels out where there are two. */
 enum status encoder_read_reranker(const struct json *config, const char *class, struct model_desc *desc,
                                   struct error *error)
@@ -141,8 +134,6 @@ enum status encoder_read_reranker(const struct json *config, const char *class, 
                          "a %.64s with %lld labels isn't supported; shoal runs those with one label, as rerankers",
                          class, (long long)labels);
     desc->pooling = MODEL_POOLING_SCORE;
-    encoder_read_activation(json_get(config, "sbert_ce_default_activation_function"), desc);
-    encoder_read_activation(json_get(json_get(config, "sentence_transformers"), "activation_fn"), desc);
     return STATUS_OK;
 }
 

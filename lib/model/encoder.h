@@ -49,8 +49,6 @@ const struct model_tensor *encoder_tensor(const struct model_desc *desc, size_t 
 /* Of a reranker. */
 const struct model_tensor *encoder_head_tensor(const struct model_desc *desc, enum encoder_head_role role);
 
-/* Takes the activation that sentence-transformers applies to a reranker's score, if `name` is one. */
-void encoder_read_activation(const struct json *name, struct model_desc *desc);
 /* config.json of a sequence classifier of that class, which is a reranker if it has one label. */
 MUST_CHECK enum status encoder_read_reranker(const struct json *config, const char *class, struct model_desc *desc,
                                              struct error *error);

@@ -18,6 +18,6 @@ MUST_CHECK enum status config_read_generation(const struct json *generation, str
 MUST_CHECK enum status hf_load(const char *folder, const struct model_options *options, struct model_desc *desc,
                                struct error *error);
 /* The same for the folder around an ONNX graph (model/onnx.h), which it does not read. */
-MUST_CHECK enum status hf_load_onnx(const char *graph, struct model_desc *desc, struct error *error);
+MUST_CHECK enum status hf_load_onnx(const char *graph, bool is_legacy, struct model_desc *desc, struct error *error);
 
 #endif

@@ -9,7 +9,6 @@
 #include "base/file.h"
 #include "base/input/input.h"
 #include "base/mem.h"
-#include "model/encoder.h"
 #include "model/ends.h"
 #include "model/formats/advice.h"
 #include "model/formats/config.h"
@@ -74,49 +73,6 @@ static enum status read_json(const char *folder, const char *name, size_t bytes_
     return read_value(folder, name, JSON_OBJECT, bytes_max, out, error);
 }
 
-/* An embedding model's folder says what becomes of its tokens. */
-static enum status load_pooling(const char *folder, const struct model_options *options, struct model_desc *desc,
-                                struct error *error)
-{
-    char path[POOLING_PATH_MAX];
-    struct json *modules, *config = NULL;
-    enum status status = read_value(folder, "modules.json", JSON_ARRAY, CONFIG_BYTES_MAX, &modules, error);
-    if (status == STATUS_OK)
-        status = pooling_find(modules, path, error);
-    if (status == STATUS_OK && path[0] != '\0') {
-        char *inner = file_join(folder, path);
-        status = read_json(inner, "config.json", CONFIG_BYTES_MAX, &config, error);
-        if (status == STATUS_OK)
-            status = pooling_read(config, &desc->pooling, error);
-        mem_free(inner);
-    }
-    json_free(modules);
-    json_free(config);
-    return options->vocab_only && !desc->is_onnx ? STATUS_OK : status; /* its words are good in any case */
-}
-
-/* Newer releases of sentence-transformers save a reranker's activation in a file of their own. */
-static enum status load_activation(const char *folder, struct model_desc *desc, struct error *error)
-{
-    struct json *config;
-    const enum status status = read_json(folder, "config_sentence_transformers.json", CONFIG_BYTES_MAX, &config, error);
-    encoder_read_activation(json_get(config, "activation_fn"), desc);
-    json_free(config);
-    return status;
-}
-
-/* How many of its positions an encoder learned to use, as sentence-transformers has it. */
-static enum status load_length(const char *folder, struct model_desc *desc, struct error *error)
-{
-    struct json *config;
-    enum status status = read_json(folder, "sentence_bert_config.json", CONFIG_BYTES_MAX, &config, error);
-    const int64_t length = json_integer(json_get(config, "max_seq_length"), 0);
-    if (status == STATUS_OK && length > 0)
-        desc->context_tokens = MIN_OF(desc->context_tokens, (size_t)length);
-    json_free(config);
-    return status;
-}
-
 static enum status load_config(const char *folder, const struct model_options *options, struct model_desc *desc,
                                struct error *error)
 {
@@ -139,8 +95,6 @@ static enum status load_config(const char *folder, const struct model_options *o
         if (status != STATUS_OK)
             error_prefix(error, "generation_config.json");
     }
-    if (status == STATUS_OK && desc->encoder)
-        status = load_length(folder, desc, error);
     json_free(config);
     json_free(generation);
     return status;
@@ -302,8 +256,7 @@ static enum status load_tokenizer(const char *folder, struct model_desc *desc, s
 static enum status load_rest(const char *folder, const struct model_options *options, struct model_desc *desc,
                              struct error *error)
 {
-    enum status status = desc->pooling == MODEL_POOLING_SCORE ? load_activation(folder, desc, error)
-                                                              : load_pooling(folder, options, desc, error);
+    enum status status = pooling_load(folder, options, desc, error);
     if (status == STATUS_OK && !options->vocab_only)
         status = load_weights(folder, desc, error);
     if (status == STATUS_OK)
@@ -340,12 +293,12 @@ static enum status load_onnx_config(const char *folder, const struct model_optio
     }
     json_free(config);
     json_free(tokenizer);
-    return status == STATUS_OK ? load_length(folder, desc, error) : status;
+    return status;
 }
 
-enum status hf_load_onnx(const char *graph, struct model_desc *desc, struct error *error)
+enum status hf_load_onnx(const char *graph, bool is_legacy, struct model_desc *desc, struct error *error)
 {
-    const struct model_options options = {.vocab_only = true};
+    const struct model_options options = {.vocab_only = true, .is_legacy = is_legacy};
     const size_t length = (size_t)(onnx_graph_name(graph, NULL, NULL) - graph);
     char *folder = length > 0 ? mem_strndup(graph, length) : mem_strdup(".");
     enum status status = load_onnx_config(folder, &options, desc, error);

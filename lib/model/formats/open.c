@@ -19,7 +19,7 @@ static enum status load(const char *path, const struct model_options *options, s
     if (is_graph && !options->takes_onnx && !options->vocab_only)
         return error_set(error, STATUS_UNSUPPORTED, "it is an ONNX graph: serve it with --engine onnx");
     if (is_graph)
-        return hf_load_onnx(path, desc, error);
+        return hf_load_onnx(path, options->is_legacy, desc, error);
     if (options->takes_onnx)
         return error_set(error, STATUS_INVALID, "--engine onnx needs a .onnx file");
     if (file_is_dir(path))
