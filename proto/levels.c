@@ -165,6 +165,9 @@ static const struct entry entries[] = {
     {2, "view_model", 126}, /* adapter_mib */
     {3, "view_model", 58},  /* tenant */
     {3, "view_model", 59},  /* private_base */
+    /* the pipelines of embedding models */
+    {3, "view_model", 21}, /* embedding_pipeline */
+    {3, "view_model", 22}, /* defaults_to_full */
     /* speculative decoding */
     {2, "view_model", 95}, /* draft */
     {2, "view_model", 96}, /* never_drafts */

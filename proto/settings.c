@@ -463,6 +463,12 @@ unsigned settings_effects(const struct proto_view_model *before, const struct pr
     return effects;
 }
 
+bool settings_are_legacy(const struct proto_view_model *model, const struct proto_view_model *version)
+{
+    return model->defaults_to_full ? bytes_equal(version->embedding_pipeline, BYTES_LITERAL("legacy"))
+                                   : !bytes_equal(version->embedding_pipeline, BYTES_LITERAL("full"));
+}
+
 unsigned settings_attention(const struct proto_view_model *model)
 {
     const int position = setting_word_position(SETTING_ATTENTIONS, model->attention);
@@ -517,6 +523,7 @@ void settings_clear_demotion(struct proto_view_model *model)
 void settings_copy_scale(struct proto_view_model *to, const struct proto_view_model *from)
 {
     static const struct proto_view_model none;
+    to->defaults_to_full = from->defaults_to_full;
     to->rest = from->rest; /* one of fixed size rests, too, when it gives way */
     to->rest_index = from->rest_index;
     to->gave_way_to = from->gave_way_to;

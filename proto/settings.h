@@ -183,6 +183,8 @@ MUST_CHECK enum status settings_check_owner(const struct proto_view_model *model
                                             struct error *error);
 /* The enum setting_effect bits of all that differs, the list of files included. */
 unsigned settings_effects(const struct proto_view_model *before, const struct proto_view_model *after);
+/* Whether that version of the model has the legacy embedding pipeline. */
+bool settings_are_legacy(const struct proto_view_model *model, const struct proto_view_model *version);
 /* The position among SETTING_ATTENTIONS; 0 is dense. */
 unsigned settings_attention(const struct proto_view_model *model);
 /* Whether the two have other weights or another tokenizer, as far as their records show, other attention, or run in other kinds

@@ -98,6 +98,10 @@ const struct setting settings[] = {
     {ROW("reasoning", reasoning_format, WORD, ROUTING), .words = "auto|none|think|mistral|seed|minimax|gemma4|harmony",
      .flag = "reasoning", .value = "FORMAT", .is_in_up = true,
      .help = "Reasoning format; auto detects it from the chat template"},
+    {ROW("embedding_pipeline", embedding_pipeline, WORD, ROUTING), .words = "auto|full|legacy",
+     .flag = "embedding-pipeline", .value = "KIND", .is_in_up = true, .label = "embeddings",
+     .help = "Whether an embedding model or reranker follows all of its folder's settings, or keeps the output of 0.3.0; auto is "
+             "legacy for models added before 0.4.0"},
     {ROW("aliases", aliases, LIST, ROUTING), .most = SETTING_ALIASES_MAX, .item_bytes_max = 96, .syntax = SETTING_NAME,
      .flag = "alias", .value = "NAME", .for_adapters = true,
      .help = "Other names that clients may use for the model"},

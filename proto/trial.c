@@ -16,7 +16,8 @@ bool trial_runs_alike(const struct proto_view_model *a, const struct proto_view_
 static bool is_of_version(const struct setting *setting)
 {
     return (setting->effect & (SETTING_RESTARTS_ENGINES | SETTING_FETCH)) != 0 || setting->offset == AT(tool_format) ||
-           setting->offset == AT(reasoning_format) || setting->offset == AT(memory_mib) || setting->offset == AT(on);
+           setting->offset == AT(reasoning_format) || setting->offset == AT(memory_mib) || setting->offset == AT(on) ||
+           setting->offset == AT(embedding_pipeline);
 }
 
 static bool counts_replicas(const struct setting *setting)

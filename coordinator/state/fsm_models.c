@@ -292,6 +292,7 @@ void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd
     const struct fsm_model *known = fsm_model(fsm, name);
     struct proto_view_model after = normalised(from);
     settings_copy_state(&after, known != NULL ? known->spec : NULL);
+    after.defaults_to_full |= known == NULL && fsm->level >= proto_level_of_field("view_model", 22);
     const bool goes_back = fsm_version_goes_back(fsm, known, &after, command);
     const bool begins = !goes_back && begins_version(fsm, known, &after, command),
                rolls = begins && fsm_version_rolls(fsm, known);

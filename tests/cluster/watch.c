@@ -170,7 +170,7 @@ static void check_own_change(const struct proto_view_model *before, const struct
 {
     const struct proto_view_model *now = model->spec;
     for (size_t i = 0; i < settings_count && oracles_quiet_us() > 0; i++) {
-        const bool is_of_weights = strstr("tool_calls reasoning", settings[i].name) != NULL;
+        const bool is_of_weights = strstr("tool_calls reasoning embedding_pipeline", settings[i].name) != NULL;
         PROMISE("kept",
                 settings[i].effect != SETTING_ROUTING || is_of_weights || setting_equal(&settings[i], before, now),
                 "%s's setting '%s' changed without a command", model->name, settings[i].name);
