@@ -311,6 +311,11 @@ static bool removes_start(const struct vocab_rule *rule, int first, struct bytes
     return removing && first >= 0 && (after.length == 0 || first != after.data[0]);
 }
 
+void normalize_lowercase(struct bytes text, struct buf *out)
+{
+    each(&(struct vocab_rule){.kind = RULE_LOWERCASE}, text, lower, out);
+}
+
 enum status normalizer_run(const struct normalizer *normalizer, struct normalize_scratch *scratch, struct bytes text,
                            struct bytes *out, bool *starts, struct error *error)
 {

@@ -23,6 +23,8 @@ void normalize_scratch_init(struct normalize_scratch *scratch, size_t max);
 void normalize_scratch_free(struct normalize_scratch *scratch);
 size_t normalize_scratch_capacity(const struct normalize_scratch *scratch);
 
+void normalize_lowercase(struct bytes text, struct buf *out); /* appends */
+
 /* STATUS_INVALID: a compiled map whose indices leave it; a regex's own statuses. */
 MUST_CHECK enum status normalizer_new(const struct vocab_rules *rules, struct normalizer **out, struct error *error);
 void normalizer_free(struct normalizer *normalizer);

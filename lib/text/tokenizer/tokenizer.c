@@ -16,6 +16,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/utf8.h"
+#include "model/sentence.h"
 #include "text/tokenizer/added.h"
 #include "text/tokenizer/bpe.h"
 #include "text/tokenizer/decode.h"
@@ -51,7 +52,7 @@ struct workspace {
     struct words_scratch words;
     struct normalize_scratch normalize;
     struct pretokenize_scratch pretokenize;
-    struct buf replaced, composed, spaced, prefixed;
+    struct buf replaced, lowered, composed, spaced, prefixed;
     struct span *spans; /* of a normalised piece */
     size_t spans_capacity;
 };
@@ -87,6 +88,7 @@ static struct workspace *workspace_new(void)
 {
     struct workspace *work = mem_new(struct workspace);
     buf_init(&work->replaced, NORMALISED_MAX);
+    buf_init(&work->lowered, NORMALISED_MAX);
     buf_init(&work->composed, NORMALISED_MAX);
     buf_init(&work->spaced, NORMALISED_MAX);
     buf_init(&work->prefixed, NORMALISED_MAX);
@@ -105,6 +107,7 @@ static void workspace_free(struct workspace *work)
     normalize_scratch_free(&work->normalize);
     pretokenize_scratch_free(&work->pretokenize);
     buf_free(&work->replaced);
+    buf_free(&work->lowered);
     buf_free(&work->composed);
     buf_free(&work->spaced);
     buf_free(&work->prefixed);
@@ -126,7 +129,8 @@ static void workspace_return(const struct tokenizer *tokenizer, struct workspace
     if (work->bpe.capacity > SPARE_SYMBOLS_MAX || work->spaced.capacity > SPARE_SYMBOLS_MAX ||
         work->composed.capacity > SPARE_SYMBOLS_MAX || work->replaced.capacity > SPARE_SYMBOLS_MAX ||
         work->words.capacity > SPARE_SYMBOLS_MAX || normalize_scratch_capacity(&work->normalize) > SPARE_SYMBOLS_MAX ||
-        pretokenize_scratch_capacity(&work->pretokenize) > SPARE_SYMBOLS_MAX) {
+        pretokenize_scratch_capacity(&work->pretokenize) > SPARE_SYMBOLS_MAX ||
+        work->lowered.capacity > SPARE_SYMBOLS_MAX) {
         workspace_free(work);
         return;
     }
@@ -217,6 +221,16 @@ static enum status put_normalised(struct tokenizer *tokenizer, struct bytes text
     return status;
 }
 
+/* What the first normalizer gets: the text itself, or its lower case in `room`. */
+static struct bytes lowered(const struct tokenizer *tokenizer, struct bytes text, struct buf *room)
+{
+    if (!tokenizer->lowers)
+        return text;
+    buf_clear(room);
+    normalize_lowercase(text, room);
+    return buf_bytes(room);
+}
+
 static enum status build_added(struct tokenizer *tokenizer, struct error *error)
 {
     for (uint32_t id = 0; id < tokenizer->vocab->count; id++) {
@@ -231,8 +245,12 @@ static enum status build_added(struct tokenizer *tokenizer, struct error *error)
                                     .lstrip = token->lstrip,
                                     .rstrip = token->rstrip,
                                     .single_word = token->single_word};
-        enum status status = token->normalized ? put_normalised(tokenizer, token->piece, added, error)
-                                               : added_put(&tokenizer->raw, token->piece, added, error);
+        struct buf room;
+        buf_init(&room, NORMALISED_MAX);
+        enum status status = token->normalized
+                                 ? put_normalised(tokenizer, lowered(tokenizer, token->piece, &room), added, error)
+                                 : added_put(&tokenizer->raw, token->piece, added, error);
+        buf_free(&room);
         if (status != STATUS_OK)
             return status;
     }
@@ -286,6 +304,7 @@ enum status tokenizer_new(const struct model_desc *desc, struct tokenizer **out,
     tokenizer->vocab = desc->vocab;
     tokenizer->from = &desc->tokenizer;
     tokenizer->bos_id = desc->add_bos ? desc->bos_id : -1;
+    tokenizer->lowers = sentence_of(desc)->lowers;
     build_around(tokenizer);
     added_init(&tokenizer->raw);
     added_init(&tokenizer->normalised);
@@ -485,18 +504,18 @@ static enum status encode_normalised(struct encoder *encoder, struct bytes text,
 static enum status normalise_general(struct encoder *encoder, struct bytes piece)
 {
     const struct tokenizer *tokenizer = encoder->tokenizer;
-    struct bytes text;
+    struct bytes text = lowered(tokenizer, piece, &encoder->work->lowered);
     bool first = piece.data == encoder->text.data;
     if (tokenizer->sentencepiece != NULL) {
         struct buf *out = &encoder->work->composed;
         buf_clear(out);
-        sentencepiece_normalise(tokenizer->sentencepiece, piece, out);
+        sentencepiece_normalise(tokenizer->sentencepiece, text, out);
         if (out->overflow)
             return error_set(encoder->error, STATUS_LIMIT, "the text is too long once normalised");
         return encode_normalised(encoder, buf_bytes(out), &encoder->policy, first);
     }
     enum status status =
-        normalizer_run(tokenizer->normalizer, &encoder->work->normalize, piece, &text, &first, encoder->error);
+        normalizer_run(tokenizer->normalizer, &encoder->work->normalize, text, &text, &first, encoder->error);
     if (status != STATUS_OK)
         return status;
     struct added_policy policy = encoder->policy;
@@ -517,8 +536,8 @@ static enum status normalise(struct encoder *encoder, struct bytes piece)
         return normalise_general(encoder, piece);
     bool first = piece.data == encoder->text.data;
     bool prepend = !metaspace(from) && from->prepend_space && (first || !from->prepend_first_only);
-    bool compose = from->nfc && !unicode_nfc_quick(piece);
-    struct bytes text = piece;
+    struct bytes text = lowered(tokenizer, piece, &work->lowered);
+    bool compose = from->nfc && !unicode_nfc_quick(text);
     if (compose) {
         buf_clear(&work->composed);
         unicode_nfc(text, &work->composed);
@@ -532,7 +551,7 @@ static enum status normalise(struct encoder *encoder, struct bytes piece)
     if (tokenizer->normalised.tokens_count == 0)
         return pretokenize(encoder, text, first);
     size_t prepended = prepend ? (from->escape_spaces ? sizeof SPACE_MARK : 1) : 0;
-    struct added_policy policy = normalised_policy(encoder, piece, compose, prepended);
+    struct added_policy policy = normalised_policy(encoder, piece, compose || tokenizer->lowers, prepended);
     return encode_normalised(encoder, text, &policy, first);
 }
 

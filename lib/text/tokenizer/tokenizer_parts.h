@@ -22,6 +22,7 @@ struct tokenizer {
     const struct vocab *vocab;
     const struct vocab_tokenizer *from;
     int32_t bos_id;          /* -1: no BOS in front of a prompt */
+    bool lowers;             /* do_lower_case of sentence-transformers */
     struct added raw;        /* added tokens that match before normalisation */
     struct added normalised; /* and behind it */
     struct regex *regexes[COUNT_OF(((struct vocab_tokenizer *)0)->regexes)];
