@@ -32,6 +32,12 @@ static const char *const known[] = {
     "1_Pooling/config.json",
     "config_sentence_transformers.json",
     "sentence_bert_config.json",
+    "2_Dense/config.json",
+    "3_Dense/config.json",
+    "4_Dense/config.json",
+    "2_Dense/model.safetensors",
+    "3_Dense/model.safetensors",
+    "4_Dense/model.safetensors",
     "model.safetensors",
     "model.safetensors.index.json",
 };
@@ -52,10 +58,10 @@ static const char *const preferred[] = {"Q4_K_M", "Q4_K_XL", "Q4_K_S", "Q4_1",  
                                         "F16",    "FP16",    "F32",    "MXFP4",  "MXFP4_MOE", "IQ4_XS",
                                         "IQ4_NL", "Q3_K_L",  "Q3_K_M", "Q3_K_S", "Q2_K"};
 
-/* The last two are the weights. */
+/* The last five are the weights. */
 static size_t known_count(enum hub_use use)
 {
-    return COUNT_OF(known) - (use == HUB_FOR_TOKENIZER || use == HUB_FOR_ONNX ? 2 : 0);
+    return COUNT_OF(known) - (use == HUB_FOR_TOKENIZER || use == HUB_FOR_ONNX ? 5 : 0);
 }
 
 const char *hub_known_file(size_t index, enum hub_use use)
