@@ -13,6 +13,7 @@
 #include "cli/common/table.h"
 #include "cli/local/model_facts.h"
 #include "cli/local/pull.h"
+#include "model/sentence.h"
 #include "worker/engine/compute/weights.h"
 
 struct show_options {
@@ -99,9 +100,12 @@ static void print_types(const struct model_facts *facts)
 
 static const char *pooling_text(enum model_pooling pooling)
 {
-    return pooling == MODEL_POOLING_MEAN    ? "mean pooling"
-           : pooling == MODEL_POOLING_FIRST ? "first-token pooling"
-                                            : "last-token pooling";
+    return pooling == MODEL_POOLING_MEAN       ? "mean pooling"
+           : pooling == MODEL_POOLING_FIRST    ? "first-token pooling"
+           : pooling == MODEL_POOLING_MAX      ? "max pooling"
+           : pooling == MODEL_POOLING_ROOT     ? "mean-sqrt-length pooling"
+           : pooling == MODEL_POOLING_WEIGHTED ? "weighted-mean pooling"
+                                               : "last-token pooling";
 }
 
 /* What sets the model's layers apart from plain ones. */
@@ -151,14 +155,19 @@ static void print_sizes(const struct shown *shown)
     }
     if (desc->context_tokens > 0)
         printf("context       %s tokens\n", count_text(desc->context_tokens, text));
+    if (sentence_of(desc)->tokens_max > 0)
+        printf("length limit  %s tokens\n", count_text(sentence_of(desc)->tokens_max, text));
     printf("vocabulary    %s tokens\n", count_text(desc->vocab_size, text));
     if (desc->pooling == MODEL_POOLING_SCORE) {
-        printf("scores        %s\n", desc->scores_are_logits ? "logits" : "from 0 to 1");
+        printf("scores        %s\n", desc->scores_are_logits                          ? "logits"
+                                     : sentence_of(desc)->activation == SENTENCE_TANH ? "from -1 to 1"
+                                     : sentence_of(desc)->activation == SENTENCE_RELU ? "from 0 up"
+                                                                                      : "from 0 to 1");
         puts("chat          no: it is a reranker\n");
         return;
     }
     if (desc->pooling != MODEL_POOLING_NONE) {
-        printf("embeddings    %zu dimensions, %s\n", desc->hidden, pooling_text(desc->pooling));
+        printf("embeddings    %zu dimensions, %s\n", model_vector_length(desc), pooling_text(desc->pooling));
         puts("chat          no: it is an embedding model\n");
         return;
     }
@@ -303,7 +312,7 @@ static void print_json(const struct shown *shown)
     if (desc->pooling == MODEL_POOLING_SCORE)
         json_add_bool(&json, "reranker", true);
     else if (desc->pooling != MODEL_POOLING_NONE)
-        json_add_count(&json, "embedding", desc->hidden);
+        json_add_count(&json, "embedding", model_vector_length(desc));
     json_break(&json, "\n ");
     json_add_text(&json, "refused", runs(shown) ? NULL : shown->refusal.text);
     if (runs(shown)) {
@@ -332,7 +341,9 @@ static enum status open_model(const char *path, struct model_desc **desc, struct
     if (status == STATUS_OK) {
         const struct group self = group_self();
         struct weights_slices slices;
-        if (weights_slices(*desc, &self, &slices, &shown->refusal) == STATUS_OK) /* the kernels can run it */
+        if (sentence_fault(*desc, false) != NULL)
+            (void)error_set(&shown->refusal, STATUS_UNSUPPORTED, "%s", sentence_fault(*desc, false));
+        else if (weights_slices(*desc, &self, &slices, &shown->refusal) == STATUS_OK) /* the kernels can run it */
             model_facts_read(*desc, &shown->facts);
         return STATUS_OK;
     }
