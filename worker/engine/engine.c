@@ -116,6 +116,7 @@ enum status engine_submit(struct engine *engine, const struct engine_request *re
     }
     engine->adapters.of_stream[stream] = adapter;
     engine->sampling[stream] = request->sampling;
+    engine->pooling[stream] = request->pooling;
     engine->scores[stream] = request->scores;
     engine->scores_prompt[stream] = for_batch.apart;
     engine->scores_told[stream] = 0;
@@ -212,7 +213,9 @@ static void fill_rows(struct engine *engine, const struct batch_plan *plan)
                                 .load = {row->load.ids, row->load.count},
                                 .want_token = row->want_token,
                                 .sampling = engine->sampling[row->stream],
+                                .pooling = engine->pooling[row->stream],
                                 .adapter = engine->adapters.of_stream[row->stream]};
+        to->pooling.keeps_norm |= engine->dense != NULL;
         shape_row(engine, row->handle, to);
         ask_scores(engine, row, to);
         engine_drafts_fill(engine, row, to);
@@ -226,7 +229,7 @@ static struct plan_result result_of(const struct engine *engine, const struct en
                                 .scores = flight->asked_count > 0 ? flight->scores : NULL,
                                 .vectors = flight->vectors,
                                 .hidden = engine->hidden,
-                                .vector_length = engine->info.vector_length};
+                                .vector_length = engine->pooled_length};
 }
 
 /* Whose tokens' scores the plan's result will have. */

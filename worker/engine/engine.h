@@ -82,6 +82,7 @@ struct engine_info {
 struct engine_request {
     struct batch_request stream;
     struct plan_sampling sampling;
+    struct plan_pooling pooling;
     struct adjust_rules rules;
     uint32_t scores;            /* as in struct plan_row */
     bool scores_prompt;         /* of the prompt's tokens, too, but the first; none of them comes from the cache */

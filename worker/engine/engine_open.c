@@ -79,6 +79,7 @@ static struct batch *new_batch(const struct engine *engine, const struct engine_
 static void take_arrays(struct engine *engine, const struct engine_sizes *sizes)
 {
     engine->sampling = mem_new_array(struct plan_sampling, sizes->streams);
+    engine->pooling = mem_new_array(struct plan_pooling, sizes->streams);
     engine->scores = mem_new_array(uint32_t, sizes->streams);
     engine->scores_prompt = mem_new_array(bool, sizes->streams);
     engine->scores_told = mem_new_array(uint32_t, sizes->streams);
@@ -181,6 +182,7 @@ void engine_close(struct engine *engine)
     }
     engine_vectors_close(engine);
     engine_adapters_close(engine);
+    mem_free(engine->pooling);
     mem_free(engine->scores);
     mem_free(engine->scores_prompt);
     mem_free(engine->scores_told);

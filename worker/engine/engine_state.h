@@ -24,7 +24,8 @@ struct engine_flight {
     struct plan_scores *scores; /* [rows] */
     struct engine_score *asked; /* [rows]: whose scores they are; until they come, `count` is their row */
     size_t asked_count;
-    float *vectors;    /* [rows][vector_length], an embedding model's */
+    float *vectors;    /* [rows][pooled_length], an embedding model's */
+    bool *keeps_norm;  /* [rows] */
     uint64_t *handles; /* [rows]: whose they are; UINT64_MAX: the row has none yet */
 };
 
@@ -84,7 +85,11 @@ struct engine {
     size_t scored_count;
     struct engine_vector *vectors; /* [rows]: of the last step */
     size_t vectors_count;
-    struct map shaped; /* struct engine_shaped: the streams alive whose tokens are not free, by handle */
+    struct plan_pooling *pooling; /* by the batch's stream index */
+    size_t pooled_length;         /* of a vector before the Dense steps */
+    struct dense_steps *dense;    /* NULL: there are none */
+    float *dense_vectors;         /* [rows][vector_length]: after them */
+    struct map shaped;            /* struct engine_shaped: the streams alive whose tokens are not free, by handle */
     const struct model_desc *desc;
     /* Of one step, at their largest. */
     struct plan_row *rows;

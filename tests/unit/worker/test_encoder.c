@@ -241,17 +241,17 @@ static void test_texts_beyond_the_limits_are_refused(void **state)
         size_t count;
         const char *says;
     } rows[] = {
-        {{{ids, 0}}, 1, "no tokens"},
-        {{{ids, 311}}, 1, "311 tokens; the model accepts up to 310"},
-        {{{ids, 310}, {ids, 1}}, 2, "at most 64 and 310"},
-        {{{unknown, 2}}, 1, "token id 1000"},
+        {{{.ids = ids, .count = 0}}, 1, "no tokens"},
+        {{{.ids = ids, .count = 311}}, 1, "311 tokens; the model accepts up to 310"},
+        {{{.ids = ids, .count = 310}, {.ids = ids, .count = 1}}, 2, "at most 64 and 310"},
+        {{{.ids = unknown, .count = 2}}, 1, "token id 1000"},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
         assert_int_equal(encoder_run(encoder, rows[i].texts, rows[i].count, vectors, &error), STATUS_INVALID);
         if (strstr(error.text, rows[i].says) == NULL)
             fail_msg("'%s' doesn't say '%s'", error.text, rows[i].says);
     }
-    const struct encoder_text whole = {ids, 310};
+    const struct encoder_text whole = {.ids = ids, .count = 310};
     assert_int_equal(encoder_run(encoder, &whole, 1, vectors, &error), STATUS_OK);
     encoder_close(encoder);
     pool_close(pool);

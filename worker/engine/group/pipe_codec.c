@@ -8,7 +8,7 @@
 #include "base/mem.h"
 
 enum { FLAG_RESET = 1, FLAG_WANT_TOKEN = 2, FLAG_MASK = 4, FLAG_ADJUSTS = 8, FLAG_ADAPTER = 16, FLAG_ENTRIES = 32 };
-enum { FLAG_WANT_HIDDEN = 64, FLAGS = 127, SCORES_SHIFT = 8 };
+enum { FLAG_WANT_HIDDEN = 64, FLAG_KEEPS_NORM = 128, SCORES_SHIFT = 8 };
 
 void pipe_plan_open(struct pipe_plan *plan, const struct pipe_limits *limits)
 {
@@ -79,7 +79,8 @@ static void write_row(struct buf *out, const struct plan_row *row, uint32_t mask
     buf_append_u32le(out, (row->reset ? FLAG_RESET : 0) | (row->want_token ? FLAG_WANT_TOKEN : 0) |
                               (masked ? FLAG_MASK : 0) | (adjusted ? FLAG_ADJUSTS : 0) |
                               (row->adapter != 0 ? FLAG_ADAPTER : 0) | (has_entries ? FLAG_ENTRIES : 0) |
-                              (row->want_hidden ? FLAG_WANT_HIDDEN : 0) | row->scores << SCORES_SHIFT);
+                              (row->want_hidden ? FLAG_WANT_HIDDEN : 0) |
+                              (row->pooling.keeps_norm ? FLAG_KEEPS_NORM : 0) | row->scores << SCORES_SHIFT);
     buf_append_u32le(out, row->position);
     buf_append_u32le(out, row->count);
     buf_append_u32le(out, row->new_blocks_count);
@@ -198,6 +199,7 @@ static enum status read_row(struct cursor *cursor, struct pipe_plan *out, size_t
     row->reset = (flags & FLAG_RESET) != 0;
     row->want_token = (flags & FLAG_WANT_TOKEN) != 0;
     row->want_hidden = (flags & FLAG_WANT_HIDDEN) != 0;
+    row->pooling.keeps_norm = (flags & FLAG_KEEPS_NORM) != 0;
     row->position = cursor_u32le(cursor);
     row->count = cursor_u32le(cursor);
     row->new_blocks_count = cursor_u32le(cursor);
@@ -207,7 +209,7 @@ static enum status read_row(struct cursor *cursor, struct pipe_plan *out, size_t
     row->sampling.min_p = read_float(cursor);
     row->sampling.choice = cursor_u32le(cursor);
     row->sampling.seed = cursor_u64le(cursor);
-    if (cursor->bad || flags > FLAGS || row->scores > 1 + PLAN_TOP_MAX ||
+    if (cursor->bad || row->scores > 1 + PLAN_TOP_MAX ||
         ((flags & (FLAG_MASK | FLAG_ADJUSTS)) != 0 && out->limits.mask_words == 0))
         return error_set(error, STATUS_INVALID, "row %zu of a plan is cut short or has unknown flags", index);
     if (row->count > out->limits.tokens - *tokens || row->new_blocks_count > out->limits.blocks_per_row)

@@ -39,6 +39,12 @@ struct plan_scores {
     float logprobs[1 + PLAN_TOP_MAX];
 };
 
+/* How an embedding model makes a text's vector. */
+struct plan_pooling {
+    uint32_t unpooled; /* leading tokens that it leaves out; only for encoders, whose plans don't travel */
+    bool keeps_norm;   /* it is not scaled to length 1 */
+};
+
 struct plan_blocks {
     const uint32_t *ids;
     uint32_t count;
@@ -64,6 +70,7 @@ struct plan_row {
     bool want_token;  /* the last token's logits are sampled: the row reaches the end of what is known */
     bool want_hidden; /* the result has the last hidden states of all tokens of the plan; with one stage only */
     struct plan_sampling sampling;
+    struct plan_pooling pooling;
     const uint32_t *mask; /* ids that may be drawn, ⌈vocab / 32⌉ words (sampler.h), until the step's result came; NULL:
                              all */
     const struct plan_adjust *adjusts; /* [adjusts_count], each id once; as long */

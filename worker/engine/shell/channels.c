@@ -237,6 +237,7 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
         .cache_salt = bytes_of(shell->info.cache_salt, 32),
         .submits_end = credits_tell(&router->credits),
         .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS |
+                    (shell->kind == NULL ? PROTO_FEATURE_POOLING : 0) |
                     (shell_adapts(shell) ? PROTO_FEATURE_ADAPTERS : 0),
         .lacks = shell->kind != NULL ? PROTO_FEATURE_PROMPT_SCORES : 0,
         .engine = text_of(strcmp(shell->options.engine, KIND_OWN) != 0 ? shell->options.engine : ""),

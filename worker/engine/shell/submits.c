@@ -91,6 +91,7 @@ struct command *shell_command(const struct shell *shell, const struct proto_subm
                                              .min_p = (float)submit->sampling.min_p,
                                              .seed = submit->sampling.seed,
                                              .choice = (uint32_t)submit->choice},
+                                .pooling = {(uint32_t)submit->unpooled, submit->keeps_norm},
                                 .rules = rules_of(submit, command),
                                 .scores = (uint32_t)submit->scores,
                                 .scores_prompt = submit->scores_prompt,

@@ -190,13 +190,13 @@ void decoder_sample(void *context, unsigned thread)
     }
 }
 
-/* A text's vector: that of its last token, with length 1. */
-static void write_vector(const float *from, size_t n, float *to)
+/* A text's vector: that of its last token, with length 1 unless it keeps its norm. */
+static void write_vector(const float *from, size_t n, bool keeps_norm, float *to)
 {
     double sum = 0;
     for (size_t i = 0; i < n; i++)
         sum += (double)from[i] * (double)from[i];
-    const double scale = sum > 0 ? 1 / sqrt(sum) : 0;
+    const double scale = keeps_norm ? 1 : sum > 0 ? 1 / sqrt(sum) : 0;
     for (size_t i = 0; i < n; i++)
         to[i] = (float)((double)from[i] * scale);
 }
@@ -211,7 +211,8 @@ static void embed(struct walk *walk)
         const uint32_t row = decoder->wanted[i];
         decoder->result->ids[row] = 0;
         if (decoder->result->vectors != NULL)
-            write_vector(input.x + i * hidden, hidden, decoder->result->vectors + row * hidden);
+            write_vector(input.x + i * hidden, hidden, decoder->plan->rows[row].pooling.keeps_norm,
+                         decoder->result->vectors + row * hidden);
     }
     walk_gather(walk); /* the next step begins by writing the stream */
 }

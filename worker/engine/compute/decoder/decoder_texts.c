@@ -92,7 +92,7 @@ static enum status run_onnx(struct decoder *decoder, const struct texts *texts, 
 
 static enum status compute(struct decoder *decoder, struct texts *texts, struct error *error)
 {
-    const size_t hidden = decoder->shape.hidden, length = model_vector_length(&decoder->shape);
+    const size_t hidden = decoder->shape.hidden, length = decoder->shape.pooling == MODEL_POOLING_SCORE ? 1 : hidden;
     enum status status = decoder->onnx != NULL
                              ? run_onnx(decoder, texts, error)
                              : encoder_run(decoder->encoder, texts->list, texts->count, decoder->x, error);
@@ -111,7 +111,8 @@ static void add(struct decoder *decoder, uint32_t index, struct texts *texts)
     for (size_t i = 0; i < count; i += DECODER_BLOCK_TOKENS)
         memcpy(ids + i, ids_of(decoder, row, i / DECODER_BLOCK_TOKENS),
                MIN_OF(count - i, (size_t)DECODER_BLOCK_TOKENS) * sizeof *ids);
-    texts->list[texts->count] = (struct encoder_text){.ids = ids, .count = count};
+    texts->list[texts->count] = (struct encoder_text){
+        .ids = ids, .count = count, .unpooled = row->pooling.unpooled, .keeps_norm = row->pooling.keeps_norm};
     texts->row[texts->count++] = index;
     texts->tokens += count;
 }

@@ -33,6 +33,8 @@ struct encoder_config {
 struct encoder_text {
     const uint32_t *ids;
     size_t count;
+    size_t unpooled; /* leading tokens that pooling leaves out */
+    bool keeps_norm; /* its vector is not scaled to length 1 */
 };
 
 MUST_CHECK enum status encoder_open(const struct encoder_config *config, struct encoder **out, struct error *error);

@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "worker/engine/compute/encoder/encoder_parts.h"
+#include "worker/engine/compute/encoder/encoder_pooling.h"
 
 enum { FEW_TOKENS = 16 /* fewer stream the weights once: static shares keep each thread's reads in one stream */ };
 
@@ -283,18 +284,19 @@ static void compute_layer(struct walk *walk, size_t layer)
          !last && reads_integers(weights + 1, ENCODER_Q, ENCODER_V));
 }
 
-/* One vector of the text's rows, of length 1. */
+static float float_at(const void *numbers, size_t index)
+{
+    return ((const float *)numbers)[index];
+}
+
+/* One vector of the text's rows. */
 static void pool_text(const struct encoder *encoder, size_t text, float *out)
 {
-    const size_t hidden = encoder->shape.hidden, count = encoder->texts[text].count;
-    const float *rows = encoder->x + encoder->places[text].first_token * hidden;
-    if (encoder->shape.pooling == MODEL_POOLING_LAST)
-        rows += (count - 1) * hidden;
-    memcpy(out, rows, hidden * sizeof(float));
-    for (size_t token = 1; token < count && encoder->shape.pooling == MODEL_POOLING_MEAN; token++) {
-        for (size_t i = 0; i < hidden; i++)
-            out[i] = out[i] + rows[token * hidden + i];
-    }
+    const size_t hidden = encoder->shape.hidden;
+    encoder_pool(encoder->shape.pooling, &encoder->texts[text], hidden, float_at, encoder->x,
+                 encoder->places[text].first_token * hidden, out);
+    if (encoder->texts[text].keeps_norm)
+        return;
     double squares = 0;
     for (size_t i = 0; i < hidden; i++)
         squares += (double)out[i] * (double)out[i];

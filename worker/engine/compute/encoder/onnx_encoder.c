@@ -12,6 +12,7 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "worker/engine/compute/encoder/encoder_pooling.h"
 #include "worker/engine/compute/encoder/onnx_session.h"
 #include "worker/engine/compute/types/half.h"
 
@@ -93,26 +94,24 @@ static enum status check_output(const struct onnx_encoder *encoder, const struct
                      ranks ? "text-classification" : "feature-extraction");
 }
 
-static float number_at(const struct onnx_tensor *tensor, size_t index)
+static float number_at(const void *numbers, size_t index)
 {
+    const struct onnx_tensor *tensor = numbers;
     return tensor->type == ONNX_F16 ? half_to_float(((const uint16_t *)tensor->data)[index])
                                     : ((const float *)tensor->data)[index];
 }
 
-/* The vector of the rectangle's text at `row`, of length 1. A graph with two axes has pooled by itself. */
+/* The vector of the rectangle's text at `row`. A graph with two axes has pooled by itself. */
 static void pool_row(const struct onnx_encoder *encoder, const struct rectangle *rectangle, size_t row, float *out)
 {
-    const size_t hidden = encoder->hidden, tokens = rectangle->texts[row]->count;
-    size_t first = row, count = 1;
-    if (encoder->output.rank == 3) {
-        first = row * rectangle->width + (encoder->pooling == MODEL_POOLING_LAST ? tokens - 1 : 0);
-        count = encoder->pooling == MODEL_POOLING_MEAN ? tokens : 1;
-    }
-    memset(out, 0, hidden * sizeof *out);
-    for (size_t token = first; token < first + count; token++) {
-        for (size_t i = 0; i < hidden; i++)
-            out[i] += number_at(&encoder->output, token * hidden + i);
-    }
+    const size_t hidden = encoder->hidden;
+    const bool has_tokens = encoder->output.rank == 3;
+    struct encoder_text text = *rectangle->texts[row];
+    text.count = has_tokens ? text.count : 1;
+    encoder_pool(encoder->pooling, &text, hidden, number_at, &encoder->output,
+                 row * (has_tokens ? rectangle->width : 1) * hidden, out);
+    if (text.keeps_norm)
+        return;
     double squares = 0;
     for (size_t i = 0; i < hidden; i++)
         squares += (double)out[i] * (double)out[i];
@@ -332,7 +331,10 @@ static void note_ready(struct onnx_encoder *encoder)
     static const char *const poolings[] = {[MODEL_POOLING_LAST] = "last",
                                            [MODEL_POOLING_MEAN] = "mean",
                                            [MODEL_POOLING_FIRST] = "cls",
-                                           [MODEL_POOLING_SCORE] = "none"};
+                                           [MODEL_POOLING_SCORE] = "none",
+                                           [MODEL_POOLING_MAX] = "max",
+                                           [MODEL_POOLING_ROOT] = "mean_sqrt_len",
+                                           [MODEL_POOLING_WEIGHTED] = "weightedmean"};
     char facts[256];
     (void)snprintf(facts, sizeof facts, "version=%.32s provider=%s output=%s pooling=%s",
                    onnx_session_version(encoder->session), onnx_encoder_name(encoder) + strlen("onnx-"),
