@@ -10,6 +10,7 @@
 #include "router/admission/router_limits.h"
 #include "router/admission/router_money.h"
 #include "router/admission/router_overload.h"
+#include "router/openai/openai_pipeline.h"
 #include "router/openai/openai_rerank.h"
 #include "router/openai/openai_tier.h"
 #include "router/request/spans.h"
@@ -55,9 +56,9 @@ void prepare_name_ignored(struct router *router, const struct request *request, 
     actions_close(router->actions);
 }
 
-enum gate_verdict prepare_gate_fields(struct router *router, struct request *request, struct openai_error *error)
+static enum gate_verdict judge_ignored(struct router *router, const struct request *request,
+                                       const struct openai_ignored *ignored, struct openai_error *error)
 {
-    const struct openai_ignored *ignored = &request->asked.ignored;
     if (ignored->count > ignored->tolerated && router->config.strict_fields) {
         metric_add(router->metrics.ignored, (double)ignored->count);
         openai_ignored_refuse(ignored, error);
@@ -65,6 +66,11 @@ enum gate_verdict prepare_gate_fields(struct router *router, struct request *req
     }
     prepare_name_ignored(router, request, ignored);
     return GATE_PASS;
+}
+
+enum gate_verdict prepare_gate_fields(struct router *router, struct request *request, struct openai_error *error)
+{
+    return judge_ignored(router, request, &request->asked.ignored, error);
 }
 
 /* Of those that the request names: the first that has room, or else the first that is served at all, or the first there
@@ -140,6 +146,8 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     }
     const struct proto_view_model *version = versions_draw(router, request, entry);
     openai_request_settle(asked, version->client_specials, version->tool_format, version->reasoning_format);
+    asked->pipeline = (struct openai_pipeline){.is_legacy = settings_are_legacy(entry, version),
+                                               .is_foreign = settings_are_foreign(version)};
     signals_begin(router, request, caller.key);
     meter_admit(&request->account, &caller, entry);
     money_admit(router, request, &caller);
@@ -224,6 +232,21 @@ static bool check_model(const struct router *router, const struct request *reque
     return false;
 }
 
+static enum gate_verdict settle_pipeline(struct router *router, struct request *request, struct openai_error *error)
+{
+    const char *fault = sentence_fault(request->words->desc, request->asked.pipeline.is_foreign);
+    struct openai_ignored ignored = {0};
+    if (fault != NULL) {
+        openai_fail(error, 400, "invalid_value", "model", "The model `%s` can't be served: %s.", request->model, fault);
+        return GATE_REFUSE;
+    }
+    const enum gate_verdict verdict = openai_pipeline_settle(request->words, &request->asked, &ignored, error)
+                                          ? judge_ignored(router, request, &ignored, error)
+                                          : GATE_REFUSE;
+    openai_ignored_free(&ignored);
+    return verdict;
+}
+
 enum gate_verdict prepare_gate_tokenizer(struct router *router, struct request *request, struct openai_error *error)
 {
     const struct router_model *model = router_words(router, request->host, request->weights);
@@ -242,7 +265,7 @@ enum gate_verdict prepare_gate_tokenizer(struct router *router, struct request *
     if (!check_model(router, request, model->texts.words, error)) {
         return GATE_REFUSE;
     }
-    request->words = text_model_hold(model->texts.words);
+    request->words = text_model_hold(text_model_as(model->texts.words, request->asked.pipeline.is_legacy));
     request->shared.words_number = model->texts.number;
     request->asked.context_tokens = fleet_capacity(&router->fleet, request->host);
     openai_rerank_settle(&request->asked, request->words->desc);
@@ -251,7 +274,7 @@ enum gate_verdict prepare_gate_tokenizer(struct router *router, struct request *
     request->files_mark ^= load_u64le(request->adapter.digest);
     request_settle_answer(request);
     openai_sampling_settle(&request->asked.sampling, &request->words->desc->sampling);
-    return GATE_PASS;
+    return settle_pipeline(router, request, error);
 }
 
 enum gate_verdict prepare_gate_encode(struct router *router, struct request *request, struct openai_error *error)
@@ -271,6 +294,7 @@ const char *prepare_field_that_needs(const struct request *request, uint64_t fea
 {
     const struct openai_request *asked = &request->asked;
     const struct openai_sampling *sampling = &asked->sampling;
+    const char *pooling = openai_pipeline_needs(request->words, asked);
     const struct {
         enum proto_feature feature;
         bool is_needed;
@@ -287,6 +311,7 @@ const char *prepare_field_that_needs(const struct request *request, uint64_t fea
         {PROTO_FEATURE_GRAMMARS, asked->format.kind != PROTO_GRAMMAR_NONE, asked->format.param},
         {PROTO_FEATURE_GRAMMARS, request->bound.kind != PROTO_GRAMMAR_NONE, "tools"},
         {PROTO_FEATURE_EMBEDDINGS, asked->kind == OPENAI_EMBEDDING, openai_request_param(asked)},
+        {PROTO_FEATURE_POOLING, pooling != NULL, pooling},
         {PROTO_FEATURE_IGNORE_EOS, sampling->ignore_eos, "ignore_eos"},
     };
     for (size_t i = 0; i < COUNT_OF(needs); i++) {

@@ -13,6 +13,7 @@
 #include "router/calls/router_parking.h"
 #include "router/calls/router_shadows.h"
 #include "router/core/router_replies.h"
+#include "router/openai/openai_pipeline.h"
 #include "router/openai/openai_tier.h"
 #include "router/openai/openai_tokens.h"
 #include "router/request/spans.h"
@@ -144,7 +145,8 @@ void requests_encoded(struct router *router, const struct router_event *event)
         return;
     }
     if (request->asked.wish != OPENAI_WISH_ANSWER) {
-        const uint64_t capacity = fleet_capacity(&router->fleet, request->host);
+        const uint64_t capacity =
+            openai_pipeline_context(request->words, fleet_capacity(&router->fleet, request->host));
         openai_tokens_end(&request->asked, capacity != 0 ? capacity : request->words->desc->context_tokens,
                           &encoded->tokens);
         ends_answer(router, request, buf_bytes(&encoded->tokens));

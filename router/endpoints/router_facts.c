@@ -7,6 +7,7 @@
 
 #include "base/format.h"
 #include "base/utf8.h"
+#include "proto/settings.h"
 #include "router/core/router_counts.h"
 #include "router/core/router_replies.h"
 #include "router/endpoints/router_models.h"
@@ -39,27 +40,58 @@ static bool has_tokenizer(const struct router *router, const char *name)
     return false;
 }
 
+/* The gravest first. */
+enum trouble { TROUBLE_TOKENIZER, TROUBLE_PIPELINE, TROUBLE_LEGACY, TROUBLES };
+
+/* Why the model has that trouble; NULL: it doesn't. An operator who has chosen the legacy pipeline is not warned of it. */
+static const char *trouble_of(const struct router *router, const struct router_model *model, enum trouble trouble)
+{
+    if (trouble == TROUBLE_TOKENIZER) {
+        return model->texts.why; /* also while it tries again */
+    }
+    if (model->texts.state != WORDS_READY || model->texts.words->desc->sentence == NULL) {
+        return NULL;
+    }
+    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(model->name));
+    if (entry == NULL || entry->weights != model->weights ||
+        settings_are_legacy(entry, entry) != (trouble == TROUBLE_LEGACY) ||
+        bytes_equal(entry->embedding_pipeline, BYTES_LITERAL("legacy"))) {
+        return NULL;
+    }
+    const char *fault = sentence_fault(model->texts.words->desc, settings_are_foreign(entry));
+    return fault != NULL || trouble == TROUBLE_PIPELINE ? fault : model->texts.words->difference;
+}
+
 void facts_warn(const struct router *router, char *out, size_t out_size)
 {
-    const struct router_model *first = NULL;
-    size_t count = 0;
-    LIST_FOR_EACH (node, &router->models) {
-        const struct router_model *model = LIST_ENTRY(node, struct router_model, node);
-        if (model->texts.why != NULL) { /* also while it tries again */
-            first = first != NULL ? first : model;
-            count++;
+    static const char *const texts[TROUBLES][2] = {
+        [TROUBLE_TOKENIZER] = {"can't read the tokenizer of", ""},
+        [TROUBLE_PIPELINE] = {"can't serve", ""},
+        [TROUBLE_LEGACY] = {
+            "keeps the output of 0.3.0 for",
+            " until `shoal model set --embedding-pipeline` says full (then index again) or legacy; it ignores"}};
+    out[0] = '\0';
+    for (enum trouble trouble = 0; trouble < TROUBLES && out[0] == '\0'; trouble++) {
+        const struct router_model *first = NULL;
+        size_t others = 0;
+        char more[48] = "";
+        LIST_FOR_EACH (node, &router->models) {
+            const struct router_model *model = LIST_ENTRY(node, struct router_model, node);
+            if (trouble_of(router, model, trouble) != NULL) {
+                others += first != NULL;
+                first = first != NULL ? first : model;
+            }
+        }
+        if (others > 0) {
+            (void)format_into(more, sizeof(more), " and %zu more", others);
+        }
+        if (first != NULL) {
+            (void)format_into(out, out_size, "%s %s%s%s: %s", texts[trouble][0], first->name, more, texts[trouble][1],
+                              trouble_of(router, first, trouble));
         }
     }
-    out[0] = '\0';
-    if (first != NULL) {
-        char more[48] = "";
-        if (count > 1) {
-            (void)format_into(more, sizeof(more), " and %zu more", count - 1);
-        }
-        (void)format_into(out, out_size, "can't read the tokenizer of %s%s: %s", first->name, more, first->texts.why);
-        while (!utf8_valid(bytes_of_text(out))) { /* it was cut within a character, or a path is not UTF-8 */
-            out[strlen(out) - 1] = '\0';
-        }
+    while (!utf8_valid(bytes_of_text(out))) { /* it was cut within a character, or a path is not UTF-8 */
+        out[strlen(out) - 1] = '\0';
     }
 }
 

@@ -5,7 +5,9 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "proto/settings.h"
 #include "router/core/router_replies.h"
+#include "router/openai/openai_pipeline.h"
 #include "router/openai/openai_tokens.h"
 
 /* The longest prompt and answer together that a replica takes; 0: none has said it yet. */
@@ -14,7 +16,11 @@ static uint64_t context_of(const struct router *router, const struct proto_view_
     char name[97];
     const struct bytes host = model->base.length > 0 ? model->base : model->name;
     (void)snprintf(name, sizeof(name), "%.*s", (int)host.length, (const char *)host.data);
-    return fleet_capacity(&router->fleet, name);
+    const struct router_model *found = router_model(router, name);
+    const uint64_t capacity = fleet_capacity(&router->fleet, name);
+    return found != NULL && found->texts.state == WORDS_READY && !settings_are_legacy(model, model)
+               ? openai_pipeline_context(found->texts.words, capacity)
+               : capacity;
 }
 
 /* What a client may ask for: models by their names, and by their aliases. */
@@ -93,7 +99,7 @@ static const struct text_model *words_of(struct router *router, const struct pro
                                                                                : "it is still loading");
         return NULL;
     }
-    return found->texts.words;
+    return text_model_as(found->texts.words, settings_are_legacy(model, model));
 }
 
 void models_tell(struct router *router, const struct router_event *event, const struct api_call *call)
@@ -109,7 +115,8 @@ void models_tell(struct router *router, const struct router_event *event, const 
     }
     struct dialect_model offer = offer_of(router, bytes_of_text(name), model);
     if (words != NULL && words->desc->pooling != MODEL_POOLING_NONE) {
-        offer.vector_length = model_vector_length(words->desc);
+        const size_t dimensions = sentence_of(words->desc)->dimensions;
+        offer.vector_length = dimensions > 0 ? dimensions : model_vector_length(words->desc);
         offer.only_ranks = words->desc->pooling == MODEL_POOLING_SCORE;
     }
     struct buf body;

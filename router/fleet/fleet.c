@@ -266,7 +266,7 @@ void fleet_hello(struct fleet *fleet, struct replica *replica, const struct prot
     replica->batch_streams = hello->batch_streams;
     replica->weights_id = hello->weights_id;
     replica->features = hello->features;
-    replica->lacks = hello->lacks | (PROTO_FEATURE_ADAPTERS & ~hello->features);
+    replica->lacks = hello->lacks | ((PROTO_FEATURE_ADAPTERS | PROTO_FEATURE_POOLING) & ~hello->features);
     replica->adapters_count = 0;
     (void)format_into(replica->engine, sizeof(replica->engine), "%.*s", (int)hello->engine.length,
                       hello->engine.length > 0 ? (const char *)hello->engine.data : "");

@@ -233,8 +233,7 @@ static const char *write_tensors(struct buf *out, struct buf *headers, const str
     for (size_t i = 0; i < result->count; i++) {
         buf_append_text(&data, i > 0 && !is_binary ? "," : "");
         if (result->vectors != NULL) {
-            width = openai_write_vector(&data, result->vectors[i].values, result->vectors[i].length, asked->dimensions,
-                                        is_binary);
+            width = openai_write_vector(&data, result->vectors[i].values, result->vectors[i].length, asked, is_binary);
         } else {
             write_text(&data, &result->choices[i], is_binary);
         }

@@ -43,6 +43,8 @@ static const struct field {
     {"input", FOR_EMBEDDING, openai_read_prompts},
     {"dimensions", FOR_EMBEDDING, openai_read_dimensions},
     {"encoding_format", FOR_EMBEDDING, openai_read_encoding},
+    {"normalize", FOR_EMBEDDING, ignored}, /* both by openai_pipeline_settle */
+    {"prompt_name", FOR_EMBEDDING | FOR_RERANK, ignored},
     {"query", FOR_RERANK, openai_read_query},
     {"documents", FOR_RERANK, ignored}, /* both by openai_rerank_check */
     {"rank_fields", FOR_RERANK, ignored},

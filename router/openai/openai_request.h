@@ -15,6 +15,7 @@
 
 #include "base/bytes.h"
 #include "base/json/json.h"
+#include "model/sentence.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_format.h"
 #include "router/openai/openai_ignored.h"
@@ -66,6 +67,15 @@ struct openai_rerank {
     bool has_activation, activates; /* use_activation */
 };
 
+/* What a model's pipeline does with an embedding request (router/openai/openai_pipeline). */
+struct openai_pipeline {
+    bool is_legacy, is_foreign; /* of the version that the request has drawn */
+    const struct sentence_prompt *prompt, *query_prompt;
+    bool is_unscaled;                    /* normalize is false, */
+    bool keeps_norm;                     /* and the model's last step is not Normalize */
+    enum sentence_activation activation; /* of a score that gets one */
+};
+
 struct openai_request {
     enum openai_kind kind;
     enum openai_wish wish;
@@ -111,6 +121,7 @@ struct openai_request {
     bool token_strings;  /* tokenize: each token's text, too */
     struct openai_truncation truncation;
     struct openai_rerank rerank;
+    struct openai_pipeline pipeline;
     uint64_t context_tokens; /* of the model as it is served; 0: as its files say */
 };
 

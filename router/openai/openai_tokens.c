@@ -5,6 +5,7 @@
 
 #include "base/json/writer.h"
 #include "base/mem.h"
+#include "router/openai/openai_pipeline.h"
 #include "router/openai/openai_prompts.h"
 #include "router/openai/openai_values.h"
 
@@ -130,7 +131,7 @@ void openai_tokens_write_info(const struct text_model *text, struct buf *out)
     struct json_writer json = json_writer_of(out, JSON_COMPACT);
     json_begin_object(&json, NULL);
     json_add_text(&json, "tokenizer_class", "PreTrainedTokenizerFast");
-    json_add_count(&json, "model_max_length", desc->context_tokens);
+    json_add_count(&json, "model_max_length", openai_pipeline_context(text, desc->context_tokens));
     json_add_bool(&json, "add_bos_token", desc->add_bos);
     json_add_optional(&json, "bos_token", bytes_of_text(text->bos_token != NULL ? text->bos_token : ""));
     json_add_optional(&json, "eos_token", bytes_of_text(text->eos_token != NULL ? text->eos_token : ""));

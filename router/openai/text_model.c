@@ -6,6 +6,7 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "router/openai/openai_pipeline.h"
 #include "router/openai/openai_truncate.h"
 #include "text/chat/template.h"
 #include "text/chat/toolcall_detect.h"
@@ -74,17 +75,18 @@ static void free_text(struct text_model *text)
     if (text->desc != NULL) {
         model_close(text->desc);
     }
+    mem_free(text->prompt_tokens);
     mem_free(text->template_error);
     mem_free(text->bos_token);
     mem_free(text->eos_token);
     mem_free(text);
 }
 
-enum status text_model_open(const char *path, struct text_model **out, struct error *error)
+static enum status open_text(const char *path, bool is_legacy, struct text_model **out, struct error *error)
 {
     struct text_model *text = mem_new(struct text_model);
     text->users = 1;
-    const struct model_options options = {.vocab_only = true};
+    const struct model_options options = {.vocab_only = true, .is_legacy = is_legacy};
     enum status status = model_open(path, &options, &text->desc, error);
     if (status == STATUS_OK) {
         status = tokenizer_new(text->desc, &text->tokenizer, error);
@@ -100,8 +102,24 @@ enum status text_model_open(const char *path, struct text_model **out, struct er
     open_templates(text);
     marks_init(&text->marks, text->tokenizer);
     infill_init(&text->infill, text->tokenizer);
+    openai_pipeline_open(text);
     *out = text;
     return STATUS_OK;
+}
+
+enum status text_model_open(const char *path, struct text_model **out, struct error *error)
+{
+    const enum status status = open_text(path, false, out, error);
+    if (status == STATUS_OK && (*out)->desc->sentence != NULL &&
+        open_text(path, true, &(*out)->legacy, &(struct error){0}) == STATUS_OK) { /* else 0.3.0 never served it */
+        (*out)->difference = openai_pipeline_difference(*out, (*out)->legacy);
+    }
+    return status;
+}
+
+struct text_model *text_model_as(struct text_model *text, bool is_legacy)
+{
+    return is_legacy && text->legacy != NULL ? text->legacy : text;
 }
 
 struct text_model *text_model_hold(struct text_model *text)
@@ -113,11 +131,14 @@ struct text_model *text_model_hold(struct text_model *text)
 
 void text_model_drop(struct text_model *text)
 {
-    if (text != NULL) {
+    while (text != NULL) {
+        struct text_model *legacy = text->legacy;
         CHECK(text->users > 0);
-        if (--text->users == 0) {
-            free_text(text);
+        if (--text->users > 0) {
+            return;
         }
+        free_text(text);
+        text = legacy;
     }
 }
 
@@ -383,11 +404,17 @@ static int64_t named_id(const struct text_model *text, const struct openai_reque
 bool text_model_encode(const struct text_model *text, const struct openai_request *request, size_t prompt,
                        int64_t wall_s, struct ids *out, struct openai_error *error)
 {
+    const struct sentence_prompt *lead = openai_pipeline_prompt(request, prompt);
     char param[OPENAI_PARAM_MAX];
     bool ok;
     (void)openai_prompt_param(request, prompt, param);
     if (request->kind == OPENAI_CHAT) {
         ok = encode_chat(text, request, wall_s, out, error);
+    } else if (lead != NULL) {
+        struct error why = {0};
+        const enum status status = openai_pipeline_encode(text->tokenizer, lead->text, request->prompts[prompt].text,
+                                                          request->bare, out, &why);
+        ok = status == STATUS_OK || encode_failed(status, &why, param, error);
     } else if (request->suffix.length > 0) {
         ok = encode_infill(text, request, &request->prompts[prompt], out, error);
     } else if (request->prompts[prompt].ids == NULL && named_id(text, request, prompt) >= 0) {

@@ -42,10 +42,15 @@ struct text_model {
     struct conversation_fit fit, tool_fit; /* what the two templates take */
     struct marks marks;
     struct infill infill;
+    uint32_t *prompt_tokens;   /* for each prompt of its pipeline, if pooling leaves them out */
+    struct text_model *legacy; /* an embedding or reranking folder as 0.3.0 read it */
+    const char *difference;    /* between the two, for operators; NULL: none was found */
     unsigned users;
 };
 
 MUST_CHECK enum status text_model_open(const char *path, struct text_model **out, struct error *error);
+/* The one for a model with that embedding pipeline. */
+struct text_model *text_model_as(struct text_model *text, bool is_legacy);
 struct text_model *text_model_hold(struct text_model *text); /* returns it */
 void text_model_drop(struct text_model *text);               /* frees it with its last user; NULL is fine */
 

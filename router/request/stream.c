@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "router/openai/openai_pipeline.h"
 #include "router/request/next_turn.h"
 #include "router/request/spans.h"
 
@@ -292,9 +293,14 @@ struct fleet_need stream_need(struct stream *stream)
         .class_id = stream->class_id,
         .first_s = stream_new_tokens(stream) == 0 ? stream->request->asked.first_token_ms / 1e3 : 0,
         .late_s = stream_new_tokens(stream) == 0 ? target_s : 0,
-        .features = (openai_sampling_has_rules(&stream->request->asked.sampling) ? PROTO_FEATURE_RULES : 0U) |
-                    (scores_of(&stream->request->asked) > 0 ? PROTO_FEATURE_SCORES : 0U) |
-                    (stream->request->adapter.path != NULL ? PROTO_FEATURE_ADAPTERS : 0U),
+        .features =
+            (openai_sampling_has_rules(&stream->request->asked.sampling) ? PROTO_FEATURE_RULES : 0U) |
+            (scores_of(&stream->request->asked) > 0 ? PROTO_FEATURE_SCORES : 0U) |
+            (stream->request->asked.pipeline.keeps_norm ||
+                     openai_pipeline_unpooled(stream->request->words, &stream->request->asked, stream->choice) > 0
+                 ? PROTO_FEATURE_POOLING
+                 : 0U) |
+            (stream->request->adapter.path != NULL ? PROTO_FEATURE_ADAPTERS : 0U),
         .pins = stream->request->pins.prefixes.count > 0,
         .cache_key = stream->request->keys.blocks,
         .adapter = stream->request->adapter.path != NULL ? stream->request->adapter.digest : NULL,
@@ -340,6 +346,8 @@ struct proto_submit stream_question(const struct stream *stream)
         .grammar_trigger_leads = bound->leads,
         .grammar_space = bound->space,
         .scores = scores_of(&request->asked),
+        .unpooled = openai_pipeline_unpooled(request->words, &request->asked, stream->choice),
+        .keeps_norm = request->asked.pipeline.keeps_norm,
         .scores_prompt = request->asked.echo && request->asked.scores > 0,
         .pins = (struct proto_pin *)
                     request->pins.prefixes.list, /* the answer is the same, but a kept one would pin nothing */

@@ -254,10 +254,13 @@ static bool is_in_use(const struct router *router, const char *model, uint64_t v
     return false;
 }
 
-/* It must not end in half a character. */
-static struct bytes reason_of(const struct router_model *words)
+/* Why the router can't serve the current version; empty: it can, or does not know yet. It must not end in half a character. */
+static struct bytes reason_of(const struct router_model *words, const struct proto_view_model *current)
 {
-    struct bytes reason = bytes_of_text(words->texts.why != NULL ? words->texts.why : "");
+    const char *why = words->texts.state == WORDS_READY && !settings_are_legacy(current, current)
+                          ? sentence_fault(words->texts.words->desc, settings_are_foreign(current))
+                          : words->texts.why;
+    struct bytes reason = bytes_of_text(why != NULL ? why : "");
     while (reason.length > REASON_BYTES_MAX || (reason.length > 0 && reason.data[reason.length - 1] >= 0x80)) {
         reason.length--;
     }
@@ -279,12 +282,13 @@ size_t versions_report(const struct router *router, struct proto_version_report 
                 .model = former->name, .version = former->version, .use = PROTO_VERSION_IN_USE};
         }
         if (current != NULL && old != NULL && words != NULL && old->texts.state == WORDS_READY &&
-            words->texts.state != WORDS_READY) {
-            out[count++] = (struct proto_version_report){.model = former->name,
-                                                         .version = current->version,
-                                                         .use = words->texts.why != NULL ? PROTO_VERSION_UNREADABLE
-                                                                                         : PROTO_VERSION_LOADING,
-                                                         .reason = reason_of(words)};
+            (words->texts.state != WORDS_READY || reason_of(words, current).length > 0)) {
+            const bool is_loading = words->texts.state != WORDS_READY && words->texts.why == NULL;
+            out[count++] =
+                (struct proto_version_report){.model = former->name,
+                                              .version = current->version,
+                                              .use = is_loading ? PROTO_VERSION_LOADING : PROTO_VERSION_UNREADABLE,
+                                              .reason = reason_of(words, current)};
         }
     }
     return count;

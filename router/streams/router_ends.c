@@ -338,8 +338,7 @@ static void answer_vectors(struct router *router, const struct request *request,
     openai_write_embeddings_begin(payload);
     for (size_t i = 0; i < request->streams_count; i++) {
         const struct stream *stream = request->streams[i];
-        openai_write_embedding(payload, i, stream->vector, stream->vector_length, request->asked.dimensions,
-                               request->asked.base64);
+        openai_write_embedding(payload, i, stream->vector, stream->vector_length, &request->asked);
     }
     openai_write_embeddings_end(payload, &request->answer, usage->prompt_tokens);
     actions_close(router->actions);

@@ -74,11 +74,12 @@ static double scale_of(const float *vector, size_t count)
     return sum > 0 ? 1 / sqrt(sum) : 0;
 }
 
-size_t openai_write_vector(struct buf *out, const float *vector, size_t length, uint32_t dimensions, bool is_binary)
+size_t openai_write_vector(struct buf *out, const float *vector, size_t length, const struct openai_request *asked,
+                           bool is_binary)
 {
-    const bool cut = dimensions > 0 && dimensions < length;
-    const size_t count = cut ? dimensions : length;
-    const double scale = cut ? scale_of(vector, count) : 1;
+    const bool cut = asked->dimensions > 0 && asked->dimensions < length;
+    const size_t count = cut ? asked->dimensions : length;
+    const double scale = cut && !asked->pipeline.is_unscaled ? scale_of(vector, count) : 1;
     uint8_t *bytes = is_binary ? mem_new_array(uint8_t, FLOAT_BYTES * count) : NULL;
     for (size_t i = 0; i < count; i++) {
         const float value = cut ? (float)((double)vector[i] * scale) : vector[i];
@@ -98,14 +99,15 @@ size_t openai_write_vector(struct buf *out, const float *vector, size_t length, 
     return count;
 }
 
-void openai_write_embedding(struct buf *out, size_t index, const float *vector, size_t length, uint32_t dimensions,
-                            bool base64)
+void openai_write_embedding(struct buf *out, size_t index, const float *vector, size_t length,
+                            const struct openai_request *asked)
 {
+    const bool base64 = asked->base64;
     struct buf bytes;
     buf_init(&bytes, out->max);
     buf_printf(out, "%s{\"object\":\"embedding\",\"index\":%zu,\"embedding\":%s", index > 0 ? "," : "", index,
                base64 ? "\"" : "[");
-    openai_write_vector(base64 ? &bytes : out, vector, length, dimensions, base64);
+    openai_write_vector(base64 ? &bytes : out, vector, length, asked, base64);
     if (base64)
         write_base64(out, bytes.data, bytes.length);
     buf_append_text(out, base64 ? "\"}" : "]}");

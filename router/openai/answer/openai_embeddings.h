@@ -1,6 +1,6 @@
 /* router/openai/answer/openai_embeddings: the answer of /v1/embeddings: a vector for each text, as numbers or as base64 of 32-bit
- * floats (the official client's choice). Asked for fewer dimensions, the first ones are answered, with length 1 again.
- * Pure. */
+ * floats (the official client's choice). Asked for fewer dimensions, the first ones are answered, with length 1 again
+ * unless normalize is false. Pure. */
 #ifndef SHOAL_ROUTER_OPENAI_ANSWER_OPENAI_EMBEDDINGS_H
 #define SHOAL_ROUTER_OPENAI_ANSWER_OPENAI_EMBEDDINGS_H
 
@@ -9,13 +9,13 @@
 /* Takes the floats of a `finished` message, little endian; NULL: they are none. */
 float *openai_vector_read(struct bytes bytes, size_t *length);
 
-/* Its numbers alone, between commas or as little-endian floats; returns how many. `dimensions` is as below. */
-size_t openai_write_vector(struct buf *out, const float *vector, size_t length, uint32_t dimensions, bool is_binary);
+/* Its numbers alone, between commas or as little-endian floats; returns how many. */
+size_t openai_write_vector(struct buf *out, const float *vector, size_t length, const struct openai_request *asked,
+                           bool is_binary);
 
 void openai_write_embeddings_begin(struct buf *out);
-/* dimensions 0, or `length` and more: all. */
-void openai_write_embedding(struct buf *out, size_t index, const float *vector, size_t length, uint32_t dimensions,
-                            bool base64);
+void openai_write_embedding(struct buf *out, size_t index, const float *vector, size_t length,
+                            const struct openai_request *asked);
 void openai_write_embeddings_end(struct buf *out, const struct openai_answer *answer, uint64_t prompt_tokens);
 
 #endif

@@ -20,13 +20,16 @@ static int by_score(const void *left, const void *right)
     return a->score > b->score ? -1 : a->score < b->score ? 1 : (a->index > b->index) - (a->index < b->index);
 }
 
-/* Embeddings have unit length. */
-static double cosine(struct openai_vector a, struct openai_vector b)
+/* Embeddings have unit length, until they are cut to fewer dimensions. */
+static double cosine(struct openai_vector a, struct openai_vector b, size_t dimensions)
 {
-    double sum = 0;
-    for (size_t i = 0; i < MIN_OF(a.length, b.length); i++) {
+    double sum = 0, squares_a = 0, squares_b = 0;
+    for (size_t i = 0; i < MIN_OF(a.length, b.length) && (dimensions == 0 || i < dimensions); i++) {
         sum += (double)a.values[i] * (double)b.values[i];
+        squares_a += (double)a.values[i] * (double)a.values[i];
+        squares_b += (double)b.values[i] * (double)b.values[i];
     }
+    sum = dimensions > 0 && sum != 0 ? sum / sqrt(squares_a * squares_b) : sum;
     return fmax(-1, fmin(1, sum));
 }
 
@@ -37,8 +40,8 @@ void openai_rerank_write(struct buf *out, const struct openai_request *request, 
     const size_t count = rerank->documents_count;
     struct result *results = mem_new_array(struct result, count);
     for (size_t i = 0; i < count; i++) {
-        results[i] =
-            (struct result){i, rerank->is_paired ? (double)vectors[i].values[0] : cosine(vectors[i], vectors[count])};
+        results[i] = (struct result){i, rerank->is_paired ? (double)vectors[i].values[0]
+                                                          : cosine(vectors[i], vectors[count], request->dimensions)};
     }
     qsort(results, count, sizeof(*results), by_score);
     struct json_writer json = json_writer_of(out, JSON_COMPACT);
@@ -47,8 +50,9 @@ void openai_rerank_write(struct buf *out, const struct openai_request *request, 
     json_add_bytes(&json, "model", answer->model);
     json_begin_array(&json, "results");
     for (size_t i = 0; i < count && (i < rerank->top_n || rerank->top_n == 0); i++) {
-        const double score =
-            rerank->is_paired && rerank->activates ? 1 / (1 + exp(-results[i].score)) : results[i].score;
+        const double score = rerank->is_paired && rerank->activates
+                                 ? sentence_activate(request->pipeline.activation, results[i].score)
+                                 : results[i].score;
         json_begin_object(&json, NULL);
         json_add_count(&json, "index", results[i].index);
         json_add_significant(&json, "relevance_score", score, 9);
