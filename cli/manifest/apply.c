@@ -23,6 +23,7 @@
 #include "cli/manifest/manifest_view.h"
 #include "cli/models/giving.h"
 #include "cli/models/model_files.h"
+#include "cli/models/model_pipeline.h"
 #include "model/onnx.h"
 
 struct apply_options {
@@ -178,6 +179,10 @@ static enum status list_files(struct manage *manage, struct difference *differen
                      ? model_files_complete(manage->command, manage->dir, model, &difference->files[i], error)
                      : model_files_renew(manage->command, manage->dir, &change->present->record.model, model,
                                          &difference->files[i], error);
+        if (status == STATUS_OK) {
+            status =
+                model_pipeline_check(change->present != NULL ? &change->present->record.model : NULL, model, error);
+        }
         if (status == STATUS_OK && said.length > 0 && !bytes_equal(said, change->record.model.source)) {
             status = error_set(error, STATUS_INVALID, "its files are in %s: set `from` to that",
                                difference->files[i].source); /* or the next plan would find a difference */

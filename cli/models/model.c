@@ -18,6 +18,7 @@
 #include "cli/models/golden_file.h"
 #include "cli/models/model_adapters.h"
 #include "cli/models/model_files.h"
+#include "cli/models/model_pipeline.h"
 #include "cli/models/model_rest.h"
 #include "cli/models/model_view.h"
 #include "cli/models/rolling.h"
@@ -172,6 +173,7 @@ static enum status add(struct manage *manage, struct error *error)
     command.model.path = bytes_of_text(path);
     command.model.source = bytes_of_text(from != NULL ? from : "");
     status = model_files_complete("model add", manage->dir, &command.model, &files, error);
+    status = status == STATUS_OK ? model_pipeline_check(NULL, &command.model, error) : status;
     manage->deadline_us += clock_mono_us() - begin_us; /* a download takes the time that it takes */
     if (options->name != NULL) {
         snprintf(name, sizeof(name), "%s", options->name);
@@ -359,6 +361,7 @@ static enum status change_record(struct manage *manage, const struct proto_view_
         status =
             status == STATUS_OK ? model_files_renew("model set", manage->dir, before, &model, &renewed, error) : status;
     }
+    status = status == STATUS_OK ? model_pipeline_check(before, &model, error) : status;
     *after = status == STATUS_OK ? settings_clone(&model) : NULL;
     manage->deadline_us += clock_mono_us() - begin_us; /* files take the time that they take */
     model_files_free(&files);

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "cli/client/key_secret.h"
 #include "cli/client/manage.h"
+#include "cli/models/model_pipeline.h"
 #include "cli/models/rolling.h"
 #include "cli/up/hosts.h"
 #include "cli/up/up.h"
@@ -114,7 +115,8 @@ static enum status add_model(struct up *up, bool is_new, struct error *error)
 {
     struct proto_cmd_model_put command = {.model = up_record(&up->asked), .is_new = is_new};
     struct served_lists lists;
-    const enum status status = served_apply(&up->options->served, &lists, &command.model, error); /* beyond up.json */
+    enum status status = served_apply(&up->options->served, &lists, &command.model, error); /* beyond up.json */
+    status = status == STATUS_OK ? model_pipeline_check(NULL, &command.model, error) : status;
     command.model.memory_bytes = up->replica_bytes;
     command.model.created_s = clock_wall_us() / 1000000;
     return status == STATUS_OK ? propose_model(up, &command, error) : status;
@@ -145,6 +147,7 @@ static enum status change_model(struct up *up, uint64_t level, const struct prot
     }
     struct served_lists lists;
     enum status status = served_apply(said, &lists, &command.model, error);
+    status = status == STATUS_OK ? model_pipeline_check(model, &command.model, error) : status;
     if (status != STATUS_OK) {
         return status;
     }

@@ -1,0 +1,28 @@
+/* cli/models/model_pipeline.c: see model_pipeline.h. */
+#include "cli/models/model_pipeline.h"
+
+#include "base/file.h"
+#include "model/onnx.h"
+#include "model/sentence.h"
+#include "proto/settings.h"
+
+enum status model_pipeline_check(const struct proto_view_model *before, const struct proto_view_model *after,
+                                 struct error *error)
+{
+    static const struct proto_view_model added = {.defaults_to_full = true};
+    struct model_desc *desc = NULL;
+    char path[sizeof(desc->path) + 1];
+    (void)bytes_to_text(path, sizeof(path), after->path);
+    if (settings_are_legacy(before != NULL ? before : &added, after) || !(file_is_dir(path) || onnx_is_graph(path)) ||
+        (before != NULL && !settings_are_legacy(before, before) && !settings_change_weights(before, after)) ||
+        model_open(path, &(struct model_options){.vocab_only = true}, &desc, &(struct error){0}) != STATUS_OK) {
+        return STATUS_OK;
+    }
+    const char *fault = sentence_fault(desc, settings_are_foreign(after));
+    const enum status status =
+        fault == NULL
+            ? STATUS_OK
+            : error_set(error, STATUS_UNSUPPORTED, "%s: %s (--embedding-pipeline legacy ignores this)", path, fault);
+    model_close(desc);
+    return status;
+}
