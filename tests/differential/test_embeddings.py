@@ -138,8 +138,17 @@ def scores(answer):
     return [row["relevance_score"] for row in sorted(answer["results"], key=lambda row: row["index"])]
 
 
+def load_as_saved(folder):
+    """do_lower_case is saved only as a normalizer in tokenizer.json, which transformers drops on loading. shoal keeps it, since
+    the model was trained with it."""
+    if '"Lowercase"' in (folder / "tokenizer.json").read_text():
+        folder = shutil.copytree(folder, folder.with_name("lowered"))
+        edit(folder / "sentence_bert_config.json", do_lower_case=True)
+    return SentenceTransformer(str(folder))
+
+
 def compare_vectors(draw, cluster, folder):
-    model, texts = SentenceTransformer(str(folder)), draw.texts()
+    model, texts = load_as_saved(folder), draw.texts()
     for name in [None, *model.prompts]:
         normalize, dimensions = draw.chance(0.5), draw.choice([None, None, 9])
         want = model.encode(texts, prompt_name=name, normalize_embeddings=normalize, truncate_dim=dimensions)
