@@ -4,7 +4,6 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
-#include "model/family.h"
 #include "model/features.h"
 #include "model/roles.h"
 #include "optimise/lora.h"
@@ -12,13 +11,13 @@
 #include "worker/engine/compute/cpu/cpu.h"
 
 /* scale · B, with its rows in the base's order. mem_free. */
-static struct matrix read_b(const struct model_desc *base, const struct adapter *adapter,
+static struct matrix read_b(const struct model_desc *base, enum model_rope_layout layout,
                             const struct adapter_product *product)
 {
     const bool is_rotated = model_role(product->role)->rotated;
     const size_t rows = product->b.rows, rank = product->b.columns;
     struct model_desc own = *base;
-    own.rope_layout = adapter->family != NULL ? adapter->family->gguf_rows : MODEL_ROPE_HALVES;
+    own.rope_layout = layout;
     float *halves = mem_new_array(float, rows *rank);
     const struct matrix b = matrix_of(mem_new_array(float, rows *rank), rows, rank);
     for (size_t row = 0; row < rows; row++) {
@@ -54,12 +53,13 @@ enum status merge_init(struct merge *merge, const struct model_desc *base, const
                          "%s has %s, so no adapter can be merged into it; serve the adapter beside it", base->path,
                          feature);
     }
-    enum status status = adapter_check(adapter, base, error);
+    const struct adapter_fit *fit = &merge->fit;
+    enum status status = adapter_fit(adapter, base, &merge->fit, error);
     if (status != STATUS_OK || (status = cpu_backend(NULL, &scratch.backend, error)) != STATUS_OK) {
         return status;
     }
-    for (size_t i = 0; i < adapter->products_count; i++) {
-        count += adapter->products[i].b.rows * adapter->products[i].a.columns;
+    for (size_t i = 0; i < fit->count; i++) {
+        count += fit->products[i].b.rows * fit->products[i].a.columns;
     }
     if ((merge->weights = mem_try_alloc_array(count, sizeof(float))) == NULL) {
         return error_set(error, STATUS_NO_MEMORY, "not enough memory to merge the adapter: it takes %.1f GB",
@@ -71,11 +71,10 @@ enum status merge_init(struct merge *merge, const struct model_desc *base, const
                                   bytes_of(adapter->digest, sizeof(adapter->digest))};
     crypto_blake2b(merge->desc.hash, (struct bytes){0}, parts, COUNT_OF(parts));
     float *next = merge->weights;
-    for (const struct adapter_product *product = adapter->products;
-         product < adapter->products + adapter->products_count; product++) {
+    for (const struct adapter_product *product = fit->products; product < fit->products + fit->count; product++) {
         struct model_tensor *tensor = &merge->desc.layer[product->layer].tensor[product->role];
         const struct matrix a = read_rows(&product->a, mem_new_array(float, product->a.rows * product->a.columns));
-        const struct matrix b = read_b(base, adapter, product);
+        const struct matrix b = read_b(base, fit->rope_layout, product);
         matrix_multiply(&scratch, read_rows(tensor, next), MATRIX_ADD, b, a);
         *tensor = (struct model_tensor){
             .data = (const uint8_t *)next, .type = MODEL_F32, .rows = tensor->rows, .columns = tensor->columns};
@@ -92,5 +91,6 @@ void merge_free(struct merge *merge)
 {
     mem_free(merge->desc.layer);
     mem_free(merge->weights);
+    adapter_fit_free(&merge->fit);
     *merge = (struct merge){0};
 }

@@ -8,6 +8,7 @@ struct merge {
     struct model_desc
         desc; /* the adapted matrices are in memory, in F32; all else is the base's. Not for model_close */
     float *weights;
+    struct adapter_fit fit;
 };
 
 /* The base must outlive it. To be freed in any case. */

@@ -3,6 +3,7 @@
 
 #include <math.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -11,7 +12,7 @@
 #include "model/shape.h"
 #include "model/view.h"
 
-enum { PARTS_MAX = 4, NAME_BYTES = 160 };
+enum { PARTS_MAX = LAYOUTS_PARTS_MAX, NAME_BYTES = 160 };
 
 /* How the parts of a tensor lie in it. */
 enum order {
@@ -196,6 +197,7 @@ struct shape {
     bool is_vector, is_stack;
     size_t lengths[PARTS_MAX], length; /* the rows of each part and of all; of vectors, their elements */
     size_t columns;
+    size_t groups; /* how often the parts take turns */
 };
 
 static struct shape shape_of(const struct binder *binder, const struct layout *layout)
@@ -211,6 +213,9 @@ static struct shape shape_of(const struct binder *binder, const struct layout *l
         shape.lengths[i] = across ? shape.columns : model_layer_dim(binder->desc, binder->layer, row->rows);
         shape.length += shape.lengths[i];
     }
+    shape.groups = layout->order == BY_HEAD       ? binder->desc->q_heads
+                   : layout->order == ALTERNATING ? shape.lengths[0]
+                                                  : 1;
     return shape;
 }
 
@@ -266,9 +271,7 @@ static float *copy_vector(struct model_desc *desc, struct model_tensor *vector)
 static enum status cut_slice(const struct binder *binder, const struct layout *layout, const struct shape *shape,
                              const struct model_tensor *slice, struct model_tensor *const parts[PARTS_MAX])
 {
-    const size_t groups = layout->order == BY_HEAD       ? binder->desc->q_heads
-                          : layout->order == ALTERNATING ? shape->lengths[0]
-                                                         : 1;
+    const size_t groups = shape->groups;
     for (size_t i = 0, first = 0; i < shape->parts; first += shape->lengths[i++] / groups) {
         const size_t run = shape->lengths[i] / groups;
         if (!shape->is_vector) {
@@ -456,8 +459,7 @@ static enum status bind_ple(const struct binder *binder)
     struct model_desc *desc = binder->desc;
     const size_t width = desc->ple_dim, all = desc->layers * width;
     const char *table_name = in_dialect(binder, "per_layer_token_embd.weight", "model.embed_tokens_per_layer.weight");
-    const char *project_name =
-        in_dialect(binder, "per_layer_model_proj.weight", "model.per_layer_model_projection.weight");
+    const char *project_name = layouts_ple_project_name(binder->is_folder ? TENSORS_HF : TENSORS_GGUF);
     struct tensors_entry *table = tensors_find(binder->tensors, table_name),
                          *project = tensors_find(binder->tensors, project_name);
     struct model_tensor weights;
@@ -545,4 +547,56 @@ enum status layouts_bind(struct tensors *tensors, enum tensors_dialect dialect, 
     if (status == STATUS_OK)
         shape_settle(desc);
     return status;
+}
+
+/* ---- a matrix by its name ---- */
+
+const char *layouts_ple_project_name(enum tensors_dialect dialect)
+{
+    return dialect == TENSORS_HF ? "model.per_layer_model_projection.weight" : "per_layer_model_proj.weight";
+}
+
+static bool describe(const struct binder *binder, struct layout layout, const char *name, struct layouts_matrix *out)
+{
+    const char *own = name_of(binder, &layout);
+    const size_t stem = own != NULL ? strcspn(own, "#") : 0;
+    if (own == NULL || strncmp(own, name, stem) != 0)
+        return false;
+    const bool is_each = own[stem] == '#';
+    char *rest = (char *)name + stem;
+    const size_t expert = is_each ? strtoul(name + stem, &rest, 10) : 0;
+    const struct shape shape = shape_of(binder, &layout);
+    if (strcmp(rest, own + stem + is_each) != 0 || expert >= shape.slices ||
+        (shape.is_vector && layout.parts[0] != ROLE_DENSE_WEIGHT))
+        return false;
+    const bool is_unused = binder->layer->kv_back != 0 && model_role(layout.parts[0])->part == PART_KV;
+    *out = (struct layouts_matrix){.slices = is_each ? 1 : shape.slices,
+                                   .expert = expert,
+                                   .rows = shape.is_vector ? 1 : shape.length,
+                                   .columns = shape.columns,
+                                   .parts = is_unused ? 0 : shape.parts};
+    for (size_t i = 0; i < out->parts; i++) {
+        if (binder->layer->tensor[layout.parts[i]].columns == 0)
+            return false;
+        out->roles[i] = layout.parts[i];
+        out->first[i + 1] = out->first[i] + (shape.is_vector ? 1 : shape.lengths[i] / shape.groups);
+    }
+    return true;
+}
+
+bool layouts_find_matrix(const struct model_desc *desc, size_t layer, enum tensors_dialect dialect, const char *name,
+                         struct layouts_matrix *out)
+{
+    const struct binder binder = {
+        .desc = (struct model_desc *)desc, .is_folder = dialect == TENSORS_HF, .layer = &desc->layer[layer]};
+    const char *project = layouts_ple_project_name(dialect);
+    bool found = describe(&binder, (struct layout){project, project, .parts = {ROLE_PLE_PROJECT}}, name, out);
+    out->slices = desc->layers;
+    for (size_t i = 0; i < COUNT_OF(fused) && !found; i++)
+        found = describe(&binder, fused[i], name, out);
+    for (enum model_role role = 0; role < ROLE_COUNT && !found; role++)
+        found = describe(&binder, own_layout(role), name, out);
+    for (size_t i = 0; i < COUNT_OF(renamed) && !found; i++)
+        found = describe(&binder, renamed[i], name, out);
+    return found;
 }

@@ -22,11 +22,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct adapter *adapter = NULL;
     struct error error = {0};
     CHECK(adapter_read(config, weights, &adapter, &error) == STATUS_OK || error.text[0] != '\0');
-    for (size_t i = 0; adapter != NULL && i < adapter->products_count; i++) {
-        const struct adapter_product *product = &adapter->products[i];
-        CHECK(product->role < ROLE_PLAIN_COUNT && product->a.rows == product->b.columns &&
-              product->a.rows <= ADAPTER_RANK_MAX);
-        CHECK(is_inside(&product->a, weights) && is_inside(&product->b, weights));
+    for (size_t i = 0; adapter != NULL && i < adapter->modules_count; i++) {
+        const struct adapter_module *module = &adapter->modules[i];
+        CHECK(module->a.rows % module->b.columns == 0 &&
+              (module->is_parameter || module->b.columns <= ADAPTER_RANK_MAX));
+        CHECK(is_inside(&module->a, weights) && is_inside(&module->b, weights));
     }
     adapter_close(adapter);
     return 0;

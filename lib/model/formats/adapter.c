@@ -13,13 +13,14 @@
 #include "base/input/input.h"
 #include "base/mem.h"
 #include "model/family.h"
-#include "model/features.h"
+#include "model/formats/module_pattern.h"
 #include "model/formats/safetensors.h"
 #include "model/gguf.h"
+#include "model/layouts.h"
 #include "model/owner.h"
 #include "model/text_part.h"
 
-enum { CONFIG_BYTES_MAX = 1 << 20, NAME_BYTES_MAX = 256 };
+enum { CONFIG_BYTES_MAX = 1 << 20, NAME_BYTES_MAX = 256, PATTERN_STEPS_MAX = 1 << 27 };
 #define WEIGHTS_BYTES_MAX ((size_t)8 << 30)
 
 static const char CONFIG_FILE[] = "adapter_config.json", WEIGHTS_FILE[] = "adapter_model.safetensors";
@@ -30,6 +31,7 @@ struct format {
     const char *prefix, *layers, *a, *b; /* prefix, layers, number, module, then a or b */
     double alpha;
     const struct json *config; /* PEFT's */
+    int64_t *steps;            /* left for its patterns */
 };
 
 /* ---- PEFT's settings ---- */
@@ -45,8 +47,8 @@ static bool is_set(const struct json *value)
 static enum status check_config(const struct json *config, struct error *error)
 {
     static const char *const refused[] = {
-        "use_dora",          "modules_to_save",   "bias",       "lora_bias",    "trainable_token_indices",
-        "target_parameters", "layer_replication", "use_qalora", "arrow_config", "alora_invocation_tokens",
+        "use_dora",    "modules_to_save",   "bias",       "lora_bias",    "trainable_token_indices",
+        "kasa_config", "layer_replication", "use_qalora", "arrow_config", "alora_invocation_tokens",
         "use_bdlora"};
     /* These take their first values out of the base's weights, and so need a base that was changed alike. */
     static const char *const changing[] = {"pissa", "olora", "corda", "loftq", "lora_ga"};
@@ -75,50 +77,49 @@ static enum status check_config(const struct json *config, struct error *error)
                : error_set(error, STATUS_INVALID, "r and lora_alpha must be numbers");
 }
 
-/* PEFT's keys are regular expressions for the end of a module's name, from a dot on. Those in use are names. */
-static enum status key_matches(struct bytes key, struct bytes module, bool *out, struct error *error)
-{
-    const size_t begin = key.length > 0 && key.data[0] == '^';
-    size_t at = key.length - (key.length > begin && key.data[key.length - 1] == '$'), left = module.length;
-    bool matches = true;
-    while (at > begin) {
-        const uint8_t c = key.data[--at];
-        const bool is_escaped = c == '.' && at > begin && key.data[at - 1] == '\\';
-        if (strchr("\\^$*+?()[]{}|", c) != NULL) {
-            return error_set(error, STATUS_UNSUPPORTED, "the key '%.*s' of alpha_pattern is not a module's name",
-                             (int)MIN_OF(key.length, (size_t)128), (const char *)key.data);
-        }
-        at -= is_escaped;
-        matches = matches && left > 0 && (module.data[--left] == c || (c == '.' && !is_escaped));
-    }
-    *out = matches && (left == 0 || (begin == 0 && module.data[left - 1] == '.'));
-    return STATUS_OK;
-}
-
-static enum status find_scale(const struct format *format, struct bytes module, size_t rank, float *out,
+/* `name` is the one that PEFT knows the module by. The first pattern that matches counts. */
+static enum status find_alpha(const struct format *format, struct bytes name, struct adapter_module *module,
                               struct error *error)
 {
     const struct json *config = format->config, *value = NULL;
-    double alpha = config == NULL && format->alpha == 0 ? (double)rank : format->alpha;
+    module->alpha = config == NULL && format->alpha == 0 ? (double)module->b.columns : format->alpha;
+    module->is_stabilised = is_set(json_get(config, "use_rslora"));
     void *iterator = NULL;
     struct bytes key;
-    bool matches = false;
-    while (!matches && json_next(json_get(config, "alpha_pattern"), &iterator, &key, &value)) {
-        const enum status status = key_matches(key, module, &matches, error);
-        if (status != STATUS_OK) {
-            return status;
+    enum status status = STATUS_NOT_FOUND;
+    while (status == STATUS_NOT_FOUND && json_next(json_get(config, "alpha_pattern"), &iterator, &key, &value)) {
+        status = module_pattern_match((const char *)key.data, name, format->steps);
+        if (status == STATUS_UNSUPPORTED) {
+            return error_set(error, status, "the key '%.128s' of alpha_pattern is too complex: list the modules' names",
+                             (const char *)key.data);
         }
-        alpha = matches ? json_number(value, NAN) : alpha;
+        module->alpha = status == STATUS_OK ? json_number(value, NAN) : module->alpha;
     }
-    if (config != NULL && !is_set(json_get(config, "rank_pattern")) &&
-        json_integer(json_get(config, "r"), 0) != (int64_t)rank) {
-        return error_set(error, STATUS_INVALID, "its rank is %zu, which is not the r of %s", rank, CONFIG_FILE);
+    return fabs(module->alpha) < 1e9 ? STATUS_OK : error_set(error, STATUS_INVALID, "its alpha is not a usable number");
+}
+
+/* Writes the name of the base's tensor; true: it is among target_parameters. PEFT stores those under their module's name,
+ * and wraps the module once for each, so the earlier of two lies below base_layer. */
+static bool name_tensor(const struct json *config, struct bytes module, char out[2 * NAME_BYTES_MAX])
+{
+    static const char *const last_first[] = {"down_proj", "gate_up_proj", "weight"};
+    const struct json *targets = json_get(config, "target_parameters");
+    const bool is_inner = is_set(targets) && bytes_ends_with(module, BYTES_LITERAL("experts.base_layer"));
+    const int length = (int)(module.length - (is_inner ? strlen(".base_layer") : 0));
+    for (size_t i = bytes_ends_with(module, BYTES_LITERAL("experts")) ? 0
+                    : is_inner                                        ? 1
+                                                                      : 2;
+         i < COUNT_OF(last_first); i++) {
+        (void)snprintf(out, 2 * NAME_BYTES_MAX, "%.*s.%s", length, (const char *)module.data, last_first[i]);
+        for (size_t k = 0; k < json_count(targets); k++) {
+            const struct bytes name = bytes_of_text(out), target = json_string(json_at(targets, k));
+            if (bytes_ends_with(name, target) &&
+                (name.length == target.length || out[name.length - target.length - 1] == '.')) {
+                return true;
+            }
+        }
     }
-    if (!(fabs(alpha) < 1e9)) {
-        return error_set(error, STATUS_INVALID, "its alpha is not a usable number");
-    }
-    *out = (float)(alpha / (is_set(json_get(config, "use_rslora")) ? sqrt((double)rank) : (double)rank));
-    return STATUS_OK;
+    return false;
 }
 
 /* ---- tensors ---- */
@@ -135,23 +136,19 @@ static size_t stem_length(const char *name, const char *ending)
     return length > cut && strcmp(name + length - cut, ending) == 0 ? length - cut : 0;
 }
 
-/* From a module's name, such as model.layers.3.mlp.up_proj. False: it is not a matrix of a layer. */
-static bool find_place(const struct format *format, struct bytes module, struct adapter_product *product)
+/* From a name such as model.layers.3.mlp.up_proj.weight. False: it belongs to no layer. */
+static bool find_place(const struct format *format, const char *name, struct adapter_module *module)
 {
-    char name[NAME_BYTES_MAX + sizeof ".weight"], *end = NULL;
-    (void)snprintf(name, sizeof name, "%.*s.weight", (int)module.length, (const char *)module.data);
     const char *number = after(name, format->layers);
-    if (number == NULL || *number < '0' || *number > '9' || (number[0] == '0' && number[1] != '.')) {
+    const size_t digits = number != NULL ? strspn(number, "0123456789") : 0;
+    if (digits > 0 && number[digits] == '.' && (number[0] != '0' || digits == 1)) {
+        module->layer = strtoul(number, NULL, 10);
+        name = number + digits + 1;
+    } else if (strcmp(name, layouts_ple_project_name(format->dialect)) != 0) {
         return false;
     }
-    product->layer = strtoul(number, &end, 10);
-    for (product->role = 0; *end == '.' && product->role < ROLE_PLAIN_COUNT; product->role++) {
-        const struct model_role_row *row = model_role(product->role);
-        if (row->rows != DIM_ONE && strcmp(end + 1, format->dialect == TENSORS_GGUF ? row->gguf : row->hf) == 0) {
-            return true;
-        }
-    }
-    return false;
+    (void)bytes_to_text(module->name, sizeof module->name, bytes_of_text(name));
+    return true;
 }
 
 static enum status check_tensor(const struct tensors_entry *entry, struct error *error)
@@ -171,49 +168,57 @@ static enum status check_tensor(const struct tensors_entry *entry, struct error 
     return STATUS_OK;
 }
 
-static enum status add_pair(const struct format *format, struct bytes module, const struct tensors_entry *a,
-                            const struct tensors_entry *b, struct adapter_product *product, struct error *error)
+static enum status add_pair(const struct format *format, struct bytes name, const struct tensors_entry *a,
+                            const struct tensors_entry *b, struct adapter_module *module, struct error *error)
 {
-    const size_t rank = a->tensor.rows;
+    const struct json *config = format->config;
+    const size_t rank = a->tensor.rows / a->depth;
+    module->rank = is_set(json_get(config, "rank_pattern")) ? 0 : (size_t)json_integer(json_get(config, "r"), 0);
     if (b->tensor.columns != rank) {
         return error_set(error, STATUS_INVALID, "A has rank %zu, and B has %zu", rank, b->tensor.columns);
     }
-    if (rank > ADAPTER_RANK_MAX) {
+    if (!module->is_parameter && rank > ADAPTER_RANK_MAX) {
         return error_set(error, STATUS_LIMIT, "its rank is %zu; the maximum is %d", rank, ADAPTER_RANK_MAX);
     }
-    product->a = a->tensor;
-    product->b = b->tensor;
+    if (!module->is_parameter && module->rank != 0 && module->rank != rank) {
+        return error_set(error, STATUS_INVALID, "its rank is %zu, which is not the r of %s", rank, CONFIG_FILE);
+    }
+    module->a = a->tensor;
+    module->b = b->tensor;
     enum status status = check_tensor(a, error);
     status = status == STATUS_OK ? check_tensor(b, error) : status;
-    return status == STATUS_OK ? find_scale(format, module, rank, &product->scale, error) : status;
+    return status == STATUS_OK ? find_alpha(format, name, module, error) : status;
 }
 
-/* An A adds its product; a B is only checked for having one. */
+/* An A adds its module; a B is only checked for having one. */
 static enum status take_tensor(const struct format *format, const struct tensors *tensors,
                                const struct tensors_entry *entry, struct adapter *adapter, struct error *error)
 {
     const size_t as_a = stem_length(entry->name, format->a), stem = as_a + stem_length(entry->name, format->b);
     const size_t prefix = after(entry->name, format->prefix) != NULL ? strlen(format->prefix) : 0;
-    char other_name[2 * NAME_BYTES_MAX], buffer[TEXT_PART_NAME_MAX];
-    struct adapter_product product = {0};
+    char name[2 * NAME_BYTES_MAX], other_name[2 * NAME_BYTES_MAX], buffer[TEXT_PART_NAME_MAX];
     const bool is_lora = stem > prefix && stem < NAME_BYTES_MAX;
-    const struct bytes module = bytes_of(entry->name + prefix, is_lora ? stem - prefix : 0);
-    const struct bytes known = format->dialect == TENSORS_HF ? text_part_name(module, buffer) : module;
-    if (is_lora && known.length == 0) {
-        return STATUS_OK; /* of the parts that see or hear */
+    const struct bytes stored = bytes_of(entry->name + prefix, is_lora ? stem - prefix : 0);
+    struct adapter_module module = {.is_parameter = name_tensor(format->config, stored, name)};
+    const struct bytes whole = bytes_of_text(name);
+    const struct bytes known = format->dialect == TENSORS_HF ? text_part_name(whole, buffer) : whole;
+    if (is_lora && (known.length == 0 || bytes_starts_with(known, BYTES_LITERAL("mtp.")))) {
+        return STATUS_OK; /* of the parts that see, hear or draft */
     }
-    if (!is_lora || !find_place(format, known, &product)) {
+    if (!is_lora || !find_place(format, (const char *)known.data, &module)) {
         return error_set(error, STATUS_UNSUPPORTED,
-                         "only LoRA on the layers' q, k, v, o, gate, up and down projections is supported");
+                         "only LoRA on the layers' projections is supported: merge the adapter into its base with "
+                         "PEFT, and serve that");
     }
     (void)snprintf(other_name, sizeof other_name, "%.*s%s", (int)stem, entry->name, as_a > 0 ? format->b : format->a);
     const struct tensors_entry *other = tensors_find(tensors, other_name);
     if (other == NULL) {
         return error_set(error, STATUS_INVALID, "its %s is missing", as_a > 0 ? "B" : "A");
     }
-    const enum status status = as_a > 0 ? add_pair(format, module, entry, other, &product, error) : STATUS_OK;
+    const enum status status =
+        as_a > 0 ? add_pair(format, module.is_parameter ? whole : stored, entry, other, &module, error) : STATUS_OK;
     if (status == STATUS_OK && as_a > 0) {
-        adapter->products[adapter->products_count++] = product;
+        adapter->modules[adapter->modules_count++] = module;
     }
     return status;
 }
@@ -221,7 +226,7 @@ static enum status take_tensor(const struct format *format, const struct tensors
 static enum status pair_tensors(const struct format *format, const struct tensors *tensors, struct adapter *adapter,
                                 struct error *error)
 {
-    adapter->products = mem_new_array(struct adapter_product, tensors->count + 1);
+    adapter->modules = mem_new_array(struct adapter_module, tensors->count + 1);
     for (const struct tensors_entry *entry = tensors->first; entry != NULL; entry = entry->next) {
         const enum status status = take_tensor(format, tensors, entry, adapter, error);
         if (status != STATUS_OK) {
@@ -229,7 +234,7 @@ static enum status pair_tensors(const struct format *format, const struct tensor
             return status;
         }
     }
-    return adapter->products_count > 0 ? STATUS_OK : error_set(error, STATUS_INVALID, "the adapter has no tensors");
+    return adapter->modules_count > 0 ? STATUS_OK : error_set(error, STATUS_INVALID, "the adapter has no tensors");
 }
 
 /* ---- formats ---- */
@@ -251,7 +256,8 @@ static enum status read_peft(struct bytes text, struct bytes weights, struct are
                                   .a = ".lora_A.weight",
                                   .b = ".lora_B.weight",
                                   .alpha = json_number(json_get(config, "lora_alpha"), 0),
-                                  .config = config};
+                                  .config = config,
+                                  .steps = &(int64_t){PATTERN_STEPS_MAX}};
     status = status == STATUS_OK ? safetensors_read(weights, WEIGHTS_FILE, &tensors, error) : status;
     status = status == STATUS_OK ? pair_tensors(&format, &tensors, adapter, error) : status;
     tensors_free(&tensors);
@@ -416,59 +422,11 @@ enum status adapter_open(const char *path, const uint8_t *digest, struct adapter
     return status;
 }
 
-/* Experts, other mixers and fused gates have matrices that no adapter here can name. */
-static bool is_adaptable(const struct model_desc *base, const struct adapter_product *product)
-{
-    if (model_features(base) == 0 || base->layer == NULL) {
-        return true;
-    }
-    const struct model_layer *layer = &base->layer[product->layer];
-    return layer->tensor[product->role].columns > 0 &&
-           (product->role != ROLE_Q || layer->tensor[ROLE_ATTN_GATE].columns == 0);
-}
-
-enum status adapter_check(const struct adapter *adapter, const struct model_desc *base, struct error *error)
-{
-    if (base->pooling != MODEL_POOLING_NONE) {
-        return error_set(error, STATUS_UNSUPPORTED, "adapters on embedding models and rerankers are not supported");
-    }
-    const char *own = base->family == NULL ? NULL : base->family->gguf != NULL ? base->family->gguf : "llama";
-    if (adapter->family != NULL && own != NULL && strcmp(adapter->family->gguf, own) != 0) {
-        return error_set(error, STATUS_INVALID, "the adapter is for the architecture %s, and %s is %s",
-                         adapter->family->gguf, base->id, own);
-    }
-    for (size_t i = 0; i < adapter->products_count; i++) {
-        const struct adapter_product *product = &adapter->products[i];
-        const struct model_role_row *row = model_role(product->role);
-        if (product->layer >= base->layers) {
-            return error_set(error, STATUS_INVALID,
-                             "the adapter is for another model: it has a layer %zu, and %s has %zu", product->layer,
-                             base->id, base->layers);
-        }
-        if (!is_adaptable(base, product)) {
-            return error_set(error, STATUS_UNSUPPORTED,
-                             "the adapter changes %s in layer %zu, which in %s is fused or absent; use "
-                             "--engine vllm",
-                             row->hf, product->layer, base->id);
-        }
-        static const struct model_layer plain;
-        const struct model_layer *layer = base->layer != NULL ? &base->layer[product->layer] : &plain;
-        const size_t rows = model_layer_dim(base, layer, row->rows),
-                     columns = model_layer_dim(base, layer, row->columns);
-        if (product->b.rows != rows || product->a.columns != columns) {
-            return error_set(error, STATUS_INVALID,
-                             "the adapter is for another model: its %s is %zu × %zu, and that of %s is %zu × %zu",
-                             row->hf, product->b.rows, product->a.columns, base->id, rows, columns);
-        }
-    }
-    return STATUS_OK;
-}
-
 void adapter_close(struct adapter *adapter)
 {
     if (adapter != NULL) {
         buf_free(&adapter->file);
-        mem_free(adapter->products);
+        mem_free(adapter->modules);
         mem_free(adapter);
     }
 }

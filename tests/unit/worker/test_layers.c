@@ -204,13 +204,15 @@ static void test_an_adapter_needs_the_matrices_that_it_adapts(void **state)
 {
     (void)state;
     struct model_desc *desc = open_named("mixtral");
-    struct adapter_product product = {
-        .role = ROLE_Q, .a = {.columns = desc->hidden}, .b = {.rows = desc->q_heads * desc->head_dim}};
-    const struct adapter adapter = {.products = &product, .products_count = 1};
+    static const uint8_t zeros[4096];
+    struct adapter_module module = {.name = "self_attn.q_proj.weight",
+                                    .a = {.data = zeros, .rows = 1, .columns = desc->hidden},
+                                    .b = {.data = zeros, .rows = desc->q_heads * desc->head_dim, .columns = 1}};
+    const struct adapter adapter = {.modules = &module, .modules_count = 1};
     struct error error = {0};
     assert_int_equal(adapter_check(&adapter, desc, &error), STATUS_OK);
-    product.role = ROLE_UP;
-    product.b.rows = desc->ffn;
+    snprintf(module.name, sizeof module.name, "mlp.up_proj.weight");
+    module.b.rows = desc->ffn;
     assert_int_equal(adapter_check(&adapter, desc, &error), STATUS_UNSUPPORTED);
     assert_non_null(strstr(error.text, "mlp.up_proj"));
     model_close(desc);
@@ -248,17 +250,20 @@ static void test_an_adapter_changes_a_shared_expert_as_if_it_were_merged(void **
     rng_init(&rng, 8);
     for (size_t i = 0; i < RANDOM_FFN; i++)
         ones[i] = 1;
-    struct adapter_product product = {
+    struct model_desc *mixtral = open_named("mixtral");
+    routed.model->desc.family = mixtral->family;
+    model_close(mixtral);
+    struct adapter_module module = {
         .layer = 2,
-        .role = ROLE_DOWN,
-        .scale = 1,
+        .name = "mlp.shared_expert.down_proj.weight",
+        .alpha = 1,
         .a = {.data = (const uint8_t *)ones, .type = MODEL_F32, .rows = 1, .columns = RANDOM_FFN},
         .b = random_model_tensor(routed.model, &rng, MODEL_F32, RANDOM_HIDDEN, 1)};
     adapted_logits(&routed.model->desc, NULL, plain);
-    adapted_logits(&routed.model->desc, &(struct adapter){.products = &product, .products_count = 1}, adapted);
+    adapted_logits(&routed.model->desc, &(struct adapter){.modules = &module, .modules_count = 1}, adapted);
     float *down = (float *)(void *)routed.model->layers[2].tensor[ROLE_DOWN].data;
     for (size_t i = 0; i < (size_t)RANDOM_HIDDEN * RANDOM_FFN; i++)
-        down[i] += ((const float *)(const void *)product.b.data)[i / RANDOM_FFN];
+        down[i] += ((const float *)(const void *)module.b.data)[i / RANDOM_FFN];
     adapted_logits(&routed.model->desc, NULL, merged);
     for (size_t i = 0; i < RANDOM_VOCAB; i++)
         assert_true(fabsf(adapted[i] - merged[i]) < 1e-3F);

@@ -8,11 +8,15 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "model/family.h"
 #include "model/formats/adapter.h"
 
-/* A token's A·x for the products of one input: up to three, for q, k and v. */
-enum { LOW_FLOATS = 3 * ADAPTER_RANK_MAX + BACKEND_PACK };
+/* Where a token has its A·x for each product. Those that are computed without a meeting between them differ. */
+enum { LOW_FLOATS = 6 * ADAPTER_RANK_MAX + BACKEND_PACK };
+static const uint8_t low_places[ROLE_COUNT] = {
+    [ROLE_K] = 1,           [ROLE_V] = 2,          [ROLE_ATTN_GATE] = 3, [ROLE_UP] = 1,
+    [ROLE_ROUTER] = 2,      [ROLE_DELTA_K] = 1,    [ROLE_DELTA_V] = 2,   [ROLE_DELTA_Z] = 3,
+    [ROLE_DELTA_ALPHA] = 4, [ROLE_DELTA_BETA] = 5, [ROLE_LATENT_KV] = 1, [ROLE_LATENT_K_ROT] = 2,
+    [ROLE_LATENT_Q_ROT] = 1};
 
 struct pair {
     struct backend_matrix a, b; /* no data: the adapter leaves this product alone */
@@ -21,8 +25,8 @@ struct pair {
 
 struct held {
     uint8_t digest[ADAPTER_DIGEST_BYTES];
-    struct pair (*pairs)[ROLE_COUNT]; /* [the stage's layers]; NULL: the number is free */
-    void *slab;
+    struct pair *(*pairs)[ROLE_COUNT]; /* [the stage's layers], each a stack or NULL; NULL: the number is free */
+    struct arena arena;
 };
 
 /* Adjacent tokens with one adapter. */
@@ -47,34 +51,54 @@ struct decoder_adapters {
 static void drop(struct held *held)
 {
     mem_free(held->pairs);
-    mem_free(held->slab);
+    arena_free(&held->arena);
     *held = (struct held){0};
 }
 
-/* Returns the bytes that this member's part takes; without `to` it only counts. */
-static size_t pack(const struct decoder *decoder, const struct adapter *adapter, struct held *to)
+static bool is_same(const struct model_tensor *a, const struct model_tensor *b)
+{
+    return a->data == b->data && a->type == b->type && a->rows == b->rows && a->columns == b->columns;
+}
+
+static uint8_t *take_matrix(struct held *held, const struct model_tensor *tensor, size_t rows)
+{
+    void *memory = arena_alloc(&held->arena, weights_matrix_bytes(tensor->type, rows, tensor->columns) + 64);
+    return memory != NULL ? backend_line(memory) : NULL;
+}
+
+/* This member's part. Neighbours with the same A or B share it. False: there is no memory. */
+static bool pack(const struct decoder *decoder, const struct adapter_fit *fit, struct held *to)
 {
     const struct weights_slices *slices = &decoder->weights.slices;
-    const enum model_rope_layout layout = adapter->family != NULL ? adapter->family->gguf_rows : MODEL_ROPE_HALVES;
-    size_t used = 0;
-    for (const struct adapter_product *from = adapter->products; from < adapter->products + adapter->products_count;
-         from++) {
+    const struct adapter_product *last = NULL;
+    struct pair pair = {0};
+    for (size_t i = 0; i < fit->count; i++) {
+        const struct adapter_product *from = &fit->products[i];
         if (from->layer < slices->layers.first || from->layer >= slices->layers.first + slices->layers.count)
             continue;
         const struct model_layer *layer = &decoder->shape.layer[from->layer];
-        const size_t rows = weights_part(&decoder->shape, slices, layer, from->role).rows.count;
-        const size_t a_bytes = (weights_matrix_bytes(from->a.type, from->a.rows, from->a.columns) + 63) / 64 * 64;
-        const size_t b_bytes = (weights_matrix_bytes(from->b.type, rows, from->b.columns) + 63) / 64 * 64;
-        if (to != NULL) {
-            struct pair *pair = &to->pairs[from->layer - slices->layers.first][from->role];
-            uint8_t *data = backend_line(to->slab) + used;
-            weights_pack(&from->a, data, &pair->a);
-            weights_pack_slice(&decoder->shape, slices, layer, from->role, &from->b, layout, data + a_bytes, &pair->b);
-            pair->scale = from->scale;
+        const struct weights_part part = weights_part(&decoder->shape, slices, layer, from->role);
+        struct pair **stack = &to->pairs[from->layer - slices->layers.first][from->role];
+        if (from->index < part.stack.first || from->index >= part.stack.first + part.stack.count)
+            continue;
+        if (*stack == NULL && (*stack = arena_alloc_array(&to->arena, part.stack.count, sizeof pair)) == NULL)
+            return false;
+        if (last == NULL || !is_same(&last->a, &from->a)) {
+            if ((pair.a.data = take_matrix(to, &from->a, from->a.rows)) == NULL)
+                return false;
+            weights_pack(&from->a, pair.a.data, &pair.a);
         }
-        used += a_bytes + b_bytes;
+        if (last == NULL || !is_same(&last->b, &from->b) || last->role != from->role || last->layer != from->layer) {
+            if ((pair.b.data = take_matrix(to, &from->b, part.rows.count)) == NULL)
+                return false;
+            weights_pack_slice(&decoder->shape, slices, layer, from->role, &from->b, fit->rope_layout, pair.b.data,
+                               &pair.b);
+        }
+        pair.scale = from->scale;
+        (*stack)[from->index - part.stack.first] = pair;
+        last = from;
     }
-    return used;
+    return true;
 }
 
 static void open_adapters(struct decoder *decoder)
@@ -88,15 +112,18 @@ static void open_adapters(struct decoder *decoder)
 
 static enum status hold(struct decoder *decoder, const struct adapter *adapter, struct held *held, struct error *error)
 {
-    void *slab = mem_try_alloc_array(pack(decoder, adapter, NULL) + 64, 1);
-    if (slab == NULL)
-        return error_set(error, STATUS_NO_MEMORY, "not enough memory for the adapter");
-    drop(held);
-    held->slab = slab;
-    held->pairs = mem_alloc_array(decoder->weights.slices.layers.count, sizeof(*held->pairs));
-    memcpy(held->digest, adapter->digest, sizeof(held->digest));
-    (void)pack(decoder, adapter, held);
-    return STATUS_OK;
+    struct held made = {.pairs = mem_alloc_array(decoder->weights.slices.layers.count, sizeof(*held->pairs))};
+    struct adapter_fit fit;
+    arena_init(&made.arena, SIZE_MAX);
+    memcpy(made.digest, adapter->digest, sizeof(made.digest));
+    enum status status = adapter_fit(adapter, &decoder->shape, &fit, error);
+    if (status == STATUS_OK && !pack(decoder, &fit, &made))
+        status = error_set(error, STATUS_NO_MEMORY, "not enough memory for the adapter");
+    adapter_fit_free(&fit);
+    drop(status == STATUS_OK ? held : &made);
+    if (status == STATUS_OK)
+        *held = made;
+    return status;
 }
 
 enum status decoder_adapt(struct decoder *decoder, uint32_t number, const struct adapter *adapter, struct error *error)
@@ -104,9 +131,6 @@ enum status decoder_adapt(struct decoder *decoder, uint32_t number, const struct
     CHECK(number >= 1 && number <= PLAN_ADAPTERS_MAX);
     if (decoder->device != NULL)
         return error_set(error, STATUS_UNSUPPORTED, "LoRA adapters run on the CPU, not on %s", decoder->info.cpu_path);
-    const enum status status = adapter != NULL ? adapter_check(adapter, &decoder->shape, error) : STATUS_OK;
-    if (status != STATUS_OK)
-        return status;
     if (decoder->adapters == NULL)
         open_adapters(decoder);
     struct held *held = &decoder->adapters->held[number - 1];
@@ -198,16 +222,16 @@ static const struct runs *runs_of(const struct walk *walk)
 static float *low_of(const struct walk *walk, enum model_role role)
 {
     const size_t own = walk->decoder->config.tokens_max + (size_t)walk->thread * DECODER_PRIVATE_TOKENS;
-    const size_t place = role == ROLE_K || role == ROLE_UP ? 1 : role == ROLE_V ? 2 : 0;
     return walk->decoder->adapters->low + (walk->tokens <= DECODER_PRIVATE_TOKENS ? own : 0) * LOW_FLOATS +
-           place * ADAPTER_RANK_MAX;
+           (size_t)low_places[role] * ADAPTER_RANK_MAX;
 }
 
-static void shrink(const struct walk *walk, const struct pair *pair, size_t first, size_t last, float *low)
+static void shrink(const struct walk *walk, const struct input *input, const struct pair *pair, size_t first,
+                   size_t last, float *low)
 {
     const struct backend_matmul call = {.matrix = &pair->a,
-                                        .x = walk->input.x,
-                                        .x_stride = walk->input.x_stride,
+                                        .x = input->x,
+                                        .x_stride = input->x_stride,
                                         .token_first = first,
                                         .token_last = last,
                                         .y = low,
@@ -219,23 +243,45 @@ static void shrink(const struct walk *walk, const struct pair *pair, size_t firs
     }
 }
 
+static void expand(const struct walk *walk, const struct pair *pair, struct pool_range packs,
+                   struct backend_matmul call)
+{
+    const struct backend_matrix rows = backend_part(&pair->b, packs.first, packs.last);
+    call.matrix = &rows;
+    call.x_stride = LOW_FLOATS;
+    call.add = true;
+    walk->decoder->backend->matmul(&call, 0, rows.packs);
+}
+
+bool decoder_adapters_change(const struct walk *walk, enum model_role role)
+{
+    const struct runs *runs = runs_of(walk);
+    for (size_t i = 0; i < runs->count && role != ROLE_COUNT; i++) {
+        if (runs->list[i].adapter->pairs[walk->layer][role] != NULL)
+            return true;
+    }
+    return false;
+}
+
 /* As with a product's input, every thread does all of a few tokens for itself, which is cheaper than a meeting. */
-void decoder_adapters_shrink(struct walk *walk, enum model_role first_role, enum model_role last_role)
+void decoder_adapters_shrink(struct walk *walk, const struct input *input, const struct product *products, size_t count)
 {
     const struct runs *runs = runs_of(walk);
     if (runs->count == 0)
         return;
     const bool private = walk->tokens <= DECODER_PRIVATE_TOKENS;
     const struct pool_range own = pool_share(walk->tokens, private ? 0 : walk->thread, private ? 1 : walk->threads);
+    bool is_changed = false;
     for (const struct run *run = runs->list; run < runs->list + runs->count; run++) {
         const size_t first = MAX_OF(run->first, own.first), last = MIN_OF(run->last, own.last);
-        for (enum model_role role = first_role; role <= last_role && first < last; role++) {
-            const struct pair *pair = &run->adapter->pairs[walk->layer][role];
-            if (pair->a.data != NULL)
-                shrink(walk, pair, first, last, low_of(walk, role));
+        for (size_t i = 0; i < count && products[i].role != ROLE_COUNT; i++) {
+            const struct pair *pair = run->adapter->pairs[walk->layer][products[i].role];
+            is_changed |= pair != NULL;
+            if (pair != NULL && first < last)
+                shrink(walk, input, pair, first, last, low_of(walk, products[i].role));
         }
     }
-    if (!private)
+    if (!private && is_changed)
         walk_meet(walk);
 }
 
@@ -244,18 +290,24 @@ void decoder_adapters_expand(const struct walk *walk, enum model_role role, size
 {
     const struct runs *runs = runs_of(walk);
     for (const struct run *run = runs->list; runs->count > 0 && run < runs->list + runs->count; run++) {
-        const struct pair *pair = &run->adapter->pairs[walk->layer][role];
-        if (pair->a.data == NULL)
+        const struct pair *pair = run->adapter->pairs[walk->layer][role];
+        const struct backend_matmul call = {
+            .x = low_of(walk, role), .token_first = run->first, .token_last = run->last, .y = y, .y_stride = y_stride};
+        if (pair != NULL)
+            expand(walk, pair, (struct pool_range){first, last}, call);
+    }
+}
+
+void decoder_adapters_add(const struct walk *walk, enum model_role role, size_t index, size_t token, const float *x,
+                          struct pool_range packs, float *y)
+{
+    const struct runs *runs = runs_of(walk);
+    for (size_t i = 0; i < runs->count && runs->list[i].first <= token; i++) {
+        const struct pair *stack = token < runs->list[i].last ? runs->list[i].adapter->pairs[walk->layer][role] : NULL;
+        if (stack == NULL || stack[index].a.data == NULL)
             continue;
-        const struct backend_matrix rows = backend_part(&pair->b, first, last);
-        const struct backend_matmul call = {.matrix = &rows,
-                                            .x = low_of(walk, role),
-                                            .x_stride = LOW_FLOATS,
-                                            .token_first = run->first,
-                                            .token_last = run->last,
-                                            .y = y,
-                                            .y_stride = y_stride,
-                                            .add = true};
-        walk->decoder->backend->matmul(&call, 0, rows.packs);
+        float low[LOW_FLOATS];
+        shrink(walk, &(struct input){.x = x}, &stack[index], 0, 1, low);
+        expand(walk, &stack[index], packs, (struct backend_matmul){.x = low, .token_last = 1, .y = y});
     }
 }

@@ -103,13 +103,18 @@ static struct experts_thread *own_of(const struct walk *walk)
 /* ── routing ─────────────────────────────────────────────────────────────────────────────────────────────────── */
 
 /* A whole matrix for some tokens of walk->input. */
-static void multiply_tokens(const struct walk *walk, enum model_role role, struct pool_range tokens, float *y)
+static void multiply_tokens(const struct walk *walk, enum model_role role, const float *bias, struct pool_range tokens,
+                            float *y)
 {
     const struct backend_matrix *matrix = &walk_weights(walk)->matrix[role];
     struct backend_matmul call = walk_call(&walk->input, matrix, y, matrix->rows);
     call.token_first = tokens.first;
     call.token_last = tokens.last;
     walk->decoder->backend->matmul(&call, 0, matrix->packs);
+    walk_add_bias(y + tokens.first * matrix->rows, matrix->rows, tokens.last - tokens.first, bias, matrix->rows);
+    for (size_t token = tokens.first; token < tokens.last && walk->decoder->adapters != NULL; token++)
+        decoder_adapters_add(walk, role, 0, token, call.x + token * call.x_stride,
+                             (struct pool_range){0, matrix->packs}, y + token * matrix->rows);
 }
 
 static void choose(const struct walk *walk, struct pool_range tokens, struct routing_choice *choices)
@@ -139,9 +144,7 @@ static const struct routing_choice *route(struct walk *walk)
         return own_of(walk)->choices;
     }
     const struct pool_range tokens = pool_share(walk->tokens, walk->thread, walk->threads);
-    multiply_tokens(walk, ROLE_ROUTER, tokens, experts->logits);
-    walk_add_bias(experts->logits + tokens.first * router.y_stride, router.y_stride, tokens.last - tokens.first,
-                  router.bias, router.y_stride);
+    multiply_tokens(walk, ROLE_ROUTER, router.bias, tokens, experts->logits);
     choose(walk, tokens, experts->choices);
     walk_meet(walk);
     return experts->choices;
@@ -233,7 +236,8 @@ static void gate_run(struct walk *walk, const struct experts_run *run, struct po
     const struct decoder *decoder = walk->decoder;
     const struct weights_layer *weights = walk_weights(walk);
     const size_t ffn = decoder->shape.experts.ffn;
-    float *middle = quantises ? own_of(walk)->middle : decoder->experts->middle + run->first * ffn;
+    const bool is_private = quantises && !decoder_adapters_change(walk, ROLE_EXPERT_DOWN); /* adapters read floats */
+    float *middle = is_private ? own_of(walk)->middle : decoder->experts->middle + run->first * ffn;
     struct backend_act single;
     const struct gating gating = {.input = input_of(walk, run, &single),
                                   .tokens = run->count,
@@ -241,6 +245,8 @@ static void gate_run(struct walk *walk, const struct experts_run *run, struct po
                                   .up = weights_stacked(&weights->matrix[ROLE_EXPERT_UP], run->expert),
                                   .gate_bias = bias_of(walk, ROLE_EXPERT_GATE, ROLE_EXPERT_GATE_BIAS, run->expert, ffn),
                                   .up_bias = bias_of(walk, ROLE_EXPERT_UP, ROLE_EXPERT_UP_BIAS, run->expert, ffn),
+                                  .members = own_of(walk)->members + run->first,
+                                  .expert = run->expert,
                                   .y = middle + weights->first_row[ROLE_EXPERT_GATE],
                                   .y_stride = ffn};
     walk_gate_packs(walk, &gating, packs);
@@ -304,6 +310,9 @@ static void add_run(const struct walk *walk, const struct experts_run *run, stru
     decoder->backend->matmul(&call, 0, part.packs);
     if (bias != NULL)
         walk_add_bias(y, part.rows, run->count, bias + packs.first * BACKEND_PACK, part.rows);
+    for (size_t i = 0; i < run->count && decoder->adapters != NULL; i++)
+        decoder_adapters_add(walk, ROLE_EXPERT_DOWN, run->expert, members[i].id, input.x + i * input.x_stride, packs,
+                             y + i * part.rows);
     for (size_t i = 0; i < run->count; i++)
         decoder->backend->add_scaled(sums + members[i].id * part.rows, y + i * part.rows, members[i].weight, part.rows);
 }
@@ -376,7 +385,7 @@ static void gate_dense(struct walk *walk)
     walk_gate(walk);
     if (!weights_has(walk_weights(walk), ROLE_DENSE_WEIGHT))
         return;
-    multiply_tokens(walk, ROLE_DENSE_WEIGHT, tokens, weights);
+    multiply_tokens(walk, ROLE_DENSE_WEIGHT, NULL, tokens, weights);
     for (size_t token = tokens.first; token < tokens.last; token++) {
         const float logit = weights[token];
         weights[token] = 1.0F;
@@ -427,7 +436,7 @@ void decoder_experts(struct walk *walk)
     if (has_dense) {
         walk->input = walk_prepare(walk, walk->decoder->gate, weights->ffn, walk->tokens, NULL,
                                    layer_has_integers(weights, ROLE_DOWN, ROLE_DOWN));
-        decoder_adapters_shrink(walk, ROLE_DOWN, ROLE_DOWN);
+        decoder_adapters_shrink(walk, &walk->input, &(struct product){.role = ROLE_DOWN}, 1);
     }
     down(walk);
     if (weights_has(weights, ROLE_DENSE_POST_NORM))

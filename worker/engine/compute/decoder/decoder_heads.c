@@ -82,7 +82,6 @@ void decoder_heads(struct walk *walk, size_t layer)
                                        walk_product(walk, ROLE_K, ROLE_K_BIAS, decoder->k, kv_rows),
                                        walk_product(walk, ROLE_V, ROLE_V_BIAS, decoder->v, kv_rows),
                                        walk_product(walk, ROLE_ATTN_GATE, ROLE_COUNT, decoder->q_gate, q_rows)};
-    decoder_adapters_shrink(walk, ROLE_Q, ROLE_V);
     walk_multiply(walk, &walk->input, walk->tokens, products, COUNT_OF(products), false);
     walk_meet(walk);
     const struct pool_range tokens = pool_share(walk->tokens, walk->thread, walk->threads);

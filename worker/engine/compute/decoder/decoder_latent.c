@@ -36,7 +36,7 @@ struct decoder_latent {
 
 static struct product product_of(const struct weights_layer *weights, enum model_role role, float *y, size_t stride)
 {
-    return (struct product){.matrix = &weights->matrix[role], .y = y, .y_stride = stride, .role = ROLE_COUNT};
+    return (struct product){.matrix = &weights->matrix[role], .y = y, .y_stride = stride, .role = role};
 }
 
 static void project_queries(struct walk *walk, const struct weights_layer *weights)
@@ -99,10 +99,11 @@ struct piece {
 };
 
 /* `call` has the rows of all tokens and heads, in which each head's part follows the last one's. */
-static void multiply_head(const struct walk *walk, struct backend_matmul call, size_t y_head, struct piece piece)
+static void multiply_head(const struct walk *walk, enum model_role role, struct backend_matmul call, size_t y_head,
+                          struct piece piece)
 {
     const struct backend *backend = walk->decoder->backend;
-    const struct backend_matrix matrix = weights_stacked(call.matrix, piece.head);
+    const struct backend_matrix matrix = weights_stacked(&walk_weights(walk)->matrix[role], piece.head);
     struct scratch *scratch = &walk->decoder->latent->scratch[walk->thread];
     const struct backend_act act = {.columns = matrix.columns,
                                     .q = scratch->q,
@@ -118,6 +119,9 @@ static void multiply_head(const struct walk *walk, struct backend_matmul call, s
     for (size_t t = 0; t < piece.tokens && backend_type_is_integer(matrix.type); t++)
         backend->quantize(&act, t, call.x + t * call.x_stride);
     backend->matmul(&call, 0, matrix.packs);
+    for (size_t t = 0; t < piece.tokens && walk->decoder->adapters != NULL; t++)
+        decoder_adapters_add(walk, role, piece.head, piece.token + t, call.x + t * call.x_stride,
+                             (struct pool_range){0, matrix.packs}, call.y + t * call.y_stride);
 }
 
 static void fold(const struct walk *walk, const struct weights_layer *weights, struct piece piece)
@@ -126,12 +130,11 @@ static void fold(const struct walk *walk, const struct weights_layer *weights, s
     const struct decoder_latent *own = decoder->latent;
     const size_t heads = decoder->weights.slices.q_heads.count, rope_dim = weights->rope_dim;
     const size_t width = rope_dim + decoder->shape.latent.rank;
-    const struct backend_matmul call = {.matrix = &weights->matrix[ROLE_LATENT_K_UP],
-                                        .x = own->still,
+    const struct backend_matmul call = {.x = own->still,
                                         .x_stride = heads * decoder->shape.latent.key_dim,
                                         .y = own->queries + rope_dim,
                                         .y_stride = heads * width};
-    multiply_head(walk, call, width, piece);
+    multiply_head(walk, ROLE_LATENT_K_UP, call, width, piece);
     for (size_t token = piece.token; token < piece.token + piece.tokens; token++) {
         const size_t at = token * heads + piece.head;
         memcpy(own->queries + at * width, own->rotated + at * rope_dim, rope_dim * sizeof(float));
@@ -144,12 +147,11 @@ static void unfold(const struct walk *walk, const struct weights_layer *weights,
     const struct decoder *decoder = walk->decoder;
     const struct model_latent *shape = &decoder->shape.latent;
     const struct group_slice heads = decoder->weights.slices.q_heads;
-    const struct backend_matmul call = {.matrix = &weights->matrix[ROLE_LATENT_V_UP],
-                                        .x = decoder->latent->found,
+    const struct backend_matmul call = {.x = decoder->latent->found,
                                         .x_stride = heads.count * shape->rank,
                                         .y = decoder->attended + heads.first * shape->value_dim,
                                         .y_stride = weights->attended};
-    multiply_head(walk, call, shape->value_dim, piece);
+    multiply_head(walk, ROLE_LATENT_V_UP, call, shape->value_dim, piece);
 }
 
 static void each_piece(struct walk *walk, const struct weights_layer *weights,

@@ -34,6 +34,8 @@ void decoder_ple_enter(struct walk *walk)
         float *y = decoder_ple_rows(decoder, walk->layer) + walk_weights(walk)->first_row[ROLE_PLE_PROJECT];
         const struct product product = walk_product(walk, ROLE_PLE_PROJECT, ROLE_COUNT, y, n);
         walk_multiply(walk, &input, walk->tokens, &product, 1, false);
+        if (decoder_adapters_change(walk, ROLE_PLE_PROJECT))
+            walk_meet(walk); /* the next layer's A·x takes the place of this one's */
     }
     walk_gather(walk);
     const struct pool_range items = pool_share(count * walk->tokens, walk->thread, walk->threads);

@@ -121,10 +121,7 @@ static void project(struct walk *walk, const struct weights_layer *weights)
     struct product products[COUNT_OF(roles)];
     float *to = walk->decoder->recurrent->rows;
     for (size_t i = 0; i < COUNT_OF(roles); to += widths[i++])
-        products[i] = (struct product){.matrix = &weights->matrix[roles[i]],
-                                       .y = to + weights->first_row[roles[i]],
-                                       .y_stride = row_floats(shape),
-                                       .role = ROLE_COUNT};
+        products[i] = walk_product(walk, roles[i], ROLE_COUNT, to + weights->first_row[roles[i]], row_floats(shape));
     walk_multiply(walk, &walk->input, walk->tokens, products, COUNT_OF(products), false);
 }
 

@@ -201,6 +201,7 @@ static bool next_packs(const struct walk *walk, struct dealer *dealer, struct po
 void walk_multiply(struct walk *walk, const struct input *input, size_t tokens, const struct product *products,
                    size_t products_count, bool add)
 {
+    decoder_adapters_shrink(walk, input, products, products_count);
     size_t packs = 0;
     for (size_t i = 0; i < products_count; i++)
         packs += products[i].matrix->packs;
@@ -234,7 +235,6 @@ void walk_add(struct walk *walk, enum model_role role, const float *bias, const 
     float *to = norm != NULL ? decoder->block : walk->x;
     const struct product product = {&walk_weights(walk)->matrix[role], to + first, decoder->shape.hidden,
                                     bias != NULL ? bias + first : NULL, role};
-    decoder_adapters_shrink(walk, role, role);
     walk_multiply(walk, &walk->input, walk->tokens, &product, 1, norm == NULL);
     walk->post_norm = norm;
     walk_gather(walk);
@@ -272,9 +272,16 @@ static void gate_some(const struct walk *walk, const struct gating *gating, size
         walk_add_bias(gate, rows, tokens, gating->gate_bias + row, rows);
     if (gating->up_bias != NULL)
         walk_add_bias(up, rows, tokens, gating->up_bias + row, rows);
-    if (gating->is_adapted) {
+    if (gating->members == NULL) {
         decoder_adapters_expand(walk, ROLE_GATE, first, last, gate, rows);
         decoder_adapters_expand(walk, ROLE_UP, first, last, up, rows);
+    }
+    for (size_t i = 0; gating->members != NULL && decoder->adapters != NULL && i < tokens; i++) {
+        const size_t token = gating->members[i].id;
+        const float *x = walk->input.x + token * walk->input.x_stride;
+        const struct pool_range packs = {first, last};
+        decoder_adapters_add(walk, ROLE_EXPERT_GATE, gating->expert, token, x, packs, gate + i * rows);
+        decoder_adapters_add(walk, ROLE_EXPERT_UP, gating->expert, token, x, packs, up + i * rows);
     }
     walk_activate(walk, gate, up, tokens * rows);
     for (size_t token = 0; token < tokens; token++)
@@ -297,10 +304,9 @@ void walk_gate(struct walk *walk)
                                   .tokens = walk->tokens,
                                   .gate = weights->matrix[ROLE_GATE],
                                   .up = weights->matrix[ROLE_UP],
-                                  .is_adapted = true,
                                   .y = walk->decoder->gate + weights->first_row[ROLE_GATE],
                                   .y_stride = weights->ffn};
-    decoder_adapters_shrink(walk, ROLE_GATE, ROLE_UP);
+    decoder_adapters_shrink(walk, &walk->input, (struct product[]){{.role = ROLE_GATE}, {.role = ROLE_UP}}, 2);
     struct dealer dealer = walk_deal(walk, gating.gate.packs, 2, walk->tokens >= WALK_MANY_TOKENS);
     struct pool_range range;
     while (next_packs(walk, &dealer, &range))

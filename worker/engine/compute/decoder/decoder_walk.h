@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "worker/engine/compute/decoder/decoder_parts.h"
 #include "worker/engine/compute/decoder/layer.h"
+#include "worker/engine/compute/routing.h"
 #include "worker/engine/threads/timeline.h"
 
 enum { WALK_MANY_TOKENS = 16 /* from so many on, products take longer than reading their weights */ };
@@ -141,8 +142,9 @@ struct gating {
     struct input input;
     size_t tokens;
     struct backend_matrix gate, up;
-    const float *gate_bias, *up_bias; /* [rows] or NULL */
-    bool is_adapted;                  /* they are ROLE_GATE and ROLE_UP */
+    const float *gate_bias, *up_bias;     /* [rows] or NULL */
+    const struct routing_choice *members; /* an expert's tokens in walk->input; NULL: it is the dense part */
+    size_t expert;
     float *y;
     size_t y_stride;
 };
@@ -213,10 +215,16 @@ struct attending {
 void decoder_attend_take(struct decoder *decoder, size_t out_dim);
 void decoder_attend(struct walk *walk, const struct attending *attending);
 
-/* The adapters' A·x for the layer's products that read walk->input; all threads call it. */
-void decoder_adapters_shrink(struct walk *walk, enum model_role first_role, enum model_role last_role);
+/* Whether any of the step's adapters changes that matrix of the layer. */
+bool decoder_adapters_change(const struct walk *walk, enum model_role role);
+/* The adapters' A·x for the roles of these products; all threads call it. */
+void decoder_adapters_shrink(struct walk *walk, const struct input *input, const struct product *products,
+                             size_t count);
 /* Adds B times that to the outputs of packs [first, last), which begin at y. */
 void decoder_adapters_expand(const struct walk *walk, enum model_role role, size_t first, size_t last, float *y,
                              size_t y_stride);
+/* Both at once, for one token and by this thread alone. `index` is in the rank's part of the role's stack. */
+void decoder_adapters_add(const struct walk *walk, enum model_role role, size_t index, size_t token, const float *x,
+                          struct pool_range packs, float *y);
 
 #endif
