@@ -506,8 +506,25 @@ static enum status bind_predictors(struct binder *binder)
     return status;
 }
 
-/* A tied output is the embedding's matrix. A GGUF says so by leaving the output away; a Hugging Face configuration says
- * so, and then a copy in the file counts for nothing. Who only makes embeddings needs no output. */
+/* Whether it has the embedding's shape and other weights. Training may have changed only a few rows, so all are compared. */
+static bool is_own_output(const struct model_desc *desc, const struct tensors_entry *entry)
+{
+    enum { CHUNK_BYTES = 4 << 20 };
+    const struct model_tensor *output = &entry->tensor, *embedding = &desc->embedding;
+    if (entry->dims != 2 || output->rows != embedding->rows || output->columns != embedding->columns)
+        return false;
+    bool differs = output->type != embedding->type;
+    for (size_t at = 0, bytes = model_tensor_bytes(output); at < bytes && !differs; at += CHUNK_BYTES) {
+        const size_t length = MIN_OF(bytes - at, (size_t)CHUNK_BYTES);
+        differs = memcmp(output->data + at, embedding->data + at, length) != 0;
+        model_release(desc, output->data + at, length);
+        model_release(desc, embedding->data + at, length);
+    }
+    return differs;
+}
+
+/* A tied output is the embedding's matrix. A GGUF says so by leaving the output out. A folder's configuration says so,
+ * but as in transformers, a different matrix in the file wins. An embedding model needs no output. */
 static enum status bind_output(const struct binder *binder)
 {
     struct model_desc *desc = binder->desc;
@@ -515,6 +532,8 @@ static enum status bind_output(const struct binder *binder)
     struct tensors_entry *entry = tensors_find(binder->tensors, name);
     if (!binder->is_folder || (entry == NULL && desc->pooling != MODEL_POOLING_NONE))
         desc->tied = entry == NULL;
+    else if (desc->tied && entry != NULL && desc->pooling == MODEL_POOLING_NONE)
+        desc->tied = !is_own_output(desc, entry);
     if (desc->tied) {
         if (entry != NULL)
             entry->used = true;

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "model/owner.h"
+#include "model/vocabulary/tokenizer_config.h"
 #include "model/vocabulary/tokenizer_json.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -42,6 +43,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     struct model_desc *desc = desc_new();
     status = tokenizer_json_read(root, root, desc, &error);
+    desc->vocab_size = 1024;
+    if (status == STATUS_OK)
+        status = tokenizer_config_apply(root, json_get(root, "added"), desc, &error);
     json_free(root);
     CHECK(status == STATUS_OK || error.text[0] != '\0');
     if (status == STATUS_OK)

@@ -154,7 +154,9 @@ static const struct json *global_parameters(const struct json *config)
 /* rope_scaling as written until 2025, or rope_parameters since. */
 static const struct json *global_scaling(const struct json *config)
 {
-    return first_of(json_get(config, "rope_scaling"), global_parameters(config));
+    const struct json *scaling = json_get(config, "rope_scaling");
+    return json_count(scaling) > 0 ? first_of(json_get(scaling, "full_attention"), scaling)
+                                   : first_of(global_parameters(config), scaling);
 }
 
 /* `type` was `rope_type`'s older name. */
@@ -167,6 +169,7 @@ static double rotated_part(const struct json *config, const struct family *famil
 {
     const struct json *part = first_of(json_get(global_parameters(config), "partial_rotary_factor"),
                                        json_get(config, "partial_rotary_factor"));
+    part = first_of(json_get(global_scaling(config), "partial_rotary_factor"), part);
     return json_number(part, family != NULL && family->rotated != 0 ? family->rotated : 1);
 }
 
@@ -213,7 +216,8 @@ static enum status read_scaling(const struct json *scaling, const struct model_o
 static enum status read_local_rope(const struct json *config, const struct model_options *options,
                                    struct model_desc *desc, struct error *error)
 {
-    const struct json *local = json_get(json_get(config, "rope_parameters"), "sliding_attention");
+    const struct json *local = first_of(json_get(json_get(config, "rope_scaling"), "sliding_attention"),
+                                        json_get(json_get(config, "rope_parameters"), "sliding_attention"));
     const struct json *base = first_of(json_get(local, "rope_theta"), json_get(config, "rope_local_base_freq"));
     const double otherwise = desc->family == NULL ? 0 : desc->family->local_rope_base;
     desc->rope[MODEL_ROPE_LOCAL].base = json_number(base, json_kind(base) == JSON_NULL ? otherwise : NAN);
@@ -226,6 +230,8 @@ static enum status read_rope(const struct json *config, const struct model_optio
     const struct json *base =
         first_of(json_get(global_parameters(config), "rope_theta"), json_get(config, "rope_theta"));
     base = first_of(base, json_get(config, "rotary_emb_base"));
+    if (!options->vocab_only) /* whose hash must stay */
+        base = first_of(json_get(global_scaling(config), "rope_theta"), base);
     struct model_rope *rope = &desc->rope[MODEL_ROPE_GLOBAL];
     desc->rope_layout = MODEL_ROPE_HALVES;
     rope->base = json_number(base, json_kind(base) == JSON_NULL ? family_rope_base(desc->family) : NAN);
@@ -255,7 +261,7 @@ static enum status read_factors(const struct json *scaling, const char *name, st
     return STATUS_OK;
 }
 
-/* What the rotation's keys say besides its frequencies. Phi has its original context outside them. */
+/* What the rotation's keys say besides its frequencies. An original context outside them, as Phi has, wins. */
 static enum status read_rope_scales(const struct json *config, struct model_desc *desc, struct error *error)
 {
     const struct json *scaling = global_scaling(config);
@@ -264,6 +270,10 @@ static enum status read_rope_scales(const struct json *config, struct model_desc
         return error_set(error, STATUS_INVALID, "rope_parameters is missing");
     if (family_has(desc->family, FAMILY_QUERY_GROWTH))
         desc->query_growth = (float)fmin(json_number(json_get(scaling, "llama_4_scaling_beta"), 0), 1e9);
+    const int64_t outer = json_integer(json_get(config, "original_max_position_embeddings"), 0);
+    if ((rope->scaling == MODEL_ROPE_YARN || rope->scaling == MODEL_ROPE_LLAMA3) && outer > 0 &&
+        desc->family->local_rope_base == 0)
+        rope->original_context = (size_t)outer;
     if (rope->scaling != MODEL_ROPE_LONG)
         return STATUS_OK;
     const enum status status =
@@ -339,7 +349,8 @@ static enum status read_windows(const struct json *config, struct model_desc *de
     if (status == STATUS_OK)
         status = read_size(config, "sliding_window_pattern", family->window_period, &period, error);
     if (status == STATUS_OK && family->traits & FAMILY_SWITCHED) {
-        status = read_size(config, "max_window_layers", family_has(family, FAMILY_EXPERTS) ? 0 : 28, &first, error);
+        if (!family_has(family, FAMILY_EXPERTS))
+            status = read_size(config, "max_window_layers", 28, &first, error);
         if (!json_bool(json_get(config, "use_sliding_window"), false))
             window = 0;
     }
@@ -431,18 +442,24 @@ static int32_t id_of(const struct json *value)
     return id < 0 ? -1 : (int32_t)MIN_OF(id, (int64_t)INT32_MAX);
 }
 
-/* no_rope_layers has a 0 for each layer that knows no positions. */
+/* no_rope_layers has a 0 for each layer that knows no positions. Without layer_types, only those have a window. */
 static enum status read_still_layers(const struct json *config, struct model_desc *desc, struct error *error)
 {
     const struct json *list = json_get(config, "no_rope_layers");
-    size_t period;
+    size_t period, window = 0;
     if (desc->family->still_period == 0)
         return STATUS_OK;
     enum status status = read_size(config, "no_rope_layer_interval", desc->family->still_period, &period, error);
+    if (status == STATUS_OK && json_bool(json_get(config, "use_sliding_window"), false) &&
+        json_kind(json_get(config, "layer_types")) == JSON_NULL)
+        status = read_size(config, "sliding_window", 0, &window, error);
     for (size_t l = 0; l < desc->layers && status == STATUS_OK; l++) {
         const bool last = period > 0 && (l + 1) % period == 0;
-        if (json_kind(list) == JSON_NULL ? last : json_integer(json_at(list, l), 1) == 0)
+        if (json_kind(list) == JSON_NULL ? last : json_integer(json_at(list, l), 1) == 0) {
+            if (window != 0)
+                desc_set_window(desc, l, window);
             desc_set_still(desc, l);
+        }
     }
     return status;
 }

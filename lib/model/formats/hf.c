@@ -18,6 +18,7 @@
 #include "model/onnx.h"
 #include "model/owner.h"
 #include "model/vocabulary/sentencepiece.h"
+#include "model/vocabulary/tokenizer_config.h"
 #include "model/vocabulary/tokenizer_json.h"
 #include "model/vocabulary/vocab_files.h"
 
@@ -42,6 +43,18 @@ static enum status read_binary(const char *folder, const char *name, size_t byte
     enum status status = *found ? file_read(path, bytes_max, out, error) : STATUS_OK;
     mem_free(path);
     return status;
+}
+
+struct json *hf_peek(const char *folder, const char *name)
+{
+    struct json *value = NULL;
+    struct buf text;
+    bool found;
+    buf_init(&text, CONFIG_BYTES_MAX);
+    const bool is_read = read_binary(folder, name, CONFIG_BYTES_MAX, &text, &found, NULL) == STATUS_OK && found &&
+                         input_json(buf_bytes(&text), &value, &(struct error){0}) == STATUS_OK;
+    buf_free(&text);
+    return is_read ? value : NULL;
 }
 
 /* Reads and parses folder/name; *out stays NULL when the file isn't there. */
@@ -168,13 +181,18 @@ static enum status load_template_file(const char *folder, const char *file, enum
     return status;
 }
 
-/* The folder's own files win over tokenizer_config.json's field. */
-static enum status load_templates(const char *folder, const struct json *config, struct model_desc *desc,
-                                  struct error *error)
+/* The folder's own files win over tokenizer_config.json's field. chat_template.json is a processor's, and the last resort. */
+enum status hf_load_templates(const char *folder, const struct json *config, struct model_desc *desc,
+                              struct error *error)
 {
     enum status status = read_template(json_get(config, "chat_template"), desc, error);
     if (status == STATUS_OK)
         status = load_template_file(folder, "chat_template.jinja", TEMPLATE_DEFAULT, desc, error);
+    if (status == STATUS_OK && desc->chat_template == NULL) {
+        struct json *file = hf_peek(folder, "chat_template.json");
+        status = read_template(json_get(file, "chat_template"), desc, error);
+        json_free(file);
+    }
     if (status == STATUS_OK)
         status = load_template_file(folder, "additional_chat_templates/tool_use.jinja", TEMPLATE_TOOL_USE, desc, error);
     return status;
@@ -218,14 +236,18 @@ static enum status load_vocab_files(const char *folder, const struct json *confi
     return status;
 }
 
-static enum status load_tokenizer(const char *folder, struct model_desc *desc, struct error *error)
+/* Without `amends`, texts get the ids that 0.3.0 gave them. */
+static enum status load_tokenizer(const char *folder, bool amends, struct model_desc *desc, struct error *error)
 {
     struct json *config;
     struct buf text;
     bool found = false;
     buf_init(&text, JSON_LENGTH_MAX);
     enum status status = read_json(folder, "tokenizer_config.json", CONFIG_BYTES_MAX, &config, error);
+    struct json *map = hf_peek(folder, "special_tokens_map.json"), *added = hf_peek(folder, "added_tokens.json");
+    config = config != NULL ? config : json_new_object();
     if (status == STATUS_OK) {
+        tokenizer_config_merge(config, amends ? map : NULL);
         status = read_text(folder, "tokenizer.json", JSON_LENGTH_MAX, &text, &found, error);
         if (status == STATUS_OK && found)
             status = tokenizer_json_read_text(buf_bytes(&text), config, desc, error);
@@ -243,11 +265,14 @@ static enum status load_tokenizer(const char *folder, struct model_desc *desc, s
     buf_free(&text);
     if (status == STATUS_OK && !found)
         status = load_vocab_files(folder, config, desc, &found, error);
-    const struct json *end = json_get(config, "eos_token");
+    if (status == STATUS_OK && found && amends)
+        status = tokenizer_config_apply(config, added, desc, error);
+    json_free(map);
+    json_free(added);
     if (status == STATUS_OK)
-        status = ends_lead(desc, json_string(json_kind(end) == JSON_OBJECT ? json_get(end, "content") : end), error);
+        status = ends_lead(desc, tokenizer_config_token(json_get(config, "eos_token")), error);
     if (status == STATUS_OK)
-        status = load_templates(folder, config, desc, error);
+        status = hf_load_templates(folder, config, desc, error);
     json_free(config);
     return status;
 }
@@ -260,7 +285,7 @@ static enum status load_rest(const char *folder, const struct model_options *opt
     if (status == STATUS_OK && !options->vocab_only)
         status = load_weights(folder, desc, error);
     if (status == STATUS_OK)
-        status = load_tokenizer(folder, desc, error);
+        status = load_tokenizer(folder, true, desc, error);
     if (status == STATUS_OK && options->vocab_only && desc->vocab == NULL)
         status = error_set(error, STATUS_NOT_FOUND, "tokenizer.json is missing");
     if (status == STATUS_OK && desc->pooling == MODEL_POOLING_SCORE && desc->tokenizer.between_count == 0)

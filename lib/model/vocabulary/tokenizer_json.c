@@ -222,7 +222,7 @@ static enum status load_merges(const struct vocab_text *lists, const struct json
     return STATUS_OK;
 }
 
-/* Which model it is; older files leave out the type of BPE. */
+/* Which model it is; older files leave out the type. */
 static enum status read_model(const struct json *model, struct vocab_tokenizer *tokenizer, struct error *error)
 {
     static const struct {
@@ -238,6 +238,8 @@ static enum status read_model(const struct json *model, struct vocab_tokenizer *
     if (json_kind(type) != JSON_NULL) {
         while (i < COUNT_OF(types) && !json_is_string(type, types[i].name))
             i++;
+    } else if (json_get(model, "merges") == NULL) {
+        i = json_get(model, "unk_id") != NULL ? 1 : json_get(model, "max_input_chars_per_word") != NULL ? 2 : 0;
     }
     if (json_kind(model) != JSON_OBJECT || i == COUNT_OF(types))
         return error_set(error, STATUS_UNSUPPORTED, "model type %.64s isn't supported",
