@@ -13,6 +13,7 @@
 #include "cli/common/table.h"
 #include "cli/local/model_facts.h"
 #include "cli/local/pull.h"
+#include "cli/local/reviewing.h"
 #include "model/sentence.h"
 #include "worker/engine/compute/weights.h"
 
@@ -25,6 +26,7 @@ struct shown {
     const struct model_desc *desc;
     struct model_facts facts; /* only of a model that runs */
     struct error refusal;     /* why shoal doesn't run it; "": it does */
+    struct review review;
     struct host_memory memory;
     uint64_t contexts[3]; /* for which memory is told */
     size_t contexts_count;
@@ -315,6 +317,10 @@ static void print_json(const struct shown *shown)
         json_add_count(&json, "embedding", model_vector_length(desc));
     json_break(&json, "\n ");
     json_add_text(&json, "refused", runs(shown) ? NULL : shown->refusal.text);
+    json_begin_array(&json, "warnings");
+    for (size_t i = 0; i < shown->review.warnings_count; i++)
+        json_add_text(&json, NULL, shown->review.warnings[i].text);
+    json_end(&json);
     if (runs(shown)) {
         write_sizes(shown, &json);
         write_types(&shown->facts, &json);
@@ -370,6 +376,11 @@ int command_show(int argc, char **argv)
     if (status != STATUS_OK)
         return command_fail("show", status, &error);
     shown.desc = desc;
+    review_folder(desc, NULL, desc->family == NULL || desc->is_onnx, &shown.review);
+    if (runs(&shown))
+        shown.refusal = shown.review.refusal;
+    if (options.output != 1)
+        reviewing_warn(positional[0], &shown.review);
     host_memory_read("", &shown.memory);
     choose_contexts(&shown);
     (options.output == 1 ? print_json : print_text)(&shown);

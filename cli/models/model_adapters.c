@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "cli/local/reviewing.h"
 #include "model/formats/adapter.h"
 #include "proto/settings.h"
 
@@ -41,6 +42,10 @@ static enum status check_pair(const struct proto_view_model *adapter, const stru
                      ? STATUS_OK
                      : error_set(error, STATUS_UNSUPPORTED, "the engine %.*s takes PEFT folders, not GGUF",
                                  (int)base->engine.length, (const char *)base->engine.data);
+        char *base_path = path_of(base);
+        status =
+            status == STATUS_OK ? reviewing_check_path(base_path, path, settings_are_foreign(base), error) : status;
+        mem_free(base_path);
     }
     if (status != STATUS_OK) {
         error_prefix(error, "adapter %.*s", (int)adapter->name.length, (const char *)adapter->name.data);

@@ -9,6 +9,7 @@
 #include "cli/client/home.h"
 #include "cli/local/pull.h"
 #include "cli/local/pull_watch.h"
+#include "cli/local/reviewing.h"
 #include "hub/listing.h"
 #include "hub/origin.h"
 #include "hub/supply.h"
@@ -145,6 +146,9 @@ enum status model_files_complete(const char *command, const char *dir, struct pr
     }
     enum status status = check_engine(path, model_files_use(record), error);
     const bool is_adapter = settings_are_of_adapter(record); /* it is known by its files */
+    if (status == STATUS_OK && !is_adapter) {
+        status = reviewing_check_path(path, NULL, model_files_use(record) != HUB_FOR_SHOAL, error);
+    }
     const bool is_unlisted = status == STATUS_OK && record->files.length == 0;
     if (is_unlisted && is_adapter && from == NULL && !file_exists(path)) {
         status = error_set(

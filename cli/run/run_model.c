@@ -7,6 +7,7 @@
 #include "base/crypto.h"
 #include "base/mem.h"
 #include "cli/local/pull.h"
+#include "cli/local/reviewing.h"
 #include "cli/run/run.h"
 #include "worker/engine/drafter.h"
 
@@ -74,6 +75,8 @@ static enum status open_adapter(const struct run_options *options, struct run_mo
     enum status status = adapter_open(options->adapter, NULL, &adapter, error);
     if (status == STATUS_OK)
         status = adapter_check(adapter, model->desc, error);
+    if (status == STATUS_OK)
+        status = reviewing_check(model->desc, options->adapter, false, error);
     if (status == STATUS_OK) {
         model->adapter_path = mem_strdup(options->adapter);
         memcpy(model->adapter, adapter->digest, sizeof(model->adapter));
@@ -100,6 +103,8 @@ enum status run_model_open(const struct run_options *options, struct run_model *
             error, STATUS_UNSUPPORTED, "%s is %s and does not generate text: `shoal up --model` serves it at %s",
             options->model_path, ranks ? "a reranker" : "an embedding model", ranks ? "/v1/rerank" : "/v1/embeddings");
     }
+    if (status == STATUS_OK)
+        status = reviewing_check(out->desc, NULL, false, error);
     if (status == STATUS_OK)
         status = open_text(out, error);
     out->load_s = (double)(clock_mono_us() - begin_us) / 1e6;

@@ -27,6 +27,8 @@ static const char *const known[] = {
     "added_tokens.json",
     "special_tokens_map.json",
     "chat_template.jinja",
+    "chat_template.json",
+    "adapter_config.json", /* for model/formats/review */
     "additional_chat_templates/tool_use.jinja",
     "modules.json",
     "1_Pooling/config.json",
@@ -45,12 +47,14 @@ static const char *const known[] = {
 /* What other inference servers read besides. Where a folder can be listed, they get all files with the endings below. */
 static const char *const known_to_others[] = {
     "preprocessor_config.json", "processor_config.json", "video_preprocessor_config.json",
-    "chat_template.json",       "hf_quant_config.json",  "quantize_config.json",
+    "hf_quant_config.json",     "quantize_config.json",
 };
 static const char *const endings_of_others[] = {".json", ".py", ".model", ".tiktoken", ".jinja"};
 
 /* PEFT's, in the order of an adapter's digest (model/formats/adapter.h). */
 static const char *const known_of_adapters[] = {"adapter_config.json", "adapter_model.safetensors"};
+/* Downloaded with them for model/formats/review, but not given to the nodes. */
+static const char *const beside_adapters[] = {"tokenizer_config.json", "chat_template.jinja"};
 
 /* By which a GGUF is chosen when nobody says which. */
 static const char *const preferred[] = {"Q4_K_M", "Q4_K_XL", "Q4_K_S", "Q4_1",   "Q4_0",      "Q5_K_M",
@@ -376,6 +380,12 @@ static enum status choose_adapter(const struct hub_files *files, const struct hu
                      ? add(out, file, error)
                      : error_set(error, STATUS_NOT_FOUND, "%s is not a LoRA adapter that shoal reads: it has no %s",
                                  name->repo, known_of_adapters[i]);
+    }
+    for (size_t i = 0; i < COUNT_OF(beside_adapters) && status == STATUS_OK; i++) {
+        char path[HUB_PATH_MAX];
+        hub_choice_path(out, beside_adapters[i], path);
+        const struct hub_file *file = hub_files_find(files, path);
+        status = file != NULL ? add(out, file, error) : STATUS_OK;
     }
     return status;
 }

@@ -152,8 +152,11 @@ enum status hub_survey(const char *path, enum hub_use use, struct hub_sums *sums
     enum status status = is_folder             ? find_folder(path, use, &choice, error)
                          : onnx_is_graph(path) ? find_graph(path, &folder, &choice, error)
                                                : find_gguf(path, &folder, &choice.files, error);
+    struct hub_files listed = choice.files;
+    while (use == HUB_FOR_ADAPTER && listed.count > 0 && hub_known_file(listed.count - 1, use) == NULL)
+        listed.count--; /* nodes get only the files of its digest */
     if (status == STATUS_OK)
-        status = list(is_folder ? path : folder, &choice.files, !is_folder, sums, watch, out, error);
+        status = list(is_folder ? path : folder, &listed, !is_folder, sums, watch, out, error);
     mem_free(folder);
     hub_choice_free(&choice);
     return status;

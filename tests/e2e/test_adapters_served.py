@@ -256,3 +256,15 @@ def test_other_servers_load_adapters_through_their_own_interfaces(files, tmp_pat
         wait_for("a cached prefix", lambda: cluster.chat(model="a0").usage.prompt_tokens_details.cached_tokens)
         with pytest.raises(openai.BadRequestError, match="rank 32 is too large"):
             cluster.chat(model="wide")
+
+
+def test_model_add_names_what_it_does_not_follow(cluster, tmp_path):
+    folder = TinyAdapter(MODEL, use_magic=True).write(tmp_path / "own")
+    (folder / "chat_template.jinja").write_text("{{ messages }}")
+    said = cluster.shoal("model add", folder, "--base", "base").stderr
+    assert "chat template differs" in said and "use_magic" in said and text(cluster, "own")
+    cluster.shoal("model remove", "own", "--yes")
+    MODEL.write(folder)
+    (folder / "config.json").write_text(json.dumps(MODEL.config("F32") | {"is_causal": False}))
+    done = cluster.shoal("model add", folder, check=False)
+    assert done.returncode != 0 and "is_causal=false isn't supported" in done.stderr and "also has a LoRA adapter" in done.stderr
