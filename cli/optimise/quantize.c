@@ -15,6 +15,7 @@
 #include "cli/common/amounts.h"
 #include "cli/common/command.h"
 #include "cli/local/pull.h"
+#include "cli/local/reviewing.h"
 #include "cli/optimise/figures.h"
 #include "cli/optimise/meter.h"
 #include "cli/optimise/texts.h"
@@ -338,7 +339,13 @@ int command_quantize(int argc, char **argv)
     enum status status = pull_model("quantize", positional[0], &path, &error);
     if (status == STATUS_OK && (status = model_open(path, NULL, &desc, &error)) == STATUS_OK) {
         config.desc = desc;
-        status = (options.adapter != NULL ? quantize_merged : quantize)(&options, config, &error);
+        status = reviewing_check(desc, NULL, false, &error);
+        if (status == STATUS_OK && options.adapter != NULL) {
+            status = reviewing_check(desc, options.adapter, false, &error);
+        }
+        if (status == STATUS_OK) {
+            status = (options.adapter != NULL ? quantize_merged : quantize)(&options, config, &error);
+        }
         model_close(desc);
     }
     mem_free(path);

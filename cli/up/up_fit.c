@@ -11,6 +11,7 @@
 #include "base/os/gpu.h"
 #include "base/os/host_memory.h"
 #include "cli/local/model_facts.h"
+#include "cli/local/reviewing.h"
 #include "cli/up/hosts.h"
 #include "cli/up/up.h"
 #include "model/desc.h"
@@ -164,8 +165,10 @@ enum status up_check_fit(struct up *up, struct error *error)
                                                         : NULL;
         if (!is_known) { /* a model keeps its name when it gets new weights */
             snprintf(up->asked.model_name, sizeof(up->asked.model_name), "%s", desc->id);
+            const enum status reviewed = reviewing_check(desc, NULL, how.vocab_only, error);
+            status = up->asked.is_logged ? STATUS_OK : reviewed; /* a cluster that has served it starts again */
         }
-        status = how.vocab_only ? STATUS_OK : check_model(up, desc, error);
+        status = how.vocab_only || status != STATUS_OK ? status : check_model(up, desc, error);
         model_close(desc);
     }
     return status;
