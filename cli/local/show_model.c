@@ -375,6 +375,7 @@ int command_show(int argc, char **argv)
     mem_free(path);
     if (status != STATUS_OK)
         return command_fail("show", status, &error);
+    CHECK(desc != NULL);
     shown.desc = desc;
     review_folder(desc, NULL, desc->family == NULL || desc->is_onnx, &shown.review);
     if (runs(&shown))
