@@ -285,7 +285,7 @@ static enum status load_rest(const char *folder, const struct model_options *opt
     if (status == STATUS_OK && !options->vocab_only)
         status = load_weights(folder, desc, error);
     if (status == STATUS_OK)
-        status = load_tokenizer(folder, true, desc, error);
+        status = load_tokenizer(folder, !options->is_legacy || desc->pooling == MODEL_POOLING_NONE, desc, error);
     if (status == STATUS_OK && options->vocab_only && desc->vocab == NULL)
         status = error_set(error, STATUS_NOT_FOUND, "tokenizer.json is missing");
     if (status == STATUS_OK && desc->pooling == MODEL_POOLING_SCORE && desc->tokenizer.between_count == 0)
