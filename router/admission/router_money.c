@@ -120,6 +120,7 @@ void money_free(struct router *router, struct request *request)
     money_leave(router, request);
     mem_free(request->money);
     request->money = NULL;
+    request->admission.is_funded = false;
 }
 
 /* ---- reserving */
@@ -221,10 +222,16 @@ void money_park(struct router *router, struct stream *stream)
 
 /* ---- budgets that come and go */
 
-/* A request that had none is covered up to here, and for a stop token that may follow. */
+static bool is_past_gate(const struct request *request)
+{
+    return request->is_started || request->admission.is_funded;
+}
+
+/* A request that had none is covered up to here, and for a stop token that may follow; one that still waits, for its first step. */
 static void cover_so_far(struct stream *stream)
 {
-    const uint64_t more = !stream_is_over(stream) && !embeds(stream->request);
+    const uint64_t more =
+        !stream->request->is_started ? first_step(stream) : !stream_is_over(stream) && !embeds(stream->request);
     stream->money.covered = stream->request->asked.only_scores
                                 ? stream->max_tokens
                                 : (uint32_t)MIN_OF(stream->usage.output_counted + more, (uint64_t)stream->max_tokens);
@@ -234,7 +241,7 @@ static void cover_so_far(struct stream *stream)
 static struct wallet_sum under_way(const struct request *request)
 {
     struct wallet_sum sum = request->money->used;
-    for (size_t i = 0; request->is_started && i < request->streams_count; i++) {
+    for (size_t i = 0; is_past_gate(request) && i < request->streams_count; i++) {
         const struct stream *stream = request->streams[i];
         if (i % request->asked.best_of == 0 && !stream->usage.prompt_counted) {
             add_sum(&sum, prompt_sum(request, stream->prompt_tokens));
@@ -250,7 +257,7 @@ static void widen(struct router *router, struct request *request, const struct b
     struct money *money = request->money;
     if (money == NULL) {
         money = open_money(request);
-        for (size_t i = 0; request->is_started && i < request->streams_count; i++) {
+        for (size_t i = 0; is_past_gate(request) && i < request->streams_count; i++) {
             cover_so_far(request->streams[i]);
         }
     }
@@ -521,6 +528,7 @@ static enum gate_verdict wait_or_refuse(const struct router *router, const struc
 enum gate_verdict money_gate(struct router *router, struct request *request, struct openai_error *error)
 {
     if (request->money == NULL || reserve_first(router, request->money)) {
+        request->admission.is_funded = true;
         return GATE_PASS;
     }
     if (request->admission.waits) {

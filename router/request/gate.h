@@ -28,6 +28,7 @@ struct admission {
     bool may_fall_back; /* later, too. Then these are as the client sent them, without its model's defaults: */
     struct openai_sampling sampling;
     int tool_format, reasoning_format;
+    bool is_funded;          /* it has passed the budgets, and may yet wait for a replica */
     char instead_of[97];     /* the model that it fell back from; "": none */
     uint64_t tenant_ttft_us; /* 0: its tenant has no target */
 };
