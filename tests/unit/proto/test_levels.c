@@ -94,13 +94,15 @@ static struct bytes encoded(struct buf *frame, const struct proto_message *messa
     return buf_bytes(frame);
 }
 
-/* Release 0.2.0 knows view_model up to tag 40. */
+/* Release 0.2.0 knows these tags of view_model. */
 static void test_what_0_2_0_cannot_read_has_level_2(void **state)
 {
     (void)state;
     const struct proto_table *model = proto_table_of_opcode(PROTO_CMD_MODEL_PUT)->fields[0].record();
     for (size_t i = 0; i < model->fields_count; i++) {
-        assert_int_equal(proto_level_of_field("view_model", model->fields[i].tag) >= 2, model->fields[i].tag > 40);
+        const unsigned tag = model->fields[i].tag;
+        const bool is_known = tag <= 20 || (tag >= 24 && tag <= 27) || tag == 30 || tag == 31 || tag == 36 || tag == 40;
+        assert_int_equal(proto_level_of_field("view_model", tag) < 2, is_known);
     }
     assert_string_equal(proto_level_version(1), "0.2.0");
     assert_string_equal(proto_level_version(PROTO_LEVEL), PROTO_LEVEL_VERSION);

@@ -257,7 +257,7 @@ static void below_level_2_engines_restart_in_place(void **state)
 {
     (void)state;
     open_with(2, 2, SMALL);
-    cluster.fsm.level = 1;
+    little_cluster_set_level(&cluster, 1);
     (void)change(NULL, SMALL);
     assert_int_equal(run(3 * SECOND), 0);
     assert_settled_with(0, 2);

@@ -345,7 +345,7 @@ static void format_level_1_has_no_range(void **state)
     (void)state;
     set_range(0, 0, 0, 0);
     little_cluster_new_leader(&cluster);
-    cluster.fsm.level = 1;
+    little_cluster_set_level(&cluster, 1);
     const uint64_t commands = cluster.commands;
     routers[0].prefill = 3;
     run(15);

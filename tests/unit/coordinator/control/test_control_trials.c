@@ -139,7 +139,7 @@ static void a_restore_aborts_a_rollout(void **state)
 static void a_log_of_level_2_has_its_own_outcomes(void **state)
 {
     open_resting(THIRD, "50%");
-    cluster.fsm.level = 2;
+    little_cluster_set_level(&cluster, 2);
     struct proto_view_model record = with_path("/new");
     assert_int_equal(put(record), STATUS_BUSY);
     record.canary = BYTES_LITERAL("");
@@ -153,7 +153,7 @@ static void a_log_of_level_2_has_its_own_outcomes(void **state)
     assert_int_equal(spec_of(model)->price_input, 0);
     (void)close_cluster(state);
     open_canary();
-    cluster.fsm.level = 2;
+    little_cluster_set_level(&cluster, 2);
     assert_int_equal(put(with_path("/models/x.gguf")), STATUS_BUSY);
 }
 
