@@ -202,8 +202,7 @@ static void judge_adapter(struct judge *judge, const struct rollout_step *step)
     judge->look.has_replicas = is_there && control_routers_know(judge->control, judge->model, judge->now_us);
     char base[FSM_NAME_MAX + 1];
     FSM_SET(base, judge->model->base);
-    if (!is_there && fsm_model(judge->fsm, base) != NULL &&
-        fsm_model(judge->fsm, base)->spec->rest != PROTO_REST_AWAKE) {
+    if (fsm_model(judge->fsm, base) != NULL && fsm_model(judge->fsm, base)->spec->rest != PROTO_REST_AWAKE) {
         judge->waits_for[0] = '\0';
         judge->is_held = reach.nodes == 0 && watched_s(judge) >= ROLLOUT_HOLD_AFTER_S;
         SAY(judge->waits_for, "its base is not awake: `shoal model wake %s` wakes it", base);

@@ -211,7 +211,7 @@ void oracles_check_changes_end(void)
         if (fsm_rollout_of_trial(state, model->spec) != NULL) {
             const bool rests = host != NULL && host->spec->rest == PROTO_REST_RESTING;
             const struct outcome status = cluster_shoal("deploy status %s", name);
-            PROMISE("named", !rests || strstr(status.out, " rest") != NULL, "%s rests, and its rollout says:\n%s", name,
+            PROMISE("named", !rests || strstr(status.out, "wak") != NULL, "%s rests, and its rollout says:\n%s", name,
                     status.out);
             (void)cluster_shoal("deploy abort %s", name);
         }
