@@ -17,13 +17,23 @@ static const char *name_of(const struct router *router, const struct proto_view_
     return model != NULL ? model->name : "";
 }
 
+/* Why a version's embedding pipeline can't be followed, once its words are ready; NULL: it can, or has none. */
+static const char *pipeline_fault(const struct router_model *words, const struct proto_view_model *current,
+                                  const struct proto_view_model *version)
+{
+    return current != NULL && !settings_are_legacy(current, version)
+               ? sentence_fault(words->texts.words->desc, settings_are_foreign(version))
+               : NULL;
+}
+
 /* Its part of the model's new requests. */
 static size_t part_of(const struct router *router, const char *model, const struct proto_view_model *version,
                       const char *within)
 {
     const struct router_model *words =
         bytes_equal(version->name, bytes_of_text(model)) ? router_words(router, model, version->weights) : NULL;
-    return words != NULL && words->texts.state == WORDS_READY
+    return words != NULL && words->texts.state == WORDS_READY &&
+                   pipeline_fault(words, view_model(&router->view, version->name), version) == NULL
                ? fleet_active(&router->fleet, model, version->version, within)
                : 0;
 }
@@ -257,9 +267,7 @@ static bool is_in_use(const struct router *router, const char *model, uint64_t v
 /* Why the router can't serve the current version; empty: it can, or does not know yet. It must not end in half a character. */
 static struct bytes reason_of(const struct router_model *words, const struct proto_view_model *current)
 {
-    const char *why = words->texts.state == WORDS_READY && !settings_are_legacy(current, current)
-                          ? sentence_fault(words->texts.words->desc, settings_are_foreign(current))
-                          : words->texts.why;
+    const char *why = words->texts.state == WORDS_READY ? pipeline_fault(words, current, current) : words->texts.why;
     struct bytes reason = bytes_of_text(why != NULL ? why : "");
     while (reason.length > REASON_BYTES_MAX || (reason.length > 0 && reason.data[reason.length - 1] >= 0x80)) {
         reason.length--;

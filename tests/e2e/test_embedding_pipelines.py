@@ -4,6 +4,7 @@ import json
 import shutil
 import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 import numpy as np
 import pytest
@@ -118,7 +119,11 @@ def test_a_pipeline_that_cannot_be_followed_is_refused(cluster, tmp_path):
 
     # Where the command doesn't see the files, routers judge them. A withdrawn version leaves the full pipeline.
     before = embed(cluster, "plain", "cod", normalize=False)
-    assert reason in cluster.shoal("model set", "plain", "--path", "/nowhere/far", "--from", folder, check=False).stderr
+    with ThreadPoolExecutor(1) as pool:
+        change = pool.submit(cluster.shoal, "model set", "plain", "--path", "/nowhere/far", "--from", folder, check=False)
+        while not change.done():
+            assert embed(cluster, "plain", "cod", normalize=False) == before
+    assert reason in change.result().stderr
     assert embed(cluster, "plain", "cod", normalize=False) == before
     cluster.shoal("model add", "/nowhere/far", "--from", folder)
     assert reason in post(cluster, "/embeddings", model="far", input="cod")["error"]["message"]
