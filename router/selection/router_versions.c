@@ -75,11 +75,15 @@ struct signals_canary versions_canary(const struct router *router, const char *m
                                    .is_candidate = version == now.new->version};
 }
 
-/* Adapters may not fit a base's version on trial, so they keep to the last one while that has a replica. NULL: to none. */
+/* Adapters may not fit a base's version that is on trial or withdrawn, so they keep to the proven one while that has a replica. NULL: to none. */
 static const struct proto_view_model *proven_host(const struct router *router, const struct proto_view_model *base,
                                                   const char *within)
 {
     const struct proto_view_model *old = base->on_trial ? versions_find(router, base->name, base->fallback) : NULL;
+    for (size_t i = 0; !base->on_trial && i < router->view.now.formers_count; i++) {
+        const struct proto_view_model *former = &router->view.now.formers[i];
+        old = former->version > base->version && bytes_equal(former->name, base->name) ? base : old;
+    }
     return old != NULL && part_of(router, name_of(router, base), old, within) > 0
                ? old
                : versions_compared(router, base->name).old;
