@@ -150,7 +150,8 @@ def measure_shoal(writers: int, seconds: int) -> Figures:
     return float(rate), float(median), float(p99)
 
 
-def beside_etcd(args: argparse.Namespace) -> None:
+def beside_etcd(args: argparse.Namespace) -> dict[tuple[str, int], float]:
+    rates = {}
     program = shutil.which(args.etcd)
     if program is None:
         raise SystemExit(f"{args.etcd} is not there: install Debian's etcd-server, or name the program with --etcd")
@@ -159,8 +160,10 @@ def beside_etcd(args: argparse.Namespace) -> None:
                   for _ in range(args.rounds)]
         for name, figures in zip(("shoal", "etcd"), zip(*rounds)):
             rate, median, p99 = sorted(figures)[len(figures) // 2]
+            rates[name, writers] = rate
             print(f"{writers:>2} writers, {name:<5}: {rate:6.0f} commits/s ({min(figures)[0]:.0f} to {max(figures)[0]:.0f}), "
                   f"median {median:.2f} ms, p99 {p99:.2f} ms", flush=True)
+    return rates
 
 
 def beside_engines(args: argparse.Namespace) -> None:

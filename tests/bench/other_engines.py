@@ -1,12 +1,14 @@
 """other_engines: what shoal costs and gains in front of another project's server.
 
-    .venv/bin/python tests/bench/other_engines.py [overhead] [runner] [cache] [--rounds N] [--tiny] [--sglang-router PYTHON]
+    .venv/bin/python tests/bench/other_engines.py [overhead] [runner] [cache] [kill] [--rounds N] [--tiny] [--sglang-router PYTHON]
 
 overhead  tokens/s and time to the first token through shoal, against the same llama-server asked directly
 runner    shoal-engine's processor time for the tokens of a scripted server that computes nothing
 cache     cached tokens of chats of many turns on four llama-servers: shoal's routing against round robin, and
           against sglang-router in its cache-aware mode if --sglang-router names a Python that has it. With --tiny the model
           is a tiny one, whose prompts take as little time as a large one's on a GPU
+kill      six streams on two llama-servers, one of which is killed once all have a token: how many get all their tokens,
+          through shoal and through sglang-router
 
 Each comparison is made within one run; the two sides of a timed one take turns. SHOAL_BIN names the programs.
 """
@@ -16,11 +18,13 @@ import http.client
 import json
 import os
 import random
+import signal
 import socket
 import statistics
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import urllib.parse
 import urllib.request
@@ -37,6 +41,7 @@ from tests.engines.servers import descendants  # noqa: E402
 from tests.support import scripted_server  # noqa: E402
 
 CHATS, TURNS, TURN_TOKENS, AT_ONCE = 12, 6, 48, 4
+KILL_STREAMS, KILL_TOKENS = 6, 24
 LLAMA_FLAGS = {"--threads": "1", "--parallel": "4", "--ctx-size": "4096"}
 
 
@@ -68,7 +73,7 @@ def tiny_model(folder):
     return model
 
 
-def post(connection, path, body, headers) -> tuple[float, float, bytes]:
+def post(connection, path, body, headers, begun=lambda: None) -> tuple[float, float, bytes]:
     """Seconds to the first event and to the last one, and the answer."""
     started = time.perf_counter()
     connection.request("POST", path, json.dumps({**body, "stream": True, "temperature": 0, "ignore_eos": True}).encode(),
@@ -77,17 +82,18 @@ def post(connection, path, body, headers) -> tuple[float, float, bytes]:
     assert response.status == 200, response.read()
     first = response.readline()
     first_s = time.perf_counter() - started
+    begun()
     answer = first + response.read()
     connection.close()
     return first_s, time.perf_counter() - started, answer
 
 
-def ask_shoal(cluster, ids, tokens):
+def ask_shoal(cluster, ids, tokens, *begun):
     connection = http.client.HTTPConnection(urllib.parse.urlsplit(cluster.url).netloc)
     connection.connect()
     return post(connection, "/v1/completions", {"model": cluster.model_name, "prompt": ids, "max_tokens": tokens,
                                                 "stream_options": {"include_usage": True}},
-                {"Authorization": f"Bearer {cluster.api_key}"})
+                {"Authorization": f"Bearer {cluster.api_key}"}, *begun)
 
 
 def ask_server(cluster, node, ids, tokens):
@@ -124,6 +130,7 @@ def overhead(options):
                           ("the same by the server's processor time", lambda through, direct: direct[2] / through[2])]:
         low, median, high = statistics.quantiles(compare(*pair) for pair in pairs)
         print(f"overhead: {name}: median {median:.3f}, quartiles {low:.3f} and {high:.3f}")
+    return [tokens / statistics.median(last_s for _, last_s, _ in side) for side in zip(*pairs)]
 
 
 def runner(_options):
@@ -172,30 +179,44 @@ def get(port, path):
 
 
 def listening(stack, *command):
-    """Starts it on loopback, until the stack closes. Returns its port."""
+    """Starts it on loopback, until the stack closes. Returns its port and its process."""
     port = free_port()
     process = stack.enter_context(subprocess.Popen([*command, "--host", "127.0.0.1", "--port", str(port)],
                                                    stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
     stack.callback(process.kill)
-    return port
+    return port, process
+
+
+def sglang_words(ports, policy="cache_aware"):
+    return ["-m", "sglang_router.launch_router", "--policy", policy, "--log-level", "warn", "--prometheus-host", "127.0.0.1",
+            "--prometheus-port", str(free_port()), "--worker-urls", *(f"http://127.0.0.1:{port}" for port in ports)]
+
+
+def sglang_serves(port, workers):
+    return (get(port, "/readiness") or {}).get("healthy_workers") == workers
+
+
+@contextmanager
+def without_shoal(model, count, sglang_router, *policy):
+    """New servers: the ports to ask, which is that router's if there is one, and their processes."""
+    with ExitStack() as stack:
+        ports, servers = zip(*(listening(stack, fetched("fetch-engine", "llama.cpp"), "--model", model, "--offline", "--no-ui",
+                                         *(word for pair in LLAMA_FLAGS.items() for word in pair)) for _ in range(count)))
+        wait_for("the servers", lambda: all(get(port, "/health") for port in ports), 300)
+        if sglang_router:
+            ports = [listening(stack, sglang_router, *sglang_words(ports, *policy))[0]]
+            wait_for("sglang-router", lambda: sglang_serves(ports[0], count), 300)
+        yield ports, servers
+
+
+def ask_port(port, prompt, tokens, *begun):
+    return post(http.client.HTTPConnection("127.0.0.1", port), "/v1/completions",
+                {"model": "unknown", "prompt": prompt, "max_tokens": tokens}, {}, *begun)
 
 
 def cached_without_shoal(model, rounds, sglang_router=None):
-    """On four new servers, in turn or through that router."""
-    def ask(number, prompt):
-        return cached_in(post(http.client.HTTPConnection("127.0.0.1", ports[number % len(ports)]), "/v1/completions",
-                              {"model": "unknown", "prompt": prompt, "max_tokens": 1}, {}))
-
-    with ExitStack() as stack:
-        ports = [listening(stack, fetched("fetch-engine", "llama.cpp"), "--model", model, "--offline", "--no-ui",
-                           *(word for pair in LLAMA_FLAGS.items() for word in pair)) for _ in range(4)]
-        wait_for("the servers", lambda: all(get(port, "/health") for port in ports), 300)
-        if sglang_router:
-            ports = [listening(stack, sglang_router, "-m", "sglang_router.launch_router", "--policy", "cache_aware",
-                               "--prometheus-host", "127.0.0.1", "--prometheus-port", str(free_port()),
-                               "--worker-urls", *(f"http://127.0.0.1:{port}" for port in ports))]
-            wait_for("sglang-router", lambda: (get(ports[0], "/readiness") or {}).get("healthy_workers") == 4, 300)
-        return play_chats(rounds, ask)
+    with without_shoal(model, 4, sglang_router) as (ports, _):
+        return play_chats(rounds, lambda number, prompt: cached_in(ask_port(ports[number % len(ports)], prompt, 1)))
 
 
 def cache(options):
@@ -212,10 +233,38 @@ def cache(options):
     for name, count in counts.items():
         print(f"cache: {name}: {count} tokens, {count / counts['possible']:.1%} of the possible, "
               f"{count / counts['round robin']:.2f} times round robin")
+    return counts
+
+
+def whole_streams(ask, victim):
+    def is_whole(number):
+        try:
+            answer = ask(f"{number} fish", KILL_TOKENS, barrier.wait)[2]
+        except (OSError, http.client.HTTPException):
+            return False
+        return (last_event(answer).get("usage") or {}).get("completion_tokens") == KILL_TOKENS
+
+    barrier = threading.Barrier(KILL_STREAMS, lambda: os.kill(victim, signal.SIGKILL), timeout=120)
+    with ThreadPoolExecutor(KILL_STREAMS) as pool:
+        return sum(pool.map(is_whole, range(KILL_STREAMS)))
+
+
+def kill(options):
+    """A server has four slots, so each has at least two of the streams."""
+    model = fetched("fetch-model")
+    with llama_servers(model, 2) as cluster:
+        counts = {"shoal": whole_streams(lambda *what: ask_shoal(cluster, *what), *descendants(cluster.engine("n1")))}
+        assert cluster.metric("shoal_streams_resumed_total") > 0, "the server had no stream when it was killed"
+    if options.sglang_router:
+        with without_shoal(model, 2, options.sglang_router, "round_robin") as ((port,), servers):
+            counts["sglang-router"] = whole_streams(lambda *what: ask_port(port, *what), servers[0].pid)
+    for name, count in counts.items():
+        print(f"kill: {name}: {count} of {KILL_STREAMS} streams are whole")
+    return counts
 
 
 def main():
-    parts = {"overhead": overhead, "runner": runner, "cache": cache}
+    parts = {"overhead": overhead, "runner": runner, "cache": cache, "kill": kill}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART")
     parser.add_argument("--rounds", type=int)

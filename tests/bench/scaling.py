@@ -5,6 +5,10 @@
 TRACES is a folder with Azure's AzureLLMInferenceTrace_code.csv.gz and ServeGen's servegen-language-m-small.tar.gz. Nothing is
 timed. The load `mixed` has half a billion requests, and takes about four minutes for each start-up time.
 SHOAL_BIN names the programs.
+
+daily    a sixteenth of the total rate of ServeGen's `m-small` clients, with the lengths of Azure's code trace
+mixed    the 32 clients that have their own lengths, at four times their rate
+bursts   the hour of Azure's trace, repeated, at eight times its rate. It had a part in choosing the policy's constants
 """
 
 import argparse

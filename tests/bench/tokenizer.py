@@ -11,7 +11,7 @@ are hard on purpose: one letter, spaces, and combining marks, 1 MB and 2 MB of e
 
 The virtual environment: python3 -m venv VENV && VENV/bin/pip install tokenizers==0.23.3 tiktoken==0.14.0. Texts must not
 repeat themselves (all sides cache words): 1 MB of WikiText-2's test set, of the C files of a Debian source package
-(libuv1), and of the Chinese lines of Debian's manpages-zh were used for docs/BENCHMARKS.md.
+(libuv1), and of the Chinese lines of Debian's manpages-zh will do.
 """
 import argparse
 import json

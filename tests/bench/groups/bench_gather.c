@@ -1,7 +1,7 @@
 /* bench_gather: what a gather of the group's own shared mapping costs, beside Open MPI's all-gather and all-reduce of
  * the same bytes: two ranks, rounds of both in turn, in one run. Each rank writes its half of the floats (as a step's
  * products do), gathers, and reads the whole. Two areas take turns, as a layer's do: who writes to one again has met
- * the others behind their reading of it. Build and run (docs/BENCHMARKS.md): mpirun --bind-to none -np 2 bench_gather
+ * the others behind their reading of it. Build and run: mpirun --bind-to none -np 2 bench_gather
  * The floor is what the same writes and reads cost one core without any waiting; it is printed first. */
 #include <fcntl.h>
 #include <mpi.h>

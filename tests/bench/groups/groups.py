@@ -190,7 +190,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("build")
     parser.add_argument("--model", required=True)
-    parser.add_argument("--prefix-model", help="of a size that makes prefill dear (docs/BENCHMARKS.md)")
+    parser.add_argument("--prefix-model", help="of a size that makes prefill dear, such as WIDE of tests/bench/engine.py")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--only", nargs="*", default=list(PARTS), choices=list(PARTS))
     bench = Bench(parser.parse_args())

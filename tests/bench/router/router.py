@@ -1,12 +1,14 @@
-"""router: what a request and a token cost the router, beside nginx and haproxy as plain proxies, and LiteLLM's proxy.
+"""router: what a request and a token cost the router, beside nginx and haproxy as plain proxies, SGLang's gateway and LiteLLM's.
 
     .venv/bin/python tests/bench/router/router.py [--only requests,latency,tokens,refusals] [--litellm VENV/bin/litellm]
+                                                  [--sglang VENV/bin/python]
 
 Whoever is measured has one core; the clients (bench_load) and what stands behind everybody (bench_stub) share another. All take turns
 in one run, and medians of the rounds are printed. A proxy that isn't installed is left out. SHOAL_BIN names the programs.
+SGLang's gateway routes by its cache-aware policy, with one worker thread and without a log of requests.
 
     requests   64 connections send chats of 1 KB as fast as they are answered
-    latency    the same at half the router's rate, at random moments; less what the stub takes when it is asked directly
+    latency    the same at half the slowest one's rate, at random moments; less what the stub takes when it is asked directly
     tokens     1,000 streams, each of which gets 150 tokens a second
     refusals   the router alone, before a real engine that is asked ten times as much as it can do
 """
@@ -28,6 +30,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT))
 
+from tests.bench.other_engines import sglang_serves, sglang_words  # noqa: E402
 from tests.e2e.cluster import BIN, wait_for  # noqa: E402
 from tests.e2e.fleet import KEYS, Fleet, free_port  # noqa: E402
 
@@ -61,6 +64,7 @@ listen all
     litellm_params: {{model: openai/tiny, api_base: "http://127.0.0.1:{behind}/v1", api_key: none}}
 general_settings: {{master_key: {key}}}
 """,
+    "sglang": "",
 }
 Figures = dict[str, float]
 
@@ -108,12 +112,13 @@ def proxy(name: str, program: str, folder: Path, behind: int) -> Iterator[Server
     port, file = free_port(), folder / f"{name}.yaml"
     file.write_text(CONFIGURATIONS[name].format(folder=folder, port=port, behind=behind, key=KEYS["default"]))
     words = {"nginx": ["-p", str(folder), "-c", str(file)], "haproxy": ["-f", str(file)],
+             "sglang": [*sglang_words([behind]), "--host", "127.0.0.1", "--port", str(port)],
              "litellm": ["--config", str(file), "--host", "127.0.0.1", "--port", str(port), "--telemetry", "False"]}[name]
     with open(folder / f"{name}.out", "wb") as log:
         process = subprocess.Popen([program, *words], stdout=log, stderr=log,
-                                   env={**os.environ, "LITELLM_LOCAL_MODEL_COST_MAP": "True"})
+                                   env={**os.environ, "LITELLM_LOCAL_MODEL_COST_MAP": "True", "TOKIO_WORKER_THREADS": "1"})
     try:
-        wait_for(f"{name} to listen", lambda: listens(port), 120)
+        wait_for(f"{name} to listen", lambda: sglang_serves(port, 1) if name == "sglang" else listens(port), 120)
         yield Server(process.pid, port)
     finally:
         process.terminate()
@@ -159,17 +164,18 @@ def in_turns(all_of: dict[str, Server], rounds: int, request: Path, connections:
     return {name: {key: statistics.median(run[name][key] for run in runs[1:]) for key in runs[0][name]} for name in all_of}
 
 
-def measure_requests(options: argparse.Namespace) -> None:
-    with servers(options, ["nginx", "haproxy", "litellm"], 8, 0) as (all_of, request):
+def measure_requests(options: argparse.Namespace) -> dict[str, Figures]:
+    with servers(options, ["nginx", "haproxy", "sglang", "litellm"], 8, 0) as (all_of, request):
         found = in_turns(all_of, options.rounds, request, CONNECTIONS, options.seconds)
     for name, figures in found.items():
         print(f"{name:8} {figures['rate']:8.0f} requests/s, {figures['cpu_us']:7.1f} µs of CPU each; shoal has "
               f"{found['shoal']['rate'] / figures['rate']:.2f} times its rate, {figures['cpu_us'] / found['shoal']['cpu_us']:.2f} by CPU time")
+    return found
 
 
 def measure_latency(options: argparse.Namespace) -> None:
-    with servers(options, ["nginx", "haproxy"], 8, 0) as (all_of, request):
-        rate = load(all_of["shoal"], request, CONNECTIONS, options.seconds)["rate"] / 2
+    with servers(options, ["nginx", "haproxy", "sglang"], 8, 0) as (all_of, request):
+        rate = min(load(server, request, CONNECTIONS, options.seconds)["rate"] for server in all_of.values()) / 2
         found = in_turns(all_of, options.rounds, request, CONNECTIONS, options.seconds, rate)
     direct = found.pop("stub")
     print(f"at {rate:.0f} requests/s the stub takes p50 {direct['served_p50_us']:.0f} µs, p99 {direct['served_p99_us']:.0f} µs")

@@ -1,8 +1,8 @@
-"""turns: what a coding agent's turn costs the router and an engine's proxy, in processor time beside HAProxy.
+"""turns: what a coding agent's turn costs the router and an engine's proxy, in processor time beside HAProxy and SGLang's gateway.
 
     .venv/bin/python tests/bench/router/turns.py --model MODEL [--only later,marks,...] [PROGRAMS ...]
 
-Each of PROGRAMS is a folder with shoal-router and shoal-engine (default: SHOAL_BIN). They and one thread of HAProxy stand before
+Each of PROGRAMS is a folder with shoal-router and shoal-engine (default: SHOAL_BIN). They and one thread of each peer stand before
 the same stub of vLLM, and get the same requests in turns. Medians of the rounds are printed. Only MODEL's vocabulary and template
 are read. A conversation starts with 90 tools and 80 calls with results of 3 KB, about 365 KB, and each turn adds one call.
 
@@ -36,6 +36,7 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT))
 
+from tests.bench.other_engines import fetched  # noqa: E402
 from tests.bench.router.router import TEXT, cpu_us, proxy  # noqa: E402
 from tests.e2e.cluster import BIN  # noqa: E402
 from tests.e2e.fleet import KEYS, Fleet  # noqa: E402
@@ -58,6 +59,9 @@ class Stub(http.server.BaseHTTPRequestHandler):
     def handle(self) -> None:
         with contextlib.suppress(ConnectionError):  # HAProxy resets idle connections
             super().handle()
+
+    def log_message(self, *_: Any) -> None:
+        """SGLang's gateway tries gRPC, too."""
 
     def do_GET(self) -> None:
         self.reply({"/version": '{"version": "0.35.0"}', "/v1/models": '{"data": [{"id": "tiny", "max_model_len": 1000000}]}',
@@ -151,7 +155,7 @@ def spend(port: int, pids: dict[str, int], bodies: list[bytes]) -> dict[str, flo
     return {name: (cpu_us(pid) - before[name]) / 1000 / max(len(bodies), 1) for name, pid in pids.items()}
 
 
-def measure(workload: str, sides: dict[int, dict[str, int]], rounds: int) -> None:
+def measure(workload: str, sides: dict[int, dict[str, int]], rounds: int) -> dict[str, float]:
     runs: list[dict[str, float]] = []
     for preparing, measured in itertools.islice(rounds_of(workload), rounds):
         runs.append({})
@@ -162,23 +166,23 @@ def measure(workload: str, sides: dict[int, dict[str, int]], rounds: int) -> Non
     for name in runs[0]:
         print(f"{statistics.median(run[name] for run in runs):7.3f} ms "
               f"{statistics.median(run[name] / run['HAProxy'] for run in runs):6.1f} times HAProxy  {name}", flush=True)
+    return {name: statistics.median(run[name] for run in runs) for name in runs[0]}
 
 
-def measure_all(options: argparse.Namespace, workloads: list[str]) -> None:
+def measure_all(options: argparse.Namespace, workloads: list[str]) -> list[dict[str, float]]:
     random.seed(1)
-    program = subprocess.check_output([ROOT / "tools/fetch-test-tool", "haproxy"], text=True).splitlines()[-1]
     stub = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Stub)
     threading.Thread(target=stub.serve_forever, daemon=True).start()
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        haproxy = stack.enter_context(proxy("haproxy", program, folder, stub.server_port))
-        sides = {haproxy.port: {"HAProxy": haproxy.pid}}
+        haproxy = stack.enter_context(proxy("haproxy", fetched("fetch-test-tool", "haproxy"), folder, stub.server_port))
+        sglang = stack.enter_context(proxy("sglang", fetched("fetch-test-tool", "sglang-router"), folder, stub.server_port))
+        sides = {haproxy.port: {"HAProxy": haproxy.pid}, sglang.port: {"sglang-router": sglang.pid}}
         for programs in options.programs:
             fleet = Attached(Path(tempfile.mkdtemp(dir=folder)), options.model.resolve(), programs, stub.server_port)
             stack.callback(fleet.stop)
             sides[fleet.router_port] = {f"router of {programs}": fleet.processes["r1"].pid, f"proxy of {programs}": fleet.processes["e0"].pid}
-        for workload in workloads:
-            measure(workload, sides, options.rounds)
+        return [measure(workload, sides, options.rounds) for workload in workloads]
 
 
 def main() -> None:

@@ -1,0 +1,217 @@
+"""Builds shoal for release, measures it beside its peers, and prints the table that opens docs/BENCHMARKS.md.
+
+The table goes to standard output, and progress and details to standard error. Peers are installed into the user's cache;
+llama-server needs micromamba. What no package provides is named by a path, and left out without one. Nothing else should run
+on the machine. Each measurement's method is at the top of its script in tests/bench:
+
+  kill, cache, overhead   other_engines.py
+  routing                 shoal simulate routes --help
+  scaling                 scaling.py
+  requests, turn          router/router.py, router/turns.py
+  engine                  engine.py
+  commits                 commits.py
+"""
+
+import argparse
+import contextlib
+import json
+import os
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+import traceback
+from argparse import Namespace
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT))
+
+from tests.bench import commits, engine, other_engines, scaling  # noqa: E402
+from tests.bench.other_engines import fetched  # noqa: E402
+from tests.bench.router import router, turns  # noqa: E402
+from tests.e2e.cluster import BIN  # noqa: E402
+
+PROGRAMS = ["e2e_programs", "bench_engine", "bench_commits", "bench_load", "bench_stub"]
+CHATS = "mooncake-conversation-first20min.jsonl.gz"
+TRACES = [CHATS, "AzureLLMInferenceTrace_code.csv.gz", "servegen-language-m-small.tar.gz"]
+SGLANG = "SGLang's gateway"
+BUSY_CORES = 0.2  # more than an idle machine uses
+SAME = 1.05  # a ratio below this is noise
+
+
+@dataclass(frozen=True)
+class Row:
+    what: str
+    form: str  # of a figure
+    ours: float
+    peer: str
+    theirs: float
+    less_is_better: bool = False
+
+    def verdict(self) -> str:
+        low, high = sorted((self.ours, self.theirs))
+        if high <= low * SAME:
+            return "Same"
+        ratio = "" if low == 0 else f", {high / low:.{1 if high < 10 * low else 0}f}×"
+        return f"Better{ratio}" if (self.ours < self.theirs) == self.less_is_better else f"**Worse{ratio}**"
+
+    def __str__(self) -> str:
+        return f"| {self.what} | {self.form.format(self.ours)} | {self.peer}: {self.form.format(self.theirs)} | {self.verdict()} |"
+
+
+def tool(name: str) -> str:
+    return str(fetched("fetch-test-tool", name))
+
+
+def simulate(*words: object) -> dict[str, Any]:
+    """By policy."""
+    lines = subprocess.check_output([str(word) for word in (BIN / "shoal", "simulate", *words, "-o", "json")], text=True)
+    print(lines, end="")
+    return {row["policy"]: row for row in map(json.loads, lines.splitlines())}
+
+
+def measure_kill(_options: Namespace) -> Iterator[Row]:
+    whole = other_engines.kill(Namespace(sglang_router=tool("sglang-router")))
+    yield Row("Streams that finish when one of two servers is killed", f"{{}} of {other_engines.KILL_STREAMS}",
+              whole["shoal"], SGLANG, whole["sglang-router"])
+
+
+def measure_cache(_options: Namespace) -> Iterator[Row]:
+    tokens = other_engines.cache(Namespace(rounds=None, tiny=True, sglang_router=tool("sglang-router")))
+    yield Row("Chat history found in the caches of four servers", "{:.0f} %", 100 * tokens["shoal"] / tokens["possible"],
+              SGLANG, 100 * tokens["sglang-router"] / tokens["possible"])
+
+
+def measure_routing(options: Namespace) -> Iterator[Row]:
+    rows = simulate("routes", "--trace", options.traces / CHATS, "--speed", 3, "--routers", 8, "--policy=shoal", "--policy=dynamo")
+    yield Row("p90 TTFT of real chats near saturation (simulated)", "{:.1f} s", rows["shoal"]["first_p90_s"],
+              "Dynamo's policy", rows["dynamo"]["first_p90_s"], less_is_better=True)
+
+
+def measure_scaling(options: Namespace) -> Iterator[Row]:
+    """Beside the best of the other policies."""
+    peers = {"hpa": "Kubernetes HPA", "knative": "Knative", "knative-rate": "Knative by rate"}
+    with tempfile.TemporaryDirectory() as scratch:
+        rows = simulate("scale", *scaling.loads(options.traces, Path(scratch))["daily"], "--start=2m")
+    assert rows["shoal"]["in_time"] >= scaling.IN_TIME, "shoal misses the latency target"
+    replicas, peer = min((rows[policy]["replicas_mean"], name) for policy, name in peers.items())
+    yield Row("Mean replicas for a daily load (simulated)", "{:.1f}", rows["shoal"]["replicas_mean"], peer, replicas, less_is_better=True)
+
+
+def measure_overhead(_options: Namespace) -> Iterator[Row]:
+    through, direct = other_engines.overhead(Namespace(rounds=12))
+    yield Row("Tokens/s of one stream from llama-server", "{:.1f}", through, "Asked directly", direct)
+
+
+def measure_requests(_options: Namespace) -> Iterator[Row]:
+    asked = Namespace(model=Path(fetched("fetch-model")), rounds=5, seconds=2, nginx=None, haproxy=tool("haproxy"),
+                      sglang=tool("sglang-router"), litellm=None)
+    cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {router.OTHER_CORE})
+    try:
+        found = router.measure_requests(asked)
+    finally:
+        os.sched_setaffinity(0, cores)
+    yield Row("Requests/s of a router on one core", "{:,.0f}", found["shoal"]["rate"], SGLANG, found["sglang"]["rate"])
+
+
+def measure_turn(_options: Namespace) -> Iterator[Row]:
+    ms, = turns.measure_all(Namespace(model=Path(fetched("fetch-model")), programs=[BIN], rounds=7), ["later"])
+    yield Row("CPU time to route a coding agent's turn of 375 KB", "{:.1f} ms", ms[f"router of {BIN}"] + ms[f"proxy of {BIN}"],
+              SGLANG, ms["sglang-router"], less_is_better=True)
+
+
+def measure_engine(options: Namespace) -> Iterator[Row]:
+    """In Q4_K, which people serve, and with layers as wide as a 1B model's."""
+    is_fork = "-rtr" in subprocess.run([options.llama_bench, "--help"], capture_output=True, text=True, check=False).stdout
+    with tempfile.TemporaryDirectory() as folder:
+        model = f"{folder}/wide.gguf"
+        subprocess.run([sys.executable, ROOT / "tests/support/tiny_model.py", model, *engine.WIDE.split()], check=True, stdout=sys.stderr)
+        ours, theirs = engine.run_both(Namespace(
+            model=model, bench=BIN / "bench_engine", threads=2, prefill=512, decode=64, streams=1, runs=5, llama_python=None,
+            llama_bench=options.llama_bench, setting=["-rtr 0", "-rtr 1"] if is_fork else ["-fa 0", "-fa 1"]))
+    for phase in ("prefill", "decode"):
+        what = f"{phase}_tok_s"
+        engine.compare(what, ours, theirs)
+        yield Row(f"Tokens/s of the CPU engine, {phase}", "{:,.0f}", statistics.median(run[what] for run in ours),
+                  "ik_llama.cpp" if is_fork else "llama.cpp", statistics.median(run[what] for run in engine.best_setting(what, theirs)))
+
+
+def measure_commits(_options: Namespace) -> Iterator[Row]:
+    rates = commits.beside_etcd(Namespace(etcd=tool("etcd"), rounds=3, seconds=2))
+    for writers, text in ((1, "one writer"), (64, "64 writers")):
+        yield Row(f"Commits/s of the control plane, {text}", "{:,.0f}", rates["shoal", writers], "etcd", rates["etcd", writers])
+
+
+# Each with the option that it needs.
+MEASUREMENTS = {"kill": (measure_kill, None), "cache": (measure_cache, None), "routing": (measure_routing, "traces"),
+                "scaling": (measure_scaling, "traces"), "overhead": (measure_overhead, None), "requests": (measure_requests, None),
+                "turn": (measure_turn, None), "engine": (measure_engine, "llama-bench"), "commits": (measure_commits, None)}
+
+
+def busy_cores() -> float:
+    """Over one second."""
+    def ticks() -> int:
+        user, nice, system = map(int, Path("/proc/stat").read_text().split()[1:4])
+        return user + nice + system
+
+    before = ticks()
+    time.sleep(1)
+    return (ticks() - before) / os.sysconf("SC_CLK_TCK")
+
+
+def read_options() -> Namespace:
+    parser = argparse.ArgumentParser("tools/benchmarks", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("names", nargs="*", metavar="NAME", help="run only these measurements")
+    parser.add_argument("--llama-bench", metavar="PROGRAM", help="of ik_llama.cpp or llama.cpp, built for this processor")
+    parser.add_argument("--traces", type=Path, metavar="FOLDER", help=f"has {', '.join(TRACES)}; docs/BENCHMARKS.md names their sources")
+    options = parser.parse_args()
+    if unknown := set(options.names) - set(MEASUREMENTS):
+        parser.error(f"there is no measurement '{min(unknown)}'; choose from {', '.join(MEASUREMENTS)}")
+    if options.llama_bench and not shutil.which(options.llama_bench):
+        parser.error(f"--llama-bench: {options.llama_bench} is not a program")
+    if absent := [name for name in TRACES if options.traces and not (options.traces / name).is_file()]:
+        parser.error(f"--traces: {options.traces} has no {absent[0]}; docs/BENCHMARKS.md names its source")
+    return options
+
+
+def build() -> None:
+    for command in (["cmake", "--preset", "release", "--log-level=WARNING", "-DSHOAL_TESTS=ON"], ["ninja", "-C", "build/release", *PROGRAMS]):
+        if subprocess.run(command, cwd=ROOT, stdout=sys.stderr, check=False).returncode != 0:
+            sys.exit("benchmarks: the build failed; see above")
+
+
+def main() -> int:
+    options, rows, notes, status = read_options(), [], [], 0
+    if "SHOAL_BIN" not in os.environ:
+        build()
+    names = options.names or list(MEASUREMENTS)
+    for number, name in enumerate(names, 1):
+        measure, needs = MEASUREMENTS[name]
+        if needs and not getattr(options, needs.replace("-", "_")):
+            notes.append(f"{name}: not measured; it needs --{needs}.")
+            continue
+        print(f"== {name} ({number} of {len(names)})", file=sys.stderr)
+        if (busy := busy_cores()) > BUSY_CORES:
+            notes.append(f"{name}: other programs used {busy:.1f} cores; measure it again on an idle machine.")
+        try:
+            with contextlib.redirect_stdout(sys.stderr):
+                rows += list(measure(options))
+        except (Exception, SystemExit):  # the other rows are still worth having
+            traceback.print_exc()
+            notes.append(f"{name}: failed; see above.")
+            status = 1
+    version = subprocess.check_output([BIN / "shoal", "--version"], text=True).splitlines()[0]
+    print("| Measurement | shoal | Peer | shoal is |", "|---|---|---|---|", *rows, "",
+          f"{version} on {engine.cpu_name()}, {len(os.sched_getaffinity(0))} cores.", *notes, sep="\n")
+    return status
+
+
+if __name__ == "__main__":
+    sys.exit(main())
