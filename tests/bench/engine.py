@@ -28,7 +28,7 @@ import sys
 import time
 
 BENCH = "build/release/bin/bench_engine"
-# For tests/support/tiny_model.py: 490M random weights, far more than a processor's caches hold.
+# For tests/support/tiny_model.py: 690M random weights, far more than a processor's caches hold.
 WIDE = "--type Q4_K --dim 2048 --heads 32 --kv-heads 8 --head-dim 64 --ffn 8192 --layers 8 --context 4096 --padding 49152"
 
 

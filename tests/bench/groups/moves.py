@@ -6,6 +6,7 @@ Real engines and a router, each engine on a core of its own, and clients that no
 - restart: a prompt of 2,000 tokens, computed; the engine is killed, started again with its pool file, and asked again
 - roles: tokens of running streams while prompts of 4,000 tokens arrive, on one engine that prefills and one that
   decodes, on two that do both, and undisturbed
+Speculation is off: these prompts repeat themselves, so tokens would come in bursts.
 Everything shares the machine's cores with router and clients; the load average is printed.
 """
 import argparse
@@ -64,7 +65,7 @@ def open_fleet(options, folder, **more):
         pools = [os.memfd_create(f"pool{number}") for number in range(2)]
 
         def engine_words(self, number):
-            return ["taskset", "-c", number % os.cpu_count(), *super().engine_words(number), "--pool-file",
+            return ["taskset", "-c", number % os.cpu_count(), *super().engine_words(number), "--speculation=off", "--pool-file",
                     f"/proc/{os.getpid()}/fd/{self.pools[number]}"]
 
         def stop(self):
