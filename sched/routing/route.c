@@ -173,23 +173,28 @@ void route_prefer_pins(struct route_candidate *candidates, size_t count)
     }
 }
 
-static bool one_with_room_pulls(const struct route_candidate *candidates, size_t count)
+/* A token's time, among those with room for which a pull pays. 0: there are none. */
+static double quickest_pull_s(const struct route_candidate *candidates, size_t count)
 {
-    bool pulls = false;
-    for (const struct route_candidate *it = candidates; it < candidates + count && !pulls; it++) {
-        pulls = has_room(it) && it->last.pull_token_s > 0 && it->last.pull_token_s < token_s_of(it);
+    double quickest_s = 0;
+    for (const struct route_candidate *it = candidates; it < candidates + count; it++) {
+        const double pull_s = it->last.pull_token_s;
+        if (has_room(it) && pull_s > 0 && pull_s < token_s_of(it)) {
+            quickest_s = quickest_s > 0 ? MIN_OF(quickest_s, pull_s) : pull_s;
+        }
     }
-    return pulls;
+    return quickest_s;
 }
 
 void route_prefer_holders(struct route_candidate *candidates, size_t count, uint64_t adapter_bytes)
 {
     const bool are_enough = holders_are_enough(candidates, count, lacks_adapter);
-    const bool can_leave = one_with_room_pulls(candidates, count);
+    const double pull_s = quickest_pull_s(candidates, count);
     for (struct route_candidate *it = candidates; it < candidates + count; it++) {
         it->load_s = it->lacks_adapter && are_enough ? 2 * ROUTE_TIE_S + (double)adapter_bytes / LOAD_BYTES_PER_S : 0;
-        it->load_s +=
-            can_leave && !has_room(it) ? 3 * token_s_of(it) * (double)it->others_tokens : 0; /* see route_score */
+        if (pull_s > 0 && !has_room(it)) { /* however fast it is, waiting costs no less than the pull */
+            it->load_s += 3 * MAX_OF(token_s_of(it), pull_s) * (double)it->others_tokens; /* see route_score */
+        }
     }
 }
 

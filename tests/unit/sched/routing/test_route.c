@@ -48,6 +48,19 @@ static void a_prefix_is_pulled_rather_than_wait_for_a_full_batch(void **state)
     }
 }
 
+/* After a few requests, the learned costs of equal servers can be that far apart. */
+static void a_full_holder_that_seems_faster_still_lends(void **state)
+{
+    (void)state;
+    struct route_candidate both[] = {idle("m/0"), idle("m/1")};
+    both[0].others_tokens = both[1].others_tokens = both[1].cached_tokens = 1984;
+    both[0].last.pull_token_s = 0.5 * both[0].last.cost.token_s;
+    both[1].last.cost.token_s = 0.3 * both[0].last.cost.token_s;
+    both[1].streams = both[1].batch_streams = 1;
+    route_prefer_holders(both, 2, 0);
+    assert_int_equal(route_pick(both, 2, &need_2000), 0);
+}
+
 static size_t pick_for_pin(bool pins, uint32_t holders_streams)
 {
     struct route_candidate both[] = {idle("m/0"), idle("m/1")};
@@ -394,6 +407,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(whoever_has_less_queued_wins),
         cmocka_unit_test(a_prefix_is_pulled_rather_than_wait_for_a_full_batch),
+        cmocka_unit_test(a_full_holder_that_seems_faster_still_lends),
         cmocka_unit_test(a_pinned_prompt_waits_for_its_holder_unless_that_is_far_busier),
         cmocka_unit_test(an_adapter_stays_where_it_is_until_that_replica_is_crowded),
         cmocka_unit_test(whoever_is_faster_wins),
