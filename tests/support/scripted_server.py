@@ -31,6 +31,8 @@ call. Such a stream can't be resumed. Its key context sets the context length at
 
 The script's key sick_gpus lists entries of CUDA_VISIBLE_DEVICES on which a start fails.
 
+The script's key missed_events is how many of the first KV events only a replay brings, as for a subscriber that comes late.
+
 With --enable-lora they load up to 64 adapters of rank 16 or less. An adapter's log-probabilities are minus its alpha.
 
 The script's keys: step_s (between tokens, but for the first `quick` ones); version; shift (added to the ids of /tokenize);
@@ -54,6 +56,7 @@ import random
 import signal
 import struct
 import sys
+import threading
 import time
 import zlib
 from pathlib import Path
@@ -64,6 +67,7 @@ import gbnf  # noqa: E402
 
 TEXT = "~" + " ".join(f"{n}🐟" for n in range(1, 13)) + "."
 EOS, BLOCK, CONTEXT = 2, 16, 2048
+ZMQ_PUB, ZMQ_ROUTER, ZMQ_SNDMORE = 1, 6, 2
 PROGRAMS = {"vllm": "vllm", "llama.cpp": "llama-server", "sglang": "sglang", "tensorrt-llm": "trtllm-serve",
             "completions": "shoal-completions-server"}
 FAULTS = {"cut": b'data: {"tok', "malformed": b"data: {nonsense}\n\n", "endless": b"data: " + b"x" * 4096}
@@ -310,11 +314,15 @@ class WithWorker(Server):
         self.model = Path(model)
         while self.worker == 0:
             signal.pause()
-        self.sequence, self.zmq = itertools.count(), ctypes.CDLL("libzmq.so.5")
+        self.published, self.zmq = [], ctypes.CDLL("libzmq.so.5")
         self.zmq.zmq_ctx_new.restype = self.zmq.zmq_socket.restype = ctypes.c_void_p
-        self.publisher = ctypes.c_void_p(self.zmq.zmq_socket(ctypes.c_void_p(self.zmq.zmq_ctx_new()), 1))
+        context = ctypes.c_void_p(self.zmq.zmq_ctx_new())
+        self.publisher, self.replayer = (ctypes.c_void_p(self.zmq.zmq_socket(context, kind)) for kind in (ZMQ_PUB, ZMQ_ROUTER))
         if "--kv-events-config" in flags:
-            assert self.zmq.zmq_bind(self.publisher, json.loads(flags["--kv-events-config"])["endpoint"].encode()) == 0
+            config = json.loads(flags["--kv-events-config"])
+            assert self.zmq.zmq_bind(self.publisher, config["endpoint"].encode()) == 0
+            assert self.zmq.zmq_bind(self.replayer, config["replay_endpoint"].encode()) == 0
+            threading.Thread(target=self.replay, daemon=True).start()
 
     async def meet(self):
         nodes, rank = int(self.flags.get("--nnodes", 1)), int(self.flags.get("--node-rank", 0))
@@ -356,10 +364,26 @@ class WithWorker(Server):
             return None
         return [part for id_ in prompt for part in (next(left) if id_ == placeholder else [id_])]
 
+    def send_parts(self, socket, *parts):
+        for count, part in enumerate(parts, 1):
+            self.zmq.zmq_send(socket, part, ctypes.c_size_t(len(part)), ZMQ_SNDMORE if count < len(parts) else 0)
+
+    def receive_part(self, socket):
+        part, length = ctypes.create_string_buffer(256), -1
+        while length < 0:  # a signal interrupts it
+            length = self.zmq.zmq_recv(socket, part, ctypes.c_size_t(len(part)), 0)
+        return part[:length]
+
     def publish(self, *events):
-        parts = [b"", struct.pack(">Q", next(self.sequence)), frames.pack([time.time(), list(events), 0])]
-        for part in parts:
-            self.zmq.zmq_send(self.publisher, part, ctypes.c_size_t(len(part)), 0 if part is parts[-1] else 2)
+        self.published.append((struct.pack(">Q", len(self.published)), frames.pack([time.time(), list(events), 0])))
+        if len(self.published) > self.script.get("missed_events", 0):
+            self.send_parts(self.publisher, b"", *self.published[-1])
+
+    def replay(self):
+        while True:
+            asker, _, first = (self.receive_part(self.replayer) for _ in range(3))
+            for message in [*self.published[int.from_bytes(first, "big"):], (b"\xff" * 8, b"")]:
+                self.send_parts(self.replayer, asker, b"", *message)
 
     def store(self, salt, prompt, adapter=None, media=("GPU",)):
         """Returns how many tokens were cached."""
