@@ -112,7 +112,10 @@ void credits_spread(struct credits *credits)
         }
         promise(router);
     }
-    if (CROWDED_SHARE * credits->routers_count <= credits->streams_max || credits->streams >= credits->streams_max) {
+    /* In both cases, idle routers may hold every promise. */
+    const bool is_crowded = CROWDED_SHARE * credits->routers_count > credits->streams_max;
+    const bool is_opening = credits->open < credits->streams_max;
+    if (!(is_crowded && credits->streams < credits->streams_max) && !(is_opening && credits->streams < credits->open)) {
         return;
     }
     LIST_FOR_EACH (node, &credits->routers) {

@@ -11,7 +11,8 @@
  * outnumber places promises may exceed them, and a submit may find its place taken: it is refused, and sent again.
  *
  * A new replica has nothing queued and nothing cached, so for a moment every router would send it everything. It opens
- * a tenth of its places at first, and all of them within CREDITS_OPEN_US (credits_open).
+ * a tenth of its places at first, and all of them within CREDITS_OPEN_US (credits_open). Meanwhile each router has
+ * a promise as long as an open place is free, whatever the others hold.
  * Pure; the routers' parts are embedded in their owner. */
 #ifndef SHOAL_SCHED_ENGINE_CREDITS_H
 #define SHOAL_SCHED_ENGINE_CREDITS_H

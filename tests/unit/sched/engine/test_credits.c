@@ -207,6 +207,25 @@ static void a_new_replica_opens_within_ten_seconds(void **state)
     assert_int_equal(peer.refused, 0);
 }
 
+static void idle_routers_keep_nobody_from_a_new_replica(void **state)
+{
+    (void)state;
+    for (uint32_t places = 5; places <= 1280; places *= 2) {
+        for (size_t count = 2; count <= 16; count++) {
+            struct credits credits;
+            struct peer peers[16] = {0}, *busy = &peers[count - 1];
+            credits_init(&credits, places);
+            credits_open(&credits, 0);
+            for (size_t i = 0; i < count; i++) {
+                join(&credits, &peers[i]);
+            }
+            fill(&credits, busy);
+            assert_in_range(busy->running, credits.open, 2 * count > places ? places : credits.open);
+            assert_int_equal(busy->refused, 0);
+        }
+    }
+}
+
 /* Any order of sending, arriving, ending, reporting and going away: never too many, and nothing is stuck at the end. */
 static void random_orders_lose_no_place(void **state)
 {
@@ -268,6 +287,7 @@ int main(void)
         cmocka_unit_test(who_counts_nothing_gets_what_is_left),
         cmocka_unit_test(more_routers_than_places_all_get_on),
         cmocka_unit_test(a_new_replica_opens_within_ten_seconds),
+        cmocka_unit_test(idle_routers_keep_nobody_from_a_new_replica),
         cmocka_unit_test(random_orders_lose_no_place),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
