@@ -14,7 +14,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from tests.e2e.cluster import BIN, PATIENCE, ROOT, Cluster, wait_for
+from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
 from tests.e2e.conftest import make_model
 from tests.e2e.fleet import free_port
 from tests.e2e.terminal import Terminal
@@ -316,14 +316,25 @@ def test_the_k6_example(cluster, tmp_path):
     assert run_example(cluster, "k6", *words, key="wrong").returncode != 0
 
 
+# Not --run-time: that includes Locust's own imports, which can use all of it on a busy machine.
+AFTER_TEN_CHATS = """
+from locust import LoadTestShape
+
+class TenChats(LoadTestShape):
+    def tick(self):
+        return (2, 2) if self.runner.stats.get("/v1/chat/completions", "POST").num_requests < 10 else None
+"""
+
+
 @pytest.mark.long
 @pytest.mark.outside
 @pytest.mark.timeout(600)
-def test_the_locust_example(cluster):
-    words = ("-f", ROOT / "examples/load/locustfile.py", "--headless", "--users", 2, "--spawn-rate", 2, "--run-time", int(6 * PATIENCE),
+def test_the_locust_example(cluster, tmp_path):
+    (tmp_path / "ten_chats.py").write_text(AFTER_TEN_CHATS)
+    words = ("-f", f"{ROOT / 'examples/load/locustfile.py'},{tmp_path / 'ten_chats.py'}", "--headless",
              "--stop-timeout", 60, "--json")
     done = run_example(cluster, "locust", *words)
     assert done.returncode == 0, done.stdout + done.stderr
     counts = {row["name"]: row["num_requests"] - row["num_failures"] for row in json.loads(done.stdout)}
-    assert counts["/v1/chat/completions"] == counts["first token"] == counts["per token"] > 0
+    assert counts["/v1/chat/completions"] == counts["first token"] == counts["per token"] >= 10
     assert run_example(cluster, "locust", *words, key="wrong").returncode != 0
