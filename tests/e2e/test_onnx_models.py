@@ -1,4 +1,7 @@
-"""--engine onnx with published models: beside our own encoder, and beside transformers for what that lacks."""
+"""--engine onnx with published models: beside our own encoder, and beside transformers for what that lacks.
+
+tools/test does not fetch the exporter (2 GB) or its models. Run this file once with pytest and a network to get them.
+"""
 
 import json
 import subprocess
