@@ -115,7 +115,7 @@ def test_a_router_may_ask_for_requests_but_not_for_logs(cluster, rita, tmp_path)
 
 
 def test_a_slow_request_shows_while_it_waits_and_a_silent_router_is_named(cluster, rita):
-    stopped = [cluster.engine("n1"), cluster.child("n1"), cluster.child("r1")]  # the agent would replace the engine
+    stopped = [cluster.child("n1"), cluster.engine("n1"), cluster.child("r1")]  # the agent first: it kills a stopped engine
     with concurrent.futures.ThreadPoolExecutor() as pool:
         try:
             for pid in stopped:
@@ -125,7 +125,7 @@ def test_a_slow_request_shows_while_it_waits_and_a_silent_router_is_named(cluste
             partial = requests(rita, "ticket-7")
             assert "r1 is not reporting" in partial.stderr and " so far" in partial.stdout
         finally:
-            for pid in stopped:
+            for pid in reversed(stopped):
                 cluster.kill(pid, signal.SIGCONT)
         assert sent.result()[0] == 200
     [slow] = listed(rita, "ticket-7")
