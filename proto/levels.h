@@ -2,8 +2,8 @@
  *
  * Every coordinator must read the log alike, so the log holds nothing above the level that all of them know: the leader
  * raises the replicated level (cmd_level) when every program in the cluster is new enough. Level 0 is what release
- * 44adf0e reads, level 1 what 0.2.0 reads, and level 2 what 0.3.0 reads. levels.c has the list; whoever adds a command,
- * or a field to one, enters it there under level 3, and raises PROTO_LEVEL once for each release. Pure. */
+ * 44adf0e reads, and levels 1 to 3 what 0.2.0 to 0.4.0 read. levels.c has the list; whoever adds a command,
+ * or a field to one, enters it there under level 4, and raises PROTO_LEVEL once for each release. Pure. */
 #ifndef SHOAL_PROTO_LEVELS_H
 #define SHOAL_PROTO_LEVELS_H
 

@@ -111,6 +111,7 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "root of hosts": lambda _: [["sh", "-c", "chaos/fleet prepare || true"]],
     "older releases": lambda _: [["sh", "-c", "tests/older || true"]],
     "last release": lambda _: [["sh", "-c", f"tests/older {LAST} || true"]],
+    "release 0.3.0": lambda _: [["sh", "-c", "tests/older 0.3.0 || true"]],  # the last without events
     "root of Debian 13": lambda _: [["sh", "-c", "tests/debian 13 --prepare || true"]],
     "root of Ubuntu": lambda _: [["sh", "-c", "tests/debian 24.04 --prepare || true"]],
     "ONNX Runtime": lambda _: fetch("onnxruntime"),
@@ -290,7 +291,7 @@ RELEASE, ASAN = "release build", "asan build"
 PARTS = {
     "unit": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-LE", "long")),
     "e2e": Part([RELEASE, "ONNX Runtime"], lambda results, shard: e2e(results, shard, "release", "-m", "not long")),
-    "long-e2e": Part([RELEASE, "ONNX Runtime", "clients and proxies", "retrieval", "last release"], long_e2e),
+    "long-e2e": Part([RELEASE, "ONNX Runtime", "clients and proxies", "retrieval", "release 0.3.0"], long_e2e),
     "fleet": Part([RELEASE, "root of hosts", "older releases"],
                   lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
     "engines": Part([RELEASE, "real servers"], lambda results, _: engines(results, "tests/engines")),

@@ -67,14 +67,25 @@ def status_with(cluster, key):
     return cluster.get("/v1/models")[0]
 
 
-def check_all_is_there(cluster, release):
-    for question, then in known(release)["answers"].items():
+def with_canaries_aborted(release, folder):
+    """The release's answers and fleet file, once the models with a canary are back at their first file."""
+    answers, file = known(release)["answers"], folder / "fleet.yaml"
+    for model in answers["model ls"]:
+        if rollout := answers.get(question := f"deploy status {model['name']}"):
+            model.update(path=model["path"].replace("second.gguf", "first.gguf"), files=[{"name": "first.gguf"}])
+            answers[question] = {"index": rollout["index"], "steps": [{"phase": "canary", "outcome": "aborted"}]}
+    file.write_text((KEPT / release / "fleet.yaml").read_text().replace("second.gguf", "first.gguf"))
+    return answers, file
+
+
+def check_all_is_there(cluster, release, answers=None, file=None):
+    for question, then in (answers or known(release)["answers"]).items():
         now = ask(cluster, question)
         missing = [row for row in then if not has(now, [row])] if isinstance(then, list) else not has(now, then)
         assert not missing, f"shoal {question}: {now}"
     keys = known(release)["keys"]
     assert {key: status_with(cluster, key) for key in keys} == keys
-    check_fleet_file(cluster, KEPT / release / "fleet.yaml")
+    check_fleet_file(cluster, file or KEPT / release / "fleet.yaml")
     if batches := known(release).get("batches"):  # since 0.3.0, like the audit log
         cluster.shoal("audit", "--verify")
         cluster.api_key = batches["key"]
@@ -129,7 +140,10 @@ def test_an_older_releases_backup_brings_all_back(tmp_path, another_model, relea
         (cluster.folder / "r1/view").unlink()
         cluster.shoal("restore", KEPT / release / "state.backup", "--key", key, "--yes")
         cluster.up()
-        check_all_is_there(cluster, release)
+        if release in ("0.2.0", "0.3.0"):
+            check_all_is_there(cluster, release)
+        else:  # from format level 3, a restore aborts rollouts
+            check_all_is_there(cluster, release, *with_canaries_aborted(release, tmp_path))
 
 
 @pytest.mark.parametrize("release", WITH_BACKUPS)

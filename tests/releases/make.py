@@ -1,6 +1,6 @@
 """Has the last release write its folder in tests/releases (README.md says what is in it):
 
-    .venv/bin/python -m tests.releases.make 0.3.0
+    .venv/bin/python -m tests.releases.make 0.4.0
 
 It works in /tmp/shoal-fixture, so that no other path of this machine gets into the files.
 """
@@ -28,7 +28,7 @@ PORT = 17401  # the log keeps a coordinator's address for good, so it must be on
 KEEP_S = 10 * 365 * 86400  # of files and batches, which would otherwise be gone in 30 days
 ALERT_URL = "http://127.0.0.1:1/alerts"  # no budget comes near an alert
 QUESTIONS = ["model ls", "tenant ls", "key ls", "price ls", "budget show", "limit show", "node ls", "member ls", "coordinator ls",
-             "history --last 256", "audit",
+             "history --last 256", "audit", "events",
              f"cost --by hour,tenant,key,model --since {date.today() - timedelta(1)} --until {date.today() + timedelta(2)}"]
 PASSING = {"ready", "state", "endpoint", "cores", "memory_bytes", "held", "left", "routers", "awaited", "renews", "total"}
 
@@ -64,9 +64,13 @@ def fill(cluster, name):
                  "--roles prefill=1,decode=2 --pool-tokens 4096 --context 128 --kv-type int8 --client-specials tokens "
                  "--tool-calls hermes --reasoning think --keep-answers-s 600 --hedge on --ttft 3s --shrink-after 7m --idle 1h "
                  "--priority 2 --stall-s 40 --speculation off --adapter-mib 64 --route-by-quality shared --fallback tiny "
-                 "--pin-share 10% --shadow 5% --canary 10%,50% --shadow-requests 20 --min-top1 90% --max-gap 0.2 --step-time 1m --detach")
+                 "--pin-share 10% --shadow 5% --canary 10%,50% --shadow-requests 20 --min-top1 90% --max-gap 0.2 --step-time 1m "
+                 "--roll-share 30% --start-limit 45m --chat-template deepseek-v4 --embedding-pipeline legacy --detach")
     say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-foreign --from {WORK}/source --on gpu=h100 --engine vllm "
-                 "--engine-arg=--max-num-seqs=64 --memory-mib 4096 --replicas 1..3 --detach")
+                 "--engine-arg=--max-num-seqs=64 --memory-mib 4096 --replicas 1..3 --engine-env VLLM_USE_DEEP_GEMM=1 "
+                 "--gpu-memory 8GiB --kv-transfer on --kv-host-memory 2GiB --image-tokens 900 --detach")
+    say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-wide --from {WORK}/source --on gpu=h100 --engine vllm "
+                 "--layout tp=2,dp=4 --replicas 1 --detach")
     say(cluster, f"price set {model} --input 0.25 --cached 0.0125 --output 1.5 --pinned 0.5 --batch-discount 50%")
     say(cluster, f"node set n1 --price 2.10 --label {name}=yes --label region=eu --copies 2")
     say(cluster, f"tenant add {name}")
@@ -101,11 +105,24 @@ def write_models(folder):
     TinyAdapter(TinyModel(4)).write(folder / "lora")
 
 
+def crash(cluster, model):
+    def engines():
+        agent = json.loads((cluster.folder / "n1/agent.json").read_text())
+        return [one["pid"] for one in agent["engines"] if one["pid"] and one["running"]["replica"].startswith(model)]
+
+    wait_for("the former replica to end", lambda: len(engines()) == 1)
+    cluster.kill(*engines())
+    wait_for("its event", lambda: json.loads(say(cluster, f"events {model} --warnings -o json")))
+    wait_for("it to serve again", lambda: any(name.startswith(model) and row["state"] == "ready" for name, row in cluster.rows("replica").items()))
+
+
 def begin_rollout(cluster, name):
-    """A model with an adapter, whose second version serves while the third is its canary."""
+    """A model with a tenant's adapter, which was changed, was restarted and has crashed, and whose next version is a canary."""
     say(cluster, f"model add {WORK}/first.gguf --name {name}-rolling --replicas 1")
-    say(cluster, f"model add {WORK}/lora --name {name}-adapter --base {name}-rolling")
+    say(cluster, f"model add {WORK}/lora --name {name}-adapter --base {name}-rolling --tenant {name}")
     say(cluster, f"model set {name}-rolling --context 128")
+    say(cluster, f"model restart {name}-rolling --yes")
+    crash(cluster, f"{name}-rolling")
     say(cluster, f"deploy {name}-rolling --path {WORK}/second.gguf --canary 10%,50% --detach")
     wait_for("the canary", lambda: json.loads(say(cluster, f"deploy status {name}-rolling -o json"))["phase"] == "canary")
 

@@ -218,6 +218,23 @@ static void check_0_3_0(struct fsm *fsm, const char *folder)
     assert_true(fsm->audit.count >= fsm->history_count && fsm->history_count > 61);
 }
 
+static void check_0_4_0(struct fsm *fsm, const char *folder)
+{
+    (void)folder;
+    assert_int_equal(fsm->level, 3);
+    assert_int_equal(fsm->models.count, 11);
+    assert_int_equal(fsm->rollouts.count, 2);
+    assert_int_equal(fsm_model(fsm, "early-wide")->spec->data_ranks, 4);
+    assert_int_equal(fsm_model(fsm, "late-foreign")->spec->gpu_memory_mib, 8192);
+    assert_int_equal(fsm_replica(fsm, "early-rolling/1")->life.restarts, 1);
+    assert_string_equal(fsm_replica(fsm, "late-rolling/1")->life.last_exit, "ended by signal 9");
+    size_t crashes = 0;
+    for (size_t i = 0; i < fsm->events_count; i++) {
+        crashes += bytes_equal(fsm->events[i].kind, BYTES_LITERAL("crashed"));
+    }
+    assert_int_equal(crashes, 2);
+}
+
 static void copy_by_snapshot(const struct fsm *fsm, struct fsm *out)
 {
     struct buf snapshot;
@@ -273,12 +290,19 @@ static void test_the_log_of_0_3_0_opens(void **state)
     open_release("tests/releases/0.3.0/state.tar.xz", check_0_3_0);
 }
 
+static void test_the_log_of_0_4_0_opens(void **state)
+{
+    (void)state;
+    open_release("tests/releases/0.4.0/state.tar.xz", check_0_4_0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_log_of_0_1_0_opens),
         cmocka_unit_test(test_the_log_of_0_2_0_opens),
         cmocka_unit_test(test_the_log_of_0_3_0_opens),
+        cmocka_unit_test(test_the_log_of_0_4_0_opens),
     };
     log_init(LOG_ERROR, "test");
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
