@@ -139,7 +139,14 @@ def used(cluster, keys):
 
     wait_for("streams that go on elsewhere", streams_went_on_elsewhere)
     replace_router(cluster)
-    return clients + ask_all(cluster, keys, lambda _: None)
+    clients += ask_all(cluster, keys, lambda _: None)
+    # Nobody knows a leaver's count. But usage arrives in order, so all of it is there once that of a last answer is.
+    wait_for("the end of the leavers' streams", lambda: cluster.metric("shoal_open_streams") == 0)
+    next(client for client in clients if not client.leaves).ask()
+    tokens = usage_of(client for client in clients if not client.leaves)["output_tokens"]
+    wait_for("the last answer's usage", lambda: tokens <= sum(
+        row["output_tokens"] for row in cost(cluster, "--by", "key")["rows"] if row["label"] == "stays"))
+    return clients
 
 
 def test_usage_is_what_is_charged(cluster, used):
