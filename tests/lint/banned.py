@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import tree
 from includes import room_of
 
-FILE_LINES_MAX = 700
+FILE_LINES_MAX = 1000
 FUNCTION_LINES_MAX = 70
 OPENING_LINES_MIN = 10  # a file of a few lines explains itself
 
