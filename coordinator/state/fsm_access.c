@@ -18,7 +18,7 @@ static void put_key(struct fsm *fsm, const struct fsm_key *key)
     }
 }
 
-/* One hash; with a key's last one its budgets go. */
+/* Removes one hash. A key's budgets are removed with its last hash. */
 static void remove_key(struct fsm *fsm, const struct fsm_key *key)
 {
     char id[FSM_KEY_ID_MAX + 1];
@@ -115,7 +115,7 @@ void fsm_apply_tenant_remove(struct fsm *fsm, const struct proto_cmd_tenant_remo
 
 /* ---- keys -------------------------------------------------------------------------------------------------------- */
 
-/* Names that models can have, and room for them: what keys name is bounded over all keys together. */
+/* Whether the key's model names are valid and fit. Their number is limited across all keys. */
 static bool models_fit(const struct fsm *fsm, const struct fsm_key *key, const struct proto_name *names, size_t count,
                        struct fsm_outcome *outcome)
 {
@@ -150,7 +150,7 @@ static bool key_fits(const struct fsm *fsm, struct bytes hash, struct fsm_outcom
     return false;
 }
 
-/* The rules of a put; `known`: the key with that hash, NULL: there is none. Fills the id that a new one gets. */
+/* Validates a put and fills in the id for a new key. `known`: the stored key with that hash, or NULL. */
 static bool key_is_sound(const struct fsm *fsm, const struct proto_cmd_key_put *command, const struct fsm_key *known,
                          char id[FSM_KEY_ID_MAX + 1], struct fsm_outcome *outcome)
 {
@@ -283,7 +283,7 @@ void fsm_apply_key_revoke(struct fsm *fsm, const struct proto_cmd_key_revoke *co
     }
 }
 
-/* In every hash of a key. tier, scope: NULL leaves it as it is. */
+/* Applies the change to every hash of a key. A NULL `tier` or `scope` leaves that field unchanged. */
 static void change_key(struct fsm *fsm, struct bytes named, const uint64_t *tier, const uint64_t *scope,
                        struct fsm_outcome *outcome)
 {

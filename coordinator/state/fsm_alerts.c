@@ -1,8 +1,8 @@
-/* coordinator/state/fsm_alerts.c: who hears that half, four fifths or all of a budget is used up.
+/* coordinator/state/fsm_alerts.c: budget alerts, which are sent when 50, 80 or 100 % of a budget is spent.
  *
- * A window remembers which of these marks it has reached, and which of them nobody was told of yet. The leader tells, and
- * then says so here; so each is told once, whoever leads, or twice where a leader died between the two. A higher limit
- * takes marks back that are out of reach again. */
+ * A window records which thresholds (marks) it has reached, and which alerts are still unsent. The leader sends an
+ * alert and then commits that it did. So each is sent once, or twice if a leader dies between the two steps. Raising
+ * the limit clears the thresholds that are no longer reached. */
 #include <stdio.h>
 #include <string.h>
 

@@ -13,7 +13,7 @@ const struct fsm_allowance *fsm_allowance(const struct fsm *fsm, const char *nam
     return fsm_table_find(&fsm->allowances, name);
 }
 
-/* Made if need be; NULL: refused. */
+/* Finds or creates the allowance. NULL: the command is refused. */
 static struct fsm_allowance *open_allowance(struct fsm *fsm, struct bytes owner, struct bytes model,
                                             struct fsm_outcome *outcome)
 {
@@ -46,7 +46,7 @@ static void apply_to_owner(struct fsm *fsm, const struct proto_message *command,
     }
 }
 
-/* *owner: the command's field. */
+/* `owner` points to the command's owner field, which is redirected to the allowance. */
 static void apply_to_model(struct fsm *fsm, struct proto_message *command, struct bytes *owner, struct bytes model,
                            struct fsm_outcome *outcome)
 {

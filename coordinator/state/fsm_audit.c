@@ -105,7 +105,7 @@ void fsm_audit_free(struct fsm *fsm)
 
 /* ---- commands ---------------------------------------------------------------------------------------------------- */
 
-/* What has no effect is only a decision that came too late. */
+/* A leader's command that has no effect is merely an outdated decision. */
 void fsm_apply_leader(struct fsm *fsm, const struct proto_cmd_leader *command, struct arena *arena,
                       struct fsm_outcome *outcome)
 {

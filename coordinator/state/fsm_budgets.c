@@ -1,9 +1,9 @@
-/* coordinator/state/fsm_budgets.c: budgets, and what the routers' ledgers have spent and hold of them.
+/* coordinator/state/fsm_budgets.c: budgets, and how much of each the routers' journals (ledgers) have leased and spent.
  *
- * The rules of a single purse are in sched/quota/purse.h. Here is what belongs to them: the purses of a window, with the sum of
- * what they hold; when a window begins and leaves; whose ledger was released. A window stays until the one after it has
- * ended, also without its budget: set again, that finds what was spent. Older ones are refused, or a late message would
- * make them anew. A window without end leaves two months after its budget has gone. */
+ * sched/quota/purse.h has the rules of one lease (purse). This file keeps each window's leases and their sum, expires
+ * windows, and releases lost journals. A window is kept until the next one has ended, even if its budget is removed, so
+ * a budget that is set again finds what was spent. Rows for older windows are ignored, or a late message would recreate
+ * them. A lifetime budget's window expires two months after the budget is removed. */
 #include <stdio.h>
 #include <string.h>
 
@@ -109,7 +109,7 @@ static struct fsm_budget *put_budget(struct fsm *fsm, struct bytes owner, enum p
     return budget;
 }
 
-/* A window without end leaves at that hour; 0: it stays. */
+/* Sets the hour at which a lifetime budget's window expires; 0: never. */
 static void set_leaving(const struct fsm *fsm, struct bytes owner, enum purse_kind kind, uint64_t hour)
 {
     struct fsm_window *window = is_endless(kind) ? fsm_window_find(fsm, owner, kind, 0) : NULL;
@@ -257,7 +257,7 @@ struct proto_purse fsm_purse_told(const struct fsm_window *window, const struct 
                                 .ceiling = purse->ceiling};
 }
 
-/* A purse that the window does not have yet, with what it holds. There is room. */
+/* Adds a new lease to its window and to the window's sums. The caller has checked that there is room. */
 static struct fsm_window *add_purse(struct fsm *fsm, const struct proto_purse *of, struct fsm_ledger *ledger,
                                     struct purse purse)
 {
@@ -364,7 +364,7 @@ static uint64_t raise_of(const struct fsm *fsm, const struct proto_purse_row *ro
     return is_denied ? 0 : row->raise_to;
 }
 
-/* The router that has the ledger has no purses but those that it stated: what the backup had of others is free. */
+/* After a restore, the journal's router has reported all its leases. Frees the others that the backup lists for it. */
 void fsm_purses_forgotten(struct fsm *fsm, struct bytes ledger)
 {
     for (size_t i = 0; i < fsm->windows.count; i++) {
@@ -378,23 +378,22 @@ void fsm_purses_forgotten(struct fsm *fsm, struct bytes ledger)
     }
 }
 
-/* What a router holds it has said for this log only when it has heard of it: an answer of the former one may be on its way. */
+/* A reported lease counts only once the router knows this incarnation: a grant from the former one may be in flight. */
 static bool is_stated(const struct fsm *fsm, const struct proto_purse *said)
 {
     return said->incarnation == fsm->incarnation || said->ceiling == 0;
 }
 
-/* The first word of a ledger's in a window. What it neither has nor gets makes no purse. */
+/* Applies a journal's first row in a window. No lease is created if the router holds nothing and is granted nothing. */
 static void apply_first(struct fsm *fsm, const struct proto_purse_row *from, uint64_t limit, uint64_t held,
                         struct fsm_outcome *outcome)
 {
     struct purse_row row = {.said = purse_of(&from->purse), .raise_to = raise_of(fsm, from, false)};
     struct purse purse = purse_first(&row, fsm->incarnation);
-    if (purse.ceiling > 0 &&
-        purse.version.index == 0) { /* restored: the router has to hear that this log knows of it */
+    if (purse.ceiling > 0 && purse.version.index == 0) { /* after a restore: a new version acknowledges the lease */
         purse.version.index = fsm->index;
     }
-    row.said.version = purse.version; /* it has seen all that there is of it */
+    row.said.version = purse.version; /* a new lease has no version that the router could have missed */
     held += purse.ceiling;
     (void)purse_apply(&purse, &row, (struct purse_version){fsm->incarnation, fsm->index}, limit, &held);
     if (purse.ceiling == 0) {
@@ -432,7 +431,7 @@ static void apply_row(struct fsm *fsm, const struct proto_purse_row *from, uint6
     const struct fsm_ledger *ledger = fsm_ledger_put(fsm, from->ledger, from->router, outcome);
     struct purse_row row = {.said = purse_of(&from->purse), .raise_to = raise_of(fsm, from, ledger->closed)};
     if (!is_of_now || row.said.version.incarnation != fsm->incarnation) {
-        row.said.version = (struct purse_version){UINT64_MAX, UINT64_MAX}; /* that nobody has seen */
+        row.said.version = (struct purse_version){UINT64_MAX, UINT64_MAX}; /* matches no real version */
     }
     window->spent -= purse->spent;
     (void)purse_apply(purse, &row, (struct purse_version){fsm->incarnation, fsm->index}, limit, &window->held);
@@ -481,12 +480,12 @@ bool fsm_purse_take(struct fsm *fsm, const struct proto_kept_purse *from)
 
 /* ---- lost ledgers ------------------------------------------------------------------------------------------------ */
 
-/* The money of current budgets that the ledger may still spend: all that can be given out twice. */
+/* The journal's unspent leases of current money budgets: the most that a release could let be spent twice. */
 static uint64_t money_held(const struct fsm *fsm, struct bytes ledger)
 {
     uint64_t held = 0;
     const struct fsm_ledger *known = fsm_ledger(fsm, ledger);
-    for (size_t i = 0; known != NULL && known->awaited && i < fsm->budgets.count; i++) { /* nobody knows: all of them */
+    for (size_t i = 0; known != NULL && known->awaited && i < fsm->budgets.count; i++) { /* unknown: assume all */
         const struct fsm_budget *budget = FSM_AT(fsm->budgets, fsm_budget, i);
         held += purse_is_of_tokens(budget->kind) ? 0 : MIN_OF(budget->limit, UINT64_MAX - held);
     }

@@ -1,8 +1,8 @@
-/* coordinator/state/fsm_changes.c: what operators want, as a whole: when it changed last, and changes of many things by one
- * command.
+/* coordinator/state/fsm_changes.c: the desired state as a whole: when it last changed, and atomic changes of many
+ * items.
  *
- * The commands of a cmd_apply are applied to a copy of the tables that they can change. The copy becomes the state if all
- * of them could be applied, and is forgotten at the first that is refused. Keys are too many to copy, and have a
+ * The commands of a cmd_apply are applied to a copy of the tables that they can change. The copy becomes the state if
+ * all of them could be applied, and is forgotten at the first that is refused. Keys are too many to copy, and have a
  * transaction of their own. */
 #include <string.h>
 
@@ -91,7 +91,7 @@ static struct fsm_table copy_models(const struct fsm_table *from)
     return to;
 }
 
-/* What commands of operators can change; the rest of the copy is the state's own. */
+/* Copies the tables that operators' commands can change. The copy shares the others with the state. */
 static void copy_tables(struct fsm *copy, const struct fsm *fsm)
 {
     *copy = *fsm;

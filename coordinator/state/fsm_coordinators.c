@@ -1,11 +1,10 @@
-/* coordinator/state/fsm_coordinators.c: which coordinators there shall be. What each of them is to the replicated log follows from
- * that: the leader takes newcomers in, and those out that are none any more (voters.h).
+/* coordinator/state/fsm_coordinators.c: the desired set of coordinators. Raft membership follows from it: the leader
+ * adds new coordinators and removes former ones (voters.h).
  *
  *   put: AWAITED, with a raft id that nobody had ---- seat: its process makes its log, once ----> SEATED ---- remove
  *
- * What a coordinator promised to the others is in its log. So a raft id belongs to one log: who has lost that is refused a
- * second one, and joins anew, with another key. The first ones are SEATED from the first; their claims come later, as they
- * tell them. */
+ * A coordinator's votes are stored with its log, so a Raft id belongs to one log. A coordinator that has lost its log
+ * must join again, with another key. Those that bootstrap the cluster begin as SEATED, and report their claims later. */
 #include <string.h>
 
 #include "base/check.h"
@@ -34,7 +33,7 @@ const struct fsm_coordinator *fsm_coordinator_of_key(const struct fsm *fsm, cons
     return NULL;
 }
 
-/* Routers have them in their view; agents are told. */
+/* Publishes a change of the coordinators: to routers in the view, and to agents in their assignments. */
 static void touch(struct fsm *fsm)
 {
     fsm->directory_index = fsm->members_index = fsm->index;
@@ -106,7 +105,8 @@ void fsm_apply_cluster(struct fsm *fsm, const struct proto_cmd_cluster *command,
     fsm_touch(fsm);
 }
 
-/* Nobody is awaited anew: this log has all that it gave, and who obeyed the other one has not restated yet. */
+/* No further journals are awaited: this log knows all its grants, and routers that followed the other log have not
+ * reported their leases yet. */
 void fsm_apply_incarnation(struct fsm *fsm, const struct proto_cmd_incarnation *command, struct fsm_outcome *outcome)
 {
     if (command->incarnation <= fsm->incarnation) {

@@ -99,7 +99,8 @@ static uint64_t devices_on(const struct fsm_replica *replica, const char *node)
     return devices;
 }
 
-/* Each version has its own copies. What leaves has its devices until it is gone: the agent waits for that. */
+/* Copies are counted per version. A leaving replica's devices may be reassigned: the agent waits until it has
+ * exited. */
 bool fsm_node_has_place(const struct fsm *fsm, const struct fsm_node *node, const char *name,
                         const struct fsm_model *model, uint64_t devices, struct fsm_outcome *outcome)
 {

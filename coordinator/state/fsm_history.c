@@ -1,7 +1,7 @@
-/* coordinator/state/fsm_history.c: the last changes of what operators want: who made them, and what the things that they touched
- * were before, so that a change can be shown and taken back.
+/* coordinator/state/fsm_history.c: the latest changes of the desired state, with their authors and the previous values,
+ * so that a change can be shown and undone.
  *
- * Hashes of keys and secrets of tenants are not kept: what was revoked stays so. */
+ * Key hashes and tenants' secrets are not recorded, so an undo can't bring back a revoked key. */
 #include <stdio.h>
 #include <string.h>
 
@@ -24,8 +24,8 @@ struct looking {
     struct map known; /* by kind and name */
     struct proto_past_thing *things;
     size_t count, capacity;
-    size_t bytes; /* that the things take at least; beyond FSM_PAST_BYTES_MAX they are only counted */
-    bool removes; /* what the command that is looked at does */
+    size_t bytes; /* a lower bound of the things' size; beyond FSM_PAST_BYTES_MAX they are only counted */
+    bool removes; /* the current command is a removal */
     struct proto_change_count counts[FSM_THING_KINDS];
 };
 
@@ -49,7 +49,7 @@ static void add_alert(const struct looking *looking, const char *owner, struct p
     thing->alert_url = alert != NULL ? bytes_of_text(alert->url) : (struct bytes){0};
 }
 
-/* What it has of budgets. */
+/* Adds the owner's budgets. */
 static void add_money(struct looking *looking, struct fsm_owner owner, struct proto_past_thing *thing)
 {
     add_budgets(looking, owner, thing);
@@ -127,7 +127,7 @@ static void touch(struct looking *looking, enum proto_thing kind, struct bytes n
     fill(looking, kept, thing);
 }
 
-/* What goes with a tenant or a key. */
+/* Records the allowances that are removed with a tenant or a key. */
 static void touch_allowances(struct looking *looking, enum proto_thing kind, struct bytes name)
 {
     char text[FSM_NAME_MAX + 1];
@@ -303,7 +303,7 @@ static void keep_counts(const struct looking *looking, struct fsm_change *change
 bool fsm_past_take(const struct fsm *fsm, const struct proto_message *command, struct fsm_change *change)
 {
     const struct bytes node = fsm_node_of_event(fsm, command);
-    /* Snapshots of level 0 have no history, and states must not depend on who restored one. */
+    /* Snapshots of level 0 have no history, and states must not depend on which coordinator restored one. */
     if (fsm->level == 0 || (!fsm_is_wish(command->opcode) && command->opcode != PROTO_CMD_APPLY && node.length == 0)) {
         return false;
     }

@@ -1,8 +1,8 @@
-/* coordinator/state/fsm_hours.c: an hour ends: its rows of usage leave the state for the newest segment.
+/* coordinator/state/fsm_hours.c: when an hour ends, its usage rows move from the state to the newest segment file.
  *
- * The state keeps of a segment how long it is and what it hashes to, so that every coordinator can tell a right one. What
- * is to be added stands in fsm->closed until the next command, for segments.c. Rows that come for an hour that is closed
- * stay until the next one ends. */
+ * The state keeps each segment's length and hash, so that every coordinator can verify its copy. The bytes to append
+ * stay in fsm->closed until the next command, for segments.c. Late rows for a closed hour move when the next hour
+ * ends. */
 #include <string.h>
 
 #include "base/check.h"

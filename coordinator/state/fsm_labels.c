@@ -36,7 +36,7 @@ bool fsm_take_labels(struct labels *to, const struct labels *from)
     return differs;
 }
 
-/* Whether all nodes of the replica have what is asked for, that one as if it had these labels. */
+/* Whether all the replica's nodes have the required labels, supposing that the given node had these labels. */
 static bool suits(const struct fsm *fsm, const struct fsm_replica *replica, const struct labels *on, const char *name,
                   const struct labels *labels)
 {
@@ -50,7 +50,7 @@ static bool suits(const struct fsm *fsm, const struct fsm_replica *replica, cons
     return true;
 }
 
-/* What served in the place of one that could stay after all is no substitute any more, when that one has to go now. */
+/* Unlinks the substitutes from a cancelled move, so that a replica that must move now gets a new one. */
 static void forget_substitutes(struct fsm *fsm, const struct fsm_node *node, const struct labels *labels)
 {
     for (size_t i = 0; i < fsm->replicas.count; i++) {
@@ -91,7 +91,7 @@ void fsm_apply_node_labels(struct fsm *fsm, const struct proto_cmd_node_labels *
     }
 }
 
-/* Whether the last thing that the history has of the node's comings and goings is its removal. */
+/* Whether the node's latest join or removal in the history is a removal. */
 static bool was_removed(const struct fsm *fsm, struct bytes name)
 {
     for (size_t i = fsm->history_count; i-- > 0;) {

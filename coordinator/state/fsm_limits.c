@@ -1,6 +1,6 @@
-/* coordinator/state/fsm_limits.c: what a tenant or a key may use in a minute, or at once. The limits stand with their owner,
- * and go with it; a key that is being rotated has them with each of its hashes. Who uses how much is no part of the state:
- * coordinator/accounting/limits.h. The grace amounts of their budgets are kept in the same way. */
+/* coordinator/state/fsm_limits.c: rate and concurrency limits of tenants and keys, and the grace amounts of their
+ * budgets. They are stored in the owner's record and removed with it; a key under rotation has them in each of its
+ * hashes. Current consumption is not replicated: see coordinator/accounting/limits.h. */
 #include <string.h>
 
 #include "coordinator/state/fsm_rules.h"

@@ -1,13 +1,13 @@
-/* coordinator/state/fsm_members.c: the commands about members: which routers, nodes and operators there are, by their keys.
+/* coordinator/state/fsm_members.c: the commands about members: routers, nodes and operators, identified by their keys.
  *
- * Two of a role never share a name, and no two a key. Coordinators have files that name members, too: their leader puts what
- * the log does not know yet, and a member that came so gets another key when a file says so. A key that was taken away is
- * remembered: no file brings it back, but an operator can.
+ * Names are unique within a role, and keys across all roles. The coordinators' files list members, too: the leader adds
+ * those that the log lacks, and such a member's key follows its file. A removed key is remembered, so that only an
+ * operator, and no file, can add it again.
  *
- * A member changes its key by itself: it proves who it is with the one that it has. Both hold until its program has been heard
- * with the new one and is silent with the other.
+ * A member rotates its own key, authenticated by the current one. Both keys are valid until its process has used the
+ * new one and stopped using the old one.
  *
- * An ephemeral member expires when the leader has not heard it for its time. That revokes nothing: its key may join again. */
+ * An ephemeral member expires when it has been silent for its time limit. Its key is not revoked and may join again. */
 #include <stdio.h>
 #include <string.h>
 
@@ -36,7 +36,7 @@ const char *fsm_member_name(const struct fsm_member *member)
     return member->name + strlen(roles[member->role].name) + 1;
 }
 
-/* "node/n1"; false: coordinators are none of ours, and the name must not be empty. */
+/* Builds a name such as "node/n1". False for an empty name, and for coordinators, which have their own table. */
 static bool name_of(uint64_t role, struct bytes name, char out[FSM_NAME_MAX + 1])
 {
     if (role == PROTO_MEMBER_COORDINATOR || role >= COUNT_OF(roles) || name.length == 0) {
@@ -73,7 +73,7 @@ static size_t count_role(const struct fsm *fsm, enum proto_member_role role)
 
 /* ---- keys that were taken away ----------------------------------------------------------------------------------- */
 
-/* Its place; removed_keys_count: it is not there. */
+/* The key's position among the removed keys, or removed_keys_count if it is not there. */
 static size_t find_removed(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES])
 {
     size_t at = 0;
@@ -206,7 +206,7 @@ static bool is_last_admin(const struct fsm *fsm, const struct fsm_member *member
     return is;
 }
 
-/* An admin who asks stays one, which proves that somebody still has an admin's key. */
+/* The requesting admin stays an admin, which proves that somebody still has an admin's key. */
 void fsm_apply_member_access(struct fsm *fsm, const struct proto_cmd_member_access *command, const char *who,
                              struct fsm_outcome *outcome)
 {
@@ -329,7 +329,7 @@ bool fsm_wants_rotation(const struct fsm *fsm, const struct proto_cmd_member_rot
     return false;
 }
 
-/* Whoever still has the former key only has lost the new one, or never got so far as to use it. */
+/* A member that still uses only its former key has lost the new one, or never began to use it. */
 void fsm_apply_member_rotate(struct fsm *fsm, const struct proto_cmd_member_rotate *command,
                              struct fsm_outcome *outcome)
 {

@@ -50,8 +50,8 @@ static bool runs_somewhere(const struct fsm *fsm, const char *name)
     return i < replicas.count;
 }
 
-/* What the replicas of the current version run changes with this command: so do their epochs, lest streams go on with an
- * engine of other settings. A version that rolls has no replicas yet. */
+/* Gives the current version's replicas new epochs, so that no stream continues on an engine with other settings. A
+ * version that rolls out has no replicas yet. */
 static void place_anew(struct fsm *fsm, uint64_t index, const char *model, bool other_layout)
 {
     if (runs_somewhere(fsm, model)) {
@@ -65,7 +65,7 @@ static void place_anew(struct fsm *fsm, uint64_t index, const char *model, bool 
         replica->epoch = index;
         replica->restarts = false;
         forget_processes(replica);
-        if (other_layout) { /* the stages that it has nodes for are no more; the control loop finds it new ones */
+        if (other_layout) { /* the number of stages has changed, so the control loop must choose new nodes */
             fsm_group_replica(fsm, replica, false);
             memset(replica->stages, 0, sizeof(replica->stages));
             replica->stages_count = 0;
@@ -79,7 +79,7 @@ static void place_anew(struct fsm *fsm, uint64_t index, const char *model, bool 
     }
 }
 
-/* Rules that look at the state: whether it is there, and who changed it last. */
+/* Checks the command's preconditions: whether the model exists, and which command changed it last. */
 static bool model_is_as_seen(const struct fsm_model *model, const char *name, const struct proto_cmd_model_put *command,
                              struct fsm_outcome *outcome)
 {
@@ -158,8 +158,8 @@ static bool has_alias(const struct fsm_model *model, const char *name)
     return i < model->spec->aliases_count;
 }
 
-/* The model other than `self` that won't share the name; NULL: none. Models share an alias where at most one of them has no
- * weight: whoever gives it to a second one says what part of the requests that gets. `sharer` NULL: nobody shares. */
+/* The model other than `self` that conflicts over the name, or NULL. Models may share an alias if at most one of them
+ * lacks a weight, which is its share of the requests. With a NULL `sharer`, the name can't be shared. */
 static const struct fsm_model *who_is_called(const struct fsm *fsm, const char *name, const char *self,
                                              const struct proto_view_model *sharer)
 {
@@ -173,7 +173,7 @@ static const struct fsm_model *who_is_called(const struct fsm *fsm, const char *
     return NULL;
 }
 
-/* Whoever asks for a name gets that model, or one of those that share it. */
+/* Each name must resolve to one model, or to models that share it by weight. */
 bool fsm_names_are_free(const struct fsm *fsm, const char *name, const struct proto_view_model *from,
                         struct fsm_outcome *outcome)
 {

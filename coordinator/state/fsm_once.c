@@ -1,10 +1,9 @@
-/* coordinator/state/fsm_once.c: operators' commands, which are applied once however often they stand in the log.
+/* coordinator/state/fsm_once.c: applies an operator's command exactly once, however often it appears in the log.
  *
- * An operator who hears nothing asks again, perhaps another leader, and both copies may be committed. The state keeps the
- * outcomes of the last FSM_OUTCOMES_MAX commands: a copy of one of these gets its outcome and changes nothing. All copies
- * stand in the log behind the index that the operator had seen before it asked first. So a command whose seen_index is
- * not below what has been forgotten can't have a forgotten copy, and any other one is refused: nobody knows whether it
- * was applied. */
+ * A client that gets no answer retries, perhaps with another leader, and both copies may be committed. The state keeps
+ * the outcomes of the last FSM_OUTCOMES_MAX commands: a duplicate gets the recorded outcome and changes nothing. All
+ * copies come after seen_index, the index that the client saw before its first attempt. If an outcome after seen_index
+ * has been dropped, the command may have been applied already, and is refused. */
 #include <string.h>
 
 #include "base/mem.h"

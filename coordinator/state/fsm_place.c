@@ -1,5 +1,5 @@
-/* coordinator/state/fsm_place.c: the commands about nodes and replicas: who is there, what is placed where, and what became
- * of it. */
+/* coordinator/state/fsm_place.c: the commands that record nodes, place replicas on them, and record replicas'
+ * states. */
 #include <stdio.h>
 #include <string.h>
 
@@ -59,7 +59,7 @@ void fsm_reassign_all(struct fsm *fsm)
     }
 }
 
-/* At format level 0, whose releases reckon it so. */
+/* At format level 0, a replica's role follows from the number in its name. */
 static enum proto_replica_role role_by_number(const struct fsm_model *model, const char *replica)
 {
     const char *slash = strrchr(replica, '/');
@@ -83,7 +83,7 @@ static bool runs_version(const struct fsm_replica *replica, const struct fsm_mod
     return replica->version == model->spec->version && strcmp(replica->model, model->name) == 0;
 }
 
-/* Of those with that role who stay: how many, and the first by its number. */
+/* Counts the version's replicas that have the role and are not leaving. *first: the one with the lowest number. */
 static uint64_t count_role(const struct fsm *fsm, const struct fsm_model *model, enum proto_replica_role role,
                            struct fsm_replica **first)
 {
@@ -153,7 +153,7 @@ void fsm_forget_replica(struct fsm *fsm, const char *name)
     fsm_formers_sweep(fsm);
 }
 
-/* What ran on a node that went down is lost until the control loop places it again or the node reports it anew. */
+/* What ran on a node that went down is lost until the control loop places it again or the node reports it again. */
 void fsm_lose_replicas(struct fsm *fsm, const char *node, const char *why)
 {
     const struct fsm_table replicas = fsm_replicas_on(fsm, node);
@@ -169,7 +169,8 @@ void fsm_lose_replicas(struct fsm *fsm, const char *node, const char *why)
     }
 }
 
-/* It was on its way when the node was removed from the members. A member's engines may go on with a former key. */
+/* Whether the command was proposed before the node's membership was removed. A current member's engines may still use a
+ * former key. */
 static bool is_of_removed(const struct fsm *fsm, const struct proto_view_node *node)
 {
     char text[CURVE_TEXT_BYTES], member[FSM_NAME_MAX + 1];
@@ -323,7 +324,7 @@ static void take_place(const struct fsm *fsm, struct fsm_replica *replica, struc
     }
 }
 
-/* NULL, and refused: the proposer saw another state. */
+/* The version to place. NULL: the command is refused, since it was proposed on an outdated state. */
 static const struct fsm_model *find_version(const struct fsm *fsm, const char *name, const char *model,
                                             uint64_t version, struct fsm_outcome *outcome)
 {
@@ -431,7 +432,7 @@ static bool take_stages(struct fsm *fsm, struct fsm_replica *replica, const stru
     return must_tell;
 }
 
-/* The rules of a report: of this epoch, of what agents can know, from nodes that are there. */
+/* A report must name the current epoch and a state that agents can observe, and none of its nodes may be down. */
 static bool may_report(const struct fsm *fsm, const struct fsm_replica *replica,
                        const struct proto_cmd_replica_state *command, struct fsm_outcome *outcome)
 {

@@ -1,11 +1,11 @@
-/* coordinator/state/fsm_rest.c: the commands about nodes that rest and go: what operators want of a node, replicas that leave
- * one, and nodes that are forgotten.
+/* coordinator/state/fsm_rest.c: the commands that cordon, drain and remove nodes, put them in maintenance (rest), and
+ * mark replicas as leaving.
  *
- * A node that rests is about to start anew, with newer programs perhaps. It is told to run nothing, and so are the other nodes
- * of chains that it has a stage of; all of it stays placed where it is. The rest ends with the next incarnation of its agent, or
- * when the leader says that it has taken too long.
+ * A node in maintenance is about to restart, perhaps for an upgrade. Its replicas stop, including their stages on other
+ * nodes, but keep their placement. Maintenance ends when the agent reports a new incarnation, or when the leader finds
+ * that the deadline has passed.
  *
- * A node whose agent is about to exit drains. Its next agent gets back what operators wanted of it. */
+ * A node whose agent is about to exit is drained. The next agent returns it to the state that operators had set. */
 #include <string.h>
 
 #include "base/check.h"
@@ -32,8 +32,8 @@ static bool drains_already(const struct fsm *fsm, const struct fsm_replica *repl
     return false;
 }
 
-/* A drain that was called off has left substitutes that serve beside those whose places they were to take. This one needs
- * others. */
+/* A cancelled drain leaves substitutes serving beside the replicas that they were to replace. Unlinks them, so that
+ * this drain starts new ones. */
 static void forget_substitutes(struct fsm *fsm, const char *node)
 {
     for (size_t i = 0; i < fsm->replicas.count; i++) {
@@ -56,7 +56,7 @@ bool fsm_replica_rests(const struct fsm *fsm, const struct fsm_replica *replica)
     return false;
 }
 
-/* All that have a part in what it runs are told anew. */
+/* Sends new assignments to all nodes that run one of this node's models. */
 static void reassign_node(struct fsm *fsm, const char *node)
 {
     for (size_t i = 0; i < fsm->replicas.count; i++) {
@@ -149,7 +149,7 @@ void fsm_end_stop(struct fsm *fsm, struct fsm_node *node)
     fsm_touch(fsm);
 }
 
-/* What it ran is lost for the log, and placed again in a new epoch: should the node come back, it ends what it has. */
+/* The node's replicas become lost and are placed again in a new epoch. If the node returns, it stops their engines. */
 void fsm_apply_node_remove(struct fsm *fsm, const struct proto_cmd_node_remove *command, struct fsm_outcome *outcome)
 {
     const struct fsm_node *node = fsm_need_node(fsm, command->name, outcome);

@@ -1,9 +1,9 @@
-/* coordinator/state/fsm_restated.c: after the state was restored from a backup: what routers were given since the backup was made, it
- * does not know. Until each of them has said what it holds, nobody gets more of a window that was open then.
+/* coordinator/state/fsm_restated.c: budget leases after a restore. The backup lacks the leases that were granted after
+ * it was taken. So no lease grows in a window that was open at the restore until every router has reported its leases.
  *
- * Only a ledger that the backup knows speaks for its router: who has a new one since can't say what the lost one held, and
- * waits for an operator's release. So does a router of which the backup knows no ledger: it is awaited under an id that
- * follows from its name. */
+ * Only a journal (ledger) that the backup knows can report for its router. A router with a newer journal can't report
+ * the lost journal's leases, so an operator must release them. The same holds for a router that has no journal in the
+ * backup: it is awaited under an id derived from its name. */
 #include <string.h>
 
 #include "base/crypto.h"
@@ -30,8 +30,8 @@ void fsm_await_no_more(struct fsm *fsm, struct fsm_ledger *ledger)
     ledger->awaited = false;
 }
 
-/* Those that the router may have: the newest, and what the log heard of in the same hour. One that it lost earlier got
- * nothing since the backup. */
+/* Awaits the journals that the router may still use: those last heard of in its latest hour. A journal that it lost
+ * earlier was granted nothing since the backup. */
 static bool await_ledgers(struct fsm *fsm, const char *router)
 {
     uint64_t newest = 0;

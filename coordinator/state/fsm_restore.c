@@ -1,5 +1,6 @@
-/* coordinator/state/fsm_restore.c: the state out of a snapshot: a SNAPSHOT with its parts, or the VIEW that served as one before
- * there were format levels. What is damaged or needs a newer program leaves the state as it was. */
+/* coordinator/state/fsm_restore.c: loads the state from a snapshot: a SNAPSHOT with its parts, or the VIEW that served
+ * as one before there were format levels. A snapshot that is damaged or needs a newer program leaves the state as it
+ * was. */
 #include <stdio.h>
 #include <string.h>
 
@@ -12,7 +13,7 @@
 
 enum { RESTORE_ARENA_BYTES = 64 << 20 };
 
-/* A new item by a name from the view; NULL when the name is empty or taken: the view is no state of ours. */
+/* Adds an item under a name from the snapshot. NULL if the name is empty or taken, which makes the snapshot invalid. */
 static void *new_item(struct fsm_table *table, struct bytes text, size_t size)
 {
     char name[FSM_NAME_MAX + 1];
@@ -466,12 +467,12 @@ enum status fsm_restore(struct fsm *fsm, struct bytes snapshot, struct error *er
         return status;
     }
     for (size_t i = 0; i < fresh.nodes.count; i++) {
-        FSM_AT(fresh.nodes, fsm_node, i)->assign_index = fresh.placement_index; /* or earlier, which nobody knows */
+        FSM_AT(fresh.nodes, fsm_node, i)->assign_index = fresh.placement_index; /* an upper bound */
     }
     for (size_t page = 0; page < KEY_PAGES; page++) {
         fresh.keys.pages[page].index = fresh.view_index;
     }
-    fresh.members_index = fresh.index; /* or earlier, likewise */
+    fresh.members_index = fresh.index; /* an upper bound */
     fsm_groups_build(&fresh);
     fsm_free(fsm);
     *fsm = fresh;

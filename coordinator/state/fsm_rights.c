@@ -4,8 +4,8 @@
 #include "base/check.h"
 #include "coordinator/state/fsm_rules.h"
 
-/* Operators say what shall be. What is, and where it runs, is the leader's to say, and has no row. Every operator may ask
- * the questions that are not listed. */
+/* Operators set the desired state. Commands about observed state and placement are the leader's, and have no row. Every
+ * operator may send the queries that are not listed. */
 static const struct {
     enum proto_opcode opcode;
     enum proto_access needs;
@@ -32,7 +32,7 @@ static const struct {
     {PROTO_BACKUP_ASK, PROTO_ACCESS_ADMIN}, /* it holds the tenants' secrets */
 };
 
-/* Read: it has no row. */
+/* An opcode without a row needs read access. */
 static enum proto_access access_needed(enum proto_opcode opcode)
 {
     const enum proto_opcode sought = fsm_is_wish(opcode) ? PROTO_CMD_APPLY : opcode;

@@ -1,8 +1,8 @@
-/* coordinator/state/fsm_rules: what the files of the state machine share: one function per command, each checking all rules
- * before it changes anything, and the helpers that they use. Private to fsm*.c.
+/* coordinator/state/fsm_rules: what the files of the state machine share: one function per command, each checking all
+ * rules before it changes anything, and the helpers that they use. Private to fsm*.c.
  *
- * Whoever changes something that the VIEW shows says so by fsm_touch; nothing else may, since routers fetch and store a
- * view for every touch. The setters fsm_take* answer whether the value was another one. */
+ * Call fsm_touch exactly when something in the VIEW changes, since routers fetch and store a view for every touch. The
+ * setters fsm_take* return whether the value changed. */
 #ifndef SHOAL_COORDINATOR_STATE_FSM_RULES_H
 #define SHOAL_COORDINATOR_STATE_FSM_RULES_H
 
@@ -26,7 +26,7 @@ void fsm_group_model(struct fsm *fsm, struct fsm_model *model, bool is_member);
 void fsm_groups_build(struct fsm *fsm); /* for new tables: it frees nothing */
 void fsm_groups_free(struct fsm *fsm);
 
-/* What routers know has changed with the command that is being applied. */
+/* Records that the current command has changed the routers' view. */
 static inline void fsm_touch(struct fsm *fsm)
 {
     fsm->view_index = fsm->index;
@@ -49,19 +49,19 @@ static inline bool fsm_take_flag(bool *to, bool from)
 #define FSM_TAKE_TEXT(field, text) fsm_take_text((field), sizeof(field), (text))
 bool fsm_take_text(char *to, size_t to_size, struct bytes text);
 
-/* The nodes of the model's replicas have to be told: of their own, or of siblings and peers. Called on both sides of a
- * change of who they are. */
+/* Marks the assignments of the nodes that run the model as outdated. Call it before and after a change of those
+ * nodes. */
 void fsm_reassign(struct fsm *fsm, uint64_t index, const char *model);
 
-/* All nodes have to be told. */
+/* Marks the assignments of all nodes as outdated. */
 void fsm_reassign_all(struct fsm *fsm);
 
-/* How a command came: what it may do and know besides its own fields. */
+/* The context in which a command is applied. */
 struct fsm_entry {
     uint64_t wall_s;     /* what a majority of clocks says; 0: not known */
     struct arena *arena; /* for what is decoded */
-    bool is_inner;       /* it stood in another command */
-    const char *who;     /* gave it, for the history; "": the cluster itself; NULL: it is a part of another */
+    bool is_inner;       /* nested in another command */
+    const char *who;     /* the author, for the history; "": the cluster; NULL: part of another command */
 };
 void fsm_apply_frame(struct fsm *fsm, struct bytes frame, const struct fsm_entry *entry, struct fsm_outcome *outcome);
 
@@ -103,7 +103,7 @@ void fsm_apply_replica_state(struct fsm *fsm, const struct proto_cmd_replica_sta
 bool fsm_labels_read(const struct proto_name *names, size_t count, struct labels *out, struct fsm_outcome *outcome);
 struct proto_name *fsm_labels_told(const struct labels *labels, struct arena *arena); /* labels->count of them */
 bool fsm_take_labels(struct labels *to, const struct labels *from);                   /* true: they differed */
-/* Before a model asks for other labels: what has to go because of it gets substitutes of its own. */
+/* Call before a model's required labels change, so that replicas that must move get new substitutes. */
 void fsm_model_asks(struct fsm *fsm, const struct fsm_model *model, const struct labels *on);
 /* The node that the command removes along with its settings, or brings back without them: the history shows both, from format
  * level 3 on. Empty: it does neither. */
@@ -115,19 +115,21 @@ struct proto_device *fsm_devices_told(const struct fsm_node *node, struct arena 
 bool fsm_take_devices(struct fsm_node *node, const struct proto_device *from, size_t count); /* true: they differed */
 void fsm_apply_gpu_cordon(struct fsm *fsm, const struct proto_cmd_gpu_cordon *command, struct fsm_outcome *outcome);
 void fsm_apply_node_copies(struct fsm *fsm, const struct proto_cmd_node_copies *command, struct fsm_outcome *outcome);
-/* Whether the replica's stage may come to the node, with these devices of it. False, and refused: others are there. */
+/* Whether the replica's stage may use these devices of the node. False: refused, since other replicas are in the
+ * way. */
 bool fsm_node_has_place(const struct fsm *fsm, const struct fsm_node *node, const char *replica,
                         const struct fsm_model *model, uint64_t devices, struct fsm_outcome *outcome);
 void fsm_apply_node_price(struct fsm *fsm, const struct proto_cmd_node_price *command, struct fsm_outcome *outcome);
 /* False, and refused: the replica has another epoch than the proposer saw. */
 bool fsm_epoch_holds(const struct fsm *fsm, const char *name, uint64_t expected, struct fsm_outcome *outcome);
-/* What has a stage on that node is lost, since the node "is down". */
-/* fsm_rest.c. Its agent has started anew. */
+/* Marks every replica with a stage on the node as lost. `why` completes the reason, as in "is down". */
+/* fsm_rest.c. Ends the node's maintenance, since its agent has restarted. */
 void fsm_end_rest(struct fsm *fsm, struct fsm_node *node);
 void fsm_lose_replicas(struct fsm *fsm, const char *node, const char *why);
-/* Gives roles that nobody has to replicas that have none, the first ones first; `anew`: nobody has one any more. */
+/* Gives vacant prefill and decode roles to replicas without one, lowest number first. `anew`: clears all roles
+ * first. */
 void fsm_deal_roles(struct fsm *fsm, const char *name, bool anew);
-/* Takes the replica away; whoever was to take its place is now there instead of the one whose place it had. */
+/* Removes the replica. Its substitute inherits its `instead_of`. */
 void fsm_forget_replica(struct fsm *fsm, const char *name);
 
 /* fsm_rest.c. wall_s: what a majority of clocks says; 0: not known. */
@@ -146,12 +148,12 @@ void fsm_apply_node_sleep(struct fsm *fsm, const struct proto_cmd_node_sleep *co
 
 /* fsm_usage.c */
 void fsm_apply_usage(struct fsm *fsm, const struct proto_cmd_usage *command, struct fsm_outcome *outcome);
-/* From a snapshot; false: no state has such a row. */
+/* Loads a row from a snapshot. False: the row is invalid. */
 bool fsm_usage_take(struct fsm *fsm, const struct proto_kept_usage *from);
 struct proto_usage_row fsm_usage_row(const struct fsm_usage *usage); /* its texts are the row's own */
 void fsm_usage_free(struct fsm *fsm);
 struct fsm_ledger *fsm_ledger_find(const struct fsm *fsm, struct bytes id);
-/* The ledger of that id (16 bytes), made if there is room, or refused: the cluster has just heard of it. */
+/* Finds or adds the journal with that 16-byte id, and marks it as just heard of. NULL: the command is refused. */
 struct fsm_ledger *fsm_ledger_put(struct fsm *fsm, struct bytes id, struct bytes router, struct fsm_outcome *outcome);
 
 /* fsm_budgets.c */
@@ -170,10 +172,10 @@ struct fsm_owner fsm_owner_of_tenant(const char *name);
 struct fsm_owner fsm_owner_of_key(const char *id);
 bool fsm_has_owner(struct fsm *fsm, struct fsm_owner owner);
 uint64_t fsm_budgets_of(const struct fsm *fsm, struct fsm_owner owner); /* as fsm_tenant has them */
-void fsm_budgets_remove(struct fsm *fsm, struct fsm_owner owner);       /* which has gone */
-void fsm_budgets_turn(struct fsm *fsm);                                 /* the hour is another one */
-void fsm_purses_forgotten(struct fsm *fsm, struct bytes ledger);        /* that its router did not state */
-/* From a snapshot, after tenants, keys and ledgers; false: no state has such a one. */
+void fsm_budgets_remove(struct fsm *fsm, struct fsm_owner owner);       /* after the owner's removal */
+void fsm_budgets_turn(struct fsm *fsm);                                 /* expires windows when the hour has changed */
+void fsm_purses_forgotten(struct fsm *fsm, struct bytes ledger);        /* frees leases that were not reported */
+/* Load items from a snapshot, after its tenants, keys and journals. False: the item is invalid. */
 bool fsm_budget_take(struct fsm *fsm, const struct proto_kept_budget *from);
 bool fsm_purse_take(struct fsm *fsm, const struct proto_kept_purse *from);
 void fsm_budgets_free(struct fsm *fsm);
@@ -182,19 +184,18 @@ void fsm_budgets_free(struct fsm *fsm);
 bool fsm_apply_bounds(struct fsm *fsm, const struct proto_message *message, struct fsm_outcome *outcome);
 /* The position of the owner's next allowance, from `position` on; SIZE_MAX: it has no more. */
 size_t fsm_allowances_next(const struct fsm *fsm, struct fsm_owner owner, size_t position);
-void fsm_allowances_remove(struct fsm *fsm, struct fsm_owner owner); /* which has gone */
+void fsm_allowances_remove(struct fsm *fsm, struct fsm_owner owner); /* after the owner's removal */
 struct proto_view_allowance
-fsm_allowance_told(const struct fsm_allowance *allowance); /* its texts are the state's own */
-bool fsm_allowance_take(struct fsm *fsm,
-                        const struct proto_view_allowance *from); /* from a snapshot; false: no state has it */
+fsm_allowance_told(const struct fsm_allowance *allowance);                         /* its texts are the state's own */
+bool fsm_allowance_take(struct fsm *fsm, const struct proto_view_allowance *from); /* from a snapshot; false: invalid */
 
 /* fsm_restated.c. hour: of the restore, by the clocks. */
 void fsm_begin_restored(struct fsm *fsm, uint64_t hour);
-void fsm_ledger_stated(struct fsm *fsm, struct bytes ledger); /* all its purses */
+void fsm_ledger_stated(struct fsm *fsm, struct bytes ledger); /* the journal has reported all its leases */
 void fsm_await_no_more(struct fsm *fsm, struct fsm_ledger *ledger);
 
 /* fsm_changes.c */
-/* Whether it takes an earlier hash of a rotated key away, whose time is over: that changes nothing that anybody wants. */
+/* Whether the command removes an expired hash of a rotated key, which does not change the desired state. */
 bool fsm_ends_former_key(const struct fsm *fsm, const struct proto_message *command);
 void fsm_apply_changes(struct fsm *fsm, const struct proto_cmd_apply *command, uint64_t wall_s,
                        struct fsm_outcome *outcome);
@@ -202,16 +203,17 @@ void fsm_apply_changes(struct fsm *fsm, const struct proto_cmd_apply *command, u
 /* fsm_alerts.c */
 void fsm_apply_alert_put(struct fsm *fsm, const struct proto_cmd_alert_put *command, struct fsm_outcome *outcome);
 void fsm_apply_budget_told(struct fsm *fsm, const struct proto_cmd_budget_told *command, struct fsm_outcome *outcome);
-/* What is spent of a current window, or its budget's limit, has changed. `is_used_up`: as in purse_marks. */
+/* Updates a current window's alerts after its spending or its limit has changed. `is_used_up`: as in purse_marks. */
 void fsm_mark(struct fsm *fsm, struct fsm_window *window, uint64_t limit, bool is_used_up);
 void fsm_set_untold(struct fsm *fsm, struct fsm_window *window, unsigned marks);
 bool fsm_alert_remove(struct fsm *fsm, const char *owner);                   /* false: there was none */
 bool fsm_alert_take(struct fsm *fsm, const struct proto_budget_alert *from); /* from a snapshot, as above */
 
 /* fsm_history.c */
-/* What the command will touch, as it is now; false: it is none that the history has. If true, fsm_history_add must follow. */
+/* Records the current values of what the command will touch. False: the history ignores this command. If true,
+ * fsm_history_add must follow. */
 bool fsm_past_take(const struct fsm *fsm, const struct proto_message *command, struct fsm_change *change);
-/* Adds the command that was applied, if it changed what is wanted, and frees what `change` holds. */
+/* Adds the command that was applied, if it changed the desired state, and frees what `change` holds. */
 void fsm_history_add(struct fsm *fsm, const struct fsm_entry *entry, const char *command, struct fsm_change *change);
 struct proto_kept_change *fsm_history_told(const struct fsm *fsm, struct arena *arena);
 bool fsm_history_take(struct fsm *fsm,
@@ -225,7 +227,7 @@ void fsm_apply_member_expire(struct fsm *fsm, const struct proto_cmd_member_expi
                              struct fsm_outcome *outcome);
 void fsm_apply_member_access(struct fsm *fsm, const struct proto_cmd_member_access *command, const char *who,
                              struct fsm_outcome *outcome);
-/* The rules of a put, refused with the reason; and what it does. */
+/* Key rotation, and the validation and storing of a member. */
 void fsm_apply_member_rotate(struct fsm *fsm, const struct proto_cmd_member_rotate *command,
                              struct fsm_outcome *outcome);
 void fsm_apply_member_settle(struct fsm *fsm, const struct proto_cmd_member_settle *command,
@@ -234,7 +236,7 @@ bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, 
 void fsm_put_member(struct fsm *fsm, const struct proto_member *from, struct fsm_outcome *outcome);
 void fsm_remember_removed(struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES]);
 bool fsm_key_was_removed(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES]);
-/* From a snapshot; false: no state has such a one. */
+/* Load items from a snapshot. False: the item is invalid. */
 bool fsm_member_take(struct fsm *fsm, const struct proto_member *from);
 bool fsm_removed_key_take(struct fsm *fsm, const struct proto_removed_key *from);
 struct proto_member *fsm_members_told(const struct fsm *fsm, struct arena *arena);
@@ -298,9 +300,8 @@ bool fsm_version_goes_back(const struct fsm *fsm, const struct fsm_model *model,
                            const struct proto_cmd_model_put *command);
 /* Withdraws the trial, and makes `after` a change of the fallback that restarts nothing. */
 void fsm_version_go_back(struct fsm *fsm, const struct fsm_model *model, struct proto_view_model *after);
-void fsm_formers_sweep(struct fsm *fsm); /* removes those that nothing needs */
-bool fsm_former_take(struct fsm *fsm,
-                     const struct proto_view_model *from); /* from a snapshot; false: no state has it */
+void fsm_formers_sweep(struct fsm *fsm);                                    /* removes those that nothing needs */
+bool fsm_former_take(struct fsm *fsm, const struct proto_view_model *from); /* from a snapshot; false: invalid */
 void fsm_apply_model_scale(struct fsm *fsm, const struct proto_cmd_model_scale *command, struct fsm_outcome *outcome);
 void fsm_apply_sizes(struct fsm *fsm, const struct proto_cmd_sizes *command, struct fsm_outcome *outcome);
 void fsm_apply_model_promote(struct fsm *fsm, const struct proto_cmd_model_promote *command,
@@ -311,7 +312,7 @@ void fsm_apply_replica_retire(struct fsm *fsm, const struct proto_cmd_replica_re
                               struct fsm_outcome *outcome);
 
 /* fsm_rollouts.c */
-/* Whether the command, which would begin a version of the model, may. */
+/* Whether the command may begin a new version of the model. */
 bool fsm_rollout_allows(const struct fsm *fsm, const struct fsm_model *model, const struct proto_cmd_model_put *command,
                         struct fsm_outcome *outcome);
 bool fsm_rollout_is_asked(const struct proto_cmd_model_put *command);
@@ -319,7 +320,7 @@ bool fsm_rollout_is_asked(const struct proto_cmd_model_put *command);
 void fsm_rollout_begin(struct fsm *fsm, const struct fsm_model *model, const struct proto_cmd_model_put *command);
 void fsm_rollout_abort(struct fsm *fsm, const struct fsm_model *model, const char *detail); /* if it has one */
 void fsm_rollout_withdrawn(struct fsm *fsm, const char *model, uint64_t version, struct bytes reason);
-bool fsm_rollout_take(struct fsm *fsm, const struct proto_rollout *from); /* from a snapshot; false: no state has it */
+bool fsm_rollout_take(struct fsm *fsm, const struct proto_rollout *from); /* from a snapshot; false: invalid */
 void fsm_fill_rollouts(const struct fsm *fsm, struct arena *arena, struct proto_view *view);
 void fsm_apply_rollout_step(struct fsm *fsm, const struct proto_cmd_rollout_step *command, struct fsm_outcome *outcome);
 void fsm_apply_rollout_steer(struct fsm *fsm, const struct proto_cmd_rollout_steer *command,

@@ -1,8 +1,8 @@
 /* coordinator/state/fsm_tokens.c: join tokens: made by operators, and spent by the first program that comes with one. A
  * reusable one admits several, each under a name that is free and with a key that nobody has removed.
  *
- * A token that is spent stays for a while, with who has it: an answer may have been lost, and whoever asks again hears the same; and
- * the next one hears why it is refused. One that is over is forgotten a day later, or when there is no room. */
+ * A spent token is kept with the member that used it, so that a retry gets the same answer and anybody else learns why
+ * it is refused. A token that has ended is dropped a day later, or when there is no room. */
 #include <stdio.h>
 #include <string.h>
 
@@ -25,7 +25,7 @@ static bool is_spent(const struct fsm_token *token)
                                 : token->uses_max != FSM_USES_UNLIMITED && token->uses >= token->uses_max;
 }
 
-/* Since when nobody can use it any more. */
+/* The time from which the token can't be used. */
 static uint64_t end_of(const struct fsm_token *token)
 {
     return is_spent(token) ? token->used_s : token->expires_s;
@@ -121,7 +121,7 @@ static void put(struct fsm *fsm, const struct fsm_token *token, const struct pro
     }
 }
 
-/* Who has spent it, and is still a member, may hear the same again. */
+/* Whether this is a retry by the member that spent the token, which gets the same answer again. */
 static bool is_repetition(const struct fsm *fsm, const struct fsm_token *token, const struct proto_cmd_join *command)
 {
     return bytes_equal(command->name, bytes_of_text(token->used_by)) &&
@@ -129,7 +129,7 @@ static bool is_repetition(const struct fsm *fsm, const struct fsm_token *token, 
            (fsm_member_of_key(fsm, token->used_key) != NULL || fsm_coordinator_of_key(fsm, token->used_key) != NULL);
 }
 
-/* Everybody who has joined with it may ask again, and that uses nothing up. */
+/* A member that joined with a reusable token may ask again without consuming a use. */
 static bool is_member_already(const struct fsm *fsm, const struct fsm_token *token,
                               const struct proto_cmd_join *command)
 {

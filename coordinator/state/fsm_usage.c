@@ -1,12 +1,12 @@
-/* coordinator/state/fsm_usage.c: what tenants used: batches of the routers' ledgers, each counted once, as rows by hour, tenant,
- * key and model.
+/* coordinator/state/fsm_usage.c: tenants' usage. Each batch of a router's journal (ledger) is counted once, into rows
+ * by hour, tenant, key and model.
  *
- * A ledger numbers its batches, and the state knows the last one of each: repetitions and what comes out of order change
- * nothing. Where there is no room for another row, the numbers go to a coarser one: without the key, then without the
- * model, in the end without the tenant. No sum is ever lost.
+ * A journal numbers its batches and the state keeps the last number, so duplicate and out-of-order batches change
+ * nothing. When the table is full, usage goes to a coarser row: without the key, then without the model, finally
+ * without the tenant. Totals are never lost.
  *
- * Nodes tell in the same way what they did for which model, and how long they stood idle: rows with a node instead of a
- * tenant. What that cost follows from the node's price. */
+ * Nodes report their work per model and their idle time in the same way, in rows with a node instead of a tenant. The
+ * cost follows from the node's price. */
 #include <string.h>
 
 #include "base/array.h"
@@ -18,7 +18,7 @@
 
 enum {
     LEDGER_BYTES = sizeof(((struct fsm_ledger *)0)->id),
-    LEDGER_IDLE_H = 31 * 24, /* who was silent for so long has delivered, and forgotten, all that it had */
+    LEDGER_IDLE_H = 31 * 24, /* a journal that is silent this long has no batch left to send */
 };
 static const uint64_t HOUR_US = 3600000000;
 
@@ -62,7 +62,7 @@ static struct fsm_usage *insert(struct fsm *fsm, size_t position, const struct f
     return made;
 }
 
-/* Of a node, what it did and how long it stood idle stay apart. */
+/* Drops the row's model, but keeps a node's working time and idle time in separate rows. */
 static void forget_model(struct fsm_usage *row)
 {
     const bool has_worked = row->node[0] != '\0' && row->model[0] != '\0';
@@ -70,8 +70,8 @@ static void forget_model(struct fsm_usage *row)
     row->model[0] = has_worked ? '*' : '\0';
 }
 
-/* The row for these numbers: their own, or the finest one that there is room for. The coarsest has always room: there is
- * one for each hour that the cluster was told, and two for each node, and they leave when the next hour is told. */
+/* The exact row for this usage, or else the finest one that fits. The coarsest rows always fit: each hour has one, and
+ * two per node, and they are moved out when the next hour begins. */
 static struct fsm_usage *row_for(struct fsm *fsm, struct fsm_usage *sought)
 {
     static const size_t rows_max[] = {FSM_USAGE_MAX, FSM_USAGE_MAX / 4 * 5, FSM_USAGE_MAX / 2 * 3, SIZE_MAX};
@@ -111,7 +111,7 @@ static struct fsm_usage usage_of(const struct proto_usage_row *from)
     return usage;
 }
 
-/* What so much of an hour costs. */
+/* The cost of a fraction of an hour. */
 static uint64_t part_of(uint64_t price_hour, uint64_t us)
 {
     const unsigned __int128 part = (unsigned __int128)price_hour * us / HOUR_US;
@@ -129,7 +129,7 @@ static uint64_t amount_of(const struct fsm *fsm, const struct proto_usage_row *r
     return node != NULL ? part_of(node->price_hour, until_us) - part_of(node->price_hour, row->node_from_us) : 0;
 }
 
-/* A clock of a router's that is ahead of the cluster's makes no rows that stay for years. */
+/* A router whose clock is ahead of the cluster's must not create rows that stay open for years. */
 static void count(struct fsm *fsm, const struct proto_usage_row *from)
 {
     struct fsm_usage sought = usage_of(from);
@@ -223,8 +223,7 @@ uint64_t fsm_usage_number(const struct fsm *fsm, struct bytes ledger)
     return known != NULL ? known->number : 0;
 }
 
-/* Makes room by the ledger that was silent longest, if that was for long enough and it has no purse: nothing of it can
- * come again. */
+/* Drops the journal that has been silent longest, if it has no lease and is too old to resend a batch. */
 static void forget_idle_ledger(struct fsm *fsm)
 {
     const struct fsm_ledger *idlest = NULL;
@@ -287,7 +286,7 @@ void fsm_apply_usage(struct fsm *fsm, const struct proto_cmd_usage *command, str
     }
 }
 
-/* Sizes are nobody's bill, so a full table drops them and has no coarser row for them. */
+/* Sizes are not billed, so a full table drops them and has no coarser row for them. */
 void fsm_apply_sizes(struct fsm *fsm, const struct proto_cmd_sizes *command, struct fsm_outcome *outcome)
 {
     if (fsm->hour == 0) {

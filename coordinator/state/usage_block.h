@@ -19,7 +19,7 @@ enum {
     USAGE_BLOCK_HEAD_BYTES = 64,
     USAGE_BLOCK_ROWS_MAX = 512,
     USAGE_BLOCK_BYTES_MAX = 256 << 10, /* head and all: what so many rows take at most */
-    USAGE_SERIALS = 1 << 28            /* who pages keeps serials of rows modulo this */
+    USAGE_SERIALS = 1 << 28            /* paging cursors keep row serials modulo this */
 };
 
 struct usage_block {
@@ -29,15 +29,14 @@ struct usage_block {
 };
 
 void usage_block_append(struct buf *out, const struct proto_kept_usage *rows, size_t count, struct usage_block *block);
-/* The head at the begin of `data`. CORRUPT: there is none. What it says is true only of a block that usage_block_check
- * accepts. */
+/* Reads the header at the start of `data`. CORRUPT: there is none. Trust it only after usage_block_check. */
 MUST_CHECK enum status usage_block_head(struct bytes data, struct usage_block *block);
-/* A whole block at the begin of `data`. CORRUPT: it is damaged, or cut short. */
+/* Verifies the block at the start of `data`. CORRUPT: it is damaged, or cut short. */
 MUST_CHECK enum status usage_block_check(struct bytes data, struct usage_block *block);
 /* The frame of a block that was checked. */
 struct bytes usage_block_frame(struct bytes data);
 
-/* A segment's hash goes on with each block. */
+/* Extends a segment's hash by one block. */
 void usage_block_chain(uint8_t hash[32], const struct usage_block *block);
 
 #endif
