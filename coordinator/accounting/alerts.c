@@ -37,7 +37,7 @@ static unsigned count_of(const struct alerts_try *one)
     return one != NULL ? one->count : 0;
 }
 
-/* The least tried one whose time has come; false: none. */
+/* Picks the due alert with the fewest attempts. False: none is due. */
 static bool choose(const struct alerts *alerts, const struct fsm *fsm, uint64_t now_us,
                    const struct fsm_window **window, unsigned *mark, struct alerts_try **before)
 {
@@ -105,7 +105,7 @@ bool alerts_posted(struct alerts *alerts, const struct alerts_event *event, bool
     name_try(name, event->owner, event->kind, event->window, event->mark);
     struct alerts_try *tried = fsm_table_find(&alerts->tries, name);
     if (tried == NULL) {
-        return taken; /* of another time as leader */
+        return taken; /* from an earlier term as leader */
     }
     const uint64_t pause_us = (uint64_t)SECOND_US << tried->count;
     tried->next_us = now_us + MIN_OF(pause_us, (uint64_t)PAUSE_MAX_US);

@@ -1,13 +1,14 @@
-/* coordinator/accounting/limits: the leader's side of limits: what routers say of their shares, and what they get.
+/* coordinator/accounting/limits: the leader's side of rate limits: routers report their quotas (shares), and get new
+ * ones.
  *
  *   limit_ask ──▶ limits_answer ──▶ limit_answer, at once
  *
- * Each limit is dealt out by itself (sched/quota/deal.h). All this is soft state and never in the log. A new leader gives nobody
- * more than it says it has, until it has heard every router, or the shares of those that it has not heard have run out; what
- * a router let through that is silent by then, lost in the same minute as the leader, is forgotten.
+ * Each limit is allocated separately (sched/quota/deal.h). This is soft state, never in the log. A new leader raises no
+ * quota until every router has reported, or the quotas of the silent ones have expired. If a router is lost in the same
+ * minute as the leader, what it admitted is forgotten.
  *
- * A question that names an older leader may have been on its way for long, and its router may hold more by now. So it gets
- * back what it says, and counts for nothing; the next one names this leader. Pure: no clock, no socket. */
+ * A request that names an older leader may be stale, and its router may hold more by now. So the answer only repeats
+ * its quotas; the router's next request names this leader. Pure: no clock, no socket. */
 #ifndef SHOAL_COORDINATOR_ACCOUNTING_LIMITS_H
 #define SHOAL_COORDINATOR_ACCOUNTING_LIMITS_H
 
@@ -17,7 +18,7 @@
 #include "base/buf.h"
 #include "coordinator/state/fsm.h"
 
-/* A leader that was cut off may deal for so long beside the next one. */
+/* A leader that was cut off may go on allocating quotas for this long after its successor is elected. */
 enum { LIMITS_SETTLED_US = 6500000 };
 
 struct limits {
@@ -29,7 +30,7 @@ struct limits {
     struct fsm_table routers, deals;
 };
 
-/* A new leader, or none any more. A zeroed struct does not lead. */
+/* Call when leadership is gained or lost. A zeroed struct is not leading. */
 void limits_lead(struct limits *limits, bool leading, uint64_t term, size_t routers, uint64_t now_us);
 void limits_free(struct limits *limits);
 

@@ -1,5 +1,5 @@
-/* coordinator/accounting/purses.c: see purses.h. A look goes through all wishes, budget by budget, and chooses a row for each that
- * changes something in the log. */
+/* coordinator/accounting/purses.c: see purses.h. One pass (a look) goes through all lease requests (wishes), budget by
+ * budget, and chooses a row for each that changes the log. */
 #include "coordinator/accounting/purses.h"
 
 #include <stdlib.h>
@@ -109,7 +109,7 @@ static struct purses_ledger *put_ledger(struct purses *purses, const struct prot
     return ledger;
 }
 
-/* The same wish in the ask before: they mostly stand in the same order, so the search begins behind the last one found. */
+/* Finds the same wish in the previous ask. Their order rarely changes, so the search starts after the last match. */
 static const struct purses_wish *earlier(const struct purses_ledger *ledger, const struct proto_purse *of, size_t *next)
 {
     for (size_t i = 0; i < ledger->wishes_count; i++) {
@@ -152,7 +152,7 @@ void purses_take(struct purses *purses, const struct proto_purse_ask *ask, uint6
     }
     struct purses_ledger *ledger = put_ledger(purses, ask);
     if (ask->sequence < ledger->sequence) {
-        return; /* overtaken: what it wants may not be wanted any more, and nobody would give it back */
+        return; /* a stale ask: its router might never return the grant */
     }
     struct purses_wish *wishes = mem_new_array(struct purses_wish, MAX_OF(ask->wishes_count, (size_t)1));
     size_t next = 0;
@@ -192,7 +192,7 @@ bool purses_is_standing(const struct purses *purses, struct bytes id, const stru
 
 /* ---- a look ------------------------------------------------------------------------------------------------------ */
 
-/* What the log shall hear of a wish. The order is that of the command: what is given back can be given away after it. */
+/* How a wish changes the log, in the command's order: returns come first, so that they can be granted again. */
 enum change { LOWERED, RAISED, SPENT, NOTHING };
 
 struct choice {
@@ -226,7 +226,7 @@ static int compare_subjects(const struct purses_wish *a, const struct purses_wis
     return (a->window > b->window) - (a->window < b->window);
 }
 
-/* By budget and window; there, who has waited longest is first. */
+/* Sorts by budget and window, then by the longest wait. */
 static int compare_choices(const void *left, const void *right)
 {
     const struct choice *a = left, *b = right;
@@ -267,7 +267,7 @@ static struct proto_purse told(const struct purses_wish *wish)
                                 .ceiling = wish->said.ceiling};
 }
 
-/* What the router said of the purse, beside what the log has. */
+/* Compares the lease that the router reported with the log's. */
 static void choose_said(struct group *group, struct choice *choice)
 {
     const struct purses_wish *wish = choice->wish;
@@ -310,7 +310,7 @@ static void choose_said(struct group *group, struct choice *choice)
                        !fsm_awaits_purses(group->fsm, wish->kind, wish->window);
 }
 
-/* Whole or not at all, oldest first. How many go away empty-handed. */
+/* Grants what requests wait for, in full or not at all, oldest first. Returns how many wishes got nothing. */
 static size_t give_wanted(struct group *group)
 {
     size_t waiting = 0;
@@ -330,7 +330,7 @@ static size_t give_wanted(struct group *group)
     return waiting;
 }
 
-/* What lasts for a while: to who gets something anyway, and to who has less than half of it left. */
+/* Grants amounts in advance: to routers that get a grant anyway, or have less than half of their advance left. */
 static void give_ahead(struct group *group)
 {
     size_t spenders = 0;
@@ -368,7 +368,7 @@ static struct purses_wish recall_of(const struct fsm_window *window)
     return wish;
 }
 
-/* Recalls what those hold who did not name the budget and are not silent, and counts them. */
+/* Recalls the leases of routers that are in contact but did not mention this budget, and counts them. */
 static size_t recall(const struct group *group)
 {
     const struct fsm_window *window = group->window;
@@ -388,7 +388,8 @@ static size_t recall(const struct group *group)
     return holders;
 }
 
-/* Marks who may still give some of it back, and counts them: who holds more than it has spent, and is not silent. */
+/* Marks and counts the routers that could still return something: those in contact that hold more than they have
+ * spent. */
 static size_t mark_holders(struct group *group)
 {
     size_t holders = 0;
@@ -402,7 +403,7 @@ static size_t mark_holders(struct group *group)
     return holders + recall(group);
 }
 
-/* Once, while that is a mark which the window has not reached. */
+/* Reports the budget as used up, once, if the window has not reached that alert threshold. */
 static void tell_used_up(const struct group *group, struct choice *choice)
 {
     const struct fsm_window *window = group->window;
@@ -510,7 +511,7 @@ static size_t look(struct purses *purses, const struct fsm *fsm, uint64_t now_us
 
 /* ---- commands ---------------------------------------------------------------------------------------------------- */
 
-/* A full log refuses a purse that it does not have yet: it is not asked in vain. */
+/* Whether the log has room for the lease. A new lease that it would refuse is not proposed. */
 static bool has_room(struct purses *purses, const struct fsm *fsm, const struct choice *choice)
 {
     if (choice->purse != NULL || (fsm->purses_count < fsm_purses_max(fsm) &&
@@ -549,7 +550,7 @@ static size_t fill_rows(struct purses *purses, const struct fsm *fsm, const stru
     return rows_count;
 }
 
-/* After a restore: who has stated all its purses. The ids stay where they are. */
+/* After a restore, lists the journals that have reported all their leases. The ids are borrowed. */
 static size_t fill_stated(struct purses *purses, const struct fsm *fsm, struct proto_stated_ledger *stated)
 {
     size_t count = 0;
@@ -564,7 +565,7 @@ static size_t fill_stated(struct purses *purses, const struct fsm *fsm, struct p
     return count;
 }
 
-/* Who asked is answered now, or after the command that changes something for it. */
+/* Each ask is answered now, or after the command that changes one of its leases. */
 static void settle_asks(struct purses *purses)
 {
     for (size_t i = 0; i < purses->ledgers.count; i++) {

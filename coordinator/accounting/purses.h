@@ -1,20 +1,21 @@
-/* coordinator/accounting/purses: the leader's side of budgets: what routers ask for their purses, and what of it goes to the log.
+/* coordinator/accounting/purses: the leader's side of budgets: turns routers' requests for leases (purses) into
+ * commands for the log.
  *
  *   purse_ask ──▶ purses_take ──▶ purses_step ──▶ cmd_purses, through the log ──▶ purses_done
  *                                     └── where nothing changes ──▶ purses_answer ◀──┘
  *
- * At most one command is under way, and at most one is begun each PURSES_EVERY_US; an ask that finds neither is proposed
- * at once. What a request waits for is given whole or not at all, to the one that has waited longest first. What would
- * last for a while comes after that: half of what is free at most, dealt out evenly. Where somebody waits and nothing is
- * free, the others are told to give back what they don't need. Routers leave out the purses in which nothing changes, so
- * these are recalled: named in an answer although nobody asked for them.
+ * At most one command is in flight, and at most one starts per PURSES_EVERY_US; otherwise an ask is proposed at once.
+ * Amounts that requests wait for are granted in full or not at all, longest wait first. Then routers get amounts in
+ * advance: at most half of what is free, split evenly. If a request waits and nothing is free, the other routers are
+ * told to return what they don't need. Routers omit unchanged leases from their asks, so the leader recalls those by
+ * naming them in an answer.
  *
- * Each answer offers a standing share, which the router may then ask for like anything else that would last for a while.
- * How many of those a router may have follows from the log's room for purses and the number of routers.
+ * Each answer offers a standing share, a lease that the router may keep while idle. How many a router may have follows
+ * from the log's room for leases and the number of routers.
  *
- * All this is soft state, and none of it has to be right: the log checks every sum (sched/quota/purse.h). A new leader begins
- * with nothing, and calls no budget exhausted before everybody had time to tell it what they can give back. Pure: no
- * clock, no socket. */
+ * This is soft state, and safety doesn't depend on it: the log checks every sum (sched/quota/purse.h). A new leader
+ * starts empty, and calls no budget exhausted until all routers have had time to return leases. Pure: no clock, no
+ * socket. */
 #ifndef SHOAL_COORDINATOR_ACCOUNTING_PURSES_H
 #define SHOAL_COORDINATOR_ACCOUNTING_PURSES_H
 
@@ -33,10 +34,10 @@ enum {
 
 struct purses {
     bool leading;
-    bool under_way; /* a command */
+    bool under_way; /* a command is in flight */
     uint64_t leading_since_us;
-    uint64_t next_us;                     /* no other command before */
-    uint64_t next_spent_us;               /* … that tells nothing but what was spent */
+    uint64_t next_us;                     /* earliest time for the next command */
+    uint64_t next_spent_us;               /* the same, for one that only records spending */
     uint64_t due_us;                      /* when to look at the asks again; UINT64_MAX: when there is a new one */
     struct fsm_table ledgers;             /* struct purses_ledger, in purses.c */
     size_t first;                         /* budget of the next command, where not all went into the last one */
@@ -46,10 +47,11 @@ struct purses {
     char without_room[FSM_OWNER_MAX + 1]; /* whose purse the log had no room for, at the last look; "": nobody's */
 };
 
-/* A new leader, or none any more: forgets everybody. A zeroed struct does not lead. */
+/* Call when leadership is gained or lost: forgets all asks. A zeroed struct is not leading. */
 void purses_lead(struct purses *purses, bool leading, uint64_t now_us);
 void purses_free(struct purses *purses);
-/* The leader stood still for so long: what was sent to it meanwhile is still to be read, and nobody was silent. */
+/* The leader was stalled for this long. Routers' messages are still unread, so the time doesn't count as their
+ * silence. */
 void purses_slept(struct purses *purses, uint64_t slept_us, uint64_t now_us);
 
 /* `channel` is the caller's name for where the answer goes. A newer ask of the same ledger replaces an older one. */

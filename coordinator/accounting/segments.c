@@ -72,7 +72,7 @@ static enum status write_at(const struct segments *segments, uint64_t number, ui
         done += (size_t)wrote;
     }
     const int reason = errno;
-    if (fd >= 0) { /* on its way to the disk at once, so that the snapshot need not wait for it */
+    if (fd >= 0) { /* start the writeback now, so that the snapshot need not wait for it */
         (void)sync_file_range(fd, (off_t)offset, (off_t)done, SYNC_FILE_RANGE_WRITE);
         close(fd);
     }
@@ -109,7 +109,7 @@ void segments_close(struct segments *segments)
 
 void segments_follow(struct segments *segments, const struct fsm *fsm)
 {
-    drop_waiting(segments); /* the state is past it: others have it */
+    drop_waiting(segments); /* other coordinators can supply these bytes */
     memset(segments->list, 0, FSM_SEGMENTS_MAX * sizeof(*segments->list));
     segments->first_unchecked = 0;
     for (size_t i = 0; i < fsm->segments_count; i++) {
@@ -117,7 +117,7 @@ void segments_follow(struct segments *segments, const struct fsm *fsm)
         const int fd = open_file(segments, i + 1, O_WRONLY);
         if (fd >= 0 && fstat(fd, &file) == 0 && (uint64_t)file.st_size > fsm->segments[i].bytes &&
             ftruncate(fd, (off_t)fsm->segments[i].bytes) != 0) {
-            segments->list[i].is_unsynced = true; /* what is too much is never read, and written over */
+            segments->list[i].is_unsynced = true; /* excess bytes are never read, and get overwritten */
         }
         if (fd >= 0) {
             close(fd);
@@ -190,7 +190,7 @@ enum status segments_sync(struct segments *segments, struct error *error)
 
 /* ---- what is right ----------------------------------------------------------------------------------------------- */
 
-/* The next blocks of a file join what is known to be right; false: there is none. Several small ones are read at once. */
+/* Verifies a file's next blocks, reading several small ones at once. False: no valid block follows. */
 static bool check_blocks(struct segments_one *one, uint64_t bytes, struct bytes data)
 {
     const uint64_t end = one->is_foreign ? one->fetched : bytes;
@@ -206,8 +206,8 @@ static bool check_blocks(struct segments_one *one, uint64_t bytes, struct bytes 
     return any;
 }
 
-/* Whoever fetches goes on behind what came, until that can be checked; when a whole block was replaced and is still not
- * right, from its begin. */
+/* Reports where fetching continues: after the bytes fetched so far, or at the block's start if a whole fetched block is
+ * still invalid. */
 static enum status tell_gap(struct segments *segments, uint64_t number, uint64_t bytes, struct segments_gap *gap,
                             struct error *error)
 {
@@ -250,7 +250,7 @@ enum status segments_check(struct segments *segments, const struct fsm *fsm, siz
                 status = tell_gap(segments, number, segment->bytes, gap, error);
             }
             done += room.length;
-        } else if (memcmp(one->hash, segment->hash, sizeof(one->hash)) != 0) { /* each block is right, and not ours */
+        } else if (memcmp(one->hash, segment->hash, sizeof(one->hash)) != 0) { /* valid blocks, but of another file */
             forget_checked(one, true);
         } else {
             one->is_complained = one->is_foreign = false;

@@ -1,12 +1,12 @@
-/* coordinator/accounting/segments: the files of rows whose hours are closed: usage-0001 and so on in a folder of the coordinator's.
+/* coordinator/accounting/segments: the files with the usage rows of closed hours: usage-0001 and so on, in the
+ * coordinator's folder.
  *
- * The state machine says what they hold (fsm_hours.c): how long each is and what it hashes to. So they are equal bytes on
- * every coordinator, and may be written again from the log, or fetched from another coordinator, at any time. Nothing is
- * read from them but what was checked: segments_check goes through them a little at a time, and stops at what is missing
- * or damaged until segments_put has brought it.
+ * The state machine has each file's length and hash (fsm_hours.c). So the files are identical on all coordinators, and
+ * can be rewritten from the log or fetched from a peer at any time. Only verified bytes are read: segments_check
+ * verifies a little at a time, and stops at missing or damaged bytes until segments_put has supplied them.
  *
- * What the disk does not take waits in memory, and no snapshot may be made meanwhile: the log still has it. One thread,
- * the loop's: every call reads or writes at most a few hundred KiB. */
+ * Bytes that can't be written wait in memory. No snapshot may be taken meanwhile, so the log keeps them. Runs on the
+ * loop's thread: each call reads or writes a few hundred KiB at most. */
 #ifndef SHOAL_COORDINATOR_ACCOUNTING_SEGMENTS_H
 #define SHOAL_COORDINATOR_ACCOUNTING_SEGMENTS_H
 
@@ -19,11 +19,11 @@ enum { SEGMENTS_PART_BYTES = 256 << 10, SEGMENTS_WAITING_MAX = 64 << 20 };
 
 /* How far a file is known to be right. */
 struct segments_one {
-    uint64_t checked;   /* bytes from its begin */
+    uint64_t checked;   /* verified bytes from the start */
     uint64_t fetched;   /* end of what was fetched to mend what follows; at least `checked` */
     uint8_t hash[32];   /* over the checked blocks */
     bool is_foreign;    /* whole, but not what the state says: only what is fetched counts */
-    bool is_complained; /* that it is damaged was logged */
+    bool is_complained; /* the damage has been logged */
     bool is_unsynced;
 };
 
@@ -57,8 +57,8 @@ void segments_follow(struct segments *segments, const struct fsm *fsm);
 MUST_CHECK enum status segments_take(struct segments *segments, struct fsm *fsm, struct error *error);
 /* Writes what waits; an error says which file and why, and it goes on waiting. */
 MUST_CHECK enum status segments_flush(struct segments *segments, struct error *error);
-/* Before a snapshot: what the log is about to forget must be on the disk. Waits for it: briefly, where what was written
- * had some seconds to get there. */
+/* Call before a snapshot: waits until the rows that the log is about to drop are on disk. That is quick if they were
+ * written some seconds ago. */
 MUST_CHECK enum status segments_sync(struct segments *segments, struct error *error);
 
 /* Goes on checking, `bytes_max` or a little more. NOT_FOUND: the bytes at `gap` are missing or damaged; the error says it
@@ -69,12 +69,12 @@ bool segments_are_checked(const struct segments *segments, const struct fsm *fsm
 /* Bytes for another coordinator, at most SEGMENTS_PART_BYTES. NOT_FOUND: they are not here, or not checked. */
 MUST_CHECK enum status segments_part(const struct segments *segments, uint64_t number, uint64_t offset,
                                      struct buf *out);
-/* Takes them from one. */
+/* Stores bytes fetched from another coordinator. */
 MUST_CHECK enum status segments_put(struct segments *segments, const struct fsm *fsm, uint64_t number, uint64_t offset,
                                     struct bytes data, struct error *error);
 
-/* Where nobody is left to fetch them from: the state's file ends where this one is still right. Only for a state that no
- * log goes on with. Answers the bytes that are lost. */
+/* When no peer can supply the missing bytes: shortens the state's record of the file to its verified part, and returns
+ * the bytes lost. Only for a state that no log continues. */
 uint64_t segments_give_up(const struct segments *segments, struct fsm *fsm, uint64_t number);
 
 /* The block at that place, whole and checked; only its head where none of its hours is from `from_hour` to before

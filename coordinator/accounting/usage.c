@@ -31,7 +31,7 @@ static uint64_t until_hour(const struct page *page)
     return page->ask->until_hour != 0 ? page->ask->until_hour : UINT64_MAX;
 }
 
-/* Serials count around; those that a page can meet are never far apart. */
+/* Serials wrap around; those that one page can meet are never far apart. */
 static uint64_t distance(const struct page *page, uint64_t serial)
 {
     return (serial - page->serial) % USAGE_SERIALS;
@@ -89,7 +89,7 @@ static bool add_segment(struct page *page, struct segments *segments, size_t at,
         const size_t before = page->bytes.length;
         const enum status status = segments_block(segments, at + 1, page->position - start, page->ask->from_hour,
                                                   until_hour(page), &page->bytes, &block, &page->missing);
-        if (status != STATUS_OK) { /* said in the answer; what comes behind it in this file can't be found */
+        if (status != STATUS_OK) { /* the answer reports it; the rest of this file is unreadable */
             page->position = end;
             break;
         }

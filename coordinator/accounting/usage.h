@@ -1,8 +1,8 @@
-/* coordinator/accounting/usage: answers who asks what was used: rows of the segments, then of the state, a page at a time.
+/* coordinator/accounting/usage: answers usage queries a page at a time: first the segments' rows, then the state's.
  *
- * A page ends with a number at which the next one goes on: the place in the segments, and the serial of the last row that
- * was told from the state. Rows that leave the state for the segments between two pages are thus told once, and those that
- * are made then come with a later page. A page reads at most a few hundred KiB; it may have no rows. */
+ * A page ends with a cursor: the position in the segments, and the serial of the last row sent from the state. So a row
+ * that moves to a segment between two pages is sent once, and new rows come on a later page. A page reads a few hundred
+ * KiB at most, and may have no rows. */
 #ifndef SHOAL_COORDINATOR_ACCOUNTING_USAGE_H
 #define SHOAL_COORDINATOR_ACCOUNTING_USAGE_H
 

@@ -3,11 +3,11 @@
 
 #include "base/check.h"
 
-/* A leader looks once in an election timeout whether a majority answered meanwhile (Ongaro 2014, 6.2): one that lost it
- * just after such a look passes the next, and ends with the one behind that. */
+/* A leader checks once per election timeout whether a quorum has answered (Ongaro 2014, 6.2). If it loses the quorum
+ * just after a check, it passes the next one and steps down at the one after. */
 enum { LEADS_ON_TIMEOUTS = 2 };
 
-/* With this one, a majority has answered since then. */
+/* The latest time since which a quorum, this coordinator included, has answered. */
 static uint64_t majority_us(const struct contact *contact, uint64_t now_us)
 {
     const size_t needed = contact->members / 2; /* others */

@@ -1,5 +1,5 @@
-/* coordinator/control/control_chains.c: replicas that can't go on where they are: chains that failed, and replicas whose nodes have
- * no room for them. Each try waits longer than the one before, so that nothing goes back and forth without pause. */
+/* coordinator/control/control_chains.c: restarts failed pipelines (chains), and moves replicas whose nodes have no room
+ * for them. Both use exponential backoff. */
 #include "base/check.h"
 #include "coordinator/control/control.h"
 #include "coordinator/state/fsm_table.h"
@@ -17,10 +17,10 @@ bool control_nodes_are_there(const struct fsm *fsm, const struct fsm_replica *re
     return replica->stages_count > 0;
 }
 
-/* Dates what becomes of a chain. True: it failed, and its back-off is over. */
+/* Records when the pipeline became ready or failed. True: it has failed, and its backoff is over. */
 static bool chain_is_due(struct control_chain *chain, const struct fsm_replica *replica, uint64_t now_us)
 {
-    if (chain->epoch != replica->epoch) { /* a new life; the failures before it count on */
+    if (chain->epoch != replica->epoch) { /* a new epoch; earlier failures still count */
         chain->epoch = replica->epoch;
         chain->ready_us = chain->retry_us = 0;
     }
@@ -42,7 +42,7 @@ static bool chain_is_due(struct control_chain *chain, const struct fsm_replica *
     return now_us >= chain->retry_us;
 }
 
-/* An agent has no memory for one of its stages, or not the files, which another may have. */
+/* Whether the replica must move: an agent lacks the memory for a stage, or lacks files that another node may have. */
 static bool has_to_go(const struct control *control, const struct fsm *fsm, const struct fsm_replica *replica)
 {
     bool lacks_files = false;

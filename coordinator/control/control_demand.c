@@ -23,7 +23,7 @@ void control_demand_take(struct control *control, const struct proto_demand *lis
     }
 }
 
-/* NULL: it is over. */
+/* The residency rule behind the demand. NULL: the demand has ended. */
 static const char *rule_of(const struct fsm *fsm, const struct demand *demand, uint64_t now_us)
 {
     const struct fsm_tenant *tenant = fsm_tenant(fsm, demand->tenant);
@@ -202,7 +202,7 @@ static void add_labels(struct map *set, const struct labels *labels)
     }
 }
 
-/* Those that no model could serve, whether they have asked or not. */
+/* Lists the confined tenants that no model could serve, whether or not they have sent requests. */
 static void tell_stranded(const struct control *control, const struct fsm *fsm, struct proto_status *status)
 {
     const bool knows_routers = control->stepped_us >= control->leading_since_us + ROUTERS_HEARD_US;

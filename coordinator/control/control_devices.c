@@ -1,4 +1,4 @@
-/* coordinator/control/control_devices.c: the devices that agents tell of, on their way to the log and to operators. */
+/* coordinator/control/control_devices.c: passes the devices that agents report on to the log and to operators. */
 #include <stdio.h>
 #include <string.h>
 

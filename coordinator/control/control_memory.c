@@ -1,12 +1,12 @@
-/* coordinator/control/control_memory.c: what a replica of each model takes of the memory, from what the agents report.
+/* coordinator/control/control_memory.c: estimates the memory of each model's replicas from the agents' reports.
  *
- * A model's number is the largest that any of its stages was found to take, for all of them alike: placement deals it to
- * the stages evenly. Weights that engines of one machine share count once, split between the replicas that its nodes may
- * run; that follows from what is wanted, not from what runs at the moment, so the number stays when an engine restarts.
+ * The estimate assumes that every stage needs as much as the largest, since placement splits it evenly. Weights that a
+ * machine's engines share count once, divided among the replicas that its nodes may run. That follows from the desired
+ * state, so the estimate stays when an engine restarts.
  *
- * It grows at once when it was more than 5 % too small, or too small at all where an agent found no room: agents and
- * placement must agree on what fits, or a replica would go back and forth. It shrinks only while all replicas are ready:
- * then nothing waits that a smaller number would place, only to be found larger again. */
+ * It grows at once if it is more than 5 % too small, or too small at all when an agent found no room: agents and
+ * placement must agree on what fits, or a replica would move back and forth. It shrinks only while all replicas are
+ * ready, so that no pending replica is placed by an estimate that then grows again. */
 #include <string.h>
 
 #include "base/check.h"
@@ -91,7 +91,7 @@ static struct finding *find_needs(const struct control *control, const struct fs
     return findings;
 }
 
-/* What the model's number should be; what it is, while that is good enough. */
+/* The model's new memory estimate, or the current one if that is close enough. */
 static uint64_t better_number(const struct finding *finding, bool any_lacks_room)
 {
     const uint64_t known = finding->model->spec->memory_bytes, bytes = finding->bytes * finding->model->spec->stages;

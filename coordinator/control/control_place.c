@@ -1,4 +1,5 @@
-/* coordinator/control/control_place.c: the state as sched/placement/place wants to see it, and its actions as commands.
+/* coordinator/control/control_place.c: builds the input of sched/placement/place from the state, and turns its actions
+ * into commands.
  *
  * Placement is asked again when the state has changed, and when something becomes true without that: a substitute is warm,
  * an engine has ended that was told to, a drain's deadline has passed, a wait is over (control_pace.c). */
@@ -22,7 +23,7 @@ enum { DEMAND_LOOK_US = 1000000 }; /* a move that waits for room has no pending 
 
 _Static_assert(sizeof(struct proto_name) == sizeof(struct bytes), "a list of names is a list of texts");
 
-/* What sched/placement/place is asked, in arrays of its own. */
+/* Placement's input, and the arrays that it owns. */
 struct question {
     struct place_input input;
     struct place_node *nodes;
@@ -56,7 +57,7 @@ static void fill_place(const struct place_action *action, struct control_command
         .instead_of = bytes_of_text(action->instead_of),
         .url = bytes_of_text(action->url),
     };
-    if (action->nodes_count > 1 || action->devices[0] != 0) { /* else it is said as it always was */
+    if (action->nodes_count > 1 || action->devices[0] != 0) { /* otherwise the oldest format suffices */
         command->any.cmd_place.stages = command->stages;
         command->any.cmd_place.stages_count = action->nodes_count;
         for (uint32_t stage = 0; stage < action->nodes_count; stage++) {
@@ -66,7 +67,7 @@ static void fill_place(const struct place_action *action, struct control_command
     }
 }
 
-/* The list has room for it. */
+/* The caller has checked that the list has room. */
 static void add_place_command(const struct fsm *fsm, const struct place_action *action,
                               struct control_commands *commands)
 {
@@ -198,7 +199,7 @@ static const uint8_t *list_of(const struct fsm_model *model, uint8_t id[LIST_ID_
     return model->spec->files.length > 0 && crypto_unhex(id, LIST_ID_BYTES, model->files_id) == STATUS_OK ? id : NULL;
 }
 
-/* Whether some node has them, and gives them to others: then what a node could not have lately it can have now. */
+/* Whether some node seeds the files. If so, a node that recently failed to get them can get them now. */
 static bool is_given(const struct control *control, const uint8_t *list)
 {
     size_t i = 0;
@@ -210,7 +211,8 @@ static bool is_given(const struct control *control, const uint8_t *list)
     return i < control->nodes.count;
 }
 
-/* As the agent tells; it may not have been heard. Asked for every model on every node. */
+/* The state of the model's files on the node, which is NULL if it has not reported. Called for every model on every
+ * node. */
 static enum place_files files_on(const struct control_node *node, const struct fsm_model *model, const uint8_t *list,
                                  bool given)
 {
@@ -372,7 +374,7 @@ static void add_refusals(struct question *question, const struct control *contro
     }
 }
 
-/* question_free gives it back; its texts are the state's. */
+/* Free it with question_free. Its texts are borrowed from the state. */
 static void question_make(struct question *question, const struct control *control, const struct fsm *fsm)
 {
     question_fill(question, control, fsm);
@@ -413,8 +415,8 @@ static bool is_due(const struct control *control, const struct fsm *fsm, uint64_
     return due;
 }
 
-/* A cluster that starts: some nodes are there, others are being examined or their devices are still to be logged, and nothing has
- * a place yet. What is placed stays where it is, so the first to come would get all of it. */
+/* Whether a starting cluster should wait for nodes that are still joining. Placements are never rebalanced, so the
+ * first node would otherwise get all replicas. */
 static bool waits_for_others(const struct control *control, const struct fsm *fsm, uint64_t now_us)
 {
     bool any_usable = false, any_joins = false;
@@ -540,8 +542,7 @@ static enum status check_tenants(const struct control *control, const struct fsm
     return status;
 }
 
-/* Whether somebody else serves, or is going to, when the replica leaves: by what is there, or by what placement would do.
- * `reason`: why not. */
+/* Whether the replica has a placed substitute, or placement would give it one. `reason`: why not. */
 static bool has_substitute(const struct question *question, const char *replica, const struct place_action *actions,
                            size_t count, const char **reason)
 {
@@ -626,7 +627,7 @@ static bool is_on_stopping_node(const struct fsm *fsm, const struct fsm_replica 
     return is;
 }
 
-/* Whether another one serves the model while the node rests. */
+/* Whether another replica serves the model while the node is in maintenance. */
 static bool is_served_beside(const struct fsm *fsm, const struct fsm_replica *replica, const char *node)
 {
     for (size_t i = 0; i < fsm->replicas.count; i++) {

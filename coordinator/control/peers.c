@@ -98,7 +98,7 @@ size_t peers_items(const struct fsm *fsm)
            fsm->events_count;
 }
 
-/* The same on all coordinators that have the same state; others still meet where both multiples do. */
+/* The interval between hashes. It is equal for equal states; unequal ones still meet at common multiples. */
 static uint64_t hash_every(const struct fsm *fsm)
 {
     const size_t items = peers_items(fsm);
@@ -153,7 +153,7 @@ void peers_fill(const struct peers *peers, struct proto_peer_report *report)
     }
 }
 
-/* Whether its newest hash is another one than ours at the same index, and a majority has it. */
+/* Whether the peer's latest hash differs from ours at the same index, and a majority shares it. */
 static bool has_the_right_state(const struct peers *peers, const struct peers_one *one)
 {
     const uint8_t *own = own_hash(peers, one->hash_index);

@@ -1,8 +1,9 @@
 /* coordinator/control/peers: what the coordinators tell each other every second beside the log: which format levels they know,
  * what time it is for them, and a hash of their state at an agreed index. Pure: reports in, answers out.
  *
- * Time is what a majority of the clocks has reached: one that is a year ahead, or behind, changes nothing. A coordinator
- * that is silent keeps the time that it told last. A leader whose own clock is off hands on: agents judge their clocks by it. */
+ * Cluster time is the time that a majority of the clocks has reached, so one clock that is a year off changes nothing.
+ * A silent coordinator counts with the time that it last reported. A leader whose clock is off transfers leadership,
+ * since agents check their clocks against the leader's. */
 #ifndef SHOAL_COORDINATOR_CONTROL_PEERS_H
 #define SHOAL_COORDINATOR_CONTROL_PEERS_H
 
@@ -71,11 +72,11 @@ void peers_keep_hash(struct peers *peers, uint64_t index, const uint8_t hash[32]
 size_t peers_items(const struct fsm *fsm);
 /* The newest of them, for our own report. */
 void peers_fill(const struct peers *peers, struct proto_peer_report *report);
-/* The index at which a majority agrees on another hash than ours; 0: none. `position`: one of that majority, who has the
- * right state. As long as ours stays as it is, it is told again every PEERS_AGAIN_US, with the next one's position: who was
- * asked may not have answered. */
+/* The index at which a majority agrees on a hash other than ours; 0: none. `position`: a member of that majority, to
+ * fetch the state from. While our state is unchanged, this repeats every PEERS_AGAIN_US with the next member, in case
+ * the last one did not answer. */
 uint64_t peers_differ(struct peers *peers, uint64_t now_us, size_t *position);
-/* Our state is another one from here on. */
+/* Forgets our hashes, after our state was replaced. */
 void peers_forget(struct peers *peers);
 
 #endif

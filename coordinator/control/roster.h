@@ -1,8 +1,8 @@
-/* coordinator/control/roster: who may speak to the coordinators besides themselves, told by the key: the members that the log has, and
- * those of our members.json that it would still take. Below format level 1 the log has none, and the file alone counts.
+/* coordinator/control/roster: the keys that may connect to the coordinators: the log's members, and those in our
+ * members.json that the log would still accept. Below format level 1, only the file counts.
  *
- * A member that changes its key stands there with both, until its program has been heard with the new one and has said nothing
- * with the other for a while: a router's former process may still have answers to end.
+ * A member that rotates its key is listed with both, until it has used the new one and has not used the old one for a
+ * while: a router's former process may still be finishing responses.
  *
  * Pure: the file's members and the applied state in, a list out. Owns both lists. */
 #ifndef SHOAL_COORDINATOR_CONTROL_ROSTER_H
@@ -30,7 +30,7 @@ struct roster_member {
 struct roster {
     struct roster_member *seeds; /* of the file */
     size_t seeds_count, seeds_capacity;
-    struct roster_member *list; /* who may speak, by key */
+    struct roster_member *list; /* the admitted members, sorted by key */
     size_t count;
 };
 
@@ -38,14 +38,14 @@ void roster_free(struct roster *roster);
 /* At the start, for each member of the file that is no coordinator. The name has at most 64 bytes. */
 void roster_add_seed(struct roster *roster, enum proto_member_role role, const char *name,
                      const uint8_t key[FSM_CURVE_KEY_BYTES]);
-/* Makes the list anew from the state; pointers into the old one end. */
+/* Rebuilds the list from the state, which invalidates pointers into it. */
 void roster_follow(struct roster *roster, const struct fsm *fsm);
 /* "members.json no longer lists …", with the command that removes such a member; "": there is none. */
 void roster_warn(const struct roster *roster, char *out, size_t out_size);
-/* Its program spoke. */
+/* Records a message from the member. */
 void roster_hear(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], uint64_t now_us);
 void roster_hear_leaving(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], bool is_leaving);
-/* We stood still for so long, and nobody was silent. */
+/* This process was stalled for that long, which doesn't count as the members' silence. */
 void roster_slept(struct roster *roster, uint64_t slept_us);
 /* A former key that nobody needs any more; NULL: there is none. since_us: we can judge silence from then on. */
 const struct roster_member *roster_settled(const struct roster *roster, uint64_t since_us, uint64_t now_us);

@@ -10,8 +10,8 @@
 #include "proto/settings.h"
 
 enum {
-    SETTLED_AFTER_US = 1000000,   /* a new leader has heard by then whoever is in contact */
-    PATIENCE_US = 3000000,        /* who is silent for so long at the beginning may stay so */
+    SETTLED_AFTER_US = 1000000,   /* by then a new leader has heard all members that are in contact */
+    PATIENCE_US = 3000000,        /* a member that is silent for this long may stay silent */
     NODES_PATIENCE_US = 15000000, /* agents that were started with the coordinators have spoken by then */
     IN_CONTACT_US = 3000000,
     COMMAND_ARENA_BYTES = 64 << 20,

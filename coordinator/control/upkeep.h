@@ -11,7 +11,7 @@
 /* What keeps the format level from going up. */
 struct upkeep_obstacle {
     char text[ERROR_TEXT_MAX]; /* "router r1 is too old": who, and what about it; "": nothing does */
-    bool may_pass;             /* somebody has not been heard by this leader, who leads only since a moment ago */
+    bool may_pass;             /* a newly elected leader has yet to hear some member */
 };
 
 /* The highest level that may be proposed now, and what keeps it from the next one; the state's own when there is nothing

@@ -1,8 +1,9 @@
-/* coordinator/control/voters: which change of the log's members comes next, until they are the coordinators that the state names.
+/* coordinator/control/voters: the next Raft membership change that brings the voters closer to the coordinators in the
+ * state.
  *
- * A leader asks again and again, so that its successor goes on where it ended. The order keeps a majority as safe as it can be:
- * first go those that are silent and no coordinators any more, then newcomers get the log and a vote, then those go that are
- * still there, and last the leader itself, after it has handed on. Pure. */
+ * Each step follows from the current membership, so a new leader continues where the last one stopped. The order
+ * protects the quorum: remove former coordinators that are silent, add and promote new ones, remove the other former
+ * ones, and remove the leader last, after it has transferred leadership. Pure. */
 #ifndef SHOAL_COORDINATOR_CONTROL_VOTERS_H
 #define SHOAL_COORDINATOR_CONTROL_VOTERS_H
 
@@ -13,15 +14,15 @@ enum { VOTERS_MAX = 2 * FSM_COORDINATORS_MAX };
 
 struct voters_one {
     uint64_t raft_id;
-    enum proto_seat_role role; /* in the log; AWAITED: it is no member */
+    enum proto_seat_role role; /* in Raft; AWAITED: not a member */
     bool is_wanted;            /* the state has it */
-    bool is_up;                /* the leader hears it; the caller's to say */
+    bool is_up;                /* set by the caller: the leader hears it */
 };
 
 struct voters {
     struct voters_one list[VOTERS_MAX]; /* in the log's order, then newcomers */
     size_t count;
-    uint64_t self; /* who leads */
+    uint64_t self; /* the leader */
 };
 
 enum voters_step { VOTERS_REST, VOTERS_ASSIGN, VOTERS_HAND_ON };
@@ -29,7 +30,7 @@ enum voters_step { VOTERS_REST, VOTERS_ASSIGN, VOTERS_HAND_ON };
 struct voters_next {
     enum voters_step step;
     uint64_t raft_id;          /* of ASSIGN, like the next one */
-    enum proto_seat_role role; /* AWAITED: it goes */
+    enum proto_seat_role role; /* AWAITED: remove it */
 };
 
 /* `voters` has the log's members already, with their roles. */

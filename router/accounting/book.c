@@ -14,8 +14,8 @@ _Static_assert(offsetof(struct book, batches) == BOOK_HEAD_BYTES + BOOK_PURSES_B
 _Static_assert(sizeof(struct book_row) == 240, "rows of older files could not be read");
 _Static_assert(offsetof(struct book_row, requests) == 200, "the token-hours must fit into the padding");
 
-/* What stands before it is in memory before what follows. The process may be killed in between, and the memory stays; no
- * other processor looks on, so that the compiler keeps the order is enough. */
+/* Keeps earlier stores before later ones, since the mapped memory survives a kill between them. No other thread reads
+ * it, so a compiler barrier is enough. */
 static void in_this_order(void)
 {
     atomic_signal_fence(memory_order_seq_cst);
@@ -57,7 +57,7 @@ struct proto_usage_row book_row_message(const struct book_row *row)
 
 void book_begin(struct book *book, const uint8_t id[BOOK_ID_BYTES])
 {
-    book->head.format = 0; /* nothing, until it is all there */
+    book->head.format = 0; /* invalid until it is complete */
     in_this_order();
     for (size_t i = 0; i < BOOK_BATCHES; i++) {
         book->batches[i].number = 0;

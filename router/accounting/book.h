@@ -1,9 +1,9 @@
-/* router/accounting/book: the pages that a router counts in: batches of usage rows, laid out so that they outlive the process.
+/* router/accounting/book: a router's usage journal: batches of usage rows, laid out so that they outlive the process.
  *
- * The memory is the caller's: a mapped file (router/shell/ledger.h), or just memory. Rows go into the open batch; book_seal
- * closes it and opens the next. A sealed batch never changes, and stays until the coordinators' log has it and its place
- * is needed. Whoever is killed between two instructions leaves a book that holds: what makes a row or a batch valid is
- * written last, and is one word.
+ * The caller provides the memory, usually a mapped file (router/shell/ledger.h). Rows go into the open batch; book_seal
+ * closes it and opens the next. A sealed batch never changes, and is kept until the coordinators' log has it and its
+ * slot is needed. The journal is consistent wherever the process is killed: a single word, written last, makes a row or
+ * a batch valid.
  *
  * Not more than BOOK_ROWS different rows fit into a batch, nor BOOK_BATCHES batches into the book: then rows join coarser
  * ones, without the key, then without the model, in the end without the tenant. No sum is lost. Pure. */
@@ -80,9 +80,9 @@ struct book {
     uint8_t purses[BOOK_PURSES_BYTES]; /* router/accounting/wallet.h has them, and may grow beyond; zero: none */
 };
 
-/* An empty one, in memory that is all zero, or was another's. */
+/* Initialises an empty journal, in memory that is zero or held another journal. */
 void book_begin(struct book *book, const uint8_t id[BOOK_ID_BYTES]);
-/* Whether it can be what book_begin and this file made of it: numbers in their ranges, texts with an end. */
+/* Validates a journal: numbers are in range, and texts are terminated. */
 bool book_is_sound(const struct book *book);
 
 struct book_batch *book_open_batch(struct book *book);

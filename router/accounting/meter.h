@@ -1,10 +1,9 @@
 /* router/accounting/meter: counts what each request used, at the prices that it was admitted with.
  *
- * The core says what was taken from engines, before any of it goes to a client; the meter adds it to the rows of its book
- * (router/accounting/book.h), by the hour of the request's first token, its key and its model, and to the totals of /metrics. Where
- * the book has no room for another row, coarser rows take the numbers, and a log line says so. Every second, or sooner if
- * its caller is in a hurry, it seals what has come together, unless the coordinators have yet to take the batch before:
- * rows grow, and batches wait for nobody. Amounts stop at 2⁶⁴ − 1. Pure. */
+ * The core reports tokens before it sends them to a client. The meter adds them to the totals of /metrics and to the
+ * usage journal (router/accounting/book.h), by key, model and the hour of the request's first token. If the journal is
+ * full, coarser rows are used, and that is logged. The open batch is sealed every second, or sooner on request, but not
+ * while the previous one is unacknowledged, so batches don't pile up. Amounts saturate at 2⁶⁴ − 1. Pure. */
 #ifndef SHOAL_ROUTER_ACCOUNTING_METER_H
 #define SHOAL_ROUTER_ACCOUNTING_METER_H
 
@@ -17,7 +16,7 @@
 #include "router/accounting/totals.h"
 #include "router/fleet/view.h"
 
-/* A request's part of it; zeroed at first. */
+/* One request's metering state; zeroed at first. */
 struct meter_account {
     struct book_whose whose;                          /* hour 0: nothing was counted yet */
     uint64_t price_input, price_cached, price_output; /* of a token */

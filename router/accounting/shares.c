@@ -91,7 +91,7 @@ static bool fits(const struct shares *shares, const struct shares_part *part, ui
     return now_us < shares->until_us && needs <= share_free(&part->share);
 }
 
-/* By what everybody has used. What a share lacks beside that, others have at hand. */
+/* Judges by all routers' use. If only our quota is short, other routers can give up theirs. */
 static bool is_reached(const struct shares *shares, const struct shares_part *part, uint64_t needs, uint64_t now_us)
 {
     if (part->limit == 0 || needs == 0) {
@@ -104,7 +104,7 @@ static bool is_reached(const struct shares *shares, const struct shares_part *pa
     return (is_alone(shares, part) || now_us < shares->until_us) && saturating_add(used, needs) > part->limit;
 }
 
-/* Others are taken to forget what they used at the same pace. */
+/* Assumes that other routers' use expires at the same pace as ours. */
 static uint64_t until_it_fits(const struct shares_part *part, enum limit_kind kind, uint64_t needs, uint64_t now_us)
 {
     const uint64_t own = part->share.used, used = saturating_add(own, part->elsewhere);
@@ -229,7 +229,8 @@ void shares_pass(struct shares *shares, uint64_t now_us)
 
 /* ---- the leader */
 
-/* What those who wait lack; only the first one of each share: it shall not wait for all the others' sake. */
+/* Records what waiting requests lack. Only each quota's first one counts, so that it doesn't wait for the others'
+ * needs. */
 static void want(struct shares *shares)
 {
     LIST_FOR_EACH (node, &shares->waiting) {

@@ -1,4 +1,4 @@
-/* router/accounting/shares: what this router may let through of the limits of tenants and keys, and what it has.
+/* router/accounting/shares: this router's quotas (shares) of the rate limits of tenants and keys, and their use.
  *
  * The rules of one share are in sched/quota/share.h, those of the leader in sched/quota/deal.h; these are the router's.
  *
@@ -8,13 +8,12 @@
  *      ├─ others may have it ──▶ WAITS ──▶ shares_ask ──▶ limit_ask ──▶ leader
  *      └─ the limit is reached ──▶ REFUSED
  *
- * - All shares run out SHARE_HOLDS_US after the question that was answered last. Each question gives back what the leader
- *   wanted back with its answer before.
- * - Only the answer to the last question counts: it says all that the router has.
- * - A router that hears no leader for SHARE_HOLDS_US, while it runs, goes on alone: it lets through as much as each limit
- *   has, whatever others do. So limits never stop what is served without coordinators; they hold for each router by itself
- *   then. One that only stood still for so long asks first.
- * - A question has room for SHARES_OWNERS_MAX owners. The limits of further ones hold in the same way, until there is room.
+ * - All quotas expire SHARE_HOLDS_US after the last ask that was answered. Each ask returns what the previous answer
+ *   recalled.
+ * - Only the answer to the latest ask counts: it lists all the router's quotas.
+ * - A running router that hears no leader for SHARE_HOLDS_US enforces each whole limit by itself, so it keeps serving
+ *   without coordinators. A router that was merely stalled for that long asks first.
+ * - An ask has room for SHARES_OWNERS_MAX owners. Further owners' limits are enforced locally until there is room.
  *
  * An owner is known while a request of it is open, or something of the last minute counts. Pure. */
 #ifndef SHOAL_ROUTER_ACCOUNTING_SHARES_H
@@ -66,9 +65,9 @@ struct shares {
     bool has_limits; /* the caller's: the view has one at least */
     uint64_t session, sequence, term;
     uint64_t asked_us;
-    bool awaits, urgent; /* an answer; to ask before its time */
-    bool leader_is_new;  /* … and gives nothing yet */
-    uint64_t until_us;   /* the shares hold */
+    bool awaits, urgent; /* an answer is outstanding; the next ask is due early */
+    bool leader_is_new;  /* a new leader, which raises no quota yet */
+    uint64_t until_us;   /* when the quotas expire */
     uint64_t silent_us;  /* that the router ran without an answer */
     uint64_t passed_us;
     struct proto_limit_share *said; /* in the last question */
@@ -92,23 +91,23 @@ struct shares_fault {
     uint64_t needs;
     uint64_t until_us; /* how long it will take, as far as is known; 0: unknown; UINT64_MAX: it never fits */
 };
-/* What the hold needs, of all its owners' limits or of none. WAITS: call it again after each answer and tick; REFUSED: with
- * the reason. */
+/* Takes what the request needs from all its owners' limits, or from none. WAITS: call again after each answer and tick.
+ * REFUSED: `fault` has the reason. */
 enum shares_verdict shares_take(struct shares *shares, struct shares_hold *hold, uint64_t now_us,
                                 struct shares_fault *fault);
 /* Whether that would be refused now, for as much as `needs` says so far. */
 bool shares_refuses(const struct shares *shares, struct shares_hold *hold, uint64_t now_us, struct shares_fault *fault);
-/* Tokens that came of it. */
+/* Counts tokens that the request has generated. */
 void shares_count(struct shares_hold *hold, uint64_t tokens, uint64_t now_us);
-/* It should have taken so many tokens. */
+/* Corrects the number of tokens that shares_take took. */
 void shares_correct(struct shares_hold *hold, uint64_t tokens, uint64_t now_us);
-/* It is over, or waits no more. May come again. */
+/* Call when the request ends or stops waiting. Idempotent. */
 void shares_leave(struct shares_hold *hold);
 
-/* Time passes; before shares_take is called for those who wait. */
+/* Advances the time. Call it before retrying shares_take for waiting requests. */
 void shares_pass(struct shares *shares, uint64_t now_us);
-/* What is to be asked now, but `router`; views into the shares until the next call. False: nothing yet. Cheap to call after
- * each step. */
+/* Fills in the next ask, except `router`; its views are valid until the next call. False: none is due. Cheap enough to
+ * call after each step. */
 bool shares_ask(struct shares *shares, uint64_t now_us, struct proto_limit_ask *out);
 /* False: that was not the answer to the last question. */
 bool shares_answered(struct shares *shares, const struct proto_limit_answer *answer, uint64_t now_us);

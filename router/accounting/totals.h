@@ -31,7 +31,7 @@ struct totals {
 
 void totals_init(struct totals *totals);
 void totals_free(struct totals *totals);
-/* Stays where it is. */
+/* The returned pointer stays valid. */
 struct total *totals_of(struct totals *totals, const char *tenant, const char *model);
 /* The model is gone: its series that have counted nothing go with it. */
 void totals_hide_unused(struct totals *totals, const char *model);

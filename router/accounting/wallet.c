@@ -26,7 +26,7 @@ static struct wallet_purse *find(const struct wallet *wallet, const char *owner,
     return wallet->page->hour != 0 ? map_get(&wallet->purses, key_of(&name)) : NULL;
 }
 
-/* The wallet has minds for the purses up to there. */
+/* Grows the leases' volatile state (minds) to cover the first `end` leases. */
 static void reach(struct wallet *wallet, size_t end)
 {
     if (end > wallet->capacity) {
@@ -287,7 +287,7 @@ void wallet_limit(struct wallet *wallet, struct wallet_hold *hold, const uint32_
     }
 }
 
-/* What it waits for is another matter now. */
+/* The hold's need has changed, so earlier answers don't apply to it. */
 static void ask_again(struct wallet *wallet, struct wallet_hold *hold)
 {
     hold->asked = 0;
@@ -311,7 +311,7 @@ void wallet_widen(struct wallet *wallet, struct wallet_hold *hold, const uint32_
     }
 }
 
-/* Since the hold asked: nobody can give any back, here or elsewhere, and what is left is less than it needs. */
+/* Whether an answer since `asked` shows that no router can return anything, and that less than `need` is left. */
 static bool is_used_up(const struct wallet *wallet, const struct wallet_purse *purse, uint64_t need, uint64_t asked)
 {
     const struct wallet_mind *mind = mind_of(wallet, purse);
@@ -363,7 +363,7 @@ void wallet_hear(struct wallet *wallet, uint64_t incarnation)
     wallet->page->incarnation = incarnation;
 }
 
-/* Whoever waits does so for the new window's money. */
+/* Advances the hour. Waiting holds ask again, since the window may have changed. */
 static void turn(struct wallet *wallet, uint64_t hour)
 {
     if (purse_window(PURSE_DAY, hour) != wallet->windows[PURSE_DAY]) {
@@ -425,7 +425,7 @@ static void take_purse(struct wallet *wallet, const struct proto_purse_state *st
     }
 }
 
-/* They were asked for, and nothing was said. */
+/* Marks the leases that the ask named and the answer omits. */
 static void mark_unknown(struct wallet *wallet, const struct proto_purse_answer *answer)
 {
     const uint64_t listed = answer->listed != 0 ? answer->listed : answer->sequence;
@@ -435,7 +435,7 @@ static void mark_unknown(struct wallet *wallet, const struct proto_purse_answer 
     }
 }
 
-/* At once, also those that sleep: the next process would not know of the release. */
+/* Drops the free part of every lease at once, also of sleeping ones: the next process would not know of the release. */
 static void close_purses(struct wallet *wallet)
 {
     for (size_t i = 0; i < wallet->end; i++) {
@@ -502,8 +502,8 @@ void wallet_pay_ahead(struct wallet *wallet, struct wallet_hold *hold)
     }
 }
 
-/* The id follows from the one before, so that nothing here is random. Whoever is killed in the middle of it leaves a page
- * without purses, under an id that nobody else has. */
+/* The new id is derived from the old one, so no randomness is needed. A kill halfway leaves a page without leases,
+ * under an id that no other router has. */
 bool wallet_renew(struct wallet *wallet)
 {
     uint8_t next[CRYPTO_HASH_BYTES];

@@ -1,4 +1,5 @@
-/* router/accounting/wallet: a router's purses: what it may spend of each budget without asking, and what it has spent.
+/* router/accounting/wallet: a router's budget leases (purses): how much of each budget it may spend without asking, and
+ * has spent.
  *
  * The rules of the log are in sched/quota/purse.h; these are the router's.
  *
@@ -7,25 +8,25 @@
  *      │    └─── has it now? ─── wallet_take ◀── purse_answer ──┐
  *      └─ no: the hold waits ──▶ wallet_ask ──▶ purse_ask ──▶ leader
  *
- * - Always spent + reserved ≤ ceiling. Spent is written before anybody gets what it paid for.
- * - A ceiling comes from an answer whose version is newer than the purse's, never by arrival. To give something back, the
- *   wallet lowers its own ceiling first, then says so.
- * - The wallet holds a standing share of each budget, so that it can serve without a leader: enough for a first request, and
- *   for ten minutes at the recent rate, as far as the leader offers that much. A purse in which nothing changes sleeps: it
- *   is left out of the questions, and the leader recalls it when it is needed elsewhere.
- * - When others are short of money, all that is not reserved goes back; also when the router ends, and when the window is
- *   over. An idle purse keeps only its standing share. Nothing goes back while no leader would hear of it.
- * - While no leader answers, a budget with a grace amount may be overdrawn by this router's part of it: the wallet raises its
- *   own ceiling. That counts against the part until the log has covered it within the limit.
- * - What is reserved is reserved from all of a request's budgets, or from none. After the turn of a window a request's next
- *   reservation comes from the new purse, and takes along what was left in the old one.
- * - An operator may take the ledger for lost and release what it holds. Where it is not, its purses end in order, and those of
- *   a new ledger begin.
- * - Hearing of a newer incarnation of the cluster comes first: from then on no answer of the old one counts.
+ * - Always spent + reserved ≤ ceiling. Spending is recorded before the client gets the tokens.
+ * - A ceiling is taken only from an answer with a newer version, whatever the order of arrival. To return an amount,
+ *   the wallet lowers its own ceiling first, then reports it.
+ * - The wallet holds a standing share of each budget, so that it can serve without a leader: enough for a first
+ *   request, and for ten minutes at the recent rate, if the leader offers that much. An unchanged lease sleeps: asks
+ *   omit it, and the leader recalls it when another router needs it.
+ * - All that is not reserved is returned when other routers run short, the router exits, or the window ends. An idle
+ *   lease keeps only its standing share. Nothing is returned while no leader answers.
+ * - While no leader answers, the wallet may raise its own ceiling by this router's part of the budget's grace amount.
+ *   The overdraft counts against that part until the log has covered it within the limit.
+ * - A reservation comes from all of a request's budgets, or from none. In a new window, a request's next reservation
+ *   comes from the new lease, and moves its remainder there.
+ * - An operator may declare the journal (ledger) lost and release its leases. If the router is in fact alive, it
+ *   settles them and continues under a new journal id.
+ * - Once the wallet hears of a newer incarnation of the cluster, it ignores answers from the old one.
  *
- * The purses lie in a page of the router's ledger (router/accounting/book.h), or just in memory, and outlive the process; what is
- * reserved does not, and nobody needs it then. Whoever is killed between two instructions leaves a page that holds:
- * version and ceiling have two places, and the word that says which one holds is written last. Pure. */
+ * Leases are stored in a page of the usage journal (router/accounting/book.h) and outlive the process; reservations
+ * don't. The page is consistent wherever the process is killed: version and ceiling have two slots, and the word that
+ * selects one is written last. Pure. */
 #ifndef SHOAL_ROUTER_ACCOUNTING_WALLET_H
 #define SHOAL_ROUTER_ACCOUNTING_WALLET_H
 
@@ -95,24 +96,24 @@ struct wallet {
     size_t sweep, unswept; /* the sleeping purse that is looked at next, and how many must wake from there on */
     bool is_stated;        /* the log of this incarnation has confirmed every purse */
     struct wallet_standing standing;
-    struct map purses;             /* by owner, kind and window */
-    uint32_t windows[PURSE_KINDS]; /* the current ones */
-    struct list waiting;           /* struct wallet_hold */
-    bool ending;                   /* the caller's: nothing new shall come, all may go back */
-    bool gives_all;                /* back: it ends and a leader listens, or it was released */
-    bool is_unheard;               /* the log of this incarnation may wait for our word, if only that we hold nothing */
-    bool urgent;                   /* somebody waits who was not asked for, or others wait for what is here */
-    uint64_t asked;                /* sequence and time of the last question, */
-    uint64_t answered;             /* and of the newest one that was answered */
-    uint64_t unanswered;           /* the first question since the last answer; 0: none */
-    bool is_released;              /* an operator took the ledger for lost: wallet_renew */
+    struct map purses;               /* by owner, kind and window */
+    uint32_t windows[PURSE_KINDS];   /* the current ones */
+    struct list waiting;             /* struct wallet_hold */
+    bool ending;                     /* set by the caller: the router is exiting */
+    bool gives_all;                  /* returns everything, at an exit or after a release */
+    bool is_unheard;                 /* after a restore, the log may await our report, even an empty one */
+    bool urgent;                     /* a new hold waits, or other routers need our leases */
+    uint64_t asked;                  /* sequence and time of the last question, */
+    uint64_t answered;               /* and of the newest one that was answered */
+    uint64_t unanswered;             /* the first question since the last answer; 0: none */
+    bool is_released;                /* an operator took the ledger for lost: wallet_renew */
     struct proto_purse_wish *wishes; /* of the last question */
 };
 
-/* `page` is all zero (no purses), or another life's; `ledger` is its book's id, and must stay. */
+/* `page` is all zero, or left by an earlier process. `ledger` is the journal's id, and must outlive the wallet. */
 void wallet_open(struct wallet *wallet, uint8_t page[BOOK_PURSES_BYTES], const uint8_t ledger[BOOK_ID_BYTES]);
 void wallet_close(struct wallet *wallet);
-/* Whether the page can be what this file made of it. */
+/* Validates a page that was read from a file. */
 bool wallet_is_sound(const uint8_t page[BOOK_PURSES_BYTES]);
 /* Moves the purses of 0.2.0 into `page`, unless that has been done, and leaves `former` so that 0.2.0 would begin a new
  * ledger. False: they are damaged. */
@@ -129,19 +130,19 @@ void wallet_forgo_grace(struct wallet *wallet);
 void wallet_stand_begin(struct wallet *wallet, struct wallet_sum first);
 bool wallet_stand(struct wallet *wallet, const char *owner, uint32_t budgets);
 
-/* So much more from all budgets of the hold. False: from none; it waits from here on, until this or wallet_leave has been
- * called again. */
+/* Reserves `sum` from all the hold's budgets. False: nothing was reserved, and the hold waits until this succeeds or
+ * wallet_leave is called. */
 MUST_CHECK bool wallet_reserve(struct wallet *wallet, struct wallet_hold *hold, struct wallet_sum sum, uint64_t now_us);
-/* Of what is reserved. It is in the page when this returns. */
+/* Spend or return part of the reservation. Spending is in the page when the call returns. */
 void wallet_spend(struct wallet *wallet, struct wallet_hold *hold, struct wallet_sum sum);
 void wallet_return(struct wallet *wallet, struct wallet_hold *hold, struct wallet_sum sum);
 /* Spends what an earlier process had reserved, beyond the ceiling if that has been given back meanwhile. */
 void wallet_spend_unreserved(struct wallet *wallet, const struct wallet_hold *hold, struct wallet_sum sum);
-/* Returns all that is left, and waits no more. May come again. */
+/* Returns the rest of the reservation, and stops waiting. Idempotent. */
 void wallet_leave(struct wallet *wallet, struct wallet_hold *hold);
-/* Only these of its budgets still exist. */
+/* Drops the hold's budgets that are not in `budgets`. */
 void wallet_limit(struct wallet *wallet, struct wallet_hold *hold, const uint32_t budgets[REQUEST_OWNERS]);
-/* It has these, too, from here on. What is under way is no business of theirs. */
+/* Adds budgets to the hold. They are not charged for `under_way`, which was reserved before. */
 void wallet_widen(struct wallet *wallet, struct wallet_hold *hold, const uint32_t budgets[REQUEST_OWNERS],
                   struct wallet_sum under_way);
 
@@ -162,16 +163,16 @@ enum wallet_lack wallet_why(const struct wallet *wallet, const struct wallet_hol
 
 /* The VIEW has this incarnation of the cluster. */
 void wallet_hear(struct wallet *wallet, uint64_t incarnation);
-/* The answer to a question, whichever. Whoever waits should try again before the next wallet_ask: that gives back. */
+/* Takes the answer to any ask. Retry waiting holds before the next wallet_ask, which may return the grant. */
 void wallet_take(struct wallet *wallet, const struct proto_purse_answer *answer);
-/* Whose purses these are: another ledger's than the book's own after that was released. */
+/* The id under which the leases are held: the journal's own, or a derived one after a release. */
 struct bytes wallet_ledger(const struct wallet *wallet);
 /* After a release: what the hold has reserved counts as spent, whether it will be or not. Nothing new is reserved, */
 void wallet_pay_ahead(struct wallet *wallet, struct wallet_hold *hold);
 /* … and when all holds have paid and the log knows it, the purses of a new ledger begin. False: not yet, or no need. */
 bool wallet_renew(struct wallet *wallet);
-/* What is to be asked now, but `router`; views into the wallet until the next call. False: nothing yet. Cheap
- * to call after each step. */
+/* Fills in the next ask, except `router`; its views are valid until the next call. False: none is due. Cheap enough to
+ * call after each step. */
 bool wallet_ask(struct wallet *wallet, uint64_t now_us, struct proto_purse_ask *out);
 /* Nothing is held, and the log knows what was spent. */
 bool wallet_is_settled(const struct wallet *wallet);

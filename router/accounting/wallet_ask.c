@@ -20,7 +20,7 @@ enum {
     RATE_SHARE = 8 /* of a second's rate in the mean */
 };
 
-/* Nothing is to be told of it, as far as is known here. */
+/* Whether the lease has nothing to report. */
 static bool is_settled(const struct wallet *wallet, const struct wallet_purse *purse)
 {
     const struct wallet_mind *mind = mind_of(wallet, purse);
@@ -163,7 +163,7 @@ static void tell(struct wallet *wallet, const struct wallet_purse *purse, uint64
                                      .is_idle = is_idle(mind, sequence)};
 }
 
-/* A few that were not told for long, or many that must all wake. */
+/* Wakes a few leases that have not been reported for long, or many if all must wake. */
 static void sweep(struct wallet *wallet, uint64_t now_us)
 {
     for (size_t i = 0; i < wallet->end; i++) {
@@ -218,7 +218,7 @@ static void begin_question(struct wallet *wallet, uint64_t now_us)
     }
 }
 
-/* Those with nothing to tell. */
+/* Puts the leases to sleep that have nothing to report. */
 static void put_to_sleep(struct wallet *wallet, uint64_t now_us)
 {
     size_t count = 0;

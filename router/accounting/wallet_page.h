@@ -1,4 +1,4 @@
-/* wallet_page: the purses as they lie in their page, with what is only remembered of them. Private to wallet*.c. */
+/* wallet_page: the layout of leases (purses) in their page, and their volatile state (minds). Private to wallet*.c. */
 #ifndef SHOAL_ROUTER_ACCOUNTING_WALLET_PAGE_H
 #define SHOAL_ROUTER_ACCOUNTING_WALLET_PAGE_H
 
@@ -23,7 +23,7 @@ struct wallet_purse {
     uint64_t spent;
     uint64_t overdrawn; /* counts against the router's part of the grace amount */
     struct purse_top tops[2];
-    uint64_t top; /* 0: there is no purse here; else the top that holds, from 1 */
+    uint64_t top; /* 0: a free slot; else which top is valid, from 1 */
 };
 
 struct wallet_page {
@@ -62,13 +62,13 @@ struct wallet_mind {
     uint64_t need;         /* and how much it was */
     uint64_t measured_us;  /* the rate, */
     uint64_t measured;     /* and what was spent then */
-    uint64_t rate;         /* a second */
+    uint64_t rate;         /* spending per second */
     uint64_t wants, ahead; /* of the question that is being made */
     uint64_t claimed;      /* by those who wait, so far */
 };
 
-/* What stands before it is in memory before what follows. The process may be killed in between, and the memory stays; no
- * other processor looks on, so that the compiler keeps the order is enough. */
+/* Keeps earlier stores before later ones, since the mapped memory survives a kill between them. No other thread reads
+ * it, so a compiler barrier is enough. */
 static inline void in_this_order(void)
 {
     atomic_signal_fence(memory_order_seq_cst);
@@ -102,7 +102,7 @@ static inline struct wallet_mind *mind_of(const struct wallet *wallet, const str
     return &wallet->minds[purse - wallet->page->purses];
 }
 
-/* The next question looks at it. */
+/* Includes the lease in the next ask. */
 static inline void wake(struct wallet *wallet, const struct wallet_purse *purse)
 {
     struct wallet_mind *mind = mind_of(wallet, purse);
@@ -112,7 +112,7 @@ static inline void wake(struct wallet *wallet, const struct wallet_purse *purse)
     }
 }
 
-/* The next questions look at all of them, a part each. */
+/* Includes all leases in the next asks, some in each. */
 static inline void wake_all(struct wallet *wallet)
 {
     wallet->unswept = wallet->end;

@@ -1,7 +1,7 @@
-/* sched/placement/place_fate.c: which replicas go, and when they may leave; see place.h. */
+/* sched/placement/place_fate.c: which replicas must be replaced, and when they may be stopped; see place.h. */
 #include "sched/placement/place_run.h"
 
-/* One that leaves itself takes nobody's place. */
+/* A substitute that is itself leaving does not count. */
 bool place_has_substitute(const struct place_seen *seen)
 {
     return seen->substitute != NULL && seen->substitute->fate <= FATE_GOES;
@@ -18,7 +18,7 @@ static bool has_wanted_url(const struct place_seen *seen)
     return has;
 }
 
-/* What the nodes' wishes, and its own end, make of a replica; surplus is not looked at yet. */
+/* The replica's fate by its own state and that of its nodes. Surplus replicas are chosen later. */
 enum place_fate place_fate_of(const struct place_run *run, const struct place_seen *seen)
 {
     const struct place_replica *replica = seen->replica;
@@ -37,7 +37,7 @@ enum place_fate place_fate_of(const struct place_run *run, const struct place_se
     return is_over ? FATE_REMOVED : replica->leaving ? FATE_LEAVES : goes ? FATE_GOES : FATE_STAYS;
 }
 
-/* It has no part in what is wanted any more. Where streams may be, its engine ends in order. */
+/* Removes a replica that is no longer wanted. If it may have streams, its engine is stopped gracefully. */
 void place_dismiss(struct place_run *run, struct place_seen *seen)
 {
     const struct place_replica *replica = seen->replica;
@@ -46,7 +46,7 @@ void place_dismiss(struct place_run *run, struct place_seen *seen)
     (void)place_add_action(run, seen->fate == FATE_LEAVES ? PLACE_LEAVE : PLACE_REMOVE, replica);
 }
 
-/* Whether the place of one that goes is taken: others serve, or nobody can and that is accepted. */
+/* Whether a replica that must go may stop now: others serve in its place, or none can and the loss is accepted. */
 static bool is_replaced(const struct place_run *run, const struct place_seen *seen)
 {
     const struct place_seen *substitute = seen->substitute;
@@ -72,7 +72,8 @@ static bool is_replaced(const struct place_run *run, const struct place_seen *se
            (accepts_loss && is_over && (substitute->replica->is_out || !substitute->holds));
 }
 
-/* Those with a substitute first: who has none may leave only if there are still too many then. */
+/* Stops replaced replicas, first those with a substitute. The others may leave only if the model still has too many
+ * then. */
 void place_dismiss_replaced(struct place_run *run)
 {
     for (int pass = 0; pass < 2; pass++) {

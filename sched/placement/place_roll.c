@@ -31,7 +31,7 @@ struct roll {
     uint32_t old_going;               /* retired, or even told to end */
 };
 
-/* It takes the place of one that is still there. */
+/* Whether the replica is the substitute of one that has not left yet. */
 static bool is_substitute(const struct place_seen *seen)
 {
     return seen->before != NULL && seen->before->fate <= FATE_GOES;

@@ -1,7 +1,7 @@
 /* sched/placement/place_rules.c: a replica inside each residency rule that has demand; see place.h.
  *
- * A move needs no memory. It places one replica more than the model wants. That one is the only one inside its rule, so it
- * is not the surplus, and the surplus stays until it serves (place_surplus.c). */
+ * A move keeps no state. It places one replica more than the model wants. The new one is the only one inside its rule,
+ * so another is the surplus, and stays until the new one serves (place_surplus.c). */
 #include <string.h>
 
 #include "base/mem.h"
@@ -33,7 +33,7 @@ uint64_t place_node_rules(const struct place_node *node, const struct place_mode
     return inside;
 }
 
-/* Those that a new replica there would be inside. A server that others run may be anywhere. */
+/* The rules that a new replica on the node would satisfy. An attached server satisfies none: it may be anywhere. */
 static uint64_t offered_by(const struct place_node *node, const struct place_model *model)
 {
     const bool may_run = node->usable && !node->down && model->urls_count == 0 && place_has_labels(node, model) &&

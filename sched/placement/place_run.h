@@ -22,7 +22,7 @@ struct place_use {
     bool is_woken;         /* by this call */
     bool in_chain;         /* the chain that is being placed has a stage here */
     uint32_t mark;         /* that of the run: the next two are of the model that is being placed */
-    uint32_t copies, stay; /* replicas of it that run here, and those of them that go on to */
+    uint32_t copies, stay; /* its replicas on this node, and those of them that stay */
     const char *value;     /* of the label that it is spread by */
     uint32_t alike;        /* replicas of it on nodes with that value */
 };
@@ -61,12 +61,12 @@ struct place_seen {
 struct place_count {
     uint32_t held; /* the first one that holds, as `next` */
     uint32_t wanted;
-    bool restarts;      /* one of them */
+    bool restarts;      /* some replica restarts */
     bool awaits_return; /* one of them may_return */
     bool rolls;         /* it is taking the place of former versions */
     uint32_t stay;
-    uint32_t serve; /* and are not told to end */
-    uint32_t go;    /* and have no substitute */
+    uint32_t serve; /* replicas that serve and are not leaving */
+    uint32_t go;    /* replicas that must go and have no substitute */
     uint32_t run;   /* have a place, by this call or before */
     uint32_t work;  /* … where they stay, and serve or are going to */
     uint32_t keep;  /* … where they stay */
@@ -74,7 +74,7 @@ struct place_count {
     uint32_t number, left, missing; /* the next one's; wanted ones from there on; those without a name yet */
     uint64_t granted;               /* rules that they have found room inside */
     uint32_t unplaced;              /* so far */
-    bool lacks_room;                /* one of them, even if others gave way */
+    bool lacks_room;                /* a replica found no room, even by preemption */
     bool has_yielded;               /* the counts are outdated: the next call goes on */
 };
 
@@ -193,7 +193,7 @@ void place_roll_step(struct place_run *run);  /* after all other actions */
 
 /* place_devices.c */
 uint64_t place_rank_bytes(const struct place_model *model); /* of a device */
-/* Those that could take a rank now. */
+/* The node's devices that could take a rank now. */
 uint64_t place_free_devices(const struct place_run *run, size_t node, const struct place_model *model);
 /* Of those, one for each rank of a stage. 0: there are too few. */
 uint64_t place_pick_devices(const struct place_run *run, size_t node, const struct place_model *model);
@@ -244,8 +244,8 @@ uint64_t place_yield_commit(struct place_run *run, const struct place_model *mod
 /* place_spare.c */
 void place_spare_open(struct place_run *run); /* once all that holds has its room */
 void place_spare_close(struct place_run *run);
-/* Counts a replica that was just placed. False, and it does not count: what another node runs would lose the room that is
- * kept for it, which `may_take` allows; `reason` says so. */
+/* Counts a replica that was just placed. False, with `reason`: it would use up N+1 capacity, and `may_take` doesn't
+ * allow that. */
 bool place_spare_take(struct place_run *run, const struct place_model *model, const struct place_spot *spots,
                       bool may_take, char *reason);
 void place_spare_tell(const struct place_run *run, char why[PLACE_REASON_MAX + 1]);

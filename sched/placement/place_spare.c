@@ -1,11 +1,11 @@
-/* sched/placement/place_spare.c: room for the loss of one node.
+/* sched/placement/place_spare.c: N+1 capacity: room for the loss of any one node.
  *
- * For each stage of a model that keeps room: would it find a place if its node were lost? All other such stages of that node
- * look for one at the same time, and placement does not plan ahead: each takes what seems best to it. So a node counts only by
- * what the others would have to take before it were closed to this one; when that is more than they can take of all nodes
- * together, one stays open, whatever the order. A stage that is the only one needs one node with room.
+ * For each stage of a model that keeps room, this checks whether it would find a place if its node were lost. That
+ * node's other such stages would compete with it, and placement is greedy. So for each remaining node, we compute how
+ * much the competitors must take to leave no room for this stage. If the sum exceeds all that they need, some node
+ * stays open in any order. A stage without competitors needs one node with room.
  *
- * Room only shrinks within a call, so what lacks a place goes on to, and is not looked at again. */
+ * Room only shrinks within a call, so a stage that lacks a place is not checked again. */
 #include <stdio.h>
 #include <string.h>
 
@@ -25,7 +25,7 @@ struct stage {
     bool lacks;    /* it has no other place */
 };
 
-/* What the stages of one node take that would have to go. */
+/* The resources of one node's stages that would need new places. */
 struct load {
     uint64_t bytes, ranks;
 };
@@ -69,14 +69,14 @@ static void take_back(struct place_run *run, const struct place_model *model, si
     }
 }
 
-/* What share of all that the others want it takes to close a node to one that needs `needed` of what is `free`. */
+/* The share of the competitors' total demand that would leave less than `needed` of `free`. */
 static double share_to_close(uint64_t free, uint64_t needed, uint64_t others)
 {
     return others > 0 ? (double)(free - needed + 1) / (double)others : ALWAYS_OPEN;
 }
 
-/* What share of all that they want the others of the stage's node would take to close that one to it. 0: it is closed already;
- * more than 1: they never do. */
+/* The share of their total demand that the stage's competitors must place on the node to shut it out. 0: it has no room
+ * already; above 1: they never can. */
 static double openness(const struct place_run *run, const struct stage *stage, uint32_t to)
 {
     const struct place_node *node = &run->input->nodes[to];
@@ -119,7 +119,7 @@ static bool has_place(const struct place_run *run, struct stage *stage)
     return false;
 }
 
-/* Looks at all stages that have a place so far. False: one of them lost it, which is kept in mind if `note`. */
+/* Checks all stages that had a fallback place so far. False: one has lost it, which is recorded if `note`. */
 static bool look(struct place_run *run, bool note)
 {
     struct place_spare *spare = run->spare;

@@ -1,7 +1,8 @@
 /* sched/placement/place_surplus.c: which replicas leave when a model has more than it wants; see place.h. */
 #include "sched/placement/place_run.h"
 
-/* How much a replica matters beside its model's others: more if somebody waits for it to serve, less if that one stays. */
+/* Ranks a replica among its model's others: a substitute is higher if its predecessor must go, and lower if that
+ * stays. */
 static int weight_of(const struct place_seen *seen)
 {
     return seen->before == NULL ? 1 : seen->before->fate == FATE_GOES ? 2 : 0;

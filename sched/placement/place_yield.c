@@ -362,7 +362,7 @@ static bool displace(struct place_run *run, struct place_seen *seen, const struc
     return !is_last;
 }
 
-/* The spots stay taken as far as they are free, and the rest of them as the victims' own. */
+/* Reserves the free part of the spots. The rest stays counted as the victims' room. */
 static void reserve(struct place_run *run, const struct place_model *model, const struct place_spot *spots,
                     const uint64_t *bytes_after)
 {

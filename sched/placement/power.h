@@ -29,7 +29,7 @@ struct power_config {
 enum power_state { POWER_AWAKE, POWER_ASLEEP, POWER_WAKING, POWER_STUCK };
 enum power_switch { POWER_KEEP, POWER_ON, POWER_OFF };
 
-/* One node, as it is now. */
+/* One node's current state. */
 struct power_facts {
     enum power_state state;
     bool is_auto;
@@ -48,7 +48,7 @@ struct power_clocks {
     unsigned failures;
     enum power_state state;
     uint64_t state_us;
-    uint64_t spare_us;  /* since when without a pause */
+    uint64_t spare_us;  /* since when it has been spare without a break */
     uint64_t off_us;    /* it went to sleep */
     uint64_t on_us;     /* "on" ran for the first time; 0: not yet */
     uint64_t again_us;  /* the program does not run before */
@@ -56,7 +56,7 @@ struct power_clocks {
 };
 
 struct power_verdict {
-    enum power_state state; /* that it should have */
+    enum power_state state; /* the state that the node should have */
     enum power_switch run;  /* the program, now; then power_started, and later power_ended */
 };
 

@@ -28,7 +28,7 @@ void rest_used(struct rest_clocks *clocks, enum rest_origin origin, bool waits, 
 {
     const bool is_echo = clocks->background_us != 0 && now_us - clocks->background_us < REST_ECHO_US;
     if (clocks->state == REST_RESTING && !waits) {
-        return; /* its last requests say nothing of who wakes it next */
+        return; /* its last requests say nothing about the next wake */
     }
     if (origin == REST_BACKGROUND) {
         clocks->background_us = now_us;

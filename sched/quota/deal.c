@@ -15,7 +15,7 @@ static bool is_silent(const struct deal_part *part, uint64_t now_us)
     return part->is_over || now_us - part->heard_us >= DEAL_SILENT_US;
 }
 
-/* All that it can have, or have used within the last minute. */
+/* The most that the router can hold, or can have used within the last minute. */
 static uint64_t taken_by(const struct deal_part *part)
 {
     return MAX_OF(part->said.held, part->said.used);
@@ -49,7 +49,8 @@ void deal_free(struct deal *deal)
     deal->count = deal->capacity = 0;
 }
 
-/* The router's part; what another process of it had is left to run out, unless that one may still speak. */
+/* Finds or adds the process's quota. That of the router's earlier process is left to expire, unless it may still
+ * report. */
 static struct deal_part *part_of(struct deal *deal, struct deal_who who, uint64_t now_us)
 {
     struct deal_part *found = NULL;
@@ -73,7 +74,7 @@ static struct deal_part *part_of(struct deal *deal, struct deal_who who, uint64_
 
 struct sums {
     uint64_t taken, used, elsewhere, wanted;
-    uint64_t sharers;   /* who use the limit, or want to */
+    uint64_t sharers;   /* routers that use the limit, or want to */
     bool another_waits; /* for longer than the one who asks */
 };
 
@@ -127,6 +128,6 @@ struct deal_given deal_ask(struct deal *deal, uint64_t limit, bool may_raise, st
         more += MIN_OF(less(keep, spare), free);
     }
     part->said.held += more;
-    /* Where it hears of less, it may not have heard it: it has all that it said until it says otherwise. */
+    /* The answer may be lost, so a lowered quota still counts in full until the router reports less. */
     return (struct deal_given){.held = MIN_OF(part->said.held, room), .keep = keep, .elsewhere = sums.elsewhere};
 }

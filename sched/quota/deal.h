@@ -1,19 +1,19 @@
-/* sched/quota/deal: how the leading coordinator shares a limit out among the routers.
+/* sched/quota/deal: how the leader divides a rate limit into quotas for the routers.
  *
- * Each router says five times a second what it holds of the limit and what it has used (sched/quota/share.h), and hears what it
- * holds from then on. What all hold together is never more than the limit:
+ * Five times a second, each router reports its quota and its use (sched/quota/share.h), and gets its new quota. The
+ * quotas never add up to more than the limit:
  *
- * - what a router holds grows by an answer only, and it takes the answer to its last question only. So what it says of
- *   itself is all that it can have, whatever was said to it before;
- * - it gives back by saying a smaller number, after which it has no more;
- * - who is silent has run out after SHARE_HOLDS_US by its own clock; what it may have used is free a minute later;
- * - a new leader gives nothing until every router has told it what it holds, or has run out (the caller's may_raise);
- * - where all have more than the limit nevertheless, since it was lowered, or since a router that was given up is back with
- *   its answers under way, each hears how much the others leave it, and uses nothing anew beyond that.
+ * - A quota grows only by the answer to the router's latest ask. So its report is an upper bound, whatever earlier
+ *   answers said.
+ * - A router returns quota by reporting a smaller number.
+ * - A silent router's quota expires after SHARE_HOLDS_US by its own clock, and is free again a minute later.
+ * - A new leader grants nothing until every router has reported or its quota has expired (the caller's may_raise).
+ * - If the sum exceeds the limit anyway, because that was lowered or a lost router is back with open responses, each
+ *   router is told how much the others leave it, and admits nothing beyond that.
  *
- * What a request waits for comes first, whole or not at all, to the router that has waited longest. The rest stands by: each
- * router that uses the limit has as much of it as any other, and the leader keeps as much itself. So a router or a leader
- * that is lost takes only a part along. Who has more than that, or something while another waits, is told to give it back.
+ * Amounts that requests wait for come first, in full or not at all, longest wait first. The rest is split evenly among
+ * the leader and the routers that use the limit, so losing one of them loses only a part. A router is told to return
+ * spare quota beyond its part, and all of it while another router waits.
  *
  * Pure; the times are the leader's. Owns its parts. */
 #ifndef SHOAL_SCHED_QUOTA_DEAL_H
@@ -25,7 +25,7 @@
 
 #include "sched/quota/share.h"
 
-enum { DEAL_SILENT_US = SHARE_HOLDS_US + 500000 }; /* clocks differ, but by less */
+enum { DEAL_SILENT_US = SHARE_HOLDS_US + 500000 }; /* the margin covers clock drift */
 
 /* Of one process of a router. */
 struct deal_who {
@@ -57,10 +57,10 @@ struct deal_given {
     uint64_t elsewhere; /* used by others */
 };
 
-/* What the router says, and hears. */
+/* Takes a router's report, and returns its new quota. */
 struct deal_given deal_ask(struct deal *deal, uint64_t limit, bool may_raise, struct deal_who who,
                            struct deal_said said, uint64_t now_us);
-/* Forgets who has run out. True: nobody is left. */
+/* Drops expired quotas. True: none is left. */
 bool deal_pass(struct deal *deal, uint64_t now_us);
 void deal_free(struct deal *deal);
 

@@ -27,7 +27,7 @@ static uint64_t days_of(uint64_t month)
     return days[month % YEAR_MONTHS] + (month % YEAR_MONTHS == 1 && is_leap(YEAR_FIRST + month / YEAR_MONTHS));
 }
 
-/* Days from 1970 to the begin of a year since then. */
+/* Days from 1970 to the start of a later year. */
 static uint64_t days_before(uint64_t years)
 {
     const uint64_t last = YEAR_FIRST + years - 1;
@@ -121,9 +121,9 @@ bool purse_apply(struct purse *purse, const struct purse_row *row, struct purse_
         raised = row->raise_to > purse->ceiling && others <= limit && row->raise_to <= limit - others;
         purse->ceiling = raised ? row->raise_to : purse->ceiling;
     }
-    purse->ceiling = MAX_OF(purse->ceiling, purse->spent); /* more was spent than it had: then it is gone */
+    purse->ceiling = MAX_OF(purse->ceiling, purse->spent); /* overspending raises the ceiling */
     *held += purse->ceiling - before.ceiling;
-    /* Lowered and raised to what it was is news, too: the router has less. */
+    /* A ceiling that was lowered and raised back needs a new version, too: the router has the lower one. */
     const bool changed = is_anew || raised || purse->ceiling != before.ceiling;
     if (changed)
         purse->version = now;

@@ -1,4 +1,4 @@
-/* sched/quota/purse: how a budget is shared out, so that nobody spends more than there is, whoever dies, hangs or is cut off.
+/* sched/quota/purse: budget leases (purses), which prevent overspending whichever process dies, hangs or is cut off.
  *
  * A budget is what a tenant or a key may use within a window: money or tokens, of a day, of a month or altogether. Each
  * router's ledger has a purse of it, and spends up to the purse's ceiling without asking.
@@ -45,7 +45,7 @@ uint64_t purse_window(enum purse_kind kind, uint64_t hour);
 /* When the next one begins, in seconds since 1970; UINT64_MAX: never. */
 uint64_t purse_window_end_s(enum purse_kind kind, uint64_t window);
 
-/* How much of a budget is used up, in percent, when somebody should hear of it: 50, 80 and 100. */
+/* The alert thresholds (marks): 50, 80 and 100 % of a budget. */
 enum { PURSE_MARKS = 3, PURSE_MARKS_ALL = (1 << PURSE_MARKS) - 1 };
 unsigned purse_mark_percent(unsigned mark);
 /* 1 << mark for each that is reached. A request that would exceed the limit is refused before all of it is spent, so the
@@ -72,15 +72,15 @@ struct purse {
     uint64_t spent, ceiling; /* spent ≤ ceiling */
 };
 
-/* What a router said of its purse: its version is the one that it took last. And the ceiling that the leader proposes; 0:
+/* A lease as its router reported it, with the last version that it saw, and the ceiling that the leader proposes; 0:
  * none. */
 struct purse_row {
     struct purse said;
     uint64_t raise_to;
 };
 
-/* The purse of a ledger that has none in this window, or none any more: what the router states. Its version is the one that
- * the router has, or the begin of the incarnation where that is of another one. */
+/* The initial lease of a journal that has none in this window: what the router reports. It keeps the router's version,
+ * unless that is of another incarnation; then it gets this incarnation's first. */
 struct purse purse_first(const struct purse_row *row, uint64_t incarnation);
 
 /* Applies a row as the command `now`. `held` is the sum of the ceilings of all purses of the window, this one's included,

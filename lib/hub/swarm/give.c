@@ -1,4 +1,4 @@
-/* give: see give.h. What was asked for waits in one queue, so that takers get their parts in turn. */
+/* give: see give.h. All requests wait in one queue, so that downloaders get their parts in turn. */
 #include "hub/swarm/give.h"
 
 #include <errno.h>
@@ -18,7 +18,7 @@
 enum { NICE = 10, PEERS_MAX = 16, WAIT_US = 1000000, PART_US = 60000000 };
 #define TOKEN_US UINT64_C(3600000000)
 
-/* Who takes: the context of its connection. */
+/* A downloader: the context of its connection. */
 struct taker {
     struct list asks;
     unsigned asks_count;
@@ -44,7 +44,7 @@ struct swarm_giver {
     atomic_bool closing;
     struct list queue;
     unsigned takers;
-    uint64_t next_us; /* nothing goes out before */
+    uint64_t next_us; /* earliest time for the next send */
     uint64_t token_us;
 };
 
@@ -68,7 +68,7 @@ static void joined(void *context, struct link_peer *peer)
 {
     struct swarm_giver *giver = context;
     if (giver->takers >= SWARM_TAKERS_MAX) {
-        answer(peer, SWARM_FULL); /* it goes by itself */
+        answer(peer, SWARM_FULL); /* the downloader then disconnects */
         return;
     }
     struct taker *taker = mem_new(struct taker);
@@ -222,7 +222,7 @@ static enum status open_link(struct swarm_giver *giver, struct error *error)
     return STATUS_OK;
 }
 
-/* Members that were removed know the old one. While somebody takes, it waits. */
+/* Replaces the token, which removed members still know. Waits while a download is running. */
 static void renew_token(struct swarm_giver *giver)
 {
     struct error error;

@@ -1,8 +1,9 @@
-/* hub/swarm/give: gives a node's checked files to other members of the cluster.
+/* hub/swarm/give: the seeder, which serves a node's verified model files to other members of the cluster.
  *
- * Few takers at a time, since each then has its file sooner and becomes a giver itself: with two, a model is on a thousand
- * nodes after seven rounds. Its bytes per second are bounded, and its thread is nice, so that streams don't feel it. Who has
- * the token may take: the leader tells it to members that lack files. It is another one every hour. */
+ * It serves few downloaders (takers) at a time, so that each finishes sooner and becomes a seeder itself: with two, a
+ * model reaches a thousand nodes in seven rounds. Its bandwidth is limited and its thread has a low priority, to
+ * protect inference. A download needs the token, which the leader gives to members that lack files. It changes every
+ * hour. */
 #ifndef SHOAL_HUB_SWARM_GIVE_H
 #define SHOAL_HUB_SWARM_GIVE_H
 
@@ -29,7 +30,7 @@ struct swarm_giver_config {
 struct swarm_giver_told {
     uint16_t port;
     uint8_t token[LINK_TOKEN_BYTES];
-    unsigned places; /* for takers, that are free */
+    unsigned places; /* free download slots */
 };
 
 /* Starts its thread. BUSY: the port is taken. */

@@ -53,7 +53,7 @@ struct swarm_take {
     struct link *link;
     struct link_peer *peer; /* NULL: none */
     bool joined, gave;      /* it has let us in; it has given something */
-    struct names gavers;    /* who gave something of the file */
+    struct names gavers;    /* the seeders that supplied parts of the file */
     char name[HUB_PATH_MAX];
     uint64_t asked, at, until; /* of the file */
     struct hub_taker taker;
@@ -134,7 +134,7 @@ bool swarm_ask(struct swarm *swarm, uint64_t now_us, struct buf *frame)
     return asks;
 }
 
-/* One place is one taker's: the others ask again. */
+/* A free slot goes to one downloader; the others ask again. */
 void swarm_told(struct swarm *swarm, const struct proto_giver *giver)
 {
     pthread_mutex_lock(&swarm->lock);
@@ -234,7 +234,7 @@ static enum status dial(struct swarm_take *take, struct error *error)
     return link_visit(take->link, &host, clock_mono_us() + DIAL_US, &take->peer, error);
 }
 
-/* Connects to whom the leader has named. Without effect where all are busy, or this one is gone: the caller asks again. */
+/* Connects to the seeder that the leader named. If all are busy, or this one is gone, the caller asks again. */
 static enum status find_giver(struct swarm_take *take, struct error *error)
 {
     struct error why;
@@ -283,7 +283,7 @@ static void lost(void *context, struct link_peer *peer, enum status status, cons
     avoid(take, take->giver);
 }
 
-/* The next one goes on where this one stopped. */
+/* Disconnects from the seeder. The next one resumes at the same offset. */
 static void leave(struct swarm_take *take)
 {
     if (take->peer != NULL)
@@ -410,7 +410,7 @@ static enum status read_file(void *context, const char *name, uint64_t from, uin
             (void)link_wait(take->link, STEP_US, 0);
     }
     if (take->asked > take->at)
-        leave(take); /* what is still on its way is nobody's */
+        leave(take); /* discards the parts in flight */
     return status;
 }
 

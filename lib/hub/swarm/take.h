@@ -6,8 +6,8 @@
  *
  * From an operator's machine they come by way of the leader (hub/swarm/relay), and the loop's thread takes them.
  *
- * The leader says who gives; only the loop's thread speaks to it. So there is one struct swarm in a process, which the loop
- * asks for questions and tells the answers, and a swarm_take for each thread that lacks files. */
+ * The leader chooses the seeder (giver), and only the loop's thread talks to the leader. So a process has one struct
+ * swarm, through which the loop passes requests and answers, and a swarm_take for each thread that lacks files. */
 #ifndef SHOAL_HUB_SWARM_TAKE_H
 #define SHOAL_HUB_SWARM_TAKE_H
 
@@ -34,8 +34,8 @@ struct swarm_take_config {
     const char *files; /* the list's id: proto/files */
     void *context;
     bool (*cancelled)(void *context);
-    void (*from)(void *context, const char *node); /* it gives from now on; NULL: nobody wants to know */
-    uint64_t patience_us;                          /* that somebody may need to have the files */
+    void (*from)(void *context, const char *node); /* called with each new seeder; may be NULL */
+    uint64_t patience_us;                          /* how long to wait for some node to have the files */
 };
 
 /* NULL: there are no descriptors for it; then there is no stream, either. */

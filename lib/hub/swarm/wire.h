@@ -16,7 +16,7 @@
 enum { SWARM_ASK = LINK_KIND_USER, SWARM_PART, SWARM_ABSENT, SWARM_FULL };
 
 enum {
-    SWARM_ID_BYTES = 16,          /* the begin of a list's BLAKE2b: proto/files */
+    SWARM_ID_BYTES = 16,          /* the start of a list's BLAKE2b: proto/files */
     SWARM_PART_BYTES = 512 << 10, /* at most, of one ASK */
     SWARM_ASKS_MAX = 8,           /* under way on one connection */
     SWARM_ASK_DATA_BYTES = SWARM_ID_BYTES + HUB_PATH_MAX,

@@ -82,7 +82,7 @@ void shell_close_adapters(struct shell *shell)
     mem_free(shell->adapters.folder);
 }
 
-/* Those with equal files are one. One that is to be looked for in another place is tried again at once. */
+/* Adapters with equal files share an entry. One whose location has changed is retried at once. */
 void shell_take_adapters(struct shell *shell, const struct proto_assign *assign)
 {
     struct shell_adapters before = shell->adapters, *adapters = &shell->adapters;

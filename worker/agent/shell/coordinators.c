@@ -1,7 +1,9 @@
-/* worker/agent/shell/coordinators.c: the channels to the coordinators: those of the members file, and those that they named since.
+/* worker/agent/shell/coordinators.c: the channels to the coordinators: those in the members file, and those announced
+ * since.
  *
- * What they say last lies in the state folder, so that the next agent finds the cluster when all that the members file names have
- * been replaced. Until somebody has said who they are, both are dialled: the kept ones may be those of before a restore. */
+ * The latest list is saved in the state folder, so that the next agent finds the cluster even if all coordinators in
+ * the members file have been replaced. Both lists are dialled until a coordinator announces the current one: the saved
+ * list may predate a restore. */
 #include <string.h>
 
 #include "base/file.h"

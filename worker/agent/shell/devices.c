@@ -203,7 +203,7 @@ void shell_devices_end(struct shell *shell)
 void shell_devices_tell(const struct shell *shell, struct proto_device *list, struct proto_inventory *inventory)
 {
     const struct shell_devices *devices = &shell->devices;
-    list[0] = (struct proto_device){0}; /* a node with none of the machine's has this one: its CPU does not compute */
+    list[0] = (struct proto_device){0}; /* a placeholder, so that nothing is placed on the CPU instead */
     for (size_t i = 0; i < count_own(shell); i++) {
         const struct gpu_row *row = &devices->table.rows[(size_t)shell->options.device_first + i];
         list[i] = (struct proto_device){.kind = bytes_of_text(row->kind),

@@ -33,8 +33,7 @@ static void add_number(struct engine_command *command, const char *option, uint6
     add_text(command, option, number_text(command->numbers[command->numbers_count++], 24, value));
 }
 
-/* Where it is wanted, Open MPI launches the ranks and no more: cores are dealt by us, and nothing of it lies outside
- * the job's folder. */
+/* Open MPI only launches the ranks: the agent assigns the cores, and MPI's files stay in the job's folder. */
 static void add_mpirun(struct engine_command *command, const struct shell *shell, uint64_t ranks)
 {
     add(command, shell->options.mpirun);

@@ -1,8 +1,8 @@
 /* worker/agent/shell/engine_keys.c: the key pair of this node's engines.
  *
- * It is the agent's own as of the last start that found no engine: engines outlive agents, and routers dial them by the key
- * that they have, also when the agent speaks to the coordinators with a new one by now. It lies in the state folder, as
- * engines.key; heartbeats tell its public half. */
+ * It is the key that the agent had when it last started with no engine running. Engines outlive agents, and routers
+ * dial them by this key even after the agent has rotated its own. It is saved in the state folder as engines.key;
+ * heartbeats carry its public half. */
 #include "base/buf.h"
 #include "base/file.h"
 #include "base/mem.h"

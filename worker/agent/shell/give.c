@@ -1,5 +1,6 @@
-/* worker/agent/shell/give.c: models' files between this node and others (hub/swarm): it gives what was checked here, and asks the
- * leader who gives what is missing. Nobody can come before there is something to give. */
+/* worker/agent/shell/give.c: peer-to-peer distribution of model files (hub/swarm). The node seeds the files that it has
+ * verified, and asks the leader for seeders of those that it lacks. It accepts no connection until it has something to
+ * seed. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* worker/agent/shell/gpus: how this machine's GPUs are, for the agent's heartbeats and metrics.
+/* worker/agent/shell/gpus: the health of this machine's GPUs, for the agent's heartbeats and metrics.
  *
  * A thread of its own asks the driver every second: an answer may take long, and the agent's heartbeats can't wait.
  * A driver that does not start is tried again. A thread that hangs in the driver when the agent ends is left behind. */

@@ -1,8 +1,8 @@
-/* worker/agent/shell/guests.c: whom this node's engines let in: the cluster's routers and operators.
+/* worker/agent/shell/guests.c: the clients that this node's engines admit: the cluster's routers and operators.
  *
- * The coordinators tell it with the assignments. It lies in the state folder as a members file, guests.json, with which engines
- * start, also while no coordinator answers; those that run are told at once. Until it was told, the agent's own members
- * file counts, as it does for coordinators that tell nothing. */
+ * The list comes with the assignments, and running engines get it at once. It is saved in the state folder as a members
+ * file, guests.json, so that engines can start while no coordinator answers. Until a coordinator has sent a list, the
+ * agent's own members file applies. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -81,7 +81,7 @@ void shell_tell_guests(struct shell *shell, const struct shell_engine *engine)
 {
     if (engine->channel != 0 && shell->guests.length > 0 &&
         bus_server_send(shell->server, engine->channel, shell->guests) != STATUS_OK) {
-        LOG_D("agent", "guests_unsent", "job=%s", engine->name); /* told again when it connects anew */
+        LOG_D("agent", "guests_unsent", "job=%s", engine->name); /* sent again when the engine reconnects */
     }
 }
 

@@ -21,7 +21,7 @@ extern char **environ;
 
 enum {
     RANKS_MAX = 1024,
-    WORDS_US = 500000, /* what a lost rank's agent and peers have for saying who it was */
+    WORDS_US = 500000, /* time for the agent and the other ranks to report which rank was lost */
     GRACE_US = 1000000,
     LOOK_US = 50000
 };
@@ -29,12 +29,12 @@ enum {
 struct job {
     pid_t *pids; /* 0: it has ended */
     unsigned ranks, left;
-    int status;                 /* of the first that failed; of one that was killed, rather */
+    int status;                 /* of the first rank that was killed, or else of the first that failed */
     bool lost;                  /* one was killed, and not by us */
     bool told;                  /* the ranks were asked to end, by SIGTERM */
     bool killed;                /* those that were left, by SIGKILL */
-    uint64_t term_us;           /* when they are, after a failure; 0: there was none */
-    uint64_t seen_us, grace_us; /* the last look since then, and the grace that they have had */
+    uint64_t term_us;           /* when to send SIGTERM after a failure; 0: no rank has failed */
+    uint64_t seen_us, grace_us; /* the last check since SIGTERM, and the grace time used so far */
 };
 
 static void signal_all(const struct job *job, int number)
@@ -45,8 +45,8 @@ static void signal_all(const struct job *job, int number)
     }
 }
 
-/* One that was lost leaves the others time: they and the agent see who it was, which this process's status can't say.
- * Another that ended because of it may be heard of first. */
+/* Records a rank's failure. A killed rank delays SIGTERM, so that the others and the agent can report which one it was;
+ * our exit status can't. It overrides an earlier failure, which it may have caused. */
 static void fail(struct job *job, int status, bool lost)
 {
     if (job->status != 0 && (!lost || job->lost))
@@ -56,7 +56,8 @@ static void fail(struct job *job, int status, bool lost)
     job->term_us = clock_mono_us() + (lost && !job->told ? WORDS_US : 0);
 }
 
-/* While the machine stands still, nobody's grace runs out: a look counts for little more than it should take. */
+/* Sends SIGTERM, then SIGKILL. Each check adds a bounded time, so that a stalled machine doesn't use up the grace
+ * period. */
 static void end_others(struct job *job)
 {
     const uint64_t now_us = clock_mono_us();
@@ -129,7 +130,7 @@ static void watch(struct job *job, const sigset_t *signals)
     while (job->left > 0 || clock_mono_us() < job->term_us) {
         const int number = sigtimedwait(signals, NULL, job->term_us != 0 ? &often : NULL);
         if (number == SIGHUP) {
-            signal_all(job, number); /* their log level; nobody ends */
+            signal_all(job, number); /* changes their log level */
         } else if (number > 0 && number != SIGCHLD) {
             signal_all(job, number);
             job->told = true;

@@ -1,6 +1,5 @@
-/* worker/agent/shell/ports.c: ports of --ports for the engines that are started, so that a firewall can name them all: one
- * where routers dial, and behind it those where siblings and other stages do. The last one is for other nodes that fetch models'
- * files.
+/* worker/agent/shell/ports.c: assigns engines their ports from --ports, so that a firewall can list them all: one for
+ * routers, followed by those for other replicas and stages. The range's last port is for seeding model files.
  *
  * Each start takes the next free ones in turn, as an engine's old ports may stay busy for a while. An engine listens only
  * when it has loaded, so what was dealt to a process is its own as long as that lives.

@@ -1,6 +1,6 @@
-/* worker/agent/shell/reckon.c: what an engine will take of the memory: its program reckons that from the model's files in a
- * short-lived process, and writes it into a memory file of ours. No answer, or none that can be read, lets the engine
- * start without: it says itself what is wrong. */
+/* worker/agent/shell/reckon.c: estimates an engine's memory. The engine's program computes it from the model's files in
+ * a short-lived process, and writes it to our memfd. Without a readable answer the engine starts anyway, and reports
+ * the problem itself. */
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>

@@ -29,7 +29,7 @@
 #include "hub/supply.h"
 #include "worker/agent/shell/shell.h"
 
-#define OTHER_FILES_US UINT64_C(600000000) /* a source that has them is not asked to send all of them again and again */
+#define OTHER_FILES_US UINT64_C(600000000) /* so that a source with different files is not downloaded again and again */
 
 #define MISSING_US UINT64_C(600000000)
 
@@ -273,7 +273,7 @@ static void drop_list(struct shell_lists *lists, const uint8_t id[ID_LENGTH / 2]
     }
 }
 
-/* Adds it to the one and takes it from the other; where there are too many, the oldest is forgotten. */
+/* Moves the id from one set to the other. A full set drops its oldest id. */
 static void note_list(struct shell_lists *lists, struct shell_lists *others, const char *text)
 {
     uint8_t id[ID_LENGTH / 2];
@@ -289,7 +289,7 @@ static void note_list(struct shell_lists *lists, struct shell_lists *others, con
     lists->bytes += sizeof(id);
 }
 
-/* It outlives this agent. */
+/* Records on disk where the files are, for the next agent. */
 static void mark_here(struct shell *shell, const char *id, const char *opens)
 {
     const size_t length = hub_supply_folder_length(opens);
@@ -439,7 +439,7 @@ static void *remove_gone(void *context)
     return NULL;
 }
 
-/* Renamed first: whoever fetches the same files again meets nothing of it. */
+/* Renames the files before they are removed, so that a new fetch of them starts clean. */
 static void let_go(struct shell *shell, const char *id)
 {
     static const char *const endings[] = {".files", ".lock", ".here"};
@@ -551,7 +551,7 @@ void shell_supply_tick(struct shell *shell)
     }
     shell_adapters_tick(shell);
     if (now_us - shell->missing_us >= MISSING_US) {
-        shell->models_missing.bytes = 0; /* somebody may have laid them there */
+        shell->models_missing.bytes = 0; /* an operator may have supplied them since */
     }
     char *seeded = file_join(shell->models, "seeded");
     const bool is_seeded = file_exists(seeded) && unlink(seeded) == 0;
