@@ -21,7 +21,7 @@ struct backup_file;
 MUST_CHECK enum status backup_create(const char *path, const uint8_t recipient[CURVE_KEY_BYTES],
                                      struct backup_file **out, struct error *error);
 MUST_CHECK enum status backup_add(struct backup_file *file, struct bytes frame, bool is_last, struct error *error);
-/* DENIED: it is sealed for another key; CORRUPT: it is no backup, or a damaged one. */
+/* DENIED: it is sealed for another key; CORRUPT: it is not a backup, or a damaged one. */
 MUST_CHECK enum status backup_open(const char *path, const uint8_t public_key[CURVE_KEY_BYTES],
                                    const uint8_t secret_key[CURVE_KEY_BYTES], struct backup_file **out,
                                    struct error *error);

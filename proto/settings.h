@@ -163,7 +163,7 @@ bool settings_are_attached(const struct proto_view_model *model);
 bool settings_are_of_adapter(const struct proto_view_model *model);
 /* False for what an adapter leaves to its base. */
 bool setting_applies(const struct setting *setting, const struct proto_view_model *model);
-/* Whether it has a range of replicas. Then `replicas` is no setting: the state machine writes it with each scaling step. */
+/* Whether it has a range of replicas. Then `replicas` is not a setting: the state machine writes it with each scaling step. */
 bool settings_scale(const struct proto_view_model *model);
 /* Its range; both are `replicas` for a fixed size. */
 uint64_t settings_replicas_min(const struct proto_view_model *model);

@@ -1,7 +1,7 @@
 /* sched/fair: whose turn it is, where tenants share a queue: start-time fair queueing (Goyal, Vin, Cheng 1996).
  *
  * Each stream gets a turn when it comes, a point of virtual time, and the lowest goes first. A tenant's streams stand
- * apart by what each of them costs, in seconds of a replica; who has nothing waiting starts at the turn that is being
+ * apart by what each of them costs, in seconds of a replica; whoever has nothing waiting starts at the turn that is being
  * served. So a tenant that sends a hundred times as much as others waits for itself, and one that is alone is served
  * in the order in which its streams come. What a tenant did not use is not saved up for it.
  *
@@ -49,7 +49,7 @@ void fair_charge(struct fair *fair, uint64_t tenant, double cost_s);
 void fair_serve(struct fair *fair, double turn);
 /* One of the tenant's streams is served, then or before its turn. */
 void fair_take(struct fair *fair, uint64_t tenant, double cost_s);
-/* Begins to deal out turns anew: all streams that wait enter again, in their order. Due when some of them went without
+/* Begins to deal out turns again: all streams that wait enter again, in their order. Due when some of them went without
  * being served, or their tenant would wait for what it never had. A tenant that is alone needs none of that. */
 void fair_deal(struct fair *fair);
 bool fair_is_shared(const struct fair *fair);

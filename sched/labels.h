@@ -16,9 +16,9 @@ struct labels {
     size_t count;
 };
 
-/* Why it is no "gpu=h100"; NULL: it is one. */
+/* Why it is not a label like "gpu=h100"; NULL: it is one. */
 const char *labels_fault(struct bytes label);
-/* Why it is no label's key. */
+/* Why it is not a label's key. */
 const char *labels_key_fault(struct bytes key);
 /* Sets a label, in the place of one with its key; without a value ("gpu=") that one goes. False: there are too many. */
 bool labels_set(struct labels *labels, struct bytes label);

@@ -55,7 +55,7 @@ static bool is_name_character(uint8_t byte)
     return ((byte | 0x20) >= 'a' && (byte | 0x20) <= 'z') || byte == '?';
 }
 
-/* The letters behind the slash; 0: this is no command. */
+/* The letters behind the slash; 0: this is not a command. */
 static size_t name_length(struct bytes text)
 {
     size_t length = 0;

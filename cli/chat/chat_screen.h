@@ -1,7 +1,7 @@
 /* cli/chat/chat_screen: how an answer looks: on a terminal broken into lines, thoughts dim, with a line about it below, and
  * something to see until it begins; anywhere else the bare text.
  *
- * What was not asked for (a stopped answer, a full context) goes to standard error where standard output is no terminal. */
+ * What was not asked for (a stopped answer, a full context) goes to standard error where standard output is not a terminal. */
 #ifndef SHOAL_CLI_CHAT_CHAT_SCREEN_H
 #define SHOAL_CLI_CHAT_CHAT_SCREEN_H
 

@@ -472,7 +472,7 @@ enum input_line_end input_line_read(struct input_line *line, struct buf *text)
     is_reading = 1;
     handle(SIGWINCH, on_resize, 0);
     el_resize(line->edit);
-    /* libedit has bound the terminal's own end key anew when it looked at its settings. */
+    /* libedit has bound the terminal's own end key again when it looked at its settings. */
     (void)el_wset(line->edit, EL_BIND, L"\x04", L"shoal-leave", NULL);
     const wchar_t *typed = el_wgets(line->edit, &count);
     handle(SIGWINCH, SIG_DFL, 0); /* it would only wake what the owner waits for */

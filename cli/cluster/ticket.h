@@ -14,7 +14,7 @@
 enum { TICKET_TEXT_MAX = 16384 };
 
 void ticket_write(const struct proto_ticket *ticket, struct buf *out);
-/* The ticket points into `frame` and the arena, both opened by the caller. INVALID: it is no token, or not a whole one. */
+/* The ticket points into `frame` and the arena, both opened by the caller. INVALID: it is not a token, or not a whole one. */
 MUST_CHECK enum status ticket_read(const char *text, struct buf *frame, struct arena *arena, struct proto_ticket *out,
                                    struct error *error);
 

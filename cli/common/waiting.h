@@ -10,7 +10,7 @@
 
 struct waiting;
 
-/* For an answer on standard output to about so many new tokens. NULL, and nothing happens, where that is no terminal. */
+/* For an answer on standard output to about so many new tokens. NULL, and nothing happens, where that is not a terminal. */
 struct waiting *waiting_begin(size_t tokens);
 /* Erases the line; before this nobody else may write there. NULL: does nothing. */
 void waiting_end(struct waiting *waiting);

@@ -41,7 +41,7 @@ static void add_matches(const char *dir, const char *pattern, bool is_engine, co
 {
     struct buf whole;
     buf_init(&whole, PATTERN_MAX);
-    for (const char *at = dir; *at != '\0'; at++) { /* the folder's name is no pattern */
+    for (const char *at = dir; *at != '\0'; at++) { /* the folder's name is not a pattern */
         if (strchr("*?[\\", *at) != NULL) {
             buf_append_u8(&whole, '\\');
         }

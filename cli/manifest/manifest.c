@@ -147,7 +147,7 @@ void manifest_take(struct manifest *manifest, const struct proto_fleet *state)
         *model = state->models[i];
         model->ranks = MAX_OF(model->ranks, (uint64_t)1);
         model->stages = MAX_OF(model->stages, (uint64_t)1);
-        settings_imply(model, true); /* scaling steps are no part of a file */
+        settings_imply(model, true); /* scaling steps are not part of a file */
     }
     for (size_t i = 0; i < state->tenants_count; i++) {
         const struct proto_view_tenant *tenant = &state->tenants[i];

@@ -77,7 +77,7 @@ enum status manifest_capacity_check(const struct proto_fleet *state, const struc
     for (size_t i = 0; i < present->count; i++) {
         add(before, present->items[i].kind, &present->items[i].record);
     }
-    for (size_t i = 0; i < state->keys_count; i++) { /* the earlier hashes of rotated keys are no items */
+    for (size_t i = 0; i < state->keys_count; i++) { /* the earlier hashes of rotated keys are not items */
         before[KEYS] += state->keys[i].replaced;
         before[KEY_MODELS] += state->keys[i].replaced ? state->keys[i].models_count : 0;
     }

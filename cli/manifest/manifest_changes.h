@@ -15,7 +15,7 @@ struct manifest_change {
     const struct manifest_item *present, *wanted; /* NULL: it is not there, or not in the file */
     struct manifest_record record;           /* as it shall be; model.memory_bytes is 0 where it isn't known any more */
     uint64_t fields;                         /* 1 << the position of each that changes */
-    uint64_t kept;                           /* and of each that the file doesn't name, and that is no default */
+    uint64_t kept;                           /* and of each that the file doesn't name, and that is not a default */
     struct proto_rollout_policy policy;      /* of a model whose engines restart, once manifest_check_goldens has run */
     bool skips_gates;                        /* of that policy, or its own */
     bool is_moved;                           /* a key of another tenant's */
@@ -28,7 +28,7 @@ struct manifest_change {
 struct manifest_changes {
     struct manifest_change *list; /* in the order of the items; what is as the file says is left out */
     size_t count;
-    size_t changing; /* of them, those that are no MANIFEST_STAY */
+    size_t changing; /* of them, those that are not MANIFEST_STAY */
     size_t removing;
 };
 

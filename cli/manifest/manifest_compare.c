@@ -46,7 +46,7 @@ static void settle_replicas(const struct manifest_item *wanted, struct proto_vie
     settings_imply(model, says_replicas);
 }
 
-/* What follows from the rest of the file is no news: one replica per URL, and the price of other input for cached input. */
+/* What follows from the rest of the file is not news: one replica per URL, and the price of other input for cached input. */
 static bool is_implied(const struct setting *field, const struct manifest_change *change)
 {
     const struct proto_view_model *model = &change->record.model;

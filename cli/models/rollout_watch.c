@@ -15,7 +15,7 @@
 enum { LOOK_MS = 200, PROGRESS_US = 10000000, LEADER_US = 60000000, LINE_BYTES = 2048 };
 
 struct screen {
-    size_t columns; /* 0: it is no terminal */
+    size_t columns; /* 0: it is not a terminal */
     size_t lines;   /* that are drawn; otherwise, steps whose verdict is printed */
     uint64_t shown; /* a hash of the last text */
     uint64_t shown_us;

@@ -5,7 +5,7 @@
  *
  * The router's core reads the bodies and writes the answers, so a line means here what it means to the API, defaults
  * included, and a field that can't be honoured is refused by name: a response with the API's status and error body. A
- * line that is no request to an endpoint has an "error" instead, {"code", "message"}, and no response. One thread. */
+ * line that is not a request to an endpoint has an "error" instead, {"code", "message"}, and no response. One thread. */
 #ifndef SHOAL_CLI_RUN_RUN_BATCH_H
 #define SHOAL_CLI_RUN_RUN_BATCH_H
 
@@ -37,7 +37,7 @@ struct run_batch_line {
 };
 
 bool run_batch_is_line(const struct json *root);
-/* Hands the line's request to the engine, or is done with it: run_batch_line_done. Not OK: the line is no request, and
+/* Hands the line's request to the engine, or is done with it: run_batch_line_done. Not OK: the line is not a request, and
  * the owner says where it stands before run_batch_line_fail takes the error. Either way *out is to be freed. */
 MUST_CHECK enum status run_batch_take(struct run_batch *batch, const struct json *root, uint64_t handle,
                                       struct run_batch_line **out, struct error *error);

@@ -13,7 +13,7 @@
 
 enum { PROCESSES_MAX = 512 };
 
-/* In the order in which they end: who serves first, then what they need. */
+/* In the order in which they end: those that serve first, then what they need. */
 enum process_kind {
     PROCESS_SUPERVISOR,
     PROCESS_ROUTER,

@@ -9,7 +9,7 @@
 #include "cli/client/home.h"
 #include "cli/up/hosts.h"
 
-/* The whole text. Who has not said yet where it listens is absent. */
+/* The whole text. Whoever has not said yet where it listens is absent. */
 void targets_write(const char *dir, const struct home_up *up, const struct hosts *hosts, struct buf *out);
 /* Writes the file if that text has changed. */
 MUST_CHECK enum status targets_save(const char *dir, const struct home_up *up, const struct hosts *hosts,

@@ -13,7 +13,7 @@ static struct transfer *entry_of(struct transfers *transfers, raft_id to)
     return NULL;
 }
 
-/* The server's own entry, or one that is free or of a server that is no member any more. */
+/* The server's own entry, or one that is free or of a server that is not a member any more. */
 static struct transfer *entry_for(struct transfers *transfers, const struct raft *raft, raft_id to)
 {
     struct transfer *found = entry_of(transfers, to);

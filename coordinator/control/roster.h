@@ -35,7 +35,7 @@ struct roster {
 };
 
 void roster_free(struct roster *roster);
-/* At the start, for each member of the file that is no coordinator. The name has at most 64 bytes. */
+/* At the start, for each member of the file that is not a coordinator. The name has at most 64 bytes. */
 void roster_add_seed(struct roster *roster, enum proto_member_role role, const char *name,
                      const uint8_t key[FSM_CURVE_KEY_BYTES]);
 /* Rebuilds the list from the state, which invalidates pointers into it. */

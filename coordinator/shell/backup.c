@@ -1,5 +1,5 @@
 /* coordinator/shell/backup.c: the leader's whole state for an operator, a part at a time. It is that of one moment, and is kept
- * until nobody has asked for a while; whoever begins anew takes its place. A large state is encoded by a copy of
+ * until nobody has asked for a while; whoever begins again takes its place. A large state is encoded by a copy of
  * the process (freeze.h), since that would keep the leader from its heartbeats. */
 #include "base/check.h"
 #include "base/clock.h"

@@ -183,7 +183,7 @@ void shell_hear_directory(struct shell *shell, const struct proto_directory *tol
     if (!directory_take(&shell->directory, told)) {
         return;
     }
-    for (size_t i = 0; i < before.count; i++) { /* one that never came is no peer */
+    for (size_t i = 0; i < before.count; i++) { /* one that never came is not a peer */
         const struct directory_one *one = &before.list[i];
         if (directory_find(&shell->directory, one->public_key) == NULL && peer_of(shell, one) == NULL) {
             bus_disallow(shell->bus, one->public_key);

@@ -162,7 +162,7 @@ bool shell_knows_claim(const struct shell *shell, const char *name, struct bytes
     if (told != NULL && told->has_claim) {
         return bytes_equal(claim, bytes_of(told->claim, sizeof(told->claim)));
     }
-    /* Level 0 ends when all have been heard together: who is missing there has not come yet. */
+    /* Level 0 ends when all have been heard together: whoever is missing there has not come yet. */
     return told != NULL && shell->fsm.level == 0 && peer->heard_us == 0;
 }
 

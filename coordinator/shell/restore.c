@@ -1,5 +1,5 @@
 /* coordinator/shell/restore.c: a coordinator's log and usage files out of a backup. Every coordinator of the new cluster makes
- * the same of it by itself; when they have elected a leader, that names the cluster anew (control_loop.c). */
+ * the same of it by itself; when they have elected a leader, that names the cluster again (control_loop.c). */
 #include "base/file.h"
 #include "base/log.h"
 #include "coordinator/shell/shell.h"

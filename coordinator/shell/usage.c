@@ -1,4 +1,4 @@
-/* coordinator/shell/usage.c: routers' batches of usage on their way into the log, and answers to who asks what was used. */
+/* coordinator/shell/usage.c: routers' batches of usage on their way into the log, and answers to whoever asks what was used. */
 #include "coordinator/accounting/usage.h"
 #include "base/log.h"
 #include "base/metrics/garbage.h"

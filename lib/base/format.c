@@ -33,7 +33,7 @@ static bool take(struct writer *writer, char wanted)
     return is_there;
 }
 
-/* Four digits at most: a fifth is no conversion that is known here. */
+/* Four digits at most: a fifth is not a conversion that is known here. */
 static size_t take_number(struct writer *writer)
 {
     size_t number = 0;

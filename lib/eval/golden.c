@@ -263,7 +263,7 @@ static enum status check_other_column(const char *name, struct error *error)
     nearest_offer(&nearest, "must");
     nearest_offer(&nearest, "call");
     for (size_t i = 0; i < COLUMNS; i++) {
-        if (strlen(column_at(i)->name) > 4) { /* "Speed" and "Step" are no slips */
+        if (strlen(column_at(i)->name) > 4) { /* "Speed" and "Step" are not slips */
             nearest_offer(&nearest, column_at(i)->name);
         }
     }

@@ -32,7 +32,7 @@ static void split(const char *address, struct place *out)
         memcpy(base, first, strlen(first)); /* as long as it was */
 }
 
-/* Below shoal's folder: mem_free. A password in the address is no part of it. */
+/* Below shoal's folder: mem_free. A password in the address is not part of it. */
 static enum status file_of(const struct hub_settings *settings, const char *plain, char **out, struct error *error)
 {
     const char *host = strstr(plain, "://") + 3, *slash = strchr(host, '/'), *at = strchr(host, '@');
@@ -96,7 +96,7 @@ static enum status pull_part(const struct hub_settings *settings, const char *ur
     const bool known = head.code / 100 == 2; /* others take no HEAD, and say it all with the file */
     const uint64_t size = known ? head.length : HUB_SIZE_UNKNOWN;
     const char *etag = known && head.etag[0] != '\0' ? head.etag : NULL;
-    if (etag != NULL) /* another file under the same address begins anew */
+    if (etag != NULL) /* another file under the same address begins again */
         snprintf(ending, sizeof ending, ".%016llx%s", (unsigned long long)hash_xx64(etag, strlen(etag), 0),
                  HUB_PARTIAL);
     struct buf partial;

@@ -25,7 +25,7 @@ struct hub_choice {
 MUST_CHECK enum status hub_choose(const struct hub_files *files, const struct hub_name *name, struct hub_choice *out,
                                   struct error *error);
 /* Adds the files that model.safetensors.index.json names, which lie beside it. `files` may be without them if that is
- * no whole list (`partial`). */
+ * not a whole list (`partial`). */
 MUST_CHECK enum status hub_choose_shards(const struct json *index, const struct hub_files *files, bool partial,
                                          struct hub_choice *choice, struct error *error);
 void hub_choice_free(struct hub_choice *choice);

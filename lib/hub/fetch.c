@@ -174,7 +174,7 @@ static enum status transfer(struct hub_http *http, struct fetch *fetch)
     }
 }
 
-/* Whether the file begins as one of its kind does: a sign-in page of some network is no model. */
+/* Whether the file begins as one of its kind does: a sign-in page of some network is not a model. */
 static bool begins_right(const struct fetch *fetch)
 {
     const char *const begin = fetch->source->begin;

@@ -10,7 +10,7 @@
 #include "base/status.h"
 #include "hub/http.h"
 
-/* Who looks on; each may be NULL. */
+/* Progress callbacks; each may be NULL. */
 struct hub_watch {
     void *context;
     bool (*cancelled)(void *context);

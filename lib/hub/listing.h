@@ -35,7 +35,7 @@ struct hub_listing {
     bool is_file;   /* the model is the first of them; else it is their folder */
 };
 
-/* `words`: only what tokenizer and template need. INVALID: it is no such list, or has names that lead elsewhere. */
+/* `words`: only what tokenizer and template need. INVALID: it is not a such list, or has names that lead elsewhere. */
 MUST_CHECK enum status hub_listing_read(struct bytes text, bool words, struct hub_listing *out, struct error *error);
 /* The folder that the names are relative to, for a model at that path: mem_free. */
 char *hub_listing_folder(const struct hub_listing *listing, const char *path);

@@ -44,7 +44,7 @@ static char *api_url(const struct hub_repo *repo, const char *what, const char *
     return take_url(&url);
 }
 
-/* Asks again where that may help. Connections that fail are no case for it: then there is no network. */
+/* Asks again where that may help. Connections that fail are not retried: then there is no network. */
 static enum status ask(struct hub_repo *repo, const struct hub_ask *what, struct buf *body, struct hub_head *head,
                        struct error *error)
 {
@@ -66,7 +66,7 @@ static enum status ask(struct hub_repo *repo, const struct hub_ask *what, struct
 
 /* ── the list ────────────────────────────────────────────────────────────────────────────────────────────────── */
 
-/* One answer of the API as JSON; *out stays NULL when its code is no 2xx. */
+/* One answer of the API as JSON; *out stays NULL when its code is not 2xx. */
 static enum status get_json(struct hub_repo *repo, const char *url, struct json **out, struct hub_head *head,
                             struct error *error)
 {

@@ -68,7 +68,7 @@ static void describe_gguf(const char *path, struct hub_item *item)
     file_unmap(&map);
 }
 
-/* By the file that every program reads first. Looking at it is no use of the model: its time stays. */
+/* By the file that every program reads first. Looking at it is not a use of the model: its time stays. */
 static void describe(const char *path, struct hub_item *item)
 {
     struct stat info;

@@ -1,6 +1,6 @@
 /* net/port: whether a TCP port is free, and ranges of ports that a firewall lets through.
  *
- * Between the look at a port and its use somebody else may take it: who listens there then says so. Owns nothing. */
+ * Between the look at a port and its use somebody else may take it: whoever listens there then says so. Owns nothing. */
 #ifndef SHOAL_NET_PORT_H
 #define SHOAL_NET_PORT_H
 

@@ -411,7 +411,7 @@ void resume_kept(struct router *router, const struct replica *replica, const str
     }
 }
 
-/* False: it is no answer's id. */
+/* False: it is not an answer's id. */
 static bool read_id(struct bytes text, char *out, size_t out_size)
 {
     bool is_id = api_unescape(text, out, out_size) && out[0] != '\0';

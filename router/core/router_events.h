@@ -60,7 +60,7 @@ enum router_event_kind {
     ROUTER_GOLDEN_LOADED, /* target: LOAD_GOLDEN's number; golden, or an empty one and why */
     ROUTER_LINK_UP,       /* target: the link */
     ROUTER_LINK_DOWN,
-    ROUTER_DIAL_FAILED,    /* target: the link, which is no more */
+    ROUTER_DIAL_FAILED,    /* target: the link, which is gone */
     ROUTER_FRAME,          /* target: the link; frame */
     ROUTER_HEAD,           /* target: the request's new number; http but its body, which is yet to come; wall_s */
     ROUTER_REQUEST,        /* target: the request's number, new if it has no body; http, wall_s, random */

@@ -65,7 +65,7 @@ void fleet_kv_events(struct fleet *fleet, struct replica *replica, const struct 
     }
 }
 
-/* A part out of its turn is no progress: the tick asks again. */
+/* A part out of its turn is not progress: the tick asks again. */
 void fleet_kv_snapshot(struct fleet *fleet, struct replica *replica, const struct proto_kv_snapshot *snapshot,
                        uint64_t now_us, struct router_actions *actions)
 {

@@ -17,7 +17,7 @@ enum { OPENAI_IGNORED_BYTES_MAX = 1024 };
 struct openai_ignored {
     struct buf names; /* "messages[0].id, num_ctx", ready for a header */
     size_t count, named;
-    size_t tolerated; /* the last so many are no error, even where fields are strict */
+    size_t tolerated; /* the last so many are not errors, even where fields are strict */
 };
 
 void openai_ignored_free(struct openai_ignored *ignored);

@@ -79,7 +79,7 @@ static void drop(struct kept *kept, struct entry *entry)
 
 void kept_free(struct kept *kept)
 {
-    for (size_t i = KEPT_SIZES; i > 0; i--) { /* who shrinks comes once more */
+    for (size_t i = KEPT_SIZES; i > 0; i--) { /* an owner that shrinks is visited again */
         while (!list_empty(&kept->by_size[i - 1])) {
             struct owner *owner = LIST_ENTRY(list_first(&kept->by_size[i - 1]), struct owner, node);
             drop(kept, LIST_ENTRY(list_first(&owner->answers), struct entry, node));
@@ -161,7 +161,7 @@ static void drop_old(struct kept *kept, struct owner *owner, uint64_t now_us)
 
 void kept_pass(struct kept *kept, uint64_t now_us)
 {
-    for (size_t i = 0; i < KEPT_SIZES; i++) { /* who shrinks is looked at already */
+    for (size_t i = 0; i < KEPT_SIZES; i++) { /* an owner that shrinks was visited already */
         LIST_FOR_EACH (node, &kept->by_size[i]) {
             drop_old(kept, LIST_ENTRY(node, struct owner, node), now_us);
         }

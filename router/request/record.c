@@ -95,7 +95,7 @@ static bool write_record(const struct stream *stream, struct buf *out)
     return fits;
 }
 
-/* Only who has the tenant's secret and the answer's id can ask for the stream. */
+/* Only whoever has the tenant's secret and the answer's id can ask for the stream. */
 void record_name(const struct request *request, uint64_t choice, uint8_t out[RECORD_NAME_BYTES])
 {
     uint8_t hash[CRYPTO_HASH_BYTES], number = (uint8_t)choice;

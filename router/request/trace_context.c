@@ -69,7 +69,7 @@ static bool is_chosen(const char *id, double share)
     return (double)value >= (1 - share) * (double)(UINT64_C(1) << 56);
 }
 
-/* Random bytes as digits; zeros are no id. */
+/* Random bytes as digits; zeros are not a valid id. */
 static void write_id(char *out, const uint8_t *random, size_t length)
 {
     char text[TRACE_ID_DIGITS + 1];

@@ -35,7 +35,7 @@ struct responses {
     size_t call;
     struct responses_offer offer;      /* read for the first call */
     const struct json *group;          /* of a call: the name of its namespace, if it has one */
-    const struct responses_tool *tool; /* likewise, where it is no function for the client */
+    const struct responses_tool *tool; /* likewise, where it is not a function for the client */
     struct buf name, text;             /* of a call; of all */
     struct buf scores;                 /* of the text's tokens, as JSON, with commas between them */
     struct buf output;                 /* the items that are done, as JSON, with commas between them */

@@ -86,7 +86,7 @@ static const struct json *text_of_part(struct conversation *it, const struct jso
     return NULL;
 }
 
-/* The same as a value of its own, or the note for a part that is no text. */
+/* The same as a value of its own, or the note for a part that is not text. */
 static struct json *take_part(struct conversation *it, const struct json *message, const struct json *part,
                               const char *at)
 {
@@ -211,7 +211,7 @@ static bool add_call(struct conversation *it, const struct json *item, const cha
     return true;
 }
 
-/* Of a tool that is no function for the client. */
+/* Of a tool that is not a function for the client. */
 static bool add_tool_call(struct conversation *it, const struct responses_tool *tool, const struct json *item,
                           const char *at)
 {

@@ -1,4 +1,4 @@
-/* router/responses/openai_responses_tools: tools of /v1/responses that are no functions and run at the client: a shell, patches, a
+/* router/responses/openai_responses_tools: tools of /v1/responses that are not functions and run at the client: a shell, patches, a
  * search for more tools, and its own that take a text.
  *
  * A model sees each as a function, and its call becomes the item that the client expects: {"type": "custom_tool_call",

@@ -25,7 +25,7 @@ void signals_print(const struct router *router, struct buf *out); /* in Promethe
 
 /* The request has its version: marks its answer's id. */
 void signals_begin(struct router *router, struct request *request, const struct proto_view_key *key);
-/* It is no evidence in any comparison: a batch's line, or a copy of another request's answer. Before its id is sent. */
+/* It is not evidence in any comparison: a batch's line, or a copy of another request's answer. Before its id is sent. */
 void signals_exclude(struct request *request);
 /* It is over. `error`: what its client was told; NULL: it was answered, or the client left. */
 void signals_end(struct router *router, struct request *request, const struct openai_error *error);

@@ -2,7 +2,7 @@
  *
  * Work is tokens times the step-time model that the replicas report, so it is known for every kind of engine. It is
  * collected from the streams when a report is made and when their request ends, which leaves the path of tokens alone.
- * Answers from the response cache, batch lines and the router's own requests are no work, and are reported apart.
+ * Answers from the response cache, batch lines and the router's own requests don't count as work, and are reported apart.
  *
  * For a tenant with a TTFT target it also counts the requests that were in time. */
 #ifndef SHOAL_ROUTER_SELECTION_ROUTER_TRAFFIC_H

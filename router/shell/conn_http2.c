@@ -505,7 +505,7 @@ static bool check_body(struct call *call, uint64_t now)
     return true;
 }
 
-/* Who neither reads its answer nor goes on with its request is let go. */
+/* Whoever neither reads its answer nor goes on with its request is let go. */
 static bool check_answered(struct call *call, uint64_t now)
 {
     const uint64_t idle_us = (uint64_t)call->exchange.http->shell->options.idle_s * 1000000;

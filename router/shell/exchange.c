@@ -45,7 +45,7 @@ static void draw_trace(struct exchange *exchange, const struct http_request *req
 void exchange_init(struct exchange *exchange, struct http *http, const struct exchange_carrier *carrier)
 {
     *exchange = (struct exchange){.http = http, .carrier = carrier};
-    draw_id(exchange, (struct bytes){0}); /* for an answer to what is no request */
+    draw_id(exchange, (struct bytes){0}); /* for an answer to what is not a request */
     buf_init(&exchange->headers, HEADERS_BYTES_MAX);
     body_begin(&exchange->body, loop_now_us(&http->shell->loop));
 }

@@ -4,7 +4,7 @@
  * `ledger` in the state folder is a book (router/accounting/book.h), of this process alone while it lives. A process that starts
  * beside it has `ledger.2` and so on, until ledger_take_place: then the two files change names. The next process goes on
  * with it exactly, if it is the same file on a machine that has run on since. After anything else (a machine that
- * restarted, a copied or damaged file) the ledger begins anew under another id: its memory may have got lost in part, and
+ * restarted, a copied or damaged file) the ledger begins again under another id: its memory may have got lost in part, and
  * two may have the same one. Batches that were sealed in the old one, and arrived whole, are kept as `ledger-ID` until the
  * coordinators have them.
  *
@@ -19,7 +19,7 @@ struct ledger;
 
 struct ledger *ledger_open(const char *folder); /* which exists */
 void ledger_close(struct ledger *ledger);       /* nobody counts in it any more; NULL: nothing */
-/* This process is the router from here on, and who had `ledger` only ends what it has begun. */
+/* This process is the router from here on, and whoever had `ledger` only ends what it has begun. */
 void ledger_take_place(struct ledger *ledger);
 /* Makes room for more purses before it is needed. Call it with every tick. */
 void ledger_grow(struct ledger *ledger, uint64_t now_us);

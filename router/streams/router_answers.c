@@ -61,7 +61,7 @@ static void take_scores(struct stream *stream, const struct proto_stream_tokens 
     }
 }
 
-/* Of the prompt, where it is echoed; another engine that begins anew tells them again. */
+/* Of the prompt, where it is echoed; another engine that begins again tells them again. */
 static void take_prompt_scores(struct stream *stream, const struct proto_stream_tokens *tokens)
 {
     for (size_t i = 0; i < tokens->scores_count; i++) {

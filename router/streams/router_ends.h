@@ -9,7 +9,7 @@ void ends_fail(struct router *router, struct stream *stream, const struct openai
 void ends_refuse(struct router *router, struct request *request, const struct openai_error *error);
 void ends_answer(struct router *router, struct request *request, struct bytes json); /* at once, with no engine */
 void ends_abort(struct router *router, struct request *request);                     /* its client is gone */
-/* At the end of a step: who is over is forgotten, engines included. */
+/* At the end of a step: finished requests are forgotten, engines included. */
 void ends_sweep(struct router *router);
 void ends_begin(struct router *router, struct request *request); /* the head of its events, unless that is sent */
 /* Events for the parts that are ready, the head before the first. */

@@ -143,7 +143,7 @@ void moves_replica_lost(void *context, struct replica *replica, const char *why)
     evacuate(context, replica, why, false);
 }
 
-/* Its engine may be back in a moment: only to who takes it at once. */
+/* Its engine may be back in a moment: only to whoever takes it at once. */
 static void leave_silent(struct router *router, struct stream *stream)
 {
     if (!stream_is_suspect(stream) && fleet_takes(&router->fleet, stream_model(stream), 0, stream_within(stream))) {

@@ -106,7 +106,7 @@ void turns_insert(struct router *router, struct queue *queue, struct stream *str
         MAX_OF(router->queues.last, request_has_client(stream->request) ? stream->request->number : 0);
 }
 
-/* Who of the lower classes has waited longest for the model; NULL: nobody. They stand at the end. */
+/* Whoever of the lower classes has waited longest for the model; NULL: nobody. They stand at the end. */
 static struct stream *longest_below(const struct queue *queue, const struct stream *served)
 {
     struct stream *longest = NULL;

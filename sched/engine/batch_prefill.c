@@ -12,7 +12,7 @@
  * Less important prompts wait for the others; but whoever waits longest of them is raised when FAIR_HIGHER times what it
  * takes was computed before it (sched/fair).
  *
- * Who is admitted holds blocks for the whole prompt, so only those are who get tokens at once; and as nobody overtakes
+ * An admitted stream holds blocks for the whole prompt, so only those are who get tokens at once; and as nobody overtakes
  * another of its own size, at most one of each size is half computed. Chunks are whole blocks or end their prompt: a
  * row has its price in every kernel, and a full block is findable. */
 #include <math.h>

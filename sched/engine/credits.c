@@ -85,7 +85,7 @@ static void promise(struct credits_router *router)
     router->granted = MAX_OF(router->granted, router->taken) + 1;
 }
 
-/* Who has the fewest places, among those whose window is not full. NULL: nobody. */
+/* Whoever has the fewest places, among those whose window is not full. NULL: nobody. */
 static struct credits_router *neediest(const struct credits *credits, uint64_t window)
 {
     struct credits_router *best = NULL;

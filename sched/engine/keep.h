@@ -3,7 +3,7 @@
  *   LED ──its router went──▶ ORPHAN ──it ended, or is KEEP_AHEAD_TOKENS ahead──▶ RESTS ──60 s since it was left──▶ gone
  *    └────────────────────── it ended, or was given up ──────────────────────────▶┘
  *
- * A stream is kept as the submit that it came with, and every id that was made since. Who asks for it must know its name,
+ * A stream is kept as the submit that it came with, and every id that was made since. Whoever asks for it must know its name,
  * which only its tenant's routers can derive. Since equal ids go on equally anywhere, an old copy is as good as a new one,
  * only shorter.
  *

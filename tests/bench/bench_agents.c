@@ -92,7 +92,7 @@ static void dial(struct client *client, void *context, void (*received)(void *co
     CHECK(bus_dial(client->fleet->bus, &config, &client->channel, &error) == STATUS_OK);
 }
 
-/* Goes to who leads. True: it has to ask again there. */
+/* Goes to the leader. True: it has to ask again there. */
 static bool is_sent_on(struct client *client, const struct proto_message *message)
 {
     if (message->opcode != PROTO_NOT_LEADER) {

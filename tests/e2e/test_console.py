@@ -87,7 +87,7 @@ def test_only_a_view_key_sees_the_fleet(cluster):
     assert "--scope view" in ask(f"{cluster.base}/ui/fleet", cluster.api_key)[2]
     for query in ("from=x", "find=%zz", "model=" + "m" * 200):
         assert ask(f"{cluster.base}/ui/fleet?{query}", cluster.view_key)[0] == 400
-    assert cluster.metric("shoal_model_requests_total") == counted  # looking is no traffic
+    assert cluster.metric("shoal_model_requests_total") == counted  # looking is not traffic
 
 
 def test_the_sums_are_of_all_routers_and_tenants(cluster):

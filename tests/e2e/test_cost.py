@@ -42,7 +42,7 @@ def cost(cluster, *options):
 
 
 class Client(threading.Thread):
-    """Streams an answer, or leaves in the middle of one. Who stays reads once `reads` is set: reading takes Python longer than
+    """Streams an answer, or leaves in the middle of one. Whoever stays reads once `reads` is set: reading takes Python longer than
     computing takes the engines, which would stand idle."""
 
     def __init__(self, client, model, number, reads):

@@ -17,7 +17,7 @@ def fleet(tmp_path, slow_model):
 
 
 def test_who_waits_no_longer_is_told_so(fleet):
-    """The engine serves one at a time. Who would wait for too long is refused at once, or dropped when that turns out: the
+    """The engine serves one at a time. Whoever would wait for too long is refused at once, or dropped when that turns out: the
     router's prediction decides."""
     over = threading.Event()
 

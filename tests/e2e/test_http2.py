@@ -182,7 +182,7 @@ def test_first_letters_may_come_alone(fleet, request_bytes):
         answer = b"".join(iter(lambda: client.recv(65536), b""))
     if request_bytes.startswith(b"POST"):
         assert answer.startswith(b"HTTP/1.1 405 "), answer
-    else:  # an empty frame of DATA is no beginning: the router's settings, then GOAWAY
+    else:  # an empty frame of DATA is not a beginning: the router's settings, then GOAWAY
         assert answer[3] == 4 and b"\x07\0\0\0\0\0" in answer, answer
 
 

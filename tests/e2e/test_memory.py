@@ -1,4 +1,4 @@
-"""What a replica takes of the memory is found out where its files are: who adds a model need not say it."""
+"""What a replica takes of the memory is found out where its files are: whoever adds a model need not say it."""
 
 import json
 import re

@@ -93,7 +93,7 @@ def test_large_shards_are_fetched_once_each(cluster, source):
 
 
 def test_a_folder_is_a_source_too(cluster, source):
-    """Each stage's node gets it; who has it first waits for the other."""
+    """Each stage's node gets it; whoever has it first waits for the other."""
     cluster.shoal("model add", f"{NOWHERE}/folder", "--from", source.folder / "folder", "--layout", "pp=2", "--timeout", 60)
     assert answer(cluster, "folder")
     for node in ("n1", "n2"):

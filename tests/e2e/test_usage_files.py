@@ -47,7 +47,7 @@ def test_closed_hours_lie_in_equal_files(tmp_path, tiny_model, monkeypatch):
             return held[wait_for("a leader", cluster.leader)]
 
         def found():
-            """Only who is asked looks: once more where another one has come to lead."""
+            """Only the coordinator that is asked looks: once more where another one has come to lead."""
             leaders_file().write_bytes(whole[: len(whole) // 2])
             return used() is None
 

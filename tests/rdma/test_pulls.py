@@ -89,7 +89,7 @@ class Pair(Fleet):
         assert text.startswith(expected)
 
     def pull(self):
-        """Stories until one of them is pulled whole. Who pulled, its bytes, and how many of them came over the fabric."""
+        """Stories until one of them is pulled whole. The puller, its bytes, and how many of them came over the fabric."""
         before = self.pulls()
 
         def pulled():

@@ -1,6 +1,6 @@
 /* net: what net/loop, net/bus and the clocks are for simulated hosts. Defined here, none of the real ones is linked.
  *
- * A connection delivers frames in order, or loses them. Who does not ask to be told of new connections gets no such promise:
+ * A connection delivers frames in order, or loses them. Whoever does not ask to be told of new connections gets no such promise:
  * its frames may come late, out of order and twice, as the messages of the replicated log must bear it. */
 #include "net/bus/bus.h"
 

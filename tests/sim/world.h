@@ -7,7 +7,7 @@
  *   event queue -> one host at a time -> its callbacks -> new events
  *
  * A host's program ends when the world kills it, or by itself; its memory is left as it is, since every history runs in a
- * process of its own. Hosts that are no coordinators are operators (operators.c). */
+ * process of its own. Hosts that are not coordinators are operators (operators.c). */
 #ifndef SHOAL_TESTS_SIM_WORLD_H
 #define SHOAL_TESTS_SIM_WORLD_H
 

@@ -1,4 +1,4 @@
-"""Requests in the shape that two kinds of coding agents send: 20 KB of instructions, tools that are no functions, and the
+"""Requests in the shape that two kinds of coding agents send: 20 KB of instructions, tools that are not functions, and the
 whole history each time. One speaks Anthropic's messages API, the other OpenAI's responses API.
 
 Each keeps its conversation: request() is the next body, take() adds the answer as its client hands it back, with what the

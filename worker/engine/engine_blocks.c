@@ -17,7 +17,7 @@ void engine_adopt_kept(struct engine *engine, uint32_t blocks)
         count += ranks_sealed(engine->ranks, block, kept[count].hash, kept[count].parent);
     }
     engine->info.blocks_kept = batch_adopt(engine->batch, kept, count);
-    /* Their seals are an earlier engine's: to seal them anew would vouch for bytes that nobody has looked at. */
+    /* Their seals are an earlier engine's: to seal them again would vouch for bytes that nobody has looked at. */
     size_t events;
     (void)batch_kv_events(engine->batch, &events);
     engine->kv_events_sealed = events;

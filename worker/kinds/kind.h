@@ -241,7 +241,7 @@ const struct json *kind_read_embed(const struct json *answer);
 
 /* To load an adapter, or without a `path` to unload it. */
 void kind_write_adapter(const char *name, const char *path, struct buf *body);
-/* The answer to a load. That the server has it already is no failure. */
+/* The answer to a load. That the server has it already is not a failure. */
 MUST_CHECK enum status kind_read_adapter(unsigned http_status, struct bytes answer, struct error *error);
 
 /* Of an HTTP status that isn't 200. STATUS_INVALID: the request is at fault. STATUS_NOT_FOUND: the server doesn't offer

@@ -27,11 +27,11 @@ MUST_CHECK enum status input_append(struct bytes text, enum input_encoding encod
 
 /* A whole text, in place. */
 MUST_CHECK enum status input_decode(struct buf *text, struct error *error);
-/* The text of a file, decoded; *out is empty before. What is no UTF-8 then is refused. */
+/* The text of a file, decoded; *out is empty before. What is not UTF-8 then is refused. */
 MUST_CHECK enum status input_read(const char *path, size_t length_max, struct buf *out, struct error *error);
 /* json_parse of what a person or a client wrote, decoded or not. */
 MUST_CHECK enum status input_json(struct bytes text, struct json **out, struct error *error);
-/* INVALID with "line N, column N: …" for the first byte that is no UTF-8. */
+/* INVALID with "line N, column N: …" for the first byte that is not UTF-8. */
 MUST_CHECK enum status input_check_utf8(struct bytes text, struct error *error);
 
 #endif

@@ -1,7 +1,7 @@
-/* nearest: which known word somebody meant who mistyped one.
+/* nearest: which known word a mistyped one was meant to be.
  *
  * Slips are letters too many, missing, wrong, or in each other's place. More of them than a word of that length can
- * have by accident is no match; the beginning of a word counts as one slip. */
+ * have by accident is not a match; the beginning of a word counts as one slip. */
 #ifndef SHOAL_BASE_OPTIONS_NEAREST_H
 #define SHOAL_BASE_OPTIONS_NEAREST_H
 

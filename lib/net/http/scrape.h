@@ -3,7 +3,7 @@
  *
  * It runs on the program's own loop and can't hold it: a page is made at once, and goes out as its reader takes it. Each
  * connection has one request, of a head without a body, and 10 s for it; the answer has 10 s more. SCRAPE_CONNS_MAX may
- * be open; who comes beyond that is closed. Loop's thread only. */
+ * be open; whoever comes beyond that is closed. Loop's thread only. */
 #ifndef SHOAL_NET_HTTP_SCRAPE_H
 #define SHOAL_NET_HTTP_SCRAPE_H
 
@@ -27,7 +27,7 @@ struct scrape_config {
     const bool *is_refused;                        /* by the coordinators: /member fails. NULL: there is no /member */
 };
 
-/* What --metrics says. INVALID: it is no address. */
+/* What --metrics says. INVALID: it is not an address. */
 MUST_CHECK enum status scrape_check(const char *address, struct error *error);
 /* NULL without an address, and where it can't be had: that is logged, and no reason for a program not to do its work. */
 struct scrape *scrape_open(struct loop *loop, const struct scrape_config *config);

@@ -139,7 +139,7 @@ static struct tls_side *side_new(const SSL_METHOD *method)
     CHECK(side->context != NULL && SSL_CTX_set_min_proto_version(side->context, TLS1_2_VERSION) == 1);
     SSL_CTX_set_options(side->context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION);
     SSL_CTX_set_mode(side->context, SSL_MODE_RELEASE_BUFFERS);
-    SSL_CTX_set_session_cache_mode(side->context, SSL_SESS_CACHE_OFF); /* who comes back has a ticket */
+    SSL_CTX_set_session_cache_mode(side->context, SSL_SESS_CACHE_OFF); /* whoever comes back has a ticket */
     return side;
 }
 

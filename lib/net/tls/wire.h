@@ -2,7 +2,7 @@
  *
  * A wire_port is what the connections of one listener share: the loop, the certificate, and the turns of handshakes. These
  * cost up to milliseconds each (the key's signature), so each turn of the loop gives them a millisecond, and at least one
- * of them a try; however many clients come at once, streams go on between them. Who speaks plain HTTP where TLS is
+ * of them a try; however many clients come at once, streams go on between them. Whoever speaks plain HTTP where TLS is
  * wanted is let in, marked as WIRE_MISTAKEN, to be told. Loop's thread only. */
 #ifndef SHOAL_NET_TLS_WIRE_H
 #define SHOAL_NET_TLS_WIRE_H

@@ -10,7 +10,7 @@ enum {
     PIECE_BYTES_MAX = 1000,
     COPIES_MIN = 4,
     LOOP_BYTES_MIN = 600, /* "write it twenty times" may well be a wish */
-    LETTERS_MIN = 10,     /* of a piece whose numbers don't count: to count is no loop */
+    LETTERS_MIN = 10,     /* of a piece whose numbers don't count: to count is not a loop */
 };
 
 /* The text's end, with one '#' for each number that begins a line. */

@@ -84,7 +84,7 @@ struct dialect {
     /* ---- requests */
     const struct dialect_endpoint *endpoints; /* [endpoints_count]; the first generates text */
     size_t endpoints_count;
-    /* Optional: is a request to a path that is no dialect's endpoint, such as /v1/models, from one of its clients? */
+    /* Optional: is a request to a path that is not any dialect's endpoint, such as /v1/models, from one of its clients? */
     bool (*claims)(const struct api_http *http, struct bytes path);
     const char *after_model; /* optional: may follow a model's name in a path, and means nothing */
     /* Optional. `model` is the path's, still percent-encoded. A dialect that has this takes bodies of any content type. */

@@ -1,7 +1,7 @@
 /* router/openai/answer/openai_logprobs: log-probabilities as the public API shows them.
  *
  * They are collected token by token and go out with the next part of the answer. A token is named by its text; one that
- * has none, like the end of a turn, by its piece. Text that is no UTF-8 by itself is shown with U+FFFD in chats, which
+ * has none, like the end of a turn, by its piece. Text that is not UTF-8 by itself is shown with U+FFFD in chats, which
  * have its bytes besides, and as "bytes:\xe4" in completions, where the names are keys. */
 #ifndef SHOAL_ROUTER_OPENAI_ANSWER_OPENAI_LOGPROBS_H
 #define SHOAL_ROUTER_OPENAI_ANSWER_OPENAI_LOGPROBS_H

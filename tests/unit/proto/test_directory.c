@@ -37,7 +37,7 @@ static void test_the_newest_word_counts(void **state)
     assert_false(tell(&directory, 1, 6, 0)); /* no key */
     assert_false(directory_take(&directory, &(struct proto_directory){.incarnation = 9}));
     assert_int_equal(directory.list[0].raft_id, 1);
-    assert_true(tell(&directory, 2, 1, 3)); /* a restored cluster begins anew */
+    assert_true(tell(&directory, 2, 1, 3)); /* a restored cluster begins again */
     assert_int_equal(directory.list[0].raft_id, 3);
 }
 

@@ -1,4 +1,4 @@
-/* Who was there when engines died runs alone until it has shown that it does no harm; nobody waits long for that, and
+/* Whoever was there when engines died runs alone until it has shown that it does no harm; nobody waits long for that, and
  * of the harmless none is lost. Engines are played in virtual time: a step gives every stream there one token. */
 #include "tests/unit/router/lab.h"
 

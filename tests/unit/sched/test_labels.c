@@ -1,4 +1,4 @@
-/* Promises of sched/labels: a key once, its value replaced or taken away; what is no label is told why. */
+/* Promises of sched/labels: a key once, its value replaced or taken away; what is not a label is told why. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
 /* Promises of the search for loops: what goes round and round is found early and cut to one copy; what people ask for,
- * long lists, tables and counting among it, is no loop. */
+ * long lists, tables and counting among it, is not a loop. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,4 @@
-/* Promises of the agent about memory: an engine is started only where there is room for it; who has none, or no files,
+/* Promises of the agent about memory: an engine is started only where there is room for it; whoever has none, or no files,
  * says so with numbers or names; what was ready before needs no second look. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -204,7 +204,7 @@ static void test_missing_files_are_named(void **state)
     assert_int_equal(actions.count, 0);
     assert_int_equal(said_of("a/1").state, PROTO_ENGINE_FAILED);
     assert_string_equal((const char *)said_of("a/1").reason.data, "/models/m.gguf: no such file");
-    one.epoch = 11; /* placed anew: what was is no news of this life */
+    one.epoch = 11; /* placed again: what was is not news of this life */
     assign(11, &one, 1, 100000);
     assert_int_equal(count_of(AGENT_RECKON), 1);
     assert_int_equal(said_of("a/1").state, PROTO_ENGINE_STARTING);

@@ -1,4 +1,4 @@
-/* worker/engine/shell/timelines.c: operators' questions about what the engine's threads do. Who asked for a recording comes
+/* worker/engine/shell/timelines.c: operators' questions about what the engine's threads do. Whoever asked for a recording comes
  * again until it is over, and then fetches it, thread by thread and part by part. */
 #include <inttypes.h>
 

@@ -1,4 +1,4 @@
-/* What the driver tells of GPUs, and that one which is lost is no other's trouble. The driver is tests/support's. */
+/* What the driver tells of GPUs, and that one which is lost doesn't affect the others. The driver is tests/support's. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,4 @@
-/* Promises of cli/common/money: prices are read and amounts written exactly, and what is no price is refused by name. */
+/* Promises of cli/common/money: prices are read and amounts written exactly, and what is not a price is refused by name. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

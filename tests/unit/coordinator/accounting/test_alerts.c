@@ -1,4 +1,4 @@
-/* Who should hear that half, four fifths or all of a budget is used up hears it once, whoever leads; who can't be reached
+/* Whoever should hear that half, four fifths or all of a budget is used up hears it once, whoever leads; whoever can't be reached
  * is tried again, less and less often, and not for ever. */
 #include <string.h>
 
@@ -205,7 +205,7 @@ static void test_pauses_grow_and_end(void **state)
     fsm_free(&fsm);
 }
 
-/* Who answers nobody stands in nobody's way. */
+/* Whoever answers nobody stands in nobody's way. */
 static void test_the_least_tried_goes_first(void **state)
 {
     (void)state;

@@ -1,4 +1,4 @@
-/* Budgets hold: no schedule of deaths, losses and delays lets more be sent than the limit, and afterwards who has money is
+/* Budgets hold: no schedule of deaths, losses and delays lets more be sent than the limit, and afterwards whoever has money is
  * served. SHOAL_SEEDS=10000 runs as many schedules; with SHOAL_HEAL_ALL=1 each is followed by the look at who is
  * served. Without any one of the rules, some schedule overspends. */
 #include <stdio.h>
@@ -162,7 +162,7 @@ static void check_served(struct world *world, size_t customer)
     }
 }
 
-/* Who comes after that learns that all is used up, before it loses its patience. */
+/* Whoever comes after that learns that all is used up, before it loses its patience. */
 static void check_refused(struct world *world, size_t customer)
 {
     const struct world_router *router = &world->routers[any(world, WORLD_ROUTERS)];

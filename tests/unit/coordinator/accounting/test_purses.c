@@ -1,5 +1,5 @@
-/* Promises of the leader's side of budgets: who asks first is proposed at once, and never more than one command at a
- * time; what a request waits for comes whole, to the oldest first; nobody holds much more than the others; who is told
+/* Promises of the leader's side of budgets: whoever asks first is proposed at once, and never more than one command at a
+ * time; what a request waits for comes whole, to the oldest first; nobody holds much more than the others; whoever is told
  * that a budget is exhausted is told the truth. */
 #include <stdio.h>
 #include <string.h>
@@ -252,7 +252,7 @@ static void test_the_oldest_want_comes_first_and_whole(void **state)
     assert_false(young.exhausted);
     assert_false(young.is_short); /* the others want nothing more */
     assert_true(old.is_short);
-    /* What another one gives back goes to who still waits, in the same command. */
+    /* What another one gives back goes to whoever still waits, in the same command. */
     rich.purse.ceiling = 500;
     pass_ms(&lead, 100);
     ask(&lead, &rich);
@@ -277,7 +277,7 @@ static void test_what_lasts_for_a_while_is_dealt_out(void **state)
     assert_true(answer(&lead, &two));
     assert_int_equal(one.purse.ceiling, 100 + (LIMIT - 200) / 2 / 2);
     assert_int_equal(two.purse.ceiling, 100 + 100);
-    /* Who has more than half of it left needs no command for the rest. */
+    /* Whoever has more than half of it left needs no command for the rest. */
     two.wants = 0;
     two.purse.spent = 90;
     two.ahead = 90;

@@ -1,5 +1,5 @@
 /* Promises of the files of usage: equal bytes on every coordinator, whatever it restarts from; what is missing, torn or
- * damaged is found, named, never told as truth, and mended from another coordinator; who pages through years, while hours
+ * damaged is found, named, never told as truth, and mended from another coordinator; whoever pages through years, while hours
  * end, sees each row once. */
 #include <fcntl.h>
 #include <stdio.h>
@@ -278,7 +278,7 @@ static void test_damage_is_found_named_and_mended(void **state)
         struct error error = {0};
         char missing[ERROR_TEXT_MAX] = "";
         damage(&other, length * i / 12 + i, i % 4 == 3);
-        /* Found by who reads it, even though the file was checked before: */
+        /* Found by whoever reads it, even though the file was checked before: */
         assert_true(ask_all(&other, (struct proto_usage_ask){0}, missing, NULL) < 40 * KEYS);
         assert_non_null(strstr(missing, "usage-0001"));
         if (i % 2 == 0) {

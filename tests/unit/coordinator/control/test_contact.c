@@ -38,7 +38,7 @@ static void a_follower_knows_its_leader_only(void **state)
 {
     (void)state;
     struct contact it = {.members = 3, .answered_us = {999, 999}, .election_us = ELECTION_US};
-    assert_true(contact_age_us(&it, 1000) == UINT64_MAX); /* who answered it as an earlier leader says nothing */
+    assert_true(contact_age_us(&it, 1000) == UINT64_MAX); /* whoever answered it as an earlier leader says nothing */
     it.led_us = 900;
     assert_int_equal(contact_age_us(&it, 1000), 100 + 2 * ELECTION_US); /* which may lead on for so long */
 }

@@ -1,5 +1,5 @@
 /* Promises of nodes that rest and go, on the little cluster: nothing new comes to a cordoned node; what a draining one has
- * leaves when others serve in its place, and not before; at the deadline it leaves whatever is there; one that starts anew keeps
+ * leaves when others serve in its place, and not before; at the deadline it leaves whatever is there; one that starts again keeps
  * its places, for a while; a lost node is forgotten, and what it had runs elsewhere. An agent that is about to exit gets
  * a drain that ends with it. */
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* Promises of what a node's preflight does to placement: nobody joins unexamined, and who is unfit gets no work. */
+/* Promises of what a node's preflight does to placement: nobody joins unexamined, and whoever is unfit gets no work. */
 #include "base/crypto.h"
 #include "tests/unit/coordinator/commands.h"
 #include "tests/unit/coordinator/control/little_cluster.h"
@@ -79,7 +79,7 @@ static void test_an_unfit_node_gets_no_work(void **state)
     little_cluster_close(&cluster);
 }
 
-/* What is placed stays where it is: so nobody gets all of it for having been examined first. But who never gets done with
+/* What is placed stays where it is: so nobody gets all of it for having been examined first. But whoever never gets done with
  * that holds nobody up for long. */
 static void test_a_cluster_that_starts_waits_for_all(void **state)
 {

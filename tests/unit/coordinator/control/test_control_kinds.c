@@ -50,7 +50,7 @@ static void test_a_model_waits_for_a_node_that_has_its_engine(void **state)
     assert_string_equal(job->arguments, "--dtype=half");
     assert_true(job->shares_cache && job->stall_s == 90);
 
-    little_cluster_new_leader(&cluster); /* who knows no node's kinds at first */
+    little_cluster_new_leader(&cluster); /* a new leader knows no node's kinds at first */
     little_cluster_run(&cluster, 2 * SECOND);
     assert_int_equal(cluster.starts, 1);
 

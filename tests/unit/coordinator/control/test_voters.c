@@ -80,7 +80,7 @@ static void test_nobody_goes_who_is_needed(void **state)
     assert_int_equal(remove_from("1v 2v! 3v", "c2"), STATUS_OK);
     assert_int_equal(remove_from("1v 2v! 3v", "c3"), STATUS_CONFLICT);
     assert_int_equal(remove_from("1v 2v! 3v 4v", "c3"), STATUS_OK);
-    assert_int_equal(remove_from("1v 2v! 3v 4t", "c3"), STATUS_CONFLICT); /* who does not vote yet does not help */
+    assert_int_equal(remove_from("1v 2v! 3v 4t", "c3"), STATUS_CONFLICT); /* whoever does not vote yet does not help */
     assert_int_equal(remove_from("1v", "c1"), STATUS_OK);                 /* which the state refuses */
 }
 

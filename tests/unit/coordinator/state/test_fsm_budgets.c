@@ -169,7 +169,7 @@ static void test_ledgers_hold_no_more_than_there_is(void **state)
     assert_int_equal(purse_at(&fsm, PURSE_DAY, HOUR, 1).version.index, fsm.index);
     assert_int_equal(purse_at(&fsm, PURSE_DAY, HOUR, 1).version.incarnation, INCARNATION);
     assert_int_equal(say(&fsm, (struct said){.id = 2, .raise_to = 41}), STATUS_OK);
-    assert_int_equal(fsm.purses_count, 1); /* who has nothing needs no purse */
+    assert_int_equal(fsm.purses_count, 1); /* whoever has nothing needs no purse */
     assert_int_equal(say(&fsm, (struct said){.id = 2, .raise_to = 40}), STATUS_OK);
     assert_int_equal(window_at(&fsm, PURSE_DAY, HOUR)->held, 100);
     assert_true(fsm.view_index < fsm.index);
@@ -178,7 +178,7 @@ static void test_ledgers_hold_no_more_than_there_is(void **state)
     assert_int_equal(say(&fsm, (struct said){.id = 1, .raise_to = 60}), STATUS_OK);
     assert_int_equal(say(&fsm, (struct said){.id = 1}), STATUS_OK);
     assert_int_equal(purse_at(&fsm, PURSE_DAY, HOUR, 1).version.index, index);
-    /* Given back by who has seen it, and had by the other. */
+    /* Given back by whoever has seen it, and had by the other. */
     assert_int_equal(say(&fsm, (struct said){.id = 1, .index = index, .spent = 5, .ceiling = 10}), STATUS_OK);
     assert_int_equal(window_at(&fsm, PURSE_DAY, HOUR)->held, 50);
     check_same_after_restore(&fsm);
@@ -271,7 +271,7 @@ static void test_a_full_table_refuses_by_name(void **state)
     fsm.purses_count = FSM_PURSES_MAX;
     assert_int_equal(say(&fsm, (struct said){.id = 2, .raise_to = 1}), STATUS_LIMIT);
     assert_int_equal(say(&fsm, (struct said){.id = 1, .index = fsm.index - 1, .ceiling = 1, .raise_to = 2}), STATUS_OK);
-    assert_int_equal(purse_at(&fsm, PURSE_DAY, HOUR, 1).ceiling, 2); /* who has one goes on */
+    assert_int_equal(purse_at(&fsm, PURSE_DAY, HOUR, 1).ceiling, 2); /* whoever has one goes on */
     fsm.purses_count = count;
     fsm_free(&fsm);
 }

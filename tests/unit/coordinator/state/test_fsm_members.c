@@ -1,5 +1,5 @@
 /* Promises of the members in the log: a name and a key are one's alone; what a file says is taken where the log knows no
- * better, and never brings a removed key back; who is needed can't be removed; a member changes its own key, and both hold until
+ * better, and never brings a removed key back; whoever is needed can't be removed; a member changes its own key, and both hold until
  * that is settled; snapshots have all of it. */
 #include <stdio.h>
 #include <string.h>

@@ -1,5 +1,5 @@
 /* Promises of the commands about nodes that rest and go: wishes are kept, also in snapshots; a replica's role goes to its
- * substitute; who leaves is told to nobody any more; what a state of the first release says of roles stays so. */
+ * substitute; whoever leaves is told to nobody any more; what a state of the first release says of roles stays so. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,5 +1,5 @@
 /* Promises of what tenants used: each batch counts once, whatever is repeated, lost or out of order; no sum is lost when
- * there is no room for a row; who pages sees each row once; prices travel with models and nodes. */
+ * there is no room for a row; whoever pages sees each row once; prices travel with models and nodes. */
 #include <stdio.h>
 #include <string.h>
 

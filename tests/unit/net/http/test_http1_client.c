@@ -1,4 +1,4 @@
-/* The HTTP client against a socket of the test's: answers cut at every place, what is no HTTP, a full backlog, and calls
+/* The HTTP client against a socket of the test's: answers cut at every place, what is not HTTP, a full backlog, and calls
  * that are closed in their callbacks. */
 #include <setjmp.h>
 #include <stdarg.h>

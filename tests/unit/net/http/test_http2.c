@@ -1,5 +1,5 @@
 /* Promises of net/http/http2, on frames that are made here: requests are what their frames say, in whatever pieces they come;
- * answers are framed; who doesn't read holds up its own stream only; bodies are bounded by windows; what costs more than it
+ * answers are framed; whoever doesn't read holds up its own stream only; bodies are bounded by windows; what costs more than it
  * is worth ends the connection, with a reason; and nothing is lost when a server leaves. */
 #include <setjmp.h>
 #include <stdarg.h>

@@ -153,7 +153,7 @@ static void one_round(uint64_t seed)
 static void test_short_connections_end_nobody_and_leave_nothing(void **state)
 {
     (void)state;
-    one_round(0); /* what a process keeps from its first links is no leak */
+    one_round(0); /* what a process keeps from its first links is not a leak */
     const size_t before = descriptors();
     for (unsigned long round = 1; round <= rounds; round++)
         one_round(round);

@@ -84,7 +84,7 @@ static void questions_that_need_no_replica_are_answered(void **state)
     lab_free(lab);
 }
 
-/* Before anybody has left, a burst is no overload: it waits, as long as that may take. */
+/* Before anybody has left, a burst is not an overload: it waits, as long as that may take. */
 static void a_burst_waits(void **state)
 {
     (void)state;

@@ -75,7 +75,7 @@ static void a_trickle_is_slow(void **state)
     assert_int_equal(body_pace(&body, now_us + BODY_PROGRESS_US), BODY_SLOW);
 }
 
-/* Who waits for room is not slow, and is told after a while. */
+/* Whoever waits for room is not slow, and is told after a while. */
 static void who_is_held_is_not_slow(void **state)
 {
     (void)state;

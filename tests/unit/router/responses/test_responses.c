@@ -222,7 +222,7 @@ static void thoughts_and_calls_are_items(void **state)
     openai_request_free(&request);
 }
 
-/* What is no function for its client is one for the model. */
+/* What is not a function for its client is one for the model. */
 static void other_tools_become_functions_and_back(void **state)
 {
     (void)state;

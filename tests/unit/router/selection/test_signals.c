@@ -66,7 +66,7 @@ static void answers_are_counted_by_version_and_signal(void **state)
     pair_answer(&pair, lab_complete(lab, "ab", "\"max_tokens\":2"), "cu", PROTO_FINISH_LENGTH);
     pair_answer(&pair, lab_complete(lab, "ab", "\"max_tokens\":2,\"ignore_eos\":true"), "cu", PROTO_FINISH_LENGTH);
     lab_refused(lab, 0, lab_complete(lab, "ab", ""), false, "internal");
-    lab->timeout_ms = "100"; /* lateness is no signal */
+    lab->timeout_ms = "100"; /* lateness is not a signal */
     lab_refused(lab, 0, lab_complete(lab, "ab", ""), false, "timeout");
     assert_true(pair_metric(&pair, "shoal_version_requests_total{model=\"m\",version=\"0\"}") == 6);
     assert_true(signals_of(&pair, "empty") == 1 && signals_of(&pair, "length") == 1);

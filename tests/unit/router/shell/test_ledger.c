@@ -238,7 +238,7 @@ static void the_file_grows_with_its_purses(void **state)
     for (size_t purses = 3 * WALLET_PURSES_FIRST, life = 0; life < 2; life++, purses = 0) {
         wallet_close(&wallet);
         ledger_close(ledger);
-        assert_true(life == 0 || truncate(place->path, sizeof(struct book)) == 0); /* cut short, it begins anew */
+        assert_true(life == 0 || truncate(place->path, sizeof(struct book)) == 0); /* cut short, it begins again */
         ledger = ledger_open(place->folder);
         wallet_open(&wallet, ledger_book(ledger)->purses, ledger_book(ledger)->head.id);
         assert_int_equal(wallet.purses.count, purses);

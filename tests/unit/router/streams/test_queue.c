@@ -1,4 +1,4 @@
-/* Streams that wait for a place: nobody is sent in vain, who waits longest goes first, and the wait has an end. */
+/* Streams that wait for a place: nobody is sent in vain, whoever waits longest goes first, and the wait has an end. */
 #include "sched/engine/credits.h"
 #include "sched/routing/retry.h"
 #include "tests/unit/router/lab.h"
@@ -32,7 +32,7 @@ static void without_a_place_streams_wait_in_order(void **state)
     lab_free(lab);
 }
 
-/* The numbers begin again with the attach; who was in the middle of a text goes first. */
+/* The numbers begin again with the attach; whoever was in the middle of a text goes first. */
 static void whoever_has_begun_goes_first(void **state)
 {
     (void)state;

@@ -82,7 +82,7 @@ static void test_a_substitute_that_has_to_go_is_replaced(void **state)
     assert_string_equal(world.replicas[0].node, "n4");
 }
 
-/* Who matters least goes first: what does not serve, whatever its number. */
+/* The replica that matters least goes first: what does not serve, whatever its number. */
 static void test_fewer_replicas_keep_those_that_serve(void **state)
 {
     (void)state;

@@ -16,7 +16,7 @@ static void a_stream_is_due_after_three_times_its_prediction(void **state)
     (void)state;
     assert_false(hedge_is_due(2.9, 1));
     assert_true(hedge_is_due(3, 1));
-    assert_false(hedge_is_due(0.09, 0.001)); /* that is no prediction, but noise */
+    assert_false(hedge_is_due(0.09, 0.001)); /* that is not a prediction, but noise */
     assert_true(hedge_is_due(0.1, 0.001));
 }
 

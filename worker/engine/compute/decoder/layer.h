@@ -24,7 +24,7 @@ enum layer_rows {
 };
 
 struct layer_parts {
-    void (*note)(void *walk, size_t layer, enum group_operation next); /* for who watches */
+    void (*note)(void *walk, size_t layer, enum group_operation next); /* for whoever watches */
     /* These rows are what the next products read: normed if there is a weight, quantised if `integer`. */
     void (*input)(void *walk, enum layer_rows rows, const float *norm, bool integer);
     /* The layer's kind of mixer, from the input to the rank's part of LAYER_ATTENDED. */
