@@ -8,6 +8,7 @@ import re
 import sys
 from collections.abc import Iterator
 
+import new_files
 import tree
 from includes import room_of
 
@@ -83,6 +84,10 @@ UNFINISHED = re.compile("\\b(?:TO" + "DO|FIX" + "ME)\\b")
 
 # In messages and docs; comments and tests are left alone.
 SLIPS = re.compile(r"\b(?P<there>there\s+)?(?:(?:is|are)\s+no(?![\w-])(?P<rest>\s+(?:longer|\w+\s+than)\b)?|anew\b)", re.I)
+# "Who" without a noun before it, where it can't begin a question: "; who has none waits", "given to who asks".
+BARE_WHO = re.compile(r"(?:[.;]|\b(?:(?<!as )to|by|for|only))\s+(who)\s(?![^.;]*\?)", re.I)
+# "Is no" is good English before these.
+IDIOMS = re.compile(r"\s*[.,;]|\s+(?:reason|exception|secret|use|match|more|less|better|worse|earlier|later)\b")
 # The state machine's texts are part of the replicated state and its hash, so they can't change.
 FROZEN_TEXTS = ("coordinator/state/",)
 
@@ -174,6 +179,18 @@ def check_english(path, text):
             yield line_at(text, match.start()), "plain-english", f'write {better}, not "{" ".join(match[0].split())}"'
 
 
+def check_comments(path: str, text: str) -> Iterator[tuple[int, str, str]]:
+    """The slips of check_english, and a bare "who", in the comments of C and Python."""
+    text = tree.only_comments(path, text)
+    for match in SLIPS.finditer(text):
+        if match[0].lower() == "anew":
+            yield line_at(text, match.start()), "plain-english", 'write "again", not "anew"'
+        elif not match["there"] and not match["rest"] and not IDIOMS.match(text, match.end()):
+            yield line_at(text, match.start()), "plain-english", 'write "is not a" or "are not", not "is no" or "are no"'
+    for match in BARE_WHO.finditer(text):
+        yield line_at(text, match.start(1)), "plain-english", 'write "whoever" or a noun, not a bare "who"'
+
+
 WHOLE_FILE_RULES = {"opening", "file-length", "header-guard"}
 
 
@@ -189,12 +206,14 @@ def check_file(path, text):
 
 def findings(root):
     found = []
+    exempt = set(new_files.exempt(root))
     for path in tree.listed(root):
         text = tree.read(root, path)
         if text is None or path == "LICENSE":
             continue
         lines = text.split("\n")
-        for line, rule, sentence in check_file(tree.as_included(path), text):
+        comments = check_comments(path, text) if path not in exempt and (tree.is_c(path) or path.endswith(".py")) else ()
+        for line, rule, sentence in (*check_file(tree.as_included(path), text), *comments):
             if not tree.is_allowed(lines, line, rule, rule in WHOLE_FILE_RULES):
                 found.append((path, line, rule, sentence))
     return found

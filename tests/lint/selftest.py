@@ -80,6 +80,9 @@ BAD = [
     ("plain-english", "base/a.c", OPENING + 'const char *a = "%s is no backup";\n', []),
     ("plain-english", "base/a.c", OPENING + 'const char *a = "the tools are "\n    "no JSON";\n', []),
     ("plain-english", "proto/a.def", 'FIELD(1, a, "it is\\nno more")\n', []),
+    ("plain-english", "base/a.c", OPENING + "/* It is\n * no file. */\n", []),
+    ("plain-english", "base/a.c", OPENING + "/* It is freed by who pops it. */\n", []),
+    ("plain-english", "tests/a.py", '"""It starts anew."""\n', []),
     ("plain-english", "docs/a.md", "Start it anew.\n", []),
     ("plain-english", "ansible/a.yml", "- name: Refuse what is no backup\n", []),
     ("opening", "base/a.c", '#include "base/a.h"\n' + "int x;\n" * 20, ["base/a.h"]),
@@ -92,7 +95,8 @@ BAD = [
 ]
 
 GOOD = [
-    ("base/a.c", OPENING + '/* It is no file. */\nconst char *a = "there "\n    "is no file", *b = "it is", *c = " no";\n', []),
+    ("base/a.c", OPENING + '/* There\n * is no file. */\nconst char *a = "there "\n    "is no file", *b = "it is", *c = " no";\n', []),
+    ("base/a.c", OPENING + "/* Says who leads to those who ask. Who else? That is no reason to set `anew`. */\n", []),
     ("docs/a.md", "There are no keys. It is no longer used, is no larger than 1 MiB, and is not a file.\n", []),
     ("coordinator/state/a.c", OPENING + 'const char *a = "%s is no member any more";\n', []),
     ("ansible/a.yml", "# It starts anew.\n- name: Start it again\n", []),

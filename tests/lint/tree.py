@@ -74,6 +74,22 @@ def only_strings(text):
     return "".join(kept)
 
 
+_PYTHON_TOKEN = re.compile(r'#[^\n]*|"{3}.*?"{3}|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'', re.S)
+
+
+def only_comments(path: str, text: str) -> str:
+    """The same lines, with nothing but the prose of comments and docstrings. A bar replaces code and quotations."""
+    kept, end = [], 0
+    for match in (_C_TOKEN if is_c(path) else _PYTHON_TOKEN).finditer(text):
+        is_docstring = match[0].startswith('"' * 3) and not text[text.rfind("\n", 0, match.start()) + 1:match.start()].strip()
+        if match[0][0] in "/#" or is_docstring:
+            between = text[end:match.start()]
+            prose = re.sub(r"(?m)^[ \t]*[*#]", " ", match[0][3:-3] if is_docstring else match[0])
+            kept += ["|" if between.strip() else "", "\n" * between.count("\n"), re.sub(r'`.*?`|".*?"', "|", prose)]
+            end = match.end()
+    return "".join(kept)
+
+
 def is_allowed(lines, line, rule, whole_file=False):
     first, last = (0, WHOLE_FILE_LINES) if whole_file else (max(0, line - 1 - LINES_ABOVE), line)
     mark = re.compile(r"lint: allow " + re.escape(rule) + r": \S+")
