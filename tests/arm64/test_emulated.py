@@ -12,7 +12,7 @@ import pytest
 
 from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
 from tests.e2e.conftest import slow_model, tiny_model  # noqa: F401
-from tests.e2e.test_swarm import nodes  # noqa: F401
+from tests.e2e.swarm import nodes  # noqa: F401
 
 BUILD = ROOT / "build/arm64"
 

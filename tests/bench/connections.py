@@ -20,7 +20,7 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
 from tests.e2e.fleet import KEYS, Fleet  # noqa: E402
-from tests.e2e.test_tls import make  # noqa: E402
+from tests.e2e.members import make_certificate  # noqa: E402
 
 AT_ONCE = 100  # connections that are opened at a time
 WINDOW = (1 << 24).to_bytes(4, "big")
@@ -106,7 +106,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as name:
         folder, tls, words = Path(name), None, ["--connections-max", "20000", "--idle-s", "3600"]
         if options.tls:
-            certificate, key = make(folder, "own")
+            certificate, key = make_certificate(folder, "own")
             key.chmod(0o600)
             os.environ["SSL_CERT_FILE"] = str(certificate)
             tls = ssl.create_default_context()

@@ -14,7 +14,7 @@ from sentence_transformers.sentence_transformer import modules
 from tokenizers import pre_tokenizers
 
 from tests.e2e.cluster import Cluster
-from tests.e2e.test_embedding_pipelines import post
+from tests.e2e.embedders import post
 
 WORDS = ["Cod", "swim", "NORTH", "the", "reef,", "café", "Été", "42", "eel?", "中文", "<Fish>", " "]
 PROMPTS = ["query: ", "Find The Fish:", "Instruct: look\nQuery: ", "th", ""]

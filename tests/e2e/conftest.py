@@ -15,6 +15,8 @@ os.environ["HF_ENDPOINT"] = "http://127.0.0.1:1"  # no test asks the real hub fo
 os.environ["OPENBLAS_NUM_THREADS"] = "1"  # numpy's threads spin while they wait, on cores that other tests need
 os.environ["SHOAL_FIRST_PORT"] = str(FIRST_PORT)
 SEED = os.environ.get("SHOAL_SEED", "1")
+HELPERS = {f"tests.e2e.{path.stem}" for path in Path(__file__).parent.glob("*.py")} - set(sys.modules)
+pytest.register_assert_rewrite(*HELPERS)  # so that a failed assertion in a helper shows its values
 
 
 class FreshOpener:

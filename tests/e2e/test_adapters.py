@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from tests.e2e.cluster import BIN
-from tests.e2e.test_families import families, with_tokenizer
+from tests.e2e.family_models import families, logprobs, with_tokenizer
 from tests.support.tiny_adapter import TinyAdapter
 from tests.support.tiny_model import Shape, TinyModel, model_files
 
@@ -52,17 +52,6 @@ def test_logits_are_those_of_the_merged_model(bases, tmp_path, base, name, confi
     path = adapter.write(tmp_path / name)
     assert divergence(bases / base, path, tmp_path / "merged", "--layout", "tp=2,pp=2") < 1e-7
     assert divergence(bases / base, path, bases / base) > 1e-2
-
-
-def logprobs(model, *options):
-    """Of a prompt, and of tokens that are decoded one by one."""
-    body = {"model": str(model), "prompt": [2 + i * i % 43 for i in range(24)], "echo": True, "logprobs": 0, "max_tokens": 3,
-            "temperature": 0, "ignore_eos": True}
-    done = subprocess.run([BIN / "shoal", "run", model, "--jsonl", "--kv-type", "f32", *map(str, options or ("--threads", 1))],
-                          input=json.dumps({"custom_id": "a", "method": "POST", "url": "/v1/completions", "body": body}),
-                          capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
-    return json.loads(done.stdout)["response"]["body"]["choices"][0]["logprobs"]["token_logprobs"][1:]
 
 
 def adapt_everything(base, out):

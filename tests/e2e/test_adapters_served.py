@@ -3,7 +3,6 @@
 tests/unit/worker/test_adapters.c has the engine's cases, and test_control_adapters.c the leader's.
 """
 
-import functools
 import json
 import shutil
 import subprocess
@@ -13,20 +12,19 @@ import openai
 import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
+from tests.e2e.completions import PROMPT, TOKENS, complete, text
 from tests.e2e.event_client import come_back, events_of, open_stream
 from tests.e2e.hub import Hub
+from tests.e2e.rollouts import Traffic, outcomes
+from tests.e2e.scripted_cluster import running
 from tests.e2e.source import Source
 from tests.e2e.streams import run, until
-from tests.e2e.test_engine_kinds import running
-from tests.e2e.test_rollouts import Traffic, outcomes
-from tests.e2e.test_swarm import NOWHERE, answer, nodes  # noqa: F401
+from tests.e2e.swarm import NOWHERE, answer, nodes  # noqa: F401
 from tests.support.scripted_server import TEXT
 from tests.support.tiny_adapter import TinyAdapter
 from tests.support.tiny_model import Shape, TinyModel
 
 MODEL = TinyModel(3)
-PROMPT = "The small fish swim together through the cold and open sea, and then"
-TOKENS = 24
 
 
 @pytest.fixture(scope="module")
@@ -47,21 +45,6 @@ def cluster(tmp_path_factory, files):
         yield cluster
     finally:
         cluster.down()
-
-
-@functools.cache
-def client_of(url, key):
-    return openai.OpenAI(base_url=url, api_key=key, max_retries=0, timeout=60)
-
-
-def complete(cluster, model, key=None, **fields):
-    client = client_of(cluster.url, key or cluster.api_key)
-    return client.completions.create(**{"model": model, "prompt": PROMPT, "max_tokens": TOKENS, "temperature": 0, **fields},
-                                     extra_body={"ignore_eos": True})
-
-
-def text(cluster, model, **fields):
-    return complete(cluster, model, **fields).choices[0].text
 
 
 def alone(files, adapter=None):

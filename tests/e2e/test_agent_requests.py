@@ -7,9 +7,9 @@ import anthropic
 import openai
 import pytest
 
+from tests.e2e.chat_samples import send
 from tests.e2e.cluster import ROOT
 from tests.e2e.fleet import KEYS, Fleet
-from tests.e2e.test_clients import send
 
 sys.path.insert(0, str(ROOT / "tests/support"))
 from script_model import ScriptModel  # noqa: E402

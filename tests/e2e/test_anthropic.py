@@ -6,9 +6,9 @@ import sys
 import anthropic
 import pytest
 
+from tests.e2e.chat_samples import SCRIPTS, TEMPLATE, WEATHER
 from tests.e2e.cluster import ROOT
 from tests.e2e.fleet import KEYS, Fleet
-from tests.e2e.test_tools import SCRIPTS, TEMPLATE, WEATHER
 
 sys.path.insert(0, str(ROOT / "tests/support"))
 from script_model import ScriptModel  # noqa: E402

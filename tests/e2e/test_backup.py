@@ -10,10 +10,10 @@ from pathlib import Path
 import openai
 import pytest
 
-from tests.e2e.cluster import BIN, Cluster, wait_for
+from tests.e2e.cluster import Cluster, wait_for
 from tests.e2e.fleet import free_port
+from tests.e2e.members import coordinators, join_coordinator, make_key
 from tests.e2e.services import Service
-from tests.e2e.test_coordinators import coordinators, join
 
 LIMIT = 100000
 
@@ -23,11 +23,6 @@ def cluster(tmp_path, tiny_model):
     cluster = Cluster(tmp_path / "cluster", tiny_model, "--nodes", 1, "--routers", 2).up()
     yield cluster
     cluster.shoal("down", check=False)
-
-
-def make_key(path):
-    return subprocess.run([BIN / "shoal", "identity", path, "--name", "backup"], check=True, capture_output=True,
-                          text=True).stdout.split()[1]
 
 
 def spent(cluster):
@@ -209,7 +204,7 @@ def test_one_disk_is_left(tmp_path: Path, tiny_model: Path, monkeypatch: pytest.
         survivor.write(members=tmp_path / "members.json")
         assert offline("--restore", file, "--restore-key", tmp_path / "backup.key").returncode == 0
         survivor.start().hear("READY=1")
-        services["c4"] = join(operator, tmp_path / "c4", "c4", free_port())
+        services["c4"] = join_coordinator(operator, tmp_path / "c4", "c4", free_port())
         services["c4"].start().hear("READY=1", 60)
         wait_for("two that vote", lambda: {name: role for name, (role, _) in coordinators(operator).items()}
                  == {"c2": "votes", "c4": "votes"})

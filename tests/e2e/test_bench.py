@@ -6,86 +6,20 @@ Nothing here is timed; tests/bench/load checks that the times are true.
 import json
 import os
 import signal
-import ssl
 import subprocess
 import threading
 import time
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
 from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
 from tests.e2e.conftest import make_model
 from tests.e2e.fleet import free_port
+from tests.e2e.load_target import Server
+from tests.e2e.members import make_certificate
 from tests.e2e.terminal import Terminal
-from tests.e2e.test_tls import make
 
 BRIEFLY = ("--rate", 200, "--requests", 20, "--prompt", 40, "--answer", 3)
-
-
-class Handler(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
-    served = 0  # on this connection
-
-    def log_message(self, *_):
-        pass
-
-    def answer(self, status, text):
-        self.wfile.write(f"HTTP/1.1 {status} X\r\nContent-Length: {len(text)}\r\n\r\n{text}".encode())
-
-    def do_GET(self):
-        self.answer(200, json.dumps({"data": [{"id": name} for name in self.server.models]}))
-
-    def do_POST(self):
-        server = self.server
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        self.served += 1
-        server.paths.add(self.path)
-        if server.drops_reused and self.served > 1:
-            self.close_connection = True
-            return
-        if unknown := server.unknown & set(body):
-            self.answer(400, json.dumps({"error": {"message": f"unknown {unknown}"}}))
-            return
-        tokens = body.get("max_tokens") or body["max_completion_tokens"]
-        status = 200
-        if tokens > 1:  # probes ask for one
-            with server.lock:
-                server.requests.append((body, self.headers["Authorization"], self.client_address))
-                number = len(server.requests)
-            status = server.status_of(number) or 200
-        usage = {"prompt_tokens": 5 + len(body["messages"][0]["content"].split()), "completion_tokens": tokens}
-        events = [{"choices": [{"delta": {"content": "all at once"}, "finish_reason": "length"}]},
-                  *[{"choices": [], "usage": usage}] * server.has_usage]
-        stream = "".join(f"data: {json.dumps(event)}\n\n" for event in events) + "data: [DONE]\n\n"
-        self.answer(status, stream if status == 200 else json.dumps({"error": {"message": "too busy"}}))
-
-
-class Server(ThreadingHTTPServer):
-    """`status_of` gets the number of each request, may wait, and returns its status; None is 200."""
-
-    daemon_threads = True
-    request_queue_size = 256
-
-    def __init__(self, status_of=lambda _: None, models=("m",), has_usage=True, unknown=(), drops_reused=False, tls=None):
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.status_of, self.models, self.has_usage = status_of, models, has_usage
-        self.unknown, self.drops_reused = set(unknown), drops_reused
-        self.requests, self.paths, self.lock = [], set(), threading.Lock()
-        self.url = f"http{'s' * bool(tls)}://127.0.0.1:{self.server_port}/v1"
-        if tls:
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(*tls)
-            self.socket = context.wrap_socket(self.socket, server_side=True)
-        threading.Thread(target=self.serve_forever, kwargs={"poll_interval": 0.02}, daemon=True).start()
-
-    def handle_error(self, *_):
-        """Clients hang up."""
-
-    def __exit__(self, *_):
-        self.shutdown()
-        self.server_close()
 
 
 @pytest.fixture(autouse=True)
@@ -219,7 +153,7 @@ def test_the_url_is_taken_as_openais_clients_take_it(given, base):
 
 
 def test_tls_connections_are_checked_and_reused(tmp_path):
-    certificate, key = make(tmp_path, "server")
+    certificate, key = make_certificate(tmp_path, "server")
     with Server(tls=(certificate, key)) as server:
         assert "certificate" in bench("--url", server.url, code=4).stderr
         assert measured("--url", server.url, "--ca", certificate, "--users", 1, "--requests", 10)["requests"]["ok"] == 10

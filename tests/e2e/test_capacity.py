@@ -10,7 +10,7 @@ import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
 from tests.e2e.fleet import free_port
-from tests.e2e.test_bench import Server
+from tests.e2e.load_target import Server
 
 # A prompt of 100 tokens takes 1.01 s.
 REPLICA = {"model": "m", "prefill_step_ms": 10, "prefill_token_us": 10000, "decode_step_ms": 10, "decode_token_us": 100,

@@ -7,15 +7,11 @@ import subprocess
 import openai
 import pytest
 
+from tests.e2e.chat_samples import ASK, CALC, send
 from tests.e2e.cluster import BIN
-from tests.e2e.fleet import KEYS, Fleet
+from tests.e2e.fleet import Fleet
 
-CALC = {"type": "function", "function": {
-    "name": "calc", "description": "Calculates",
-    "parameters": {"type": "object", "properties": {"e": {"type": "string", "maxLength": 8}}, "required": ["e"],
-                   "additionalProperties": False}}}
 CALL = {"id": "c1", "type": "function", "function": {"name": "calc", "arguments": "{\"e\":\"2+2\"}"}}
-ASK = {"role": "user", "content": "2+2?"}
 
 
 @pytest.fixture(scope="module")
@@ -24,15 +20,6 @@ def fleet(tmp_path_factory, tiny_model):
                   router_options=("--cors-origin", "https://chat.example.com"))
     yield fleet
     fleet.stop()
-
-
-def send(fleet, method, path, body=None, **headers):
-    """(status, headers, body) of one request, without any client's help."""
-    connection = http.client.HTTPConnection("127.0.0.1", fleet.router_port, timeout=60)
-    connection.request(method, path, None if body is None else json.dumps(body),
-                       {"Authorization": f"Bearer {KEYS['default']}", "Content-Type": "application/json", **headers})
-    answer = connection.getresponse()
-    return answer.status, answer.headers, answer.read()
 
 
 def chat(fleet, **fields):

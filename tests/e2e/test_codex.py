@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from tests.e2e.cluster import PATIENCE, ROOT, wait_for
-from tests.e2e.test_engine_kinds import running
+from tests.e2e.scripted_cluster import running
 from tests.e2e.tools import fetched_tool
 from tests.support import scripted_server
 from tests.support.examples import examples

@@ -11,7 +11,7 @@ import types
 import pytest
 
 from tests.e2e.cluster import ROOT
-from tests.e2e.test_model_role import Desk
+from tests.e2e.playbooks import Desk
 
 pytestmark = pytest.mark.outside
 

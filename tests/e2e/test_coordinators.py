@@ -3,13 +3,13 @@
 import asyncio
 import json
 import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import BIN, Cluster, wait_for
+from tests.e2e.cluster import Cluster, wait_for
 from tests.e2e.fleet import free_port
+from tests.e2e.members import coordinators, join_coordinator
 from tests.e2e.services import Service
 from tests.e2e.streams import requests_of, run, until
 
@@ -31,24 +31,6 @@ def hosts(tmp_path):
         service.stop()
 
 
-def coordinators(cluster):
-    """{name: (role, state)}; empty while nobody leads."""
-    done = cluster.shoal("coordinator ls", "-o", "json", "--timeout", 20, check=False)
-    rows = json.loads(done.stdout) if done.returncode == 0 else []
-    return {row["name"]: (row["role"], row["state"]) for row in rows}
-
-
-def join(cluster, folder, name, port):
-    """On a new host, as an operator does it; its service, which is not started."""
-    token = cluster.shoal("token create", "--role", "coordinator", "--name", name, "--timeout", 60).stdout.strip()
-    folder.mkdir()
-    joined = subprocess.run([BIN / "shoal", "join", token, "--out", folder, "--endpoint", f"127.0.0.1:{port}", "--timeout", "60"],
-                            capture_output=True, text=True, timeout=90, stdin=subprocess.DEVNULL)
-    assert joined.returncode == 0, joined.stderr
-    assert "shoal-coordinator --identity" in joined.stdout.splitlines()[-1]
-    return Service(folder, name, identity=folder / "coordinator.key", listen=f"127.0.0.1:{port}")
-
-
 def replace(cluster, hosts, folder, old, new):
     """One lost its disk; another one takes its place."""
     pid = cluster.child(old)
@@ -56,7 +38,7 @@ def replace(cluster, hosts, folder, old, new):
         cluster.kill(pid)
     shutil.rmtree(cluster.folder / old, ignore_errors=True)
     cluster.shoal("coordinator remove", old, "--yes", "--timeout", 60)
-    service = join(cluster, folder / new, new, free_port())
+    service = join_coordinator(cluster, folder / new, new, free_port())
     hosts.append(service)
     service.start().hear("READY=1", 60)
     wait_for(f"{new} to vote", lambda: coordinators(cluster).get(new, ("",))[0] == "votes")
@@ -122,7 +104,7 @@ def test_leadership_is_handed_on_and_a_majority_kept(cluster):
 
 def test_a_leader_whose_clock_is_off_hands_on(cluster: Cluster, hosts: list[Service], tmp_path: Path,
                                               monkeypatch: pytest.MonkeyPatch) -> None:
-    hosts.append(service := join(cluster, tmp_path / "c4", "c4", free_port()))
+    hosts.append(service := join_coordinator(cluster, tmp_path / "c4", "c4", free_port()))
     with monkeypatch.context() as ahead:
         ahead.setenv("SHOAL_CLOCK_AHEAD_S", "60")
         service.start().hear("READY=1", 60)

@@ -6,7 +6,7 @@ import resource
 import subprocess
 
 from tests.e2e.cluster import BIN
-from tests.e2e.test_eval import PARIS, files, report, shoal, write_lines  # noqa: F401
+from tests.e2e.evaluation import PARIS, files, report, shoal, write_lines  # noqa: F401
 
 PAIRS = [(f"Where is fish {i}?", "It swims in the sea.") for i in range(3)]
 SHAREGPT = [{"conversations": [{"from": "human", "value": asked}, {"from": "gpt", "value": said}]} for asked, said in PAIRS]

@@ -15,7 +15,7 @@ import numpy as np
 import pytest
 
 from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
-from tests.e2e.test_eval import shoal, write_lines
+from tests.e2e.evaluation import shoal, write_lines
 
 sys.path.insert(0, str(ROOT / "tests/support"))
 from tiny_model import CORPUS, Shape, TinyModel  # noqa: E402

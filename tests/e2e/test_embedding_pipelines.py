@@ -2,53 +2,14 @@
 
 import json
 import shutil
-import urllib.error
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import numpy as np
 import pytest
 
-from tests.e2e.cluster import ROOT, Cluster, wait_for
+from tests.e2e.cluster import Cluster, wait_for
+from tests.e2e.embedders import MODEL_FILE, PROMPTS, embed, make, post, warnings
 from tests.support.model_files import write_safetensors
-
-ENCODERS = ROOT / "tests/unit/worker/encoders"  # each letter is a token; bert has 36 dimensions
-MODEL_FILE = "config_sentence_transformers.json"
-PROMPTS = {MODEL_FILE: {"prompts": {"query": "ask ", "document": "tell "}, "default_prompt_name": "document"}}
-
-
-def make(folder, files, steps=("Pooling",), base="bert"):
-    """A copy of an encoder that tells upper from lower case, with other files."""
-    shutil.copytree(ENCODERS / base, folder, ignore=shutil.ignore_patterns("expected.*"))
-    modules = [{"path": f"{i}_{step}" if i else "", "type": f"sentence_transformers.models.{step}"}
-               for i, step in enumerate(["Transformer", *steps])]
-    tokenizer = json.loads((folder / "tokenizer.json").read_text()) | {"normalizer": None}
-    for name, content in {"modules.json": modules, "tokenizer.json": tokenizer, **files}.items():
-        (folder / name).parent.mkdir(exist_ok=True)
-        (folder / name).write_text(json.dumps(content))
-    return folder
-
-
-def post(cluster, path, **body):
-    """The answer or the error, with the ignored fields."""
-    request = urllib.request.Request(cluster.url + path, json.dumps(body).encode(),
-                                     {"Authorization": f"Bearer {cluster.api_key}", "Content-Type": "application/json"})
-    try:
-        answer = urllib.request.urlopen(request, timeout=60)
-    except urllib.error.HTTPError as refusal:
-        answer = refusal
-    with answer:
-        return json.load(answer) | {"ignored": answer.headers["x-shoal-ignored"]}
-
-
-def embed(cluster, model, text, **fields):
-    answer = post(cluster, "/embeddings", model=model, input=text, **fields)
-    assert "data" in answer, answer
-    return answer["data"][0]["embedding"]
-
-
-def warnings(cluster):
-    return "".join(row.get("reason") or "" for row in cluster.rows("router").values())
 
 
 @pytest.fixture(scope="module")

@@ -1,35 +1,17 @@
 """/v1/embeddings through the official client, on a decoder whose last token speaks for the text."""
+# ruff: noqa: F811
 
 import json
 import subprocess
-import sys
 
 import numpy as np
 import openai
 import pytest
 
-from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
+from tests.e2e.cluster import BIN, Cluster, wait_for
+from tests.e2e.embedders import TEXTS, model  # noqa: F401
 from tests.e2e.fleet import Fleet, in_parallel
 from tests.support import reference
-
-TEXTS = ["A shoal of fish turns at once.", "The reef is dark in the evening.", "def turn(shoal, angle): return angle"]
-
-
-@pytest.fixture(scope="module")
-def model(tmp_path_factory):
-    """A folder as sentence-transformers writes it."""
-    folder = tmp_path_factory.mktemp("model") / "embedder"
-    subprocess.run([sys.executable, ROOT / "tests/support/tiny_model.py", folder, "--type", "F32", "--seed", "5"],
-                   check=True, stdout=subprocess.DEVNULL)
-    (folder / "1_Pooling").mkdir()
-    kind = "sentence_transformers.models"
-    (folder / "modules.json").write_text(json.dumps([
-        {"idx": 0, "name": "0", "path": "", "type": f"{kind}.Transformer"},
-        {"idx": 1, "name": "1", "path": "1_Pooling", "type": f"{kind}.Pooling"},
-        {"idx": 2, "name": "2", "path": "2_Normalize", "type": f"{kind}.Normalize"}]))
-    (folder / "1_Pooling/config.json").write_text(json.dumps(
-        {"word_embedding_dimension": 64, "pooling_mode_mean_tokens": False, "pooling_mode_lasttoken": True}))
-    return folder
 
 
 @pytest.fixture(scope="module")

@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from tests.e2e.cluster import Cluster, wait_for
-from tests.e2e.test_tls import make
+from tests.e2e.members import make_certificate
 from tests.support import scripted_server
 from tests.support.scripted_server import TEXT
 from tests.support.tiny_model import TinyModel
@@ -53,7 +53,7 @@ def cluster(tmp_path_factory, tiny_model):
     cluster = Cluster(folder / "state", tiny_model, "--nodes", 1, "--coordinators", 1, "--engine", "vllm",
                       "--engine-dial", "localhost", *(f"--url={server.url}/v1" for server in servers),
                       *(f"--engine-key-file=127.0.0.1:{server.port}={folder}/key" for server in servers))
-    cluster.scripts, cluster.servers, cluster.plain, cluster.certificate = folder, servers, plain, make(folder, "gateway")
+    cluster.scripts, cluster.servers, cluster.plain, cluster.certificate = folder, servers, plain, make_certificate(folder, "gateway")
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("SSL_CERT_FILE", str(cluster.certificate[0]))

@@ -7,7 +7,6 @@ import json
 import os
 import signal
 import subprocess
-from contextlib import contextmanager
 from pathlib import Path
 
 import anthropic
@@ -15,14 +14,13 @@ import jsonschema
 import openai
 import pytest
 
-from tests.e2e.cluster import BIN, PATIENCE, Cluster, is_alive, wait_for
+from tests.e2e.cluster import BIN, PATIENCE, is_alive, wait_for
 from tests.e2e.event_client import come_back, events_of, open_stream
+from tests.e2e.scripted_cluster import HELLO, NODES, running
 from tests.support import scripted_server
 from tests.support.scripted_server import TEXT
 from tests.support.tiny_model import TinyModel, model_files
 
-NODES = ("n1", "n2")
-HELLO = [{"role": "user", "content": "Count the fish."}]
 TOKENS = len(TEXT.encode()) + 1
 SCHEMA = {"type": "object", "required": ["names", "sea"], "additionalProperties": False,
           "properties": {"names": {"type": "array", "minItems": 6, "maxItems": 8,
@@ -33,45 +31,6 @@ BY_SCHEMA = {"type": "json_schema", "json_schema": {"name": "fish", "schema": SC
 
 # For what doesn't depend on the kind.
 ONE_KIND = pytest.mark.parametrize("started", ["vllm"], indirect=True, scope="module")
-
-
-class Scripted(Cluster):
-    def __init__(self, folder, model, kind):
-        self.kind, self.scripts = kind, folder
-        self.program = scripted_server.install(folder, kind)
-        super().__init__(folder / "cluster", model, "--coordinators", 1, "--routers", 2, "--engine", kind,
-                         "--engine-path", f"{kind}={self.program}")
-
-    def script(self, **keys):
-        scripted_server.script(self.scripts, **keys)
-
-    def chat(self, key=None, **fields):
-        client = self.client.with_options(api_key=key) if key else self.client
-        return client.chat.completions.create(**{"model": self.model_name, "messages": HELLO, **fields})
-
-    def processes(self, node):
-        """shoal-engine, the server, and its worker if it has one."""
-        found = [self.engine(node)]
-        for pid in found:
-            found += map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split())
-        return found
-
-    def busy_node(self):
-        return wait_for("the stream in the metrics", lambda: next(
-            (node for node in NODES if self.metrics().get(f'shoal_replica_own_begun{{replica="{self.replica_on(node)}"}}')),
-            None))
-
-
-@contextmanager
-def running(folder, model, kind):
-    cluster = Scripted(folder, model, kind).up()
-    cluster.client = openai.OpenAI(base_url=cluster.url, api_key=cluster.api_key, max_retries=0)
-    try:
-        yield cluster
-        processes = [pid for node in NODES if cluster.engine(node) for pid in cluster.processes(node)]
-    finally:
-        cluster.down()
-    wait_for("the end of the servers", lambda: not any(map(is_alive, processes)))
 
 
 @pytest.fixture(scope="module", params=["vllm", "llama.cpp", pytest.param("sglang", marks=pytest.mark.long)])

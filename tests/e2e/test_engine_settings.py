@@ -15,6 +15,7 @@ import pytest
 import yaml
 
 from tests.e2e.cluster import BIN, Cluster, is_alive, wait_for
+from tests.e2e.scripted_cluster import processes_of
 from tests.support import scripted_server
 from tests.support.tiny_model import TinyModel
 
@@ -31,16 +32,6 @@ def cluster(tmp_path_factory, tiny_model):
     job = processes_of(cluster.engine("n1"))
     cluster.down()
     assert not [pid for pid in job if is_alive(pid)]
-
-
-def processes_of(engine):
-    def session_of(pid):
-        try:
-            return os.getsid(pid)
-        except ProcessLookupError:
-            return None
-
-    return [int(path.name) for path in Path("/proc").glob("[0-9]*") if engine and session_of(int(path.name)) == engine]
 
 
 def refusal(cluster, *options):

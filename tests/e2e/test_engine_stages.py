@@ -7,7 +7,7 @@ import openai
 import pytest
 
 from tests.e2e.cluster import BIN, Cluster, is_alive, wait_for
-from tests.e2e.test_engine_settings import processes_of
+from tests.e2e.scripted_cluster import processes_of
 from tests.support import scripted_server
 from tests.support.scripted_server import TEXT
 

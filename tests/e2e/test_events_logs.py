@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
+from tests.e2e.members import join_operator
 from tests.e2e.services import Service
 
 
@@ -20,15 +21,9 @@ def cluster(tmp_path_factory, tiny_model):
     cluster.down()
 
 
-def join(cluster, folder, name, access):
-    token = cluster.shoal("token create", "--role", "operator", "--name", name, "--access", access).stdout.strip()
-    subprocess.run([BIN / "shoal", "join", token, "--out", folder], check=True, capture_output=True, timeout=60)
-    return Cluster(folder, cluster.model)
-
-
 @pytest.fixture(scope="module")
 def dave(cluster, tmp_path_factory):
-    return join(cluster, tmp_path_factory.mktemp("dave"), "dave", "operate")
+    return join_operator(cluster, tmp_path_factory.mktemp("dave"), "dave", "operate")
 
 
 def events(home, *words):
@@ -102,7 +97,7 @@ def test_every_member_sends_its_log(cluster, dave):
 
 
 def test_read_access_gets_events_but_no_logs(cluster, tmp_path):
-    rita = join(cluster, tmp_path, "rita", "read")
+    rita = join_operator(cluster, tmp_path, "rita", "read")
     assert events(rita, "chat")[0]["event"] == "added"
     for name in ("chat", "c2"):
         refused = logs(rita, name, check=False)
@@ -151,7 +146,7 @@ def test_members_of_an_older_release_are_named(cluster, dave, tmp_path, tiny_mod
         mixed = logs(dave)
         assert "n3 runs shoal 0.3.0 or older" in mixed.stderr and "chat/1" in mixed.stdout
     try:
-        home = join(old.up(), tmp_path / "home", "dave", "operate")
+        home = join_operator(old.up(), tmp_path / "home", "dave", "operate")
         for command in ("logs", "events"):
             assert "the leader runs shoal 0.3.0 or older" in home.shoal(command, "--timeout", 60, check=False).stderr
     finally:

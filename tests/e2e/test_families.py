@@ -4,7 +4,6 @@ tests/unit/worker/test_families.c."""
 
 import os
 import re
-import shutil
 import sys
 from pathlib import Path
 
@@ -12,24 +11,15 @@ import numpy as np
 import pytest
 
 from tests.e2e.cluster import ROOT, Cluster
+from tests.e2e.family_models import FOLDERS, NAMES, with_tokenizer
+from tests.e2e.kills import kill_round
 from tests.e2e.streams import requests_of, run
-from tests.e2e.test_failover import kill_round
 
 sys.path.insert(0, str(ROOT / "tests/support"))
 import families  # noqa: E402
-from tiny_model import Shape, TinyModel  # noqa: E402
 
-FOLDERS = ROOT / "tests/unit/worker/families"
 TABLE = re.findall(r'\{\.name = "([^"]+)"', FOLDERS.with_suffix(".h").read_text())
-NAMES = [name for name in families.MODELS if not name.startswith("llama-")]  # those differ only in their rotation
 ALWAYS = ("granite-moe", "qwen35")
-
-
-def with_tokenizer(name, folder):
-    TinyModel(1, Shape(alphabet=27, merges=10)).write(folder)
-    for file in ("config.json", "model.safetensors"):
-        shutil.copy(FOLDERS / name / file, folder)
-    return folder
 
 
 def requests(cluster, count, max_tokens=60):

@@ -6,8 +6,7 @@ import subprocess
 import pytest
 
 from tests.e2e.cluster import BIN
-from tests.e2e.test_adapters import logprobs
-from tests.e2e.test_families import NAMES, with_tokenizer
+from tests.e2e.family_models import NAMES, logprobs, with_tokenizer
 from tests.support.tiny_model import Shape, TinyModel
 
 MODEL = TinyModel(3, Shape(padding=4))

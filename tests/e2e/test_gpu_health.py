@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
-from tests.e2e.test_changing_models import Traffic
+from tests.e2e.model_changes import Traffic
 from tests.support import scripted_server
 from tests.support.fake_gpus import DRIVER, FakeGpus, uuid
 

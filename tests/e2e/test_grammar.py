@@ -4,11 +4,11 @@ import json
 import os
 import re
 import signal
-import subprocess
 
 import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
+from tests.e2e.homes import Home
 from tests.e2e.terminal import Terminal
 
 DESTRUCTIVE = {"down", "rm", "remove", "revoke", "restore", "revert", "apply", "release", "rotate", "drain", "rest", "restart"}
@@ -16,25 +16,6 @@ VERBS = [{"add", "create"}, {"ls", "list", "show"}, {"remove", "rm", "delete", "
 # Values that name something known, and the places where they name something new or foreign.
 KNOWN = {"NAME", "MODEL", "TENANT", "ID", "FILE", "FOLDER", "PATH", "CONTEXT", "REPLICA", "KIND", "TYPE", "FORMAT", "HOW", "WHAT"}
 NEW = {"--name", "--served-name", "--trace-model", "tenant add", "context add", "pull", "rm"}
-
-
-class Home:
-    def __init__(self, folder):
-        kept = {name: value for name, value in os.environ.items() if not name.startswith(("XDG_", "HF_"))}
-        self.environment = {**kept, "HOME": str(folder), "XDG_STATE_HOME": "", "SHOAL_DIR": "", "SHOAL_CONTEXT": ""}
-
-    def __call__(self, line, *more, code=0, **variables):
-        done = subprocess.run([BIN / "shoal", *line.split(), *map(str, more)], capture_output=True, text=True, timeout=60,
-                              stdin=subprocess.DEVNULL, env={**self.environment, **variables}, cwd=self.environment["HOME"])
-        assert done.returncode == code, done
-        return done.stderr if code else done.stdout
-
-    def join(self, cluster, name, *more, access="admin", code=0):
-        token = cluster.shoal("token create", "--role", "operator", "--name", name, "--access", access).stdout.strip()
-        return self("join", token, *more, code=code)
-
-    def completes(self, line, last=""):
-        return [row.split("\t")[0] for row in self(f"complete {line}", last).splitlines()]
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ import httpx2
 import pytest
 
 from tests.e2e.cluster import Cluster, NotYet, is_alive, wait_for
-from tests.e2e.test_tls import make
+from tests.e2e.members import make_certificate
 
 CLIENTS, RELOADS = 12, 4
 
@@ -40,7 +40,7 @@ class Reloaded:
 def cluster(request, tmp_path, slow_model, monkeypatch):
     options = []
     if request.param == "https":
-        certificate, key = make(tmp_path, "own")
+        certificate, key = make_certificate(tmp_path, "own")
         monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
         options = ["--tls-cert", certificate, "--tls-key", key]
     cluster = Cluster(tmp_path / "state", slow_model, "--nodes", 2, "--coordinators", 1, *options).up()

@@ -20,7 +20,7 @@ import pytest
 
 from tests.e2e.cluster import wait_for
 from tests.e2e.fleet import KEYS, Fleet
-from tests.e2e.test_tls import make
+from tests.e2e.members import make_certificate
 
 AT_ONCE = 40
 TOKENS = 24
@@ -99,7 +99,7 @@ def test_anthropics_client_on_one_connection(fleet):
 
 @pytest.fixture
 def secure(tmp_path, tiny_model, monkeypatch):
-    certificate, key = make(tmp_path, "own")
+    certificate, key = make_certificate(tmp_path, "own")
     key.chmod(0o600)
     monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
     fleet = Fleet(tmp_path, tiny_model, engines=1, router_options=("--tls-cert", certificate, "--tls-key", key))

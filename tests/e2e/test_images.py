@@ -1,6 +1,5 @@
 """Images through a whole cluster, with the official clients. The scripted server's answer tells which images it got."""
 
-import base64
 import contextlib
 import json
 import os
@@ -14,10 +13,11 @@ import anthropic
 import openai
 import pytest
 
+from tests.e2e.batches import Tenant
+from tests.e2e.chat_samples import block, part, url
 from tests.e2e.cluster import Cluster, wait_for
-from tests.e2e.test_batches import Tenant
-from tests.e2e.test_engine_kinds import NODES, running
-from tests.e2e.test_eval import shoal
+from tests.e2e.evaluation import shoal
+from tests.e2e.scripted_cluster import NODES, running
 from tests.support.scripted_server import CONTEXT, TEXT, install, recital
 from tests.support.tiny_model import TinyModel
 
@@ -30,18 +30,6 @@ QUESTION = f"What is in this picture, and what does {PLACEHOLDER} mean?"
 
 def png(seed, tokens=30, size=100, side=64):
     return b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR" + struct.pack(">II", side, side) + random.Random(seed).randbytes(size) + b"tokens=%d" % tokens
-
-
-def url(image):
-    return image if isinstance(image, str) else "data:image/png;base64," + base64.b64encode(image).decode()
-
-
-def part(image):
-    return {"type": "image_url", "image_url": {"url": url(image), "detail": "auto"}}
-
-
-def block(image):
-    return {"type": "image", "source": {"type": "base64", "media_type": "image/png", "data": base64.b64encode(image).decode()}}
 
 
 def show(*images, form=part):

@@ -8,8 +8,8 @@ import subprocess
 import numpy as np
 import pytest
 
+from tests.e2e.embedders import TEXTS, model  # noqa: F401 (a fixture)
 from tests.e2e.fleet import KEYS, Fleet
-from tests.e2e.test_embeddings import TEXTS, model  # noqa: F401 (a fixture)
 from tests.e2e.tools import fetched_tool
 
 AUTHORIZATION = {"Authorization": f"Bearer {KEYS['default']}"}

@@ -11,7 +11,7 @@ import openai
 import pytest
 
 from tests.e2e.cluster import wait_for
-from tests.e2e.test_engine_kinds import NODES, Scripted
+from tests.e2e.scripted_cluster import NODES, Scripted
 from tests.support.scripted_server import TEXT
 
 PREFIX_TOKENS = 896

@@ -6,9 +6,9 @@ import json
 import jsonschema
 import pytest
 
+from tests.e2e.chat_samples import ASK, CALC, send
 from tests.e2e.fleet import Fleet
 from tests.e2e.offline import shared
-from tests.e2e.test_clients import ASK, CALC, send
 
 CHAT, COMPLETION = "/v1/chat/completions", "/v1/completions"
 

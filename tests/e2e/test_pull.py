@@ -13,6 +13,7 @@ import sys
 import pytest
 
 from tests.e2e.cluster import BIN, PATIENCE, ROOT, Cluster, wait_for
+from tests.e2e.homes import User
 from tests.e2e.hub import COMMIT, Hub, Server, digest
 from tests.e2e.terminal import Terminal
 
@@ -48,37 +49,6 @@ def gguf(tmp_path_factory):
 def user(hub, tmp_path):
     """A user with an empty home and no network but the hub."""
     return User(hub, tmp_path)
-
-
-class User:
-    def __init__(self, hub, home):
-        self.home, self.cache = home, home / ".cache/huggingface/hub"
-        kept = {name: value for name, value in os.environ.items()
-                if not name.startswith(("HF_", "XDG_", "SSL_")) and not name.lower().endswith(("_proxy", "_ca_bundle"))}
-        self.environment = {**kept, "HOME": str(home), "HF_ENDPOINT": hub.url}
-
-    def start(self, *words):
-        return subprocess.Popen([BIN / "shoal", *map(str, words)], env=self.environment, text=True, cwd=self.home,
-                                stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-
-    def shoal(self, *words, **environment):
-        return subprocess.run([BIN / "shoal", *map(str, words)], env={**self.environment, **environment}, text=True,
-                              cwd=self.home, stdin=subprocess.DEVNULL, capture_output=True, timeout=60 * PATIENCE)
-
-    def pull(self, *words, **environment):
-        done = self.shoal("pull", *words, **environment)
-        assert done.returncode == 0, done
-        return done.stdout.strip()
-
-    def refused(self, *words, says, **environment):
-        before = set(self.cache.rglob("*.gguf"))
-        done = self.shoal(*words, **environment)
-        assert done.returncode != 0 and done.stdout == "", done
-        last = done.stderr.splitlines()[-1]
-        for part in [says] if isinstance(says, str) else says:
-            assert part in last, last
-        assert set(self.cache.rglob("*.gguf")) == before, "a link to half a file"
-        return done
 
 
 def runs(user, name):

@@ -12,13 +12,12 @@ import numpy as np
 import pytest
 
 from tests.e2e.cluster import BIN, ROOT
-from tests.e2e.test_eval import report, shoal
+from tests.e2e.evaluation import FAMILIES, quantize, report, shoal
 
 sys.path.insert(0, str(ROOT / "tests/support"))
 import families  # noqa: E402
 from tiny_model import CORPUS, Shape, TinyModel  # noqa: E402
 
-FAMILIES = ROOT / "tests/unit/worker/families"
 QUANTIZED = ["ministral3", "phi3-long", "granite-moe"]
 QUANTIZED += [pytest.param(name, marks=pytest.mark.long) for name in ("qwen3-vl", "granite", "mixtral", "qwen3-moe-mixed")]
 
@@ -30,14 +29,6 @@ def files(tmp_path_factory):
     TinyModel(3, Shape(ffn=256)).write(folder / "model", "BF16")
     (folder / "text.txt").write_text(CORPUS)
     return folder
-
-
-def quantize(files: Path, model: Path, output: Path, *words: object) -> dict:
-    done = shoal("quantize", model, "-o", output, "--eval-text", files / "text.txt", "--tokens", 2048, "--json", *words)
-    assert done.returncode == 0, done.stderr
-    said = json.loads(done.stdout)
-    assert said["bytes"] == output.stat().st_size and not Path(f"{output}.shoal-work").exists()
-    return said
 
 
 def with_a_tokenizer(family: str, folder: Path) -> Path:

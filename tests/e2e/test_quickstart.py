@@ -6,8 +6,8 @@ import sys
 from contextlib import closing
 
 from tests.e2e.cluster import BIN, PATIENCE, ROOT
+from tests.e2e.homes import User
 from tests.e2e.hub import Hub
-from tests.e2e.test_pull import User
 
 sys.path.insert(0, str(ROOT / "tests/support"))
 from tiny_model import TinyModel  # noqa: E402

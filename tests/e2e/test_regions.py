@@ -9,45 +9,23 @@ import shutil
 import sys
 import time
 import types
-import urllib.error
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from tests.e2e.cluster import Cluster, wait_for
 from tests.e2e.lab import LabCluster
+from tests.e2e.regions import EU, US, complete, post, routers_of
 from tests.e2e.streams import requests_of, run, until
 
-EU, US = "region=eu", "region=us"
 DELAY_MS = 40
 WARM_UP_BLOCKS = 4  # of the prompt that every engine makes up for itself; the cache outlives an engine
-
-
-def post(url, key, body):
-    """(status, the body's JSON)"""
-    request = urllib.request.Request(url, json.dumps(body).encode(),
-                                     {"Authorization": f"Bearer {key}", "Content-Type": "application/json"})
-    try:
-        with urllib.request.urlopen(request, timeout=120) as answer:
-            return answer.status, json.load(answer)
-    except urllib.error.HTTPError as refused:
-        with refused:
-            return refused.code, json.load(refused)
-
-
-def complete(router, key, model, prompt="Once", **more):
-    return post(f"{router}/v1/completions", key, {"model": model, "prompt": prompt, "max_tokens": 2, **more})
 
 
 def confined_key(cluster, label):
     cluster.shoal("tenant add", "clinic")
     cluster.shoal("tenant set", "clinic", "--within", label)
     return cluster.shoal("key create", "--tenant", "clinic").stdout.strip()
-
-
-def routers_of(cluster):
-    return {name: row["address"] for name, row in cluster.rows("router").items()}
 
 
 @pytest.fixture(scope="module")

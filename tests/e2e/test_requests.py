@@ -10,7 +10,7 @@ import urllib.request
 import pytest
 
 from tests.e2e.cluster import Cluster, wait_for
-from tests.e2e.test_events_logs import join
+from tests.e2e.members import join_operator
 
 
 @pytest.fixture(scope="module")
@@ -25,7 +25,7 @@ def cluster(tmp_path_factory, tiny_model):
 
 @pytest.fixture(scope="module")
 def rita(cluster, tmp_path_factory):
-    return join(cluster, tmp_path_factory.mktemp("rita"), "rita", "read")
+    return join_operator(cluster, tmp_path_factory.mktemp("rita"), "rita", "read")
 
 
 def new_tenant(cluster, name, *words):

@@ -6,18 +6,17 @@ and tests/engines/test_real_rollouts.py real models.
 
 import json
 import shutil
-import threading
 import time
-import urllib.request
 
 import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
 from tests.e2e.confined import with_private_disk
 from tests.e2e.conftest import make_model
+from tests.e2e.model_changes import await_one_version, settings
+from tests.e2e.rollouts import Traffic, outcomes, post
+from tests.e2e.swarm import nodes  # noqa: F401
 from tests.e2e.terminal import Terminal
-from tests.e2e.test_changing_models import await_one_version, settings
-from tests.e2e.test_swarm import nodes  # noqa: F401
 
 TIMEOUT = ("--timeout", 120)
 
@@ -35,14 +34,6 @@ def cluster(tmp_path_factory, tiny_model):
     cluster.down()
 
 
-def post(cluster, path, url=None, **body):
-    request = urllib.request.Request((url or cluster.url) + path,
-                                     json.dumps({"model": cluster.model_name, "temperature": 0, **body}).encode(),
-                                     {"Authorization": f"Bearer {cluster.api_key}", "Content-Type": "application/json"})
-    with urllib.request.urlopen(request, timeout=60) as answer:
-        return json.load(answer)
-
-
 def chat(cluster, text, **more):
     return post(cluster, "/chat/completions", messages=[{"role": "user", "content": text}], max_tokens=4, **more)
 
@@ -57,33 +48,6 @@ def golden(cluster, tmp_path_factory):
     return path
 
 
-class Traffic:
-    """Requests, one after the other, for as long as a `with` block lasts."""
-
-    def __init__(self, ask, pause_s=0.001):
-        self.answers, self.refusals, self.is_over = [], [], threading.Event()
-        self.thread = threading.Thread(target=self.run, args=(ask, pause_s))
-
-    def run(self, ask, pause_s):
-        while not self.is_over.wait(pause_s):
-            asked = time.monotonic()
-            try:
-                self.answers.append(ask())
-            except OSError as refusal:
-                self.refusals.append((asked, refusal))
-
-    def __enter__(self):
-        self.thread.start()
-        return self
-
-    def __exit__(self, *raised):
-        self.is_over.set()
-        self.thread.join()
-
-    def fingerprints(self):
-        return {answer["system_fingerprint"] for answer in self.answers}
-
-
 def copy_of(model, folder):
     return shutil.copy(model, folder / "copy.gguf")
 
@@ -94,10 +58,6 @@ def deploy(cluster, *words):
 
 def steer(cluster, verb, *more):
     return json.loads(cluster.shoal(f"deploy {verb}", cluster.model_name, "-o", "json", *more).stdout)
-
-
-def outcomes(rollout):
-    return [(step["phase"], step["outcome"]) for step in rollout["steps"]]
 
 
 def test_bad_input_is_refused_before_anything_is_loaded(cluster, tiny_model, tmp_path):

@@ -6,7 +6,7 @@ import openai
 import pytest
 
 from tests.e2e.cluster import Cluster
-from tests.e2e.test_families import with_tokenizer
+from tests.e2e.family_models import with_tokenizer
 
 
 def complete(cluster, ids):

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from tests.e2e.cluster import Cluster, wait_for
-from tests.e2e.test_engine_kinds import running
+from tests.e2e.scripted_cluster import running
 from tests.support.scripted_server import TEXT
 
 WINDOW_S = 6

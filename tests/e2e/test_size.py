@@ -8,7 +8,7 @@ import openai
 import pytest
 
 from tests.e2e.cluster import Cluster, wait_for
-from tests.e2e.test_backup import make_key
+from tests.e2e.members import make_key
 from tests.support import many_keys
 
 KEYS, TENANTS, LIMITED = 13000, 25, 12345

@@ -8,7 +8,7 @@ import signal
 import pytest
 
 from tests.e2e.cluster import Deadline, wait_for
-from tests.e2e.test_changing_models import TIMEOUT, Traffic, answer, await_one_version, start
+from tests.e2e.model_changes import TIMEOUT, Traffic, answer, await_one_version, start
 from tests.support import scripted_server
 
 

@@ -1,101 +1,18 @@
 """Models' files between nodes: what one of them has reaches the others and the routers, without any source."""
+# ruff: noqa: F811
 
 import json
-import re
 import shutil
 import signal
 import subprocess
-import sys
 
-import openai
 import pytest
 
 from tests.e2e.capture import Capture
-from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
+from tests.e2e.cluster import BIN, wait_for
 from tests.e2e.confined import with_private_disk
 from tests.e2e.fleet import free_port
-from tests.e2e.services import Host, Service
-from tests.e2e.source import Source
-
-sys.path.insert(0, str(ROOT / "tests/support"))
-from tiny_model import Shape, TinyModel  # noqa: E402
-
-NOWHERE = "/nowhere/models"  # no machine has such a folder
-
-
-class Nodes(Host):
-    """n1 to n3, of which the first gets a model from a source that is gone soon after."""
-
-    def __init__(self, folder):
-        super().__init__(folder)
-        self._add("nodes", "n2")
-        self._add("nodes", "n3")
-        self._add("operators", "operator")
-        keys = folder / "operator" / "keys"
-        keys.mkdir(parents=True)
-        for path in (keys / "members.json", folder / "members.json"):
-            path.write_text(json.dumps(self.members))
-        (folder / "operator.key").rename(keys / "operator.key")
-        options = {"no_preflight": "true", "on_term": "stop", "cores": 1}
-        self.workers = {name: Service(folder, name, **options) for name in ("n1", "n2", "n3")}
-        self.operator = Cluster(folder / "operator", "")
-        for service in (*self.coordinators, self.router, *self.workers.values()):
-            home = folder / f"home-{service.name}"
-            home.mkdir()
-            service.words = ["env", "-C", home, *service.words]
-        for service in (*self.coordinators, self.router, self.workers["n1"]):
-            service.start()
-
-    def begin(self, source, name):
-        """Afterwards n1 has it."""
-        self.operator.shoal("model add", f"{NOWHERE}/{name}", "--from", source.url, "--timeout", 60)
-        source.close()
-        shutil.rmtree(source.folder)
-
-    def join(self, *names):
-        """Starts them, and waits until the leader may place replicas there."""
-        for name in names:
-            self.workers[name].start()
-        wait_for("the nodes", lambda: {row["state"] for name, row in self.operator.rows("node").items()} == {"up"}
-                 and set(names) <= set(self.operator.rows("node")))
-
-    def spread(self, name, replicas, *options):
-        self.operator.shoal("model set", name, *options, "--replicas", replicas, "--timeout", 90)
-
-    def files(self, node, name):
-        return next((self.folder / node / "models").glob(f"*/{name}"), None)
-
-    def given(self, node):
-        """Bytes of each transfer that has ended."""
-        return [int(count) for count in re.findall(r"event=gave bytes=(\d+)", self.workers[node].log.read_text())]
-
-    def stop(self):
-        for worker in self.workers.values():
-            worker.stop()
-        super().stop()
-
-
-@pytest.fixture
-def nodes(tmp_path):
-    nodes = Nodes(tmp_path)
-    yield nodes
-    nodes.stop()
-
-
-@pytest.fixture
-def source(tmp_path):
-    folder = tmp_path / "source"
-    folder.mkdir()
-    TinyModel(3, Shape(dim=256, heads=8, kv_heads=4, head_dim=32, ffn=512, layers=8)).write(folder / "far.gguf", "Q8_0")
-    source = Source(folder)
-    yield source
-    source.close()
-
-
-def answer(nodes, model):
-    key = nodes.operator.shoal("key create", "--tenant", "default").stdout.strip()
-    client = openai.OpenAI(base_url=f"http://{nodes.router.options['listen']}/v1", api_key=key, max_retries=0, timeout=90)
-    return client.completions.create(model=model, prompt="The small fish", max_tokens=12, temperature=0).choices[0].text
+from tests.e2e.swarm import answer, nodes, source  # noqa: F401
 
 
 def test_files_are_encrypted_unless_both_nodes_say_plain(nodes, source):

@@ -17,18 +17,10 @@ import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
 from tests.e2e.fleet import KEYS, Fleet, stream_all
+from tests.e2e.members import make_certificate
 
 CLIENTS = 16
 QUESTION = {"prompt": "Once upon a time", "max_tokens": 24, "temperature": 0, "ignore_eos": True}
-
-
-def make(folder, name):
-    """FOLDER/NAME.pem and NAME.key, for this machine."""
-    files = folder / f"{name}.pem", folder / f"{name}.key"
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days",
-                    "30", "-subj", f"/CN={name}", "-addext", "basicConstraints=critical,CA:FALSE", "-addext",
-                    "subjectAltName=IP:127.0.0.1,DNS:localhost", "-out", files[0], "-keyout", files[1]], check=True, capture_output=True)
-    return files
 
 
 class Served:
@@ -36,7 +28,7 @@ class Served:
 
     def __init__(self, folder, model):
         self.folder = folder
-        self.certificates = {name: [path.read_bytes() for path in make(folder, name)] for name in ("first", "second")}
+        self.certificates = {name: [path.read_bytes() for path in make_certificate(folder, name)] for name in ("first", "second")}
         (folder / "trusted.pem").write_bytes(b"".join(pem for pem, _ in self.certificates.values()))
         os.environ["SSL_CERT_FILE"] = str(folder / "trusted.pem")
         self.files = folder / "own.pem", folder / "own.key"
@@ -196,7 +188,7 @@ def test_who_never_greets_is_let_go(served):
 
 
 def test_shoal_up_speaks_it(tmp_path, tiny_model, monkeypatch):
-    certificate, key = make(tmp_path, "own")
+    certificate, key = make_certificate(tmp_path, "own")
     monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
     cluster = Cluster(tmp_path / "state", tiny_model, "--nodes", 1, "--coordinators", 1, "--tls-cert", certificate)
     refused = cluster.shoal("up", "--model", tiny_model, "--tls-cert", certificate, "--tls-key", certificate, check=False)

@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from tests.e2e.cluster import Cluster, wait_for
-from tests.e2e.test_adapters_served import client_of, complete, text
+from tests.e2e.completions import client_of, complete, text
 from tests.support.tiny_adapter import TinyAdapter
 from tests.support.tiny_model import Shape, TinyModel
 

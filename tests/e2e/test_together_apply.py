@@ -11,7 +11,7 @@ import subprocess
 import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
-from tests.e2e.test_rollouts import post
+from tests.e2e.rollouts import post
 from tests.support.tiny_adapter import TinyAdapter
 from tests.support.tiny_model import TinyModel
 

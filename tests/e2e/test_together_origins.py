@@ -10,10 +10,10 @@ import signal
 import openai
 import pytest
 
+from tests.e2e.batches import line
 from tests.e2e.cluster import wait_for
+from tests.e2e.idle_fleet import POOL_TOKENS, Fleet, running
 from tests.e2e.services import Service, free_port
-from tests.e2e.test_batches import line
-from tests.e2e.test_idle import POOL_TOKENS, Fleet, running
 from tests.support.tiny_adapter import TinyAdapter
 from tests.support.tiny_model import TinyModel
 

@@ -10,7 +10,7 @@ import signal
 import pytest
 
 from tests.e2e.cluster import Cluster, wait_for
-from tests.e2e.test_regions import EU, US, complete, routers_of
+from tests.e2e.regions import EU, US, complete, routers_of
 
 
 @pytest.fixture(scope="module")

@@ -10,29 +10,13 @@ import pytest
 
 from tests.e2e.cluster import BIN, ROOT
 from tests.e2e.fleet import Fleet
+from tests.e2e.chat_samples import SCRIPTS, TEMPLATE, WEATHER
 
 sys.path.insert(0, str(ROOT / "tests/support"))
 from script_model import ScriptModel  # noqa: E402
 
-SCRIPTS = {
-    "A": '<think>\nThe weather, then.\n</think>\n\nLet me look.\n<tool_call>\n{"name": "get_weather", "arguments": '
-         '{"city": "Z\u00fcrich \U0001f41f", "days": [1, 2]}}\n</tool_call>\n<tool_call>\n{"name": "get_time", "arguments": '
-         '{}}\n</tool_call>',
-    "B": '[TOOL_CALLS][{"name": "get_time", "arguments": {"zone": "UTC"}}]',
-    "C": '{"name": "get_time", "parameters": {"zone": "CET"}}',
-    "D": '<tool_call> is what I would write, {"name": "x"} and so on.',
-    "E": "It is 12 o'clock.",
-}
-# The last message's first character decides; the marks tell the formats.
-TEMPLATE = (
-    "{#- <tool_call> </think> #}{% for m in messages %}{% if m.role == 'tool' %}R{{ m.content }}{% elif m.tool_calls %}"
-    "{% for c in m.tool_calls %}{{ c.function.name }}({% for k, v in c.function.arguments.items() %}{{ k }}={{ v }}"
-    "{% endfor %}){% endfor %}{% else %}{{ m.content }}{% endif %}|{% endfor %}"
-    "{% for t in tools or [] %}{{ t.function.name }},{% endfor %}{{ messages[-1].content[0] }}"
-)
 TOOLS = [{"type": "function", "function": {"name": name, "description": "d", "parameters": {"type": "object"}}}
          for name in ("get_weather", "get_time")]
-WEATHER = {"city": "Z\u00fcrich \U0001f41f", "days": [1, 2]}
 
 
 @pytest.fixture(scope="module")

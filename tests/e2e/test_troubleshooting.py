@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.cluster import Cluster, wait_for
-from tests.e2e.test_grammar import Home
+from tests.e2e.homes import Home
 from tests.e2e.traces import TRACES, Desk, an_expired_key
 from tests.support import scripted_server
 

@@ -8,8 +8,7 @@ import sys
 import pytest
 
 from tests.e2e.cluster import ROOT
-from tests.e2e.test_eval import report
-from tests.e2e.test_quantize import FAMILIES, quantize
+from tests.e2e.evaluation import FAMILIES, quantize, report
 from tests.engines.servers import fetched
 
 sys.path.insert(0, str(ROOT / "tests/support"))

@@ -9,8 +9,8 @@ from pathlib import Path
 import openai
 import pytest
 
+from tests.e2e.chat_samples import block, part
 from tests.e2e.cluster import BIN, wait_for
-from tests.e2e.test_images import block, part
 from tests.engines.servers import KINDS, NODES, Servers, fetched
 
 COLOURS = {"red": b"\xff\0\0", "blue": b"\0\0\xff", "green": b"\0\xa0\0"}

@@ -12,9 +12,8 @@ import subprocess
 import pytest
 
 from tests.e2e.cluster import BIN, Cluster
-from tests.e2e.test_changing_models import await_one_version, settings
-from tests.e2e.test_rollout_faults import Streams, deploy_under_kills, router_urls
-from tests.e2e.test_rollouts import Traffic, post
+from tests.e2e.model_changes import await_one_version, settings
+from tests.e2e.rollouts import Streams, Traffic, deploy_under_kills, post, router_urls
 from tests.engines.servers import fetched
 
 CAPITALS = {"France": "Paris", "Italy": "Rome", "Japan": "Tokyo", "Germany": "Berlin", "Spain": "Madrid", "England": "London",

@@ -19,6 +19,8 @@ from booted import DEFAULT_SYSTEM, Fleet, LabError, offered_files, why_not  # no
 
 HOSTS = ["h1", "h2", "h3", "h4"]
 COORDINATORS, ROUTERS = ["h1", "h2", "h3"], ["h1", "h2"]
+GROUPS = {"coordinators": COORDINATORS, "routers": ROUTERS, "workers": ["h2", "h3", "h4"]}
+FLEET = "models:\n  tiny: {replicas: 3}\ntenants:\n  team:\n    budget: {month: 500}\n"
 PAGER_KEY = "integration-key"
 SSH = "-o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o LogLevel=ERROR"
 

@@ -17,10 +17,7 @@ from tests.e2e.cluster import BIN, ROOT
 from tests.e2e.conftest import slow_model  # noqa: F401
 from tests.e2e.traces import TRACES, Desk
 from tests.fleet.installed import make_package
-from tests.fleet.machines import COORDINATORS, HOSTS, ROUTERS, Machines, ansibles, run_tool
-
-GROUPS = {"coordinators": COORDINATORS, "routers": ROUTERS, "workers": ["h2", "h3", "h4"]}
-FLEET = "models:\n  tiny: {replicas: 3}\ntenants:\n  team:\n    budget: {month: 500}\n"
+from tests.fleet.machines import COORDINATORS, FLEET, GROUPS, HOSTS, ROUTERS, Machines, ansibles, run_tool
 
 
 @pytest.fixture(scope="module")

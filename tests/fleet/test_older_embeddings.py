@@ -4,7 +4,7 @@ import json
 import shutil
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
-from tests.e2e.test_embedding_pipelines import ENCODERS, PROMPTS, embed, make, warnings
+from tests.e2e.embedders import ENCODERS, PROMPTS, embed, make, warnings
 from tests.fleet.installed import built_release
 
 

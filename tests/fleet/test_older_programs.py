@@ -15,7 +15,7 @@ import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
 from tests.e2e.conftest import slow_model  # noqa: F401
-from tests.e2e.test_swarm import nodes, source  # noqa: F401
+from tests.e2e.swarm import nodes, source  # noqa: F401
 from tests.fleet.installed import Load, built_release
 from tests.releases import COMMITS
 from tests.support import many_keys

@@ -12,8 +12,7 @@ import pytest
 from tests.e2e.cluster import ROOT, wait_for
 from tests.e2e.conftest import slow_model  # noqa: F401
 from tests.fleet.installed import Load, built_release, make_package
-from tests.fleet.machines import COORDINATORS, HOSTS, Machines
-from tests.fleet.test_ansible import FLEET, GROUPS
+from tests.fleet.machines import COORDINATORS, FLEET, GROUPS, HOSTS, Machines
 from tests.releases import LAST
 
 

@@ -3,6 +3,8 @@
 
 exempt.txt lists the older files by today's paths. A path in it that is not there is named, and fails this test in CI, so
 that the list can't rot unseen. `new_files.py --renew` follows git's renames; run it after a `git mv`.
+
+It also fails if a new Python file imports a test file: what tests share belongs in a module beside them.
 """
 import os
 import re
@@ -14,6 +16,7 @@ import tree
 
 EXEMPT = "tests/lint/exempt.txt"
 PYTHON_SHEBANG = re.compile(r"#!.*\bpython")
+TEST_IMPORT = re.compile(r"^ *(?:from|import) [\w., ]*\btest_\w", re.M)
 
 
 def is_python(root, path):
@@ -46,6 +49,10 @@ def new_headers(root):
 
 def new_python(root):
     return [path for path in new(root) if is_python(root, path)]
+
+
+def importing_tests(root):
+    return [path for path in new_python(root) if TEST_IMPORT.search(tree.read(root, path))]
 
 
 def missing(root):
@@ -109,6 +116,9 @@ def selftest():
         assert renew(root) == {"b/moved.c": "a/again.c"}
         assert missing(root) == [] and exempt(root) == ["a/again.c"]
         assert new_c(root) == ["a/new.c"] and new_python(root) == ["tools/run"]
+        for name, line in enumerate(["from a.test_b import c", "from a import b, test_c", "import test_b", "import pytest_b"]):
+            write(f"{name}.py", line)
+        assert importing_tests(root) == ["0.py", "1.py", "2.py"]
 
 
 def main():
@@ -123,7 +133,10 @@ def main():
         print(f"{EXEMPT} names {path}, which is not there")
     if gone:
         print("after a move or deletion, run tests/lint/new_files.py --renew")
-    return 1 if gone and os.environ.get("CI") == "true" else 0
+    importing = importing_tests(root)
+    for path in importing:
+        print(f"{path} imports a test file; move what they share to a module whose name does not begin with test_")
+    return 1 if importing or (gone and os.environ.get("CI") == "true") else 0
 
 
 if __name__ == "__main__":

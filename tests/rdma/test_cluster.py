@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
-from tests.rdma.test_pulls import DEVICE, complete
+from tests.rdma.client import DEVICE, complete
 
 FABRIC = ("--fabric", "ucx", "--fabric-devices", DEVICE)
 PROMPT = "the small fish swim together in the cold clear water of the bay " * 12

@@ -9,31 +9,18 @@ import signal
 import subprocess
 import tempfile
 import time
-import urllib.request
 
 import pytest
 
 from tests.e2e.cluster import is_alive, wait_for
 from tests.e2e.fleet import KEYS, Fleet, in_parallel
+from tests.rdma.client import DEVICE, complete, post
 
-DEVICE = os.environ.get("SHOAL_RDMA_DEVICE", "rxe0:1")
 WORDS = "the small fish swim together in the cold clear water of the bay".split()
 TOKENS = 8
 STREAM_TOKENS = 32  # enough to occupy an engine; emulated, each takes a tenth of a second
 FAULTS = 50
 STORIES = itertools.count(1)
-
-
-def post(url, key, model, prompt, tokens, stream=False):
-    body = {"model": model, "prompt": prompt, "max_tokens": tokens, "temperature": 0, "ignore_eos": True, "stream": stream}
-    request = urllib.request.Request(f"{url}/completions", json.dumps(body).encode(),
-                                     {"Authorization": f"Bearer {key}", "Content-Type": "application/json"})
-    return urllib.request.urlopen(request, timeout=120)
-
-
-def complete(*request):
-    with post(*request) as answer:
-        return json.load(answer)["choices"][0]["text"]
 
 
 class Pair(Fleet):
