@@ -11,6 +11,7 @@
  * It is read from all the while, so that a client's end is seen in the middle of a stream, unless it pipelines more than
  * a request's worth. What a client does not read waits in the connection's queue; above half of it the core hears
  * CLIENT_FULL. A whole answer that is larger is held here and handed on in pieces. */
+#include "net/http/backlog.h"
 #include "router/shell/conn.h"
 
 #include <inttypes.h>
@@ -42,7 +43,7 @@ struct conn1 {
     bool until_close;         /* HTTP/1.0 client: a stream has no chunks */
     bool has_begun;           /* it speaks HTTP/1.1 */
     size_t preface;           /* until then: so much of HTTP/2's preface came */
-    struct buf rest;          /* of a whole answer, behind what the queue took */
+    struct backlog rest;      /* of a whole answer, behind what the queue took */
 };
 
 static void process(struct conn1 *conn, enum http1_result result);
@@ -57,24 +58,22 @@ static struct conn1 *conn_of(struct exchange *exchange)
 /* As much of rest as the queue takes; conn_writable comes back for more. */
 static void write_rest(struct conn1 *conn)
 {
-    while (conn->rest.length > 0) {
-        struct bytes piece = bytes_of(conn->rest.data, MIN_OF(conn->rest.length, (size_t)PIECE_BYTES));
+    for (struct bytes piece; (piece = backlog_bytes(&conn->rest)).length > 0;) {
+        piece.length = MIN_OF(piece.length, (size_t)PIECE_BYTES);
         if (wire_write(conn->base.wire, piece) != STATUS_OK) {
             return;
         }
-        buf_consume(&conn->rest, piece.length);
+        backlog_take(&conn->rest, piece.length);
         conn->since_us = loop_now_us(&conn->base.http->shell->loop);
     }
-    buf_free(&conn->rest);
-    buf_init(&conn->rest, CONN_ANSWER_BYTES_MAX);
 }
 
 /* Bytes that must all go out. */
 static void write_all(struct conn1 *conn, struct bytes data)
 {
-    enum status status = conn->rest.length == 0 ? wire_write(conn->base.wire, data) : STATUS_FULL;
+    enum status status = backlog_bytes(&conn->rest).length == 0 ? wire_write(conn->base.wire, data) : STATUS_FULL;
     if (status == STATUS_FULL) {
-        buf_append_bytes(&conn->rest, data);
+        buf_append_bytes(&conn->rest.buffer, data);
         write_rest(conn);
     }
     /* Anything else is a connection that broke: conn_ended is on its way. */
@@ -97,7 +96,7 @@ static void close_conn(struct conn1 *conn, bool after_write)
         bodies_leave(&conn->base.http->bodies, &conn->exchange.body);
         http1_free(conn->http1); /* what lingers takes little */
         conn->http1 = NULL;
-        if (after_write && conn->rest.length == 0) {
+        if (after_write && backlog_bytes(&conn->rest).length == 0) {
             wire_close_after_write(conn->base.wire);
         } else {
             wire_close(conn->base.wire);
@@ -141,7 +140,7 @@ static void request_done(struct conn1 *conn)
 {
     exchange_end(&conn->exchange);
     conn->state = FLUSHING;
-    if (conn->rest.length == 0) {
+    if (backlog_bytes(&conn->rest).length == 0) {
         go_on(conn);
     }
 }
@@ -204,7 +203,8 @@ static void stream_data(struct exchange *exchange, struct bytes data, bool may_w
     if (!may_wait) {
         wire_flush(conn->base.wire);
     }
-    if (!exchange->full && wire_queued(conn->base.wire) + conn->rest.length > CONN_QUEUE_BYTES_MAX / 2) {
+    if (!exchange->full &&
+        wire_queued(conn->base.wire) + backlog_bytes(&conn->rest).length > CONN_QUEUE_BYTES_MAX / 2) {
         exchange->full = true;
         exchange_tell(exchange, ROUTER_CLIENT_FULL);
     }
@@ -389,7 +389,7 @@ static void conn_free(struct conn1 *conn)
 {
     list_remove(&conn->base.node);
     http1_free(conn->http1);
-    buf_free(&conn->rest);
+    buf_free(&conn->rest.buffer);
     exchange_free(&conn->exchange);
     mem_free(conn);
 }
@@ -470,7 +470,7 @@ static void conn_writable(void *context)
         return;
     }
     write_rest(conn);
-    if (conn->rest.length > 0) {
+    if (backlog_bytes(&conn->rest).length > 0) {
         return;
     }
     if (conn->exchange.full) {
@@ -581,7 +581,7 @@ void conn_open(struct http *http, struct tcp *tcp)
     conn->since_us = loop_now_us(&http->shell->loop);
     conn->keep_alive = true;
     exchange_init(&conn->exchange, http, &carrier);
-    buf_init(&conn->rest, CONN_ANSWER_BYTES_MAX);
+    backlog_init(&conn->rest);
     list_push_back(&http->conns, &conn->base.node);
     metric_set(http->open, (double)++http->conns_count);
     conn->base.wire = wire_start(&http->port, tcp, &conn_events, conn);

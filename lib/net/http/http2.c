@@ -13,14 +13,13 @@
 #include "base/check.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "net/http/backlog.h"
 #include "net/http/http2_head.h"
 
 enum {
     CONNECTION_WINDOW_BYTES = 16 << 20, /* given back at once: streams' own windows are what holds clients up */
     SKIPPED_BYTES_MAX = 64 << 20,       /* of a body that nobody wants: so many clients read answers only after it */
-    ANSWER_BYTES_MAX = 1 << 30,
-    BUFFER_KEPT_MAX = 16 << 10,
-    LINES_MAX = 64, /* above an answer */
+    LINES_MAX = 64,                     /* above an answer */
     GOAWAY = 7,
     FRAME_HEADER_BYTES = 9,
     FEED_BYTES = 4096,
@@ -62,10 +61,9 @@ struct http2_stream {
     bool is_gone;  /* to nghttp2 */
     unsigned refusal;
     const char *refusal_text;
-    struct buf out; /* of the answer */
-    size_t out_at;  /* taken from its front */
-    bool is_ended;  /* nothing follows in `out` */
-    bool is_idle;   /* nghttp2 waits for more in `out` */
+    struct backlog out; /* of the answer */
+    bool is_ended;      /* nothing follows in `out` */
+    bool is_idle;       /* nghttp2 waits for more in `out` */
     bool wants_writable;
 };
 
@@ -93,7 +91,7 @@ static struct http2_stream *stream_new(struct http2 *http2, int32_t id)
     stream->http2 = http2;
     stream->id = id;
     buf_init(&stream->body, http2->body_max);
-    buf_init(&stream->out, ANSWER_BYTES_MAX);
+    backlog_init(&stream->out);
     list_init(&stream->due);
     list_push_back(&http2->streams, &stream->node);
     return stream;
@@ -105,7 +103,7 @@ static void stream_free(struct http2_stream *stream)
     list_remove(&stream->due);
     mem_free(stream->head);
     buf_free(&stream->body);
-    buf_free(&stream->out);
+    buf_free(&stream->out.buffer);
     mem_free(stream);
 }
 
@@ -344,18 +342,6 @@ bool http2_next(struct http2 *http2, struct http2_news *news)
 
 /* ---- what goes --------------------------------------------------------------------------------------------------- */
 
-static void drop_taken(struct http2_stream *stream)
-{
-    if (stream->out_at == stream->out.length && stream->out.capacity > BUFFER_KEPT_MAX) {
-        buf_free(&stream->out);
-        buf_init(&stream->out, ANSWER_BYTES_MAX);
-        stream->out_at = 0;
-    } else if (stream->out_at >= stream->out.length / 2) { /* each byte is moved once at most */
-        buf_consume(&stream->out, stream->out_at);
-        stream->out_at = 0;
-    }
-}
-
 static ssize_t read_answer(nghttp2_session *session, int32_t id, uint8_t *to, size_t length, uint32_t *flags,
                            nghttp2_data_source *source, void *context)
 {
@@ -369,9 +355,8 @@ static ssize_t read_answer(nghttp2_session *session, int32_t id, uint8_t *to, si
         return NGHTTP2_ERR_DEFERRED;
     }
     if (count > 0) {
-        memcpy(to, stream->out.data + stream->out_at, count);
-        stream->out_at += count;
-        drop_taken(stream);
+        memcpy(to, backlog_bytes(&stream->out).data, count);
+        backlog_take(&stream->out, count);
     }
     if (stream->is_ended && http2_waiting(stream) == 0) {
         *flags |= NGHTTP2_DATA_FLAG_EOF;
@@ -478,7 +463,7 @@ void http2_answer(struct http2_stream *stream, const struct http2_answer *answer
     count = split_lines(answer->headers, lines, count);
     stream->is_ended = !answer->is_stream;
     if (!answer->head_only) {
-        buf_append_bytes(&stream->out, answer->body);
+        buf_append_bytes(&stream->out.buffer, answer->body);
     }
     const nghttp2_data_provider provider = {.source.ptr = stream, .read_callback = read_answer};
     const bool has_data = !answer->head_only && (answer->is_stream || answer->body.length > 0);
@@ -496,7 +481,7 @@ static void resume(struct http2_stream *stream)
 bool http2_write(struct http2_stream *stream, struct bytes data)
 {
     if (data.length > 0 && !stream->is_gone) {
-        buf_append_bytes(&stream->out, data);
+        buf_append_bytes(&stream->out.buffer, data);
         resume(stream);
     }
     const bool is_much = http2_waiting(stream) > HTTP2_WAITING_BYTES_MAX;
@@ -512,7 +497,7 @@ void http2_end(struct http2_stream *stream)
 
 size_t http2_waiting(const struct http2_stream *stream)
 {
-    return stream->out.length - stream->out_at;
+    return backlog_bytes(&stream->out).length;
 }
 
 void http2_reset(struct http2_stream *stream, enum http2_reset why)
