@@ -25,6 +25,7 @@
 #include "router/core/router_internal.h"
 #include "router/core/router_recent.h"
 #include "router/core/router_replies.h"
+#include "router/core/whole.h"
 #include "router/endpoints/router_asks.h"
 #include "router/endpoints/router_batches.h"
 #include "router/endpoints/router_console.h"
@@ -57,6 +58,7 @@ static void set_defaults(struct router_config *config)
     config->parked_us = config->parked_us != 0 ? config->parked_us : 60000000;
     config->requests_max = config->requests_max != 0 ? config->requests_max : 4096;
     config->bodies_bytes_max = config->bodies_bytes_max != 0 ? config->bodies_bytes_max : (size_t)256 << 20;
+    config->whole_bytes_max = config->whole_bytes_max != 0 ? config->whole_bytes_max : WHOLE_BYTES_MAX;
     config->index_bytes_max = config->index_bytes_max != 0 ? config->index_bytes_max : (size_t)256 << 20;
 }
 

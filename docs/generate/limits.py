@@ -85,6 +85,7 @@ LIMITS = {
     "Requests": {
         "TEXT_MODEL_IDS_MAX": "Tokens in a prompt, if the model's context allows",
         "JINJA_OUTPUT_MAX": "Size of a rendered chat",
+        "WHOLE_BYTES_MAX": "Size of a response that is not streamed",
         "IMAGE_BYTES_MAX": "Size of an image",
         "IMAGE_PIXELS_MAX": "Pixels of an image",
         "IMAGES_MAX": "Images in a request",

@@ -31,6 +31,7 @@ struct router_config {
     uint64_t keys_stale_us;  /* without fresh contact for so long, nobody is let in: a key may be revoked; 0: never */
     size_t requests_max;     /* open; 0: 4096 */
     size_t bodies_bytes_max; /* of their bodies together; 0: 256 MiB */
+    size_t whole_bytes_max;  /* of one response; 0: WHOLE_BYTES_MAX */
     size_t chains_bytes_max; /* for the block hashes of conversations' last turns; 0: none are kept */
     size_t quiet_from;       /* as in fleet_config; 0: 65 */
     size_t index_bytes_max;  /* of the prefix index; 0: 256 MiB */

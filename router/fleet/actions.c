@@ -6,7 +6,8 @@
 #include "base/log.h"
 #include "base/mem.h"
 
-enum { PAYLOAD_BYTES_MAX = 1 << 30 };
+/* Each action is bounded where it is written. Their sum is not, since one step may end any number of requests. */
+#define PAYLOAD_BYTES_MAX (SIZE_MAX / 4)
 
 void router_remains_free(struct router_remains *remains)
 {

@@ -481,6 +481,18 @@ const char *stream_finish_reason(const struct stream *stream, const char *reason
     return calls && strcmp(reason, "stop") == 0 ? "tool_calls" : reason;
 }
 
+struct openai_choice stream_choice(struct stream *stream, size_t index)
+{
+    const bool has_scores = stream->request->asked.scores > 0;
+    return (struct openai_choice){.index = index,
+                                  .parts = &stream->parts,
+                                  .logprobs = has_scores ? &stream->logprobs : NULL,
+                                  .finish = stream->finish,
+                                  .stop = stop_matched(stream->stop),
+                                  .is_full = stream->max_tokens != stream->request->asked.max_tokens &&
+                                             !stream->money.is_lacking};
+}
+
 void stream_find_flaws(struct stream *stream)
 {
     flaws_read(&stream->flaws, &stream->request->asked, &stream->parts);

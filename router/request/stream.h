@@ -157,6 +157,7 @@ void stream_flush(struct stream *stream, const char *reason);
 /* Why it ended, as clients are told: "stop", "length" or "tool_calls". `reason` is the engine's: one of the first two.
  */
 const char *stream_finish_reason(const struct stream *stream, const char *reason);
+struct openai_choice stream_choice(struct stream *stream, size_t index); /* as dialects write it */
 double stream_mean_logprob(const struct stream *stream);
 /* Finds the last of its flaws, once: when it has finished, or its client has left. */
 void stream_find_flaws(struct stream *stream);

@@ -14,8 +14,7 @@
 #include "router/core/router_counts.h"
 #include "router/core/router_recent.h"
 #include "router/core/router_replies.h"
-#include "router/openai/answer/openai_embeddings.h"
-#include "router/openai/answer/openai_ranking.h"
+#include "router/core/whole.h"
 #include "router/openai/openai_translate.h"
 #include "router/request/spans.h"
 #include "router/selection/router_signals.h"
@@ -200,18 +199,6 @@ void ends_fail(struct router *router, struct stream *stream, const struct openai
 
 /* ---- answers */
 
-static struct openai_choice choice_of(struct stream *stream, size_t index)
-{
-    const bool has_scores = stream->request->asked.scores > 0;
-    return (struct openai_choice){.index = index,
-                                  .parts = &stream->parts,
-                                  .logprobs = has_scores ? &stream->logprobs : NULL,
-                                  .finish = stream->finish,
-                                  .stop = stop_matched(stream->stop),
-                                  .is_full = stream->max_tokens != stream->request->asked.max_tokens &&
-                                             !stream->money.is_lacking};
-}
-
 void ends_begin(struct router *router, struct request *request)
 {
     if (!request->head_sent) {
@@ -260,7 +247,7 @@ static void begin(struct router *router, struct stream *stream)
 
 static void write_parts(struct stream *stream, struct buf *events)
 {
-    const struct openai_choice choice = choice_of(stream, stream->choice);
+    const struct openai_choice choice = stream_choice(stream, stream->choice);
     for (size_t i = 0; i < stream->parts.count; i++) {
         stream->request->answer.dialect->part(events, &stream->request->answer, &choice, &stream->parts.list[i]);
     }
@@ -297,79 +284,31 @@ static void prepare_next_turn(struct router *router, struct stream *stream)
     }
 }
 
-/* For an endpoint that has a writer of its own. */
-static void answer_result(struct router *router, const struct request *request, const struct dialect_result *result)
+/* False: it is too large, and the request was refused. */
+static bool answer_whole(struct router *router, struct request *request)
 {
     struct router_actions *actions = router->actions;
-    struct buf body;
-    buf_init(&body, actions->payload.max);
-    actions_open(actions, ROUTER_ADD_HEADER, request->number);
-    const char *content_type = request->endpoint->write(&body, &actions->payload, &request->answer, result);
-    actions_close(actions);
-    actions->count -= actions->items[actions->count - 1].payload_length == 0;
-    struct router_action *action = actions_open(actions, ROUTER_ANSWER, request->number);
-    action->http_status = 200;
-    action->content_type = content_type;
-    buf_append_bytes(&actions->payload, buf_bytes(&body));
-    actions_close(actions);
-    buf_free(&body);
-}
-
-static void answer_whole(struct router *router, const struct request *request, const struct openai_usage *usage)
-{
-    struct stream **chosen = mem_new_array(struct stream *, request->streams_count);
-    const size_t count = request_choose(request, chosen);
-    struct openai_choice *choices = mem_new_array(struct openai_choice, count);
-    for (size_t i = 0; i < count; i++) {
-        choices[i] = choice_of(chosen[i], i);
+    struct openai_error error;
+    struct whole whole;
+    whole_init(&whole, router->config.whole_bytes_max);
+    whole_write(&whole, request);
+    const bool fits = !whole.body.overflow || whole_too_large(whole.body.max, &error);
+    if (fits && whole.headers.length > 0) {
+        actions_open(actions, ROUTER_ADD_HEADER, request->number);
+        buf_append_bytes(&actions->payload, buf_bytes(&whole.headers));
+        actions_close(actions);
     }
-    if (request->endpoint->write != NULL) {
-        answer_result(router, request, &(struct dialect_result){.choices = choices, .count = count, .usage = usage});
-    } else {
-        struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, request->number);
+    if (fits) {
+        struct router_action *action = actions_open(actions, ROUTER_ANSWER, request->number);
         action->http_status = 200;
-        action->content_type = "application/json";
-        request->answer.dialect->whole(&router->actions->payload, &request->answer, choices, count, usage);
-        actions_close(router->actions);
+        action->content_type = whole.content_type;
+        buf_append_bytes(&actions->payload, buf_bytes(&whole.body));
+        actions_close(actions);
+    } else {
+        ends_refuse(router, request, &error);
     }
-    mem_free(choices);
-    mem_free(chosen);
-}
-
-static void answer_vectors(struct router *router, const struct request *request, const struct openai_usage *usage)
-{
-    struct buf *payload = &router->actions->payload;
-    struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, request->number);
-    action->http_status = 200;
-    action->content_type = "application/json";
-    openai_write_embeddings_begin(payload);
-    for (size_t i = 0; i < request->streams_count; i++) {
-        const struct stream *stream = request->streams[i];
-        openai_write_embedding(payload, i, stream->vector, stream->vector_length, &request->asked);
-    }
-    openai_write_embeddings_end(payload, &request->answer, usage->prompt_tokens);
-    actions_close(router->actions);
-}
-
-/* The caller frees the array. */
-static struct openai_vector *vectors_of(const struct request *request)
-{
-    struct openai_vector *vectors = mem_new_array(struct openai_vector, request->streams_count);
-    for (size_t i = 0; i < request->streams_count; i++) {
-        vectors[i] = (struct openai_vector){request->streams[i]->vector, request->streams[i]->vector_length};
-    }
-    return vectors;
-}
-
-static void answer_ranking(struct router *router, const struct request *request, const struct openai_usage *usage)
-{
-    struct openai_vector *vectors = vectors_of(request);
-    struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, request->number);
-    action->http_status = 200;
-    action->content_type = "application/json";
-    openai_rerank_write(&router->actions->payload, &request->asked, &request->answer, vectors, usage->prompt_tokens);
-    actions_close(router->actions);
-    mem_free(vectors);
+    whole_free(&whole);
+    return fits;
 }
 
 /* All its streams have finished. */
@@ -378,23 +317,14 @@ static void complete(struct router *router, struct request *request)
     for (size_t i = 0; i < request->streams_count; i++) {
         usage_end(router, request->streams[i]);
     }
-    const struct openai_usage usage = request_usage(request);
     if (request->asked.stream) {
+        const struct openai_usage usage = request_usage(request);
         actions_open(router->actions, ROUTER_STREAM_DATA, request->number);
         request->answer.dialect->end(&router->actions->payload, &request->answer, &usage);
         say(router, request, request->streams[0]); /* the last words are the first choice's */
         actions_open(router->actions, ROUTER_STREAM_END, request->number);
-    } else if (request->asked.rerank.is_asked) {
-        answer_ranking(router, request, &usage);
-    } else if (request->asked.kind == OPENAI_EMBEDDING && request->endpoint->write != NULL) {
-        struct openai_vector *vectors = vectors_of(request);
-        answer_result(router, request,
-                      &(struct dialect_result){.vectors = vectors, .count = request->streams_count, .usage = &usage});
-        mem_free(vectors);
-    } else if (request->asked.kind == OPENAI_EMBEDDING) {
-        answer_vectors(router, request, &usage);
-    } else {
-        answer_whole(router, request, &usage);
+    } else if (!answer_whole(router, request)) {
+        return;
     }
     signals_end(router, request, NULL);
     prepare_next_turn(router, request->streams[0]);
@@ -418,7 +348,7 @@ void ends_finish(struct router *router, struct stream *stream, const char *reaso
     }
     stream_find_flaws(stream);
     if (request->asked.stream) {
-        const struct openai_choice choice = choice_of(stream, stream->choice);
+        const struct openai_choice choice = stream_choice(stream, stream->choice);
         actions_open(router->actions, ROUTER_STREAM_DATA, request->number);
         request->answer.dialect->finish(&router->actions->payload, &request->answer, &choice);
         say(router, request, stream);

@@ -78,7 +78,7 @@ LAYERS = {
 }
 # Folder -> its modules (router_x.h and router_x.c), lowest first. A module may include only those before it.
 MODULES = {
-    "router/core": "events internal counts recent replies".split(),
+    "router/core": "whole events internal counts recent replies".split(),
     "router/selection": "versions regions aliases signals traffic".split(),
     "router/admission": "overload shared limits money pins usage images prepare targets wake".split(),
     "router/streams": "suspects copies turns hedges ends followers queue moves answers".split(),

@@ -1,4 +1,5 @@
 /* Several answers to one request: streams of their own that come together in what the client reads. */
+#include "router/core/router_internal.h"
 #include "tests/unit/router/lab.h"
 
 enum { CHOICE_SHIFT = 48 };
@@ -73,6 +74,23 @@ static void a_client_that_goes_ends_them_all(void **state)
     lab_free(lab);
 }
 
+static void a_response_that_is_too_large_fails_alone(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(1);
+    lab->router->config.whole_bytes_max = 1000;
+    const uint64_t large = lab_complete(lab, "ab", "\"n\":20,\"max_tokens\":1");
+    const uint64_t small = lab_complete(lab, "ab", "\"max_tokens\":1");
+    for (uint64_t i = 0; i < 20; i++) {
+        answer(lab, large, i, "x");
+    }
+    answer(lab, small, 0, "x");
+    assert_over(lab, large, 400);
+    assert_true(said(lab, large, "response_too_large"));
+    assert_over(lab, small, 200);
+    lab_free(lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -80,6 +98,7 @@ int main(void)
         cmocka_unit_test(each_prompt_has_its_answers),
         cmocka_unit_test(who_fails_ends_the_others),
         cmocka_unit_test(a_client_that_goes_ends_them_all),
+        cmocka_unit_test(a_response_that_is_too_large_fails_alone),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

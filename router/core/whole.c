@@ -1,0 +1,75 @@
+/* whole: see whole.h. */
+#include "router/core/whole.h"
+
+#include "base/mem.h"
+#include "router/openai/answer/openai_embeddings.h"
+#include "router/openai/answer/openai_ranking.h"
+#include "router/request/stream.h"
+
+enum { HEADERS_BYTES_MAX = 4096 };
+
+void whole_init(struct whole *whole, size_t bytes_max)
+{
+    buf_init(&whole->body, bytes_max);
+    buf_init(&whole->headers, HEADERS_BYTES_MAX);
+    whole->content_type = "application/json";
+}
+
+void whole_free(struct whole *whole)
+{
+    buf_free(&whole->body);
+    buf_free(&whole->headers);
+}
+
+static void write_texts(struct whole *whole, const struct request *request, const struct openai_usage *usage)
+{
+    struct stream **chosen = mem_new_array(struct stream *, request->streams_count);
+    const size_t count = request_choose(request, chosen);
+    struct openai_choice *choices = mem_new_array(struct openai_choice, count);
+    for (size_t i = 0; i < count; i++) {
+        choices[i] = stream_choice(chosen[i], i);
+    }
+    if (request->endpoint->write != NULL) {
+        const struct dialect_result result = {.choices = choices, .count = count, .usage = usage};
+        whole->content_type = request->endpoint->write(&whole->body, &whole->headers, &request->answer, &result);
+    } else {
+        request->answer.dialect->whole(&whole->body, &request->answer, choices, count, usage);
+    }
+    mem_free(choices);
+    mem_free(chosen);
+}
+
+static void write_vectors(struct whole *whole, const struct request *request, const struct openai_usage *usage)
+{
+    struct openai_vector *vectors = mem_new_array(struct openai_vector, request->streams_count);
+    for (size_t i = 0; i < request->streams_count; i++) {
+        vectors[i] = (struct openai_vector){request->streams[i]->vector, request->streams[i]->vector_length};
+    }
+    if (request->asked.rerank.is_asked) {
+        openai_rerank_write(&whole->body, &request->asked, &request->answer, vectors, usage->prompt_tokens);
+    } else if (request->endpoint->write != NULL) {
+        const struct dialect_result result = {.vectors = vectors, .count = request->streams_count, .usage = usage};
+        whole->content_type = request->endpoint->write(&whole->body, &whole->headers, &request->answer, &result);
+    } else {
+        openai_write_embeddings_begin(&whole->body);
+        for (size_t i = 0; i < request->streams_count; i++) {
+            openai_write_embedding(&whole->body, i, vectors[i].values, vectors[i].length, &request->asked);
+        }
+        openai_write_embeddings_end(&whole->body, &request->answer, usage->prompt_tokens);
+    }
+    mem_free(vectors);
+}
+
+void whole_write(struct whole *whole, const struct request *request)
+{
+    const struct openai_usage usage = request_usage(request);
+    (request->asked.kind == OPENAI_EMBEDDING ? write_vectors : write_texts)(whole, request, &usage);
+}
+
+bool whole_too_large(size_t bytes_max, struct openai_error *error)
+{
+    return openai_fail(error, 400, "response_too_large", NULL,
+                       "The response would exceed the maximum of %zu MiB. Ask for fewer choices, tokens or "
+                       "log-probabilities, or leave out 'echo'.",
+                       bytes_max >> 20);
+}

@@ -1,0 +1,23 @@
+/* router/core/whole: the response to a request that is not streamed, formatted from its finished streams. Pure. */
+#ifndef SHOAL_ROUTER_CORE_WHOLE_H
+#define SHOAL_ROUTER_CORE_WHOLE_H
+
+#include "base/buf.h"
+#include "router/openai/openai_error.h"
+
+enum { WHOLE_BYTES_MAX = 1023 << 20 }; /* with its headers, a response fits a connection's 1 GiB */
+
+struct request;
+
+struct whole {
+    struct buf body;    /* its overflow means that the response is too large */
+    struct buf headers; /* lines that the endpoint adds */
+    const char *content_type;
+};
+
+void whole_init(struct whole *whole, size_t bytes_max);
+void whole_free(struct whole *whole);
+void whole_write(struct whole *whole, const struct request *request);
+bool whole_too_large(size_t bytes_max, struct openai_error *error); /* fills *error, and returns false */
+
+#endif
